@@ -64,10 +64,11 @@ func (q *queue) beginClaim(m *quirev1.ClaimRequest) *wire.PendingResponse {
 	}
 	q.pollSchedule()
 	q.used = time.Now()
-	leases, out := q.lease(q.seeConsumer(m), q.now(), n, lease, func(p keyindex.Place) bool {
+	leases := q.lease(q.seeConsumer(m), q.now(), n, lease, func(p keyindex.Place) bool {
 		// Leave records that were not prefetched, or were trimmed from the topic, to the slow path.
 		return q.prefetch.has(p) && (trimmed == nil || !trimmed(p))
 	})
+	out := q.takePayloads(leases, n)
 	if len(leases) == 0 {
 		return nil
 	}

@@ -68,14 +68,21 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 	for {
 		var leases []rq.Lease
 		var out []*quirev1.QueueRecord
+		var needed uint32
 		ready, err := q.whenReady(ctx, until, n, func(now time.Duration) {
-			leases, out = q.lease(holder, now, n, lease, q.responseSizeLimiter())
+			leases = q.lease(holder, now, n, lease, q.responseSizeLimiter())
+			if needed = neededBytes(m, q.estimateResponse(leases)); needed == 0 {
+				out = q.takePayloads(leases, n)
+				return
+			}
+			q.state.Undo(leases)
+			q.offer.add(len(leases))
 		})
-		if !ready {
-			return &quirev1.ClaimResponse{}, err
+		if !ready || needed > 0 {
+			return &quirev1.ClaimResponse{NeededBytes: needed}, err
 		}
-		answer, err := q.deliver(ctx, leases, out)
-		if err != nil || len(answer.Records) > 0 {
+		answer, err := q.deliver(ctx, m, leases, out)
+		if err != nil || claimIsDone(answer) {
 			return answer, err
 		}
 		// The claim has nothing to deliver, because the records that it leased are gone from the log or the
@@ -146,7 +153,8 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 			}
 			continue
 		}
-		if q.state.Ready() > 0 {
+		left := time.Until(until)
+		if ready := q.state.Ready(); ready > q.offer.pending() || ready > 0 && left <= 0 {
 			defer q.mu.Unlock()
 			take(now)
 			return true, nil
@@ -154,7 +162,6 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 		if look == 0 {
 			look = q.requestScan(until, n)
 		}
-		left := time.Until(until)
 		if look > 0 && q.scanDone(look) && !q.scanning && (left <= 0 || isPermanent(q.reader.err)) || left < -maxScanOvertime {
 			defer q.mu.Unlock()
 			return false, readFailure(q.reader.failure())
@@ -162,6 +169,9 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 		wait := max(left, pollInterval)
 		if due, any := q.state.NextDeadline(); any {
 			wait = min(wait, due-now)
+		}
+		if q.state.Ready() > 0 {
+			wait = min(wait, time.Until(q.offer.until))
 		}
 		if later := q.nextDue.Sub(q.c.b.Now()); later > 0 {
 			// Wake up when the next delayed record becomes due.
@@ -175,38 +185,34 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 	}
 }
 
-// lease leases up to n records and removes their payloads from the prefetch buffer. A payload is nil if it was
-// not buffered, as is always the case for a redelivery. The caller must hold q.mu.
+// lease leases up to n records. The caller must hold q.mu.
 func (q *queue) lease(
 	holder rq.ConsumerID, now time.Duration, n int, lease time.Duration, fits func(keyindex.Place) bool,
-) ([]rq.Lease, []*quirev1.QueueRecord) {
+) []rq.Lease {
 	q.state.NameSlots = q.c.b.Level() >= shardingLevel
-	leases := q.state.ClaimFor(holder, now, n, lease, fits)
+	return q.state.ClaimFor(holder, now, n, lease, fits)
+}
+
+// takePayloads removes the payloads of the records that a claim for n records has leased from the prefetch buffer. A
+// payload is nil if it was not buffered, as is always the case for a redelivery. The caller must hold q.mu.
+func (q *queue) takePayloads(leases []rq.Lease, n int) []*quirev1.QueueRecord {
 	out := make([]*quirev1.QueueRecord, len(leases))
 	for i, l := range leases {
 		out[i] = q.prefetch.take(l.Place)
 	}
+	q.offer.remove(len(leases))
 	q.reader.recordClaim(len(leases), n)
 	q.readAhead()
-	return leases, out
-}
-
-// responseSizeLimiter returns a function that is called for each record in turn and reports whether it still
-// fits in the response.
-func (q *queue) responseSizeLimiter() func(keyindex.Place) bool {
-	size := 0
-	return func(p keyindex.Place) bool {
-		before := size
-		size += q.prefetch.size(p)
-		return before == 0 || size <= maxClaimBytes
-	}
+	return out
 }
 
 // deliver builds a claim's response from the records that it has leased. It reads the payloads that were not
 // prefetched, and confirms that this broker still owns the queue. Leases that do not make it into the response
 // are undone and do not count as attempts. If the first record is corrupt, it is postponed so that it does not
 // block the others.
-func (q *queue) deliver(ctx context.Context, leases []rq.Lease, out []*quirev1.QueueRecord) (*quirev1.ClaimResponse, error) {
+func (q *queue) deliver(
+	ctx context.Context, m *quirev1.ClaimRequest, leases []rq.Lease, out []*quirev1.QueueRecord,
+) (*quirev1.ClaimResponse, error) {
 	if trimmed := q.c.b.TrimFilter(q.topic); trimmed != nil {
 		for i, l := range leases {
 			if trimmed(l.Place) {
@@ -220,8 +226,11 @@ func (q *queue) deliver(ctx context.Context, leases []rq.Lease, out []*quirev1.Q
 		for i, l := range leases {
 			places[i] = l.Place
 		}
-		out, err = q.fillMissing(ctx, places, out, maxClaimBytes)
+		out, err = q.fillMissing(ctx, places, out, min(cmp.Or(int(m.MaxBytes), maxClaimBytes), maxClaimBytes))
 		err = readFailure(err)
+		if needed := q.undoIfTooLarge(m, leases, out); needed > 0 {
+			return &quirev1.ClaimResponse{NeededBytes: needed}, nil
+		}
 	}
 	unreadable := status.CodeOf(err) == status.DataCorrupt
 	if unreadable {

@@ -331,7 +331,7 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 		} else {
 			answer, err = c.send(ctx, &s, t, m)
 		}
-		if r, ok := answer.(*quirev1.ClaimResponse); ok && err == nil && len(r.Records) == 0 && time.Until(until) > 0 {
+		if r, ok := answer.(*quirev1.ClaimResponse); ok && err == nil && !claimIsDone(r) && time.Until(until) > 0 {
 			since = time.Now() // the coordinator is alive but has no records yet
 			continue
 		}

@@ -13,7 +13,30 @@ import (
 type prefetchBudget struct {
 	limit, perQueue int64
 	used            atomic.Int64
+	// fetching is the sum of the byte limits of the fetches in flight.
+	fetching atomic.Int64
 }
+
+// minFetchBytes is the byte limit that a fetch gets even if no memory is available.
+const minFetchBytes = 64 << 10
+
+// hardLimit is the most memory that prefetched records and fetches may use. Only records that a claim can take at
+// once may exceed limit, so that idle queues cannot shrink the claims of busy ones.
+func (b *prefetchBudget) hardLimit() int64 { return b.limit + max(b.limit, maxClaimBytes) }
+
+// overdrawn reports whether no more records may be buffered, not even for a waiting claim.
+func (b *prefetchBudget) overdrawn() bool { return b.used.Load() >= b.hardLimit() }
+
+// startFetch returns how many of the wanted bytes a fetch may read. The caller must pass the result to endFetch. It
+// never blocks, because a fetch from an unresponsive node must not delay other queues.
+func (b *prefetchBudget) startFetch(wanted int) int {
+	others := b.fetching.Add(int64(wanted)) - int64(wanted)
+	granted := min(int64(wanted), max(b.hardLimit()-b.used.Load()-others, minFetchBytes))
+	b.fetching.Add(granted - int64(wanted))
+	return int(granted)
+}
+
+func (b *prefetchBudget) endFetch(granted int) { b.fetching.Add(-int64(granted)) }
 
 // prefetchBuffer holds the payloads of the records that a queue has read ahead. It is guarded by queue.mu.
 type prefetchBuffer struct {

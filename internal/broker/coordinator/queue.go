@@ -30,6 +30,10 @@ type queue struct {
 	state *rq.State
 	// prefetch holds the payloads of records that were read but not yet claimed.
 	prefetch prefetchBuffer
+	// recentRecordBytes is the size that recently read records have in a response. offer counts the ready records
+	// that were too large for a claim.
+	recentRecordBytes int
+	offer             offer
 	// changed is closed and replaced when records may have become ready.
 	changed chan struct{}
 	reader  reader

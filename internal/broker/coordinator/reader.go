@@ -247,8 +247,12 @@ func (q *queue) fetchOnce(wait time.Duration) (more bool, err error) {
 		Topic: q.topic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: at.Encode()}, Wait: wait,
 	}
 	request.MaxRecords, request.MaxBytes = q.fetchLimits()
-	if wait > 0 { // leave capacity for scheduled records that become due during the poll
-		request.MaxRecords = min(request.MaxRecords, (q.state.FreeSlots()+1)/2)
+	if wait > 0 {
+		// Leave capacity for scheduled records that become due during the poll, and hold no memory while waiting.
+		request.MaxRecords, request.MaxBytes = min(request.MaxRecords, (q.state.FreeSlots()+1)/2), minFetchBytes
+	} else {
+		request.MaxBytes = q.c.ahead.startFetch(request.MaxBytes)
+		defer q.c.ahead.endFetch(request.MaxBytes)
 	}
 	r.reserved, r.fetchDue = request.MaxRecords, time.Now().Add(wait)
 	claims := r.claims
@@ -337,9 +341,10 @@ func (q *queue) ingest(d *logreader.Delivery, from cursors.Cursor) error {
 			t.Key = q.keyHash(v.Key, t.Place)
 			q.delay(&t, v.NotBefore, day)
 			read = append(read, t)
-			if !q.prefetch.full() || q.state.Claimable(&t) {
+			if !q.prefetch.full() || q.state.Claimable(&t) && !q.c.ahead.overdrawn() {
 				q.prefetch.put(t.Place, r.Header(), v)
 			}
+			q.recentRecordBytes = len(v.Key) + len(v.Value) + responseOverhead
 		}
 	}
 	lost, ready := q.countGap(d.Gap), q.state.Ready()

@@ -146,7 +146,9 @@ func (r *route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Messag
 		return nil, err
 	}
 	until := time.Now().Add(time.Duration(m.WaitMs) * time.Millisecond)
-	now := &quirev1.ClaimRequest{Topic: m.Topic, Queue: m.Queue, Max: m.Max, LeaseMs: m.LeaseMs, Consumer: m.Consumer}
+	now := &quirev1.ClaimRequest{
+		Topic: m.Topic, Queue: m.Queue, Max: m.Max, LeaseMs: m.LeaseMs, Consumer: m.Consumer, MaxBytes: m.MaxBytes,
+	}
 	var asked [rq.MaxParts]bool
 	var failed error
 	for ctx.Err() == nil {
@@ -155,7 +157,10 @@ func (r *route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Messag
 		switch {
 		case number >= 0:
 			answer, err := r.call(ctx, number, wire.TypeClaimRequest, now)
-			if ctx.Err() != nil || err == nil && len(answer.(*quirev1.ClaimResponse).Records) > 0 {
+			if err == nil && answer.(*quirev1.ClaimResponse).NeededBytes > 0 {
+				r.keepTurn(number)
+			}
+			if ctx.Err() != nil || err == nil && claimIsDone(answer.(*quirev1.ClaimResponse)) {
 				return answer, err
 			}
 			if asked[number] = true; err != nil {
@@ -199,6 +204,14 @@ func (r *route) choose(asked *[rq.MaxParts]bool, over bool) (number int, changed
 		}
 	}
 	return number, r.changed
+}
+
+// keepTurn sends the next claim to the given shard again. Otherwise a shard with large records would lose each of its
+// turns to the shard after it, which would get the repeated claim.
+func (r *route) keepTurn(number int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.next = number
 }
 
 // markEmpty notes that a queue shard returned no records or an error, and starts a background long poll on it.

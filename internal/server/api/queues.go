@@ -76,12 +76,6 @@ func ConsumerName(text string) string {
 	}, strings.ToValidUTF8(text[:min(len(text), maxBytes)], ""))
 }
 
-// Claim takes records from a queue and leases them to the client.
-func (q Queues) Claim(ctx context.Context, req *quirev1.ClaimRequest) (*quirev1.ClaimResponse, error) {
-	q.nameConsumer(req)
-	return shareRecords[*quirev1.ClaimResponse](ctx, q.s, wire.TypeClaimRequest, req, &req.Topic)
-}
-
 // Settle acks, nacks, rejects or extends leases.
 func (q Queues) Settle(ctx context.Context, req *quirev1.SettleRequest) (*quirev1.SettleResponse, error) {
 	return share[*quirev1.SettleResponse](ctx, q.s, wire.TypeSettleRequest, req, &req.Topic)

@@ -29,11 +29,23 @@ type site struct {
 // index.
 func open(t *testing.T, set ...func(*Config)) *site {
 	t.Helper()
-	return openWrapped(t, func(b api.Backend) api.Backend { return b }, set...)
+	return openWrapped(t, unwrapped, set...)
 }
 
 // openWrapped is like open, but serves the backend that wrap returns.
 func openWrapped(t *testing.T, wrap func(api.Backend) api.Backend, set ...func(*Config)) *site {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return openOn(t, l, wrap, set...)
+}
+
+func unwrapped(b api.Backend) api.Backend { return b }
+
+// openOn is like openWrapped, but serves on l.
+func openOn(t *testing.T, l net.Listener, wrap func(api.Backend) api.Backend, set ...func(*Config)) *site {
 	t.Helper()
 	registry := prometheus.NewRegistry()
 	b, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Registry: registry})
@@ -50,10 +62,6 @@ func openWrapped(t *testing.T, wrap func(api.Backend) api.Backend, set ...func(*
 	cfg := Config{Service: api.New(api.Config{Backend: wrap(api.NodeBackend(b, c))}), Metrics: registry, Registerer: registry}
 	for _, f := range set {
 		f(&cfg)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
 	}
 	s := &site{t: t, url: "http://" + l.Addr().String(), broker: b, server: serve(t, l, cfg)}
 	s.create("log", catalog.Log, nil)

@@ -67,7 +67,7 @@ func (q *request) subscribe(ctx context.Context, topic string, start api.Start, 
 		start = api.Start{Kind: api.StartCursor, Cursor: cmp.Or(d.Start, d.Cursor)}
 	}
 	f.cursor = start.Cursor
-	sub, err := q.session.Log().Subscribe(ctx, api.SubscribeRequest{Topic: topic, Start: start, Filter: filter, Memory: deliveryMemory{q.s}})
+	sub, err := q.session.Log().Subscribe(ctx, api.SubscribeRequest{Topic: topic, Start: start, Filter: filter, Memory: deliveryMemory{q}})
 	if err != nil {
 		return f, causeIfDone(ctx, err)
 	}
@@ -135,7 +135,7 @@ func (q *request) streamEvents(
 		e := &eventWriter{lineWriter: newLineWriter(q.w)}
 		defer e.release()
 		err := write(e)
-		if e.flush() != nil || q.w.control.Flush() != nil {
+		if e.flush() != nil || q.w.flush() != nil {
 			return errGone
 		}
 		return err
@@ -197,7 +197,7 @@ func (q *request) forwardDeliveries(
 		err = send(func(e *eventWriter) error { return encode(e, &d) })
 		f.Grant(uint64(d.Records()), uint64(api.DeliveryBytes(&d)))
 		d.Release()
-		deliveryMemory{q.s}.Release(d.Reserved)
+		deliveryMemory{q}.Release(d.Reserved)
 		if err != nil {
 			return err
 		}

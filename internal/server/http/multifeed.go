@@ -72,7 +72,7 @@ func (q *request) followSeveral() error {
 		m.names, m.feeds, m.cursors = append(m.names, name), append(m.feeds, f), append(m.cursors, f.cursor)
 	}
 	for i := range m.feeds {
-		m.reading.Go(func() { m.read(reading, i, deliveryMemory{q.s}) })
+		m.reading.Go(func() { m.read(reading, i, deliveryMemory{q}) })
 	}
 	return q.streamEvents(ctx, &feed{Subscription: m, cursor: m.id()}, nil, func(e *eventWriter, d *api.Delivery) error {
 		e.topic, e.cursorToID = m.names[m.at], func(cursor string) string {

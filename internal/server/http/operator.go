@@ -33,20 +33,21 @@ func (s *Server) handler(metrics prometheus.Gatherer) http.Handler {
 			writeError(w, r, err)
 			return
 		}
-		serveIf(operators, w, r)
+		s.serveIf(operators, w, r)
 	}))
 }
 
 // serveIf applies a request's If-Match and If-None-Match headers to the response of a health, metrics or
 // profiling endpoint.
-func serveIf(h http.Handler, w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveIf(h http.Handler, w http.ResponseWriter, r *http.Request) {
 	p, err := parsePreconditions(r.Header)
 	switch {
 	case err != nil:
 	case !p.present():
 		h.ServeHTTP(w, r)
 	default:
-		a := &responseWriter{ResponseWriter: w, control: http.NewResponseController(w), stall: WriteTimeout, conditions: &p}
+		a := s.newResponseWriter(w, WriteTimeout)
+		a.conditions = &p
 		h.ServeHTTP(a, r)
 		err = a.finish(nil)
 	}

@@ -150,6 +150,11 @@ func (q *request) peek() error {
 	if state != "leased" && state != "delayed" {
 		return invalid("state must be leased or delayed, got %q", state)
 	}
+	release, err := q.reserveMemory(5 * peekBytes) // the last page may have four times as much
+	if err != nil {
+		return err
+	}
+	defer release()
 	var records []*quirev1.PeekedRecord
 	next := q.query.Get("from")
 	// A sharded queue ends a page at each shard boundary, so combine pages until the response is full.

@@ -17,6 +17,9 @@ import (
 // maxClaim is the maximum number of records in one claim or in one page of dead letters.
 const maxClaim = 1000
 
+// maxDeadPageBytes is the approximate size limit of a page of dead letters.
+const maxDeadPageBytes = 8 << 20
+
 // claim leases records from a queue and responds with one leased record per JSON line.
 func (q *request) claim() error {
 	most, err := q.number("max", 1, maxClaim)
@@ -33,10 +36,12 @@ func (q *request) claim() error {
 	}
 	ctx, cancel := q.waitContext()
 	defer cancel()
-	res, err := q.session.Queues().Claim(ctx, &quirev1.ClaimRequest{
+	memory := deliveryMemory{q}
+	res, reserved, err := q.session.Queues().Claim(ctx, &quirev1.ClaimRequest{
 		Topic: q.topic, Queue: q.pathValue("queue"), Max: uint32(most), LeaseMs: api.Millis(lease), WaitMs: uint32(api.Millis(min(wait, maxWait))),
 		Consumer: q.consumerName(),
-	})
+	}, memory)
+	defer memory.Release(reserved)
 	if err = causeIfDone(ctx, err); err != nil && !errors.Is(err, errDraining) { // a shutdown only ends the wait
 		return err
 	}
@@ -254,6 +259,11 @@ func (q *request) deadLetters() error {
 	}
 	ctx, cancel := context.WithTimeout(q.Context(), searchTimeout)
 	defer cancel()
+	release, err := q.reserveMemory(maxDeadPageBytes)
+	if err != nil {
+		return err
+	}
+	defer release()
 	req := &quirev1.ListDeadLettersRequest{Topic: q.topic, Queue: q.pathValue("queue"), After: q.query.Get("from"), Limit: uint32(most)}
 	res, err := q.session.Queues().DeadLetters(ctx, req)
 	for err == nil && len(res.Letters) == 0 && res.Next != "" {

@@ -42,9 +42,7 @@ const (
 // serve handles an API request: it authenticates and routes the request, checks quotas and preconditions, and
 // runs the handler.
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
-	q := &request{
-		Request: r, s: s, w: &responseWriter{ResponseWriter: w, control: http.NewResponseController(w), stall: s.stall},
-	}
+	q := &request{Request: r, s: s, w: s.newResponseWriter(w, s.stall)}
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if s.draining.Load() {
 		w.Header().Set("Connection", "close") // the client's next connection can go to another node
@@ -204,12 +202,18 @@ func (q *request) accepts(contentType string) bool {
 type responseWriter struct {
 	http.ResponseWriter
 	control *http.ResponseController
-	stall   time.Duration
+	stall   stallGuard
 	started bool
 	// conditions holds the preconditions of a read, and is cleared once they are evaluated. If they fail,
 	// replacedBy is the status that is sent instead of the handler's response.
 	conditions *preconditions
 	replacedBy int
+}
+
+// newResponseWriter returns a writer that fails if the client reads nothing for the given time.
+func (s *Server) newResponseWriter(w http.ResponseWriter, stall time.Duration) *responseWriter {
+	control := http.NewResponseController(w)
+	return &responseWriter{ResponseWriter: w, control: control, stall: stallGuard{s: s, control: control, timeout: stall}}
 }
 
 // admit evaluates the preconditions once the handler's status code is known, and reports whether the handler's
@@ -256,6 +260,19 @@ func (a *responseWriter) Write(b []byte) (int, error) {
 		return 0, http.ErrBodyNotAllowed
 	}
 	a.started = true
-	_ = a.control.SetWriteDeadline(time.Now().Add(a.stall)) // test writers do not support deadlines
-	return a.ResponseWriter.Write(b)
+	for written := 0; ; {
+		a.stall.beginWrite()
+		n, err := a.ResponseWriter.Write(b[written:min(written+maxWriteBytes, len(b))])
+		a.stall.endWrite()
+		if written += n; err != nil || written == len(b) {
+			return written, err
+		}
+	}
+}
+
+// flush sends the buffered part of the response to the client.
+func (a *responseWriter) flush() error {
+	a.stall.beginWrite()
+	defer a.stall.endWrite()
+	return a.control.Flush()
 }

@@ -23,7 +23,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/network/tlsconf"
@@ -65,8 +64,8 @@ type Config struct {
 	Log *slog.Logger
 	// MaxConnections limits the open client connections. The default is DefaultConnections.
 	MaxConnections int
-	// Stall is how long a client may take to read one chunk of a response, about 32 KiB, before it is
-	// disconnected. The default is DefaultStall.
+	// Stall is how long a client may take to read one chunk of a response, at most 256 KiB, before it is
+	// disconnected. The default is DefaultStall. See also contendedStall.
 	Stall time.Duration
 	// Registerer registers the server's own metrics. If it is nil, they are not registered.
 	Registerer prometheus.Registerer
@@ -106,9 +105,8 @@ type Server struct {
 	tls         *tls.Config
 	throttle    *tlsconf.Throttle
 	metrics     *prometheus.CounterVec
-	memory      *semaphore.Weighted
-	memoryBytes int64
-	memoryInUse atomic.Int64
+	// memory is Config.MemoryBytes, and deliveries the half of it that event streams and claims may use.
+	memory, deliveries *budget
 	// serving is canceled when the server drains, which ends long polls and event streams.
 	serving  context.Context
 	drain    context.CancelCauseFunc
@@ -142,8 +140,8 @@ func New(cfg Config) (*Server, error) {
 	cfg.MemoryBytes = cmp.Or(cfg.MemoryBytes, MemoryBytes)
 	s := &Server{
 		ready: cfg.Ready, service: cfg.Service, log: cfg.Log, browsers: b, routes: table(), connections: cfg.MaxConnections,
-		memory: semaphore.NewWeighted(cfg.MemoryBytes), local: cfg.Local, stall: cfg.Stall, metrics: newMetrics(),
-		tls: cfg.TLS, throttle: cfg.Throttle, memoryBytes: cfg.MemoryBytes, inSync: cfg.InSync,
+		memory: newBudget(cfg.MemoryBytes), deliveries: newBudget(cfg.MemoryBytes / 2), local: cfg.Local, stall: cfg.Stall,
+		metrics: newMetrics(), tls: cfg.TLS, throttle: cfg.Throttle, inSync: cfg.InSync,
 	}
 	if s.console, err = newConsoleFiles(cfg.Console); err != nil {
 		return nil, err
@@ -181,7 +179,7 @@ func New(cfg Config) (*Server, error) {
 }
 
 // MemoryInUse returns the part of Config.MemoryBytes that requests have reserved.
-func (s *Server) MemoryInUse() int64 { return s.memoryInUse.Load() }
+func (s *Server) MemoryInUse() int64 { return s.memory.inUse.Load() }
 
 // trackConn updates the connection count and unusedConns when a connection changes state.
 func (s *Server) trackConn(c net.Conn, now http.ConnState) {

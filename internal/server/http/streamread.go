@@ -249,7 +249,7 @@ func (r *streamReader) event(data [][]byte, plain bool) error {
 }
 
 func (r *streamReader) send(text []byte) error {
-	if _, err := r.q.w.Write(text); err != nil || r.q.w.control.Flush() != nil {
+	if _, err := r.q.w.Write(text); err != nil || r.q.w.flush() != nil {
 		return errGone
 	}
 	return nil

@@ -23,13 +23,9 @@ func (c *conn) dispatch(ctx context.Context, t wire.Type, m wire.Message) (answe
 			held, err = c.reserveResponse(ctx, pageReservation)
 		}
 	case wire.TypeClaimRequest:
-		// A claim on a queue may wait a long time for records. So check that there is memory for a response,
-		// waiting if necessary, but do not keep it reserved.
-		var turn int64
-		turn, err = c.reserveResponse(ctx, 1)
-		c.responses.release(turn)
+		answer, held, err = c.claim(ctx, m.(*quirev1.ClaimRequest))
 	}
-	if err == nil {
+	if err == nil && answer == nil {
 		answer, err = dispatch(ctx, s, t, m)
 	}
 	if err != nil || held == 0 {
@@ -39,6 +35,18 @@ func (c *conn) dispatch(ctx context.Context, t wire.Type, m wire.Message) (answe
 	size := min(int64(answer.SizeVT()), held)
 	c.responses.release(held - size)
 	return answer, size, nil
+}
+
+// claim serves a claim and returns the bytes reserved for its response. A small response reserves none in advance, so
+// claim first waits until the budget is no longer exhausted.
+func (c *conn) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Message, int64, error) {
+	turn, err := c.reserveResponse(ctx, 1)
+	if err != nil {
+		return nil, 0, err
+	}
+	c.responses.release(turn)
+	res, reserved, err := c.session.Queues().Claim(ctx, m, responseMemory{c})
+	return res, int64(reserved), err
 }
 
 // dispatch serves a request that has one response and may block.
@@ -54,8 +62,6 @@ func dispatch(ctx context.Context, s *api.Session, t wire.Type, m wire.Message) 
 		return keyPage(&page), err
 	case *quirev1.ReadBackwardRequest, *quirev1.GetRecordRequest, *quirev1.HistogramRequest, *quirev1.TrimTopicRequest:
 		return dispatchRecords(ctx, s, m)
-	case *quirev1.ClaimRequest:
-		return s.Queues().Claim(ctx, m)
 	case *quirev1.SettleRequest:
 		return s.Queues().Settle(ctx, m)
 	case *quirev1.DescribeQueueRequest:

@@ -71,7 +71,7 @@ func (c *conn) pushOne(ctx context.Context, id uint64, d *api.Delivery) error {
 	return c.out.add(wire.TypeDelivery, id, message, payload, held, d.Release)
 }
 
-// responseMemory charges the deliveries of a subscription to its connection's response budget. A delivery
+// responseMemory charges the deliveries of a subscription or a claim to its connection's response budget. A delivery
 // always fits, because it is smaller than a frame and the budget holds at least one frame.
 type responseMemory struct{ c *conn }
 

@@ -52,6 +52,7 @@ type memoryLoad struct {
 func TestBrokerStaysWithinMemoryBudget(t *testing.T) {
 	l := newMemoryLoad(t)
 	l.fillKeyIndex()
+	l.fillStream()
 	l.sendLargestRequests()
 	l.checkPeak("the largest requests")
 
@@ -59,6 +60,7 @@ func TestBrokerStaysWithinMemoryBudget(t *testing.T) {
 	defer stop()
 	l.startWriters(ctx)
 	l.startReaders(ctx)
+	l.startConsumers(ctx)
 	l.startOversizedRequests(ctx)
 	l.startSlowReaders(ctx)
 	l.openIdleConnections(ctx)
@@ -198,6 +200,16 @@ func (l *memoryLoad) fillKeyIndex() {
 	}
 }
 
+// fillStream adds 30 MB to a Redis stream.
+func (l *memoryLoad) fillStream() {
+	redis := l.redis()
+	for range 30 {
+		if err := redis("xadd", []byte("stream"), []byte("*"), []byte("f"), l.filler[:1_000_000]); err != nil {
+			l.t.Fatal(err)
+		}
+	}
+}
+
 // sendLargestRequests checks that the largest legal request of each protocol succeeds.
 func (l *memoryLoad) sendLargestRequests() {
 	ctx, cl, redis, value := l.t.Context(), l.c.dial(l.m), l.redis(), l.filler[:largestValue]
@@ -298,6 +310,21 @@ func (l *memoryLoad) startReaders(ctx context.Context) {
 	})
 }
 
+// startConsumers reads the whole Redis stream, and claims as much as possible from many queues.
+func (l *memoryLoad) startConsumers(ctx context.Context) {
+	l.repeat(ctx, "redis xrange", 10, nil, func() func(string, []byte) error {
+		redis := l.redis()
+		return func(string, []byte) error { return redis("xrange", []byte("stream"), []byte("-"), []byte("+")) }
+	})
+	l.repeat(ctx, "native claim", 10, nil, func() func(string, []byte) error {
+		cl := l.c.dial(l.m)
+		return func(queue string, _ []byte) error {
+			_, err := cl.Queue("log", queue).Claim(ctx, client.MaxClaim)
+			return err
+		}
+	})
+}
+
 // startOversizedRequests sends requests that exceed a limit, or whose responses would.
 func (l *memoryLoad) startOversizedRequests(ctx context.Context) {
 	mustFail := func(kind string, request func() error) {
@@ -346,6 +373,9 @@ func (l *memoryLoad) startSlowReaders(ctx context.Context) {
 				gets = append(gets, *redisCommand("get", largeKey(i+j))...)
 			}
 			l.hold(ctx, l.m.redis, &gets)
+			l.hold(ctx, l.m.redis, redisCommand("xread", []byte("streams"), []byte("stream"), []byte("0")))
+			const claim = "POST /v1/topics/log/queues/unread%d/claim?max=1000 HTTP/1.1\r\nHost: localhost\r\n\r\n"
+			l.hold(ctx, l.m.http, &net.Buffers{fmt.Appendf(nil, claim, i)})
 			get := func(path, accept string) {
 				const format = "GET /v1/topics/%s HTTP/1.1\r\nHost: localhost\r\nAccept: %s\r\n\r\n"
 				l.hold(ctx, l.m.http, &net.Buffers{fmt.Appendf(nil, format, path, accept)})

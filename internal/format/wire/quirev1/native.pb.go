@@ -5816,7 +5816,10 @@ type ClaimRequest struct {
 	// How long to wait for the first record.
 	WaitMs uint32 `protobuf:"varint,5,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// The name under which the queue lists the consumer. If it is empty, the broker chooses one.
-	Consumer      string `protobuf:"bytes,6,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	Consumer string `protobuf:"bytes,6,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	// Used between brokers; a client's value is ignored. The response size for which the forwarding broker has memory,
+	// or 0 for any size.
+	MaxBytes      uint32 `protobuf:"varint,7,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5893,9 +5896,19 @@ func (x *ClaimRequest) GetConsumer() string {
 	return ""
 }
 
+func (x *ClaimRequest) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
 type ClaimResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Records       []*QueueRecord         `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Records []*QueueRecord         `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// Used between brokers. If it is not 0, nothing was leased because the ready records exceed max_bytes, and the claim
+	// should be repeated with this value.
+	NeededBytes   uint32 `protobuf:"varint,2,opt,name=needed_bytes,json=neededBytes,proto3" json:"needed_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5935,6 +5948,13 @@ func (x *ClaimResponse) GetRecords() []*QueueRecord {
 		return x.Records
 	}
 	return nil
+}
+
+func (x *ClaimResponse) GetNeededBytes() uint32 {
+	if x != nil {
+		return x.NeededBytes
+	}
+	return 0
 }
 
 // SettleRequest acknowledges, rejects or extends claimed records.
@@ -8151,16 +8171,18 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\atime_us\x18\x06 \x01(\x03R\x06timeUs\x12$\n" +
 	"\x0eappend_time_us\x18\a \x01(\x03R\fappendTimeUs\x12\x0e\n" +
 	"\x02id\x18\b \x01(\tR\x02idB\x06\n" +
-	"\x04_key\"\x9c\x01\n" +
+	"\x04_key\"\xb9\x01\n" +
 	"\fClaimRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03max\x18\x03 \x01(\rR\x03max\x12\x19\n" +
 	"\blease_ms\x18\x04 \x01(\x04R\aleaseMs\x12\x17\n" +
 	"\await_ms\x18\x05 \x01(\rR\x06waitMs\x12\x1a\n" +
-	"\bconsumer\x18\x06 \x01(\tR\bconsumer\"@\n" +
+	"\bconsumer\x18\x06 \x01(\tR\bconsumer\x12\x1b\n" +
+	"\tmax_bytes\x18\a \x01(\rR\bmaxBytes\"c\n" +
 	"\rClaimResponse\x12/\n" +
-	"\arecords\x18\x01 \x03(\v2\x15.quire.v1.QueueRecordR\arecords\"\xcf\x02\n" +
+	"\arecords\x18\x01 \x03(\v2\x15.quire.v1.QueueRecordR\arecords\x12!\n" +
+	"\fneeded_bytes\x18\x02 \x01(\rR\vneededBytes\"\xcf\x02\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x129\n" +

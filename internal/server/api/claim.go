@@ -1,0 +1,51 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+// Reserver is a server's memory budget for responses.
+type Reserver = logreader.Reserver
+
+// unreservedClaimBytes is the size of the largest response to a claim that needs no memory reservation.
+const unreservedClaimBytes = 64 << 10
+
+// Claim takes records from a queue and leases them to the client. Before it leases records that make a large response,
+// it reserves memory for them. The caller must release the reserved bytes once it has sent the response. A claim holds
+// no memory while it waits for records, and no lease while it waits for memory.
+func (q Queues) Claim(
+	ctx context.Context, req *quirev1.ClaimRequest, memory Reserver,
+) (res *quirev1.ClaimResponse, reserved int, err error) {
+	q.nameConsumer(req)
+	if err := q.s.begin(ctx, MayShare, Read, &req.Topic); err != nil {
+		return nil, 0, err
+	}
+	until := time.Now().Add(time.Duration(req.WaitMs) * time.Millisecond)
+	for {
+		req.MaxBytes = uint32(max(reserved, unreservedClaimBytes))
+		res, err = coordinate[*quirev1.ClaimResponse](ctx, q.s, wire.TypeClaimRequest, req)
+		if len(res.GetRecords()) > 0 {
+			if q.s.HasQuota() {
+				q.s.meter.CountRead(res.SizeVT())
+			}
+			return res, reserved, nil
+		}
+		memory.Release(reserved)
+		switch left := time.Until(until); {
+		case res.GetNeededBytes() > 0:
+			reserved, req.WaitMs = int(res.NeededBytes), 0
+			if err := memory.Reserve(ctx, reserved); err != nil {
+				return nil, 0, err
+			}
+		case err != nil || reserved == 0 || left <= 0:
+			return res, 0, err
+		default: // another consumer has taken the records
+			reserved, req.WaitMs = 0, uint32(Millis(left))
+		}
+	}
+}
