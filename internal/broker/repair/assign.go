@@ -48,7 +48,7 @@ func (r *Repairer) assign(ctx context.Context) {
 				continue
 			}
 			sealed := planner.Sealed{ID: g.ID, Have: g.Replicas, Rebalance: g.ID < rebalance}
-			next, done := planner.Assign(nodes, r.cfg.Members.Alive, layout, sealed, func(s ident.StoreID) bool { return whole(s, g.ID) })
+			next, done := planner.Reassign(nodes, r.cfg.Members.Alive, layout, sealed, func(s ident.StoreID) bool { return whole(s, g.ID) })
 			all = all && done
 			moving = moving || !done && sealed.Rebalance
 			if slices.Equal(next, g.Replicas) {
