@@ -18,7 +18,7 @@ type problem = quirev1.Problem
 // Problems lists what is wrong in s, the critical problems first. The command line and the console both show this list.
 func (s *ClusterStatus) Problems() []*quirev1.Problem {
 	all := slices.Concat(s.controlPlaneProblems(), s.topicProblems(), s.transactionProblems(), s.nodeProblems(),
-		s.bucketProblems, s.warningProblems())
+		s.stalledMoveProblems(), s.bucketProblems, s.warningProblems())
 	slices.SortStableFunc(all, func(a, b *problem) int { return severity(b) - severity(a) })
 	return all[:min(len(all), maxProblems)]
 }
@@ -41,6 +41,7 @@ func (s *ClusterStatus) nodesWhere(match func(*NodeStatus) bool) (names []string
 }
 
 func isDead(n *NodeStatus) bool  { return !n.Alive }
+func isFull(n *NodeStatus) bool  { return n.Alive && n.DiskFull }
 func isVoter(n *NodeStatus) bool { return n.Role >= RoleVoter }
 
 func (s *ClusterStatus) controlPlaneProblems() []*problem {
@@ -106,15 +107,8 @@ func (s *ClusterStatus) topicProblems() (all []*problem) {
 		Cause:  "most of their replicas are on nodes that are down or have full disks",
 		Remedy: "start the missing nodes, or free space on full disks; clients then resume automatically",
 	}, func(h *TopicHealth) bool { return h.Blocked > 0 })
-	copies := &problem{
-		Kind: "topics_under_replicated", Summary: "fewer copies than configured",
-		Cause:  "nodes are still copying segments",
-		Remedy: "wait: missing copies are restored automatically as long as a live node has the data",
-	}
-	if dead := s.nodesWhere(isDead); len(dead) > 0 {
-		copies.Cause = "copies on " + strings.Join(dead, ", ") + " are unavailable"
-		copies.Remedy = "start or replace the missing nodes; the copies are then restored automatically"
-	}
+	copies := &problem{Kind: "topics_under_replicated", Summary: "fewer copies than configured"}
+	copies.Cause, copies.Remedy = s.explainMissingCopies()
 	add(copies, func(h *TopicHealth) bool { return h.UnderReplicated+h.UnderReplicatedSegments > 0 })
 	add(&problem{
 		Kind: "too_few_zones", Summary: "replicas in too few zones",
@@ -122,6 +116,24 @@ func (s *ClusterStatus) topicProblems() (all []*problem) {
 		Remedy: "start or add nodes in the missing zones",
 	}, func(h *TopicHealth) bool { return h.TooFewZones > 0 })
 	return all
+}
+
+// explainMissingCopies returns the most likely reason why topics have too few copies, and its remedy.
+func (s *ClusterStatus) explainMissingCopies() (cause, remedy string) {
+	if dead := s.nodesWhere(isDead); len(dead) > 0 {
+		return "copies on " + strings.Join(dead, ", ") + " are unavailable, and are not re-created while a node is only down",
+			"start, replace or remove the missing nodes; the copies are then restored automatically"
+	}
+	if full := s.nodesWhere(isFull); len(full) > 0 {
+		return "the disks of " + strings.Join(full, ", ") + " are full", "free disk space; the copies are then restored automatically"
+	}
+	staying := len(s.nodesWhere(func(n *NodeStatus) bool { return !n.Draining }))
+	if at := slices.IndexFunc(s.Unhealthy, func(h TopicHealth) bool { return h.Wanted > staying }); at >= 0 {
+		h := &s.Unhealthy[at]
+		return fmt.Sprintf("topic %s needs %d nodes for its copies, but only %d can hold them", h.Topic, h.Wanted, staying),
+			"add nodes, or lower the topic's replicas setting"
+	}
+	return "nodes are still copying segments", "wait: missing copies are restored automatically as long as a live node has the data"
 }
 
 func (s *ClusterStatus) nodeProblems() (all []*problem) {
@@ -133,7 +145,7 @@ func (s *ClusterStatus) nodeProblems() (all []*problem) {
 				"`quire cluster remove " + name + "`",
 		})
 	}
-	for _, name := range s.nodesWhere(func(n *NodeStatus) bool { return n.Alive && n.DiskFull }) {
+	for _, name := range s.nodesWhere(isFull) {
 		all = append(all, &problem{
 			Kind: "disk_full", Node: name, Summary: "the disk of node " + name + " is full",
 			Cause:  "its free space is below the reserve, so it accepts no appends",

@@ -52,6 +52,8 @@ type ClusterStatus struct {
 	diskFull bool
 	// stuck lists the topics that transactions are waiting for.
 	stuck []*peerpb.StuckTarget
+	// stalled lists the drains and the rebalance that are waiting for an operator.
+	stalled []stalledMove
 }
 
 // Role is a node's Raft role in the control plane.
@@ -158,7 +160,9 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	deadline, _ := limited.Deadline()
 	listing, stop := context.WithTimeout(ctx, max(time.Until(deadline), minInventoryTimeout))
 	defer stop()
-	totals := b.summaries.status.update(changes, b.conditionsOf(nodes, alive, b.repairer.Survey(listing, nodes, alive)))
+	survey := b.repairer.Survey(listing, nodes, alive)
+	totals := b.summaries.status.update(changes, b.conditionsOf(nodes, alive, survey))
+	s.stalled = b.stalledMoves(&s, nodes, survey.Holds)
 	s.Usage, s.stuck = <-usage, <-stuck
 	s.Busiest = b.busiestTopics(s.Usage)
 	s.BucketStatus = b.bucketStatus(totals.bucket, s.Usage)

@@ -1,0 +1,100 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/repair"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/planner"
+)
+
+// stalledMove counts the segments of a drain or a rebalance that cannot move until an operator acts.
+type stalledMove struct {
+	// node is the draining node, or empty for a rebalance.
+	node     string
+	segments int
+}
+
+// stalledMoves returns the drains and the rebalance that wait for a node that is down or has a full disk. It visits the
+// topics only if there is both such a plan and such a node.
+func (b *Broker) stalledMoves(s *ClusterStatus, nodes []*catalog.Node, has repair.Holds) (stalled []stalledMove) {
+	draining := s.nodesWhere(func(n *NodeStatus) bool { return n.Draining })
+	if len(draining) == 0 && !s.Rebalancing || len(s.nodesWhere(isDead))+len(s.nodesWhere(isFull)) == 0 {
+		return nil
+	}
+	var rebalance ident.SegmentID
+	b.control.ViewRoot(func(state *catalog.State) { rebalance = state.Rebalancing() })
+	statuses := loadsOf(s.Nodes)
+	alive := func(id ident.StoreID) bool { return statuses[id] != nil && statuses[id].Alive }
+	writable := func(id ident.StoreID) bool { return alive(id) && !statuses[id].DiskFull }
+	counts := map[string]int{}
+	count := func(g *catalog.OpenSegment) {
+		for _, id := range g.Replicas {
+			if n := statuses[id]; n != nil && n.Draining {
+				counts[n.Name]++
+			}
+		}
+	}
+	remaining := max(planner.Remaining(nodes), 1)
+	for _, t := range b.control.Topics() {
+		layout := planner.LayoutOf(t.Settings, remaining)
+		for _, r := range t.Ranges {
+			if r.Open != nil && countReplicas(r.Open, writable) <= len(r.Open.Replicas)/2 {
+				count(r.Open) // the segment cannot be sealed without a majority
+			}
+			for i := range r.Segments {
+				g := &r.Segments[i].OpenSegment
+				whole := func(id ident.StoreID) bool { return has(id, g.ID) }
+				sealed := planner.Sealed{ID: g.ID, Have: g.Replicas, Rebalance: g.ID < rebalance}
+				next, done := planner.Reassign(nodes, alive, layout, sealed, whole)
+				copying := countReplicas(g, whole) > 0 && countReplicas(g, func(id ident.StoreID) bool { return writable(id) && !whole(id) }) > 0
+				if copying || !slices.Equal(next, g.Replicas) {
+					continue
+				}
+				count(g)
+				if sealed.Rebalance && !done {
+					counts[""]++
+				}
+			}
+		}
+	}
+	for _, name := range append(draining, "") {
+		if counts[name] > 0 {
+			stalled = append(stalled, stalledMove{name, counts[name]})
+		}
+	}
+	return stalled
+}
+
+// stalledMoveProblems returns a problem for each drain or rebalance that is waiting for an operator.
+func (s *ClusterStatus) stalledMoveProblems() (all []*problem) {
+	var causes, remedies []string
+	if dead := strings.Join(s.nodesWhere(isDead), ", "); dead != "" {
+		causes = append(causes, "nodes that are down: "+dead)
+		remedies = append(remedies, "start "+dead+" again, or run `quire cluster remove NODE` for a node that is lost permanently")
+	}
+	if full := strings.Join(s.nodesWhere(isFull), ", "); full != "" {
+		causes = append(causes, "nodes with full disks: "+full)
+		remedies = append(remedies, "free disk space on "+full)
+	}
+	for _, m := range s.stalled {
+		kind, plan, command := "drain_stalled", "the drain of node "+m.node, "drain "+m.node
+		if m.node == "" {
+			kind, plan, command = "rebalance_stalled", "the rebalance", "rebalance"
+		}
+		segments := fmt.Sprintf("%d segments", m.segments)
+		if m.segments == 1 {
+			segments = "1 segment"
+		}
+		all = append(all, &problem{
+			Kind: kind, Node: m.node, Summary: plan + " cannot move " + segments,
+			Cause: "a copy is deleted only when enough other copies are verified, which has to wait for " + strings.Join(causes, "; and for "),
+			Remedy: fmt.Sprintf("%s; it then continues automatically, unless you stop it with `quire cluster %s --cancel`",
+				strings.Join(remedies, "; "), command),
+		})
+	}
+	return all
+}
