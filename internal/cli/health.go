@@ -17,6 +17,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
+// maxStatusRows is the number of unhealthy topics that `cluster status` lists as text, so that its warnings stay in view.
+const maxStatusRows = 20
+
 // summaryOut is the first JSON line of `cluster status`.
 type summaryOut struct {
 	Type            string              `json:"type"`
@@ -61,7 +64,8 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 		Short: "Show the health of nodes, the control plane and replicas",
 		Long: "Show the health of the cluster: dead nodes, the leader and voters of the control plane,\n" +
 			"and topics with blocked or under-replicated ranges. Missing replicas are restored\n" +
-			"automatically as long as a live node has the data.\n\n" +
+			"automatically as long as a live node has the data. The replicas of a node that is down\n" +
+			"are restored only when it returns, is replaced or is removed.\n\n" +
 			"The exit status is 5 if a range is blocked or the control plane has lost its majority.\n" +
 			"It is 0 if the cluster is available, even if it is under-replicated.",
 		Example: "  quire cluster status\n  quire cluster status --json",
@@ -161,6 +165,9 @@ func (a *app) printMembers(s *client.ClusterStatus) error {
 		state := "alive"
 		if n.Draining {
 			state = "draining"
+		}
+		if isDrained(&n) {
+			state = "drained"
 		}
 		if n.DiskFull {
 			state = "disk full"
@@ -290,9 +297,13 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	if s.Unhealthy[0].Blocked > 0 { // sorted worst first
 		blocked = "; BLOCKED ranges reject writes until more of their nodes are alive and have disk space"
 	}
-	fmt.Fprintf(a.stdout, "topics: %d of %d are not redundant%s\n\n", s.UnhealthyTopics, s.Topics, blocked)
+	verb := "are"
+	if s.UnhealthyTopics == 1 {
+		verb = "is"
+	}
+	fmt.Fprintf(a.stdout, "topics: %d of %d %s degraded%s\n\n", s.UnhealthyTopics, s.Topics, verb, blocked)
 	var rows [][]string
-	for _, h := range s.Unhealthy {
+	for _, h := range s.Unhealthy[:min(len(s.Unhealthy), maxStatusRows)] {
 		zones := "any"
 		if h.ZonesWanted > 0 {
 			zones = fmt.Sprintf("%d of %d", h.Zones, h.ZonesWanted)
@@ -303,7 +314,11 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 			fmt.Sprintf("%d of %d", h.UnderReplicatedSegments, h.Segments),
 		})
 	}
-	return a.table("TOPIC COPIES ZONES RANGES BLOCKED UNDER-REPLICATED OLD-SEGMENTS", rows)
+	err := a.table("TOPIC COPIES ZONES RANGES BLOCKED UNDER-REPLICATED OLD-SEGMENTS", rows)
+	if more := s.UnhealthyTopics - len(rows); err == nil && more > 0 {
+		_, err = fmt.Fprintf(a.stdout, "and %d more; --json lists the worst %d\n", more, len(s.Unhealthy))
+	}
+	return err
 }
 
 // printBucketStatus prints a line about the bucket, if the cluster has one.
@@ -325,11 +340,16 @@ func (a *app) printProblems(s *client.ClusterStatus) error {
 	var text strings.Builder
 	for _, p := range s.Problems {
 		if p.Kind != "exposed" && p.Kind != "warning" {
-			fmt.Fprintf(&text, "\n%s: %s\n  cause: %s\n  do: %s\n", jsonl.Severity(p.Critical), printable(p.Summary), printable(p.Cause), printable(p.Remedy))
+			text.WriteString("\n" + problemText(&p))
 		}
 	}
 	_, err := io.WriteString(a.stdout, text.String())
 	return err
+}
+
+// problemText formats a problem with its cause and remedy.
+func problemText(p *client.Problem) string {
+	return fmt.Sprintf("%s: %s\n  cause: %s\n  do: %s\n", jsonl.Severity(p.Critical), printable(p.Summary), printable(p.Cause), printable(p.Remedy))
 }
 
 // fullDisks returns the names of the nodes whose disks are full.

@@ -25,7 +25,9 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 		Long: "Move a node's leadership and replicas to other nodes, so that `quire cluster remove` can\n" +
 			"remove it. The node keeps serving requests in the meantime.\n\n" +
 			"The command waits for the drain to finish. The drain continues if the command exits or\n" +
-			"nodes restart. --cancel stops it, but does not move data back.",
+			"nodes restart. --cancel stops it, but does not move data back.\n\n" +
+			"If too few other nodes are alive to hold all copies, the drain waits, and the command\n" +
+			"reports on standard error which nodes it is waiting for.",
 		Example: "  quire cluster drain n3\n  quire cluster drain n3 --cancel",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
@@ -88,10 +90,35 @@ func (a *app) printPlanState(err error, what, name, state string) error {
 	return err
 }
 
-// pollProgress polls the cluster status until check reports done, and shows a progress bar of the bytes to
-// copy.
+// stallWatcher follows the problem that the cluster reports when a drain or a rebalance is stalled.
+type stallWatcher struct {
+	kind, node string
+	// last is the problem at the latest poll, and polls is the number of polls for which it has not changed.
+	last  client.Problem
+	polls int
+}
+
+// observe returns the problem at the second consecutive poll that has it, and otherwise nil. This skips a stall that
+// is transient or whose count is still changing.
+func (w *stallWatcher) observe(problems []client.Problem) *client.Problem {
+	var now client.Problem
+	if at := slices.IndexFunc(problems, func(p client.Problem) bool { return p.Kind == w.kind && p.Node == w.node }); at >= 0 {
+		now = problems[at]
+	}
+	if now != w.last {
+		w.last, w.polls = now, 0
+	}
+	if w.polls++; w.polls != 2 || now.Kind == "" {
+		return nil
+	}
+	return &now
+}
+
+// pollProgress polls the cluster status until check reports done. It shows a progress bar of the bytes to copy, and
+// the reason if the plan stalls.
 func (a *app) pollProgress(
-	ctx context.Context, c *client.Client, name string, check func(*client.ClusterStatus) (left int64, done bool, err error),
+	ctx context.Context, c *client.Client, name string, stall stallWatcher,
+	check func(*client.ClusterStatus) (left int64, done bool, err error),
 ) error {
 	var progress func(done, all uint64)
 	meter, most := a.newByteMeter(name, &progress), int64(0)
@@ -105,6 +132,11 @@ func (a *app) pollProgress(
 		if err != nil || done {
 			return err
 		}
+		if p := stall.observe(s.Problems); p != nil {
+			meter.End() // the bar would overwrite the message
+			fmt.Fprint(a.stderr, problemText(p))
+			meter = a.newByteMeter(name, &progress)
+		}
 		most = max(most, left)
 		progress(uint64(most-left), uint64(most))
 		if tasks.Pause(ctx, statusPollInterval); ctx.Err() != nil {
@@ -115,7 +147,8 @@ func (a *app) pollProgress(
 
 // waitDrained waits until the node leads no ranges and holds no replicas.
 func (a *app) waitDrained(ctx context.Context, c *client.Client, name string) error {
-	return a.pollProgress(ctx, c, "draining "+name, func(s *client.ClusterStatus) (left int64, done bool, err error) {
+	stall := stallWatcher{kind: "drain_stalled", node: name}
+	return a.pollProgress(ctx, c, "draining "+name, stall, func(s *client.ClusterStatus) (left int64, done bool, err error) {
 		at := slices.IndexFunc(s.Nodes, func(n client.Node) bool { return n.Name == name })
 		if at < 0 {
 			return 0, true, nil // the node has been removed
@@ -124,44 +157,64 @@ func (a *app) waitDrained(ctx context.Context, c *client.Client, name string) er
 		if !n.Draining {
 			return 0, false, status.New(status.Canceled, "the drain of node %s was canceled by another client", name)
 		}
-		return n.CopyBytes, n.Leads+n.Copies == 0, nil
+		return n.CopyBytes, isDrained(n), nil
 	})
 }
 
-// waitRebalanced waits until the rebalance has finished and no node has segments left to copy.
+// isDrained reports whether the drain of a node has finished.
+func isDrained(n *client.Node) bool { return n.Draining && n.Leads+n.Copies == 0 }
+
+// waitRebalanced waits until the rebalance has finished and no live node has segments left to copy.
 func (a *app) waitRebalanced(ctx context.Context, c *client.Client) error {
-	return a.pollProgress(ctx, c, "copying", func(s *client.ClusterStatus) (left int64, done bool, err error) {
+	stall := stallWatcher{kind: "rebalance_stalled"}
+	return a.pollProgress(ctx, c, "copying", stall, func(s *client.ClusterStatus) (left int64, done bool, err error) {
 		_, left = pendingCopies(s)
 		return left, left == 0 && !s.Rebalancing, nil
 	})
 }
 
-// pendingCopies returns the number and total size of the segments that nodes still have to copy.
+// pendingCopies returns the number and total size of the segments that live nodes still have to copy.
 func pendingCopies(s *client.ClusterStatus) (segments int, bytes int64) {
 	for _, n := range s.Nodes {
-		segments, bytes = segments+n.Missing, bytes+n.MissingBytes
+		if n.Alive {
+			segments, bytes = segments+n.Missing, bytes+n.MissingBytes
+		}
 	}
 	return segments, bytes
 }
 
-// printPlans prints the drains, rebalances and segment copies in progress.
+// printPlans prints the drains, rebalances and segment copies in progress, and the copies on nodes that are down.
 func (a *app) printPlans(s *client.ClusterStatus) {
 	for _, n := range s.Nodes {
 		switch {
 		case !n.Draining:
-		case n.Leads+n.Copies == 0:
+		case isDrained(&n):
 			fmt.Fprintf(a.stdout, "node %s: drained; `quire cluster remove %s` removes it\n", n.Name, n.Name)
 		default:
-			fmt.Fprintf(a.stdout, "node %s: draining; still leads %d ranges and holds %d segments with %s\n",
-				n.Name, n.Leads, n.Copies, sizeText(n.CopyBytes))
+			fmt.Fprintf(a.stdout, "node %s: draining; still leads %s and holds %s with %s\n",
+				n.Name, plural(n.Leads, "range"), plural(n.Copies, "segment"), sizeText(n.CopyBytes))
 		}
 	}
 	if s.Rebalancing {
 		fmt.Fprintln(a.stdout, "rebalance: in progress")
 	}
 	if segments, bytes := pendingCopies(s); segments > 0 {
-		fmt.Fprintf(a.stdout, "copies: %d segments with %s are being copied\n", segments, sizeText(bytes))
+		fmt.Fprintf(a.stdout, "copies: live nodes have yet to copy %s with %s\n", plural(segments, "segment"), sizeText(bytes))
 	}
+	for _, n := range s.Nodes {
+		if !n.Alive && n.Missing > 0 {
+			fmt.Fprintf(a.stdout, "copies: %s is down with %s (%s); start it, or run `quire cluster remove %s` to re-create its copies elsewhere\n",
+				n.Name, plural(n.Missing, "segment"), sizeText(n.MissingBytes), n.Name)
+		}
+	}
+}
+
+// plural formats a count with a noun that has a regular plural.
+func plural(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 // sizeText formats a byte count with a binary unit.

@@ -371,6 +371,7 @@ scenario('nodes are drained and rebalanced', async () => {
 	await tab.begin('Undrain', {}, tab.row('n3'));
 	await tab.submit('n3 is back in service');
 	await tab.seesNo('draining', tab.row('n3'));
+	await tab.seesNo('drained', tab.row('n3'));
 	await tab.begin('Rebalance');
 	await tab.submit('Started rebalancing');
 });

@@ -48,7 +48,7 @@ export function nodeTable(cluster, administer) {
 		['Node', (n) => html`<strong>${n.node}</strong>`],
 		['State', (n) => html`
 			<${Badge} tone=${state(n)[0]}>${state(n)[1]}<//>
-			${n.draining && html`<${Badge} tone="warning">draining<//>`}
+			${n.draining && html`<${Badge} tone="warning">${Number(n.leads) + Number(n.copies) > 0 ? 'draining' : 'drained'}<//>`}
 			${n.disk_full && html`<${Badge} tone="critical">disk full<//>`}`],
 		['Role', (n) => (cluster.led ? n.role : '–')],
 		['Address', (n) => html`<code>${n.listen}</code>`, 'wide'],
