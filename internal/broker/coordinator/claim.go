@@ -70,13 +70,9 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 		var out []*quirev1.QueueRecord
 		var needed uint32
 		ready, err := q.whenReady(ctx, until, n, func(now time.Duration) {
-			leases = q.lease(holder, now, n, lease, q.responseSizeLimiter())
-			if needed = neededBytes(m, q.estimateResponse(leases)); needed == 0 {
+			if leases, needed = q.fitLeases(m, q.lease(holder, now, n, lease, q.responseSizeLimiter())); needed == 0 {
 				out = q.takePayloads(leases, n)
-				return
 			}
-			q.state.Undo(leases)
-			q.offer.add(len(leases))
 		})
 		if !ready || needed > 0 {
 			return &quirev1.ClaimResponse{NeededBytes: needed}, err
@@ -220,6 +216,7 @@ func (q *queue) deliver(
 			}
 		}
 	}
+	var needed uint32
 	var err error
 	if slices.Contains(out, nil) {
 		places := make([]keyindex.Place, len(leases))
@@ -228,9 +225,7 @@ func (q *queue) deliver(
 		}
 		out, err = q.fillMissing(ctx, places, out, min(cmp.Or(int(m.MaxBytes), maxClaimBytes), maxClaimBytes))
 		err = readFailure(err)
-		if needed := q.undoIfTooLarge(m, leases, out); needed > 0 {
-			return &quirev1.ClaimResponse{NeededBytes: needed}, nil
-		}
+		out, needed = q.fitRecords(m, len(leases), out)
 	}
 	unreadable := status.CodeOf(err) == status.DataCorrupt
 	if unreadable {
@@ -238,7 +233,7 @@ func (q *queue) deliver(
 		err = nil
 	}
 	answer := q.claimResponse(leases, out)
-	if err == nil {
+	if answer.NeededBytes = needed; err == nil && needed == 0 {
 		err = q.confirmOwnership(ctx)
 	}
 	if err == nil && ctx.Err() != nil {

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -13,7 +14,7 @@ import (
 // That broker cannot reserve memory for the largest response in advance, because a claim may wait for minutes. Nor can
 // it reserve afterwards, because it would hold the records while it waits for the memory. So it states in MaxBytes how
 // much it can take. If the ready records are larger, the queue leases none and returns NeededBytes. The broker reserves
-// that much and repeats the claim without waiting; see api.Queues.Claim.
+// that much and repeats the claim, now without waiting and with AcceptFewer; see api.Queues.Claim.
 
 // offerTimeout is how long records that were too large for a claim are hidden from other waiting claims. Without this,
 // one large record would make every waiting consumer reserve memory and claim again.
@@ -37,14 +38,22 @@ func (o *offer) add(n int) { *o = offer{o.pending() + n, time.Now().Add(offerTim
 
 func (o *offer) remove(n int) { o.records = max(o.records-n, 0) }
 
-// neededBytes returns 0 if a response of the given size is acceptable for m. Otherwise it returns the limit with which
-// to repeat the claim. The limit at least doubles, so that the repetitions end even if more records keep arriving.
-func neededBytes(m *quirev1.ClaimRequest, size int) uint32 {
-	limit := int(m.MaxBytes)
-	if limit == 0 || limit >= maxClaimBytes || size <= limit {
-		return 0
+// fitResponse returns how many of n records with the given sizes go into the response to m. If none do, it returns
+// the limit with which to repeat the claim.
+func fitResponse(m *quirev1.ClaimRequest, n int, size func(i int) int) (fit int, needed uint32) {
+	if m.MaxBytes == 0 || m.MaxBytes >= maxClaimBytes {
+		return n, 0
 	}
-	return uint32(min(max(size+size/8, 2*limit), maxClaimBytes))
+	total := 0
+	for i := range n {
+		if total += size(i); total <= int(m.MaxBytes) {
+			fit++
+		}
+	}
+	if fit == n || fit > 0 && m.AcceptFewer {
+		return fit, 0
+	}
+	return 0, uint32(min(total+total/8, maxClaimBytes))
 }
 
 // responseSizeLimiter returns a function that is called for each record in turn and reports whether it still
@@ -58,44 +67,32 @@ func (q *queue) responseSizeLimiter() func(keyindex.Place) bool {
 	}
 }
 
-// estimateResponse returns the size of a response with the leased records. It assumes that the records that are not
-// prefetched have the size of recent ones. The caller must hold q.mu.
-func (q *queue) estimateResponse(leases []rq.Lease) (size int) {
-	for _, l := range leases {
-		if n := q.prefetch.size(l.Place); n > 0 {
-			size += n
-		} else {
-			size += q.recentRecordBytes
-		}
+// fitLeases cancels the leases whose records do not fit in the response to m, and returns the others. It assumes that
+// records that are not prefetched have the size of recent ones. The caller must hold q.mu.
+func (q *queue) fitLeases(m *quirev1.ClaimRequest, leases []rq.Lease) (kept []rq.Lease, needed uint32) {
+	fit, needed := fitResponse(m, len(leases), func(i int) int {
+		return cmp.Or(q.prefetch.size(leases[i].Place), q.recentRecordBytes)
+	})
+	if q.state.Undo(leases[fit:]); needed > 0 {
+		q.offer.add(len(leases))
 	}
-	return size
+	return leases[:fit], needed
 }
 
-// undoIfTooLarge checks the size of a claim's response once its first records have been read, because they may be larger
-// than estimated. If it is too large, undoIfTooLarge cancels the leases and returns the result of neededBytes.
-func (q *queue) undoIfTooLarge(m *quirev1.ClaimRequest, leases []rq.Lease, read []*quirev1.QueueRecord) uint32 {
+// fitRecords returns the records that fit in the response to m, once the first of n leased records have been read.
+// They may be larger than fitLeases assumed.
+func (q *queue) fitRecords(m *quirev1.ClaimRequest, n int, read []*quirev1.QueueRecord) (kept []*quirev1.QueueRecord, needed uint32) {
 	if len(read) == 0 {
-		return 0
+		return nil, 0
 	}
-	mean := meanResponseBytes(read)
-	needed := neededBytes(m, mean*len(leases))
+	size := func(i int) int { return read[min(i, len(read)-1)].SizeVT() + responseOverhead }
+	fit, needed := fitResponse(m, n, size)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.recentRecordBytes = mean; needed > 0 {
-		q.state.Undo(leases)
-		q.offer.add(len(leases))
-		q.notify()
+	if q.recentRecordBytes = size(n - 1); needed > 0 {
+		q.offer.add(n)
 	}
-	return needed
-}
-
-// meanResponseBytes returns the mean size of the records in a response. It counts nil records as empty.
-func meanResponseBytes(records []*quirev1.QueueRecord) int {
-	size := 0
-	for _, r := range records {
-		size += r.SizeVT() + responseOverhead
-	}
-	return size / max(len(records), 1)
+	return read[:min(fit, len(read))], needed
 }
 
 // claimIsDone reports whether a response ends the wait of a claim.

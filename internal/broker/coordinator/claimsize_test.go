@@ -101,3 +101,19 @@ func TestRepeatedClaimGoesToSameShard(t *testing.T) {
 		t.Errorf("the repeated claim got %d records, want the large one", len(got))
 	}
 }
+
+func TestRepeatedClaimTakesRecordsThatFit(t *testing.T) {
+	d := open(t, vfs.NewMem())
+	d.create("t")
+	d.produce("t", large(5, 10_000)...)
+	claim := func(maxBytes uint32) *quirev1.ClaimResponse {
+		m := &quirev1.ClaimRequest{Topic: "t", Queue: "q", Max: 5, MaxBytes: maxBytes, AcceptFewer: true}
+		return ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, m)
+	}
+	if got := claim(1000); len(got.Records) > 0 || got.NeededBytes < 10_000 {
+		t.Errorf("got %d records and %d needed bytes when no record fits", len(got.Records), got.NeededBytes)
+	}
+	if got, leased := claim(25_000).Records, d.describe().InFlight; len(got) != 2 || leased != 2 {
+		t.Errorf("got %d records and %d leases, want 2", len(got), leased)
+	}
+}

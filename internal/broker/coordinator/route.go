@@ -147,7 +147,8 @@ func (r *route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Messag
 	}
 	until := time.Now().Add(time.Duration(m.WaitMs) * time.Millisecond)
 	now := &quirev1.ClaimRequest{
-		Topic: m.Topic, Queue: m.Queue, Max: m.Max, LeaseMs: m.LeaseMs, Consumer: m.Consumer, MaxBytes: m.MaxBytes,
+		Topic: m.Topic, Queue: m.Queue, Max: m.Max, LeaseMs: m.LeaseMs, Consumer: m.Consumer,
+		MaxBytes: m.MaxBytes, AcceptFewer: m.AcceptFewer,
 	}
 	var asked [rq.MaxParts]bool
 	var failed error

@@ -27,7 +27,8 @@ func (q Queues) Claim(
 	}
 	until := time.Now().Add(time.Duration(req.WaitMs) * time.Millisecond)
 	for {
-		req.MaxBytes = uint32(max(reserved, unreservedClaimBytes))
+		// A claim that has waited for memory takes what fits, instead of waiting again for more.
+		req.MaxBytes, req.AcceptFewer = uint32(max(reserved, unreservedClaimBytes)), reserved > 0
 		res, err = coordinate[*quirev1.ClaimResponse](ctx, q.s, wire.TypeClaimRequest, req)
 		if len(res.GetRecords()) > 0 {
 			if q.s.HasQuota() {

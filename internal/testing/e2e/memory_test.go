@@ -229,6 +229,10 @@ func (l *memoryLoad) sendLargestRequests() {
 	check("native append", err)
 	_, _, err = cl.Cache("redis").Get(ctx, []byte("large1"))
 	check("native get", err)
+	if jobs, err := cl.Queue("log", "native").Claim(ctx, 1); err != nil || len(jobs) != 1 {
+		l.t.Fatalf("native claim: got %d jobs, %v", len(jobs), err)
+	}
+	check("HTTP claim", l.request(ctx, "POST", "log/queues/http/claim", nil))
 	check("HTTP append", l.request(ctx, "POST", "log/records?key=http", value))
 	check("HTTP get", l.request(ctx, "GET", "redis/keys/large2", nil))
 	l.records["native"], l.records["http"] = largestValue, largestValue

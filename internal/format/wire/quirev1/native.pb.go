@@ -5819,7 +5819,9 @@ type ClaimRequest struct {
 	Consumer string `protobuf:"bytes,6,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	// Used between brokers; a client's value is ignored. The response size for which the forwarding broker has memory,
 	// or 0 for any size.
-	MaxBytes      uint32 `protobuf:"varint,7,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	MaxBytes uint32 `protobuf:"varint,7,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	// Used between brokers. If the ready records exceed max_bytes, return those that fit instead of needed_bytes.
+	AcceptFewer   bool `protobuf:"varint,8,opt,name=accept_fewer,json=acceptFewer,proto3" json:"accept_fewer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5901,6 +5903,13 @@ func (x *ClaimRequest) GetMaxBytes() uint32 {
 		return x.MaxBytes
 	}
 	return 0
+}
+
+func (x *ClaimRequest) GetAcceptFewer() bool {
+	if x != nil {
+		return x.AcceptFewer
+	}
+	return false
 }
 
 type ClaimResponse struct {
@@ -8171,7 +8180,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\atime_us\x18\x06 \x01(\x03R\x06timeUs\x12$\n" +
 	"\x0eappend_time_us\x18\a \x01(\x03R\fappendTimeUs\x12\x0e\n" +
 	"\x02id\x18\b \x01(\tR\x02idB\x06\n" +
-	"\x04_key\"\xb9\x01\n" +
+	"\x04_key\"\xdc\x01\n" +
 	"\fClaimRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
@@ -8179,7 +8188,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\blease_ms\x18\x04 \x01(\x04R\aleaseMs\x12\x17\n" +
 	"\await_ms\x18\x05 \x01(\rR\x06waitMs\x12\x1a\n" +
 	"\bconsumer\x18\x06 \x01(\tR\bconsumer\x12\x1b\n" +
-	"\tmax_bytes\x18\a \x01(\rR\bmaxBytes\"c\n" +
+	"\tmax_bytes\x18\a \x01(\rR\bmaxBytes\x12!\n" +
+	"\faccept_fewer\x18\b \x01(\bR\vacceptFewer\"c\n" +
 	"\rClaimResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.quire.v1.QueueRecordR\arecords\x12!\n" +
 	"\fneeded_bytes\x18\x02 \x01(\rR\vneededBytes\"\xcf\x02\n" +
