@@ -81,8 +81,8 @@ func TestPrefetchForClaimsHasHardLimit(t *testing.T) {
 	for i := range 60 { // these queues prefetch for claims that are never repeated
 		ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: fmt.Sprint("q", i), Max: 100, MaxBytes: 1})
 	}
-	if got := d.gauge("quire_queue_read_ahead_bytes"); got > hardLimit+size {
-		t.Errorf("prefetched %v bytes, want at most %d and one record", got, hardLimit)
+	if got := d.gauge("quire_queue_read_ahead_bytes"); got > hardLimit {
+		t.Errorf("prefetched %v bytes, want at most %d", got, hardLimit)
 	}
 	if got := d.claim(1, 0); len(got) != 1 || !strings.HasPrefix(string(got[0].Value), "000") {
 		t.Errorf("got %d records, want the first one although it cannot be prefetched", len(got))

@@ -1,7 +1,9 @@
 package coordinator
 
 import (
+	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -15,6 +17,8 @@ type prefetchBudget struct {
 	used            atomic.Int64
 	// fetching is the sum of the byte limits of the fetches in flight.
 	fetching atomic.Int64
+	// turn is a lock for the fetches that got less memory than they wanted; see awaitTurn.
+	turn chan struct{}
 }
 
 // minFetchBytes is the byte limit that a fetch gets even if no memory is available.
@@ -24,11 +28,10 @@ const minFetchBytes = 64 << 10
 // once may exceed limit, so that idle queues cannot shrink the claims of busy ones.
 func (b *prefetchBudget) hardLimit() int64 { return b.limit + max(b.limit, maxClaimBytes) }
 
-// overdrawn reports whether no more records may be buffered, not even for a waiting claim.
-func (b *prefetchBudget) overdrawn() bool { return b.used.Load() >= b.hardLimit() }
+// admits reports whether a record of the given size fits below the hard limit.
+func (b *prefetchBudget) admits(size int) bool { return b.used.Load()+int64(size) <= b.hardLimit() }
 
-// startFetch returns how many of the wanted bytes a fetch may read. The caller must pass the result to endFetch. It
-// never blocks, because a fetch from an unresponsive node must not delay other queues.
+// startFetch returns how many of the wanted bytes a fetch may read. The caller must pass the result to endFetch.
 func (b *prefetchBudget) startFetch(wanted int) int {
 	others := b.fetching.Add(int64(wanted)) - int64(wanted)
 	granted := min(int64(wanted), max(b.hardLimit()-b.used.Load()-others, minFetchBytes))
@@ -37,6 +40,26 @@ func (b *prefetchBudget) startFetch(wanted int) int {
 }
 
 func (b *prefetchBudget) endFetch(granted int) { b.fetching.Add(-int64(granted)) }
+
+// maxFetchTurn limits how long one fetch delays others, because it may be waiting for an unresponsive node.
+const maxFetchTurn = 100 * time.Millisecond
+
+// awaitTurn serializes fetches while memory is short, because each returns at least one batch, whatever its byte limit.
+// The caller must call the returned function when it has released the fetched batches.
+func (b *prefetchBudget) awaitTurn(ctx context.Context) (done func()) {
+	select {
+	case b.turn <- struct{}{}:
+	case <-ctx.Done():
+		return func() {}
+	}
+	release := func() { <-b.turn }
+	expiry := time.AfterFunc(maxFetchTurn, release)
+	return func() {
+		if expiry.Stop() {
+			release()
+		}
+	}
+}
 
 // prefetchBuffer holds the payloads of the records that a queue has read ahead. It is guarded by queue.mu.
 type prefetchBuffer struct {

@@ -247,16 +247,20 @@ func (q *queue) fetchOnce(wait time.Duration) (more bool, err error) {
 		Topic: q.topic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: at.Encode()}, Wait: wait,
 	}
 	request.MaxRecords, request.MaxBytes = q.fetchLimits()
+	wantedBytes := request.MaxBytes
 	if wait > 0 {
 		// Leave capacity for scheduled records that become due during the poll, and hold no memory while waiting.
 		request.MaxRecords, request.MaxBytes = min(request.MaxRecords, (q.state.FreeSlots()+1)/2), minFetchBytes
 	} else {
-		request.MaxBytes = q.c.ahead.startFetch(request.MaxBytes)
+		request.MaxBytes = q.c.ahead.startFetch(wantedBytes)
 		defer q.c.ahead.endFetch(request.MaxBytes)
 	}
 	r.reserved, r.fetchDue = request.MaxRecords, time.Now().Add(wait)
 	claims := r.claims
 	q.mu.Unlock()
+	if wait <= 0 && request.MaxBytes < wantedBytes {
+		defer q.c.ahead.awaitTurn(ctx)()
+	}
 	d, err := q.c.b.Fetch(ctx, request)
 	q.mu.Lock()
 	r.wake, r.reserved, r.fetchDue = nil, 0, time.Time{}
@@ -341,10 +345,10 @@ func (q *queue) ingest(d *logreader.Delivery, from cursors.Cursor) error {
 			t.Key = q.keyHash(v.Key, t.Place)
 			q.delay(&t, v.NotBefore, day)
 			read = append(read, t)
-			if !q.prefetch.full() || q.state.Claimable(&t) && !q.c.ahead.overdrawn() {
+			q.recentRecordBytes = len(v.Key) + len(v.Value) + responseOverhead
+			if (!q.prefetch.full() || q.state.Claimable(&t)) && q.c.ahead.admits(q.recentRecordBytes) {
 				q.prefetch.put(t.Place, r.Header(), v)
 			}
-			q.recentRecordBytes = len(v.Key) + len(v.Value) + responseOverhead
 		}
 	}
 	lost, ready := q.countGap(d.Gap), q.state.Ready()

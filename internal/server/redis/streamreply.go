@@ -89,7 +89,12 @@ func (t *streamTxn) entry(id api.RedisID, e *api.RedisEntry) {
 		t.out.nullArray()
 		return
 	}
-	t.out.buf = append(t.out.buf, t.fields(e)...)
+	fields := t.fields(e)
+	if b := t.out.buf; len(b)+len(fields) > cap(b) {
+		// Double the buffer. append grows a large one in small steps, which leaves four times its size as garbage.
+		t.out.buf = slices.Grow(b, len(fields)+min(len(b), max(maxStreamReplyBytes-len(b), 0)))
+	}
+	t.out.buf = append(t.out.buf, fields...)
 }
 
 // entries writes up to count entries of an inclusive ID range. A count that is not positive means no limit.

@@ -60,7 +60,6 @@ func TestBrokerStaysWithinMemoryBudget(t *testing.T) {
 	defer stop()
 	l.startWriters(ctx)
 	l.startReaders(ctx)
-	l.startConsumers(ctx)
 	l.startOversizedRequests(ctx)
 	l.startSlowReaders(ctx)
 	l.openIdleConnections(ctx)
@@ -71,6 +70,16 @@ func TestBrokerStaysWithinMemoryBudget(t *testing.T) {
 		if l.succeeded[kind] == 0 {
 			t.Errorf("no %s succeeded under load", kind)
 		}
+	}
+
+	consuming, stop := context.WithTimeout(t.Context(), testscale.Pick(4*time.Second, 20*time.Second))
+	defer stop()
+	l.startConsumers(consuming)
+	l.startSlowConsumers(consuming)
+	l.workers.Wait()
+	l.checkPeak("the consumers")
+	if l.succeeded["native claim"] == 0 || l.succeeded["redis xrange"] == 0 {
+		t.Errorf("no claim or no XRANGE succeeded under load: %v", l.succeeded)
 	}
 
 	l.m.Kill()
@@ -377,9 +386,6 @@ func (l *memoryLoad) startSlowReaders(ctx context.Context) {
 				gets = append(gets, *redisCommand("get", largeKey(i+j))...)
 			}
 			l.hold(ctx, l.m.redis, &gets)
-			l.hold(ctx, l.m.redis, redisCommand("xread", []byte("streams"), []byte("stream"), []byte("0")))
-			const claim = "POST /v1/topics/log/queues/unread%d/claim?max=1000 HTTP/1.1\r\nHost: localhost\r\n\r\n"
-			l.hold(ctx, l.m.http, &net.Buffers{fmt.Appendf(nil, claim, i)})
 			get := func(path, accept string) {
 				const format = "GET /v1/topics/%s HTTP/1.1\r\nHost: localhost\r\nAccept: %s\r\n\r\n"
 				l.hold(ctx, l.m.http, &net.Buffers{fmt.Appendf(nil, format, path, accept)})
@@ -393,6 +399,17 @@ func (l *memoryLoad) startSlowReaders(ctx context.Context) {
 		cl := l.c.dial(l.m)
 		l.workers.Go(func() { _, _ = cl.Subscribe(ctx, "log", client.FromStart()) }) // may time out under the load
 	}
+}
+
+// startSlowConsumers requests stream entries and jobs in the second half of the load and never reads them.
+func (l *memoryLoad) startSlowConsumers(ctx context.Context) {
+	l.inSecondHalf(ctx, func() {
+		for i := range 40 {
+			l.hold(ctx, l.m.redis, redisCommand("xread", []byte("streams"), []byte("stream"), []byte("0")))
+			const claim = "POST /v1/topics/log/queues/unread%d/claim?max=1000 HTTP/1.1\r\nHost: localhost\r\n\r\n"
+			l.hold(ctx, l.m.http, &net.Buffers{fmt.Appendf(nil, claim, i)})
+		}
+	})
 }
 
 // openIdleConnections opens more connections than the budget allows, in the last quarter of the load.
