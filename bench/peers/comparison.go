@@ -83,7 +83,7 @@ func comparisons() (all []comparison) {
 const modePull = "pull"
 
 // queueComparisons returns the queue workloads, in which eight workers claim and acknowledge 1 or 100 records
-// at a time. RabbitMQ's queues sync every write. JetStream's queues are filled with its fastest publish mode.
+// at a time, and prefetch the next ones. RabbitMQ's queues sync every write. JetStream's queues are filled with its fastest publish mode.
 func queueComparisons() (all []comparison) {
 	const workers = 8
 	for _, n := range []struct {
@@ -92,7 +92,7 @@ func queueComparisons() (all []comparison) {
 	}{{1, 50_000}, {100, 200_000}} {
 		shape := "queue-" + strconv.Itoa(n.batch)
 		quire := []string{
-			"queue", "--connections", strconv.Itoa(connections), "--workers", strconv.Itoa(workers),
+			"queue", "--prefetch", "--connections", strconv.Itoa(connections), "--workers", strconv.Itoa(workers),
 			"--batch", strconv.Itoa(n.batch), "--records", strconv.FormatUint(n.records, 10),
 		}
 		nats := job{

@@ -38,6 +38,7 @@ var figures = []figure{
 	{"write batches, 4 KiB", "produce --payload 4KiB --duration 3s", "bytes_per_second", bandwidth, "bytes_to_received", "receiving and syncing the same bytes"},
 	{"write batches to three nodes on one disk", "produce --nodes 3 --duration 3s", "per_second", rate, "", ""},
 	{"read old records", "fetch", "bytes_per_second", bandwidth, "bytes_to_floor", "a plain stream of the file"},
+	{"the same, without the benchmark's own check of each record", "fetch --no-verify", "bytes_per_second", bandwidth, "bytes_to_floor", "a plain stream of the file"},
 	{"ten readers at the tail, combined", "fanout --duration 3s", "per_second", rate, "", ""},
 	{"get from a cache", "cache --duration 3s", "per_second", rate, "rate_to_answered", "a minimal server"},
 	{"put into a cache", "cache --duration 3s", "writes_per_second", rate, "writes_to_answered", "a minimal server"},
