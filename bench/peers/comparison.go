@@ -83,7 +83,8 @@ func comparisons() (all []comparison) {
 const modePull = "pull"
 
 // queueComparisons returns the queue workloads, in which eight workers claim and acknowledge 1 or 100 records
-// at a time, and prefetch the next ones. RabbitMQ's queues sync every write. JetStream's queues are filled with its fastest publish mode.
+// at a time. RabbitMQ's queues sync every write. JetStream's queues are filled with its fastest publish mode. In a
+// cluster, the workers of each system connect to the node that leads the queue.
 func queueComparisons() (all []comparison) {
 	const workers = 8
 	for _, n := range []struct {
@@ -92,7 +93,7 @@ func queueComparisons() (all []comparison) {
 	}{{1, 50_000}, {100, 200_000}} {
 		shape := "queue-" + strconv.Itoa(n.batch)
 		quire := []string{
-			"queue", "--prefetch", "--connections", strconv.Itoa(connections), "--workers", strconv.Itoa(workers),
+			"queue", "--direct", "--connections", strconv.Itoa(connections), "--workers", strconv.Itoa(workers),
 			"--batch", strconv.Itoa(n.batch), "--records", strconv.FormatUint(n.records, 10),
 		}
 		nats := job{

@@ -1,14 +1,13 @@
 package bench
 
 import (
-	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/cli/devcluster"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -25,12 +24,17 @@ func (r *run) queue(ctx context.Context) error {
 	if r.result.Errors, _ = r.ledger.Errors(); r.result.Errors > 0 {
 		return r.failures()
 	}
-	q := QueueLoad{Settings: r.Settings, Content: r.content, Ledger: r.ledger}
-	for i := range r.Workers {
-		q.Queues = append(q.Queues, &quireQueue{q: r.clients[i%len(r.clients)].Queue(r.names[0], readerName), prefetch: r.Prefetch})
-	}
 	if _, err := r.clients[0].Queue(r.names[0], readerName).Alter(ctx, nil); err != nil { // creates the queue
 		return err
+	}
+	if r.Direct && r.cluster != nil {
+		if err := r.connectToCoordinator(ctx); err != nil {
+			return err
+		}
+	}
+	q := QueueLoad{Settings: r.Settings, Content: r.content, Ledger: r.ledger}
+	for i := range r.Workers {
+		q.Queues = append(q.Queues, &quireQueue{q: r.clients[i%len(r.clients)].Queue(r.names[0], readerName)})
 	}
 	r.progressf("claiming and acknowledging")
 	var took time.Duration
@@ -48,6 +52,27 @@ func (r *run) queue(ctx context.Context) error {
 	r.result.Verified = true
 	spent()
 	return r.floorAfter(ctx)
+}
+
+// connectToCoordinator replaces the connections with ones to the node that coordinates the queue.
+func (r *run) connectToCoordinator(ctx context.Context) error {
+	info, err := r.clients[0].Queue(r.names[0], readerName).Describe(ctx)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(r.cluster.nodes, func(n devcluster.Node) bool { return slices.Contains(info.Brokers, n.Name) })
+	if i < 0 {
+		return status.New(status.Internal, "the queue's coordinator %q is not a node of the cluster", info.Brokers)
+	}
+	r.progressf("connecting to the coordinator %s", r.cluster.nodes[i].Name)
+	r.disconnect()
+	r.Addr = r.cluster.nodes[i].Listen
+	for range r.Connections {
+		if _, err := r.dial(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // QueueTimes reports the latency of claims.
@@ -72,22 +97,14 @@ type WorkQueue interface {
 
 // quireQueue implements WorkQueue for Quire.
 type quireQueue struct {
-	q    *client.Queue
-	wait time.Duration
-	// prefetch makes Ack claim the next jobs while it waits for the acknowledgement.
-	prefetch bool
-
-	size       int // of the last claim
-	receipts   []string
-	prefetched []client.Job
+	q        *client.Queue
+	wait     time.Duration
+	receipts []string
 }
 
-func (q *quireQueue) Claim(ctx context.Context, n int) (_ []record.Record, err error) {
-	jobs := q.prefetched
-	if len(jobs) == 0 {
-		jobs, err = q.q.Claim(ctx, n, client.ClaimMaxWait(q.wait))
-	}
-	q.size, q.receipts, q.prefetched = n, q.receipts[:0], nil
+func (q *quireQueue) Claim(ctx context.Context, n int) ([]record.Record, error) {
+	jobs, err := q.q.Claim(ctx, n, client.ClaimMaxWait(q.wait))
+	q.receipts = q.receipts[:0]
 	recs := make([]record.Record, len(jobs))
 	for i, job := range jobs {
 		recs[i] = job.Record
@@ -96,16 +113,7 @@ func (q *quireQueue) Claim(ctx context.Context, n int) (_ []record.Record, err e
 	return recs, err
 }
 
-func (q *quireQueue) Ack(ctx context.Context) error {
-	var claiming errgroup.Group
-	if q.prefetch {
-		claiming.Go(func() (err error) {
-			q.prefetched, err = q.q.Claim(ctx, q.size)
-			return err
-		})
-	}
-	return cmp.Or(q.q.Ack(ctx, q.receipts...), claiming.Wait())
-}
+func (q *quireQueue) Ack(ctx context.Context) error { return q.q.Ack(ctx, q.receipts...) }
 
 func (q *quireQueue) Depth(ctx context.Context) (uint64, error) {
 	info, err := q.q.Describe(ctx)

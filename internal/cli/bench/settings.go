@@ -75,8 +75,8 @@ type Settings struct {
 	// Workers is the number of queue consumers, and Batch the records per claim.
 	Workers int `json:"workers,omitempty"`
 	Batch   int `json:"batch,omitempty"`
-	// Prefetch makes each worker claim its next records while it acknowledges the previous ones.
-	Prefetch bool `json:"prefetch,omitempty"`
+	// Direct connects the workers to the node that coordinates the queue, if the benchmark starts a cluster.
+	Direct bool `json:"direct,omitempty"`
 	// Members is the size of the consumer group, and Joins is how many times an extra member joins it.
 	Members int `json:"members,omitempty"`
 	Joins   int `json:"joins,omitempty"`
