@@ -106,6 +106,10 @@ func (k *call) joinStreams(r *xreadArgs) {
 		}
 	}
 	switch {
+	case !found && errors.Is(all.err, errReplyMemory):
+		// No entry was delivered. The other streams may have created the consumer, which a retry would do anyway.
+		k.reply.brokerError(all.err)
+		return
 	case all.err != nil:
 		k.reply.brokerError(all.error())
 		return

@@ -67,3 +67,13 @@ func TestGroupReadOfSeveralStreamsLosesNothingWhenMemoryRunsOut(t *testing.T) {
 		c.expectNoReservedMemory()
 	})
 }
+
+func TestGroupReadWithoutMemoryCanBeRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := withUnreadReply(t)
+		connect(t, c.server).send("xrange s - + count 2")
+		synctest.Wait()
+		c.expect("xgroup create empty g 0 mkstream", "OK")
+		c.expect("xreadgroup group g new streams empty s > >", "-TRYAGAIN reply memory limit")
+	})
+}
