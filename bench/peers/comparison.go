@@ -143,6 +143,7 @@ func (c comparison) quire(ctx context.Context, sys systems, s settings, dir stri
 // quireArgs returns the `quire bench` arguments that are the same for every run.
 func (c comparison) quireArgs(s settings) []string {
 	args := append([]string{"bench"}, c.Quire...)
+	args = append(args, "--floor-time", "100ms") // the other system is the baseline here
 	if !c.Always {
 		args = append(args, "--fsync", "1s")
 	}
