@@ -204,7 +204,7 @@ func (a *app) printPlans(s *client.ClusterStatus) {
 	for _, n := range s.Nodes {
 		if !n.Alive && n.Missing > 0 {
 			fmt.Fprintf(a.stdout, "copies: %s is down with %s (%s); start it, or run `quire cluster remove %s` to re-create its copies elsewhere\n",
-				n.Name, plural(n.Missing, "segment"), sizeText(n.MissingBytes), n.Name)
+				n.Name, plural(n.Missing, "sealed segment"), sizeText(n.MissingBytes), n.Name)
 		}
 	}
 }

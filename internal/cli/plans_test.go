@@ -17,7 +17,7 @@ func TestStatusSeparatesPendingFromUnavailableCopies(t *testing.T) {
 	}})
 	want := "node n1: draining; still leads 1 range and holds 1 segment with 5 B\n" +
 		"copies: live nodes have yet to copy 2 segments with 7 B\n" +
-		"copies: n3 is down with 1 segment (9 B); start it, or run `quire cluster remove n3` to re-create its copies elsewhere\n"
+		"copies: n3 is down with 1 sealed segment (9 B); start it, or run `quire cluster remove n3` to re-create its copies elsewhere\n"
 	if out.String() != want {
 		t.Errorf("got:\n%swant:\n%s", &out, want)
 	}

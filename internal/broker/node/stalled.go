@@ -38,12 +38,13 @@ func (b *Broker) stalledMoves(s *ClusterStatus, nodes []*catalog.Node, has repai
 			}
 		}
 	}
+	staying := len(s.nodesWhere(func(n *NodeStatus) bool { return n.Alive && !n.DiskFull && !n.Draining }))
 	remaining := max(planner.Remaining(nodes), 1)
 	for _, t := range b.control.Topics() {
 		layout := planner.LayoutOf(t.Settings, remaining)
 		for _, r := range t.Ranges {
-			if r.Open != nil && countReplicas(r.Open, writable) <= len(r.Open.Replicas)/2 {
-				count(r.Open) // the segment cannot be sealed without a majority
+			if r.Open != nil && !canLeaveDrainingNodes(r.Open, layout, staying, writable) {
+				count(r.Open)
 			}
 			for i := range r.Segments {
 				g := &r.Segments[i].OpenSegment
@@ -67,6 +68,12 @@ func (b *Broker) stalledMoves(s *ClusterStatus, nodes []*catalog.Node, has repai
 		}
 	}
 	return stalled
+}
+
+// canLeaveDrainingNodes reports whether a range's open segment has the majority that it needs to be sealed, and whether
+// enough nodes that are not draining are writable to form a majority for the next one.
+func canLeaveDrainingNodes(open *catalog.OpenSegment, l planner.Layout, staying int, writable func(ident.StoreID) bool) bool {
+	return countReplicas(open, writable) > len(open.Replicas)/2 && staying > l.Slots/2
 }
 
 // stalledMoveProblems returns a problem for each drain or rebalance that is waiting for an operator.

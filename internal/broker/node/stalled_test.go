@@ -53,3 +53,37 @@ func TestDrainWhileAnotherNodeIsDown(t *testing.T) {
 	got, _ := readAll(t, b, "t", logreader.Start{}, len(want))
 	same(t, got, want)
 }
+
+// With one of three nodes down, every range needs the draining node for its majority.
+func TestDrainKeepsMajorityOfLiveReplicas(t *testing.T) {
+	t.Parallel()
+	c := &testCluster{t: t, maintenance: 100 * time.Millisecond}
+	c.grow(3)
+	b := c.nodes[0].Broker
+	create(t, c.nodes[1].Broker, "t", nil)
+	eventually(t, "the voters are settled", func() bool { return b.InSync(t.Context()) == nil })
+	if err := c.nodes[2].Close(); err != nil {
+		t.Fatal(err)
+	}
+	poll := time.NewTicker(100 * time.Millisecond)
+	defer poll.Stop()
+	eventually(t, "the node is down", func() bool {
+		<-poll.C
+		n, _ := nodeOf(t, b, "n2")
+		return !n.Alive
+	})
+	if err := b.DrainNode(t.Context(), "n1", true); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the draining node leads no range", func() bool {
+		<-poll.C
+		n, _ := nodeOf(t, b, "n1")
+		return n.Leads == 0
+	})
+	create(t, b, "new", nil)
+	produceAll(t, b, "t", big(1))
+	produceAll(t, b, "new", big(1))
+	if _, s := nodeOf(t, b, "n1"); !slices.ContainsFunc(s.Problems(), func(p *quirev1.Problem) bool { return p.Kind == "drain_stalled" }) {
+		t.Errorf("got the problems %v, want a stalled drain", s.Problems())
+	}
+}

@@ -52,8 +52,35 @@ func LayoutOf(s catalog.Settings, nodes int) Layout {
 // one of them gets the slot anyway, and if the zone does not exist, the slot stays vacant. This keeps a write
 // quorum from forming in fewer zones than intended. A reserved slot goes to an already used zone only if no
 // majority would be possible otherwise.
+//
+// A draining node is used after all if the segment would not have a live majority without it. Such a segment could
+// neither be written nor sealed, so the range would stay unavailable even if the drain were canceled.
 func Place(nodes []*catalog.Node, live func(ident.StoreID) bool, l Layout, key uint64, first ident.StoreID) []ident.StoreID {
-	return fill(nodes, live, l, key, []ident.StoreID{first})
+	slots := fill(nodes, live, l, key, []ident.StoreID{first})
+	if hasLiveMajority(slots, live) {
+		return slots
+	}
+	undrained := slices.Clone(nodes)
+	for i, n := range nodes {
+		if n.Draining && live(n.Store) {
+			staying := *n
+			staying.Draining, undrained[i] = false, &staying
+		}
+	}
+	if other := fill(undrained, live, l, key, []ident.StoreID{first}); hasLiveMajority(other, live) {
+		return other
+	}
+	return slots
+}
+
+func hasLiveMajority(slots []ident.StoreID, live func(ident.StoreID) bool) bool {
+	n := 0
+	for _, s := range slots {
+		if !s.IsZero() && live(s) {
+			n++
+		}
+	}
+	return n > len(slots)/2
 }
 
 // inService reports whether a node is neither lost nor draining.
