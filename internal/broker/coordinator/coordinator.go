@@ -303,14 +303,26 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 		}
 		defer end()
 	}
+	answer, interrupted, err := c.sendWithRetries(ctx, &s, t, m)
+	if interrupted && t.IsCoordinatedWrite() && status.CodeOf(err) == status.Unavailable {
+		err = status.New(status.Unknown, "an attempt got no response and may have been applied: %w", err)
+	}
+	return answer, err
+}
+
+// sendWithRetries passes a request to its coordinator, and retries while there is none. interrupted reports whether an
+// attempt was canceled, for example because the coordinator did not respond in time.
+func (c *Coordinator) sendWithRetries(
+	ctx context.Context, s *requestTarget, t wire.Type, m wire.Message,
+) (_ wire.Message, interrupted bool, _ error) {
 	claim, waits := m.(*quirev1.ClaimRequest)
 	until := time.Now()
 	if waits {
 		until = until.Add(time.Duration(claim.WaitMs) * time.Millisecond)
 	}
 	for since, first := time.Now(), true; ; first = false {
-		if err := c.locate(ctx, &s); err != nil {
-			return nil, err
+		if err := c.locate(ctx, s); err != nil {
+			return nil, interrupted, err
 		}
 		var answer wire.Message
 		var err error
@@ -322,15 +334,16 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 		if isRoutable(m) {
 			via = c.routeOf(s.key)
 		}
-		if first && via == nil && c.needsLookup(&s) {
-			c.reroute(ctx, &s)
+		if first && via == nil && c.needsLookup(s) {
+			c.reroute(ctx, s)
 			continue
 		}
 		if via != nil {
 			answer, err = via.serve(ctx, m)
 		} else {
-			answer, err = c.send(ctx, &s, t, m)
+			answer, err = c.send(ctx, s, t, m)
 		}
+		interrupted = interrupted || status.CodeOf(err) == status.Canceled
 		if r, ok := answer.(*quirev1.ClaimResponse); ok && err == nil && !claimIsDone(r) && time.Until(until) > 0 {
 			since = time.Now() // the coordinator is alive but has no records yet
 			continue
@@ -340,24 +353,24 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 			if r, ok := answer.(*quirev1.ResetQueueResponse); ok && r.Effect != nil {
 				r.Effect.Created = s.missing
 			}
-			return answer, nil
+			return answer, interrupted, nil
 		case s.creates && status.CodeOf(err) == status.ReaderNotFound:
 			// This request should create the missing group or queue, but it received the "not found" error of a
 			// concurrent request that was already loading it. Retry.
 		case ctx.Err() != nil:
-			return nil, canceled(ctx)
+			return nil, interrupted, canceled(ctx)
 		case status.CodeOf(err) != status.Unavailable && status.CodeOf(err) != status.Canceled:
-			return nil, err
+			return nil, interrupted, err
 		case time.Since(since) > coordinatorTimeout:
-			return nil, timeoutError(m, err)
+			return nil, interrupted, timeoutError(m, err)
 		default:
-			r := c.reroute(ctx, &s)
+			r := c.reroute(ctx, s)
 			if number, _ := c.hintedStore(s.key); isRoutable(m) && r != via || number != s.storeNumber {
 				continue
 			}
 		}
 		if err := c.await(ctx, nil, pollInterval); err != nil {
-			return nil, err
+			return nil, interrupted, err
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/status"
 )
 
 // coordinate starts a group or queue request, which may block waiting for records.
@@ -22,6 +23,19 @@ type coordinatorRequest struct {
 	request wire.Message
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
+}
+
+// explain returns the error to send for a failed request. If the request was canceled, that is the reason for the
+// cancellation, such as a shutdown. The reason's own code would tell the client that the request had no effect, so a
+// write that may have been applied gets status.Unknown.
+func (a *coordinatorRequest) explain(err error) error {
+	switch {
+	case a.ctx.Err() == nil:
+		return err
+	case a.typ.IsCoordinatedWrite() && status.Lookup(status.CodeOf(err)).Outcome == status.MaybeApplied:
+		return status.New(status.Unknown, "the request was interrupted and may have been applied: %w", context.Cause(a.ctx))
+	}
+	return context.Cause(a.ctx)
 }
 
 // registerCoordinatorRequest decodes a group or queue request and adds it to the requests in flight. ok is
@@ -56,7 +70,7 @@ func (c *conn) await(a coordinatorRequest, wait func(context.Context) (wire.Mess
 			held, err = c.reserveResponse(c.aborted, int64(answer.SizeVT()))
 		}
 		if err != nil {
-			c.fail(a.typ, a.id, errOrCause(a.ctx, err))
+			c.fail(a.typ, a.id, a.explain(err))
 			return
 		}
 		c.respond(a.typ, a.id, a.typ+1, answer, nil, held, nil)

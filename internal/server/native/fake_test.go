@@ -25,6 +25,7 @@ type fakeBroker struct {
 	fetch     func(context.Context, logreader.FetchRequest) (logreader.Delivery, error)
 	subscribe func(context.Context, logreader.SubscribeRequest) (api.Subscription, error)
 	describe  func(context.Context, string) (topics.TopicDescription, error)
+	handle    func(context.Context) error
 	brokers   func() (node.Brokers, <-chan struct{})
 
 	mu     sync.Mutex
@@ -68,7 +69,10 @@ func (b *fakeBroker) WriteLoops() *eventloop.Loops {
 
 func (b *fakeBroker) Begin(wire.Message) *wire.PendingResponse { return nil }
 
-func (b *fakeBroker) Handle(_ context.Context, t wire.Type, _ wire.Message) (wire.Message, error) {
+func (b *fakeBroker) Handle(ctx context.Context, t wire.Type, _ wire.Message) (wire.Message, error) {
+	if b.handle != nil {
+		return nil, b.handle(ctx)
+	}
 	return wire.New(t + 1), nil
 }
 

@@ -65,6 +65,27 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 	})
 }
 
+// An ack that is waiting for a quorum may still be committed after the broker has stopped. A claim has no such effect.
+func TestShutdownReportsInterruptedAckAsUnknown(t *testing.T) {
+	for typ, want := range map[wire.Type]status.Code{
+		wire.TypeSettleRequest: status.Unknown, wire.TypeSettleDeadLettersRequest: status.Unknown, wire.TypeClaimRequest: status.Unavailable,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := serve(t, &fakeBroker{handle: func(ctx context.Context) error {
+				<-ctx.Done()
+				return status.New(status.Canceled, "canceled")
+			}}, Config{})
+			p := s.connect()
+			p.send(typ, 2, wire.New(typ))
+			synctest.Wait()
+			go func() { _ = s.srv.Shutdown(t.Context()) }()
+			p.expectError(2, want)
+			p.expectError(0, status.Unavailable)
+			p.expectEnd()
+		})
+	}
+}
+
 func TestShutdownAbortsAfterDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var late func(leader.Result, error)
