@@ -20,7 +20,7 @@ func (d *session) claimWithin(n, maxBytes uint32, wait time.Duration) *quirev1.C
 	return ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, m)
 }
 
-// claimTwice checks that a claim for n records first leases nothing, and gets them all with the size that it was told.
+// claimTwice checks that a claim for n records first leases nothing, and gets them all when repeated with NeededBytes.
 func (d *session) claimTwice(n, wantAttempt uint32) []*quirev1.QueueRecord {
 	d.t.Helper()
 	first := d.claimWithin(n, 1000, 0)

@@ -142,7 +142,7 @@ func New(b Broker, cfg Config) *Coordinator {
 		cfg: cfg, b: b, log: b.Log(), sessions: map[sessionID]session{}, routes: map[string]*route{},
 		readerCounts: map[string]readerCount{}, waiting: map[waitKey]int{}, hints: map[string]*storeHint{},
 	}
-	c.ahead.limit, c.ahead.perQueue, c.ahead.turn = cfg.ReadAheadBytes, cfg.ReadAheadBytes/8, make(chan struct{}, 1)
+	c.ahead.limit, c.ahead.perQueue = cfg.ReadAheadBytes, cfg.ReadAheadBytes/8
 	c.metrics = newMetrics(b.Registry(), c)
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	c.startRelays()

@@ -1,9 +1,7 @@
 package coordinator
 
 import (
-	"context"
 	"sync/atomic"
-	"time"
 
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -17,8 +15,6 @@ type prefetchBudget struct {
 	used            atomic.Int64
 	// fetching is the sum of the byte limits of the fetches in flight.
 	fetching atomic.Int64
-	// turn is a lock for the fetches that got less memory than they wanted; see awaitTurn.
-	turn chan struct{}
 }
 
 // minFetchBytes is the byte limit that a fetch gets even if no memory is available.
@@ -40,26 +36,6 @@ func (b *prefetchBudget) startFetch(wanted int) int {
 }
 
 func (b *prefetchBudget) endFetch(granted int) { b.fetching.Add(-int64(granted)) }
-
-// maxFetchTurn limits how long one fetch delays others, because it may be waiting for an unresponsive node.
-const maxFetchTurn = 100 * time.Millisecond
-
-// awaitTurn serializes fetches while memory is short, because each returns at least one batch, whatever its byte limit.
-// The caller must call the returned function when it has released the fetched batches.
-func (b *prefetchBudget) awaitTurn(ctx context.Context) (done func()) {
-	select {
-	case b.turn <- struct{}{}:
-	case <-ctx.Done():
-		return func() {}
-	}
-	release := func() { <-b.turn }
-	expiry := time.AfterFunc(maxFetchTurn, release)
-	return func() {
-		if expiry.Stop() {
-			release()
-		}
-	}
-}
 
 // prefetchBuffer holds the payloads of the records that a queue has read ahead. It is guarded by queue.mu.
 type prefetchBuffer struct {

@@ -247,20 +247,16 @@ func (q *queue) fetchOnce(wait time.Duration) (more bool, err error) {
 		Topic: q.topic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: at.Encode()}, Wait: wait,
 	}
 	request.MaxRecords, request.MaxBytes = q.fetchLimits()
-	wantedBytes := request.MaxBytes
 	if wait > 0 {
 		// Leave capacity for scheduled records that become due during the poll, and hold no memory while waiting.
 		request.MaxRecords, request.MaxBytes = min(request.MaxRecords, (q.state.FreeSlots()+1)/2), minFetchBytes
 	} else {
-		request.MaxBytes = q.c.ahead.startFetch(wantedBytes)
+		request.MaxBytes = q.c.ahead.startFetch(request.MaxBytes)
 		defer q.c.ahead.endFetch(request.MaxBytes)
 	}
 	r.reserved, r.fetchDue = request.MaxRecords, time.Now().Add(wait)
 	claims := r.claims
 	q.mu.Unlock()
-	if wait <= 0 && request.MaxBytes < wantedBytes {
-		defer q.c.ahead.awaitTurn(ctx)()
-	}
 	d, err := q.c.b.Fetch(ctx, request)
 	q.mu.Lock()
 	r.wake, r.reserved, r.fetchDue = nil, 0, time.Time{}

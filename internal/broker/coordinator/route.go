@@ -159,7 +159,7 @@ func (r *route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Messag
 		case number >= 0:
 			answer, err := r.call(ctx, number, wire.TypeClaimRequest, now)
 			if err == nil && answer.(*quirev1.ClaimResponse).NeededBytes > 0 {
-				r.keepTurn(number)
+				r.tryFirst(number)
 			}
 			if ctx.Err() != nil || err == nil && claimIsDone(answer.(*quirev1.ClaimResponse)) {
 				return answer, err
@@ -207,9 +207,9 @@ func (r *route) choose(asked *[rq.MaxParts]bool, over bool) (number int, changed
 	return number, r.changed
 }
 
-// keepTurn sends the next claim to the given shard again. Otherwise a shard with large records would lose each of its
-// turns to the shard after it, which would get the repeated claim.
-func (r *route) keepTurn(number int) {
+// tryFirst sends the next claim to the given shard again. Otherwise a shard with large records would starve, because
+// round-robin would send each repeated claim to the following shard.
+func (r *route) tryFirst(number int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.next = number

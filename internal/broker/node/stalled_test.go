@@ -10,21 +10,11 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
-// With one of four nodes down, a drain would leave two live copies. It waits and reports why. A fifth node lets it
-// finish although the other node is still down.
-func TestDrainWhileAnotherNodeIsDown(t *testing.T) {
-	t.Parallel()
-	c := &testCluster{t: t, maintenance: 100 * time.Millisecond}
-	c.grow(3)
+// drainWithNodeDown stops n2, and starts to drain n1 once n2 is reported as down.
+func (c *testCluster) drainWithNodeDown(t *testing.T, poll *time.Ticker) {
 	b := c.nodes[0].Broker
-	create(t, b, "t", map[string]string{"segment-bytes": "64KiB"})
-	want := big(10)
-	produceAll(t, b, "t", want)
-	c.grow(1)
+	t.Helper()
 	eventually(t, "the voters are settled", func() bool { return b.InSync(t.Context()) == nil })
-	// A range waits 10 s between two changes of its replicas, and polling at full speed for that long is expensive.
-	poll := time.NewTicker(200 * time.Millisecond)
-	defer poll.Stop()
 	if err := c.nodes[2].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -36,6 +26,23 @@ func TestDrainWhileAnotherNodeIsDown(t *testing.T) {
 	if err := b.DrainNode(t.Context(), "n1", true); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// With one of four nodes down, a drain would leave two live copies. It waits and reports why. A fifth node lets it
+// finish although the other node is still down.
+func TestDrainWhileAnotherNodeIsDown(t *testing.T) {
+	t.Parallel()
+	c := &testCluster{t: t, maintenance: 100 * time.Millisecond}
+	c.grow(3)
+	b := c.nodes[0].Broker
+	create(t, b, "t", map[string]string{"segment-bytes": "64KiB"})
+	want := big(10)
+	produceAll(t, b, "t", want)
+	c.grow(1)
+	// A range waits 10 s between two changes of its replicas, and polling at full speed for that long is expensive.
+	poll := time.NewTicker(200 * time.Millisecond)
+	defer poll.Stop()
+	c.drainWithNodeDown(t, poll)
 	stalled := func(p *quirev1.Problem) bool {
 		return p.Kind == "drain_stalled" && p.Node == "n1" && strings.HasSuffix(p.Cause, "down: n2")
 	}
@@ -61,20 +68,9 @@ func TestDrainKeepsMajorityOfLiveReplicas(t *testing.T) {
 	c.grow(3)
 	b := c.nodes[0].Broker
 	create(t, c.nodes[1].Broker, "t", nil)
-	eventually(t, "the voters are settled", func() bool { return b.InSync(t.Context()) == nil })
-	if err := c.nodes[2].Close(); err != nil {
-		t.Fatal(err)
-	}
 	poll := time.NewTicker(100 * time.Millisecond)
 	defer poll.Stop()
-	eventually(t, "the node is down", func() bool {
-		<-poll.C
-		n, _ := nodeOf(t, b, "n2")
-		return !n.Alive
-	})
-	if err := b.DrainNode(t.Context(), "n1", true); err != nil {
-		t.Fatal(err)
-	}
+	c.drainWithNodeDown(t, poll)
 	eventually(t, "the draining node leads no range", func() bool {
 		<-poll.C
 		n, _ := nodeOf(t, b, "n1")

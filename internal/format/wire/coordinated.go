@@ -1,8 +1,7 @@
 package wire
 
-// IsCoordinatedWrite reports whether requests of this type change the durable state of a topic's groups and queues, apart
-// from their members and leases. If such a request is interrupted, its error must say that the outcome is
-// unknown.
+// IsCoordinatedWrite reports whether requests of this type change the durable state of a group or queue, other than its
+// members and leases. If such a request is interrupted, its error must report an unknown outcome.
 func (t Type) IsCoordinatedWrite() bool {
 	switch t {
 	case TypeSettleRequest, TypeCommitRequest, TypeSettleDeadLettersRequest, TypeSettleDeadByReasonRequest,

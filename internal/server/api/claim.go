@@ -27,7 +27,7 @@ func (q Queues) Claim(
 	}
 	until := time.Now().Add(time.Duration(req.WaitMs) * time.Millisecond)
 	for {
-		// A claim that has waited for memory takes what fits, instead of waiting again for more.
+		// Once memory is reserved, accept the records that fit in it instead of waiting for a larger reservation.
 		req.MaxBytes, req.AcceptFewer = uint32(max(reserved, unreservedClaimBytes)), reserved > 0
 		res, err = coordinate[*quirev1.ClaimResponse](ctx, q.s, wire.TypeClaimRequest, req)
 		if len(res.GetRecords()) > 0 {

@@ -257,13 +257,13 @@ func (q *request) deadLetters() error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(q.Context(), searchTimeout)
-	defer cancel()
 	release, err := q.reserveMemory(maxDeadPageBytes)
 	if err != nil {
 		return err
 	}
 	defer release()
+	ctx, cancel := context.WithTimeout(q.Context(), searchTimeout)
+	defer cancel()
 	req := &quirev1.ListDeadLettersRequest{Topic: q.topic, Queue: q.pathValue("queue"), After: q.query.Get("from"), Limit: uint32(most)}
 	res, err := q.session.Queues().DeadLetters(ctx, req)
 	for err == nil && len(res.Letters) == 0 && res.Next != "" {

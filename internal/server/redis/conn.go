@@ -412,7 +412,7 @@ func (c *conn) reserveReply(k *call) {
 	case c.reserve(n):
 	case k.command != nil && k.command.access == reads && !k.partlySent && k.command.name != "xreadgroup":
 		k.reply.buf = nil
-		k.reply.fail("TRYAGAIN reply memory limit reached across all clients")
+		k.reply.brokerError(errReplyMemory)
 		c.logLimit(errCommandMemory)
 		return
 	default:

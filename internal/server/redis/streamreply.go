@@ -77,7 +77,7 @@ func (r *reply) insertArray(start, n int) {
 // entry writes an entry with its fields, or with null if e is nil. It fails the command if there is no memory for it.
 func (t *streamTxn) entry(id api.RedisID, e *api.RedisEntry) {
 	if t.fault == nil && !t.hasMemoryFor(e) {
-		t.fault = cmp.Or(t.fault, error(errReplyMemory))
+		t.fault = cmp.Or(t.fault, errReplyMemory) // reading the entry may have failed too
 	}
 	if t.fault != nil {
 		// Skip reading more entries, since each read could block until it times out.
