@@ -239,8 +239,10 @@ func TestLoadSkipsRewrittenHistory(t *testing.T) {
 		counting := &countingBroker{testBroker: broker}
 		c, fresh := newServer(t, Config{Service: serviceOf(broker)}), newServer(t, Config{Service: serviceOf(counting)})
 		synctest.Wait() // the clock stands still from here on, so the log is not trimmed
-		c.churn("s", 300)
-		synctest.Wait()
+		for range 300 {
+			c.churn("s", 1)
+			synctest.Wait() // a rewrite runs in the background, and its position decides how much is left to load
+		}
 		fresh.expect("xrange s - +", c.do("xrange s - +"))
 		if counting.records > 100 {
 			t.Errorf("loading 3 entries read %d of about 600 records", counting.records)
