@@ -10,14 +10,15 @@ import (
 	"github.com/quirelog/quire/internal/metadata/planner"
 )
 
-// spreadEvery is how often the leadership of each vnode (catalog shard) is moved to its preferred node, to
-// spread the leaders over the cluster.
-const spreadEvery = 5 * time.Second
+// spreadInterval is how often the leadership of each vnode (catalog shard) is moved to its preferred node. It must not
+// be a multiple of the election timeout: Raft forgets which voters are active once per timeout and a transfer at that
+// moment is skipped, so one coincidence would repeat forever.
+const spreadInterval = 5130 * time.Millisecond
 
 // maintainVnodes gives the vnodes (catalog shards) that this node leads the same Raft members as the root
 // vnode, and spreads their leadership over the voting nodes.
 func (c *Cluster) maintainVnodes() {
-	members, leaders := time.NewTicker(maintainInterval), time.NewTicker(spreadEvery)
+	members, leaders := time.NewTicker(maintainInterval), time.NewTicker(spreadInterval)
 	defer members.Stop()
 	defer leaders.Stop()
 	for {
