@@ -10,20 +10,24 @@ import (
 	"os"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
 
-// testCluster is an in-process cluster whose brokers are connected over loopback.
+// testCluster is an in-process cluster.
 type testCluster struct {
 	t     testing.TB
 	nodes []*member
+	// pipes connects the brokers. If it is nil, they use loopback sockets.
+	pipes *pipeNetwork
 
 	mu    sync.Mutex
 	alone string // address of the partitioned broker, if any
@@ -45,7 +49,11 @@ type link struct {
 // dial returns the dialer for the broker at from. It records connections and enforces the partition.
 func (c *testCluster) dial(from string) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, to string) (net.Conn, error) {
-		nc, err := new(net.Dialer).DialContext(ctx, network, to)
+		dial := new(net.Dialer).DialContext
+		if c.pipes != nil {
+			dial = c.pipes.dial
+		}
+		nc, err := dial(ctx, network, to)
 		if err != nil {
 			return nil, err
 		}
@@ -82,6 +90,19 @@ type member struct {
 	join     string        // address to join; default: the first broker's
 }
 
+// inCluster runs a parallel test with n brokers on a simulated clock, so that no timeout depends on the load of the
+// machine. The clock advances only while all goroutines are blocked.
+func inCluster(t *testing.T, n int, f func(t *testing.T, c *testCluster)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &testCluster{t: t, pipes: newPipeNetwork()}
+		c.grow(n)
+		f(t, c)
+	})
+}
+
+// newTestCluster starts n brokers with real sockets and the real clock. It is for tests with continuous load, which would
+// stop a simulated clock. Other tests use inCluster.
 func newTestCluster(t testing.TB, n int) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t}
@@ -93,7 +114,7 @@ func newTestCluster(t testing.TB, n int) *testCluster {
 func (c *testCluster) grow(n int) {
 	c.t.Helper()
 	for range n {
-		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), peer: "127.0.0.1:0"})
+		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{})})
 		c.start(len(c.nodes) - 1)
 	}
 }
@@ -108,10 +129,7 @@ func (c *testCluster) start(i int) {
 func (c *testCluster) begin(i int) {
 	c.t.Helper()
 	m := c.nodes[i]
-	ln, err := net.Listen("tcp", m.peer)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	ln := c.listen(i)
 	m.peer, m.registry = ln.Addr().String(), prometheus.NewRegistry()
 	cfg := node.Config{
 		Dir: "d", FS: m.fs, MaintenanceInterval: cmp.Or(c.maintenance, 50*time.Millisecond), Registry: m.registry,
@@ -134,11 +152,25 @@ func (c *testCluster) begin(i int) {
 	if c.configure != nil {
 		c.configure(&cfg)
 	}
-	if m.Broker, err = node.Open(cfg); err != nil {
+	b, err := node.Open(cfg)
+	if err != nil {
 		c.t.Fatal(err)
 	}
-	b := m.Broker
+	m.Broker = b
 	c.t.Cleanup(func() { _ = b.Close() })
+}
+
+// listen returns a listener on the previous address of broker i, or on a new one.
+func (c *testCluster) listen(i int) net.Listener {
+	c.t.Helper()
+	if c.pipes != nil {
+		return c.pipes.listen(cmp.Or(c.nodes[i].peer, fmt.Sprint("n", i, peerPort)))
+	}
+	ln, err := net.Listen("tcp", cmp.Or(c.nodes[i].peer, "127.0.0.1:0"))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return ln
 }
 
 func (c *testCluster) joined(i int) {
@@ -151,130 +183,126 @@ func (c *testCluster) joined(i int) {
 }
 
 func TestWritesAreReadableOnAllBrokers(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	create(t, c.nodes[1].Broker, "t", nil)
-	for i := range 30 {
-		if err := produce(c.nodes[i%3].Broker, "t", fmt.Sprint("v", i)); err != nil {
-			t.Fatalf("record %d by broker %d: %v", i, i%3, err)
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		create(t, c.nodes[1].Broker, "t", nil)
+		for i := range 30 {
+			if err := produce(c.nodes[i%3].Broker, "t", fmt.Sprint("v", i)); err != nil {
+				t.Fatalf("record %d by broker %d: %v", i, i%3, err)
+			}
 		}
-	}
-	for _, m := range c.nodes {
-		got, _ := readAll(t, m.Broker, "t", logreader.Start{}, 0)
-		same(t, got, numbers(0, 30))
-	}
+		for _, m := range c.nodes {
+			got, _ := readAll(t, m.Broker, "t", logreader.Start{}, 0)
+			same(t, got, numbers(0, 30))
+		}
+	})
 }
 
 // When the leader stops, another broker takes over with all acknowledged records, and appends resume.
 func TestFailoverKeepsAcknowledgedRecords(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	create(t, c.nodes[0].Broker, "t", nil)
-	produceAll(t, c.nodes[0].Broker, "t", numbers(0, 20))
-	if err := c.nodes[0].Close(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "an append after the leader ended", func() bool { return produce(c.nodes[1].Broker, "t", "v20") == nil })
-	for _, m := range c.nodes[1:] {
-		got, _ := readAll(t, m.Broker, "t", logreader.Start{}, 0)
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		create(t, c.nodes[0].Broker, "t", nil)
+		produceAll(t, c.nodes[0].Broker, "t", numbers(0, 20))
+		if err := c.nodes[0].Close(); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "an append after the leader ended", func() bool { return produce(c.nodes[1].Broker, "t", "v20") == nil })
+		for _, m := range c.nodes[1:] {
+			got, _ := readAll(t, m.Broker, "t", logreader.Start{}, 0)
+			same(t, got, numbers(0, 21))
+		}
+		c.start(0)
+		got, _ := readAll(t, c.nodes[0].Broker, "t", logreader.Start{}, 0)
 		same(t, got, numbers(0, 21))
-	}
-	c.start(0)
-	got, _ := readAll(t, c.nodes[0].Broker, "t", logreader.Start{}, 0)
-	same(t, got, numbers(0, 21))
+	})
 }
 
 func TestAnyBrokerSplitsAndMerges(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	create(t, c.nodes[0].Broker, "t", nil)
-	n := 0
-	more := func() {
-		for range 30 {
-			if err := produce(c.nodes[n%3].Broker, "t", fmt.Sprint("v", n)); err != nil {
-				t.Fatal(err)
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		create(t, c.nodes[0].Broker, "t", nil)
+		n := 0
+		more := func() {
+			for range 30 {
+				if err := produce(c.nodes[n%3].Broker, "t", fmt.Sprint("v", n)); err != nil {
+					t.Fatal(err)
+				}
+				n++
 			}
-			n++
-		}
-	}
-	more()
-	for i, change := range []func(*node.Broker) error{
-		func(b *node.Broker) error { return b.Topics.SplitTopic(t.Context(), "t", nil) },
-		func(b *node.Broker) error { return b.Topics.SplitTopic(t.Context(), "t", nil) },
-		func(b *node.Broker) error { return b.Topics.RestripeTopic(t.Context(), "t") },
-		func(b *node.Broker) error { return b.Topics.MergeTopic(t.Context(), "t") },
-	} {
-		if err := change(c.nodes[(i+1)%3].Broker); err != nil {
-			t.Fatalf("change %d: %v", i, err)
 		}
 		more()
-	}
-	for _, m := range c.nodes {
-		got, _ := readAll(t, m.Broker, "t", logreader.Start{}, 0)
-		if len(got) != n {
-			t.Errorf("%d records, want %d", len(got), n)
+		for i, change := range []func(*node.Broker) error{
+			func(b *node.Broker) error { return b.Topics.SplitTopic(t.Context(), "t", nil) },
+			func(b *node.Broker) error { return b.Topics.SplitTopic(t.Context(), "t", nil) },
+			func(b *node.Broker) error { return b.Topics.RestripeTopic(t.Context(), "t") },
+			func(b *node.Broker) error { return b.Topics.MergeTopic(t.Context(), "t") },
+		} {
+			if err := change(c.nodes[(i+1)%3].Broker); err != nil {
+				t.Fatalf("change %d: %v", i, err)
+			}
+			more()
 		}
-	}
+		for _, m := range c.nodes {
+			got, _ := readAll(t, m.Broker, "t", logreader.Start{}, 0)
+			if len(got) != n {
+				t.Errorf("%d records, want %d", len(got), n)
+			}
+		}
+	})
 }
 
 // With ack=primary, an append is acknowledged once the leader has it on disk, even if no other replica does.
 func TestAckPrimaryNeedsNoFollower(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	create(t, c.nodes[0].Broker, "t", map[string]string{"ack": "primary"})
-	produceAll(t, c.nodes[0].Broker, "t", numbers(0, 10))
-	for _, m := range c.nodes[1:] {
-		m.fs.SetInjector(func(op faultfs.Op) faultfs.Fault {
-			if op.Kind.IsSync() {
-				<-t.Context().Done()
-			}
-			return faultfs.Fault{}
-		})
-	}
-	if err := produce(c.nodes[0].Broker, "t", "v10"); err != nil {
-		t.Error(err)
-	}
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		create(t, c.nodes[0].Broker, "t", map[string]string{"ack": "primary"})
+		produceAll(t, c.nodes[0].Broker, "t", numbers(0, 10))
+		for _, m := range c.nodes[1:] {
+			defer m.fs.HoldSyncs()()
+		}
+		if err := produce(c.nodes[0].Broker, "t", "v10"); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // A power failure of all brokers loses no acknowledged record of a durable topic. A topic without fsync may
 // lose its tail, and readers get a gap with the count.
 func TestClusterSurvivesPowerLoss(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	create(t, c.nodes[0].Broker, "strong", nil)
-	create(t, c.nodes[0].Broker, "weak", map[string]string{"fsync": "never"})
-	produceAll(t, c.nodes[1].Broker, "strong", numbers(0, 20))
-	produceAll(t, c.nodes[1].Broker, "weak", numbers(0, 20)) // written last, because any later sync would make it durable
-	_, end := readAll(t, c.nodes[2].Broker, "weak", logreader.Start{}, 0)
-	var images []*faultfs.FS
-	for _, m := range c.nodes {
-		images = append(images, m.fs.Crash(faultfs.CrashOptions{}))
-	}
-	for i, m := range c.nodes {
-		_ = m.Close()
-		m.fs = images[i]
-	}
-	for i := range c.nodes {
-		c.begin(i)
-	}
-	for i := range c.nodes {
-		c.joined(i)
-	}
-	b := c.nodes[2].Broker
-	got, _ := readAll(t, b, "strong", logreader.Start{}, 0)
-	same(t, got, numbers(0, 20))
-	kept, _ := readAll(t, b, "weak", logreader.Start{}, 0)
-	same(t, kept, numbers(0, len(kept)))
-	if len(kept) == 20 {
-		t.Fatal("power loss dropped no records, so the test is vacuous")
-	}
-	produceAll(t, b, "weak", []string{"new"})
-	d, err := b.Fetch(t.Context(), logreader.FetchRequest{Topic: "weak", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: end}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if d.Gap == nil || d.Gap.Reason != logreader.GapLost || d.Gap.Records != uint64(20-len(kept)) {
-		t.Errorf("gap %+v, want %d lost", d.Gap, 20-len(kept))
-	}
-	same(t, values(t, d), []string{"new"})
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		create(t, c.nodes[0].Broker, "strong", nil)
+		create(t, c.nodes[0].Broker, "weak", map[string]string{"fsync": "never"})
+		produceAll(t, c.nodes[1].Broker, "strong", numbers(0, 20))
+		tasks.Pause(t.Context(), 5*time.Second)                  // the nodes finish joining, which syncs their disks
+		produceAll(t, c.nodes[1].Broker, "weak", numbers(0, 20)) // written last, because any later sync would make it durable
+		_, end := readAll(t, c.nodes[2].Broker, "weak", logreader.Start{}, 0)
+		var images []*faultfs.FS
+		for _, m := range c.nodes {
+			images = append(images, m.fs.Crash(faultfs.CrashOptions{}))
+		}
+		for i, m := range c.nodes {
+			_ = m.Close()
+			m.fs = images[i]
+		}
+		for i := range c.nodes {
+			c.begin(i)
+		}
+		for i := range c.nodes {
+			c.joined(i)
+		}
+		b := c.nodes[2].Broker
+		got, _ := readAll(t, b, "strong", logreader.Start{}, 0)
+		same(t, got, numbers(0, 20))
+		kept, _ := readAll(t, b, "weak", logreader.Start{}, 0)
+		same(t, kept, numbers(0, len(kept)))
+		if len(kept) == 20 {
+			t.Fatal("power loss dropped no records, so the test is vacuous")
+		}
+		produceAll(t, b, "weak", []string{"new"})
+		d, err := b.Fetch(t.Context(), logreader.FetchRequest{Topic: "weak", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: end}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if d.Gap == nil || d.Gap.Reason != logreader.GapLost || d.Gap.Records != uint64(20-len(kept)) {
+			t.Errorf("gap %+v, want %d lost", d.Gap, 20-len(kept))
+		}
+		same(t, values(t, d), []string{"new"})
+	})
 }

@@ -325,19 +325,19 @@ func TestManualCompactionKeepsLiveData(t *testing.T) {
 // A manual compaction succeeds even if the broker's catalog does not yet show the segment that it has just
 // sealed.
 func TestManualCompactionToleratesStaleCatalog(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	for i := range 10 {
-		name := fmt.Sprint("c", i)
-		createSmall(t, c.nodes[0].Broker, name, catalog.Cache)
-		for range 3 {
-			put(t, c.nodes[0].Broker, name, "k", "v")
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		for i := range 10 {
+			name := fmt.Sprint("c", i)
+			createSmall(t, c.nodes[0].Broker, name, catalog.Cache)
+			for range 3 {
+				put(t, c.nodes[0].Broker, name, "k", "v")
+			}
+			if err := c.nodes[i%3].Topics.CompactTopic(t.Context(), name); err != nil {
+				t.Fatal(err)
+			}
+			eventually(t, name+" compacted", func() bool { return describe(t, c.nodes[0].Broker, name).Start > 0 })
 		}
-		if err := c.nodes[i%3].Topics.CompactTopic(t.Context(), name); err != nil {
-			t.Fatal(err)
-		}
-		eventually(t, name+" compacted", func() bool { return describe(t, c.nodes[0].Broker, name).Start > 0 })
-	}
+	})
 }
 
 // An uncommitted put that overwrites a record being compacted does not abort the compaction.
@@ -370,40 +370,47 @@ func TestCompactionWaitsForInFlightPuts(t *testing.T) {
 
 // Compaction works in a cluster, across a split and a failover.
 func TestReplicatedCacheStaysSmall(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	createSmall(t, c.nodes[0].Broker, "c", catalog.Cache)
-	all := fill(t, c.nodes[0].Broker, "c", 50)
-	if err := c.nodes[1].Topics.SplitTopic(t.Context(), "c", nil); err != nil {
-		t.Fatal(err)
-	}
-	for i := range 1200 {
-		key := fmt.Sprint("k", i%7)
-		all[key] = fmt.Sprint(i, all["k20"])
-		put(t, c.nodes[i%3].Broker, "c", key, all[key])
-		// A stale read may return an old value, but must not miss the key.
-		got, err := c.nodes[(i+1)%3].Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k30"), By: topics.Stale})
-		if err != nil || string(got.Value) != all["k30"] {
-			t.Fatalf("k30 is %.20s at another broker: %v", got.Value, err)
-		}
-	}
-	eventually(t, "a log of few live bytes on every store", func() bool {
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		createSmall(t, c.nodes[0].Broker, "c", catalog.Cache)
+		all := fill(t, c.nodes[0].Broker, "c", 50)
+		stale := kv.KeyRead{Topic: "c", Key: []byte("k30"), By: topics.Stale}
 		for _, n := range c.nodes {
-			if bytesOf(t, n.Broker, "c") > 400<<10 {
-				return false
+			eventually(t, "the follower has caught up", func() bool {
+				got, err := n.Keys.ReadKey(t.Context(), stale)
+				return err == nil && got.Found
+			})
+		}
+		if err := c.nodes[1].Topics.SplitTopic(t.Context(), "c", nil); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 1200 {
+			key := fmt.Sprint("k", i%7)
+			all[key] = fmt.Sprint(i, all["k20"])
+			put(t, c.nodes[i%3].Broker, "c", key, all[key])
+			// A stale read may return an old value, but must not miss the key.
+			got, err := c.nodes[(i+1)%3].Keys.ReadKey(t.Context(), stale)
+			if err != nil || string(got.Value) != all["k30"] {
+				t.Fatalf("k30 is %.20s at another broker: %v", got.Value, err)
 			}
 		}
-		return true
+		eventually(t, "a log of few live bytes on every store", func() bool {
+			for _, n := range c.nodes {
+				if bytesOf(t, n.Broker, "c") > 400<<10 {
+					return false
+				}
+			}
+			return true
+		})
+		checkAll(t, c.nodes[1].Broker, "c", "after compaction", all)
+		if err := c.nodes[0].Close(); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "a value after its leader ended", func() bool {
+			v, err := c.nodes[1].Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k20")})
+			return err == nil && v.Found
+		})
+		checkAll(t, c.nodes[2].Broker, "c", "after a failover", all)
 	})
-	checkAll(t, c.nodes[1].Broker, "c", "after compaction", all)
-	if err := c.nodes[0].Close(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "a value after its leader ended", func() bool {
-		v, err := c.nodes[1].Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k20")})
-		return err == nil && v.Found
-	})
-	checkAll(t, c.nodes[2].Broker, "c", "after a failover", all)
 }
 
 // During compactions, splits and merges, gets return the newest value and a stream reader sees each key's

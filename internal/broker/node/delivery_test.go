@@ -52,63 +52,63 @@ func deliverUntilDone(t *testing.T, b *node.Broker, d *outbox.Delivery) (receipt
 }
 
 func TestDeliveriesApplyOnceThroughEveryNode(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	b, ctx := c.nodes[0].Broker, t.Context()
-	create(t, b, "events", nil)
-	createKeyed(t, b, "stock", catalog.Cache)
-	createKeyed(t, b, "sold", catalog.Counter)
-	var appends, adds []outbox.Effect
-	for i, value := range numbers(0, 20) {
-		appends = append(appends, outbox.Effect{Kind: outbox.Append, Value: []byte(value)})
-		adds = append(adds, outbox.Effect{Kind: outbox.Add, Key: fmt.Append(nil, i%10), Delta: 1})
-	}
-	claim := boundDelivery(t, b, "stock", 1, outbox.Effect{Kind: outbox.Put, Key: []byte("tea"), Value: []byte("6"), IfAbsent: true})
-	all := []*outbox.Delivery{claim, boundDelivery(t, b, "events", 2, appends...), boundDelivery(t, b, "sold", 2, adds...)}
-	deliverAll := func(nodes []*member) {
-		t.Helper()
-		for _, m := range nodes {
-			for _, d := range all {
-				if receipt, deleted := deliverUntilDone(t, m.Broker, d); deleted || d == claim && len(receipt.Held) != 1 {
-					t.Fatalf("delivery to %s: receipt %+v, deleted %v", d.Topic.Name, receipt, deleted)
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		b, ctx := c.nodes[0].Broker, t.Context()
+		create(t, b, "events", nil)
+		createKeyed(t, b, "stock", catalog.Cache)
+		createKeyed(t, b, "sold", catalog.Counter)
+		var appends, adds []outbox.Effect
+		for i, value := range numbers(0, 20) {
+			appends = append(appends, outbox.Effect{Kind: outbox.Append, Value: []byte(value)})
+			adds = append(adds, outbox.Effect{Kind: outbox.Add, Key: fmt.Append(nil, i%10), Delta: 1})
+		}
+		claim := boundDelivery(t, b, "stock", 1, outbox.Effect{Kind: outbox.Put, Key: []byte("tea"), Value: []byte("6"), IfAbsent: true})
+		all := []*outbox.Delivery{claim, boundDelivery(t, b, "events", 2, appends...), boundDelivery(t, b, "sold", 2, adds...)}
+		deliverAll := func(nodes []*member) {
+			t.Helper()
+			for _, m := range nodes {
+				for _, d := range all {
+					if receipt, deleted := deliverUntilDone(t, m.Broker, d); deleted || d == claim && len(receipt.Held) != 1 {
+						t.Fatalf("delivery to %s: receipt %+v, deleted %v", d.Topic.Name, receipt, deleted)
+					}
 				}
 			}
 		}
-	}
-	for _, change := range []func(topic string) error{
-		func(topic string) error { return b.Topics.SplitTopic(ctx, topic, nil) },
-		func(topic string) error { return b.Topics.MergeTopic(ctx, topic) },
-	} {
+		for _, change := range []func(topic string) error{
+			func(topic string) error { return b.Topics.SplitTopic(ctx, topic, nil) },
+			func(topic string) error { return b.Topics.MergeTopic(ctx, topic) },
+		} {
+			deliverAll(c.nodes)
+			for _, d := range all[:3] {
+				if err := change(d.Topic.Name); err != nil {
+					t.Fatal(err)
+				}
+			}
+			all = append(all, boundDelivery(t, b, "sold", ident.Offset(len(all)), slices.Clone(adds)...))
+		}
 		deliverAll(c.nodes)
-		for _, d := range all[:3] {
-			if err := change(d.Topic.Name); err != nil {
+		for _, topic := range []string{"stock", "sold"} {
+			if err := b.Topics.CompactTopic(ctx, topic); err != nil {
 				t.Fatal(err)
 			}
 		}
-		all = append(all, boundDelivery(t, b, "sold", ident.Offset(len(all)), slices.Clone(adds)...))
-	}
-	deliverAll(c.nodes)
-	for _, topic := range []string{"stock", "sold"} {
-		if err := b.Topics.CompactTopic(ctx, topic); err != nil {
+		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := b.Close(); err != nil {
-		t.Fatal(err)
-	}
-	deliverAll(c.nodes[1:])
+		deliverAll(c.nodes[1:])
 
-	b = c.nodes[1].Broker
-	got, _ := readAll(t, b, "events", logreader.Start{}, 100)
-	same(t, got, numbers(0, 20))
-	for _, e := range adds[:10] {
-		if v, err := b.Keys.ReadKey(ctx, kv.KeyRead{Topic: "sold", Key: e.Key, Sum: true}); err != nil || v.Sum != 6 {
-			t.Errorf("counter %s = %d, %v, want 6", e.Key, v.Sum, err)
+		b = c.nodes[1].Broker
+		got, _ := readAll(t, b, "events", logreader.Start{}, 100)
+		same(t, got, numbers(0, 20))
+		for _, e := range adds[:10] {
+			if v, err := b.Keys.ReadKey(ctx, kv.KeyRead{Topic: "sold", Key: e.Key, Sum: true}); err != nil || v.Sum != 6 {
+				t.Errorf("counter %s = %d, %v, want 6", e.Key, v.Sum, err)
+			}
 		}
-	}
-	if got := value(t, b, "stock", "tea"); got != "6" {
-		t.Errorf("value = %q, want 6", got)
-	}
+		if got := value(t, b, "stock", "tea"); got != "6" {
+			t.Errorf("value = %q, want 6", got)
+		}
+	})
 }
 
 func TestEffectsAreDroppedOnlyForDeletedTopic(t *testing.T) {

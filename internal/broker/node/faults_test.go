@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -24,15 +25,12 @@ import (
 // eventually polls until f returns true, and fails the test after 20 s.
 func eventually(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	deadline := time.After(20 * time.Second)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !f() {
-		select {
-		case <-deadline:
+	for began := time.Now(); !f(); {
+		waited := time.Since(began)
+		if waited > 20*time.Second {
 			t.Fatalf("%s: timed out after 20s", what)
-		case <-tick.C:
 		}
+		tasks.Pause(context.Background(), max(5*time.Millisecond, waited/30))
 	}
 }
 

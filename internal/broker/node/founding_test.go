@@ -3,11 +3,9 @@ package node_test
 import (
 	"context"
 	"log/slog"
-	"net"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,6 +19,7 @@ import (
 
 // site is a set of nodes on an in-memory network. A node's name is also its host name.
 type site struct {
+	*pipeNetwork
 	t *testing.T
 	// join, foundWith and secure configure the nodes that start from now on.
 	join      []string
@@ -30,9 +29,8 @@ type site struct {
 	disks   map[string]vfs.FS
 	brokers map[string]*node.Broker
 
-	mu        sync.Mutex
-	listeners map[string]*pipeListener
-	log       strings.Builder
+	logMu sync.Mutex
+	log   strings.Builder
 }
 
 const peerPort = ":4601"
@@ -47,7 +45,7 @@ func peers(names ...string) (addrs []string) {
 
 func inSite(t *testing.T, f func(t *testing.T, s *site)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{t: t, disks: map[string]vfs.FS{}, brokers: map[string]*node.Broker{}, listeners: map[string]*pipeListener{}}
+		s := &site{t: t, disks: map[string]vfs.FS{}, brokers: map[string]*node.Broker{}, pipeNetwork: newPipeNetwork()}
 		t.Cleanup(func() {
 			if t.Failed() {
 				t.Log(s.log.String())
@@ -57,58 +55,17 @@ func inSite(t *testing.T, f func(t *testing.T, s *site)) {
 	})
 }
 
-type pipeListener struct {
-	addr   string
-	conns  chan net.Conn
-	closed chan struct{}
-	once   sync.Once
-}
-
-func (l *pipeListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.conns:
-		return c, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *pipeListener) Close() error {
-	l.once.Do(func() { close(l.closed) })
-	return nil
-}
-
-func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: l.addr} }
-
-func (s *site) dial(ctx context.Context, _, addr string) (net.Conn, error) {
-	s.mu.Lock()
-	l := s.listeners[addr]
-	s.mu.Unlock()
-	if l == nil {
-		return nil, syscall.ECONNREFUSED
-	}
-	near, far := net.Pipe()
-	select {
-	case l.conns <- far:
-		return near, nil
-	case <-l.closed:
-		return nil, syscall.ECONNREFUSED
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
-
 // Write collects the logs of all nodes.
 func (s *site) Write(b []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.logMu.Lock()
+	defer s.logMu.Unlock()
 	return s.log.Write(b)
 }
 
 // logged counts the log lines that contain all the texts.
 func (s *site) logged(texts ...string) (n int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.logMu.Lock()
+	defer s.logMu.Unlock()
 	for line := range strings.Lines(s.log.String()) {
 		if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(line, text) }) {
 			n++
@@ -124,10 +81,7 @@ func (s *site) start(names ...string) {
 }
 
 func (s *site) startWith(name string, change func(*node.ClusterConfig)) {
-	l := &pipeListener{addr: name + peerPort, conns: make(chan net.Conn), closed: make(chan struct{})}
-	s.mu.Lock()
-	s.listeners[l.addr] = l
-	s.mu.Unlock()
+	l := s.listen(name + peerPort)
 	if s.disks[name] == nil {
 		s.disks[name] = vfs.NewMem()
 	}
@@ -301,9 +255,7 @@ func TestSingleJoinAddressFoundsOnlyIfOwn(t *testing.T) {
 	inSite(t, func(_ *testing.T, s *site) {
 		s.join = peers("n1")
 		s.startWith("n1", func(c *node.ClusterConfig) { c.Join = peers("balancer") })
-		s.mu.Lock()
-		s.listeners["balancer"+peerPort] = s.listeners["n1"+peerPort]
-		s.mu.Unlock()
+		s.alias("balancer"+peerPort, "n1"+peerPort)
 		s.waiting("n1")
 		s.stop("n1")
 		s.start("n1", "n2")

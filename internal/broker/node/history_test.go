@@ -106,48 +106,48 @@ func TestConditionalAppend(t *testing.T) {
 // Of several concurrent appends with the same expected version, exactly one succeeds, whichever brokers receive
 // them.
 func TestConcurrentConditionalAppendsHaveOneWinner(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	create(t, c.nodes[0].Broker, "log", map[string]string{"key-index": "true"})
-	version, err := appendIf(c.nodes[1].Broker, "log", leader.Condition{IfAbsent: true}, keyed("k", "0"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := []string{"0"}
-	for i := 1; i <= 20; i++ {
-		type result struct {
-			leader.Result
-			err error
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		create(t, c.nodes[0].Broker, "log", map[string]string{"key-index": "true"})
+		version, err := appendIf(c.nodes[1].Broker, "log", leader.Condition{IfAbsent: true}, keyed("k", "0"))
+		if err != nil {
+			t.Fatal(err)
 		}
-		answers := make(chan result, 3)
-		for _, n := range c.nodes {
-			n.Topics.Produce(topics.ProduceRequest{Topic: "log", Batch: keyed("k", fmt.Sprint(i)), If: leader.Condition{IfVersion: version}},
-				func(r leader.Result, err error) { answers <- result{r, err} })
-		}
-		first := 0
-		for range c.nodes {
-			switch r := <-answers; {
-			case r.err == nil:
-				version = r.Version.String()
-				first++
-			case status.CodeOf(r.err) != status.ConditionFailed:
-				t.Fatal(r.err)
+		want := []string{"0"}
+		for i := 1; i <= 20; i++ {
+			type result struct {
+				leader.Result
+				err error
 			}
+			answers := make(chan result, 3)
+			for _, n := range c.nodes {
+				n.Topics.Produce(topics.ProduceRequest{Topic: "log", Batch: keyed("k", fmt.Sprint(i)), If: leader.Condition{IfVersion: version}},
+					func(r leader.Result, err error) { answers <- result{r, err} })
+			}
+			first := 0
+			for range c.nodes {
+				switch r := <-answers; {
+				case r.err == nil:
+					version = r.Version.String()
+					first++
+				case status.CodeOf(r.err) != status.ConditionFailed:
+					t.Fatal(r.err)
+				}
+			}
+			if first != 1 {
+				t.Fatalf("%d writers won the first append, want 1", first)
+			}
+			want = append(want, fmt.Sprint(i))
 		}
-		if first != 1 {
-			t.Fatalf("%d writers won the first append, want 1", first)
+		for _, n := range c.nodes {
+			same(t, historyOf(t, n.Broker, "log", "k"), want)
 		}
-		want = append(want, fmt.Sprint(i))
-	}
-	for _, n := range c.nodes {
-		same(t, historyOf(t, n.Broker, "log", "k"), want)
-	}
-	if err := c.nodes[0].Close(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "an append after the leader ended", func() bool {
-		_, err := appendIf(c.nodes[1].Broker, "log", leader.Condition{IfVersion: version}, keyed("k", "last"))
-		return err == nil
+		if err := c.nodes[0].Close(); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "an append after the leader ended", func() bool {
+			_, err := appendIf(c.nodes[1].Broker, "log", leader.Condition{IfVersion: version}, keyed("k", "last"))
+			return err == nil
+		})
 	})
 }
 

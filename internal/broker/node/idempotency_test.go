@@ -111,53 +111,53 @@ func TestRetriedPutAndDeleteDoNotUndoLaterWrites(t *testing.T) {
 }
 
 func TestMessageIDSurvivesFailover(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	createKeyed(t, c.nodes[0].Broker, "n", catalog.Counter)
-	addOnce(t, c.nodes[1].Broker, "k", "a")
-	addOnce(t, c.nodes[2].Broker, "k", "b")
-	if err := c.nodes[0].Close(); err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range c.nodes[1:] {
-		if res := addOnce(t, m.Broker, "k", "a"); !res.Repeated || res.Sum != 5 {
-			t.Errorf("the retry returns %+v", res)
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		createKeyed(t, c.nodes[0].Broker, "n", catalog.Counter)
+		addOnce(t, c.nodes[1].Broker, "k", "a")
+		addOnce(t, c.nodes[2].Broker, "k", "b")
+		if err := c.nodes[0].Close(); err != nil {
+			t.Fatal(err)
 		}
-	}
+		for _, m := range c.nodes[1:] {
+			if res := addOnce(t, m.Broker, "k", "a"); !res.Repeated || res.Sum != 5 {
+				t.Errorf("the retry returns %+v", res)
+			}
+		}
+	})
 }
 
 func TestNewSessionFencesEveryRange(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	create(t, c.nodes[0].Broker, "t", nil)
-	for range 2 {
-		if err := c.nodes[0].Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		create(t, c.nodes[0].Broker, "t", nil)
+		for range 2 {
+			if err := c.nodes[0].Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var old batch.Producer
+		for i := range 2 {
+			id, session, err := c.nodes[1].Topics.OpenProducer("t", "billing")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if i == 0 {
+				old = batch.Producer{ID: id, Session: session, KeyRange: keyspace.Full()}
+			}
+		}
+		if err := c.nodes[0].Close(); err != nil { // the next leaders read the fences from the log
 			t.Fatal(err)
 		}
-	}
-	var old batch.Producer
-	for i := range 2 {
-		id, session, err := c.nodes[1].Topics.OpenProducer("t", "billing")
-		if err != nil {
-			t.Fatal(err)
+		for k := range 20 {
+			var got produceResult
+			eventually(t, "an outcome", func() bool {
+				got = <-produceAsync(c.nodes[2].Broker, "t", sequences(old, 1, 1, fmt.Sprint("key", k)))
+				return got.err == nil || !status.Lookup(status.CodeOf(got.err)).Retryable
+			})
+			if status.CodeOf(got.err) != status.ProducerFenced {
+				t.Fatalf("key %d of the old session: %v", k, got)
+			}
 		}
-		if i == 0 {
-			old = batch.Producer{ID: id, Session: session, KeyRange: keyspace.Full()}
-		}
-	}
-	if err := c.nodes[0].Close(); err != nil { // the next leaders read the fences from the log
-		t.Fatal(err)
-	}
-	for k := range 20 {
-		var got produceResult
-		eventually(t, "an outcome", func() bool {
-			got = <-produceAsync(c.nodes[2].Broker, "t", sequences(old, 1, 1, fmt.Sprint("key", k)))
-			return got.err == nil || !status.Lookup(status.CodeOf(got.err)).Retryable
-		})
-		if status.CodeOf(got.err) != status.ProducerFenced {
-			t.Fatalf("key %d of the old session: %v", k, got)
-		}
-	}
+	})
 }
 
 func TestLongUploadIsRememberedByRangesThatItLeft(t *testing.T) {

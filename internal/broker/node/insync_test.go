@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"testing"
 	"time"
 
@@ -37,13 +36,9 @@ func (s *site) awaitInSync(name string) node.ClusterStatus {
 
 // startAt starts a node at a peer address that no join list has.
 func (s *site) startAt(name, host string) {
-	l := &pipeListener{addr: host + peerPort, conns: make(chan net.Conn), closed: make(chan struct{})}
 	s.startWith(name, func(c *node.ClusterConfig) {
 		_ = c.Listener.Close()
-		c.Listener, c.Peer = l, l.addr
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.listeners[l.addr] = l
+		c.Listener, c.Peer = s.listen(host+peerPort), host+peerPort
 	})
 }
 

@@ -187,26 +187,26 @@ func TestScanReturnsKeysInOrder(t *testing.T) {
 }
 
 func TestCachesAndCountersWorkInCluster(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	createKeyed(t, c.nodes[0].Broker, "c", catalog.Cache)
-	createKeyed(t, c.nodes[1].Broker, "n", catalog.Counter)
-	for i := range 30 {
-		b := c.nodes[i%3].Broker
-		put(t, b, "c", "k", fmt.Sprint(i))
-		if got := value(t, c.nodes[(i+1)%3].Broker, "c", "k"); got != fmt.Sprint(i) {
-			t.Fatalf("read %s after writing %d", got, i)
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		createKeyed(t, c.nodes[0].Broker, "c", catalog.Cache)
+		createKeyed(t, c.nodes[1].Broker, "n", catalog.Counter)
+		for i := range 30 {
+			b := c.nodes[i%3].Broker
+			put(t, b, "c", "k", fmt.Sprint(i))
+			if got := value(t, c.nodes[(i+1)%3].Broker, "c", "k"); got != fmt.Sprint(i) {
+				t.Fatalf("read %s after writing %d", got, i)
+			}
+			if r, err := write(b, leader.KeyWrite{Topic: "n", Key: []byte("k"), Change: leader.KeyAdd, Delta: 1}); err != nil || r.Sum != int64(i)+1 {
+				t.Fatalf("sum = %d after add %d: %v", r.Sum, i, err)
+			}
 		}
-		if r, err := write(b, leader.KeyWrite{Topic: "n", Key: []byte("k"), Change: leader.KeyAdd, Delta: 1}); err != nil || r.Sum != int64(i)+1 {
-			t.Fatalf("sum = %d after add %d: %v", r.Sum, i, err)
+		if err := c.nodes[0].Close(); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if err := c.nodes[0].Close(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "a value after its leader ended", func() bool {
-		v, err := c.nodes[1].Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")})
-		return err == nil && string(v.Value) == "29"
+		eventually(t, "a value after its leader ended", func() bool {
+			v, err := c.nodes[1].Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k")})
+			return err == nil && string(v.Value) == "29"
+		})
 	})
 }
 
@@ -237,24 +237,24 @@ func TestTopicsReadByKeyWantSmallBatches(t *testing.T) {
 // A leader without a quorum may have been replaced, so it must not report a failed condition from its possibly
 // stale index.
 func TestConditionFailureRequiresQuorum(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	b := c.nodes[0].Broker
-	createKeyed(t, b, "c", catalog.Cache)
-	put(t, b, "c", "k", "v")
-	absent := func() status.Code {
-		_, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("w"), IfAbsent: true})
-		return status.CodeOf(err)
-	}
-	if got := absent(); got != status.ConditionFailed {
-		t.Fatalf("IfAbsent put of an existing key = %s, want condition_failed", got)
-	}
-	for _, m := range c.nodes[1:] {
-		if err := m.Close(); err != nil {
-			t.Fatal(err)
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		b := c.nodes[0].Broker
+		createKeyed(t, b, "c", catalog.Cache)
+		put(t, b, "c", "k", "v")
+		absent := func() status.Code {
+			_, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("w"), IfAbsent: true})
+			return status.CodeOf(err)
 		}
-	}
-	eventually(t, "a refusal without a quorum", func() bool { return absent() != status.ConditionFailed })
+		if got := absent(); got != status.ConditionFailed {
+			t.Fatalf("IfAbsent put of an existing key = %s, want condition_failed", got)
+		}
+		for _, m := range c.nodes[1:] {
+			if err := m.Close(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		eventually(t, "a refusal without a quorum", func() bool { return absent() != status.ConditionFailed })
+	})
 }
 
 // Retention is rejected for counters, because it would drop old deltas from the sums.

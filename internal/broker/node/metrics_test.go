@@ -55,39 +55,39 @@ func awaitMetrics(t *testing.T, b *node.Broker, want map[string]float64) {
 }
 
 func TestMetricsShowDeadNodesAndLostQuorum(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	survivor := c.nodes[0].Broker
-	eventually(t, "three voters", func() bool {
-		s, err := survivor.ClusterStatus(t.Context())
-		return err == nil && len(s.Vnodes[0].Voters) == 3
-	})
-	create(t, survivor, "t", nil)
-	appended := 0.0
-	for _, m := range c.nodes {
-		produceAll(t, m.Broker, "t", []string{"v"})
-	}
-	for _, m := range c.nodes {
-		appended += scrape(t, m.Broker)["quire_topic_appended_records_total t"]
-	}
-	if appended != 3 {
-		t.Errorf("the brokers count %v appended records, want 3: a forwarded append must count once", appended)
-	}
-	readAll(t, survivor, "t", logreader.Start{}, 0)
-	awaitMetrics(t, survivor, map[string]float64{
-		"quire_nodes": 3, "quire_nodes_alive": 3, "quire_control_plane_has_leader": 1, "quire_vnodes_leaderless": 0,
-		"quire_ranges": 1, "quire_ranges_under_replicated": 0, "quire_topic_fetched_records_total t": 3,
-	})
-
-	for _, want := range []map[string]float64{
-		{"quire_nodes_alive": 2, "quire_node_alive n2": 0, "quire_control_plane_has_leader": 1, "quire_ranges_under_replicated": 1, "quire_ranges_leaderless": 0},
-		{"quire_nodes_alive": 1, "quire_node_alive n0": 1, "quire_control_plane_has_leader": 0, "quire_ranges_blocked": 1, "quire_ranges_leaderless": 1},
-	} {
-		if err := c.nodes[int(want["quire_nodes_alive"])].Close(); err != nil {
-			t.Fatal(err)
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		survivor := c.nodes[0].Broker
+		eventually(t, "three voters", func() bool {
+			s, err := survivor.ClusterStatus(t.Context())
+			return err == nil && len(s.Vnodes[0].Voters) == 3
+		})
+		create(t, survivor, "t", nil)
+		appended := 0.0
+		for _, m := range c.nodes {
+			produceAll(t, m.Broker, "t", []string{"v"})
 		}
-		awaitMetrics(t, survivor, want)
-	}
+		for _, m := range c.nodes {
+			appended += scrape(t, m.Broker)["quire_topic_appended_records_total t"]
+		}
+		if appended != 3 {
+			t.Errorf("the brokers count %v appended records, want 3: a forwarded append must count once", appended)
+		}
+		readAll(t, survivor, "t", logreader.Start{}, 0)
+		awaitMetrics(t, survivor, map[string]float64{
+			"quire_nodes": 3, "quire_nodes_alive": 3, "quire_control_plane_has_leader": 1, "quire_vnodes_leaderless": 0,
+			"quire_ranges": 1, "quire_ranges_under_replicated": 0, "quire_topic_fetched_records_total t": 3,
+		})
+
+		for _, want := range []map[string]float64{
+			{"quire_nodes_alive": 2, "quire_node_alive n2": 0, "quire_control_plane_has_leader": 1, "quire_ranges_under_replicated": 1, "quire_ranges_leaderless": 0},
+			{"quire_nodes_alive": 1, "quire_node_alive n0": 1, "quire_control_plane_has_leader": 0, "quire_ranges_blocked": 1, "quire_ranges_leaderless": 1},
+		} {
+			if err := c.nodes[int(want["quire_nodes_alive"])].Close(); err != nil {
+				t.Fatal(err)
+			}
+			awaitMetrics(t, survivor, want)
+		}
+	})
 }
 
 func TestSingleBrokerReportsHealthAndTenantStorage(t *testing.T) {

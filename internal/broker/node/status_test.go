@@ -11,74 +11,74 @@ import (
 // The status reports under-replicated topics as the cluster grows and loses nodes, even without a control plane
 // leader.
 func TestStatusReportsUnderReplication(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 1)
-	create(t, c.nodes[0].Broker, "t", nil)
-	status := func(i int) node.ClusterStatus {
-		s, err := c.nodes[i].ClusterStatus(t.Context())
-		if err != nil {
+	inCluster(t, 1, func(t *testing.T, c *testCluster) {
+		create(t, c.nodes[0].Broker, "t", nil)
+		status := func(i int) node.ClusterStatus {
+			s, err := c.nodes[i].ClusterStatus(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			return s
+		}
+		if s := status(0); len(s.Nodes) != 1 || !s.Led || s.UnhealthyTopics != 0 || s.Topics != 1 || s.Nodes[0].Role != node.RoleLeader {
+			t.Errorf("one node: %+v", s)
+		}
+		c.add(2)
+		eventually(t, "three voters, and three replicas of a topic that had one", func() bool {
+			s := status(2)
+			voters := 0
+			for _, n := range s.Nodes {
+				if n.Alive && n.Role >= node.RoleVoter {
+					voters++
+				}
+			}
+			return voters == 3 && s.UnhealthyTopics == 0
+		})
+		create(t, c.nodes[1].Broker, "u", nil)
+		if err := c.nodes[2].Close(); err != nil {
 			t.Fatal(err)
 		}
-		return s
-	}
-	if s := status(0); len(s.Nodes) != 1 || !s.Led || s.UnhealthyTopics != 0 || s.Topics != 1 || s.Nodes[0].Role != node.RoleLeader {
-		t.Errorf("one node: %+v", s)
-	}
-	c.add(2)
-	eventually(t, "three voters, and three replicas of a topic that had one", func() bool {
-		s := status(2)
-		voters := 0
-		for _, n := range s.Nodes {
-			if n.Alive && n.Role >= node.RoleVoter {
-				voters++
-			}
+		eventually(t, "a dead node", func() bool {
+			s := status(1)
+			return s.Led && len(s.Nodes) == 3 && !s.Nodes[2].Alive && s.UnhealthyTopics == 2 &&
+				s.Unhealthy[0] == node.TopicHealth{Topic: "t", Ranges: 1, UnderReplicated: 1, Copies: 2, Wanted: 3} && s.Unhealthy[1].Topic == "u"
+		})
+		if err := c.nodes[1].Close(); err != nil {
+			t.Fatal(err)
 		}
-		return voters == 3 && s.UnhealthyTopics == 0
-	})
-	create(t, c.nodes[1].Broker, "u", nil)
-	if err := c.nodes[2].Close(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "a dead node", func() bool {
-		s := status(1)
-		return s.Led && len(s.Nodes) == 3 && !s.Nodes[2].Alive && s.UnhealthyTopics == 2 &&
-			s.Unhealthy[0] == node.TopicHealth{Topic: "t", Ranges: 1, UnderReplicated: 1, Copies: 2, Wanted: 3} && s.Unhealthy[1].Topic == "u"
-	})
-	if err := c.nodes[1].Close(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "no leader", func() bool {
-		s := status(0)
-		return !s.Led && s.Nodes[0].Alive && !s.Nodes[1].Alive && s.UnhealthyTopics == 2 && s.Unhealthy[0].Blocked == 1
+		eventually(t, "no leader", func() bool {
+			s := status(0)
+			return !s.Led && s.Nodes[0].Alive && !s.Nodes[1].Alive && s.UnhealthyTopics == 2 && s.Unhealthy[0].Blocked == 1
+		})
 	})
 }
 
 func TestLivenessReportsPartitionedNode(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	eventually(t, "three voters", func() bool {
-		s, err := c.nodes[0].ClusterStatus(t.Context())
-		return err == nil && len(s.Vnodes[0].Voters) == 3
-	})
-	c.partition(c.nodes[2])
-	want := map[string]bool{"127.0.0.1:1": true, "127.0.0.1:2": true, "127.0.0.1:3": false}
-	eventually(t, "one dead node", func() bool {
-		m, alive := c.nodes[1].Liveness(t.Context()), map[string]bool{}
-		for _, n := range m.Nodes {
-			alive[n.Listen] = n.Alive
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		eventually(t, "three voters", func() bool {
+			s, err := c.nodes[0].ClusterStatus(t.Context())
+			return err == nil && len(s.Vnodes[0].Voters) == 3
+		})
+		c.partition(c.nodes[2])
+		want := map[string]bool{"127.0.0.1:1": true, "127.0.0.1:2": true, "127.0.0.1:3": false}
+		eventually(t, "one dead node", func() bool {
+			m, alive := c.nodes[1].Liveness(t.Context()), map[string]bool{}
+			for _, n := range m.Nodes {
+				alive[n.Listen] = n.Alive
+			}
+			return m.Led && maps.Equal(alive, want)
+		})
+		if c.nodes[2].Liveness(t.Context()).Led {
+			t.Error("the partitioned node reports a control plane leader")
 		}
-		return m.Led && maps.Equal(alive, want)
 	})
-	if c.nodes[2].Liveness(t.Context()).Led {
-		t.Error("the partitioned node reports a control plane leader")
-	}
 }
 
 // add starts n more brokers.
 func (c *testCluster) add(n int) {
 	c.t.Helper()
 	for range n {
-		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), peer: "127.0.0.1:0"})
+		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{})})
 		c.start(len(c.nodes) - 1)
 	}
 }

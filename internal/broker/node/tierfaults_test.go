@@ -347,54 +347,55 @@ func TestBrokerClosesAtOnceWhileBucketHangs(t *testing.T) {
 }
 
 func TestTieredClusterFailsOverAndGrowsWithoutBucket(t *testing.T) {
-	t.Parallel()
-	bucket := faultbucket.New()
-	c := &testCluster{t: t, configure: func(cfg *node.Config) { cfg.Bucket = bucket }}
-	c.grow(3)
-	first := c.nodes[0].Broker
-	create(t, first, "t", map[string]string{"replicas": "3"})
-	producer := batch.Producer{ID: randomProducerID(1), Session: 1}
-	for i := range uint64(4) {
-		expectProduce(t, first, "t", sequences(producer, 5*i+1, 5*i+5, "k"), "appended")
-		if _, err := topicT(t, first).SealSegments(t.Context()); err != nil {
-			t.Fatal(err)
+	inCluster(t, 0, func(t *testing.T, c *testCluster) {
+		bucket := faultbucket.New()
+		c.configure = func(cfg *node.Config) { cfg.Bucket = bucket }
+		c.grow(3)
+		first := c.nodes[0].Broker
+		create(t, first, "t", map[string]string{"replicas": "3"})
+		producer := batch.Producer{ID: randomProducerID(1), Session: 1}
+		for i := range uint64(4) {
+			expectProduce(t, first, "t", sequences(producer, 5*i+1, 5*i+5, "k"), "appended")
+			if _, err := topicT(t, first).SealSegments(t.Context()); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	want, _ := readAll(t, first, "t", logreader.Start{}, 0)
-	outdated := topicT(t, first).Info().Ranges[0]
-	alterT(t, first, "local-bytes", "1")
-	eventually(t, "the release", func() bool { return segmentStates(t, first) == "rrru" })
+		want, _ := readAll(t, first, "t", logreader.Start{}, 0)
+		outdated := topicT(t, first).Info().Ranges[0]
+		alterT(t, first, "local-bytes", "1")
+		eventually(t, "the release", func() bool { return segmentStates(t, first) == "rrru" })
 
-	// While the bucket is down, the leader fails and an empty node replaces it.
-	var reads atomic.Int64
-	bucket.Inject(func(op objstore.Op, key string) faultbucket.Fault {
-		if op == objstore.OpRead && strings.Contains(key, "/segments/") {
-			reads.Add(1)
-		}
-		return faultbucket.Fault{Kind: objstore.ErrUnavailable}
-	})
-	leader := describe(t, first, "t").Leader
-	gone := slices.IndexFunc(c.nodes, func(m *member) bool { return m.NodeName() == leader })
-	c.grow(1)
-	_ = c.nodes[gone].Close()
-	added := c.nodes[3].Broker
-	expectProduce(t, added, "t", sequences(producer, 16, 20, "k"), "repeated")
-	eventually(t, "the removal", func() bool { return added.RemoveNode(t.Context(), leader) == nil })
-	eventually(t, "the copy of the local segment", func() bool {
-		return slices.ContainsFunc(describe(t, added, "t").Segments, func(s topics.SegmentDescription) bool {
-			return s.InBucket && len(s.Nodes) == 3
+		// While the bucket is down, the leader fails and an empty node replaces it.
+		var reads atomic.Int64
+		bucket.Inject(func(op objstore.Op, key string) faultbucket.Fault {
+			if op == objstore.OpRead && strings.Contains(key, "/segments/") {
+				reads.Add(1)
+			}
+			return faultbucket.Fault{Kind: objstore.ErrUnavailable}
 		})
+		leader := describe(t, first, "t").Leader
+		gone := slices.IndexFunc(c.nodes, func(m *member) bool { return m.NodeName() == leader })
+		c.grow(1)
+		_ = c.nodes[gone].Close()
+		added := c.nodes[3].Broker
+		expectProduce(t, added, "t", sequences(producer, 16, 20, "k"), "repeated")
+		eventually(t, "the removal", func() bool { return added.RemoveNode(t.Context(), leader) == nil })
+		eventually(t, "the copy of the local segment", func() bool {
+			return slices.ContainsFunc(describe(t, added, "t").Segments, func(s topics.SegmentDescription) bool {
+				return s.InBucket && len(s.Nodes) == 3
+			})
+		})
+		if states := segmentStates(t, added); reads.Load() > 0 || !strings.HasPrefix(states, "rrru") {
+			t.Errorf("the segments are %q after %d reads of the bucket, want no change and no read", states, reads.Load())
+		}
+		if _, err := added.Fetch(t.Context(), logreader.FetchRequest{Topic: "t"}); status.CodeOf(err) != status.Unavailable {
+			t.Errorf("a read of released records returned %v", err)
+		}
+		bucket.Inject(nil)
+		expectFirstSegment(t, added, outdated)
+		got, _ := readAll(t, added, "t", logreader.Start{}, 0)
+		same(t, got, want)
 	})
-	if states := segmentStates(t, added); reads.Load() > 0 || !strings.HasPrefix(states, "rrru") {
-		t.Errorf("the segments are %q after %d reads of the bucket, want no change and no read", states, reads.Load())
-	}
-	if _, err := added.Fetch(t.Context(), logreader.FetchRequest{Topic: "t"}); status.CodeOf(err) != status.Unavailable {
-		t.Errorf("a read of released records returned %v", err)
-	}
-	bucket.Inject(nil)
-	expectFirstSegment(t, added, outdated)
-	got, _ := readAll(t, added, "t", logreader.Start{}, 0)
-	same(t, got, want)
 }
 
 func TestFullDiskIsFreedWhenBucketReturns(t *testing.T) {

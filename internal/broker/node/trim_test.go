@@ -83,35 +83,35 @@ func checkTrimOfReshapedTopic(t *testing.T, rng *rand.Rand) {
 }
 
 func TestTrimSurvivesFailoverAndKeepsProducerState(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	create(t, c.nodes[0].Broker, "t", nil)
-	h := batch.Producer{ID: randomProducerID(1), Session: 1}
-	expectProduce(t, c.nodes[0].Broker, "t", sequences(h, 1, 5, "k"), "appended")
-	first := describe(t, c.nodes[0].Broker, "t")
-	leader := slices.IndexFunc([]string{"n0", "n1", "n2"}, func(name string) bool { return name == first.Leader })
-	via := c.nodes[(leader+1)%3].Broker
-	res := trimBefore(t, via, topicEnd)
-	if res.Records != 5 || res.Unconfirmed != nil {
-		t.Errorf("the trim returned %+v", res)
-	}
-	for _, m := range c.nodes {
-		got, _ := readForward(t, m.Broker, logreader.FetchRequest{})
-		same(t, got, nil)
-	}
-	eventually(t, "the trimmed segment is deleted", func() bool { return describe(t, via, "t").Segments[0].ID != first.Segments[0].ID })
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		create(t, c.nodes[0].Broker, "t", nil)
+		h := batch.Producer{ID: randomProducerID(1), Session: 1}
+		expectProduce(t, c.nodes[0].Broker, "t", sequences(h, 1, 5, "k"), "appended")
+		first := describe(t, c.nodes[0].Broker, "t")
+		leader := slices.IndexFunc([]string{"n0", "n1", "n2"}, func(name string) bool { return name == first.Leader })
+		via := c.nodes[(leader+1)%3].Broker
+		res := trimBefore(t, via, topicEnd)
+		if res.Records != 5 || res.Unconfirmed != nil {
+			t.Errorf("the trim returned %+v", res)
+		}
+		for _, m := range c.nodes {
+			got, _ := readForward(t, m.Broker, logreader.FetchRequest{})
+			same(t, got, nil)
+		}
+		eventually(t, "the trimmed segment is deleted", func() bool { return describe(t, via, "t").Segments[0].ID != first.Segments[0].ID })
 
-	if err := c.nodes[leader].Close(); err != nil {
-		t.Fatal(err)
-	}
-	expectProduce(t, via, "t", sequences(h, 1, 5, "k"), "repeated")
-	expectProduce(t, via, "t", sequences(h, 6, 7, "k"), "appended")
-	retried, err := topicT(t, via).Trim(t.Context(), atCursor(res.Before))
-	if err != nil || retried.Records != 0 || !slices.Equal(retried.Unconfirmed, []string{first.Leader}) {
-		t.Errorf("the retried trim returned %+v, %v", retried, err)
-	}
-	got, _ := readForward(t, via, logreader.FetchRequest{})
-	same(t, got, []string{"v6", "v7"})
+		if err := c.nodes[leader].Close(); err != nil {
+			t.Fatal(err)
+		}
+		expectProduce(t, via, "t", sequences(h, 1, 5, "k"), "repeated")
+		expectProduce(t, via, "t", sequences(h, 6, 7, "k"), "appended")
+		retried, err := topicT(t, via).Trim(t.Context(), atCursor(res.Before))
+		if err != nil || retried.Records != 0 || !slices.Equal(retried.Unconfirmed, []string{first.Leader}) {
+			t.Errorf("the retried trim returned %+v, %v", retried, err)
+		}
+		got, _ := readForward(t, via, logreader.FetchRequest{})
+		same(t, got, []string{"v6", "v7"})
+	})
 }
 
 func TestTrimRejectsTopicsWithDerivedState(t *testing.T) {

@@ -130,49 +130,49 @@ func growUnder(t *testing.T, fault faultfs.Fault, step int) (vnodes int, done bo
 // Joining nodes receive all vnodes and become voters and leaders. A node that leaves is replaced in every
 // vnode.
 func TestVnodeVotersFollowMembership(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 1)
-	names := someTopics(t, c.nodes[0].Broker, 8)
-	growVnodes(t, c.nodes[0].Broker, 4)
-	join := func() *node.Broker {
-		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), peer: "127.0.0.1:0"})
-		c.start(len(c.nodes) - 1)
-		return c.nodes[len(c.nodes)-1].Broker
-	}
-	b := join()
-	hasTopics(t, b, names)
-	spreadOver := func(voters ...string) {
-		eventually(t, fmt.Sprint("votes and leaders on ", voters), func() bool {
-			leaders := map[string]bool{}
-			for _, v := range vnodesOf(t, b) {
-				if leaders[v.Leader] = true; !v.Led || !slices.Equal(v.Voters, voters) {
-					return false
+	inCluster(t, 1, func(t *testing.T, c *testCluster) {
+		names := someTopics(t, c.nodes[0].Broker, 8)
+		growVnodes(t, c.nodes[0].Broker, 4)
+		join := func() *node.Broker {
+			c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{})})
+			c.start(len(c.nodes) - 1)
+			return c.nodes[len(c.nodes)-1].Broker
+		}
+		b := join()
+		hasTopics(t, b, names)
+		spreadOver := func(voters ...string) {
+			eventually(t, fmt.Sprint("votes and leaders on ", voters), func() bool {
+				leaders := map[string]bool{}
+				for _, v := range vnodesOf(t, b) {
+					if leaders[v.Leader] = true; !v.Led || !slices.Equal(v.Voters, voters) {
+						return false
+					}
 				}
-			}
-			return len(leaders) == len(voters)
-		})
-	}
-	join()
-	spreadOver("n0", "n1", "n2")
-	last := join()
-	if err := b.DrainNode(t.Context(), "n0", true); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the removal", func() bool { return b.RemoveNode(t.Context(), "n0") == nil })
-	_ = c.nodes[0].Close()
-	spreadOver("n1", "n2", "n3")
-	hasTopics(t, last, names)
+				return len(leaders) == len(voters)
+			})
+		}
+		join()
+		spreadOver("n0", "n1", "n2")
+		last := join()
+		if err := b.DrainNode(t.Context(), "n0", true); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the removal", func() bool { return b.RemoveNode(t.Context(), "n0") == nil })
+		_ = c.nodes[0].Close()
+		spreadOver("n1", "n2", "n3")
+		hasTopics(t, last, names)
+	})
 }
 
 func TestVnodeSplitRequiresMajority(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3)
-	b := c.nodes[0].Broker
-	eventually(t, "three voters", func() bool { return len(vnodesOf(t, b)[0].Voters) == 3 })
-	growVnodes(t, b, 2)
-	c.partition(c.nodes[0])
-	if err := b.GrowVnodes(t.Context(), 4); status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "a majority of n0, n1, n2") {
-		t.Errorf("a growth without a majority: %v", err)
-	}
-	growVnodes(t, c.nodes[1].Broker, 3) // would fail if the request for four had been stored
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		b := c.nodes[0].Broker
+		eventually(t, "three voters", func() bool { return len(vnodesOf(t, b)[0].Voters) == 3 })
+		growVnodes(t, b, 2)
+		c.partition(c.nodes[0])
+		if err := b.GrowVnodes(t.Context(), 4); status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "a majority of n0, n1, n2") {
+			t.Errorf("a growth without a majority: %v", err)
+		}
+		growVnodes(t, c.nodes[1].Broker, 3) // would fail if the request for four had been stored
+	})
 }

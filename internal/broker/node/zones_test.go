@@ -14,7 +14,7 @@ import (
 func (c *testCluster) startInZones(zones ...string) {
 	c.t.Helper()
 	for _, zone := range zones {
-		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), peer: "127.0.0.1:0", zone: zone})
+		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{}), zone: zone})
 		c.start(len(c.nodes) - 1)
 	}
 }
@@ -23,65 +23,65 @@ func (c *testCluster) startInZones(zones ...string) {
 // continues with the remaining replicas through rolls, splits and merges, and the status reports it. In soft
 // mode, the third replica is placed in another zone until the lost one returns.
 func TestTopicsRespectZoneSpread(t *testing.T) {
-	t.Parallel()
-	c := &testCluster{t: t}
-	c.startInZones("a", "b")
-	demand := map[string]string{"replicas": "3", "spread-min": "3"}
-	_, err := c.nodes[1].CreateTopic(t.Context(), "hard", catalog.Log, demand)
-	if status.CodeOf(err) != status.TooFewZones {
-		t.Fatalf("requiring three zones with two available = %v, want too_few_zones", err)
-	}
-	c.startInZones("c", "a")
-	b := c.nodes[0].Broker
-	create(t, c.nodes[2].Broker, "hard", demand) // led by the node that will stop
-	create(t, b, "soft", map[string]string{"replicas": "3", "spread-min": "3", "spread-mode": "soft"})
-	unhealthy := func(topic string) (h node.TopicHealth) {
-		s, err := b.ClusterStatus(t.Context())
-		if err != nil {
+	inCluster(t, 0, func(t *testing.T, c *testCluster) {
+		c.startInZones("a", "b")
+		demand := map[string]string{"replicas": "3", "spread-min": "3"}
+		_, err := c.nodes[1].CreateTopic(t.Context(), "hard", catalog.Log, demand)
+		if status.CodeOf(err) != status.TooFewZones {
+			t.Fatalf("requiring three zones with two available = %v, want too_few_zones", err)
+		}
+		c.startInZones("c", "a")
+		b := c.nodes[0].Broker
+		create(t, c.nodes[2].Broker, "hard", demand) // led by the node that will stop
+		create(t, b, "soft", map[string]string{"replicas": "3", "spread-min": "3", "spread-mode": "soft"})
+		unhealthy := func(topic string) (h node.TopicHealth) {
+			s, err := b.ClusterStatus(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, a := range s.Unhealthy {
+				if a.Topic == topic {
+					h = a
+				}
+			}
+			h.Segments, h.UnderReplicatedSegments = 0, 0
+			return h
+		}
+		for _, topic := range []string{"hard", "soft"} {
+			if h := unhealthy(topic); h != (node.TopicHealth{}) {
+				t.Errorf("with four nodes in three zones: %+v", h)
+			}
+		}
+
+		if err := c.nodes[2].Close(); err != nil {
 			t.Fatal(err)
 		}
-		for _, a := range s.Unhealthy {
-			if a.Topic == topic {
-				h = a
+		eventually(t, "a zone is missing", func() bool { return unhealthy("hard").Zones == 2 })
+		for i, change := range []func(topic string) error{
+			func(topic string) error { return b.Topics.RestripeTopic(t.Context(), topic) },
+			func(topic string) error { return b.Topics.SplitTopic(t.Context(), topic, nil) },
+			func(topic string) error { return b.Topics.MergeTopic(t.Context(), topic) },
+		} {
+			for _, topic := range []string{"hard", "soft"} {
+				if err := change(topic); err != nil {
+					t.Fatalf("change %d of %s: %v", i, topic, err)
+				}
+				if err := produce(b, topic, fmt.Sprint("v", i)); err != nil {
+					t.Fatalf("%s after change %d: %v", topic, i, err)
+				}
 			}
+			ranges := 1 + i%2
+			want := node.TopicHealth{
+				Topic: "hard", Ranges: ranges, UnderReplicated: ranges, Copies: 2, Wanted: 3, TooFewZones: ranges, Zones: 2, ZonesWanted: 3,
+			}
+			eventually(t, fmt.Sprintf("%+v after change %d", want, i), func() bool { return unhealthy("hard") == want })
+			eventually(t, fmt.Sprint("three copies in two zones after change ", i), func() bool {
+				h := unhealthy("soft")
+				return h.Copies == 3 && h.TooFewZones == ranges && h.Zones == 2
+			})
 		}
-		h.Segments, h.UnderReplicatedSegments = 0, 0
-		return h
-	}
-	for _, topic := range []string{"hard", "soft"} {
-		if h := unhealthy(topic); h != (node.TopicHealth{}) {
-			t.Errorf("with four nodes in three zones: %+v", h)
-		}
-	}
 
-	if err := c.nodes[2].Close(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "a zone is missing", func() bool { return unhealthy("hard").Zones == 2 })
-	for i, change := range []func(topic string) error{
-		func(topic string) error { return b.Topics.RestripeTopic(t.Context(), topic) },
-		func(topic string) error { return b.Topics.SplitTopic(t.Context(), topic, nil) },
-		func(topic string) error { return b.Topics.MergeTopic(t.Context(), topic) },
-	} {
-		for _, topic := range []string{"hard", "soft"} {
-			if err := change(topic); err != nil {
-				t.Fatalf("change %d of %s: %v", i, topic, err)
-			}
-			if err := produce(b, topic, fmt.Sprint("v", i)); err != nil {
-				t.Fatalf("%s after change %d: %v", topic, i, err)
-			}
-		}
-		ranges := 1 + i%2
-		want := node.TopicHealth{
-			Topic: "hard", Ranges: ranges, UnderReplicated: ranges, Copies: 2, Wanted: 3, TooFewZones: ranges, Zones: 2, ZonesWanted: 3,
-		}
-		eventually(t, fmt.Sprintf("%+v after change %d", want, i), func() bool { return unhealthy("hard") == want })
-		eventually(t, fmt.Sprint("three copies in two zones after change ", i), func() bool {
-			h := unhealthy("soft")
-			return h.Copies == 3 && h.TooFewZones == ranges && h.Zones == 2
-		})
-	}
-
-	c.start(2)
-	eventually(t, "the zone is back", func() bool { return unhealthy("hard").TooFewZones+unhealthy("soft").TooFewZones == 0 })
+		c.start(2)
+		eventually(t, "the zone is back", func() bool { return unhealthy("hard").TooFewZones+unhealthy("soft").TooFewZones == 0 })
+	})
 }

@@ -67,6 +67,9 @@ type FS struct {
 	used, limbo int64
 	handles     int
 
+	// resumed is closed when the syncs that HoldSyncs blocks may continue. It is nil if they were never blocked.
+	resumed chan struct{}
+
 	inject  Injector
 	crashAt int64
 	frozen  bool
@@ -94,6 +97,25 @@ func (f *FS) SetInjector(in Injector) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.inject = in
+}
+
+// HoldSyncs makes syncs block until resume is called. Other operations continue. Calling resume again has no effect.
+func (f *FS) HoldSyncs() (resume func()) {
+	resumed := make(chan struct{})
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.resumed = resumed
+	return sync.OnceFunc(func() { close(resumed) })
+}
+
+// awaitResume blocks while HoldSyncs is in effect. The caller must not hold f.mu.
+func (f *FS) awaitResume() {
+	f.mu.Lock()
+	resumed := f.resumed
+	f.mu.Unlock()
+	if resumed != nil {
+		<-resumed
+	}
 }
 
 // SetCapacity changes the limit on allocated bytes, to simulate another program filling or freeing the disk.

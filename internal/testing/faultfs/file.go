@@ -112,6 +112,7 @@ func (h *file) sync(kind Kind) error {
 	if h.n.isDir() {
 		kind = SyncDir
 	}
+	h.fs.awaitResume()
 	if half := h.fs.cfg.SyncTakes / 2; half > 0 && kind == SyncData {
 		time.Sleep(half)
 		defer time.Sleep(half)
