@@ -207,27 +207,21 @@ func (c *conn) finishRequest(t wire.Type, id uint64, err error) {
 }
 
 // acknowledge sends the response to a write request. The last argument is true if no other write is in flight
-// on the server. The response is then sent from the calling goroutine, because there is nothing to coalesce it
-// with and waking the writer goroutine would cost more than the system call.
+// on the server. The response is then sent from the calling goroutine together with any staged ones, because no
+// more will follow and waking another goroutine would cost more than the system call.
 func (c *conn) acknowledge(t wire.Type, id uint64, m wire.Message, alone bool) {
-	if !alone && c.coalescing.Load() != nil {
-		c.requests.end(id)
-		c.finishRequest(t, id, c.out.stage(t+1, id, m, nil, 0, nil))
-		if member := c.coalescing.Load(); member != nil {
-			member.Wake()
-		} else {
-			c.flushStaged() // the connection has left the loop in the meantime
-		}
-		return
-	}
-	if !alone {
+	if !alone && c.coalescing.Load() == nil {
 		c.respond(t, id, t+1, m, nil, 0, nil)
 		return
 	}
 	c.requests.end(id)
-	n, err := c.out.addAlone(t+1, id, m)
-	c.srv.metrics.bytesOut.Add(float64(n))
-	c.finishRequest(t, id, err)
+	c.finishRequest(t, id, c.out.stage(t+1, id, m, nil, 0, nil))
+	// The connection may have left its event loop while the response was staged.
+	if member := c.coalescing.Load(); member != nil && !alone {
+		member.Wake()
+	} else {
+		c.flushStaged()
+	}
 }
 
 // fail completes request id of type t with err.

@@ -159,34 +159,6 @@ func (o *outbox) flush() (n int) {
 	return n
 }
 
-// addAlone is like add for a small frame without a payload, when no other frame is expected soon. If the outbox
-// is empty, it tries a non-blocking write itself. It returns the number of bytes that it wrote.
-func (o *outbox) addAlone(t wire.Type, id uint64, m wire.Message) (n int, err error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.closed {
-		return 0, nil
-	}
-	l := &o.filling
-	buf, err := wire.AppendFrame(l.Buf, t, id, m, 0)
-	if err != nil {
-		return 0, err
-	}
-	if o.frames == 0 {
-		n = o.socket.TryWrite(buf)
-		if n == len(buf) {
-			l.Buf = buf[:0]
-			return n, nil
-		}
-		buf = append(buf[:0], buf[n:]...)
-	}
-	l.Buf = buf
-	l.frames++
-	o.frames++
-	o.more.Signal()
-	return n, nil
-}
-
 // wait blocks until fewer than n frames are unwritten. It returns false if the outbox was killed.
 func (o *outbox) wait(n int) bool {
 	o.mu.Lock()
