@@ -172,7 +172,7 @@ func BenchmarkDecode(b *testing.B) {
 		}
 	}
 	one := builder.Finish()
-	d := delivery{slices: []slice{{batch: one, take: records}}, records: records}
+	d := delivery{slices: []slice{{batch: batch.Verify(one), take: records}}, records: records}
 	w := walker{topic: "orders"}
 	b.SetBytes(256)
 	b.ReportAllocs()

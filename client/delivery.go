@@ -57,13 +57,14 @@ type delivery struct {
 // slice selects the records [skip, skip+take) of a batch. A cursor has one entry per key range, and entry is
 // the index of the one that these records belong to.
 type slice struct {
-	batch      []byte
+	batch      batch.Checked
 	skip, take int
 	entry      int
 }
 
 // deliveryOf validates and decodes a Delivery message. The record batches in the result point into payload and
-// are not copied.
+// are not copied. Their checksums are verified here, on the goroutine that has just received them, so that this
+// overlaps with the processing of earlier records. A corrupt batch is reported when the reader reaches it.
 func deliveryOf(m *quirev1.Delivery, payload []byte) (delivery, error) {
 	d := delivery{
 		start:   m.Start,
@@ -81,7 +82,7 @@ func deliveryOf(m *quirev1.Delivery, payload []byte) (delivery, error) {
 				s.Size, s.Skip, uint64(s.Skip)+uint64(s.Take), len(payload))
 		}
 		d.slices = append(d.slices, slice{
-			batch: payload[:s.Size:s.Size], skip: int(s.Skip), take: int(s.Take), entry: int(s.Entry),
+			batch: batch.Verify(payload[:s.Size:s.Size]), skip: int(s.Skip), take: int(s.Take), entry: int(s.Entry),
 		})
 		d.records += int(s.Take)
 		payload = payload[s.Size:]
@@ -113,8 +114,8 @@ func gapOf(g *quirev1.Gap) *Gap {
 	return &Gap{Reason: reason, Records: g.Records, Known: g.Known}
 }
 
-// walker iterates over the records of a delivery and verifies batch checksums. The records alias the delivery's
-// payload or, for a compressed batch, a buffer allocated for that batch alone.
+// walker iterates over the records of a delivery. The records alias the delivery's payload or, for a compressed
+// batch, a buffer allocated for that batch alone.
 type walker struct {
 	topic  string
 	slices []slice
@@ -172,11 +173,11 @@ func (w *walker) next() (bool, error) {
 
 // open starts reading the delivery's next batch.
 func (w *walker) open() error {
-	s := w.slices[0]
+	s := &w.slices[0]
 	if w.decompressed {
 		w.reader, w.decompressed = batch.Reader{}, false
 	}
-	if err := w.reader.Reset(s.batch); err != nil {
+	if err := w.reader.ResetChecked(&s.batch); err != nil {
 		return w.damaged(err)
 	}
 	w.decompressed = w.reader.Header().Compression != batch.None

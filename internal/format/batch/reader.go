@@ -38,13 +38,31 @@ type Reader struct {
 // Reset verifies the checksums of batch b and positions the Reader before its first record. The Reader retains
 // b until the next Reset and does not modify it.
 func (r *Reader) Reset(b []byte) error {
+	c := Verify(b)
+	return r.ResetChecked(&c)
+}
+
+// Checked is a batch together with the result of Check, which lets one goroutine verify a batch and another read it.
+type Checked struct {
+	data   []byte
+	header Header
+	err    error
+}
+
+// Verify calls Check on batch b. The caller must not modify b afterwards.
+func Verify(b []byte) Checked {
 	h, err := Check(b)
-	if err != nil {
+	return Checked{b, h, err}
+}
+
+// ResetChecked is like Reset for a batch that has been verified. It returns the error of that verification.
+func (r *Reader) ResetChecked(c *Checked) error {
+	if c.err != nil {
 		r.clear()
-		r.err = err
-		return err
+		r.err = c.err
+		return c.err
 	}
-	return r.open(h, b)
+	return r.open(c.header, c.data)
 }
 
 // open starts reading batch b, whose header h was returned by Check.
