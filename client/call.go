@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
 
@@ -68,7 +69,8 @@ func (c *Client) do(ctx context.Context, call call) ([]byte, error) {
 			err = explainTimeout(err, call.lastRejection)
 		}
 	}
-	if call.ambiguous {
+	// A broker that answers the retry of a repeatable write gives the outcome. Only an outage leaves it unknown.
+	if call.ambiguous && (call.retries != unlimitedRetries || status.CodeOf(err) == status.Unavailable) {
 		err = afterUnknown(err)
 	}
 	return payload, err
@@ -140,6 +142,9 @@ func (call *call) roundTrip(ctx context.Context, cn *conn) ([]byte, error) {
 // because a duplicate is acceptable. It updates the call's retry state.
 func (call *call) canRetry(err error) bool {
 	broken, is := asBroken(err)
+	if call.retries == unlimitedRetries && isAmbiguous(err) && call.changesState() {
+		call.ambiguous = true
+	}
 	switch {
 	case call.transaction:
 		return call.canRetryCommit(err)
@@ -158,4 +163,15 @@ func (call *call) canRetry(err error) bool {
 		return true
 	}
 	return false
+}
+
+// changesState reports whether a call that is safe to repeat is a write, such as a group's commit or a change of settings.
+func (call *call) changesState() bool {
+	switch req := call.req.(type) {
+	case *quirev1.SyncGroupRequest:
+		return req.Cursor != ""
+	case *quirev1.AlterTopicRequest, *quirev1.RestripeTopicRequest, *quirev1.PlanRequest, *quirev1.RemoveNodeRequest:
+		return true
+	}
+	return call.typ.IsCoordinatedWrite()
 }

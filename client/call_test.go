@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -243,6 +245,51 @@ func TestAmbiguousWriteStaysUnknown(t *testing.T) {
 			t.Errorf("error %v does not include the cause", err)
 		}
 	})
+}
+
+// A request that is safe to repeat is retried until the reconnect timeout. If it was a write, it may have been applied.
+func TestRepeatableWriteIsUnknownAfterOutage(t *testing.T) {
+	for name, tc := range map[string]struct {
+		typ  wire.Type
+		call func(context.Context, *Client) error
+		want status.Code
+	}{
+		"commit": {wire.TypeSyncGroupRequest, func(ctx context.Context, c *Client) error {
+			_, err := (&Member{c: c}).sync(ctx, &quirev1.SyncGroupRequest{Cursor: tokenAt(1)})
+			return err
+		}, status.Unknown},
+		"delete": {wire.TypeDeleteReaderRequest, func(ctx context.Context, c *Client) error {
+			return c.Queue("orders", "q").Delete(ctx)
+		}, status.Unknown},
+		"alter": {wire.TypeAlterTopicRequest, func(ctx context.Context, c *Client) error {
+			_, err := c.Admin().AlterTopic(ctx, "orders", map[string]string{"replicas": "3"})
+			return err
+		}, status.Unknown},
+		"read": {wire.TypeDescribeTopicRequest, func(ctx context.Context, c *Client) error {
+			_, err := c.Admin().DescribeTopic(ctx, "orders")
+			return err
+		}, status.Unavailable},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newNetwork(t)
+				var down atomic.Bool
+				n.refuse = func(string) error {
+					if down.Load() {
+						return syscall.ECONNREFUSED
+					}
+					return nil
+				}
+				c := n.client()
+				done := background(func() error { return tc.call(t.Context(), c) })
+				p := n.accept()
+				p.next(tc.typ)
+				down.Store(true)
+				p.hangUp()
+				wantCode(t, <-done, tc.want)
+			})
+		})
+	}
 }
 
 func TestOverloadedBrokerIsRetriedBriefly(t *testing.T) {
