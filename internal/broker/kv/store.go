@@ -36,13 +36,13 @@ type Store struct {
 	held      heldReads
 }
 
-// minDiskReadBytes is the least memory for concurrent reads from the log. It exceeds the largest value.
-const minDiskReadBytes = 32 << 20
+// minDiskReadBytes is the least memory for concurrent reads from the log. It holds the largest value and a copy.
+const minDiskReadBytes = 16 << 20
 
 // New returns a Store that caches up to valueBytes of values in memory.
 func New(base *topics.Manager, valueBytes int64) *Store {
 	k := &Store{manager: base, values: valueCache{limit: valueBytes}, sequences: sync.Pool{New: func() any { return new(sequence) }}}
-	k.diskReads = semaphore.NewWeighted(max(2*valueBytes, minDiskReadBytes))
+	k.diskReads = semaphore.NewWeighted(max(valueBytes, minDiskReadBytes))
 	base.SetValueStore(k)
 	return k
 }

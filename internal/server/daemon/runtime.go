@@ -23,7 +23,7 @@ const (
 	// operating system before it does so again.
 	minReleaseBytes = 32 << 20
 	// programBytes is the allowance for the resident part of the executable, which the runtime does not count.
-	programBytes = 24 << 20
+	programBytes = 32 << 20
 	// minPausedHeap is the minimum size of the live heap at which an idle process pauses periodic garbage collection.
 	minPausedHeap = 32 << 20
 )
@@ -76,14 +76,19 @@ type collector struct {
 	// paused is set while GOGC is off because the process is idle. percent is then the GOGC value to restore.
 	paused  bool
 	percent int
+	// recent holds the live heap after each of the last recentCollections collections.
+	recent []int64
 }
+
+// recentCollections is the number of collections that memory must survive before it raises the limit above the budget.
+const recentCollections = 8
 
 // followHeap sets the runtime's soft limit, and adjusts it after each garbage collection.
 func (c *collector) followHeap(ctx context.Context) {
 	collected := make(chan struct{}, 1)
 	for {
 		c.mu.Lock()
-		debug.SetMemoryLimit(c.limit(readHeapStats()))
+		debug.SetMemoryLimit(c.afterCollection(readHeapStats()))
 		c.mu.Unlock()
 		// The cleanup of an unreachable object runs after the next collection.
 		runtime.AddCleanup(new(*byte), func(c chan struct{}) { c <- struct{}{} }, collected)
@@ -93,6 +98,12 @@ func (c *collector) followHeap(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// afterCollection records the live heap and returns the new limit. c.mu must be held.
+func (c *collector) afterCollection(h heapStats) int64 {
+	c.recent = append(c.recent[max(len(c.recent)+1-recentCollections, 0):], h.live)
+	return c.limit(h)
 }
 
 // setIdle pauses or resumes periodic collections.
@@ -117,7 +128,12 @@ func (c *collector) setIdle(idle bool) {
 func (c *collector) limit(h heapStats) int64 {
 	limit := c.initialLimit
 	if c.budget > 0 {
-		limit = softLimit(c.budget, h)
+		// The buffers of a burst of requests count as live too, but making room for them would raise the peak further.
+		longLived := h
+		for _, live := range c.recent {
+			longLived.live = min(longLived.live, live)
+		}
+		limit = softLimit(c.budget, longLived)
 	}
 	if c.paused && c.percent >= 0 {
 		limit = min(limit, h.overhead+h.live+max(h.live/100*int64(c.percent), minReleaseBytes))

@@ -38,6 +38,20 @@ func TestSoftLimitLeavesRoomForGarbage(t *testing.T) {
 	}
 }
 
+func TestOnlyLongLivedHeapRaisesLimit(t *testing.T) {
+	const budget = 256 << 20
+	c, large := collector{budget: budget}, heapStats{live: 400 << 20}
+	c.afterCollection(heapStats{live: 100 << 20})
+	for i := 1; i < recentCollections; i++ {
+		if got := c.afterCollection(large); got != budget-programBytes {
+			t.Fatalf("after %d collections the limit is %d, want %d", i, got, budget-programBytes)
+		}
+	}
+	if got := c.afterCollection(large); got != 450<<20 {
+		t.Errorf("the limit is %d, want %d", got, 450<<20)
+	}
+}
+
 func TestPausedCollectorLimitsHeapLikeGOGC(t *testing.T) {
 	const budget = 1 << 30
 	heap := heapStats{live: 100 << 20, overhead: 20 << 20}

@@ -228,6 +228,11 @@ func (p *keyPipeline) onValues() {
 		}
 		if o.missing = l.Err == nil && !l.Found && !o.checked && !o.call.command.ignoresStreams; !o.missing {
 			p.outcome = api.KeyOutcome{Err: l.Err, Value: l.Value, Existed: l.Found}
+			if n := len(l.Bytes); n > unreservedReplyBytes && o.call.command.name == "get" && !p.c.hasMemory(n) {
+				// Fail now, instead of copying the value into a reply that reserveReply would drop.
+				p.outcome = api.KeyOutcome{Err: errReplyMemory}
+				p.c.logLimit(errCommandMemory)
+			}
 			p.finish(o, &p.outcome)
 		}
 	}

@@ -19,6 +19,9 @@ func (c *conn) reserve(bytes int) bool {
 	return true
 }
 
+// hasMemory reports whether reserve would succeed at the moment.
+func (c *conn) hasMemory(bytes int) bool { return c.reserve(bytes) && c.reserve(-bytes) }
+
 // maxPipelineBytes returns how many bytes of pipelined commands one connection may buffer while it is blocked.
 func (s *Server) maxPipelineBytes() int { return int(s.cfg.CommandMemory / 2) }
 
