@@ -93,6 +93,26 @@ func (c *brokers) do(node int, method, path, body string, headers ...string) str
 	}
 }
 
+func TestMissingNodeOrVnodeIsNotFound(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	for _, route := range []string{"DELETE nodes/n9", "POST nodes/n9/drain", "POST nodes/n9/undrain", "POST vnodes/9/split"} {
+		method, path, _ := strings.Cut(route, " ")
+		req, err := http.NewRequestWithContext(t.Context(), method, c.urls[0]+"/v1/cluster/"+path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, _ := io.ReadAll(resp.Body)
+		if resp.Body.Close(); resp.StatusCode != http.StatusNotFound || !strings.Contains(string(body), "not found: see") {
+			t.Errorf("%s: got %s %s, want 404", route, resp.Status, body)
+		}
+	}
+}
+
 // No client state is local to one broker, so each request can go to a different one, even after the previous
 // broker has stopped.
 func TestAnyBrokerServesNextRequest(t *testing.T) {
