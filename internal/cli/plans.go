@@ -26,8 +26,9 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 			"remove it. The node keeps serving requests in the meantime.\n\n" +
 			"The command waits for the drain to finish. The drain continues if the command exits or\n" +
 			"nodes restart. --cancel stops it, but does not move data back.\n\n" +
-			"If too few other nodes are alive to hold all copies, the drain waits, and the command\n" +
-			"reports on standard error which nodes it is waiting for.",
+			"If nodes that should hold the copies are down or full, the drain waits, and the command\n" +
+			"reports on standard error which nodes it is waiting for. If fewer nodes remain than a topic\n" +
+			"has replicas, the topic keeps one copy on each of them, and the command prints a warning.",
 		Example: "  quire cluster drain n3\n  quire cluster drain n3 --cancel",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
@@ -148,7 +149,9 @@ func (a *app) pollProgress(
 // waitDrained waits until the node leads no ranges and holds no replicas.
 func (a *app) waitDrained(ctx context.Context, c *client.Client, name string) error {
 	stall := stallWatcher{kind: "drain_stalled", node: name}
-	return a.pollProgress(ctx, c, "draining "+name, stall, func(s *client.ClusterStatus) (left int64, done bool, err error) {
+	var last *client.ClusterStatus
+	err := a.pollProgress(ctx, c, "draining "+name, stall, func(s *client.ClusterStatus) (left int64, done bool, err error) {
+		last = s
 		at := slices.IndexFunc(s.Nodes, func(n client.Node) bool { return n.Name == name })
 		if at < 0 {
 			return 0, true, nil // the node has been removed
@@ -159,6 +162,20 @@ func (a *app) waitDrained(ctx context.Context, c *client.Client, name string) er
 		}
 		return n.CopyBytes, isDrained(n), nil
 	})
+	if err == nil {
+		a.warnIfTooFewNodes(last, name)
+	}
+	return err
+}
+
+// warnIfTooFewNodes prints a warning if a drain has left fewer nodes than a topic has replicas.
+func (a *app) warnIfTooFewNodes(s *client.ClusterStatus, drained string) {
+	remaining := len(slices.DeleteFunc(slices.Clone(s.Nodes), func(n client.Node) bool { return n.Draining }))
+	if at := slices.IndexFunc(s.Unhealthy, func(h client.TopicHealth) bool { return h.CopiesWanted > remaining }); at >= 0 {
+		h := &s.Unhealthy[at]
+		fmt.Fprintf(a.stderr, "WARNING: only %d nodes remain, but topic %s needs %d for its copies; "+
+			"add a node, or run `quire cluster drain %s --cancel`\n", remaining, printable(h.Topic), h.CopiesWanted, drained)
+	}
 }
 
 // isDrained reports whether the drain of a node has finished.

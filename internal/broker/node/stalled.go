@@ -87,6 +87,7 @@ func (s *ClusterStatus) stalledMoveProblems() (all []*problem) {
 		causes = append(causes, "nodes with full disks: "+full)
 		remedies = append(remedies, "free disk space on "+full)
 	}
+	remedies = append(remedies, "or add a node")
 	for _, m := range s.stalled {
 		kind, plan, command := "drain_stalled", "the drain of node "+m.node, "drain "+m.node
 		if m.node == "" {
