@@ -73,7 +73,7 @@ func (m Meter) ReserveTransaction(ctx context.Context, bytes int) error {
 		}
 	}
 	if full := m.reserveAll(uint64(bytes)); full != nil {
-		return full.reject(acl.Storage, 0, fmt.Sprintf("a transaction of %d bytes does not fit; %s", bytes, storageAdvice))
+		return full.reject(acl.Storage, 0, fmt.Sprintf("a transaction of %d bytes does not fit; make it smaller, %s", bytes, storageAdvice))
 	}
 	return nil
 }

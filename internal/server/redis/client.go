@@ -76,7 +76,8 @@ func (s *clientSnapshot) clientType() string {
 	return "normal"
 }
 
-// describe returns the client's line in the reply to CLIENT LIST.
+// describe returns the client's line in the reply to CLIENT LIST. The sizes of Redis's own buffers are reported as zero
+// because some libraries fail without them.
 func (s *clientSnapshot) describe() string {
 	c, flags, multi := s.conn, "", -1
 	if s.clientType() == "pubsub" {
@@ -90,10 +91,10 @@ func (s *clientSnapshot) describe() string {
 	}
 	now := c.s.uptime()
 	return fmt.Sprintf("id=%d addr=%s laddr=%s name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=0 multi=%d "+
-		"cmd=%s user=%s redir=-1 resp=%d lib-name=%s lib-ver=%s\n",
+		"qbuf=0 qbuf-free=0 argv-mem=0 obl=0 oll=0 omem=0 tot-mem=%d cmd=%s user=%s redir=-1 resp=%d lib-name=%s lib-ver=%s\n",
 		c.id, c.nc.RemoteAddr(), c.nc.LocalAddr(), s.name, (now-c.created)/time.Second, (now-s.lastActive)/time.Second,
-		cmp.Or(flags, "N"), s.channels, s.patterns, multi, cmp.Or(s.lastCommand, "NULL"), cmp.Or(s.user, "default"),
-		s.protocol, s.libName, s.libVersion)
+		cmp.Or(flags, "N"), s.channels, s.patterns, multi, c.reserved.Load(), cmp.Or(s.lastCommand, "NULL"),
+		cmp.Or(s.user, "default"), s.protocol, s.libName, s.libVersion)
 }
 
 func clientCommand() func(*call) {

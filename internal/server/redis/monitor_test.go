@@ -79,7 +79,7 @@ func TestTenantSeesOnlyItsOwnClients(t *testing.T) {
 		other.expectParts("client list", "id=3 ", "!id=1 ", "!id=2 ", "!id=4 ")
 		other.expectParts("info all", "connected_clients:1\r", "blocked_clients:0\r", "!cmdstat_set", "!db0", "!used_memory", "!used_cpu")
 		other.expect("client kill id 2", "0")
-		home.expectParts("client list", "id=1 ", "flags=b", "cmd=xread user=read", "!id=3 ", "!id=4 ")
+		home.expectParts("client list", "id=1 ", "flags=b", "omem=0 tot-mem=0 cmd=xread user=read", "!id=3 ", "!id=4 ")
 		home.expectParts("info clients", "connected_clients:2\r", "blocked_clients:1\r")
 		home.expect("client kill type normal", "-NOPERM")
 		home.expect("auth admin", "OK")
