@@ -69,7 +69,7 @@ func (c *Client) do(ctx context.Context, call call) ([]byte, error) {
 			err = explainTimeout(err, call.lastRejection)
 		}
 	}
-	// A broker that answers the retry of a repeatable write gives the outcome. Only an outage leaves it unknown.
+	// For a write that is safe to repeat, the response to the retry is the result. Only an outage leaves it unknown.
 	if call.ambiguous && (call.retries != unlimitedRetries || status.CodeOf(err) == status.Unavailable) {
 		err = afterUnknown(err)
 	}
