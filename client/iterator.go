@@ -46,7 +46,11 @@ func (p *recordIterator) step() (bool, error) {
 	if g := p.gap; g != nil {
 		p.gap = nil
 		p.pos.jump(p.d.begin())
-		return true, &GapError{*g}
+		// The position stops at the end of a bounded read, so a reader that resumes there is told again about any
+		// missing records after it. The count is then only an upper bound for this read.
+		gap := *g
+		gap.Known = gap.Known && !p.pos.exceedsEnd(p.d.begin())
+		return true, &GapError{gap}
 	}
 	for {
 		ok, err := p.walker.next()

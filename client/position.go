@@ -44,6 +44,13 @@ func (p *position) reachesEnd(cursor string) (bool, error) {
 	return ends, nil
 }
 
+// exceedsEnd reports whether cursor is past the end of a bounded read.
+func (p *position) exceedsEnd(cursor string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.tracker.Exceeds(cursor)
+}
+
 func unreadable(err error) error {
 	return status.New(status.ProtocolViolation, "broker sent an invalid cursor: %w", err)
 }

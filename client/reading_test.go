@@ -118,6 +118,28 @@ func TestReadingYieldsGaps(t *testing.T) {
 	})
 }
 
+// Retention can overtake the end of a read. The next read reports the records after that end as missing too.
+func TestGapBeyondEndOfReadIsUpperBound(t *testing.T) {
+	for end, text := range map[int]string{
+		6:  "up to 8 records are missing here (retention)",
+		10: "8 records are missing here (retention)",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, b := reading(t, newNetwork(t), end)
+			next := pull(t, r)
+			want(t, next(), "0")
+			id, _ := b.fetch()
+			d := deliveryFrom(10, "10")
+			d.Gap = &quirev1.Gap{Reason: quirev1.GapReason_GAP_REASON_RETENTION, Records: 8, Known: true}
+			b.send(wire.TypeDelivery, id, d, stored(t, 10, batch.None, "10"))
+			for _, v := range []string{"1", text, "(end)"} {
+				want(t, next(), v)
+			}
+			want(t, offset(t, r.Cursor()), end)
+		})
+	}
+}
+
 func TestReadingSurvivesDisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)

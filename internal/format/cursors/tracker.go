@@ -64,6 +64,15 @@ func (t *Tracker) Ends(token string) (bool, error) {
 	return err == nil && t.end != nil && len(c.Gaps) == 0 && c.Reached(*t.end), err
 }
 
+// Exceeds reports whether the given cursor token lies beyond the end of a bounded read in any key range.
+func (t *Tracker) Exceeds(token string) bool {
+	if t.end == nil {
+		return false
+	}
+	c, err := Decode(token)
+	return err == nil && !t.end.Reached(c)
+}
+
 // Jump sets the reader's cursor to a token from the broker. The token is the position either before or after
 // the records of one response.
 func (t *Tracker) Jump(token string) {
