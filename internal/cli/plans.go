@@ -28,7 +28,8 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 			"nodes restart. --cancel stops it, but does not move data back.\n\n" +
 			"If nodes that should hold the copies are down or full, the drain waits, and the command\n" +
 			"reports on standard error which nodes it is waiting for. If fewer nodes remain than a topic\n" +
-			"has replicas, the topic keeps one copy on each of them, and the command prints a warning.",
+			"has replicas, the topic keeps one copy on each of them, and the command prints a warning.\n" +
+			"The drain waits if they are not a majority of the topic's replicas.",
 		Example: "  quire cluster drain n3\n  quire cluster drain n3 --cancel",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {

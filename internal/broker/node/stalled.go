@@ -18,11 +18,12 @@ type stalledMove struct {
 	segments int
 }
 
-// stalledMoves returns the drains and the rebalance that wait for a node that is down or has a full disk. It visits the
-// topics only if there is both such a plan and such a node.
+// stalledMoves returns the drains and the rebalance that wait for a node that is down or has a full disk, and the drains
+// that would leave a range without a majority.
 func (b *Broker) stalledMoves(s *ClusterStatus, nodes []*catalog.Node, has repair.Holds) (stalled []stalledMove) {
 	draining := s.nodesWhere(func(n *NodeStatus) bool { return n.Draining })
-	if len(draining) == 0 && !s.Rebalancing || len(s.nodesWhere(isDead))+len(s.nodesWhere(isFull)) == 0 {
+	impaired := len(s.nodesWhere(isDead))+len(s.nodesWhere(isFull)) > 0
+	if len(draining) == 0 && !(s.Rebalancing && impaired) {
 		return nil
 	}
 	var rebalance ident.SegmentID
@@ -45,6 +46,9 @@ func (b *Broker) stalledMoves(s *ClusterStatus, nodes []*catalog.Node, has repai
 		for _, r := range t.Ranges {
 			if r.Open != nil && !canLeaveDrainingNodes(r.Open, layout, staying, writable) {
 				count(r.Open)
+			}
+			if !impaired {
+				continue // sealed segments can always move
 			}
 			for i := range r.Segments {
 				g := &r.Segments[i].OpenSegment
@@ -78,16 +82,6 @@ func canLeaveDrainingNodes(open *catalog.OpenSegment, l planner.Layout, staying 
 
 // stalledMoveProblems returns a problem for each drain or rebalance that is waiting for an operator.
 func (s *ClusterStatus) stalledMoveProblems() (all []*problem) {
-	var causes, remedies []string
-	if dead := strings.Join(s.nodesWhere(isDead), ", "); dead != "" {
-		causes = append(causes, "nodes that are down: "+dead)
-		remedies = append(remedies, "start "+dead+" again, or run `quire cluster remove NODE` for a node that is lost permanently")
-	}
-	if full := strings.Join(s.nodesWhere(isFull), ", "); full != "" {
-		causes = append(causes, "nodes with full disks: "+full)
-		remedies = append(remedies, "free disk space on "+full)
-	}
-	remedies = append(remedies, "or add a node")
 	for _, m := range s.stalled {
 		kind, plan, command := "drain_stalled", "the drain of node "+m.node, "drain "+m.node
 		if m.node == "" {
@@ -97,12 +91,33 @@ func (s *ClusterStatus) stalledMoveProblems() (all []*problem) {
 		if m.segments == 1 {
 			segments = "1 segment"
 		}
+		cause, remedy := s.explainStall(m)
 		all = append(all, &problem{
-			Kind: kind, Node: m.node, Summary: plan + " cannot move " + segments,
-			Cause: "a copy is deleted only when enough other copies are verified, which has to wait for " + strings.Join(causes, "; and for "),
-			Remedy: fmt.Sprintf("%s; it then continues automatically, unless you stop it with `quire cluster %s --cancel`",
-				strings.Join(remedies, "; "), command),
+			Kind: kind, Node: m.node, Summary: plan + " cannot move " + segments, Cause: cause,
+			Remedy: fmt.Sprintf("%s; it then continues automatically, unless you stop it with `quire cluster %s --cancel`", remedy, command),
 		})
 	}
 	return all
+}
+
+// explainStall returns the reason why a move is stalled, and its remedy.
+func (s *ClusterStatus) explainStall(m stalledMove) (cause, remedy string) {
+	var causes, remedies []string
+	if dead := strings.Join(s.nodesWhere(isDead), ", "); dead != "" {
+		causes = append(causes, "nodes that are down: "+dead)
+		remedies = append(remedies, "start "+dead+" again, or run `quire cluster remove NODE` for a node that is lost permanently")
+	}
+	if full := strings.Join(s.nodesWhere(isFull), ", "); full != "" {
+		causes = append(causes, "nodes with full disks: "+full)
+		remedies = append(remedies, "free disk space on "+full)
+	}
+	if len(causes) == 0 {
+		return "the remaining nodes would not be a majority of a topic's replicas, so its writes would stop",
+			"add a node, or lower the topic's replicas setting"
+	}
+	if m.node != "" {
+		remedies = append(remedies, "or add a node")
+	}
+	return "a copy is deleted only when enough other copies are verified, which has to wait for " + strings.Join(causes, "; and for "),
+		strings.Join(remedies, "; ")
 }

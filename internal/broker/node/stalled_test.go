@@ -37,7 +37,8 @@ func TestDrainWhileAnotherNodeIsDown(t *testing.T) {
 		c.grow(1)
 		c.drainWithNodeDown(t)
 		stalled := func(p *quirev1.Problem) bool {
-			return p.Kind == "drain_stalled" && p.Node == "n1" && strings.HasSuffix(p.Cause, "down: n2")
+			return p.Kind == "drain_stalled" && p.Node == "n1" && strings.HasSuffix(p.Cause, "down: n2") &&
+				strings.Contains(p.Remedy, "add a node")
 		}
 		eventually(t, "the status reports the stalled drain", func() bool {
 			_, s := nodeOf(t, b, "n1")
@@ -69,6 +70,33 @@ func TestDrainKeepsMajorityOfLiveReplicas(t *testing.T) {
 		if _, s := nodeOf(t, b, "n1"); !slices.ContainsFunc(s.Problems(), func(p *quirev1.Problem) bool { return p.Kind == "drain_stalled" }) {
 			t.Errorf("got the problems %v, want a stalled drain", s.Problems())
 		}
+	})
+}
+
+// One node is not a majority of three replicas, so the drain waits although no node is down.
+func TestDrainWithoutRemainingMajorityReportsStall(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		b := c.nodes[0].Broker
+		create(t, b, "t", map[string]string{"replicas": "3"})
+		produceAll(t, b, "t", numbers(0, 1))
+		c.drainWithNodeDown(t)
+		eventually(t, "the dead node is removed", func() bool { return b.RemoveNode(t.Context(), "n2") == nil })
+		stalled := func(p *quirev1.Problem) bool {
+			return p.Kind == "drain_stalled" && strings.Contains(p.Remedy, "lower the topic's replicas")
+		}
+		eventually(t, "the status reports the stalled drain", func() bool {
+			_, s := nodeOf(t, b, "n1")
+			return slices.ContainsFunc(s.Problems(), stalled)
+		})
+		if _, err := b.Topics.AlterTopic(t.Context(), "t", map[string]string{"replicas": "1"}); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the node is drained", func() bool {
+			n, s := nodeOf(t, b, "n1")
+			return n.Leads+n.Copies == 0 && !slices.ContainsFunc(s.Problems(), stalled)
+		})
+		got, _ := readAll(t, b, "t", logreader.Start{}, 1)
+		same(t, got, numbers(0, 1))
 	})
 }
 
