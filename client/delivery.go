@@ -57,7 +57,7 @@ type delivery struct {
 // slice selects the records [skip, skip+take) of a batch. A cursor has one entry per key range, and entry is
 // the index of the one that these records belong to.
 type slice struct {
-	batch      batch.Checked
+	batch      batch.Verified
 	skip, take int
 	entry      int
 }
@@ -177,7 +177,7 @@ func (w *walker) open() error {
 	if w.decompressed {
 		w.reader, w.decompressed = batch.Reader{}, false
 	}
-	if err := w.reader.ResetChecked(&s.batch); err != nil {
+	if err := w.reader.ResetVerified(&s.batch); err != nil {
 		return w.damaged(err)
 	}
 	w.decompressed = w.reader.Header().Compression != batch.None

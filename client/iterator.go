@@ -46,8 +46,8 @@ func (p *recordIterator) step() (bool, error) {
 	if g := p.gap; g != nil {
 		p.gap = nil
 		p.pos.jump(p.d.begin())
-		// The position stops at the end of a bounded read, so a reader that resumes there is told again about any
-		// missing records after it. The count is then only an upper bound for this read.
+		// The cursor of a bounded read never passes its end. If the gap does, its count includes records that the next
+		// read reports again, so it is only an upper bound.
 		gap := *g
 		gap.Known = gap.Known && !p.pos.exceedsEnd(p.d.begin())
 		return true, &GapError{gap}

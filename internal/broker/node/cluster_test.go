@@ -101,8 +101,8 @@ func inCluster(t *testing.T, n int, f func(t *testing.T, c *testCluster)) {
 	})
 }
 
-// newTestCluster starts n brokers with real sockets and the real clock. It is for tests with continuous load, which would
-// stop a simulated clock. Other tests use inCluster.
+// newTestCluster starts n brokers with real sockets and the real clock. Use it only if the test opens its own sockets or
+// has continuous load, which would stop a simulated clock. Otherwise use inCluster.
 func newTestCluster(t testing.TB, n int) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t}

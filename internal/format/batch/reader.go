@@ -39,24 +39,24 @@ type Reader struct {
 // b until the next Reset and does not modify it.
 func (r *Reader) Reset(b []byte) error {
 	c := Verify(b)
-	return r.ResetChecked(&c)
+	return r.ResetVerified(&c)
 }
 
-// Checked is a batch together with the result of Check, which lets one goroutine verify a batch and another read it.
-type Checked struct {
+// Verified is a batch together with the result of Check, which lets one goroutine verify a batch and another read it.
+type Verified struct {
 	data   []byte
 	header Header
 	err    error
 }
 
 // Verify calls Check on batch b. The caller must not modify b afterwards.
-func Verify(b []byte) Checked {
+func Verify(b []byte) Verified {
 	h, err := Check(b)
-	return Checked{b, h, err}
+	return Verified{b, h, err}
 }
 
-// ResetChecked is like Reset for a batch that has been verified. It returns the error of that verification.
-func (r *Reader) ResetChecked(c *Checked) error {
+// ResetVerified is like Reset for a batch that has been verified. It returns the error of that verification.
+func (r *Reader) ResetVerified(c *Verified) error {
 	if c.err != nil {
 		r.clear()
 		r.err = c.err

@@ -32,6 +32,21 @@ func (c *pipeClient) expectLargeEntries(command string, want int) {
 	}
 }
 
+func TestGetWithoutMemoryCanBeRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, stalled := withUnreadReply(t)
+		for range 3 {
+			c.do("append k " + strings.Repeat("x", largeEntryBytes))
+		}
+		c.expect("get k", "-TRYAGAIN reply memory limit")
+		c.expect("strlen k", fmt.Sprint(3*largeEntryBytes))
+
+		stalled.read()
+		c.expectLargeEntries("get k", 3)
+		c.expectNoReservedMemory()
+	})
+}
+
 func TestStreamReplyEndsWhenMemoryRunsOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, stalled := withUnreadReply(t)
