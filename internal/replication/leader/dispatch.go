@@ -82,9 +82,12 @@ func (r *Leader) latestCatalogRange() *catalog.Range {
 	return r.cachedCatalogRange()
 }
 
-// AcquireLeadership starts an election, unless this process is already leading or campaigning.
+// AcquireLeadership starts an election, unless this process is already leading or campaigning. It starts at most one
+// per RetryInterval: the other stores reject an election at once if this process has a stale catalog entry, and each
+// rejection wakes the waiting reads, which call AcquireLeadership again.
 func (r *Leader) AcquireLeadership() {
-	if r.log.State() != quorum.Idle {
+	now := r.cfg.Env.Elapsed()
+	if r.log.State() != quorum.Idle || now < r.nextElectionAt {
 		return
 	}
 	cr := r.latestCatalogRange()
@@ -92,6 +95,7 @@ func (r *Leader) AcquireLeadership() {
 		r.work.Refresh = true
 		return
 	}
+	r.nextElectionAt = now.Add(RetryInterval)
 	if err := r.log.AcquireLeadership(quorum.View{Range: cr}); err != nil {
 		r.cfg.Env.Fault("failed to acquire range leadership", err)
 	}

@@ -181,6 +181,8 @@ type Leader struct {
 	ended error
 	// yieldUntil is the time before which this process does not campaign, so that another can take over.
 	yieldUntil quorum.Instant
+	// nextElectionAt is the earliest time at which this process may start another election.
+	nextElectionAt quorum.Instant
 
 	work        Work
 	completions []Completion
@@ -197,7 +199,7 @@ var ErrMoved = errors.New("the range was split or merged")
 
 // Timeouts and intervals.
 const (
-	// RetryInterval is the time between attempts to dispatch queued appends.
+	// RetryInterval is the time between attempts to dispatch queued appends, and the minimum time between elections.
 	RetryInterval = 30 * time.Millisecond
 	// AppendTimeout is how long an append waits for a leader or for a quorum.
 	AppendTimeout = 10 * time.Second

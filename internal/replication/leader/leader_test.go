@@ -34,7 +34,7 @@ func serve(t *testing.T, typ catalog.TopicType) (*Leader, *fakeEnv) {
 	r.Attach(fakeLog{w})
 	r.OnStateChange(quorum.Serving, 0)
 	if work, _ := r.Work(); work.Recover != 1 {
-		t.Fatalf("of a new leader is wanted %+v", work)
+		t.Fatalf("a new leader requested %+v, want a recovery of epoch 1", work)
 	}
 	x := r.Recovery(w.topic, segments{w}, nil)
 	state, err := x.Producers()
