@@ -19,7 +19,7 @@ type clientState struct {
 	channels, patterns, queued      int
 	protocol                        int
 	inTransaction, blocked          bool
-	lastCommand                     string
+	lastCommand, lastSubcommand     string
 	// lastActive is the server's uptime when the last command completed.
 	lastActive time.Duration
 }
@@ -45,7 +45,8 @@ func (c *conn) publishState() {
 		s.channels, s.patterns = len(c.sub.names(false)), len(c.sub.names(true))
 	}
 	if c.used > 0 && c.calls[c.used-1].command != nil {
-		s.lastCommand = c.calls[c.used-1].command.name
+		last := c.calls[c.used-1]
+		s.lastCommand, s.lastSubcommand = last.command.name, last.subcommand
 	}
 }
 
@@ -89,11 +90,15 @@ func (s *clientSnapshot) describe() string {
 	if s.blocked {
 		flags += "b"
 	}
+	command := cmp.Or(s.lastCommand, "NULL")
+	if s.lastSubcommand != "" {
+		command += "|" + s.lastSubcommand
+	}
 	now := c.s.uptime()
 	return fmt.Sprintf("id=%d addr=%s laddr=%s name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=0 multi=%d "+
 		"qbuf=0 qbuf-free=0 argv-mem=0 obl=0 oll=0 omem=0 tot-mem=%d cmd=%s user=%s redir=-1 resp=%d lib-name=%s lib-ver=%s\n",
 		c.id, c.nc.RemoteAddr(), c.nc.LocalAddr(), s.name, (now-c.created)/time.Second, (now-s.lastActive)/time.Second,
-		cmp.Or(flags, "N"), s.channels, s.patterns, multi, c.reserved.Load(), cmp.Or(s.lastCommand, "NULL"),
+		cmp.Or(flags, "N"), s.channels, s.patterns, multi, c.reserved.Load(), command,
 		cmp.Or(s.user, "default"), s.protocol, s.libName, s.libVersion)
 }
 

@@ -114,6 +114,8 @@ type call struct {
 	command *command
 	args    [][]byte
 	reply   reply
+	// subcommand is the name of the subcommand that ran, or empty.
+	subcommand string
 	// silent suppresses the reply.
 	silent bool
 	// kind selects the permission and quota that this call needs; see command.kind.
@@ -296,7 +298,7 @@ func (c *conn) call() *call {
 	}
 	k := c.calls[c.used]
 	k.reply.buf, k.reply.resp3 = k.reply.buf[:0], c.resp3
-	k.streamOps, k.parts, k.join, k.command = k.streamOps[:0], k.parts[:0], nil, nil
+	k.streamOps, k.parts, k.join, k.command, k.subcommand = k.streamOps[:0], k.parts[:0], nil, nil, ""
 	k.keys, k.sum, k.outcome, k.partlySent, k.atomic = 0, 0, outcome{}, false, false
 	k.pending.Store(0)
 	return k

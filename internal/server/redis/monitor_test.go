@@ -91,6 +91,19 @@ func TestTenantSeesOnlyItsOwnClients(t *testing.T) {
 	})
 }
 
+func TestClientListShowsLastSubcommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
+		other := connect(t, c.server)
+		other.expect("xgroup CREATE s g $ mkstream", "OK")
+		synctest.Wait()
+		c.expectParts("client list", "cmd=client|list ", "cmd=xgroup|create ")
+		other.expect("ping", "PONG")
+		synctest.Wait()
+		c.expectParts("client list id 2", "cmd=ping ")
+	})
+}
+
 func TestClientReplySuppressesReplies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServer(t, Config{Service: serviceOf(openBroker(t))})

@@ -32,6 +32,7 @@ func subcommands(list ...subcommand) func(*call) {
 			case !bytes.EqualFold(k.args[1], []byte(sub.name)):
 				continue
 			case hasArity(k.args, sub.arity):
+				k.subcommand = sub.name
 				sub.run(k)
 			default:
 				k.reply.fail(arityError(k.command.name + "|" + sub.name))
