@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -124,6 +125,7 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 				if err := remove(ctx, args[0]); err != nil {
 					return err
 				}
+				a.warnAfterRemoval(ctx, c, args[0])
 				if a.json {
 					return a.printJSON(map[string]string{"removed": args[0]})
 				}
@@ -137,6 +139,19 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false,
 		"remove a dead node even if it holds the only replica; that data is LOST, including acknowledged records")
 	return cmd
+}
+
+// removalStatusTimeout limits the status request after a removal, because the broker that the client is connected to may
+// be the removed one.
+const removalStatusTimeout = 2 * time.Second
+
+// warnAfterRemoval prints a warning if too few nodes remain. The removal has succeeded, so errors are ignored.
+func (a *app) warnAfterRemoval(ctx context.Context, c *client.Client, removed string) {
+	ctx, cancel := context.WithTimeout(ctx, removalStatusTimeout)
+	defer cancel()
+	if s, err := c.Admin().ClusterStatus(ctx); err == nil {
+		a.warnIfTooFewNodes(&s, removed, "add a node")
+	}
 }
 
 func (a *app) health(ctx context.Context, show func(*client.ClusterStatus) error) error {
@@ -211,7 +226,7 @@ func summary(s *client.ClusterStatus) summaryOut {
 		if n.Role == "leader" {
 			out.Leader = n.Name
 		}
-		if n.Alive && (n.Role == "leader" || n.Role == "voter") {
+		if n.Alive && isVoter(n) {
 			out.Voters++
 		}
 	}
@@ -274,7 +289,8 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	}
 	fmt.Fprintf(a.stdout, "nodes: %d of %d are alive%s\n", out.Nodes-len(out.Dead), out.Nodes, prefixedList("; missing: ", out.Dead))
 	if s.Led {
-		fmt.Fprintf(a.stdout, "control plane: %s leads, %d of %d voters are alive\n", out.Leader, out.Voters, out.VotersWanted)
+		fmt.Fprintf(a.stdout, "control plane: %s leads, %d of %d voters are alive%s\n",
+			out.Leader, out.Voters, out.VotersWanted, unfilledVoters(s))
 	} else {
 		fmt.Fprintf(a.stdout, "control plane: no leader, %d of %d voters are alive; topics cannot be created or "+
 			"changed without a majority\n",
@@ -320,6 +336,23 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	}
 	return err
 }
+
+// unfilledVoters returns a note for the status line if fewer nodes vote than should, and otherwise "". Without it, the
+// missing voters would appear to be dead.
+func unfilledVoters(s *client.ClusterStatus) string {
+	unfilled := s.VotersWanted
+	for _, n := range s.Nodes {
+		if isVoter(n) {
+			unfilled--
+		}
+	}
+	if unfilled <= 0 {
+		return ""
+	}
+	return "; " + plural(unfilled, "node") + " must still be promoted to voter"
+}
+
+func isVoter(n client.Node) bool { return n.Role == "leader" || n.Role == "voter" }
 
 // printBucketStatus prints a line about the bucket, if the cluster has one.
 func (a *app) printBucketStatus(b *client.BucketStatus) {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/quirelog/quire/client"
@@ -21,6 +22,36 @@ func TestClusterStatusFailsOnlyForOutage(t *testing.T) {
 	} {
 		if err := outageOf(&c.status); (err != nil) != c.outage {
 			t.Errorf("%s: got %v, want an outage: %v", name, err, c.outage)
+		}
+	}
+}
+
+func TestStatusDistinguishesUnpromotedFromDeadVoters(t *testing.T) {
+	leader := client.Node{Name: "n1", Alive: true, Role: "leader"}
+	voter, dead, learner := client.Node{Alive: true, Role: "voter"}, client.Node{Role: "voter"}, client.Node{Alive: true, Role: "learner"}
+	for want, nodes := range map[string][]client.Node{
+		"3 of 5 voters are alive\n": {leader, voter, voter, dead, dead},
+		"3 of 5 voters are alive; 2 nodes must still be promoted to voter\n": {leader, voter, voter, learner, learner},
+	} {
+		var stdout strings.Builder
+		err := (&app{stdout: &stdout}).printStatus(&client.ClusterStatus{Cluster: "c", Led: true, VotersWanted: 5, Nodes: nodes})
+		if err != nil || !strings.Contains(stdout.String(), want) {
+			t.Errorf("got %q and %v, want %q", &stdout, err, want)
+		}
+	}
+}
+
+func TestShrinkingBelowDefaultReplicasWarns(t *testing.T) {
+	n1, n2, n3, leaving := client.Node{Name: "n1"}, client.Node{Name: "n2"}, client.Node{Name: "n3"}, client.Node{Name: "n4"}
+	for want, nodes := range map[string][]client.Node{
+		"": {n1, n2, n3, leaving},
+		"WARNING: only 2 nodes remain, so topics with replicas=auto keep 2 replicas instead of 3": {n1, n2, leaving},
+		"WARNING: only 1 node remains, so topics with replicas=auto keep 1 replica instead of 3":  {n1, {Name: "n2", Draining: true}},
+	} {
+		var stderr strings.Builder
+		(&app{stderr: &stderr}).warnIfTooFewNodes(&client.ClusterStatus{Nodes: nodes}, "n4", "add a node")
+		if got, _, _ := strings.Cut(stderr.String(), ", and"); got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

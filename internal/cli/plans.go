@@ -11,6 +11,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
 
@@ -164,19 +165,29 @@ func (a *app) waitDrained(ctx context.Context, c *client.Client, name string) er
 		return n.CopyBytes, isDrained(n), nil
 	})
 	if err == nil {
-		a.warnIfTooFewNodes(last, name)
+		a.warnIfTooFewNodes(last, name, "add a node, or run `quire cluster drain "+name+" --cancel`")
 	}
 	return err
 }
 
-// warnIfTooFewNodes prints a warning if a drain has left fewer nodes than a topic has replicas.
-func (a *app) warnIfTooFewNodes(s *client.ClusterStatus, drained string) {
-	remaining := len(slices.DeleteFunc(slices.Clone(s.Nodes), func(n client.Node) bool { return n.Draining }))
+// warnIfTooFewNodes prints a warning with the given remedy if the nodes that remain without the leaving one are fewer
+// than a topic has replicas, or too few for the default number of replicas. Draining nodes do not count.
+func (a *app) warnIfTooFewNodes(s *client.ClusterStatus, leaving, remedy string) {
+	remaining := len(slices.DeleteFunc(slices.Clone(s.Nodes), func(n client.Node) bool { return n.Draining || n.Name == leaving }))
+	var effect string
 	if at := slices.IndexFunc(s.Unhealthy, func(h client.TopicHealth) bool { return h.CopiesWanted > remaining }); at >= 0 {
-		h := &s.Unhealthy[at]
-		fmt.Fprintf(a.stderr, "WARNING: only %d nodes remain, but topic %s needs %d for its copies; "+
-			"add a node, or run `quire cluster drain %s --cancel`\n", remaining, printable(h.Topic), h.CopiesWanted, drained)
+		effect = fmt.Sprintf("but topic %s needs %d for its copies", printable(s.Unhealthy[at].Topic), s.Unhealthy[at].CopiesWanted)
+	} else if remaining < catalog.AutoReplicas {
+		effect = fmt.Sprintf("so topics with replicas=auto keep %s instead of %d, and the loss of another node stops their writes",
+			plural(max(remaining, 1), "replica"), catalog.AutoReplicas)
+	} else {
+		return
 	}
+	verb := "remain"
+	if remaining == 1 {
+		verb = "remains"
+	}
+	fmt.Fprintf(a.stderr, "WARNING: only %s %s, %s; %s\n", plural(remaining, "node"), verb, effect, remedy)
 }
 
 // isDrained reports whether the drain of a node has finished.
