@@ -28,6 +28,7 @@ func loseMostNodes(t *testing.T, vnodes int) {
 		growVnodes(t, b, vnodes)
 		create(t, b, "t", map[string]string{"segment-bytes": "64KiB"})
 		createKeyed(t, b, "c", catalog.Cache)
+		create(t, b, "three", map[string]string{"replicas": "3"})
 		create(t, c.nodes[1].Broker, "gone", map[string]string{"replicas": "1"})
 		create(t, c.nodes[1].Broker, "half", map[string]string{"replicas": "1", "segment-bytes": "64KiB"})
 		want := big(30)
@@ -69,6 +70,7 @@ func loseMostNodes(t *testing.T, vnodes int) {
 		}
 		c.start(2)
 		eventually(t, "an append", func() bool { return produce(last.Broker, "t", "new") == nil })
+		eventually(t, "an append to a topic with more replicas than nodes", func() bool { return produce(last.Broker, "three", "new") == nil })
 		got, _ := readAll(t, last.Broker, "t", logreader.Start{}, len(want)+1)
 		same(t, got[:len(want)], want)
 		eventually(t, "a value of a cache", func() bool {

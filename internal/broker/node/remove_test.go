@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
 
@@ -63,5 +64,31 @@ func TestDeadNodeIsRemoved(t *testing.T) {
 		if err := c.nodes[2].Joined(ctx); status.CodeOf(err) != status.NodeLost {
 			t.Errorf("rejoin of a removed node = %v, want node_lost", err)
 		}
+	})
+}
+
+// Removed nodes stay in the catalog, but cannot hold replicas.
+func TestReplicasSettingDoesNotCountRemovedNodes(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		b := c.nodes[0].Broker
+		create(t, b, "t", nil)
+		create(t, b, "five", map[string]string{"replicas": "5"})
+		eventually(t, "the voters are settled", func() bool { return b.InSync(t.Context()) == nil })
+		if err := c.nodes[2].Close(); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the node is removed", func() bool { return b.ForceRemoveNode(t.Context(), "n2") == nil })
+
+		five := map[string]string{"replicas": "5"}
+		if _, err := b.Topics.AlterTopic(t.Context(), "t", five); status.CodeOf(err) != status.NotSupported {
+			t.Errorf("AlterTopic with five replicas on two nodes = %v, want not_supported", err)
+		}
+		if _, err := b.Topics.CreateTopic(t.Context(), "late", catalog.Log, five); status.CodeOf(err) != status.NotSupported {
+			t.Errorf("CreateTopic with five replicas on two nodes = %v, want not_supported", err)
+		}
+		if _, err := b.Topics.AlterTopic(t.Context(), "five", map[string]string{"retention-age": "1h"}); err != nil {
+			t.Errorf("AlterTopic of another setting = %v, want no error", err)
+		}
+		eventually(t, "the existing topic accepts writes", func() bool { return produce(b, "five", "a") == nil })
 	})
 }

@@ -1,9 +1,11 @@
 package topics
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -137,7 +139,7 @@ func (b *Manager) Create(ctx context.Context, n catalog.Name, typ catalog.TopicT
 	if err != nil {
 		return TopicInfo{}, err
 	}
-	if err := b.validateSettings(typ, parsed); err != nil {
+	if err := cmp.Or(b.validateSettings(typ, parsed), b.validateReplicas(parsed.Replicas)); err != nil {
 		return TopicInfo{}, err
 	}
 	cmd := catalog.CreateTopic{
@@ -174,10 +176,15 @@ func (b *Manager) validateSettings(typ catalog.TopicType, s catalog.Settings) er
 		return status.New(status.InvalidArgument,
 			"counter topics do not support retention, which would drop old increments; compaction reclaims their space")
 	}
-	nodes := max(len(b.Nodes()), 1)
-	if need := int(s.Replicas)/2 + 1; need > nodes {
+	return nil
+}
+
+// validateReplicas rejects a replica count of which the cluster's nodes are not a majority. Removed nodes do not count.
+func (b *Manager) validateReplicas(replicas uint8) error {
+	nodes := max(len(slices.DeleteFunc(slices.Clone(b.Nodes()), func(n *catalog.Node) bool { return n.Lost })), 1)
+	if need := int(replicas)/2 + 1; need > nodes {
 		return status.New(status.NotSupported,
-			"replicas=%d requires at least %d nodes to accept writes, but the cluster has %d: use replicas=auto", s.Replicas, need, nodes)
+			"replicas=%d requires at least %d nodes to accept writes, but the cluster has %d: use replicas=auto", replicas, need, nodes)
 	}
 	return nil
 }
@@ -216,7 +223,10 @@ func (b *Manager) AlterTopic(ctx context.Context, name string, changes map[strin
 		if settings, err = info.Settings.With(changes); err != nil {
 			return TopicInfo{}, err
 		}
-		if err = b.validateSettings(info.Type, settings); err != nil {
+		if err = b.validateSettings(info.Type, settings); err == nil && settings.Replicas != info.Settings.Replicas {
+			err = b.validateReplicas(settings.Replicas)
+		}
+		if err != nil {
 			return TopicInfo{}, err
 		}
 		if settings == info.Settings {

@@ -55,32 +55,52 @@ func LayoutOf(s catalog.Settings, nodes int) Layout {
 //
 // A draining node is used after all if the segment would not have a live majority without it. Such a segment could
 // neither be written nor sealed, so the range would stay unavailable even if the drain were canceled.
+//
+// A majority of the slots is always filled, because adding nodes does not fill the slots of an existing segment. If an
+// operator has removed so many nodes that this is impossible, the segment gets fewer slots than the layout asks for:
+// the most that the remaining nodes are a majority of (R13).
 func Place(nodes []*catalog.Node, live func(ident.StoreID) bool, l Layout, key uint64, first ident.StoreID) []ident.StoreID {
-	slots := fill(nodes, live, l, key, []ident.StoreID{first})
-	if hasLiveMajority(slots, live) {
+	given := []ident.StoreID{first}
+	slots := fill(nodes, live, l, key, given)
+	if hasMajority(slots, live) {
 		return slots
 	}
+	if other := fill(undrain(nodes, live), live, l, key, given); hasMajority(other, live) {
+		return other
+	}
+	if hasMajority(slots, anyStore) {
+		return slots
+	}
+	slots = fill(undrain(nodes, anyStore), live, l, key, given)
+	return slots[:min(len(slots), 2*countSlots(slots, anyStore)-1)]
+}
+
+// undrain returns a copy of nodes in which the nodes with matching stores are not draining.
+func undrain(nodes []*catalog.Node, match func(ident.StoreID) bool) []*catalog.Node {
 	undrained := slices.Clone(nodes)
 	for i, n := range nodes {
-		if n.Draining && live(n.Store) {
+		if n.Draining && match(n.Store) {
 			staying := *n
 			staying.Draining, undrained[i] = false, &staying
 		}
 	}
-	if other := fill(undrained, live, l, key, []ident.StoreID{first}); hasLiveMajority(other, live) {
-		return other
-	}
-	return slots
+	return undrained
 }
 
-func hasLiveMajority(slots []ident.StoreID, live func(ident.StoreID) bool) bool {
-	n := 0
+func anyStore(ident.StoreID) bool { return true }
+
+// hasMajority reports whether more than half of the slots hold a matching store.
+func hasMajority(slots []ident.StoreID, match func(ident.StoreID) bool) bool {
+	return countSlots(slots, match) > len(slots)/2
+}
+
+func countSlots(slots []ident.StoreID, match func(ident.StoreID) bool) (n int) {
 	for _, s := range slots {
-		if !s.IsZero() && live(s) {
+		if !s.IsZero() && match(s) {
 			n++
 		}
 	}
-	return n > len(slots)/2
+	return n
 }
 
 // inService reports whether a node is neither lost nor draining.

@@ -63,7 +63,7 @@ func TestPlaceFillsSlots(t *testing.T) {
 		"before it is registered":     {nil, everybody, over(1, 0), nil, 0},
 		"no number":                   {anywhere(3), everybody, over(0, 0), nil, 0},
 		"all":                         {anywhere(3), everybody, over(3, 0), []int{2, 3}, 0},
-		"more slots than nodes":       {anywhere(2), everybody, over(5, 0), []int{2}, 3},
+		"more slots than nodes":       {anywhere(3), everybody, over(5, 0), []int{2, 3}, 2},
 		"not the dead":                {anywhere(5), but(2, 4), over(3, 0), []int{3, 5}, 0},
 		"the dead fill up":            {anywhere(4), but(2, 4), over(4, 0), []int{2, 3, 4}, 0},
 		"never the lost":              {lost, everybody, over(4, 0), []int{2, 4}, 1},
@@ -122,13 +122,14 @@ func TestNewNodeMovesOnlyItsShare(t *testing.T) {
 	}
 }
 
-// For any cluster, Place returns slots that the catalog accepts.
+// For any cluster, Place returns slots that the catalog accepts and of which a majority is filled.
 func TestPlacementIsAlwaysValid(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		nodes := cluster(rapid.SliceOfN(rapid.SampledFrom([]string{"", "a", "b", "c"}), 1, 12).Draw(t, "zones")...)
 		dead := rapid.SliceOf(rapid.IntRange(1, 12)).Draw(t, "dead")
 		for _, n := range nodes[1:] {
 			n.Lost = rapid.IntRange(0, 5).Draw(t, "lost") == 0
+			n.Draining = !n.Lost && rapid.IntRange(0, 5).Draw(t, "draining") == 0
 		}
 		n, key := rapid.IntRange(1, catalog.MaxSlots).Draw(t, "slots"), rapid.Uint64().Draw(t, "key")
 		l := over(n, rapid.IntRange(0, n).Draw(t, "least zones"))
@@ -138,8 +139,12 @@ func TestPlacementIsAlwaysValid(t *testing.T) {
 			ID: ident.TopicID{1}, Name: catalog.Name{Tenant: "default", Namespace: "default", Topic: "t"}, Type: catalog.Log,
 			Settings: catalog.DefaultSettings(), Owner: catalog.Owner{Store: store(1), Process: ident.Incarnation{1}}, Replicas: slots,
 		})
-		if err != nil || len(slots) != n {
-			t.Fatalf("%v: %v", slots, err)
+		present := len(slices.DeleteFunc(slices.Clone(nodes), func(n *catalog.Node) bool { return n.Lost }))
+		if want := min(n, 2*present-1); err != nil || len(slots) != want {
+			t.Fatalf("got %v and %v, want %d slots", slots, err, want)
+		}
+		if filled := slices.DeleteFunc(slices.Clone(slots), ident.StoreID.IsZero); len(filled) <= len(slots)/2 {
+			t.Fatalf("%v can never have a quorum", slots)
 		}
 		for _, node := range nodes {
 			if node.Lost && slices.Contains(slots, node.Store) {
