@@ -147,7 +147,7 @@ var table = []Row{
 	{RecordNotFound, false, NotApplied, 3, "the record does not exist", "check the ID and the topic; retention, compaction or a trim may have removed the record"},
 	{NodeExists, false, NotApplied, 4, "another node already has this name", "choose another name, or stop the other node and wait a second for the name to be released"},
 	{NodeLost, false, NotApplied, 4, "the node was removed or replaced", "start it as a new node with an empty data directory"},
-	{NodeNeeded, false, NotApplied, 4, "the node is still alive, or holds the only copy of some data", "if the node is alive, run `quire cluster drain` and remove it when the drain completes; if it is dead, restart it or delete the topic named in the message"},
+	{NodeNeeded, false, NotApplied, 4, "the node is still alive, or holds the only copy of some data", "if the node is alive, run `quire cluster drain` and remove it when the drain completes; if it is dead, restart it or delete the topic that depends on it"},
 	{TooFewZones, false, NotApplied, 4, "the cluster has fewer zones than the topic requires", "check `quire cluster nodes` and add nodes in other zones (`quire serve --attr zone=NAME`), lower spread-min, or set spread-mode=soft"},
 	{CursorInvalid, false, NotApplied, 1, "the cursor is not valid for this topic", "pass the cursor unmodified to the topic that issued it, or read from start, end or a time"},
 	{CursorTopicGone, false, NotApplied, 1, "the topic that issued the cursor was deleted", "discard the cursor and read the new topic from start"},

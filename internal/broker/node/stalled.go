@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,6 +17,10 @@ type stalledMove struct {
 	// node is the draining node, or empty for a rebalance.
 	node     string
 	segments int
+	// topic names a topic whose replicas setting exceeds maxReplicas, such as "topic orders", or is empty. maxReplicas is
+	// the largest setting of which the nodes that are not draining are a majority.
+	topic       string
+	maxReplicas int
 }
 
 // stalledMoves returns the drains and the rebalance that wait for a node that is down or has a full disk, and the drains
@@ -41,8 +46,12 @@ func (b *Broker) stalledMoves(s *ClusterStatus, nodes []*catalog.Node, has repai
 	}
 	staying := len(s.nodesWhere(func(n *NodeStatus) bool { return n.Alive && !n.DiskFull && !n.Draining }))
 	remaining := max(planner.Remaining(nodes), 1)
+	move := stalledMove{maxReplicas: 2*remaining - 1}
 	for _, t := range b.control.Topics() {
 		layout := planner.LayoutOf(t.Settings, remaining)
+		if layout.Slots > move.maxReplicas && move.topic == "" {
+			move.topic = "topic " + t.Name.Short()
+		}
 		for _, r := range t.Ranges {
 			if r.Open != nil && !canLeaveDrainingNodes(r.Open, layout, staying, writable) {
 				count(r.Open)
@@ -68,7 +77,8 @@ func (b *Broker) stalledMoves(s *ClusterStatus, nodes []*catalog.Node, has repai
 	}
 	for _, name := range append(draining, "") {
 		if counts[name] > 0 {
-			stalled = append(stalled, stalledMove{name, counts[name]})
+			move.node, move.segments = name, counts[name]
+			stalled = append(stalled, move)
 		}
 	}
 	return stalled
@@ -112,8 +122,8 @@ func (s *ClusterStatus) explainStall(m stalledMove) (cause, remedy string) {
 		remedies = append(remedies, "free disk space on "+full)
 	}
 	if len(causes) == 0 {
-		return "the remaining nodes would not be a majority of a topic's replicas, so its writes would stop",
-			"add a node, or lower the topic's replicas setting"
+		return "the remaining nodes would not be a majority of the replicas of " + cmp.Or(m.topic, "a topic"),
+			fmt.Sprintf("add a node, or lower the topic's replicas setting to %d or less", m.maxReplicas)
 	}
 	if m.node != "" {
 		remedies = append(remedies, "or add a node")

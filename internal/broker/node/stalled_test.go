@@ -82,7 +82,8 @@ func TestDrainWithoutRemainingMajorityReportsStall(t *testing.T) {
 		c.drainWithNodeDown(t)
 		eventually(t, "the dead node is removed", func() bool { return b.RemoveNode(t.Context(), "n2") == nil })
 		stalled := func(p *quirev1.Problem) bool {
-			return p.Kind == "drain_stalled" && strings.Contains(p.Remedy, "lower the topic's replicas")
+			return p.Kind == "drain_stalled" && strings.HasSuffix(p.Cause, "topic t") &&
+				strings.Contains(p.Remedy, "lower the topic's replicas setting to 1 or less")
 		}
 		eventually(t, "the status reports the stalled drain", func() bool {
 			_, s := nodeOf(t, b, "n1")
