@@ -17,6 +17,7 @@ import (
 // A target range skips every effect whose ID precedes one that it has applied, so a relay must know all earlier entries
 // before it delivers a later one (T5). It therefore starts by rewriting the store's fence key, and then reads all
 // entries. Every write of an entry is conditional on that key's version, so from then on no earlier relay can add one.
+// It reads the fence key again afterwards, to make sure that no later relay has added one either.
 // If the outcome of one of its own writes is unknown, the relay stops, and a new one starts in the same way.
 type relay struct {
 	c     *Coordinator
@@ -102,7 +103,17 @@ func (r *relay) takeOver() ([]outbox.Stored, error) {
 	if r.fence, err = r.store.Put(ctx, key, []byte(rand.Text()), old.Version); err != nil {
 		return nil, err
 	}
-	return r.store.Entries(r.ctx, []byte{statestore.EntryKind})
+	entries, err := r.store.Entries(r.ctx, []byte{statestore.EntryKind})
+	if err != nil {
+		return nil, err
+	}
+	// The scan is not a snapshot. If a newer relay has added entries in the meantime, the scan may have found a later
+	// one and missed an earlier one.
+	now, err := r.store.Get(r.ctx, key)
+	if err == nil && now.Version != r.fence {
+		err = errNotCoordinator
+	}
+	return entries, err
 }
 
 // unavailable converts an error with an unknown outcome to Unavailable, so that the request is retried. Use it only for

@@ -38,11 +38,11 @@ func TestTransactionsAreExactlyOnceUnderFaults(t *testing.T) {
 		for what, n := range w.counts {
 			sum[what] += n
 		}
+		if len(w.broken) > 0 {
+			t.Log(strings.Join(w.trace, "\n")) // before the errors, so that the end of the output shows them
+		}
 		for _, broken := range w.broken[:min(len(w.broken), 3)] {
 			t.Errorf("seed %d: %s\n\tagain: %s=%d go test ./internal/broker/coordinator -run %s", seed, broken, seedVariable, seed, t.Name())
-		}
-		if t.Failed() {
-			t.Log(strings.Join(w.trace, "\n"))
 		}
 	}
 	t.Log(sum)

@@ -39,6 +39,7 @@ type stallingBroker struct {
 	*node.Broker
 	stalled, busy, keepScheduled atomic.Bool
 	holdEntries                  atomic.Pointer[chan func()]
+	duringScan                   atomic.Pointer[func()]
 }
 
 func (b *stallingBroker) Deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) {

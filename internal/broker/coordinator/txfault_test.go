@@ -41,6 +41,26 @@ func (k stallingKeys) ChangeInOrder(ops []leader.KeyWrite, done func([]leader.Ke
 	done(slices.Repeat([]leader.KeyOutcome{{Err: errLost}}, len(ops)))
 }
 
+// Page calls duringScan once, in the middle of a scan of all entries. The scan misses the first entry that the call
+// adds, as it would if that entry's key belonged to an earlier page.
+func (k stallingKeys) Page(ctx context.Context, q kv.KeyScan) (kv.KeyPage, error) {
+	var during *func()
+	if q.Limit == 0 && slices.Equal(q.Prefix, []byte{statestore.EntryKind}) {
+		during = k.b.duringScan.Swap(nil)
+	}
+	if during == nil {
+		return k.InternalCache.Page(ctx, q)
+	}
+	(*during)()
+	entries, err := statestore.New(k.InternalCache).Entries(ctx, q.Prefix)
+	if err != nil {
+		return kv.KeyPage{}, err
+	}
+	page, err := k.InternalCache.Page(ctx, q)
+	page.Items = slices.DeleteFunc(page.Items, func(v kv.KeyValue) bool { return string(v.Key) == entries[0].Key })
+	return page, err
+}
+
 // ChangeAll deletes nothing from the store of delayed records while keepScheduled is set.
 func (k stallingKeys) ChangeAll(changes []kv.Change, done func(error)) {
 	if k.name == statestore.Schedule && k.b.keepScheduled.Load() {
@@ -102,6 +122,31 @@ func TestDeposedCoordinatorCannotStoreEntry(t *testing.T) {
 		d.wantOutcome(adding(100, job), "stale_receipt")
 		d.drain()
 		d.wantSum(1)
+	})
+}
+
+// If the replaced relay delivered the later of the two entries that its rival adds, the target would skip the earlier one.
+func TestRelayReplacedDuringItsScanLosesNoEntry(t *testing.T) {
+	withTxSession(t, func(t *testing.T, d *txSession) {
+		rival := &stallingBroker{Broker: d.broker.Broker}
+		rival.stalled.Store(true)
+		addEntries := func() {
+			other := coordinator.New(rivalBroker{rival}, coordinator.Config{})
+			defer other.Close()
+			for _, tx := range []*quirev1.CommitRequest{withMessageID("a", adding(1)), withMessageID("b", adding(2))} {
+				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+				if _, err := other.Handle(ctx, wire.TypeCommitRequest, tx); err == nil {
+					t.Error("a transaction finished although its target is down")
+				}
+				cancel()
+			}
+		}
+		d.broker.duringScan.Store(&addEntries)
+		for range 2 { // the first attempt may be interrupted
+			d.outcome(withMessageID("c", adding(4)))
+		}
+		d.drain()
+		d.wantSum(7)
 	})
 }
 
