@@ -56,6 +56,7 @@ type ownedState struct {
 	placement statestore.Placement
 	// handedOver, if not nil, is the loaded state, including the leases that the previous coordinator handed over. It
 	// is written back unchanged until the takeover is complete, so that a failed takeover does not end those leases.
+	// Until then a write does not store the state in memory, so the session must not start any background work.
 	handedOver []byte
 	// leaderEpoch is this broker's leader epoch for the key's range at the last successful write.
 	leaderEpoch ident.Epoch
@@ -364,7 +365,9 @@ func (h *ownedState) saveOnce() (more bool) {
 		case err == nil:
 			h.version, h.leaderEpoch = version, leaderEpoch
 			h.releaseBase(value.Base)
-			h.session.onDurable()
+			if h.handedOver == nil {
+				h.session.onDurable()
+			}
 		case errors.Is(err, statestore.ErrDeposed):
 			h.closeSession(errNotCoordinator)
 		default:
