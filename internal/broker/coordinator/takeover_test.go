@@ -11,7 +11,6 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -20,15 +19,8 @@ import (
 
 // takeoverBroker can fail reads of the topic, and can keep a takeover from completing after its first write.
 type takeoverBroker struct {
-	*node.Broker
-	failFetches, blockTakeover atomic.Bool
-}
-
-func (b *takeoverBroker) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
-	if b.failFetches.Load() {
-		return logreader.Delivery{}, errLost
-	}
-	return b.Broker.Fetch(ctx, req)
+	failingFetch
+	blockTakeover atomic.Bool
 }
 
 func (b *takeoverBroker) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
@@ -68,7 +60,7 @@ func TestFailedTakeoverDoesNotDuplicateDelayedRecord(t *testing.T) {
 		d.produce("t", "a1", "a2")
 		d.produceDelayed(time.Minute, "a3") // stays in the log, because its key has two records in memory
 		first := d.await(1)
-		b.failFetches.Store(true)
+		b.down.Store(true)
 		d.settle(ack, first...)
 		d.settle(ack, d.await(1)...)
 		d.Coordinator.HandOver(t.Context(), func(context.Context) {})
