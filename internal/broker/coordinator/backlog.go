@@ -82,7 +82,8 @@ type storedReader struct {
 	// The remaining fields are for queues. open is the number of records before the queue's cursor that are not
 	// yet acknowledged, and dead is the number of dead letters.
 	open, dead uint64
-	sharded    bool
+	// needsScan is set if the records after the cursor must be read to be counted.
+	needsScan bool
 	// firstOpen holds, for each shard of the queue, the log location of its oldest unacknowledged record.
 	// firstDue is the earliest delivery time among those oldest records that were delayed, or 0 if none was.
 	firstOpen []keyindex.Place
@@ -151,15 +152,15 @@ func (c *Coordinator) loadReader(ctx context.Context, key, state []byte) (r stor
 	}
 	parts, err := c.storedParts(ctx, key, state)
 	for i, q := range parts {
-		at, left := q.Ahead()
-		if r.sharded = i > 0; r.sharded {
-			at = r.at.With(at)
+		unread := q.Unread()
+		if i == 0 {
+			r.at, r.needsScan, r.paused = unread.From, unread.NeedsScan, q.Paused
 		} else {
-			r.paused = q.Paused
+			r.at, r.needsScan = r.at.With(unread.From), true
 		}
 		// Records that are waiting to be dead-lettered count as dead letters, not as backlog.
 		given := uint64(len(q.DrainDying()))
-		r.at, r.open, r.dead = at, r.open+left+uint64(q.Open())-given+q.Scheduled, r.dead+q.Dead+given
+		r.open, r.dead = r.open+unread.Skipped+uint64(q.Open())-given+q.Scheduled, r.dead+q.Dead+given
 		if uint64(q.Open()) == given {
 			continue
 		}
@@ -200,9 +201,8 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 		if err != nil && status.CodeOf(err) != status.DataCorrupt {
 			return err
 		}
-		// Corrupt data invalidates the count only for a sharded queue, whose backlog is counted by reading
-		// records.
-		if err == nil || !r.sharded {
+		// Corrupt data invalidates the count only if it comes from reading the records.
+		if err == nil || !r.needsScan {
 			s.Add(b.backlog[r.kind], float64(lag.Records+r.open), topic, r.name)
 		}
 		if err != nil {
@@ -223,7 +223,7 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 // computed from offsets alone.
 func (c *Coordinator) storedLag(ctx context.Context, topic string, r *storedReader, behind uint64) (lag logreader.Lag, err error) {
 	switch {
-	case r.sharded:
+	case r.needsScan:
 		lag, err = c.unread(ctx, topic, r.at)
 	case behind > 0:
 		lag, err = c.b.Lag(ctx, topic, r.at)

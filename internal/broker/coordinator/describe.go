@@ -15,48 +15,48 @@ import (
 
 // describe returns the queue's settings and its statistics, summed over all its shards.
 func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, error) {
-	out, at, err := q.describeParts(ctx)
+	out, unread, err := q.describeParts(ctx)
 	if err != nil {
 		return nil, err
 	}
-	unread := q.c.b.Lag
-	if q.state.IsSharded() {
-		unread = q.c.unread
+	count := q.c.b.Lag
+	if unread.NeedsScan {
+		count = q.c.unread
 	}
-	lag, err := unread(ctx, q.topic, at)
+	lag, err := count(ctx, q.topic, unread.From)
 	out.Depth, out.Dead = out.Depth+lag.Records, rq.DeadTotal(out.Dead)
 	out.OldestUs = earlier(out.OldestUs, int64(lag.Oldest))
 	return out, err
 }
 
 // describeParts returns the statistics of a queue's unacknowledged records, summed over all its shards, and the
-// shards' merged cursor.
-func (q *queue) describeParts(ctx context.Context) (*quirev1.DescribeQueueResponse, cursors.Cursor, error) {
-	out, at, err := q.describeOpen(ctx)
+// records that the shards have not read.
+func (q *queue) describeParts(ctx context.Context) (*quirev1.DescribeQueueResponse, rq.Unread, error) {
+	out, unread, err := q.describeOpen(ctx)
 	if err != nil {
-		return nil, at, err
+		return nil, unread, err
 	}
 	others, err := q.callOtherParts(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_DESCRIBE))
 	if err != nil {
-		return nil, at, err
+		return nil, unread, err
 	}
 	for _, other := range others {
-		if at, err = addPart(out, at, other); err != nil {
-			return nil, at, err
+		if unread.From, err = addPart(out, unread.From, other); err != nil {
+			return nil, unread, err
 		}
 	}
-	return out, at, nil
+	return out, unread, nil
 }
 
 // describeOpen returns the statistics of the records that this queue shard has read from the log but that are
-// not yet acknowledged. It also returns the shard's cursor.
-func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueResponse, cursors.Cursor, error) {
+// not yet acknowledged. It also returns the records that the shard has not read.
+func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueResponse, rq.Unread, error) {
 	q.mu.Lock()
 	s := q.state
-	at, left := s.Ahead()
+	unread := s.Unread()
 	out := &quirev1.DescribeQueueResponse{
-		Settings: q.settings(), Depth: uint64(s.Open()) + s.Scheduled + left, InFlight: uint64(s.Leased()), Delayed: s.Delayed(),
-		Missed: s.Missed, Dead: s.Dead, Full: s.FreeSlots() == 0, Paused: s.Paused,
+		Settings: q.settings(), Depth: uint64(s.Open()) + s.Scheduled + unread.Skipped, InFlight: uint64(s.Leased()),
+		Delayed: s.Delayed(), Missed: s.Missed, Dead: s.Dead, Full: s.FreeSlots() == 0, Paused: s.Paused,
 	}
 	for _, c := range s.Consumers() {
 		out.Consumers = append(out.Consumers, &quirev1.QueueConsumer{
@@ -66,7 +66,7 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 	oldest := s.Oldest()
 	q.mu.Unlock()
 	if err := q.confirmOwnership(ctx); err != nil {
-		return nil, at, err
+		return nil, unread, err
 	}
 	q.describeHeld(out)
 	out.Stuck = q.stuckTransactions()
@@ -81,7 +81,7 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 	for _, r := range records {
 		out.OldestUs = r.GetAppendTimeUs()
 	}
-	return out, at, err
+	return out, unread, err
 }
 
 // addPart adds the statistics of another queue shard to the running total. It returns the given cursor merged

@@ -151,9 +151,9 @@ func (q *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (*pee
 	case peerpb.QueuePartRequest_KIND_FOLLOW:
 		return out, q.syncWithFirstPart(ctx)
 	case peerpb.QueuePartRequest_KIND_DESCRIBE:
-		d, at, err := q.describeOpen(ctx)
+		d, unread, err := q.describeOpen(ctx)
 		if err == nil {
-			out.Cursor = at.Encode()
+			out.Cursor = unread.From.Encode()
 			out.Description, err = d.MarshalVT()
 		}
 		return out, err

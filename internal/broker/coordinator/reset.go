@@ -76,14 +76,14 @@ func (q *queue) prepareReset(ctx context.Context, start *quirev1.Start) (to curs
 // planReset returns the cursor to which a reset would move the queue, and how many records it would skip or
 // repeat. It changes nothing.
 func (q *queue) planReset(ctx context.Context, start *quirev1.Start) (to cursors.Cursor, e rq.Effect, err error) {
-	open, at, err := q.describeParts(ctx)
+	open, unread, err := q.describeParts(ctx)
 	if err != nil {
 		return to, e, err
 	}
 	if to, err = q.c.resolveTarget(ctx, q.topic, start); err != nil {
 		return to, e, err
 	}
-	forward, back, estimated, err := q.c.distance(ctx, q.topic, at, to)
+	forward, back, estimated, err := q.c.distance(ctx, q.topic, unread.From, to)
 	e = rq.EffectOf(open.Depth, forward, back, logreader.StartOf(start) == logreader.Start{})
 	e.Leased, e.Estimated = open.InFlight, e.Estimated || estimated
 	return to, e, err

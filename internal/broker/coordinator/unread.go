@@ -9,16 +9,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// maxCountReads and maxCountBytes limit the number and the size of the fetches that count a sharded queue's
-// backlog.
+// maxCountReads and maxCountBytes limit the number and the size of the fetches that count a queue's backlog.
 const (
 	maxCountReads = 16
 	maxCountBytes = 2 << 20
 )
 
-// unread returns the lag of a sharded queue, given the merged cursors of its shards. Offsets alone do not show
-// which shard owns the records between the slowest and the fastest shard, so those records are read and
-// counted. If there are too many, the rest is extrapolated.
+// unread returns the lag of a cursor whose keys are at different positions, such as the merged cursor of a queue's
+// shards. Offsets alone do not show which records between the slowest and the fastest key are unread, so those
+// are read and counted. If there are too many, the rest is extrapolated.
 func (c *Coordinator) unread(ctx context.Context, topic string, from cursors.Cursor) (logreader.Lag, error) {
 	var read logreader.Lag
 	for at, reads := from, 0; ; reads++ {

@@ -150,14 +150,28 @@ func recordsBetween(from, to cursors.Cursor) (n uint64, all bool) {
 	return n, all
 }
 
-// Ahead returns the read position of the keys without a backlog, and approximately how many records before it
-// were skipped because their keys have one. A shard of a queue cannot distinguish those records from the
-// records of other shards, so it returns its whole cursor and 0.
-func (s *State) Ahead() (cursors.Cursor, uint64) {
-	if len(s.lagging) == 0 || s.IsSharded() {
-		return s.cursor, 0
+// Unread describes the records that a queue has not loaded from the log.
+type Unread struct {
+	// From is the position after which the records are unread.
+	From cursors.Cursor
+	// Skipped is the number of records before From that were left in the log because their keys have a backlog.
+	Skipped uint64
+	// NeedsScan is set if offsets do not give the number of records after From, because keys are at different
+	// positions. The records must then be read and counted.
+	NeedsScan bool
+}
+
+// Unread returns the records that the queue has not loaded. The number of skipped records is unknown in a shard,
+// which cannot distinguish them from the records of other shards, and after a split or merge. In those cases From
+// is the whole cursor, with each lagging key at its own position.
+func (s *State) Unread() Unread {
+	switch {
+	case s.IsSharded() || s.HasLaggingKeys() && s.deferredInexact:
+		return Unread{From: s.cursor, NeedsScan: true}
+	case s.HasLaggingKeys():
+		return Unread{From: s.cursor.Share(s.nonLaggingRanges()), Skipped: s.deferred}
 	}
-	return s.cursor.Share(s.nonLaggingRanges()), s.deferred
+	return Unread{From: s.cursor}
 }
 
 // singlePosition returns the key range that contains only p.
