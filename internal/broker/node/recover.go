@@ -72,6 +72,9 @@ func Recover(fs vfs.FS, dir string, lost []string) (out RecoveryReport, err erro
 			out.Left = append(out.Left, n.Name)
 		}
 	}
+	if len(gone) == 0 { // the named nodes were removed already
+		out.Lost = slices.Clone(lost)
+	}
 	if out.OldOwner, err = renewOwner(ctx, plane); err != nil {
 		return out, err
 	}
@@ -128,8 +131,10 @@ func checkLost(store *storage.Store, lost []string) (map[ident.StoreID]bool, err
 	}
 	stores := map[ident.StoreID]bool{}
 	var names []string
+	removed := false
 	for _, n := range state.Nodes() {
 		if n.Lost {
+			removed = removed || slices.Contains(lost, n.Name)
 			continue
 		}
 		names = append(names, n.Name)
@@ -138,6 +143,8 @@ func checkLost(store *storage.Store, lost []string) (map[ident.StoreID]bool, err
 		}
 	}
 	switch least := planner.VoterCount(len(names))/2 + 1; {
+	case len(names) == 1 && removed && len(stores) == 0:
+		// Earlier releases could remove a node that the last remaining node still needed as a voter.
 	case len(names) < 2:
 		return nil, status.New(status.InvalidArgument, "this data directory does not belong to a multi-node cluster")
 	case len(stores) < len(lost):

@@ -3,9 +3,13 @@ package node
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/status"
 )
 
@@ -43,6 +47,10 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 		return status.New(status.NodeNeeded, "node %s is alive: drain it first, with `quire cluster drain %s`", name, name)
 	case b.hasAssignedSegments(nodes[at].Store):
 		return status.New(status.NodeNeeded, "node %s has not finished draining: see `quire cluster status` for progress", name)
+	default:
+		if err := b.awaitVoteHandover(ctx, nodes[at]); err != nil {
+			return err
+		}
 	}
 	if err := b.Topics.RequireFeatureLevel(2, "removing a node"); err != nil {
 		return err
@@ -56,6 +64,26 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 		return err
 	}
 	return b.control.Follow(ctx) // wait until every catalog shard knows of the removal (C4)
+}
+
+// voteHandoverTimeout is how long the removal of a drained node waits for other nodes to take over its vote.
+const voteHandoverTimeout = 5 * time.Second
+
+// awaitVoteHandover waits until every Raft group of the control plane has a live majority without the node. A removed
+// node stops at once, so a group that still needs its vote could never commit again.
+func (b *Broker) awaitVoteHandover(ctx context.Context, n *catalog.Node) error {
+	needed := func(v controlplane.Vnode) bool {
+		return !planner.MayLeave(v.Membership(), n.Store, b.Topics.Nodes(), b.members.Alive)
+	}
+	ctx, cancel := context.WithTimeout(ctx, voteHandoverTimeout)
+	defer cancel()
+	for slices.ContainsFunc(b.control.Vnodes(), needed) {
+		if tasks.Pause(ctx, 50*time.Millisecond); ctx.Err() != nil {
+			return status.New(status.NodeNeeded,
+				"the control plane needs the vote of node %s for its majority: start or remove the nodes that are down, then try again", n.Name)
+		}
+	}
+	return nil
 }
 
 // hasAssignedSegments reports whether the catalog assigns any segment replica to the store.

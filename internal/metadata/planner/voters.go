@@ -12,7 +12,7 @@ import (
 // Voters returns the next membership change for the control plane's Raft group, if one is needed. The goal is
 // that every live node is a member, that 1, 3 or 5 members vote, and that lost nodes are removed. A dead or
 // draining voter stays until a live learner can replace it. It is then removed, and rejoins as a learner when
-// it is live.
+// it is live. Draining voters are about to leave, so the group shrinks rather than let them be a majority.
 //
 // live should be slow to report a node as dead, because each such report may move a vote. It may return false
 // for a learner that is still catching up, to delay its promotion. It is also called for members that are not
@@ -28,7 +28,8 @@ func Voters(m multiraft.Membership, nodes []*catalog.Node, live func(ident.Store
 	var members []member
 	for _, r := range m.Members {
 		members = append(members, member{
-			store: r.Store, votes: m.Voter(r.ID), live: !lost[r.Store] && !leaves[r.Store] && live(r.Store), lost: lost[r.Store],
+			store: r.Store, votes: m.Voter(r.ID), lost: lost[r.Store], draining: leaves[r.Store],
+			live: !lost[r.Store] && !leaves[r.Store] && live(r.Store),
 		})
 	}
 	c, learners := revote(members), updateLearners(m, members, nodes, live)
@@ -43,8 +44,8 @@ func Voters(m multiraft.Membership, nodes []*catalog.Node, live func(ident.Store
 
 // member is the current state of one group member.
 type member struct {
-	store             ident.StoreID
-	votes, live, lost bool
+	store                       ident.StoreID
+	votes, live, lost, draining bool
 }
 
 // rank orders members by their suitability as voters, lowest first: live voters, live learners, then dead
@@ -95,6 +96,14 @@ func revote(members []member) (c multiraft.Change) {
 	if size == 0 {
 		return c
 	}
+	for size > 1 && ranked[0].live && countDraining(ranked[:size]) > size/2 {
+		size -= 2
+	}
+	drainingVoter := slices.ContainsFunc(ranked, func(m member) bool { return m.votes && m.draining })
+	if size == 1 && votes == 1 && drainingVoter && ranked[0].live {
+		// The only voter cannot be removed. Its successor is promoted first, and the next change removes it.
+		return multiraft.Change{Voters: []ident.StoreID{ranked[0].store}}
+	}
 	for _, m := range slices.Backward(ranked[size:]) { // least suitable first
 		if m.votes && len(c.Remove) < votes/2 {
 			c.Remove = append(c.Remove, m.store)
@@ -106,6 +115,30 @@ func revote(members []member) (c multiraft.Change) {
 		}
 	}
 	return c
+}
+
+func countDraining(members []member) (n int) {
+	for _, m := range members {
+		if m.draining {
+			n++
+		}
+	}
+	return n
+}
+
+// MayLeave reports whether a group keeps a live majority if the given node stops permanently. Draining nodes do not
+// count toward that majority, because they may be removed at the same time.
+func MayLeave(m multiraft.Membership, store ident.StoreID, nodes []*catalog.Node, live func(ident.StoreID) bool) bool {
+	if m.Joint() {
+		return false
+	}
+	voters, staying := m.Voters(), 0
+	for _, n := range nodes {
+		if n.Store != store && !n.Lost && !n.Draining && slices.Contains(voters, n.Store) && live(n.Store) {
+			staying++
+		}
+	}
+	return !slices.Contains(voters, store) || staying > len(voters)/2
 }
 
 // updateLearners returns a change that adds live non-members as learners and removes lost learners.

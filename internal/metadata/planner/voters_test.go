@@ -44,6 +44,13 @@ func TestVoters(t *testing.T) {
 		}
 		return nodes
 	}
+	draining := func(size int, leaving ...int) []*catalog.Node {
+		nodes := anywhere(size)
+		for _, n := range leaving {
+			nodes[n-1].Draining = true
+		}
+		return nodes
+	}
 	type change = multiraft.Change
 	for name, c := range map[string]struct {
 		voters, learners []int
@@ -71,6 +78,12 @@ func TestVoters(t *testing.T) {
 		"two left of three, then":            {[]int{2, 3}, nil, lost(3, 1), nil, change{Remove: stores(3)}},
 		"two left of three, and a new node":  {[]int{2, 3}, nil, lost(4, 1), nil, change{Learners: stores(4)}},
 		"four of five, the dead one leaves":  {[]int{1, 2, 3, 4, 5}, nil, lost(5, 2), []int{3}, change{Remove: stores(2, 3)}},
+		"one draining voter of three stays":  {[]int{1, 2, 3}, nil, draining(3, 1), nil, change{}},
+		"two draining voters of three leave": {[]int{1, 2, 3}, nil, draining(3, 1, 2), nil, change{Remove: stores(2)}},
+		"no shrinking to a dead voter":       {[]int{1, 2, 3}, nil, draining(3, 1, 2), []int{3}, change{}},
+		"the only voter drains, first":       {[]int{1}, []int{2}, draining(2, 1), nil, change{Voters: stores(2)}},
+		"the only voter drains, then":        {[]int{1, 2}, nil, draining(2, 1), nil, change{Remove: stores(1)}},
+		"the only voter has no successor":    {[]int{1}, []int{2}, draining(2, 1), []int{2}, change{}},
 		"never a majority at once":           {[]int{1, 2, 3}, []int{4, 5}, lost(5, 2, 3), nil, change{Voters: stores(4), Remove: stores(3)}},
 	} {
 		t.Run(name, func(t *testing.T) {
