@@ -151,8 +151,13 @@ func (a *app) pollProgress(
 // waitDrained waits until the node leads no ranges and holds no replicas.
 func (a *app) waitDrained(ctx context.Context, c *client.Client, name string) error {
 	stall := stallWatcher{kind: "drain_stalled", node: name}
+	remedy := "add a node, or run `quire cluster drain " + name + " --cancel`"
 	var last *client.ClusterStatus
+	warned := false
 	err := a.pollProgress(ctx, c, "draining "+name, stall, func(s *client.ClusterStatus) (left int64, done bool, err error) {
+		if last == nil { // warn at the start, because a drain that stalls gives up replicas too
+			warned = a.warnIfTooFewNodes(s, name, remedy)
+		}
 		last = s
 		at := slices.IndexFunc(s.Nodes, func(n client.Node) bool { return n.Name == name })
 		if at < 0 {
@@ -164,30 +169,35 @@ func (a *app) waitDrained(ctx context.Context, c *client.Client, name string) er
 		}
 		return n.CopyBytes, isDrained(n), nil
 	})
-	if err == nil {
-		a.warnIfTooFewNodes(last, name, "add a node, or run `quire cluster drain "+name+" --cancel`")
+	if err == nil && !warned { // the status lists a topic as degraded only once it has lost a replica
+		a.warnIfTooFewNodes(last, name, remedy)
 	}
 	return err
 }
 
 // warnIfTooFewNodes prints a warning with the given remedy if the nodes that remain without the leaving one are fewer
-// than a topic has replicas, or too few for the default number of replicas. Draining nodes do not count.
-func (a *app) warnIfTooFewNodes(s *client.ClusterStatus, leaving, remedy string) {
+// than a topic has replicas, or too few for the default number of replicas. Draining nodes do not count. It reports
+// whether it printed one.
+func (a *app) warnIfTooFewNodes(s *client.ClusterStatus, leaving, remedy string) bool {
 	remaining := len(slices.DeleteFunc(slices.Clone(s.Nodes), func(n client.Node) bool { return n.Draining || n.Name == leaving }))
 	var effect string
 	if at := slices.IndexFunc(s.Unhealthy, func(h client.TopicHealth) bool { return h.CopiesWanted > remaining }); at >= 0 {
 		effect = fmt.Sprintf("but topic %s needs %d for its copies", printable(s.Unhealthy[at].Topic), s.Unhealthy[at].CopiesWanted)
+	} else if remaining <= 1 {
+		effect = fmt.Sprintf("so topics with replicas=auto keep 1 replica instead of %d, and the loss of its disk loses their data",
+			catalog.AutoReplicas)
 	} else if remaining < catalog.AutoReplicas {
-		effect = fmt.Sprintf("so topics with replicas=auto keep %s instead of %d, and the loss of another node stops their writes",
-			plural(max(remaining, 1), "replica"), catalog.AutoReplicas)
+		effect = fmt.Sprintf("so topics with replicas=auto keep %d replicas instead of %d, and the loss of another node stops their writes",
+			remaining, catalog.AutoReplicas)
 	} else {
-		return
+		return false
 	}
 	verb := "remain"
 	if remaining == 1 {
 		verb = "remains"
 	}
 	fmt.Fprintf(a.stderr, "WARNING: only %s %s, %s; %s\n", plural(remaining, "node"), verb, effect, remedy)
+	return true
 }
 
 // isDrained reports whether the drain of a node has finished.
