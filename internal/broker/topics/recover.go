@@ -3,6 +3,7 @@ package topics
 import (
 	"iter"
 	"runtime"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -22,8 +23,7 @@ const recoveryRetryInterval = 100 * time.Millisecond
 func (r *Range) recover(epoch ident.Epoch) {
 	r.b.Spawn(func() {
 		for attempt := 0; r.b.ctx.Err() == nil; attempt++ {
-			r.t.Refresh() // include the segment that was just sealed
-			known, err := r.recoverState()
+			known, err := r.recoverLatestState()
 			if err != nil && attempt == 0 {
 				r.b.log.Error("failed to recover range, appends are blocked until its log is readable", "topic", r.t.name, "range", r.id, "err", err)
 			}
@@ -35,6 +35,27 @@ func (r *Range) recover(epoch ident.Epoch) {
 			}
 			tasks.Pause(r.b.ctx, recoveryRetryInterval)
 		}
+	})
+}
+
+// recoverLatestState runs recoverState on the latest catalog entry. Retention may delete a segment while it is being
+// read. That is no reason to fail the waiting appends, so the recovery then starts again.
+func (r *Range) recoverLatestState() (leader.RecoveredState, error) {
+	for {
+		r.t.Refresh() // include the segment that was just sealed
+		before := r.t.Info()
+		known, err := r.recoverState()
+		if err == nil || !trimmedBetween(before, r.t.latestInfo()) {
+			return known, err
+		}
+	}
+}
+
+// trimmedBetween reports whether any range of a topic lost its oldest segments between two catalog entries.
+func trimmedBetween(before, after *catalog.Topic) bool {
+	return slices.ContainsFunc(before.Ranges, func(old *catalog.Range) bool {
+		now, ok := after.Range(old.ID)
+		return !ok || now.Start > old.Start
 	})
 }
 
