@@ -67,7 +67,6 @@ func active(t *testing.T, b *node.Broker, topic string) (ranges []topics.RangeDe
 // A busy topic is split automatically and its leaders spread over several nodes, without errors for the
 // producer. When the load drops, automatic splits are merged again but a manual split stays.
 func TestRangesSplitAndMergeWithLoad(t *testing.T) {
-	t.Parallel()
 	c := &testCluster{t: t, balance: 20 * time.Millisecond}
 	c.startInZones("", "", "")
 	b := c.nodes[0].Broker
@@ -106,7 +105,6 @@ func TestRangesSplitAndMergeWithLoad(t *testing.T) {
 
 // A range whose load comes from one key is not split, and reports that key.
 func TestHotKeyIsReportedNotSplit(t *testing.T) {
-	t.Parallel()
 	c := &testCluster{t: t, balance: 20 * time.Millisecond}
 	c.startInZones("", "")
 	b := c.nodes[0].Broker

@@ -110,7 +110,6 @@ func TestSkewedLeaderClockExpiresNothing(t *testing.T) {
 // A merging broker takes leadership from another one. Writes and compactions on the old leader must not make it
 // take the ranges back immediately.
 func TestOldLeaderDoesNotContestMerge(t *testing.T) {
-	t.Parallel()
 	for name, disturb := range map[string]func(*node.Broker, int){
 		"writes": func(b *node.Broker, i int) {
 			_, _ = write(b, leader.KeyWrite{Topic: "n", Key: fmt.Append(nil, i), Change: leader.KeyAdd, Delta: 1})

@@ -103,6 +103,9 @@ func inCluster(t *testing.T, n int, f func(t *testing.T, c *testCluster)) {
 
 // newTestCluster starts n brokers with real sockets and the real clock. Use it only if the test opens its own sockets or
 // has continuous load, which would stop a simulated clock. Otherwise use inCluster.
+//
+// Do not call t.Parallel in a test on the real clock. The simulated tests use all the CPU time that they can get, so
+// its requests could time out beside them.
 func newTestCluster(t testing.TB, n int) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t}

@@ -342,7 +342,6 @@ func TestManualCompactionToleratesStaleCatalog(t *testing.T) {
 
 // An uncommitted put that overwrites a record being compacted does not abort the compaction.
 func TestCompactionWaitsForInFlightPuts(t *testing.T) {
-	t.Parallel()
 	c := newTestCluster(t, 3)
 	b := c.nodes[0].Broker
 	createKeyed(t, b, "c", catalog.Cache)

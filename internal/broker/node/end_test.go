@@ -12,7 +12,6 @@ import (
 // On every broker, the end cursor is after all acknowledged records, including those in a range that was just
 // created.
 func TestEndCursorIsCurrentDuringSplits(t *testing.T) {
-	t.Parallel()
 	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", nil)
 	n := 0

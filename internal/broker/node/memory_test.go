@@ -48,7 +48,6 @@ func TestBrokerOpensKeysThatExceedTheirShare(t *testing.T) {
 
 // A follower with less memory than the leader drops its index, and sends stale reads to the leader.
 func TestFollowerIndexObeysKeyIndexLimit(t *testing.T) {
-	t.Parallel()
 	const limit = 2000
 	first := newTestCluster(t, 1).nodes[0]
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -272,54 +273,56 @@ func TestRetryAfterFullDiskIsNotDuplicate(t *testing.T) {
 // the previous segment until the snapshot is complete.
 func TestProducerSnapshotSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
-	// Make each chunk of the snapshot a separate group commit.
-	small := func(c *node.Config) { c.Store.RoundBytes = 64 << 10 }
-	before := faultfs.New(faultfs.Config{})
-	b := open(t, before, small)
-	create(t, b, "t", nil)
-	const producers, records = 80, 8000 // too large for one snapshot chunk
-	last := func(n int) []byte {
-		h := batch.Producer{ID: randomProducerID(n), Session: 1, First: 1, KeyRange: keyspace.Full()}
-		raw := batch.NewBuilder(batch.Options{Producer: &h})
-		for i := range uint64(records) {
-			if err := raw.Add(&batch.Record{Key: []byte("k"), Sequence: 1 + 2*i}); err != nil {
-				panic(err)
-			}
-		}
-		return raw.Finish()
-	}
-	for n := range producers {
-		expectProduce(t, b, "t", last(n), "appended")
-	}
-	if err := b.Close(); err != nil {
-		t.Fatal(err)
-	}
-	for step := 1; ; step++ {
-		fs := before.Clone()
-		b := open(t, fs, small)
-		steps := 0
-		fs.SetInjector(func(op faultfs.Op) faultfs.Fault {
-			// Count only segment files, because the number of journal writes varies between runs.
-			if (op.Kind == faultfs.SyncData || op.Kind == faultfs.Write) && strings.Contains(op.Path, "/segments/") {
-				if steps++; steps == step {
-					return faultfs.Fault{Err: errors.New("input/output error")}
+	synctest.Test(t, func(t *testing.T) {
+		// Make each chunk of the snapshot a separate group commit.
+		small := func(c *node.Config) { c.Store.RoundBytes = 64 << 10 }
+		before := faultfs.New(faultfs.Config{})
+		b := open(t, before, small)
+		create(t, b, "t", nil)
+		const producers, records = 80, 8000 // too large for one snapshot chunk
+		last := func(n int) []byte {
+			h := batch.Producer{ID: randomProducerID(n), Session: 1, First: 1, KeyRange: keyspace.Full()}
+			raw := batch.NewBuilder(batch.Options{Producer: &h})
+			for i := range uint64(records) {
+				if err := raw.Add(&batch.Record{Key: []byte("k"), Sequence: 1 + 2*i}); err != nil {
+					panic(err)
 				}
 			}
-			return faultfs.Fault{}
-		})
-		err := produce(b, "t", "v1")
-		_ = b.Close()
-		b = open(t, fs.Crash(faultfs.CrashOptions{Survive: 100}))
-		expectProduce(t, b, "t", last(0), "repeated")
-		expectProduce(t, b, "t", last(producers-1), "repeated")
-		_ = b.Close()
-		if err == nil {
-			if step < 6 {
-				t.Errorf("only %d steps ran, want at least 5, including two state writes", step-1)
-			}
-			return
+			return raw.Finish()
 		}
-	}
+		for n := range producers {
+			expectProduce(t, b, "t", last(n), "appended")
+		}
+		if err := b.Close(); err != nil {
+			t.Fatal(err)
+		}
+		for step := 1; ; step++ {
+			fs := before.Clone()
+			b := open(t, fs, small)
+			steps := 0
+			fs.SetInjector(func(op faultfs.Op) faultfs.Fault {
+				// Count only segment files, because the number of journal writes varies between runs.
+				if (op.Kind == faultfs.SyncData || op.Kind == faultfs.Write) && strings.Contains(op.Path, "/segments/") {
+					if steps++; steps == step {
+						return faultfs.Fault{Err: errors.New("input/output error")}
+					}
+				}
+				return faultfs.Fault{}
+			})
+			err := produce(b, "t", "v1")
+			_ = b.Close()
+			b = open(t, fs.Crash(faultfs.CrashOptions{Survive: 100}))
+			expectProduce(t, b, "t", last(0), "repeated")
+			expectProduce(t, b, "t", last(producers-1), "repeated")
+			_ = b.Close()
+			if err == nil {
+				if step < 6 {
+					t.Errorf("only %d steps ran, want at least 5, including two state writes", step-1)
+				}
+				return
+			}
+		}
+	})
 }
 
 // Batches that violate the producer protocol are rejected with specific errors.

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -90,62 +91,64 @@ func activeRangesOf(t testing.TB, b *node.Broker, topic string) int {
 // A cursor stays valid across splits, merges and restarts. Each key's records are read once and in order.
 func TestCursorSurvivesSplitsAndMerges(t *testing.T) {
 	t.Parallel()
-	fs := vfs.NewMem()
-	b := open(t, fs)
-	create(t, b, "t", nil)
-	ctx := context.Background()
-	written := tally{}
-	rng := rand.New(rand.NewPCG(1, 2))
-	write := func() {
-		for range 40 {
-			key := fmt.Sprint("k", rng.IntN(20))
-			n := 1 + rng.IntN(5)
-			if err := send(b, "t", numbered(key, written[key], written[key]+n)); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		b := open(t, fs)
+		create(t, b, "t", nil)
+		ctx := context.Background()
+		written := tally{}
+		rng := rand.New(rand.NewPCG(1, 2))
+		write := func() {
+			for range 40 {
+				key := fmt.Sprint("k", rng.IntN(20))
+				n := 1 + rng.IntN(5)
+				if err := send(b, "t", numbered(key, written[key], written[key]+n)); err != nil {
+					t.Fatal(err)
+				}
+				written[key] += n
+			}
+		}
+		type reader struct {
+			seen   tally
+			cursor string
+		}
+		var readers []*reader
+		for step := range 30 {
+			write()
+			d, err := b.Fetch(ctx, logreader.FetchRequest{Topic: "t", MaxRecords: 1 + rng.IntN(100)})
+			if err != nil {
 				t.Fatal(err)
 			}
-			written[key] += n
+			r := &reader{tally{}, d.Cursor}
+			r.seen.take(t, d)
+			readers = append(readers, r)
+			switch rng.IntN(5) {
+			case 4:
+				err = b.Topics.RestripeTopic(ctx, "t")
+			case 0, 1:
+				err = b.Topics.SplitTopic(ctx, "t", nil)
+			case 2:
+				if activeRangesOf(t, b, "t") > 1 {
+					err = b.Topics.MergeTopic(ctx, "t")
+				}
+			case 3:
+				if err := b.Close(); err != nil {
+					t.Fatal(err)
+				}
+				b = open(t, fs)
+			}
+			if err != nil {
+				t.Fatalf("step %d: %v", step, err)
+			}
 		}
-	}
-	type reader struct {
-		seen   tally
-		cursor string
-	}
-	var readers []*reader
-	for step := range 30 {
 		write()
-		d, err := b.Fetch(ctx, logreader.FetchRequest{Topic: "t", MaxRecords: 1 + rng.IntN(100)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		r := &reader{tally{}, d.Cursor}
-		r.seen.take(t, d)
-		readers = append(readers, r)
-		switch rng.IntN(5) {
-		case 4:
-			err = b.Topics.RestripeTopic(ctx, "t")
-		case 0, 1:
-			err = b.Topics.SplitTopic(ctx, "t", nil)
-		case 2:
-			if activeRangesOf(t, b, "t") > 1 {
-				err = b.Topics.MergeTopic(ctx, "t")
+		for i, r := range readers {
+			r.seen.drain(t, b, "t", logreader.Start{Kind: logreader.StartCursor, Cursor: r.cursor}, 1+rng.IntN(50))
+			if fmt.Sprint(r.seen) != fmt.Sprint(written) {
+				t.Errorf("reader %d saw %v, want %v", i, r.seen, written)
 			}
-		case 3:
-			if err := b.Close(); err != nil {
-				t.Fatal(err)
-			}
-			b = open(t, fs)
 		}
-		if err != nil {
-			t.Fatalf("step %d: %v", step, err)
-		}
-	}
-	write()
-	for i, r := range readers {
-		r.seen.drain(t, b, "t", logreader.Start{Kind: logreader.StartCursor, Cursor: r.cursor}, 1+rng.IntN(50))
-		if fmt.Sprint(r.seen) != fmt.Sprint(written) {
-			t.Errorf("reader %d saw %v, want %v", i, r.seen, written)
-		}
-	}
+	})
 }
 
 // Appends that run concurrently with splits and merges all succeed, exactly once and in order per key.

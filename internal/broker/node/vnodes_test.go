@@ -60,15 +60,17 @@ func hasTopics(t *testing.T, b *node.Broker, names []string) {
 
 func TestVnodesSplitBySize(t *testing.T) {
 	t.Parallel()
-	b := open(t, faultfs.New(faultfs.Config{}), func(c *node.Config) { c.VnodeTopics, c.MaintenanceInterval = 10, 10*time.Millisecond })
-	names := someTopics(t, b, 30)
-	eventually(t, "small vnodes", func() bool {
-		return !slices.ContainsFunc(vnodesOf(t, b), func(v node.VnodeStatus) bool { return v.Topics >= 10 })
+	synctest.Test(t, func(t *testing.T) {
+		b := open(t, faultfs.New(faultfs.Config{}), func(c *node.Config) { c.VnodeTopics, c.MaintenanceInterval = 10, 10*time.Millisecond })
+		names := someTopics(t, b, 30)
+		eventually(t, "small vnodes", func() bool {
+			return !slices.ContainsFunc(vnodesOf(t, b), func(v node.VnodeStatus) bool { return v.Topics >= 10 })
+		})
+		if n := len(vnodesOf(t, b)); n > 8 {
+			t.Errorf("%d vnodes for 30 topics", n)
+		}
+		hasTopics(t, b, names)
 	})
-	if n := len(vnodesOf(t, b)); n > 8 {
-		t.Errorf("%d vnodes for 30 topics", n)
-	}
-	hasTopics(t, b, names)
 }
 
 // A power failure or full disk is injected at each write of GrowVnodes. No topic is lost or duplicated, and a
