@@ -178,7 +178,7 @@ func (k *Store) readInBackground(b *ReadBatch) {
 		for !k.readMemory(b) {
 			r := b.next()
 			if slices.Contains(b.timedOut, r) {
-				b.fail(leader.ErrNoLeader)
+				b.fail(k.manager.ExplainNoLeader(leader.ErrNoLeader))
 				continue
 			}
 			left := time.Duration(b.began.Add(topics.LeaderReadTimeout) - k.manager.Elapsed())

@@ -73,7 +73,7 @@ func (k *Store) advance(b *WriteBatch, wake []*rangeQueues) []*rangeQueues {
 			q = q.claimants
 		}
 		if slices.Contains(b.timedOut, q) {
-			b.fail(len(ops), leader.ErrNoLeader)
+			b.fail(len(ops), k.manager.ExplainNoLeader(leader.ErrNoLeader))
 			continue
 		}
 		if q != b.queue {

@@ -99,7 +99,7 @@ func (q *rangeQueues) sendWrites() {
 		if q.store.manager.Elapsed() < g.Began.Add(leader.AppendTimeout) {
 			g.Run()
 		} else {
-			g.complete(slices.Repeat([]leader.KeyOutcome{{Err: leader.ErrNoLeader}}, len(g.Ops)))
+			g.complete(slices.Repeat([]leader.KeyOutcome{{Err: q.store.manager.ExplainNoLeader(leader.ErrNoLeader)}}, len(g.Ops)))
 		}
 		if !g.halfDone.Swap(true) {
 			return

@@ -28,18 +28,23 @@ func (r *Range) WaitForChange(ctx context.Context, moved <-chan struct{}) error 
 	case <-moved:
 	case <-timer.C:
 	case <-ctx.Done():
-		if r.b.cluster == nil && errors.Is(context.Cause(ctx), leader.ErrNoLeader) {
-			return errLoading
-		}
-		return WaitError(ctx)
+		return r.b.ExplainNoLeader(WaitError(ctx))
 	case <-r.b.ctx.Done():
 		return errClosed
 	}
 	return nil
 }
 
-// errLoading is the error for a request that timed out waiting for a range on a single-node broker. It is
-// returned instead of leader.ErrNoLeader, because such a broker has no other replicas to wait for.
+// ExplainNoLeader replaces leader.ErrNoLeader on a single-node broker, which has no other replicas to wait for. It
+// returns other errors unchanged.
+func (b *Manager) ExplainNoLeader(err error) error {
+	if b.cluster == nil && errors.Is(err, leader.ErrNoLeader) {
+		return errLoading
+	}
+	return err
+}
+
+// errLoading is the error for a request that timed out waiting for a range on a single-node broker.
 var errLoading = status.New(status.Unavailable, "the range is not ready yet: the broker is still loading it, or its disk is slow")
 
 // WaitError returns the error for a wait that ctx ended. If the cause of the cancellation is an unavailable error, such

@@ -258,6 +258,7 @@ func (r *Range) Confirmed(read quorum.Read) { r.highWatermark.completeRead(read)
 // append from being counted in the topic's traffic on both brokers.
 func (b *Manager) completeAppend(a *leader.Completion, now quorum.Instant, led *Topic) {
 	m := b.metrics
+	a.Err = b.ExplainNoLeader(a.Err)
 	res, err, due := a.Finish()
 	switch {
 	case !due:
