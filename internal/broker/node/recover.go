@@ -130,11 +130,10 @@ func checkLost(store *storage.Store, lost []string) (map[ident.StoreID]bool, err
 		return nil, err
 	}
 	stores := map[ident.StoreID]bool{}
-	var names []string
-	removed := false
+	var names, removed []string
 	for _, n := range state.Nodes() {
 		if n.Lost {
-			removed = removed || slices.Contains(lost, n.Name)
+			removed = append(removed, n.Name)
 			continue
 		}
 		names = append(names, n.Name)
@@ -143,8 +142,12 @@ func checkLost(store *storage.Store, lost []string) (map[ident.StoreID]bool, err
 		}
 	}
 	switch least := planner.VoterCount(len(names))/2 + 1; {
-	case len(names) == 1 && removed && len(stores) == 0:
+	case len(names) == 1 && len(removed) > 0 && len(stores) == 0:
 		// Earlier releases could remove a node that the last remaining node still needed as a voter.
+		if len(lost) == 0 || slices.ContainsFunc(lost, func(name string) bool { return !slices.Contains(removed, name) }) {
+			return nil, status.New(status.InvalidArgument,
+				"unknown name among the lost nodes: only %s is left in this cluster, and the removed nodes are %s", names[0], strings.Join(removed, ", "))
+		}
 	case len(names) < 2:
 		return nil, status.New(status.InvalidArgument, "this data directory does not belong to a multi-node cluster")
 	case len(stores) < len(lost):

@@ -93,8 +93,10 @@ func TestRecoverAfterRemovalOfOnlyVoter(t *testing.T) {
 			}
 		}
 		_, _ = c.nodes[0].Close(), last.Close()
-		if _, err := node.Recover(last.fs, "d", []string{"n9"}); status.CodeOf(err) != status.InvalidArgument {
-			t.Errorf("Recover without an unknown node = %v, want invalid_argument", err)
+		for _, lost := range [][]string{nil, {"n9"}, {"n0", "n9"}, {"n0", "n1"}} {
+			if _, err := node.Recover(last.fs, "d", lost); status.CodeOf(err) != status.InvalidArgument {
+				t.Errorf("Recover(%q) = %v, want invalid_argument", lost, err)
+			}
 		}
 		report, err := node.Recover(last.fs, "d", []string{"n0"})
 		if err != nil {
