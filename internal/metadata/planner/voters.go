@@ -27,9 +27,9 @@ func Voters(m multiraft.Membership, nodes []*catalog.Node, live func(ident.Store
 	}
 	var members []member
 	for _, r := range m.Members {
+		up := !lost[r.Store] && live(r.Store)
 		members = append(members, member{
-			store: r.Store, votes: m.Voter(r.ID), lost: lost[r.Store], draining: leaves[r.Store],
-			live: !lost[r.Store] && !leaves[r.Store] && live(r.Store),
+			store: r.Store, votes: m.Voter(r.ID), lost: lost[r.Store], draining: leaves[r.Store], up: up, live: up && !leaves[r.Store],
 		})
 	}
 	c, learners := revote(members), updateLearners(m, members, nodes, live)
@@ -44,26 +44,30 @@ func Voters(m multiraft.Membership, nodes []*catalog.Node, live func(ident.Store
 
 // member is the current state of one group member.
 type member struct {
-	store                       ident.StoreID
-	votes, live, lost, draining bool
+	store                 ident.StoreID
+	votes, lost, draining bool
+	// up is set if the member is running, and live if it is also not draining.
+	up, live bool
 }
 
-// rank orders members by their suitability as voters, lowest first: live voters, live learners, then dead
-// voters. Dead learners and lost nodes are ineligible.
+// rank orders members by their suitability as voters, lowest first: live voters, live learners, draining
+// voters that are still up, then dead voters. Other learners and lost nodes are ineligible.
 func (m *member) rank() int {
 	switch {
 	case m.votes && m.live:
 		return 0
 	case m.live:
 		return 1
-	case m.votes && !m.lost:
+	case m.votes && m.up:
 		return 2
+	case m.votes && !m.lost:
+		return 3
 	default:
 		return ineligible
 	}
 }
 
-const ineligible = 3
+const ineligible = 4
 
 // VoterCount returns the desired number of voters for a number of eligible nodes: 1, 3 or 5, or 0 if there are
 // none. More voters would slow down every command, and an even number tolerates no additional failure.

@@ -80,6 +80,7 @@ func TestVoters(t *testing.T) {
 		"four of five, the dead one leaves":  {[]int{1, 2, 3, 4, 5}, nil, lost(5, 2), []int{3}, change{Remove: stores(2, 3)}},
 		"one draining voter of three stays":  {[]int{1, 2, 3}, nil, draining(3, 1), nil, change{}},
 		"two draining voters of three leave": {[]int{1, 2, 3}, nil, draining(3, 1, 2), nil, change{Remove: stores(2)}},
+		"a dead draining voter leaves first": {[]int{1, 2, 3}, nil, draining(3, 2, 3), []int{2}, change{Remove: stores(2)}},
 		"no shrinking to a dead voter":       {[]int{1, 2, 3}, nil, draining(3, 1, 2), []int{3}, change{}},
 		"the only voter drains, first":       {[]int{1}, []int{2}, draining(2, 1), nil, change{Voters: stores(2)}},
 		"the only voter drains, then":        {[]int{1, 2}, nil, draining(2, 1), nil, change{Remove: stores(1)}},
@@ -113,27 +114,35 @@ type life struct {
 	nodes []*catalog.Node
 	up    map[ident.StoreID]bool
 	group multiraft.Membership
+	// vnode is a second group, which VnodeMembers makes follow the first.
+	vnode multiraft.Membership
 }
 
 func (l *life) live(s ident.StoreID) bool { return l.up[s] }
 
-// voters returns the number of voters and the number of live voters.
-func (l *life) voters() (all, up int) {
-	for _, r := range l.group.Members {
-		if l.group.Voter(r.ID) {
-			if all++; l.up[r.Store] {
-				up++
-			}
+// voters returns the number of a group's voters and the number of its live voters.
+func (l *life) voters(m multiraft.Membership) (all, up int) {
+	for _, s := range m.Voters() {
+		if all++; l.up[s] {
+			up++
 		}
 	}
 	return all, up
 }
 
-// TestVotersConverge lets nodes join, fail and be lost. While a majority is up, the group must converge in a
+// available reports whether both groups have a live majority.
+func (l *life) available() bool {
+	return !slices.ContainsFunc([]multiraft.Membership{l.group, l.vnode}, func(m multiraft.Membership) bool {
+		all, up := l.voters(m)
+		return up <= all/2
+	})
+}
+
+// TestVotersConverge lets nodes join, fail, drain and be removed. While a majority is up, the group must converge in a
 // few steps, each of which keeps a live majority.
 func TestVotersConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		l := &life{nodes: anywhere(1), up: map[ident.StoreID]bool{store(1): true}, group: group([]int{1}, nil)}
+		l := &life{nodes: anywhere(1), up: map[ident.StoreID]bool{store(1): true}, group: group([]int{1}, nil), vnode: group([]int{1}, nil)}
 		t.Repeat(map[string]func(*rapid.T){
 			"join": func(t *rapid.T) {
 				if len(l.nodes) == 12 {
@@ -153,8 +162,14 @@ func TestVotersConverge(t *testing.T) {
 					l.up[n.Store] = true
 				}
 			},
-			"step":   func(t *rapid.T) { l.step(t) },
-			"settle": l.settle,
+			"drain or cancel": func(t *rapid.T) {
+				n := rapid.SampledFrom(l.nodes).Draw(t, "node")
+				n.Draining = !n.Draining && !n.Lost
+			},
+			"remove drained": l.removeDrained,
+			"step":           func(t *rapid.T) { l.step(t) },
+			"follow":         func(t *rapid.T) { l.follow(t) },
+			"settle":         l.settle,
 		})
 		l.settle(t)
 	})
@@ -164,16 +179,38 @@ func anywhereAfter(nodes []*catalog.Node) []*catalog.Node {
 	return append(nodes, &catalog.Node{Store: store(len(nodes) + 1)})
 }
 
-// down stops a node, unless the group would lose its majority.
+// down stops a node, unless a group would lose its majority.
 func (l *life) down(t *rapid.T) *catalog.Node {
 	n := rapid.SampledFrom(l.nodes).Draw(t, "node")
 	was := l.up[n.Store]
 	l.up[n.Store] = false
-	if all, up := l.voters(); up <= all/2 {
+	if !l.available() {
 		l.up[n.Store] = was
 		return nil
 	}
 	return n
+}
+
+// removeDrained removes all drained nodes that MayLeave allows, at the same time.
+func (l *life) removeDrained(t *rapid.T) {
+	leaving := slices.DeleteFunc(slices.Clone(l.nodes), func(n *catalog.Node) bool {
+		return !n.Draining || !MayLeave(l.group, n.Store, l.nodes, l.live) || !MayLeave(l.vnode, n.Store, l.nodes, l.live)
+	})
+	for _, n := range leaving {
+		n.Lost, n.Draining, l.up[n.Store] = true, false, false
+	}
+	if !l.available() {
+		t.Fatal("a group has no live majority after the removal of drained nodes")
+	}
+}
+
+// follow applies the next change from VnodeMembers and reports whether there was one.
+func (l *life) follow(t *rapid.T) bool {
+	c, any := VnodeMembers(l.vnode, l.group, l.live)
+	if applyChange(&l.vnode, c); !l.available() {
+		t.Fatalf("the vnode has no live majority after %+v", c)
+	}
+	return any
 }
 
 // step applies the next change from Voters and reports whether there was one.
@@ -182,7 +219,7 @@ func (l *life) step(t *rapid.T) bool {
 	if !any {
 		return false
 	}
-	before, _ := l.voters()
+	before := len(l.group.Voters())
 	removed := 0
 	for _, s := range c.Remove {
 		id, ok := l.group.Find(s)
@@ -196,16 +233,15 @@ func (l *life) step(t *rapid.T) bool {
 	if removed > before/2 {
 		t.Fatalf("%d of %d voters leave at once: %+v", removed, before, c)
 	}
-	l.change(c)
-	if all, up := l.voters(); up <= all/2 {
+	applyChange(&l.group, c)
+	if all, up := l.voters(l.group); up <= all/2 {
 		t.Fatalf("%d of %d voters are up after %+v", up, all, c)
 	}
 	return true
 }
 
-// change applies a membership change as Raft would.
-func (l *life) change(c multiraft.Change) {
-	m := &l.group
+// applyChange applies a membership change as Raft would.
+func applyChange(m *multiraft.Membership, c multiraft.Change) {
 	without := func(ids []uint64, id multiraft.PeerID) []uint64 {
 		return slices.DeleteFunc(slices.Clone(ids), func(i uint64) bool { return i == uint64(id) })
 	}
@@ -235,7 +271,12 @@ func (l *life) settle(t *rapid.T) {
 			t.Fatalf("membership did not converge: %+v", l.group)
 		}
 	}
-	all, up := l.voters()
+	for steps := 0; l.follow(t); steps++ {
+		if steps == 20 {
+			t.Fatalf("the vnode's membership did not converge: %+v", l.vnode)
+		}
+	}
+	all, up := l.voters(l.group)
 	if all != 1 && all != 3 && all != 5 {
 		t.Fatalf("converged on %d voters, want 1, 3 or 5", all)
 	}
@@ -247,10 +288,10 @@ func (l *life) settle(t *rapid.T) {
 			t.Fatalf("lost %v is a member", n.Store)
 		case !n.Lost && !in && l.up[n.Store]:
 			t.Fatalf("live store %v is not a member", n.Store)
-		case l.up[n.Store] && !l.group.Voter(id):
+		case l.up[n.Store] && !n.Draining && !l.group.Voter(id):
 			spare++
 		}
-		if l.up[n.Store] {
+		if l.up[n.Store] && !n.Draining {
 			live++
 		}
 	}
