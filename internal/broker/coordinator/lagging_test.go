@@ -140,3 +140,30 @@ func TestDepthIncludesKeyBacklogAcrossSplitsAndMerges(t *testing.T) {
 		ackOne()
 	}
 }
+
+// A key backlog that is too large to be counted after a split is estimated.
+func TestDepthOfLargeKeyBacklogIsEstimatedAfterSplit(t *testing.T) {
+	d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaxLine: 4})
+	d.create("t")
+	d.set("order", "key")
+	var total uint64
+	for _, c := range []struct{ thousands, tolerance uint64 }{{150, 0}, {100, 2500}} {
+		for range c.thousands {
+			d.produce("t", slices.Repeat([]string{"hot"}, 1000)...)
+		}
+		if err := d.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+			t.Fatal(err)
+		}
+		d.produce("t", "cold")
+		total += c.thousands * 1000
+		// The queue must read past the backlog and the split to deliver the last record.
+		records := d.await(2)
+		for string(records[len(records)-1].Value) != "cold" {
+			records = d.await(2)
+		}
+		d.settle(ack, records[len(records)-1])
+		if depth := d.describe().Depth; depth < total-c.tolerance || depth > total+c.tolerance {
+			t.Errorf("depth = %d, want %d with a tolerance of %d", depth, total, c.tolerance)
+		}
+	}
+}

@@ -23,7 +23,7 @@ func (c *Coordinator) unread(ctx context.Context, topic string, from cursors.Cur
 	for at, reads := from, 0; ; reads++ {
 		rest, err := c.b.Lag(ctx, topic, at)
 		if err == nil && rest.Estimated && reads == maxCountReads {
-			rest.Records, err = c.extrapolate(ctx, from, at, read.Records)
+			rest.Records, err = c.extrapolate(ctx, topic, from, rest, read.Records)
 		}
 		if err != nil || !rest.Estimated || reads == maxCountReads {
 			rest.Records, rest.Oldest = rest.Records+read.Records, earlier(rest.Oldest, read.Oldest)
@@ -59,16 +59,14 @@ func (c *Coordinator) countFrom(ctx context.Context, topic string, at cursors.Cu
 	return cursors.Decode(d.Cursor)
 }
 
-// extrapolate estimates how many unread records remain when counting has stopped early. It takes the cursors at
-// which counting started and stopped, and the number of records found between them. It returns at least 1.
-func (c *Coordinator) extrapolate(ctx context.Context, from, at cursors.Cursor, found uint64) (uint64, error) {
-	began, _ := from.Bounds()
-	slowest, fastest := at.Bounds()
-	_, behind, err := c.b.Behind(ctx, at.Topic, []cursors.Cursor{began, slowest, fastest})
+// extrapolate estimates how many unread records remain when counting has stopped early. It takes the cursor at
+// which counting started, the lag where it stopped, and the number of records found until then. It returns at least 1.
+func (c *Coordinator) extrapolate(ctx context.Context, topic string, from cursors.Cursor, rest logreader.Lag, found uint64) (uint64, error) {
+	whole, err := c.b.Lag(ctx, topic, from)
 	if err != nil {
 		return 0, err
 	}
-	before, most, least := float64(behind[0]), float64(behind[1]), float64(behind[2])
-	density := min(float64(found)/max(before-most, 1), 1)
-	return uint64(max(least+(most-least)*density, 1)), nil
+	scanned := max(float64(whole.AtMost)-float64(rest.AtMost), 1)
+	density := min(float64(found)/scanned, 1)
+	return max(rest.AtLeast+uint64(float64(rest.AtMost-rest.AtLeast)*density), 1), nil
 }

@@ -19,6 +19,9 @@ type Lag struct {
 	Oldest ident.Timestamp
 	// Estimated is set if Records is not exact, for example if the reader covers only some of a range's keys.
 	Estimated bool
+	// AtLeast is the number of records at offsets that the reader has yet to read for all keys of their range, and
+	// AtMost the number at offsets that it has yet to read for any key.
+	AtLeast, AtMost uint64
 }
 
 // Lag returns the lag of a cursor, counting all records acknowledged before the call.
@@ -26,10 +29,8 @@ func (l *Log) Lag(ctx context.Context, c cursors.Cursor) (lag Lag, err error) {
 	if err := l.topic.SyncWatermarks(ctx); err != nil {
 		return lag, err
 	}
-	records, exact := l.countUnreadUser(c)
-	lag.Records, lag.Estimated = records, !exact && records > 0
-	if lag.Records == 0 {
-		return lag, nil
+	if lag = l.countUnreadUser(c); lag.Records == 0 {
+		return Lag{}, nil
 	}
 	l.eachUnread(c, func(a unreadSpan) {
 		at, e := l.firstAppendTime(a.cr, a.from, a.to)
@@ -52,7 +53,7 @@ func (l *Log) LagRecords(ctx context.Context, readers []cursors.Cursor) ([]uint6
 	}
 	records := make([]uint64, len(readers))
 	for i, c := range readers {
-		records[i], _ = l.countUnreadUser(c)
+		records[i] = l.countUnreadUser(c).Records
 	}
 	return records, nil
 }

@@ -242,9 +242,9 @@ func (s *Subscription) skipTo(to cursors.Cursor) {
 		return
 	}
 	to.Gaps = s.at.Gaps
-	before, ok := s.l.countUnreadUser(s.at)
-	after, ok2 := s.l.countUnreadUser(to)
-	s.gap = s.gap.merge(&Gap{Reason: GapOverflow, Records: before - min(before, after), Known: ok && ok2})
+	before, after := s.l.countUnreadUser(s.at), s.l.countUnreadUser(to)
+	skipped := before.Records - min(before.Records, after.Records)
+	s.gap = s.gap.merge(&Gap{Reason: GapOverflow, Records: skipped, Known: !before.Estimated && !after.Estimated})
 	s.at = to
 }
 

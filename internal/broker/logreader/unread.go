@@ -80,10 +80,9 @@ func (l *Log) countUnread(c cursors.Cursor) (n uint64) {
 	return n
 }
 
-// countUnreadUser returns the number of unread user records. The count is an estimate if a segment cannot be
-// read or the cursor covers only part of a range.
-func (l *Log) countUnreadUser(c cursors.Cursor) (n uint64, exact bool) {
-	exact = true
+// countUnreadUser returns the lag of a cursor, except for its Oldest field. The count is an estimate if a segment
+// cannot be read or the cursor covers only part of a range.
+func (l *Log) countUnreadUser(c cursors.Cursor) (lag Lag) {
 	l.eachUnread(c, func(a unreadSpan) {
 		users := uint64(a.to - a.from)
 		before, ok := l.usersBeforeCursor(c, a.cr, a.from)
@@ -91,10 +90,14 @@ func (l *Log) countUnreadUser(c cursors.Cursor) (n uint64, exact bool) {
 		if ok = ok && before <= end; ok && ok2 {
 			users = end - before
 		}
-		exact = exact && ok && ok2 && a.width == keyRangeWidth(a.cr.KeyRange)
-		n += a.readerShare(users)
+		allKeys := a.width == keyRangeWidth(a.cr.KeyRange)
+		lag.Estimated = lag.Estimated || !ok || !ok2 || !allKeys
+		lag.Records += a.readerShare(users)
+		if lag.AtMost += users; allKeys {
+			lag.AtLeast += users
+		}
 	})
-	return n, exact
+	return lag
 }
 
 // usersBeforeCursor is like usersBefore. For a segment that is stored only in the bucket, it takes the count from the

@@ -64,28 +64,6 @@ func (c Cursor) Later(o Cursor) Cursor {
 	return out
 }
 
-// Bounds returns two copies of the cursor that have a single offset per range. If the cursor is at different
-// offsets of a range for different keys, the first copy uses the lowest of those offsets and the second the
-// highest.
-func (c Cursor) Bounds() (earliest, latest Cursor) {
-	first, last := map[ident.RangeID]Place{}, map[ident.RangeID]Place{}
-	for _, e := range c.Entries {
-		id := e.Place.Range
-		if p, ok := first[id]; !ok || e.Place.Offset < p.Offset {
-			first[id] = e.Place
-		}
-		if e.Place.Offset >= last[id].Offset {
-			last[id] = e.Place
-		}
-	}
-	earliest.Topic, latest.Topic = c.Topic, c.Topic
-	for _, e := range c.Entries {
-		earliest.push(Entry{e.KeyRange, first[e.Place.Range]})
-		latest.push(Entry{e.KeyRange, last[e.Place.Range]})
-	}
-	return earliest, latest
-}
-
 // Has reports whether a record had already been written when the cursor c was taken at the end of the topic.
 // The record is identified by its key's position in the keyspace, and by the epoch and offset at which it was
 // originally written.
