@@ -6,7 +6,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
@@ -52,6 +54,36 @@ func TestClusterShrinksToOneNode(t *testing.T) {
 				produceAll(t, last, "t", numbers(0, 3))
 			})
 		})
+	}
+}
+
+// A draining node loses its connections at different moments while three voters become one.
+func TestShrinkingSurvivesFailureOfDrainingNode(t *testing.T) {
+	for _, delay := range []time.Duration{0, 50 * time.Millisecond, 150 * time.Millisecond} {
+		for failed := range 2 {
+			t.Run(fmt.Sprint("n", failed, " after ", delay), func(t *testing.T) {
+				inCluster(t, 3, func(t *testing.T, c *testCluster) {
+					last := c.nodes[2].Broker
+					growVnodes(t, last, 2)
+					awaitVoters(t, c)
+					for _, name := range []string{"n0", "n1"} {
+						if err := last.DrainNode(t.Context(), name, true); err != nil {
+							t.Fatal(err)
+						}
+					}
+					tasks.Pause(t.Context(), delay) // on the simulated clock
+					c.partition(c.nodes[failed])
+					eventually(t, "each vnode has one voter", func() bool {
+						return !slices.ContainsFunc(vnodesOf(t, last), func(v node.VnodeStatus) bool { return len(v.Voters) != 1 })
+					})
+					s, err := last.ClusterStatus(t.Context())
+					if err != nil || s.VotersWanted != 1 {
+						t.Errorf("ClusterStatus reports %d wanted voters and %v, want 1", s.VotersWanted, err)
+					}
+					create(t, last, "t", nil)
+				})
+			})
+		}
 	}
 }
 

@@ -148,7 +148,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 			DiskFull: b.members.Full(n.Store), Draining: n.Draining, Written: b.cluster.Written(n.Store),
 		})
 	}
-	s.VotersWanted = planner.VoterCount(max(len(nodes), 1))
+	s.VotersWanted = planner.WantedVoters(b.control.Root().Membership(), nodes)
 	slices.SortFunc(s.Nodes, func(x, y NodeStatus) int { return cmp.Compare(x.Name, y.Name) })
 	// Read the topics before asking the nodes, so that their responses cover every segment.
 	changes := b.summaries.status.changes(b.control)

@@ -1,6 +1,8 @@
 package multiraft
 
 import (
+	"slices"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
@@ -71,13 +73,15 @@ func (g *group) transferIfRemoved() {
 }
 
 // transferToBestVoter transfers leadership to the recently active voter with the longest log, if there is one.
-func (g *group) transferToBestVoter() {
+// It skips the given stores.
+func (g *group) transferToBestVoter(except ...ident.StoreID) {
 	if g.seen.LeadTransferee != 0 {
 		return
 	}
-	best, match := uint64(0), uint64(0)
+	m, best, match := g.membership(), uint64(0), uint64(0)
 	g.rn.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		if p.RecentActive && p.Match > match && PeerID(id) != g.self && g.membership().Voter(PeerID(id)) {
+		store, _ := m.StoreOf(PeerID(id))
+		if p.RecentActive && p.Match > match && PeerID(id) != g.self && m.Voter(PeerID(id)) && !slices.Contains(except, store) {
 			best, match = id, p.Match
 		}
 	})

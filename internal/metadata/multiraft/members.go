@@ -38,7 +38,7 @@ func (h *Host) ChangeMembers(id GroupID, token Token, c Change) error {
 		return nil
 	}
 	if m := g.membership(); slices.Contains(c.Remove, h.cfg.Store) && len(m.State.Voters) > 1 {
-		g.transferToBestVoter()
+		g.transferToBestVoter(c.Remove...)
 		return status.New(status.ConditionFailed, "group %s: leadership must be transferred before the leader is removed", id)
 	}
 	cc, rows, err := g.plan(c)

@@ -56,7 +56,10 @@ func VnodeMembers(m, root multiraft.Membership, live func(ident.StoreID) bool) (
 	if len(c.Learners)+len(c.Voters)+len(c.Remove) > 0 {
 		return c, true
 	}
-	if store, ok := surplus(m.Voters(), root.Voters(), live); ok {
+	if last := root.Voters(); len(last) == 1 && live(last[0]) {
+		// Do not pass through a group of two voters, which tolerates no failure.
+		c.Remove = slices.DeleteFunc(m.Voters(), func(s ident.StoreID) bool { return s == last[0] })
+	} else if store, ok := surplus(m.Voters(), root.Voters(), live); ok {
 		c.Remove = []ident.StoreID{store}
 	}
 	return c, len(c.Remove) > 0

@@ -82,8 +82,23 @@ func VoterCount(able int) int {
 	}
 }
 
-// revote returns the voters to add and remove. It never removes a majority of the voters at once, so every
-// committed entry stays on a remaining voter.
+// WantedVoters returns how many voters a group of the given nodes should have. That is fewer than VoterCount once the
+// group has shrunk because most of its voters were draining.
+func WantedVoters(m multiraft.Membership, nodes []*catalog.Node) int {
+	staying := 0
+	for _, n := range nodes {
+		if !n.Draining {
+			staying++
+		}
+	}
+	size := VoterCount(max(len(nodes), 1))
+	for size > max(len(m.Voters()), 1) && staying <= size/2 {
+		size -= 2
+	}
+	return size
+}
+
+// revote returns the voters to add and remove. It removes a majority of the voters at once only through shrinkTo.
 func revote(members []member) (c multiraft.Change) {
 	ranked := slices.Clone(members)
 	slices.SortStableFunc(ranked, func(a, b member) int { return cmp.Compare(a.rank(), b.rank()) })
@@ -104,9 +119,8 @@ func revote(members []member) (c multiraft.Change) {
 		size -= 2
 	}
 	drainingVoter := slices.ContainsFunc(ranked, func(m member) bool { return m.votes && m.draining })
-	if size == 1 && votes == 1 && drainingVoter && ranked[0].live {
-		// The only voter cannot be removed. Its successor is promoted first, and the next change removes it.
-		return multiraft.Change{Voters: []ident.StoreID{ranked[0].store}}
+	if size == 1 && drainingVoter && ranked[0].live {
+		return shrinkTo(ranked[0], ranked[1:])
 	}
 	for _, m := range slices.Backward(ranked[size:]) { // least suitable first
 		if m.votes && len(c.Remove) < votes/2 {
@@ -116,6 +130,21 @@ func revote(members []member) (c multiraft.Change) {
 	for _, m := range ranked[:size] {
 		if !m.votes && votes-len(c.Remove)+len(c.Voters) < size {
 			c.Voters = append(c.Voters, m.store)
+		}
+	}
+	return c
+}
+
+// shrinkTo returns the next change that makes last the only voter. It promotes last if necessary, and then removes
+// all other voters in one change. Removing them one by one would pass through a group of two, which loses its quorum
+// if the draining voter stops. Raft transfers leadership to last first, so last has every committed entry.
+func shrinkTo(last member, others []member) (c multiraft.Change) {
+	if !last.votes {
+		return multiraft.Change{Voters: []ident.StoreID{last.store}}
+	}
+	for _, m := range others {
+		if m.votes {
+			c.Remove = append(c.Remove, m.store)
 		}
 	}
 	return c

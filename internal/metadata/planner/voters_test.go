@@ -79,8 +79,8 @@ func TestVoters(t *testing.T) {
 		"two left of three, and a new node":  {[]int{2, 3}, nil, lost(4, 1), nil, change{Learners: stores(4)}},
 		"four of five, the dead one leaves":  {[]int{1, 2, 3, 4, 5}, nil, lost(5, 2), []int{3}, change{Remove: stores(2, 3)}},
 		"one draining voter of three stays":  {[]int{1, 2, 3}, nil, draining(3, 1), nil, change{}},
-		"two draining voters of three leave": {[]int{1, 2, 3}, nil, draining(3, 1, 2), nil, change{Remove: stores(2)}},
-		"a dead draining voter leaves first": {[]int{1, 2, 3}, nil, draining(3, 2, 3), []int{2}, change{Remove: stores(2)}},
+		"two draining voters of three leave": {[]int{1, 2, 3}, nil, draining(3, 1, 2), nil, change{Remove: stores(1, 2)}},
+		"a dead draining voter leaves first": {[]int{1, 2, 3}, []int{4, 5}, draining(5, 2, 3), []int{2, 5}, change{Voters: stores(4), Remove: stores(2)}},
 		"no shrinking to a dead voter":       {[]int{1, 2, 3}, nil, draining(3, 1, 2), []int{3}, change{}},
 		"the only voter drains, first":       {[]int{1}, []int{2}, draining(2, 1), nil, change{Voters: stores(2)}},
 		"the only voter drains, then":        {[]int{1, 2}, nil, draining(2, 1), nil, change{Remove: stores(1)}},
@@ -219,7 +219,7 @@ func (l *life) step(t *rapid.T) bool {
 	if !any {
 		return false
 	}
-	before := len(l.group.Voters())
+	before, upBefore := l.voters(l.group)
 	removed := 0
 	for _, s := range c.Remove {
 		id, ok := l.group.Find(s)
@@ -230,10 +230,14 @@ func (l *life) step(t *rapid.T) bool {
 			removed++
 		}
 	}
-	if removed > before/2 {
+	if removed > before/2 && before-removed != 1 {
 		t.Fatalf("%d of %d voters leave at once: %+v", removed, before, c)
 	}
 	applyChange(&l.group, c)
+	draining := slices.ContainsFunc(l.nodes, func(n *catalog.Node) bool { return n.Draining && slices.Contains(l.group.Voters(), n.Store) })
+	if upBefore > 2 && len(l.group.Voters()) == 2 && draining {
+		t.Fatalf("the quorum depends on a draining voter after %+v", c)
+	}
 	if all, up := l.voters(l.group); up <= all/2 {
 		t.Fatalf("%d of %d voters are up after %+v", up, all, c)
 	}
