@@ -32,11 +32,14 @@ type proof struct {
 	line   int
 }
 
+// simulationPackage holds the whole-broker simulation. Its tests are scripts, which tools/simulate builds and runs.
+const simulationPackage = "internal/testing/clustersim"
+
 // blackBoxPackages lists the packages whose tests use the broker as users do. Tests in any other package must
 // be marked as unit tests on the page.
 var blackBoxPackages = []string{
 	".", "client", "internal/cli", "internal/server/daemon", "internal/cli/demo", "internal/server/http",
-	"internal/server/native", "internal/server/redis", "internal/testing/e2e",
+	"internal/server/native", "internal/server/redis", "internal/testing/e2e", simulationPackage,
 }
 
 var (
@@ -264,12 +267,16 @@ func constrained(s *source) bool {
 	if systemFile.MatchString(s.path) {
 		return true
 	}
+	allowed := "//go:build ci"
+	if s.dir == simulationPackage {
+		allowed = "//go:build simruntime"
+	}
 	for _, c := range s.file.Comments {
 		if c.Pos() > s.file.Package {
 			break
 		}
 		for _, line := range c.List {
-			if strings.HasPrefix(line.Text, "//go:build") && line.Text != "//go:build ci" {
+			if strings.HasPrefix(line.Text, "//go:build") && line.Text != allowed {
 				return true
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,50 +14,65 @@ import (
 	"testing"
 )
 
-// shardVariable is the environment variable that selects a shard of the mutants, such as 2/3 for the second of
-// three. CI rotates through the shards.
-const shardVariable = "QUIRE_MUTANTS"
+// mutantsVariable is the environment variable that selects mutants by name, separated by commas or spaces. By
+// default all mutants are selected.
+const mutantsVariable = "QUIRE_MUTANTS"
 
 // TestMutantsAreKilled checks that the test cited for each guarantee fails when the guarantee's mutant is
 // applied. Each mutant needs its own build.
 func TestMutantsAreKilled(t *testing.T) {
-	tree := repository(t)
-	guarantees, _ := parseGuarantees(string(tree.files[guaranteesIndex]))
-	part, parts := 1, 1
-	if v := os.Getenv(shardVariable); v != "" {
-		if _, err := fmt.Sscanf(v, "%d/%d", &part, &parts); err != nil || part < 1 || part > parts {
-			t.Fatalf("%s must name a shard such as 2/3, got %q", shardVariable, v)
-		}
-	}
-	n := 0
-	for _, p := range guarantees {
-		for _, pr := range p.proofs {
-			if pr.mutant == "" {
-				continue
-			}
-			if n++; n%parts != part-1 {
-				continue
-			}
-			t.Run(p.id+"/"+pr.mutant, func(t *testing.T) {
+	for _, g := range selectedGuarantees(t) {
+		for _, p := range g.proofs {
+			t.Run(g.id+"/"+p.mutant, func(t *testing.T) {
 				t.Parallel() // a build uses only about one CPU
-				kill(t, tree, pr)
+				if p.pkg == simulationPackage {
+					killWithScript(t, p)
+				} else {
+					killWithTest(t, p)
+				}
 			})
 		}
 	}
 }
 
-// kill runs the proof's test against its mutant and expects it to fail. The mutant is applied through a build
-// overlay, so the working tree is not modified.
-func kill(t *testing.T, tree *tree, p proof) {
-	text, ok := tree.files[mutantPath(p.mutant)]
+// selectedGuarantees returns the guarantees, each with only the proofs that cite a selected mutant.
+func selectedGuarantees(t *testing.T) []guarantee {
+	tree := repository(t)
+	names := strings.Fields(strings.ReplaceAll(os.Getenv(mutantsVariable), ",", " "))
+	guarantees, _ := parseGuarantees(string(tree.files[guaranteesIndex]))
+	cited := map[string]bool{}
+	for i, g := range guarantees {
+		guarantees[i].proofs = slices.DeleteFunc(g.proofs, func(p proof) bool {
+			cited[p.mutant] = true
+			return p.mutant == "" || len(names) > 0 && !slices.Contains(names, p.mutant)
+		})
+	}
+	for _, name := range names {
+		if !cited[name] {
+			t.Errorf("%s names the mutant %s, which %s does not cite", mutantsVariable, name, guaranteesIndex)
+		}
+	}
+	return guarantees
+}
+
+// mutatedFiles returns the files that a mutant changes, with their new content.
+func mutatedFiles(t *testing.T, mutant string) map[string][]byte {
+	tree := repository(t)
+	text, ok := tree.files[mutantPath(mutant)]
 	if !ok {
-		t.Fatalf("no mutant %s", p.mutant)
+		t.Fatalf("no mutant %s", mutant)
 	}
 	changed, err := mutate(tree, string(text))
 	if err != nil {
 		t.Fatal(err)
 	}
-	overlay := writeOverlay(t, changed)
+	return changed
+}
+
+// killWithTest runs the proof's test against its mutant and expects it to fail. The mutant is applied through a
+// build overlay, so the working tree is not modified.
+func killWithTest(t *testing.T, p proof) {
+	overlay := writeOverlay(t, mutatedFiles(t, p.mutant))
 	pattern := "^" + p.test + "$"
 	if p.sub != "" {
 		pattern += "/^" + p.sub + "$"
@@ -67,7 +81,7 @@ func kill(t *testing.T, tree *tree, p proof) {
 		"test", "-tags=ci", "-overlay=" + overlay, "-count=1", "-failfast", "-vet=off", "-timeout=3m",
 		"-run=" + pattern, "./" + p.pkg,
 	}
-	if tree.importedByTests(p.pkg, "pgregory.net/rapid") {
+	if repository(t).importedByTests(p.pkg, "pgregory.net/rapid") {
 		// Run enough checks to make a rare failure reliable. The counterexample is not needed, so skip
 		// shrinking.
 		args = append(args, "-rapid.checks=5000", "-rapid.shrinktime=0s", "-rapid.nofailfile")

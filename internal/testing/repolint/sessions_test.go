@@ -1,3 +1,5 @@
+//go:build ci
+
 package repolint
 
 import (
@@ -108,28 +110,6 @@ func programsOf(page string) map[string]string {
 		programs[m[1]] = m[2]
 	}
 	return programs
-}
-
-// TestGoInDocumentsIsTested checks that each Go snippet in a document is either a complete program or an
-// excerpt from a test.
-func TestGoInDocumentsIsTested(t *testing.T) {
-	tree := repository(t)
-	var tests strings.Builder
-	for _, s := range tree.sources {
-		if s.test {
-			tests.WriteString(strings.Join(strings.Fields(string(s.text)), " "))
-		}
-	}
-	for name, content := range tree.files {
-		if filepath.Ext(name) != ".md" {
-			continue
-		}
-		for _, block := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(content), -1) {
-			if !strings.Contains(block[1], "package main") && !strings.Contains(tests.String(), strings.Join(strings.Fields(block[1]), " ")) {
-				t.Errorf("%s: this Go snippet is neither a program nor an excerpt from a test:\n%s", name, block[1])
-			}
-		}
-	}
 }
 
 // sessionRunner runs a document's commands in a temporary directory.

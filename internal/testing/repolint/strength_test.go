@@ -1,0 +1,57 @@
+//go:build ci && strength
+
+package repolint
+
+import (
+	"flag"
+	"regexp"
+	"testing"
+	"time"
+)
+
+var (
+	firstSeed = flag.Int("from", 1, "the first seed that TestSimulationStrength tries")
+	maxSeeds  = flag.Int("seeds", 200, "the maximum number of seeds that TestSimulationStrength tries for each mutant")
+)
+
+// clusterCode matches the files that implement replication, consensus, failover and coordination.
+var clusterCode = regexp.MustCompile(
+	`^internal/(replication|metadata/(controlplane|multiraft)|broker/(coordinator|membership|repair|topics)|state/outbox)/`)
+
+// TestSimulationStrength reports how many seeds the whole-broker simulation needs to detect each mutant of cluster
+// behaviour. It is a measurement: a survivor calls for a better workload, and does not fail the test.
+func TestSimulationStrength(t *testing.T) {
+	// Map order varies, so runs that reach their time limit do not all omit the same mutants.
+	for mutant := range clusterMutants(t) {
+		t.Run(mutant, func(t *testing.T) {
+			t.Parallel()
+			if deadline, ok := t.Deadline(); ok && time.Until(deadline) < 30*time.Minute {
+				t.Logf("%s: not measured, because the time limit is near", mutant)
+				return
+			}
+			sim := buildSimulation(t, mutant)
+			for i := range *maxSeeds {
+				if seed := *firstSeed + i; sim.fails(t, seed) {
+					t.Logf("%s: detected after %d seeds, by seed %d", mutant, i+1, seed)
+					return
+				}
+			}
+			t.Logf("%s: survived %d seeds", mutant, *maxSeeds)
+		})
+	}
+}
+
+// clusterMutants returns the selected mutants that change clusterCode or are killed by a script.
+func clusterMutants(t *testing.T) map[string]bool {
+	mutants := map[string]bool{}
+	for _, g := range selectedGuarantees(t) {
+		for _, p := range g.proofs {
+			for file := range mutatedFiles(t, p.mutant) {
+				if p.pkg == simulationPackage || clusterCode.MatchString(file) {
+					mutants[p.mutant] = true
+				}
+			}
+		}
+	}
+	return mutants
+}
