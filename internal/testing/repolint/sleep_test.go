@@ -18,10 +18,14 @@ func TestTestsDoNotSleepOrSkip(t *testing.T) {
 // without running the rest of the script.
 var scriptSleepOrSkip = regexp.MustCompile(`(?m)^\s*(\[[^]]*\]\s*)*(exec\s+sleep|skip|stop)\b`)
 
+// simulationDir is the package whose tests all run in a bubble. They enter it through callbacks, which the scan cannot
+// follow.
+const simulationDir = "internal/testing/clustersim"
+
 // sleepAndSkipProblems finds tests that sleep or can be skipped. Sleeping is allowed inside a testing/synctest
 // bubble, where it only advances a fake clock, and in functions used only from bubbles.
 func sleepAndSkipProblems(t *tree) (problems []string) {
-	for _, sources := range t.packages() {
+	for dir, sources := range t.packages() {
 		h := &sleepScanner{t: t, uses: map[string][]use{}}
 		for _, s := range sources {
 			if s.test {
@@ -30,7 +34,7 @@ func sleepAndSkipProblems(t *tree) (problems []string) {
 		}
 		problems = append(problems, h.problems...)
 		for _, sleep := range h.sleeps {
-			if !sleep.bubble && !h.inBubbles(sleep.in, nil) {
+			if dir != simulationDir && !sleep.bubble && !h.inBubbles(sleep.in, nil) {
 				problems = append(problems, t.at(sleep.at)+": the test sleeps; use testing/synctest or wait on a channel")
 			}
 		}
