@@ -121,9 +121,6 @@ func (s *server) redis(command string) string {
 	defer conn.Close()
 	fmt.Fprintf(conn, "%s\r\nQUIT\r\n", command)
 	reply, err := io.ReadAll(conn)
-	if strings.HasPrefix(string(reply), "-LOADING") { // the server is still creating its topics
-		return s.redis(command)
-	}
 	if err != nil || strings.HasPrefix(string(reply), "-") {
 		s.t.Fatalf("%s: %s, %v", command, reply, err)
 	}

@@ -23,14 +23,6 @@ type authenticator struct {
 var errStarting = status.New(status.Unavailable,
 	"the broker is starting and cannot authenticate clients until it reaches a majority of the cluster")
 
-// ready returns an error unless the broker serves and clients can log in.
-func (c authenticator) ready() error {
-	if !c.catalogSynced.Load() {
-		return errStarting
-	}
-	return c.broker.Ready()
-}
-
 func (c authenticator) login(claim tlsconf.Credentials) (*authz.Session, error) {
 	if !c.catalogSynced.Load() {
 		return nil, errStarting

@@ -146,6 +146,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err == nil {
 		manifests := broker.NewRecoveryManifests()
 		d.workers.Go(func() { manifests.Run(running, cfg.RecoveryInterval) })
+		err = d.redisStartup.wait(ctx)
 	}
 	if err == nil && cfg.Ready != nil {
 		cfg.Ready(addrOf(d.nativeListener), addrOf(d.httpListener), addrOf(d.redisListener))
@@ -174,6 +175,8 @@ type daemon struct {
 	provider *oidc.Provider
 	// connections is the maximum number of client connections, summed over all ports.
 	connections int
+	// redisStartup is set before any server runs.
+	redisStartup redisStartup
 	// cancel stops the daemon's background goroutines.
 	cancel context.CancelFunc
 

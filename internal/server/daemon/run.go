@@ -76,7 +76,7 @@ func (d *daemon) openGuard(c authenticator) error {
 	return d.cfg.Node.Registry.Register(c.guard.Metrics())
 }
 
-func (d *daemon) openHTTP(c authenticator) error {
+func (d *daemon) openHTTP(authenticator) error {
 	if d.httpListener == nil {
 		return nil
 	}
@@ -92,11 +92,10 @@ func (d *daemon) openHTTP(c authenticator) error {
 		// If the native server is local only, so is the HTTP API. Other hosts can still read the metrics.
 		Local: local,
 		Hosts: hosts, Origins: d.cfg.HTTPOrigins, Console: console.Files,
-		InSync: d.inSyncProbe(),
+		Ready: d.ready, InSync: d.inSyncProbe(),
 	}
 	if d.authRequired {
 		cfg.Local, cfg.TLS, cfg.Throttle = false, d.certs.Config(), d.guard.Throttle()
-		cfg.Ready = c.ready
 	}
 	d.http, err = httpfront.New(cfg)
 	return err
@@ -129,8 +128,11 @@ func (d *daemon) openRedis(authenticator) (err error) {
 		d.redisListener = d.withTLS(d.redisListener)
 	}
 	d.sizeRedis(&cfg)
-	d.redis, err = redis.New(cfg)
-	return err
+	if d.redis, err = redis.New(cfg); err != nil {
+		return err
+	}
+	d.redisStartup = newRedisStartup(d.redis.Ready())
+	return nil
 }
 
 // withTLS wraps ln so that its clients must use TLS. Clients that have not authenticated yet may use only half

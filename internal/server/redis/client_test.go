@@ -40,8 +40,6 @@ func startBoth(t *testing.T, prefixes ...server.Prefix) (redis, native string) {
 	select {
 	case addrs := <-ready:
 		t.Cleanup(func() { <-ended })
-		c := dial(t, addrs[1].String())
-		eventually(t, "the topics are there", func() bool { return c.do("exists", "k") == "0" })
 		return addrs[1].String(), addrs[0].String()
 	case err := <-ended:
 		t.Fatalf("the daemon ended: %v", err)

@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 
 	"github.com/quirelog/quire/internal/base/lua"
 	"github.com/quirelog/quire/internal/base/tasks"
@@ -164,7 +165,9 @@ func (s *Server) prepare() {
 		defer close(s.storeStopped)
 		s.store.Run()
 	}()
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 5*time.Second) {
+	logging := rate.Sometimes{Interval: 5 * time.Second}
+	// The pause stays short, because the node's readiness waits for the topics.
+	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
 		err := s.store.CreateTopics(s.serving)
 		if err == nil {
 			close(s.ready)
@@ -173,10 +176,13 @@ func (s *Server) prepare() {
 		if s.serving.Err() != nil {
 			return
 		}
-		s.cfg.Log.Warn("redis topics are not available yet", "error", err, "retry_in", pause)
+		logging.Do(func() { s.cfg.Log.Warn("redis topics are not available yet", "error", err, "retry_in", pause) })
 		tasks.Pause(s.serving, pause)
 	}
 }
+
+// Ready returns a channel that is closed once the default tenant's topics exist.
+func (s *Server) Ready() <-chan struct{} { return s.ready }
 
 func (s *Server) isReady() bool { return isClosed(s.ready) }
 
