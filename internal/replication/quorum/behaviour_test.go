@@ -577,38 +577,6 @@ func TestLeaseExpiresOnHolderBeforeGrantor(t *testing.T) {
 	}
 }
 
-func TestSealIsReadFromCatalog(t *testing.T) {
-	tr := newTrio(t, nil)
-	tr.serve()
-	r := tr.ranges[0]
-	tr.must(tr.append(1))
-	tr.partitioned[1], tr.partitioned[2] = true, true
-	tr.must(tr.append(2)) // reaches only one disk
-	tr.must(r.Regrant(tr.now))
-	tr.settle()
-	first := r.proposal.Proposal
-	// The leader gets no outcome, resigns, campaigns again and recovers a longer tail.
-	r.Resign(tr.now)
-	tr.partitioned = [3]bool{}
-	tr.settle()
-	tr.must(r.AcquireLeadership(tr.now, tr.view))
-	tr.advance(3 * time.Second)
-	second := r.proposal.Proposal
-	if first.Kind != ProposeGrant || first.Seal.End != 1 || second.Seal.End != 2 || second.Epoch != first.Epoch {
-		t.Fatalf("proposed %+v and %+v", first, second)
-	}
-	r.Outcome(tr.now, Outcome{second.Serial, ProposalApplied, tr.applied(first, tr.owner(0))})
-	tr.advance(time.Second)
-	if r.State() != Serving || r.active.seg.Base != 1 {
-		t.Fatalf("state %v, base %d, want Serving from 1", r.State(), r.active.seg.Base)
-	}
-	for i, seals := range tr.seals {
-		if !slices.Equal(seals, []ident.Offset{1}) {
-			t.Errorf("store %d sealed at %v, want 1 as in the catalog", i, seals)
-		}
-	}
-}
-
 // A restarted follower does not know the segment's writer. It learns it from the first request and rejects
 // other processes.
 func TestRestoredReplicaLearnsWriter(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-var update = flag.Bool("update", false, "rewrite the golden file of the current version, and the seed hints")
+var update = flag.Bool("update", false, "rewrite the golden file of the current version")
 
 // frameMessages returns a typical message of each kind, followed by one with every field set.
 func frameMessages() (names []string, all []Message) {

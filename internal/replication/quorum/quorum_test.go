@@ -22,7 +22,7 @@ const countVariable = "QUIRE_QUORUM_SEEDS"
 const faulty = 10 * time.Second // simulated time during which faults are injected
 
 // run simulates a period of faults followed by recovery, and returns an error if an invariant is violated.
-func run(seed uint64, broken rule, tracing bool) (c counts, err error) {
+func run(seed uint64, tracing bool) (c counts, err error) {
 	var s *sim
 	defer func() {
 		if r := recover(); r != nil {
@@ -35,7 +35,7 @@ func run(seed uint64, broken rule, tracing bool) (c counts, err error) {
 			err = fmt.Errorf("%w\n%s", err, strings.Join(s.trace, "\n"))
 		}
 	}()
-	s = newSim(seed, broken)
+	s = newSim(seed)
 	s.tracing = tracing
 	s.run(Instant(faulty))
 	err = s.settle()
@@ -61,7 +61,7 @@ func TestRangeKeepsInvariantsUnderFaults(t *testing.T) {
 	}
 	var sum counts
 	for seed := first; seed <= last; seed++ {
-		c, err := run(seed, ruleNone, env != "")
+		c, err := run(seed, env != "")
 		if err != nil {
 			t.Errorf("seed %d: %v\n\treplay it with its trace: %s=%d go test ./internal/replication/quorum -run %s", seed, err, seedVariable, seed, t.Name())
 		}

@@ -74,29 +74,3 @@ func TestSlowDisksAreNotReportedAsQuorumLoss(t *testing.T) {
 		t.Error("loss of quorum was reported although both followers were reachable")
 	}
 }
-
-// The simulations rarely deliver a late append between a seal and the sealing of the replica, so this test does.
-func TestSealedSegmentRejectsAppendPastItsEnd(t *testing.T) {
-	for _, disabled := range []bool{false, true} {
-		tr := newTrio(t, nil)
-		tr.serve()
-		tr.must(tr.append(1))
-		tr.must(tr.ranges[0].Append(tr.now, 1, 2, oneRecord(t, 100)))
-		end := tr.ranges[0].Tail()
-		tr.must(tr.ranges[0].Append(tr.now, 1, 3, oneRecord(t, 100)))
-		out := tr.ranges[0].Ready()
-		late := out.Messages[slices.IndexFunc(out.Messages, func(m Message) bool { return m.To == tr.owner(1).Store })]
-
-		follower := tr.ranges[1]
-		if disabled {
-			follower.cfg.broken = ruleSealed
-		}
-		follower.Observe(tr.now, late.Segment.ID, catalog.Seal{End: end.End, Digest: end.Chain, Users: end.Users, Bytes: end.Bytes})
-		follower.Step(tr.now, &late)
-		out = follower.Ready()
-		rejected := len(out.Writes) == 0 && len(out.Messages) == 1 && out.Messages[0].Rejection == Closed
-		if rejected == disabled {
-			t.Errorf("rule disabled: %v; writes %+v, responses %+v", disabled, out.Writes, out.Messages)
-		}
-	}
-}

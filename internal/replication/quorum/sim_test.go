@@ -18,7 +18,6 @@ type sim struct {
 	now    Instant // global time, which nodes cannot read
 	queue  events
 	number uint64
-	broken rule
 
 	nodes   []*node
 	block   map[[2]int]bool // from, to
@@ -96,8 +95,8 @@ func (s *sim) logf(format string, args ...any) {
 	}
 }
 
-func newSim(seed uint64, broken rule) *sim {
-	s := &sim{rng: rand.New(rand.NewPCG(seed, 22)), block: map[[2]int]bool{}, broken: broken}
+func newSim(seed uint64) *sim {
+	s := &sim{rng: rand.New(rand.NewPCG(seed, 22)), block: map[[2]int]bool{}}
 	s.oracle = newOracle(s)
 	s.gentle = s.chance(3)
 	slots := 3

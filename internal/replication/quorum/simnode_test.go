@@ -68,7 +68,7 @@ func (n *node) start() {
 	n.offset = Instant(s.rng.Int64N(int64(time.Hour)))
 	n.ranges, n.pending, n.readers = map[ident.RangeID]*Range{}, map[uint64]*request{}, map[uint64]ident.Offset{}
 	n.redo, n.held, n.backlog = nil, nil, nil
-	l, err := NewLeases(n.clock(), LeaseConfig{Self: n.owner(), broken: s.broken})
+	l, err := NewLeases(n.clock(), LeaseConfig{Self: n.owner()})
 	s.must(err)
 	n.leases = l
 	if !s.calm && !n.bad && s.chance(4) && s.expendable(n) && n.disk.damage() {
@@ -144,7 +144,7 @@ func (n *node) rangeOf(id ident.RangeID) *Range {
 	r, err := New(n.clock(), Config{
 		Range: id, Self: n.owner(), Leases: n.leases, Heartbeat: 20 * time.Millisecond, Retry: 80 * time.Millisecond,
 		MaxUncommittedBytes: 8 << 10, MaxInflightBytes: 2 << 10, MaxRetainedBytes: 2 << 10, MaxMessageBytes: 600,
-		MaxWriteBytes: 4 << 10, broken: n.sim.broken,
+		MaxWriteBytes: 4 << 10,
 	}, n.disk.of(id))
 	n.sim.must(err)
 	n.ranges[id] = r
