@@ -160,7 +160,7 @@ func childProducers(parents []*producers.State, id ident.RangeID, keyRange keysp
 		return parents[0].Child(id, keyRange)
 	}
 	if broken == ruleMerge {
-		return parents[0].Child(id, keyRange)
+		return producers.New(id, keyRange), nil
 	}
 	return producers.Merge(parents[0], parents[1], id, last)
 }

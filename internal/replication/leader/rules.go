@@ -5,8 +5,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// rule identifies a safety rule from docs/rules.md or the guarantee index, or part of one, that a simulation can
-// disable. Production code always uses ruleNone.
+// rule identifies a safety rule from docs/rules.md or the guarantee index, or part of one, that a test can
+// disable to check that the rule's script detects the violation. Production code always uses ruleNone.
 type rule uint8
 
 const (
@@ -36,6 +36,7 @@ const (
 	ruleKeySharers   // a segment is trimmed only if no descendant needs it
 	ruleKeyOrder     // a tombstone is trimmed after the value that it deletes
 	ruleSumAppended  // a counter increment sees uncommitted appends
+	rules
 )
 
 // breaks reports whether a test has disabled the rule.
