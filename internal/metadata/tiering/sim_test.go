@@ -588,10 +588,8 @@ func TestSimulationKeepsInvariants(t *testing.T) {
 
 func TestSimulationDetectsEachDisabledRule(t *testing.T) {
 	const maxSeeds = 500
-	// The search starts at the seed that last exposed the rule.
-	hints := map[rule]uint64{ruleVerifyRelease: 8, ruleReleaseOwned: 38, ruleDeleteOwned: 11, ruleHeirs: 17, ruleKeepHeartbeat: 9}
 	for broken := rule(1); broken < ruleCount; broken++ {
-		violation, seed := "", hints[broken]
+		violation, seed := "", uint64(0)
 		for ; violation == "" && seed < maxSeeds; seed++ {
 			violation = simulate(seed, broken, map[string]int{})
 		}
