@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/base/syserr"
 )
 
 // ballast is a preallocated file that reserves disk space for use when the disk is full (D6). Its target size
@@ -90,7 +92,7 @@ func (b *ballast) fill() error {
 		if errors.Is(err, errors.ErrUnsupported) {
 			b.reserve = -1 // the file system cannot preallocate
 		}
-		if !isNoSpace(err) {
+		if !syserr.IsNoSpace(err) {
 			return fmt.Errorf("reserve disk space: %w", err)
 		}
 	}

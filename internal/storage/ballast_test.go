@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/base/syserr"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
 
@@ -107,5 +108,24 @@ func TestCopiedDirectoryReallocatesBallast(t *testing.T) {
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// This is how the ballast is allocated on macOS and Windows.
+func TestAllocateByWritingTakesSpace(t *testing.T) {
+	disk := faultfs.New(faultfs.Config{Capacity: 1 << 20})
+	f, err := disk.Create(ballastFile, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	for _, size := range []int64{64 << 10, 600 << 10, 600 << 10} {
+		err := allocateByWriting(f, size)
+		if written := disk.TotalCount().BytesWritten; err != nil || used(t, disk) != size || written != size {
+			t.Errorf("allocating %d bytes took %d and wrote %d: %v", size, used(t, disk), written, err)
+		}
+	}
+	if err := allocateByWriting(f, 2<<20); !syserr.IsNoSpace(err) {
+		t.Errorf("allocating more than the disk holds returned %v", err)
 	}
 }

@@ -12,6 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/base/syserr"
 )
 
 // checkpointRequest asks for a checkpoint of the journal. Each use of a journal file has an increasing
@@ -33,7 +35,7 @@ type checkpointRequest struct {
 //
 // A crash before step 2 completes leaves the old manifest and all the rounds that it needs. The syncs are paced
 // so that they leave disk time for commit rounds. A checkpoint that runs out of space, file descriptors or
-// memory is retried; any other error stops the store.
+// memory, or finds the manifest busy, is retried; any other error stops the store.
 type checkpointer struct {
 	s     *Store
 	files *journalFiles
@@ -91,7 +93,7 @@ func (c *checkpointer) run() {
 		if isTransient(err) {
 			// The checkpoint ran out of disk space, file descriptors or memory. Retry it later; until then the
 			// data is safe in the journal.
-			if isNoSpace(err) {
+			if syserr.IsNoSpace(err) {
 				c.s.cfg.Observer.Limit("disk_full")
 			}
 			select {
@@ -372,6 +374,9 @@ func (s *Store) writeManifestLocked(r checkpointRequest) error {
 		g.mu.Unlock()
 	}
 	s.mu.Unlock()
+	if err := s.withBallast(s.remover.writeMarkers); err != nil {
+		return err
+	}
 	// Sync the directory after listing the segments, so that every file the manifest relies on has a durable
 	// directory entry.
 	if err := s.syncSegmentDir(); err != nil {
@@ -381,13 +386,17 @@ func (s *Store) writeManifestLocked(r checkpointRequest) error {
 	return s.storeManifest(&m)
 }
 
-// storeManifest writes a manifest to disk. If the disk is full, it frees the store's reserved space and
-// retries.
+// storeManifest writes a manifest to disk.
 func (s *Store) storeManifest(m *manifest) error {
 	b := m.encode(s.id)
-	err := writeFile(s.fs, s.dir, manifestFile, b)
-	if isNoSpace(err) && !isSyncError(err) && s.ballast.release() {
-		err = writeFile(s.fs, s.dir, manifestFile, b)
+	return s.withBallast(func() error { return writeFile(s.fs, s.dir, manifestFile, b) })
+}
+
+// withBallast calls write. If the disk is full, it frees the store's reserved space and retries.
+func (s *Store) withBallast(write func() error) error {
+	err := write()
+	if syserr.IsNoSpace(err) && !isSyncError(err) && s.ballast.release() {
+		err = write()
 		s.restoreBallast()
 	}
 	return err

@@ -3,6 +3,7 @@ package storage
 import (
 	"fmt"
 
+	"github.com/quirelog/quire/internal/base/syserr"
 	"github.com/quirelog/quire/status"
 )
 
@@ -28,7 +29,7 @@ func corrupt(file string, offset int64, format string, args ...any) error {
 // unreadable converts a read error to data_corrupt, or to limit_reached if the read failed only for lack of
 // memory or file descriptors.
 func unreadable(file string, offset int64, err error) error {
-	if isResourceExhausted(err) {
+	if syserr.IsExhausted(err) {
 		return status.New(status.LimitReached, "%s is temporarily unreadable: %w", file, err)
 	}
 	return corrupt(file, offset, "read failed: %v", err)

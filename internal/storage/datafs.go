@@ -3,6 +3,8 @@ package storage
 import (
 	"errors"
 	"io/fs"
+	"math/rand/v2"
+	"runtime"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -86,6 +88,25 @@ type retryingFile struct{ vfs.File }
 
 func (r retryingFile) SyncData() error { return ignoringEINTR(r.File.SyncData) }
 
+// Preallocate allocates disk space. For a real file, vfs does that only on Linux, and reports success elsewhere.
 func (r retryingFile) Preallocate(off, n int64) error {
+	if runtime.GOOS != "linux" && r.Fd() != vfs.InvalidFd {
+		return allocateByWriting(r.File, off+n)
+	}
 	return ignoringEINTR(func() error { return r.File.Preallocate(off, n) })
+}
+
+// allocateByWriting extends f to at least the given size. It writes pseudorandom bytes, because a file system that
+// compresses would store zeros without allocating space.
+func allocateByWriting(f vfs.File, size int64) error {
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	filler, buf := rand.NewChaCha8([32]byte{}), make([]byte, 256<<10)
+	for at := info.Size(); at < size && err == nil; at += int64(len(buf)) {
+		_, _ = filler.Read(buf) // never fails
+		_, err = f.WriteAt(buf[:min(int64(len(buf)), size-at)], at)
+	}
+	return err
 }

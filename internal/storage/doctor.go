@@ -71,9 +71,10 @@ func Doctor(under vfs.FS, dir string, repair bool) (Report, error) {
 		repair: repair,
 		s: &Store{
 			fs: fsys, dir: dir, cfg: cfg, space: &spaceMonitor{min: -1}, ballast: newBallast(fsys, "", -1, -1),
-			files: newJournalFiles(fsys, dir, &cfg),
 		},
 	}
+	d.s.remover = newRemover(d.s)
+	d.s.files = newJournalFiles(fsys, dir, &cfg, d.s.remover)
 	if _, remains := d.s.findStoreData(); !remains {
 		if _, err := fsys.Stat(d.s.path(storeFile)); errors.Is(err, os.ErrNotExist) {
 			return Report{}, status.New(status.InvalidArgument, "%s is not a data directory: it contains no store files", dir)
@@ -383,13 +384,13 @@ func (d *doctor) checkIndex(g *recoveredSegment) error {
 // them: only an explicit deletion removes a file (I17).
 func (d *doctor) reportOrphans() {
 	names, _ := d.s.fs.List(d.s.path(segmentDir))
-	known := map[string]bool{}
+	known := markedFiles(names)
 	for _, g := range slices.Concat(d.r.inOrder(), d.r.dead) {
 		known[g.path], known[g.path+".idx"] = true, true
 	}
 	slices.Sort(names)
 	for _, n := range names {
-		if path := segmentDir + "/" + n; !known[path] {
+		if path := segmentDir + "/" + n; !known[strings.TrimSuffix(path, markerSuffix)] {
 			d.report.Findings = append(d.report.Findings, Finding{
 				File: path, What: "the file belongs to no segment", Remedy: "no action needed: the file is ignored; remove it if you do not need it",
 			})
@@ -416,6 +417,12 @@ func (d *doctor) finish(names []string) error {
 		if f := &d.report.Findings[i]; strings.HasPrefix(f.File, journalDir) {
 			f.Repaired, f.Remedy = true, "the other journal commits were kept; the newest records may be missing"
 		}
+	}
+	for _, path := range d.s.remover.remaining() {
+		d.report.Findings = append(d.report.Findings, Finding{
+			File: path, What: "the file is obsolete, but cannot be removed", Damage: d.r.spoiled[path],
+			Remedy: "close the programs that have it open, and run doctor with --repair again",
+		})
 	}
 	return d.s.files.close()
 }

@@ -2,27 +2,27 @@ package storage
 
 import (
 	"errors"
-	"syscall"
+	"fmt"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/syserr"
 	"github.com/quirelog/quire/status"
 )
 
-// isNoSpace reports whether err means that the disk is full or the disk quota is exceeded.
-func isNoSpace(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-}
-
-// isResourceExhausted reports whether err means that the process or system ran out of file descriptors or
-// memory. The failed operation may have been partly performed.
-func isResourceExhausted(err error) bool {
-	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
-}
-
-// isTransient reports whether err is a shortage of space, descriptors or memory, which can end at any time. The
-// operation is rejected or retried and the store keeps running. A failed sync is never transient (D5).
+// isTransient reports whether err is a shortage of space, descriptors or memory, or errBusy, which can all end at any
+// time. The operation is rejected or retried and the store keeps running. A failed sync is never transient (D5).
 func isTransient(err error) bool {
-	return (isNoSpace(err) || isResourceExhausted(err)) && !isSyncError(err)
+	return (syserr.IsNoSpace(err) || syserr.IsExhausted(err) || errors.Is(err, errBusy)) && !isSyncError(err)
+}
+
+var errBusy = errors.New("another program may have the file open")
+
+// asBusyError wraps an error from replacing a file with errBusy, if that can be its cause.
+func asBusyError(err error) error {
+	if syserr.IsBusy(err) {
+		return fmt.Errorf("%w: %w", errBusy, err)
+	}
+	return err
 }
 
 var errNoSpace = errors.New("not enough free disk space")
@@ -31,7 +31,7 @@ var errNoSpace = errors.New("not enough free disk space")
 // For the catalog's log (see Meta.Critical) the code is always disk_full, which the control plane recognizes as
 // a definite rejection.
 func (g *Segment) rejectionError(what string, cause error) error {
-	if isResourceExhausted(cause) && !g.meta.Critical {
+	if syserr.IsExhausted(cause) && !g.meta.Critical {
 		return status.New(status.LimitReached, "%s segment %v: the process is out of file descriptors or memory: %w", what, g.meta.ID, cause)
 	}
 	return status.New(status.DiskFull, "%s segment %v: %w", what, g.meta.ID, cause)
@@ -42,7 +42,7 @@ func (g *Segment) rejectionError(what string, cause error) error {
 // retries.
 func (w *writer) retryOverwrite(f func() error) error {
 	err := w.s.retryOnExhaustion(f)
-	if isNoSpace(err) && !isSyncError(err) && w.borrowBallast() {
+	if syserr.IsNoSpace(err) && !isSyncError(err) && w.borrowBallast() {
 		err = w.s.retryOnExhaustion(f)
 	}
 	return err
@@ -75,7 +75,7 @@ func (w *writer) returnBallast() {
 func (s *Store) retryOnExhaustion(f func() error) error {
 	for pause := time.Millisecond; ; pause = min(2*pause, spaceInterval) {
 		err := f()
-		if !isResourceExhausted(err) || isSyncError(err) {
+		if !syserr.IsExhausted(err) || isSyncError(err) {
 			return err
 		}
 		s.cfg.Observer.Limit("memory")

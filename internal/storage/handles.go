@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/base/syserr"
 	"github.com/quirelog/quire/status"
 )
 
@@ -68,10 +69,10 @@ func (h *handleCache) getWithin(g *Segment, most int) (vfs.File, error) {
 		return nil, errTooManyOpen
 	}
 	f, err := h.s.fs.OpenReadWrite(h.s.path(g.path), vfs.WriteCategoryUnspecified)
-	if isResourceExhausted(err) && h.closeIdle(spareFiles) > 0 {
+	if syserr.IsExhausted(err) && h.closeIdle(spareFiles) > 0 {
 		f, err = h.s.fs.OpenReadWrite(h.s.path(g.path), vfs.WriteCategoryUnspecified)
 	}
-	if isResourceExhausted(err) {
+	if syserr.IsExhausted(err) {
 		return nil, status.New(status.LimitReached, "open %s: %w", g.path, err)
 	}
 	if err != nil {

@@ -181,7 +181,11 @@ func (g *Segment) saveIndex() {
 		return
 	}
 	_, err = f.WriteAt(e.b, int64(at)*indexEntrySize)
-	if cerr := f.Close(); err != nil || cerr != nil {
+	cerr := f.Close()
+	if g.removed.Load() { // the segment was deleted meanwhile, so this call may have recreated the file
+		g.store.remover.remove(g.path + ".idx")
+	}
+	if err != nil || cerr != nil {
 		return
 	}
 	g.mu.Lock()

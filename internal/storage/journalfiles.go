@@ -20,8 +20,9 @@ type journalFile struct {
 // journalFiles is the pool of journal files. The writer takes a free file when it rotates, and a checkpoint
 // returns the files that it has made unnecessary. The pool starts with one half-size file and grows on demand.
 type journalFiles struct {
-	fs  vfs.FS
-	dir string
+	fs      vfs.FS
+	dir     string
+	remover *remover
 	// The field named "first" is the size of the first journal file, and the size field is the size of later
 	// ones.
 	first, size int64
@@ -40,12 +41,12 @@ type journalFiles struct {
 // newJournalFiles returns an empty pool. The first file is half the configured size, so that an unused store
 // takes little space. One group commit may use at most half of a file, which even in the first file is enough
 // for the default RoundBytes.
-func newJournalFiles(fs vfs.FS, dir string, cfg *Config) *journalFiles {
+func newJournalFiles(fs vfs.FS, dir string, cfg *Config, r *remover) *journalFiles {
 	first := max(cfg.JournalFileBytes/2/blockSize*blockSize, minJournalFileBytes)
 	if cfg.JournalFiles == 1 {
 		first = cfg.JournalFileBytes
 	}
-	return &journalFiles{fs: fs, dir: dir, first: first, size: cfg.JournalFileBytes, limit: cfg.JournalFiles}
+	return &journalFiles{fs: fs, dir: dir, remover: r, first: first, size: cfg.JournalFileBytes, limit: cfg.JournalFiles}
 }
 
 // open adds the existing journal files to the pool, and creates one if none is usable. The caller must write a
@@ -114,15 +115,12 @@ func (j *journalFiles) listed() []manifestJournal {
 }
 
 // removeObsolete deletes the obsolete files. The current manifest must no longer list them.
-func (j *journalFiles) removeObsolete() error {
+func (j *journalFiles) removeObsolete() {
 	for _, jf := range j.obsolete {
 		_ = jf.f.Close()
-		if err := j.fs.Remove(j.fs.PathJoin(j.dir, jf.name)); err != nil {
-			return fmt.Errorf("remove %s: %w", jf.name, err)
-		}
+		j.remover.remove(jf.name)
 	}
 	j.obsolete = nil
-	return nil
 }
 
 const journalName = journalDir + "/%06d.journal"
@@ -166,7 +164,7 @@ func (j *journalFiles) makeFile(size int64) (*journalFile, error) {
 	if err != nil {
 		_ = f.Close()
 		if !isSyncError(err) {
-			_ = j.fs.Remove(path)
+			j.remover.remove(jf.name)
 		}
 		return nil, fmt.Errorf("initialize %s: %w", jf.name, err)
 	}

@@ -40,7 +40,7 @@ func writeFile(fs vfs.FS, dir, name string, b []byte) error {
 	tmp := fs.PathJoin(dir, name+tempSuffix)
 	f, err := fs.Create(tmp, vfs.WriteCategoryUnspecified)
 	if err != nil {
-		return fmt.Errorf("create %s: %w", name, err)
+		return fmt.Errorf("create %s: %w", name, asBusyError(err))
 	}
 	_, err = f.Write(b)
 	if err == nil {
@@ -50,7 +50,7 @@ func writeFile(fs vfs.FS, dir, name string, b []byte) error {
 		err = cerr
 	}
 	if err == nil {
-		err = fs.Rename(tmp, fs.PathJoin(dir, name))
+		err = asBusyError(fs.Rename(tmp, fs.PathJoin(dir, name)))
 	}
 	if err == nil {
 		// After the rename a crash may leave either version, so any failure here counts as a sync error.

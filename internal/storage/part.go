@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/base/syserr"
 )
 
 // part holds the writes to one segment within one group commit.
@@ -65,7 +67,7 @@ func (w *writer) writePart(p *part) error {
 	// data only in the page cache, so sealing it requires syncing its file.
 	p.direct = p.weak && p.seal || !p.weak && w.useDirectSync(p)
 	f, err := w.file(g)
-	if isNoSpace(err) && g.meta.Critical && w.borrowBallast() {
+	if syserr.IsNoSpace(err) && g.meta.Critical && w.borrowBallast() {
 		f, err = w.file(g)
 	}
 	if isTransient(err) {
@@ -78,7 +80,7 @@ func (w *writer) writePart(p *part) error {
 		defer w.s.handles.put(g)
 	}
 	err = w.writeBatches(f, p)
-	if isNoSpace(err) && g.meta.Critical && w.borrowBallast() {
+	if syserr.IsNoSpace(err) && g.meta.Critical && w.borrowBallast() {
 		err = w.writeBatches(f, p)
 	}
 	if isTransient(err) {
@@ -111,7 +113,7 @@ func (w *writer) writePart(p *part) error {
 func (w *writer) file(g *Segment) (vfs.File, error) {
 	h := w.s.handles
 	f, err := h.getWithin(g, h.hardLimit)
-	if errors.Is(err, errTooManyOpen) || isResourceExhausted(err) {
+	if errors.Is(err, errTooManyOpen) || syserr.IsExhausted(err) {
 		if err := w.s.syncIdle(); err != nil {
 			return nil, err
 		}
@@ -204,11 +206,11 @@ func (w *writer) rejectPart(p *part, cause error, wrote vfs.File) error {
 			return fmt.Errorf("truncate segment %v after a failed write: %w", g.meta.ID, err)
 		}
 	}
-	if isNoSpace(cause) { // only after a real ENOSPC: marking the disk full postpones the next free space check
+	if syserr.IsNoSpace(cause) { // only after a real ENOSPC: marking the disk full postpones the next free space check
 		w.s.space.markFull()
 	}
 	p.err = g.rejectionError("append to", cause)
-	if !isResourceExhausted(cause) {
+	if !syserr.IsExhausted(cause) {
 		w.s.cfg.Observer.Limit("disk_full")
 	} else if time.Since(w.lastExhaustionLog) > time.Minute {
 		w.lastExhaustionLog = time.Now()

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/base/syserr"
 )
 
 // truncateDamaged seals a damaged segment after its last valid batch and records the number of lost records.
@@ -121,7 +123,7 @@ func copyReadable(fs vfs.FS, f vfs.File, name string, first, size int64) error {
 		case len(b) > 0:
 			_, err = to.WriteAt(b, at)
 			at += int64(len(b))
-		case isResourceExhausted(rerr):
+		case syserr.IsExhausted(rerr):
 			err = rerr
 		default:
 			at += blockSize - at%blockSize

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/base/syserr"
 )
 
 // Recovery summarizes the crash recovery that Open performed.
@@ -267,7 +269,7 @@ func (r *recoverer) write(g *recoveredSegment, b []byte, at int64) error {
 	}
 	g.touched = true
 	_, err = f.WriteAt(b, at)
-	if isNoSpace(err) && r.s.ballast.release() {
+	if syserr.IsNoSpace(err) && r.s.ballast.release() {
 		_, err = f.WriteAt(b, at)
 	}
 	if errors.Is(err, syscall.EIO) && r.makeWritable != nil {
@@ -311,13 +313,17 @@ func (r *recoverer) checkpoint() (manifest, error) {
 	for _, g := range r.inOrder() {
 		next.segments = append(next.segments, g.manifestSegment)
 	}
+	if err := r.s.withBallast(r.s.remover.writeMarkers); err != nil {
+		return manifest{}, err
+	}
 	if err := syncDir(r.s.fs, r.s.path(segmentDir)); err != nil {
 		return manifest{}, err
 	}
 	if err := r.s.storeManifest(&next); err != nil {
 		return manifest{}, err
 	}
-	return next, r.s.files.removeObsolete()
+	r.s.files.removeObsolete()
+	return next, nil
 }
 
 func (r *recoverer) register() {

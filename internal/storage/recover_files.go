@@ -11,17 +11,17 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quirelog/quire/internal/base/syserr"
 	"github.com/quirelog/quire/internal/format/batch"
 )
 
 // finish removes the files of deleted segments, and then runs finishSegment on the others concurrently.
 func (r *recoverer) finish() error {
+	if err := r.s.remover.resume(r.segs); err != nil {
+		return err
+	}
 	for _, g := range r.dead {
-		for _, path := range []string{r.s.path(g.path), r.s.path(g.path + ".idx")} {
-			if err := r.s.fs.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-				return fmt.Errorf("remove %s: %w", g.path, err)
-			}
-		}
+		r.s.remover.remove(g.path, g.path+".idx")
 	}
 	var mu sync.Mutex
 	workers, ctx := errgroup.WithContext(context.Background())
@@ -149,7 +149,7 @@ func (r *recoverer) recoverTail(g *recoveredSegment, size int64) (kept, torn int
 	read := newPieceReader(g)
 	for g.tip.length < size {
 		buf, err := read(g.tip.length, min(window, size-g.tip.length))
-		if err != nil && (!r.tolerant || isResourceExhausted(err)) {
+		if err != nil && (!r.tolerant || syserr.IsExhausted(err)) {
 			return kept, torn, unreadable(g.path, g.tip.length+int64(len(buf)), err)
 		}
 		used := 0

@@ -191,11 +191,11 @@ func (d *doctor) adoptOrphans() {
 	if len(d.r.holes) == 0 {
 		return
 	}
-	known := map[string]bool{}
+	names, _ := d.s.fs.List(d.s.path(segmentDir))
+	known := markedFiles(names)
 	for _, g := range d.r.segs {
 		known[g.path] = true
 	}
-	names, _ := d.s.fs.List(d.s.path(segmentDir))
 	slices.Sort(names)
 	for _, name := range names {
 		path := segmentDir + "/" + name

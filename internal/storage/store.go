@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/syserr"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/status"
 )
@@ -48,6 +49,7 @@ type Store struct {
 	files       *journalFiles
 	writer      *writer
 	checkpoints *checkpointer
+	remover     *remover
 	background  sync.WaitGroup
 
 	manifestMu sync.Mutex
@@ -96,10 +98,11 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 		tail:           &tailCache{limit: cfg.TailCacheBytes},
 		largeReads:     make(chan struct{}, max(cfg.TailCacheBytes/batch.MaxSize, 2)),
 		space:          &spaceMonitor{fs: fsys, dir: dir, min: cfg.MinFreeBytes},
-		files:          newJournalFiles(fsys, dir, &cfg),
 		segments:       map[ident.SegmentID]*Segment{},
 		closeRequested: make(chan struct{}), writerEnded: make(chan struct{}), failed: make(chan struct{}),
 	}
+	s.remover = newRemover(s)
+	s.files = newJournalFiles(fsys, dir, &cfg, s.remover)
 	s.handles = newHandleCache(s, cfg.OpenFiles, cfg.FileLimit)
 	s.ballast = newBallast(fsys, s.path(ballastFile), cfg.MinFreeBytes, cfg.BallastReserve)
 	s.closeOnce = sync.OnceValue(s.close)
@@ -117,6 +120,7 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 		s.writer.run()
 	}()
 	go s.checkpoints.run()
+	go s.remover.run()
 	return s, nil
 }
 
@@ -172,9 +176,9 @@ func openError(dir string, err error) error {
 		return err
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
 		return status.New(status.DataReadOnly, "the data directory %s cannot be written: %w", dir, err)
-	case isNoSpace(err):
+	case syserr.IsNoSpace(err):
 		return status.New(status.DiskFull, "open %s: %w", dir, err)
-	case isResourceExhausted(err):
+	case syserr.IsExhausted(err):
 		return status.New(status.LimitReached, "open %s: the process is out of file descriptors or memory: %w", dir, err)
 	}
 	return fmt.Errorf("open %s: %w", dir, err)
@@ -410,7 +414,9 @@ func (s *Store) Delete(ids ...ident.SegmentID) error {
 
 // removeSegment unregisters a segment and removes its files, once its deletion is durable in the journal. The
 // next checkpoint syncs the directory before that journal entry is discarded.
-func (s *Store) removeSegment(g *Segment) error {
+func (s *Store) removeSegment(g *Segment) {
+	s.remover.mu.lock()
+	defer s.remover.mu.unlock()
 	s.mu.Lock()
 	delete(s.segments, g.meta.ID)
 	s.mu.Unlock()
@@ -418,13 +424,7 @@ func (s *Store) removeSegment(g *Segment) error {
 	g.removed.Store(true)
 	s.handles.drop(g)
 	s.tail.drop(g)
-	for _, path := range []string{s.path(g.path), g.indexPath()} {
-		err := s.retryOnExhaustion(func() error { return s.fs.Remove(path) })
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("remove segment %v: %w", g.meta.ID, err)
-		}
-	}
-	return nil
+	s.remover.removeLocked(g.path, g.path+".idx")
 }
 
 // Done returns a channel that is closed when the store fails; Err then returns the cause. A failed store
@@ -489,12 +489,17 @@ func (s *Store) close() error {
 	<-s.writerEnded
 	close(s.checkpoints.stop)
 	<-s.checkpoints.ended
+	<-s.remover.ended
 	s.background.Wait()
 	err := s.Err()
 	if err == nil {
 		err = s.checkpoints.checkpointAll(checkpointRequest{through: s.writer.generation, seq: s.writer.seq})
 	}
-	if isTransient(err) {
+	switch {
+	case errors.Is(err, errBusy):
+		s.cfg.Log.Warn("the last checkpoint could not be written; the next start replays the journal", "err", err)
+		err = nil
+	case isTransient(err):
 		err = status.New(status.DiskFull, "the last checkpoint could not be written; the next start replays the journal: %w", err)
 	}
 	for _, f := range []func() error{s.handles.close, s.files.close, s.segDir.Close, s.lock.Close} {

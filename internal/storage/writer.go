@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/syserr"
 	"github.com/quirelog/quire/status"
 )
 
@@ -194,9 +195,7 @@ func (w *writer) commit() error {
 		return w.failRound(err)
 	}
 	w.returnBallast() // restore the disk space reserve before the callbacks run, so that another program cannot take it
-	if err := w.publish(); err != nil {
-		return err
-	}
+	w.publish()
 	stats.Took = time.Since(began)
 	w.s.recordRoundTime(stats.Took)
 	w.s.cfg.Observer.Round(stats)
@@ -277,10 +276,10 @@ func (w *writer) truncate(o *op) error {
 	}
 	defer w.s.handles.put(g)
 	t, err := g.tipAt(o.truncateTo)
-	if isResourceExhausted(err) {
+	if syserr.IsExhausted(err) {
 		err = g.rejectionError("truncate", err)
 	}
-	if errors.Is(err, ErrOutOfRange) || isResourceExhausted(err) {
+	if errors.Is(err, ErrOutOfRange) || syserr.IsExhausted(err) {
 		o.err = err
 		g.cancelTruncate()
 		return nil
@@ -335,9 +334,8 @@ func (w *writer) applyStructural() error {
 	return nil
 }
 
-// publish makes the group commit's changes visible to readers and runs its callbacks. A returned error is fatal
-// to the store.
-func (w *writer) publish() (failed error) {
+// publish makes the group commit's changes visible to readers and runs its callbacks.
+func (w *writer) publish() {
 	for _, p := range w.parts {
 		if p.err == nil {
 			p.seg.publish(p, w.generation)
@@ -356,13 +354,10 @@ func (w *writer) publish() (failed error) {
 			}
 			delete(w.unmarked, o.seg)
 			delete(w.weak, o.seg)
-			if err := w.s.removeSegment(o.seg); err != nil {
-				failed, o.err = err, stoppedError(err)
-			}
+			w.s.removeSegment(o.seg)
 		}
 		if o.done != nil {
 			o.done(o.err)
 		}
 	}
-	return failed
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/base/syserr"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/status"
 )
@@ -172,7 +173,7 @@ func WrapOSError(doing string, err error) error {
 		return nil
 	case status.CodeOf(err) != status.Internal, errors.Is(err, context.Canceled):
 		return err
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+	case syserr.IsNoSpace(err):
 		return status.New(status.DiskFull, "%s: the disk is full: %w", doing, err)
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
 		return status.New(status.DataReadOnly, "%s: %w", doing, err)
