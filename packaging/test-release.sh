@@ -11,7 +11,7 @@ cd "$(dirname "$0")/.."
 . packaging/test/checks.sh
 
 ((EUID == 0)) || fail "this test needs root"
-for tool in actionlint docker-compose dpkg ip jq man nsenter rpm runc setpriv shellcheck skopeo systemd-analyze umoci unshare unzip; do
+for tool in docker-compose dpkg ip jq man nsenter rpm runc setpriv skopeo systemd-analyze umoci unshare unzip; do
 	command -v "$tool" >/dev/null || fail "$tool is missing"
 done
 arch=$(go env GOHOSTARCH)
@@ -22,10 +22,6 @@ trap 'rm -rf "$work"' EXIT
 
 # isolated SCRIPT ARG... runs a script with private mounts, network and processes, which all end with it.
 isolated() { unshare --mount --net --pid --fork --kill-child --mount-proc "$@"; }
-
-step "scripts and workflow"
-shellcheck --external-sources packaging/*.sh packaging/{linux,test}/*.sh
-actionlint .github/workflows/*.yaml
 
 step "invalid input"
 fails_with 'unknown target plan9/386' env RELEASE_TARGETS=plan9/386 packaging/release.sh "$work/none"

@@ -19,7 +19,16 @@ env:
   PRERELEASE: ${{ contains(github.ref_name, '-') }}
 
 jobs:
+  gate:
+    uses: ./.github/workflows/gate.yaml
+
+  soak:
+    uses: ./.github/workflows/soak.yaml
+    with:
+      seeds: "10000"
+
   build:
+    needs: [gate, soak]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:

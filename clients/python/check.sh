@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Lints and type-checks the client, builds its wheel, and runs the tests and fault scenarios against the installed wheel.
 # QUIRE names the broker binary. README.md lists the Python packages that must be installed.
+# With --no-scenarios it omits the fault scenarios.
 set -euo pipefail
 cd "$(dirname "$0")"
 out=$(mktemp -d)
@@ -14,6 +15,7 @@ python -m pip install --quiet --no-index --no-deps --root-user-action ignore --t
 
 export PYTHONPATH=$out/site
 python -m pytest -q
+[[ ${1:-} != --no-scenarios ]] || exit 0
 node ../scenarios/run.js -- python tests/driver.py asyncio &
 asyncio=$!
 result=0
