@@ -15,7 +15,7 @@ var pureCores = []string{
 	"record", "status", "internal/base/keyspace", "internal/base/sentinel", "internal/base/varint", "internal/format/batch",
 	"internal/format/cursors", "internal/metadata/catalog", "internal/metadata/catalog/catalogpb",
 	"internal/state/producers", "internal/metadata/multiraft", "internal/replication/quorum",
-	"internal/metadata/planner", "internal/replication/leader", "internal/state/keyindex", "internal/state/cache",
+	"internal/metadata/liveness", "internal/metadata/planner", "internal/replication/leader", "internal/state/keyindex", "internal/state/cache",
 	"internal/state/counter", "internal/state/history", "internal/state/group", "internal/state/queue",
 	"internal/state/durablestream", "internal/state/redisstream", "internal/auth/acl", "internal/auth/readtoken",
 	"internal/state/outbox", "internal/format/segobject", "internal/metadata/tiering",
