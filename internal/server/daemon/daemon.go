@@ -98,9 +98,8 @@ type ClusterConfig struct {
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// Run opens the broker and serves it until ctx is canceled or the store or a listener fails. It returns nil
-// only after a clean shutdown, when no acknowledged data needs recovery.
-func Run(ctx context.Context, cfg Config) error {
+// runUntilStopped is Run without the limit on the shutdown. It calls stopping when the shutdown begins.
+func runUntilStopped(ctx context.Context, cfg Config, stopping func()) error {
 	if err := Check(cfg); err != nil {
 		return err
 	}
@@ -154,6 +153,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err == nil || ctx.Err() != nil {
 		err = d.wait(ctx)
 	}
+	stopping()
 	d.stop()
 	if e := broker.Close(); err == nil {
 		err = e
