@@ -76,6 +76,9 @@ type Node struct {
 	Alive              bool
 	// Role is "leader", "voter", "learner", or "none" for a node that is not yet a member.
 	Role string
+	// Fault is the reason why a running node cannot do its work: "disk_stalled", "link_failed" or "node_unresponsive".
+	// It is empty for a node that is healthy or down.
+	Fault string
 	// DiskFull indicates that the node has no disk space for appends.
 	DiskFull bool
 	// Draining indicates that the node's leaderships and replicas are being moved to other nodes.
@@ -187,7 +190,7 @@ func (a *Admin) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	for _, n := range m.Nodes {
 		s.Nodes = append(s.Nodes, Node{
 			Name: n.Name, Store: n.Store, Listen: n.Listen, HTTP: n.Http, Peer: n.Peer, Attributes: n.Attributes,
-			Alive: n.Alive, Role: n.Role, DiskFull: n.DiskFull, Draining: n.Draining, Leads: int(n.Leads),
+			Alive: n.Alive, Fault: n.Fault, Role: n.Role, DiskFull: n.DiskFull, Draining: n.Draining, Leads: int(n.Leads),
 			Copies: int(n.Copies), CopyBytes: int64(n.CopyBytes), Missing: int(n.Missing), MissingBytes: int64(n.MissingBytes), Written: n.Written,
 		})
 	}

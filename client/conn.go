@@ -36,6 +36,8 @@ type conn struct {
 	learn func(*quirev1.Brokers)
 	// onSuspect is called when the broker may be partitioned from its cluster.
 	onSuspect func()
+	// degraded is set while the broker advises its clients to move to another one.
+	degraded atomic.Bool
 	// slots is a semaphore that enforces the broker's limit on requests in flight.
 	slots chan struct{}
 	// ended is closed when the connection stops accepting requests.
@@ -109,6 +111,7 @@ func newConn(g *dialedConn, l *link) *conn {
 		watched:      !g.hello.Pings, // without ping support, silence does not indicate a failure
 	}
 	cn.onSuspect = func() { l.tasks.Go(func() { l.probe(cn) }) }
+	cn.degraded.Store(g.degraded())
 	cn.out.init(g.nc)
 	return cn
 }
@@ -297,6 +300,9 @@ func (cn *conn) dispatch(f wire.Frame) error {
 			return err
 		}
 		cn.learn(&m)
+		if cn.degraded.Store(m.Degraded); m.Degraded {
+			cn.onSuspect()
+		}
 		return nil
 	case r != nil:
 		last, err := r.handleFrame(f)

@@ -37,7 +37,28 @@ func (l *link) connect() (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	if g.degraded() {
+		g = l.avoid(ctx, g)
+	}
 	return l.adopt(g, addrs[:tried])
+}
+
+// avoid replaces a new connection to a degraded broker, if the next broker to respond is healthy. Otherwise it keeps
+// the connection, since a degraded broker can still serve some reads.
+func (l *link) avoid(ctx context.Context, g *dialedConn) *dialedConn {
+	l.learn(g.hello.Brokers)
+	others := slices.DeleteFunc(l.known(), func(addr string) bool { return addr == g.addr || addr == g.hello.Brokers.Self })
+	ctx, cancel := context.WithTimeout(ctx, advertisedDialTimeout)
+	defer cancel()
+	other, _, err := l.dialFirst(ctx, others)
+	if err != nil {
+		return g
+	}
+	if !other.degraded() {
+		g, other = other, g
+	}
+	_ = other.nc.Close()
+	return g
 }
 
 // dialFirst dials addrs with staggered starts. It returns the first connection to complete its handshake, and

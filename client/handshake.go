@@ -26,6 +26,9 @@ type dialedConn struct {
 	hello    *quirev1.HelloResponse
 }
 
+// degraded reports whether the broker advises its clients to use another one.
+func (g *dialedConn) degraded() bool { return g.hello.GetBrokers().GetDegraded() }
+
 // dialBroker connects to addr and performs the handshake.
 func dialBroker(ctx context.Context, cfg *config, addr string, timeout time.Duration) (*dialedConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -23,9 +23,9 @@ const (
 // A partitioned broker still responds to pings, so the watchdog also asks other brokers about it (see
 // link.probe). All values are in ticks.
 //
-// It probes when a response is lateAfter ticks overdue or a ping is late, and repeats at intervals that double
-// up to maxProbeInterval. It also probes after idleAfter ticks without a response, but at most once per
-// idleProbeInterval, because many clients may be waiting on quiet topics.
+// It probes when a response is lateAfter ticks overdue, a ping is late or the broker is degraded, and repeats at
+// intervals that double up to maxProbeInterval. It also probes after idleAfter ticks without a response, but at most
+// once per idleProbeInterval, because many clients may be waiting on quiet topics.
 const (
 	lateAfter         = 4
 	maxProbeInterval  = 60
@@ -76,7 +76,7 @@ func (cn *conn) monitor(d *probeSchedule) {
 			quiet = 0
 		}
 		late, idle := cn.overdue()
-		if d.tick(late >= lateAfter || quiet >= pingAfter+2, idle) {
+		if d.tick(late >= lateAfter || quiet >= pingAfter+2 || cn.degraded.Load(), idle) {
 			cn.onSuspect()
 		}
 		if late >= int(retryTime/tickInterval) {

@@ -171,7 +171,7 @@ func (a *app) printMembers(s *client.ClusterStatus) error {
 			if err := a.printJSON(jsonl.Node{
 				Node: n.Name, Alive: n.Alive, Role: n.Role, Listen: n.Listen, HTTP: n.HTTP, Peer: n.Peer, Attributes: attributes(n),
 				Store: n.Store, DiskFull: n.DiskFull, Draining: n.Draining, Leads: uint64(n.Leads), Copies: uint64(n.Copies),
-				CopyBytes: uint64(n.CopyBytes), Missing: uint64(n.Missing), MissingBytes: uint64(n.MissingBytes), Written: n.Written,
+				CopyBytes: uint64(n.CopyBytes), Missing: uint64(n.Missing), MissingBytes: uint64(n.MissingBytes), Written: n.Written, Fault: n.Fault,
 			}); err != nil {
 				return err
 			}
@@ -189,6 +189,9 @@ func (a *app) printMembers(s *client.ClusterStatus) error {
 		}
 		if !n.Alive {
 			state = "dead"
+		}
+		if n.Fault != "" {
+			state = printable(strings.ReplaceAll(n.Fault, "_", " "))
 		}
 		var attrs []string
 		for _, name := range slices.Sorted(maps.Keys(n.Attributes)) {

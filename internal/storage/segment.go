@@ -128,6 +128,8 @@ type Segment struct {
 	meta     Meta
 	instance uint64
 	path     string
+	// created is guarded by Store.mu. It is zero for a recovered segment.
+	created CreationMark
 
 	mu sync.Mutex
 	// submitted is the end position after all queued appends. durable is the end position after all committed

@@ -62,6 +62,7 @@ type Store struct {
 	mu           sync.Mutex
 	segments     map[ident.SegmentID]*Segment
 	nextInstance uint64
+	lastCreated  CreationMark
 
 	closeOnce      func() error
 	closeRequested chan struct{}
@@ -340,7 +341,8 @@ func (s *Store) newSegment(instance uint64, m Meta, t tip, sealed bool, lost uin
 func (s *Store) register(g *Segment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.segments[g.meta.ID] = g
+	s.lastCreated++
+	s.segments[g.meta.ID], g.created = g, s.lastCreated
 }
 
 // Segment returns the segment with the given ID and reports whether it exists.

@@ -35,6 +35,7 @@ import (
 type writer struct {
 	s       *Store
 	roundMu chanMutex
+	timer   roundTimer
 	// wakeAt is when the sleeping writer goroutine's timer fires.
 	wakeAt    time.Time
 	ops       []op
@@ -70,7 +71,7 @@ type writer struct {
 
 func newWriter(s *Store, files *journalFiles, generation, seq uint64) *writer {
 	return &writer{
-		s: s, roundMu: make(chanMutex, 1), files: files, generation: generation, seq: seq,
+		s: s, roundMu: make(chanMutex, 1), files: files, generation: generation, seq: seq, timer: roundTimer{origin: time.Now()},
 		bySeg: map[*Segment]*part{}, unmarked: map[*Segment]tip{}, weak: map[*Segment]struct{}{},
 	}
 }
@@ -155,6 +156,8 @@ func (w *writer) untilNextTimer() time.Duration {
 // callbacks. A returned error is fatal, because the state of the disk is then unknown.
 func (w *writer) commit() error {
 	began := time.Now()
+	w.timer.start(began)
+	defer w.timer.stop()
 	w.groupBySegment()
 	defer w.release()
 

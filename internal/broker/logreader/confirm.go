@@ -44,6 +44,16 @@ func (l *Log) readConfirmed(ctx context.Context, at cursors.Cursor, b readLimits
 	return s, err
 }
 
+// prepareToWait arranges for a reader to be notified of new records. A degraded broker might never learn of any, so it
+// fails the read unless the leaders still respond. The client can then continue at another broker.
+func (l *Log) prepareToWait(ctx context.Context, at *cursors.Cursor) error {
+	l.topic.WatchLeaders()
+	if l.host.Degraded() {
+		return l.topic.SyncWatermarksIn(ctx, at.KeyRanges())
+	}
+	return nil
+}
+
 // release frees the memory of a result that will not be delivered.
 func (s *readResult) release() {
 	for i := range s.memory {

@@ -203,6 +203,8 @@ func (c *fakeCluster) Closed() error                                  { return s
 func (c *fakeCluster) Refresh() bool                                  { return false }
 func (c *fakeCluster) LeasedIn([]keyspace.KeyRange) bool              { return false }
 func (c *fakeCluster) LearnFromReplicas()                             {}
+func (c *fakeCluster) Running(ident.StoreID) bool                     { return true }
+func (c *fakeCluster) Degraded() bool                                 { return false }
 func (c *fakeCluster) WatchLeaders()                                  {}
 
 func (c *fakeCluster) Remote(id ident.SegmentID, store ident.StoreID) Replica {

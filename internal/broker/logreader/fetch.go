@@ -59,7 +59,9 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 		if late == nil && (s.advanced > 0 || req.Skipped) {
 			late = progressTimer(&at)
 		}
-		l.topic.WatchLeaders()
+		if err := l.prepareToWait(ctx, &at); err != nil {
+			return Delivery{}, err
+		}
 		select {
 		case <-changed:
 			began = time.Now()

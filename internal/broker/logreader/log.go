@@ -48,6 +48,10 @@ type Host interface {
 	// Self returns the ID of the local store. Alive reports whether a store's node is considered alive.
 	Self() ident.StoreID
 	Alive(ident.StoreID) bool
+	// Running is like Alive, but includes the nodes that are out of service.
+	Running(ident.StoreID) bool
+	// Degraded reports whether this broker may be missing changes of leaders. It then wakes its readers periodically.
+	Degraded() bool
 	// Local returns the local replica of a segment, and Remote a client for another store's replica.
 	Local(ident.SegmentID) (*storage.Segment, bool)
 	Remote(ident.SegmentID, ident.StoreID) Replica

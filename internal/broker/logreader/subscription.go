@@ -127,7 +127,9 @@ func (s *Subscription) Next(ctx context.Context) (Delivery, error) {
 				continue
 			}
 		}
-		s.l.topic.WatchLeaders()
+		if err := s.l.prepareToWait(ctx, &s.at); err != nil {
+			return Delivery{}, err
+		}
 		select {
 		case <-changed:
 		case <-s.granted:

@@ -21,6 +21,7 @@ import (
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/metadata/liveness"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/network/eventloop"
@@ -83,6 +84,8 @@ type Broker struct {
 	Requests Requests
 	// Loops serves the connections from other brokers that carry many small writes.
 	Loops *eventloop.Loops
+	// WakeReaders wakes the reads that are waiting for records. It is called periodically while the node is degraded.
+	WakeReaders func()
 }
 
 // Requests handles messages and requests from other brokers. Its methods must not block.
@@ -112,7 +115,7 @@ type Cluster struct {
 	nodes chan struct{}
 	// followed is the catalog's node list at the last call of Follow.
 	followed atomic.Pointer[[]*catalog.Node]
-	// changed is called when the catalog's node list changes.
+	// changed is called when the catalog's node list or the result of Members.Degraded changes.
 	changed func()
 	// joined is closed once this node has the catalog and is registered in it.
 	joined chan struct{}
@@ -121,6 +124,9 @@ type Cluster struct {
 	progress  writeProgress
 	leavers   leavers
 	sightings sightings
+	monitor   monitor
+	// changingMembers is set while a membership change of the root vnode is in flight.
+	changingMembers atomic.Bool
 	// inviting holds the store IDs of the members for which an invitation is in flight. An invitation asks an
 	// empty node found at a member's address to join the cluster.
 	inviting   sync.Map
@@ -131,13 +137,15 @@ type Cluster struct {
 	locked atomic.Int64
 }
 
-// New returns the Cluster for a broker. changed is called whenever the catalog's node list changes.
+// New returns the Cluster for a broker. changed is called whenever the catalog's node list changes, and when this
+// node becomes degraded or recovers.
 func New(b Broker, cfg Config, changed func()) (*Cluster, error) {
 	c := &Cluster{
 		Broker: b, cfg: cfg, changed: changed, nodes: make(chan struct{}, 1), joined: make(chan struct{}), rejected: make(chan error, 1),
 		began: time.Now(), progress: writeProgress{stores: map[ident.StoreID]*storeProgress{}},
 	}
 	c.id.Store(&ident.Incarnation{})
+	c.monitor = monitor{c: c, reports: map[ident.StoreID]received[liveness.Report]{}}
 	if len(cfg.Attributes) >= catalog.MaxAttributes {
 		b.Log.Warn("too many node attributes to advertise the feature level; newer features stay disabled until one is removed",
 			"attributes", len(cfg.Attributes), "most", catalog.MaxAttributes-1)
@@ -398,9 +406,6 @@ func (c *Cluster) Follow() {
 // Intervals of the membership maintenance loop.
 const (
 	maintainInterval = 100 * time.Millisecond
-	presenceInterval = 300 * time.Millisecond
-	// deadAfter is how long a node may be silent before the leader considers it dead.
-	deadAfter = time.Second
 	// noteWrittenInterval is how often each store's count of completed group commits is recorded in the
 	// catalog.
 	noteWrittenInterval = time.Minute
@@ -408,13 +413,13 @@ const (
 	removalCheckInterval = 5 * time.Second
 )
 
-// maintain is the membership maintenance loop. On the root vnode's leader it broadcasts the set of live nodes,
-// records write progress and adjusts the Raft membership. On every node it disconnects departed nodes and
-// checks for its own removal.
+// maintain is the membership maintenance loop. On the root vnode's leader it records write progress and adjusts the
+// Raft membership. On every node it runs failure detection, disconnects departed nodes and checks for its own removal.
+// It must not block, or a hung disk would go unnoticed.
 func (c *Cluster) maintain() {
 	ticker := time.NewTicker(maintainInterval)
 	defer ticker.Stop()
-	var told, noted, asked time.Time
+	var noted, asked time.Time
 	for {
 		select {
 		case <-c.Context.Done():
@@ -429,21 +434,34 @@ func (c *Cluster) maintain() {
 		if c.leavers.expire(c.mesh.Silence) {
 			c.connect()
 		}
-		if !c.control.Root().Leading() {
+		leading := c.control.Root().Leading()
+		if c.monitor.tick(leading); !leading || c.Members.Degraded() {
 			continue
 		}
 		if time.Since(noted) >= noteWrittenInterval && c.Members.Level() >= 2 {
 			noted = time.Now()
 			c.Go(c.noteWritten)
 		}
-		nodes := c.Nodes()
-		if c.Members.SetLive(c.Present(nodes)) || time.Since(told) >= presenceInterval {
-			told = time.Now()
-			c.broadcastPresence(nodes)
-		}
-		if change, ok := planner.Voters(c.control.Root().Membership(), c.members(), c.Members.Alive); ok {
-			c.change(c.control.Root(), change)
-		}
+		c.adjustMembers()
+	}
+}
+
+// adjustMembers starts the next membership change of the root vnode, if one is due and none is in flight.
+func (c *Cluster) adjustMembers() {
+	if c.changingMembers.Load() {
+		return
+	}
+	root, nodes := c.control.Root(), c.members()
+	change, due := planner.Voters(root.Membership(), nodes, c.Members.Alive)
+	if !due {
+		change, due = planner.Learners(root.Membership(), nodes, c.Members.Running)
+	}
+	if due {
+		c.changingMembers.Store(true)
+		c.Go(func() {
+			defer c.changingMembers.Store(false)
+			c.change(root, change)
+		})
 	}
 }
 
@@ -474,21 +492,11 @@ func (c *Cluster) change(v controlplane.Vnode, change multiraft.Change) {
 func (c *Cluster) Present(nodes []*catalog.Node) []ident.StoreID {
 	var live []ident.StoreID
 	for _, n := range nodes {
-		if n.Store == c.Owner.Store || !n.Lost && c.mesh.Silence(n.Store) < deadAfter {
+		if n.Store == c.Owner.Store || !n.Lost && c.hears(n.Store) {
 			live = append(live, n.Store)
 		}
 	}
 	return live
 }
 
-func (c *Cluster) broadcastPresence(nodes []*catalog.Node) {
-	m := &peerpb.Presence{}
-	for _, s := range c.Members.list() {
-		m.Live = append(m.Live, s[:])
-	}
-	for _, n := range nodes {
-		if n.Store != c.Owner.Store {
-			c.notify(n.Store, typePresence, m)
-		}
-	}
-}
+func (c *Cluster) hears(s ident.StoreID) bool { return c.mesh.Silence(s) < deadAfter }

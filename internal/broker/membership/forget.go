@@ -88,6 +88,7 @@ func (c *Cluster) dropForgotten(before, now []*catalog.Node) {
 	for _, n := range before {
 		if !remaining[n.Store] {
 			c.progress.drop(n.Store)
+			c.monitor.forget(n.Store)
 			c.Members.full.set(n.Store, false)
 			c.Members.SetLoad(n.Store, 0)
 		}

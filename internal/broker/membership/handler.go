@@ -54,11 +54,7 @@ func (c *Cluster) presence(m *peer.Message) error {
 	if err := p.UnmarshalVT(m.Body); err != nil {
 		return err
 	}
-	live := make([]ident.StoreID, len(p.Live))
-	for i, s := range p.Live {
-		live[i] = StoreOf(s)
-	}
-	c.Members.SetLive(live)
+	c.Members.SetVerdict(verdictFromPB(&p))
 	return nil
 }
 
@@ -159,7 +155,7 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 	if known != nil {
 		put.Before, put.Node.Joined = known.Process, known.Joined
 	}
-	if holder != nil && !c.Members.Alive(holder.Store) {
+	if holder != nil && !c.Members.Running(holder.Store) {
 		put.Replaces = holder.Store // the node lost its disk and is rejoining with a new store
 	}
 	if known == nil || known.Process != node.Process {

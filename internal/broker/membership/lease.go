@@ -5,6 +5,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/liveness"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/quorum"
@@ -14,7 +15,7 @@ import (
 const renewEvery = 300 * time.Millisecond
 
 // renew periodically asks every other store to renew this process's read leases, for all ranges in one message
-// (R9). The message also carries this node's clock, disk state, write progress and load.
+// (R9). The message also carries this node's clock, health report, write progress and load.
 func (c *Cluster) renew() {
 	ticker := time.NewTicker(renewEvery)
 	defer ticker.Stop()
@@ -26,7 +27,11 @@ func (c *Cluster) renew() {
 		}
 		leases, full := c.replicas.Leases(), c.Store.Full()
 		c.Members.full.set(c.Owner.Store, full)
-		for _, n := range c.Nodes() {
+		nodes, verdict := c.Nodes(), c.monitor.verdictToRelay()
+		report := c.monitor.examine(nodes)
+		c.monitor.record(c.Owner.Store, report, nil)
+		outbound, inbound := storesToPB(report.Failed.Outbound), storesToPB(report.Failed.Inbound)
+		for _, n := range nodes {
 			if n.Store == c.Owner.Store || n.Lost {
 				continue
 			}
@@ -34,6 +39,7 @@ func (c *Cluster) renew() {
 			c.notify(n.Store, typeRenewal, &peerpb.Renewal{
 				Sent: int64(r.Sent), Dropped: exceptionsToPB(r.Dropped), ClockUs: int64(ident.TimestampOf(c.Clock.now())), DiskFull: full,
 				Written: c.Store.Written(), Load: c.Members.Load(c.Owner.Store),
+				DiskStalled: report.DiskStalled, FailedOutbound: outbound, FailedInbound: inbound, Excluded: faultToPB(verdict.Exclusion(n.Store)),
 			})
 		}
 	}
@@ -58,6 +64,8 @@ func (c *Cluster) lease(from peer.Remote, m *peer.Message) error {
 		return err
 	}
 	c.Members.full.set(from.Store, r.DiskFull)
+	report := liveness.Report{DiskStalled: r.DiskStalled, Failed: linksFromPB(r.FailedOutbound, r.FailedInbound)}
+	c.monitor.record(from.Store, report, faultFromPB(r.Excluded))
 	c.Members.SetLoad(from.Store, r.Load)
 	c.progress.observe(from.Store, from.Process, r.Written)
 	if r.ClockUs != 0 {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/liveness"
+	"github.com/quirelog/quire/internal/replication/leader"
 )
 
 // Members is this node's view of which nodes are alive, as broadcast by the leader of the control plane. Until
@@ -16,8 +18,12 @@ type Members struct {
 	self ident.StoreID
 
 	mu        sync.RWMutex
-	live      map[ident.StoreID]bool // nil until the first update
-	updatedAt time.Time              // time of the last update
+	verdict   liveness.Verdict
+	live      map[ident.StoreID]bool // indexes verdict.Live; nil until the first verdict
+	updatedAt time.Time              // time of the last verdict, or of the start
+	// exclusion and degraded are returned by the methods of the same names.
+	exclusion atomic.Pointer[liveness.Fault]
+	degraded  atomic.Bool
 	// alone is set for a standalone broker, for which no other node is ever alive.
 	alone bool
 	// generation counts the changes to the live set and to the catalog's node list.
@@ -31,7 +37,9 @@ type Members struct {
 }
 
 // NewMembers returns the membership view of store self. alone is true for a standalone broker.
-func NewMembers(self ident.StoreID, alone bool) *Members { return &Members{self: self, alone: alone} }
+func NewMembers(self ident.StoreID, alone bool) *Members {
+	return &Members{self: self, alone: alone, updatedAt: time.Now()}
+}
 
 // Generation returns a counter that changes whenever the set of live nodes or the catalog's node list changes.
 func (m *Members) Generation() uint64 { return m.generation.Load() }
@@ -49,15 +57,46 @@ func (m *Members) Level() int {
 	return max(int(m.level.Load()), 1)
 }
 
-// Alive reports whether a store's process is considered alive.
+// Alive reports whether a store's node is running and in service.
 func (m *Members) Alive(s ident.StoreID) bool {
 	if s == m.self {
-		return true
+		return m.Exclusion() == nil
 	}
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return !m.alone && (m.live == nil || m.live[s])
 }
+
+// Running reports whether a store's node is running, even if it is out of service.
+func (m *Members) Running(s ident.StoreID) bool {
+	return s == m.self || m.Alive(s) || m.Verdict().FaultOf(s) != nil
+}
+
+// MayLead reports whether a store may lead a range. A node that is out of service may do so if the range has no live
+// replica, as with a replica count of 1, because it can often still serve some clients.
+func (m *Members) MayLead(cr *catalog.Range, s ident.StoreID) bool {
+	return m.Alive(s) || m.Running(s) && cr.Open != nil && !slices.ContainsFunc(cr.Open.Replicas, m.Alive)
+}
+
+// LeaderOf returns the store that leads a range or should take it over, or zero if there is none.
+func (m *Members) LeaderOf(cr *catalog.Range) ident.StoreID {
+	return leader.StoreFor(cr, func(s ident.StoreID) bool { return m.MayLead(cr, s) })
+}
+
+// Exclusion returns the fault for which this node is out of service, or nil.
+func (m *Members) Exclusion() *liveness.Fault { return m.exclusion.Load() }
+
+// setExclusion reports whether this node has thereby left or returned to service.
+func (m *Members) setExclusion(f *liveness.Fault) (changed bool) {
+	if changed = (m.exclusion.Swap(f) == nil) != (f == nil); changed {
+		m.generation.Add(1)
+	}
+	return changed
+}
+
+// Degraded reports whether this node is out of service, or has no contact with a leader of the control plane. Its
+// catalog may then be stale. It serves what it still can, but fails requests early so that clients try another node.
+func (m *Members) Degraded() bool { return m.degraded.Load() }
 
 // CutOffAfter is how long a broker may go without contact to the control plane's leader before it reports
 // itself as partitioned, so that clients can try another broker.
@@ -70,15 +109,15 @@ func (m *Members) CutOff() bool {
 	return !m.alone && m.live != nil && time.Since(m.updatedAt) > CutOffAfter
 }
 
-// SetLive replaces the set of live stores and reports whether it changed.
-func (m *Members) SetLive(live []ident.StoreID) bool {
-	now := make(map[ident.StoreID]bool, len(live))
-	for _, s := range live {
+// SetVerdict stores the leader's verdict, and reports whether the set of live stores has changed.
+func (m *Members) SetVerdict(v liveness.Verdict) bool {
+	now := make(map[ident.StoreID]bool, len(v.Live))
+	for _, s := range v.Live {
 		now[s] = true
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.updatedAt = time.Now()
+	m.verdict, m.updatedAt = v, time.Now()
 	same := len(now) == len(m.live)
 	for s := range now {
 		same = same && m.live[s]
@@ -89,13 +128,15 @@ func (m *Members) SetLive(live []ident.StoreID) bool {
 	return !same
 }
 
-func (m *Members) list() []ident.StoreID {
+// Verdict returns the leader's last verdict, which the caller must not modify.
+func (m *Members) Verdict() liveness.Verdict {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	list := make([]ident.StoreID, 0, len(m.live))
-	for s := range m.live {
-		list = append(list, s)
-	}
-	slices.SortFunc(list, func(a, b ident.StoreID) int { return slices.Compare(a[:], b[:]) })
-	return list
+	return m.verdict
+}
+
+func (m *Members) verdictAge() time.Duration {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return time.Since(m.updatedAt)
 }

@@ -74,7 +74,7 @@ func (c *Cluster) VotersSettled() bool {
 	if _, due := planner.Voters(root, c.members(), c.Members.Alive); due || root.Joint() {
 		return false
 	}
-	return slices.Contains(c.Members.list(), c.Owner.Store) && !slices.ContainsFunc(c.control.Vnodes()[1:], func(v controlplane.Vnode) bool {
+	return slices.Contains(c.Members.Verdict().Live, c.Owner.Store) && !slices.ContainsFunc(c.control.Vnodes()[1:], func(v controlplane.Vnode) bool {
 		m := v.Membership()
 		_, due := planner.VnodeMembers(m, root, c.Members.Alive)
 		return due || m.Joint()

@@ -10,6 +10,8 @@ type Brokers struct {
 	Self string
 	// Others are the addresses of the other brokers. Clients receive at most the first 64.
 	Others []string
+	// Degraded is set if clients should prefer another broker; see membership.Members.Degraded.
+	Degraded bool
 }
 
 // Brokers returns the cluster's brokers and a channel that is closed when they change. The channel is nil on a
@@ -19,7 +21,7 @@ func (b *Broker) Brokers() (Brokers, <-chan struct{}) {
 		return Brokers{}, nil
 	}
 	changed := b.brokersChanged.Watch()
-	var list Brokers
+	list := Brokers{Degraded: b.members.Degraded()}
 	b.control.ViewRoot(func(s *catalog.State) {
 		if id := s.Cluster(); !id.IsZero() {
 			list.Cluster = id.String()

@@ -78,25 +78,39 @@ func (b *Broker) drainLoop() {
 			return
 		case <-ticker.C:
 		}
-		if n := b.self(); n == nil || !n.Draining {
-			continue
+		if n := b.self(); n != nil && n.Draining {
+			b.drainRanges()
 		}
-		nodes := b.Topics.Nodes()
-		owned := slices.DeleteFunc(b.Topics.OwnedRanges(), func(r *topics.Range) bool {
-			_, any := b.transferTarget(nodes, r)
-			return !any
-		})
-		if len(owned) == 0 {
-			continue
-		}
-		var leading errgroup.Group
-		leading.SetLimit(maxConcurrentTransfers)
-		for _, r := range owned { // an idle range must be acquired before it can be transferred
-			leading.Go(func() error { return r.EnsureLeader(b.Topics.Context()) })
-		}
-		_ = leading.Wait() // a range that has moved in the meantime needs no transfer
-		b.HandOver(b.Topics.Context())
 	}
+}
+
+// drainStepTimeout limits each step of one attempt to move the ranges, so that one without a quorum does not hold back
+// the others.
+const drainStepTimeout = 10 * time.Second
+
+// drainRanges transfers the ranges of this node that another node can lead.
+func (b *Broker) drainRanges() {
+	nodes := b.Topics.Nodes()
+	owned := slices.DeleteFunc(b.Topics.OwnedRanges(), func(r *topics.Range) bool {
+		_, any := b.transferTarget(nodes, r)
+		return !any
+	})
+	if len(owned) == 0 {
+		return
+	}
+	var leading errgroup.Group
+	leading.SetLimit(maxConcurrentTransfers)
+	for _, r := range owned { // an idle range must be acquired before it can be transferred
+		leading.Go(func() error {
+			ctx, cancel := context.WithTimeout(b.Topics.Context(), drainStepTimeout)
+			defer cancel()
+			return r.EnsureLeader(ctx)
+		})
+	}
+	_ = leading.Wait() // a range that has moved in the meantime needs no transfer
+	ctx, cancel := context.WithTimeout(b.Topics.Context(), drainStepTimeout)
+	defer cancel()
+	b.HandOver(ctx)
 }
 
 // self returns this node's catalog entry, or nil if it has not registered yet.

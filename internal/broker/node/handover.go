@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -76,3 +77,7 @@ func (b *Broker) transferTarget(nodes []*catalog.Node, r *topics.Range) (heir ca
 	}
 	return planner.TransferTarget(nodes, func(s ident.StoreID) bool { return b.members.Alive(s) && !b.members.Full(s) }, cr)
 }
+
+// yieldInterval is how long a closing broker keeps leading the control plane if it is stuck, as on a hung disk. It no
+// longer detects failures, so it would keep the other nodes from taking over its ranges.
+const yieldInterval = 300 * time.Millisecond

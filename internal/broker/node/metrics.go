@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/repair"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/metadata/liveness"
 )
 
 // registerMetrics registers the metrics that need the assembled broker.
@@ -29,6 +30,8 @@ func (b *Broker) registerMetrics() {
 			}
 			return float64(usage.TotalBytes)
 		}),
+		gauge("quire_commit_pending_seconds", "Age of the group commit that is waiting for the disk, or 0 if there is none.",
+			func() float64 { return b.store.CommitPending().Seconds() }),
 		gauge("quire_last_backup_timestamp_seconds",
 			"Time at which the cluster's last backup was completed, in seconds since the Unix epoch, or 0 if there is none.",
 			func() float64 { return float64(b.lastBackup()) / 1e6 }),
@@ -49,14 +52,9 @@ type clusterView struct {
 }
 
 func (b *Broker) clusterView() clusterView {
-	v := clusterView{alive: b.members.Alive}
-	v.nodes = slices.DeleteFunc(b.Topics.Nodes(), func(n *catalog.Node) bool { return n.Lost })
-	// Liveness is broadcast by the leader. Without one, use this broker's own connections.
-	if _, known := b.control.Root().Leader(); b.cluster != nil && (!known || b.members.CutOff()) {
-		present := b.cluster.Present(v.nodes)
-		v.alive = func(id ident.StoreID) bool { return slices.Contains(present, id) }
-	}
-	return v
+	nodes := slices.DeleteFunc(b.Topics.Nodes(), func(n *catalog.Node) bool { return n.Lost })
+	_, known := b.control.Root().Leader()
+	return clusterView{nodes: nodes, alive: b.aliveFunc(nodes, known && !b.members.CutOff())}
 }
 
 // hasLeader reports whether a vnode has a live leader and a live majority.
@@ -73,8 +71,8 @@ func (v clusterView) hasLeader(vnode controlplane.Vnode) bool {
 
 // nodeCollector exports the state of the nodes and of the control plane.
 type nodeCollector struct {
-	b                                             *Broker
-	nodes, live, alive, led, leading, vnodesUnled *prometheus.Desc
+	b                                                    *Broker
+	nodes, live, alive, fault, led, leading, vnodesUnled *prometheus.Desc
 }
 
 func newNodeCollector(b *Broker) *nodeCollector {
@@ -86,6 +84,7 @@ func newNodeCollector(b *Broker) *nodeCollector {
 		nodes:       desc("quire_nodes", "Number of nodes in the cluster; 1 on a single-node broker."),
 		live:        desc("quire_nodes_alive", "Number of nodes that this broker considers alive, including itself."),
 		alive:       desc("quire_node_alive", "1 if this broker considers the node alive.", "node"),
+		fault:       desc("quire_node_fault", "1 if the node is running but cannot do its work, for this cause.", "node", "cause"),
 		led:         desc("quire_control_plane_has_leader", "1 if this broker is in contact with a leader of the control plane."),
 		leading:     desc("quire_control_plane_is_leader", "1 if this broker is the leader of the control plane."),
 		vnodesUnled: desc("quire_vnodes_leaderless", "Number of catalog vnodes for which this broker knows no live leader."),
@@ -94,7 +93,7 @@ func newNodeCollector(b *Broker) *nodeCollector {
 
 // Describe implements prometheus.Collector.
 func (c *nodeCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.nodes, c.live, c.alive, c.led, c.leading, c.vnodesUnled} {
+	for _, d := range []*prometheus.Desc{c.nodes, c.live, c.alive, c.fault, c.led, c.leading, c.vnodesUnled} {
 		ch <- d
 	}
 }
@@ -110,6 +109,10 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 		alive := metrics.Bool(view.alive(n.Store))
 		gauge(c.alive, alive, n.Name)
 		live += alive
+		fault := c.b.faultOf(n.Store)
+		for _, kind := range []liveness.Kind{liveness.DiskStalled, liveness.LinkFailed, liveness.Unresponsive} {
+			gauge(c.fault, metrics.Bool(fault != nil && fault.Kind == kind), n.Name, string(kind))
+		}
 	}
 	for _, v := range c.b.control.Vnodes() {
 		leaderless += metrics.Bool(!view.hasLeader(v))

@@ -19,6 +19,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/membudget"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/balancer"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -284,7 +285,7 @@ func (b *Broker) newCluster(cfg ClusterConfig) (*membership.Cluster, error) {
 	return membership.New(membership.Broker{
 		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
 		Context: b.Topics.Context(), Go: func(f func()) { b.Topics.Spawn(f) }, Propose: b.Topics.Propose, Requests: peerHandler{b},
-		Loops: &b.writeLoops,
+		Loops: &b.writeLoops, WakeReaders: b.Topics.WakeReaders,
 	}, cfg, b.brokersChanged.Notify)
 }
 
@@ -342,7 +343,7 @@ func (b *Broker) Ready() error {
 	if err := b.control.Err(); err != nil || b.cluster == nil {
 		return err
 	}
-	return b.cluster.Ready()
+	return cmp.Or(b.cluster.Ready(), b.CheckInService())
 }
 
 // ClientAddresses returns the client addresses of the other nodes, including those that founded the cluster with this
@@ -358,8 +359,10 @@ func (b *Broker) ClientAddresses() []string {
 // Close fails queued requests, flushes submitted writes, and releases the data directory. It is idempotent.
 func (b *Broker) Close() error {
 	b.closeOnce.Do(func() {
-		b.Topics.Stop()
-		b.replicas.Close()
+		tasks.RepeatDuring(yieldInterval, b.control.Yield, func() {
+			b.Topics.Stop()
+			b.replicas.Close()
+		})
 		b.control.Close()
 		_ = b.cluster.Close()
 		b.closeErr = b.store.Close()

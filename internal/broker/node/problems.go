@@ -17,7 +17,7 @@ type problem = quirev1.Problem
 
 // Problems lists what is wrong in s, the critical problems first. The command line and the console both show this list.
 func (s *ClusterStatus) Problems() []*quirev1.Problem {
-	all := slices.Concat(s.controlPlaneProblems(), s.topicProblems(), s.transactionProblems(), s.nodeProblems(),
+	all := slices.Concat(s.faultProblems(), s.controlPlaneProblems(), s.topicProblems(), s.transactionProblems(), s.nodeProblems(),
 		s.stalledMoveProblems(), s.bucketProblems, s.warningProblems())
 	slices.SortStableFunc(all, func(a, b *problem) int { return severity(b) - severity(a) })
 	return all[:min(len(all), maxProblems)]
@@ -55,6 +55,11 @@ func (s *ClusterStatus) controlPlaneProblems() []*problem {
 			Kind: "not_joined", Critical: true, Summary: "this node has not joined a cluster yet",
 			Cause:  "it has not reached the other nodes, or they have not admitted it",
 			Remedy: "check the node's log to see what it is waiting for",
+		}}
+	case !s.Led && s.ownFault != nil:
+		return []*problem{{
+			Kind: "no_leader", Critical: true, Summary: "node " + s.Node + " cannot confirm that its view of the cluster is current",
+			Cause: "its fault keeps it from following the control plane", Remedy: "request the status from another node",
 		}}
 	case !s.Led && len(missing) > 0 && 2*len(missing) >= len(voters):
 		return []*problem{{
@@ -137,7 +142,7 @@ func (s *ClusterStatus) explainMissingCopies() (cause, remedy string) {
 }
 
 func (s *ClusterStatus) nodeProblems() (all []*problem) {
-	for _, name := range s.nodesWhere(isDead) {
+	for _, name := range s.nodesWhere(func(n *NodeStatus) bool { return isDead(n) && n.Fault == "" }) {
 		all = append(all, &problem{
 			Kind: "node_dead", Node: name, Summary: "node " + name + " is down",
 			Cause: "it has stopped, or the network to it has failed",

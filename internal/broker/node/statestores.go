@@ -45,7 +45,7 @@ func (b *Broker) PlanMove(stores []string, which int) func(context.Context) {
 	led := map[ident.StoreID]int{}
 	for _, name := range stores {
 		if other := b.stateStoreRange(name); other != nil {
-			led[leader.StoreFor(other.Catalog(), b.members.Alive)]++
+			led[b.members.LeaderOf(other.Catalog())]++
 		}
 	}
 	nodes, fewest := b.Topics.Nodes(), led[b.owner.Store]-2

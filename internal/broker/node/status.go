@@ -8,10 +8,12 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/balancer"
+	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/repair"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/liveness"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -50,6 +52,8 @@ type ClusterStatus struct {
 	BucketStatus
 	// diskFull is set if this node has no disk space for appends.
 	diskFull bool
+	// ownFault is set if this node cannot do its work.
+	ownFault *liveness.Fault
 	// stuck lists the topics that transactions are waiting for.
 	stuck []*peerpb.StuckTarget
 	// stalled lists the drains and the rebalance that are waiting for an operator.
@@ -79,6 +83,9 @@ type NodeStatus struct {
 	Attributes         map[string]string
 	Alive              bool
 	Role               Role
+	// Fault is set if the node is running but cannot do its work, and faultCause describes it.
+	Fault      liveness.Kind
+	faultCause string
 	// DiskFull is set if the node has no disk space for appends.
 	DiskFull bool
 	// Draining is set while the node's ranges and replicas are being moved to other nodes.
@@ -128,12 +135,8 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	s.Vnodes = b.vnodeStatuses(limited)
 	s.Led = s.Vnodes[catalog.Root].Led
 	nodes := b.Topics.Nodes()
-	// Without a leader there is no liveness information, so use this broker's own connections.
-	alive := b.members.Alive
-	if !s.Led && b.cluster != nil {
-		present := b.cluster.Present(nodes)
-		alive = func(id ident.StoreID) bool { return slices.Contains(present, id) }
-	}
+	alive := b.aliveFunc(nodes, s.Led)
+	s.ownFault = b.faultOf(b.owner.Store)
 	nodes = slices.DeleteFunc(nodes, func(n *catalog.Node) bool { return n.Lost })
 	if b.cluster == nil && b.cfg.Exposed {
 		s.Exposed = []string{"this broker"}
@@ -142,11 +145,15 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 		if n.Exposed() {
 			s.Exposed = append(s.Exposed, n.Name)
 		}
-		s.Nodes = append(s.Nodes, NodeStatus{
+		node := NodeStatus{
 			Name: n.Name, Store: n.Store, Listen: n.Listen, HTTP: n.HTTP, Peer: n.Peer,
 			Attributes: n.UserAttrs(), Alive: alive(n.Store), Role: b.role(n.Store, s.Led),
 			DiskFull: b.members.Full(n.Store), Draining: n.Draining, Written: b.cluster.Written(n.Store),
-		})
+		}
+		if f := b.faultOf(n.Store); f != nil {
+			node.Fault, node.faultCause = f.Kind, membership.Explain(nodes, f)
+		}
+		s.Nodes = append(s.Nodes, node)
 	}
 	s.VotersWanted = planner.WantedVoters(b.control.Root().Membership(), nodes)
 	slices.SortFunc(s.Nodes, func(x, y NodeStatus) int { return cmp.Compare(x.Name, y.Name) })

@@ -68,6 +68,11 @@ func (all *followers) follow(ctx context.Context, f *follower, b Broker, topic s
 			pause = min(2*pause+time.Millisecond, maxFollowPause)
 			tasks.Pause(ctx, pause)
 		}
+	}, func() {
+		// Blocked readers read their streams again, and get an error if those are unavailable.
+		for _, q := range all.changedStreams(f, &logreader.Delivery{}, true) {
+			q.wakeReaders()
+		}
 	})
 }
 

@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -35,13 +36,16 @@ func (r *Range) WaitForChange(ctx context.Context, moved <-chan struct{}) error 
 	return nil
 }
 
-// ExplainNoLeader replaces leader.ErrNoLeader on a single-node broker, which has no other replicas to wait for. It
-// returns other errors unchanged.
+// ExplainNoLeader replaces leader.ErrNoLeader if the cause lies with this broker: it is a single node, which has no
+// other replicas to wait for, or it is out of service. It returns other errors unchanged.
 func (b *Manager) ExplainNoLeader(err error) error {
-	if b.cluster == nil && errors.Is(err, leader.ErrNoLeader) {
+	switch {
+	case err == nil || !errors.Is(err, leader.ErrNoLeader):
+		return err
+	case b.cluster == nil:
 		return errLoading
 	}
-	return err
+	return cmp.Or(b.cluster.CheckInService(), err)
 }
 
 // errLoading is the error for a request that timed out waiting for a range on a single-node broker.

@@ -150,7 +150,7 @@ func (b *Manager) retryLoop() {
 
 // appendTimeout returns how long an append may wait for a leader or for its replicas.
 func (b *Manager) appendTimeout() time.Duration {
-	if b.members.CutOff() {
+	if b.members.Degraded() {
 		return membership.CutOffAfter // fail early, so that the client can try another broker
 	}
 	return leader.AppendTimeout

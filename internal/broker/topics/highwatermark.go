@@ -136,7 +136,7 @@ func (t *Topic) syncWatermarksIn(ctx context.Context, keyRanges []keyspace.KeyRa
 		return nil
 	}
 	limit := LeaderReadTimeout
-	if t.b.members.CutOff() {
+	if t.b.members.Degraded() {
 		limit = partitionedReadTimeout
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, leader.ErrNoLeader)
@@ -247,18 +247,6 @@ func (r *Range) IsLedLocally() bool {
 	r.t.Refresh()
 	cr := r.catalogRange()
 	return cr.Open != nil && !r.t.Gone() && r.remoteLeaderOf(cr).IsZero()
-}
-
-// watchLeaders starts long-polling the remote leaders of the topic's ranges for new high watermarks.
-func (t *Topic) watchLeaders() {
-	if t.b.cluster == nil {
-		return
-	}
-	for _, r := range t.state.Load().activeRanges {
-		if cr := r.catalogRange(); cr.Open != nil && !cr.Open.OnlyOn(t.b.owner.Store) && !r.remoteLeaderOf(cr).IsZero() {
-			r.watchLeader()
-		}
-	}
 }
 
 // syncWatermark blocks until the range's high watermark includes every append acknowledged before the call.

@@ -18,6 +18,8 @@ type host struct{ b *Manager }
 
 func (h host) Self() ident.StoreID                               { return h.b.owner.Store }
 func (h host) Alive(s ident.StoreID) bool                        { return h.b.members.Alive(s) }
+func (h host) Running(s ident.StoreID) bool                      { return h.b.members.Running(s) }
+func (h host) Degraded() bool                                    { return h.b.members.Degraded() }
 func (h host) Level() int                                        { return h.b.Level() }
 func (h host) View(look func(*catalog.Catalog))                  { h.b.control.View(look) }
 func (h host) Barrier(ctx context.Context) error                 { return h.b.control.Barrier(ctx) }

@@ -8,6 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/liveness"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/record"
 )
@@ -59,6 +60,6 @@ func TestIdleRangeSkipsMaintenance(t *testing.T) {
 		t.Fatal(err)
 	}
 	maintained("with other settings")
-	b.members.SetLive([]ident.StoreID{b.owner.Store, {1}})
+	b.members.SetVerdict(liveness.Verdict{Live: []ident.StoreID{b.owner.Store, {1}}})
 	maintained("with another node")
 }

@@ -178,7 +178,7 @@ func (b *Manager) Serve(replicas *replica.Host, cluster *membership.Cluster) int
 		defer b.mu.RUnlock()
 		return len(b.topics)
 	})
-	for _, task := range []func(){b.maintenanceLoop, b.retryLoop, b.placementLoop, b.catalogLoop, b.deleteRetired, b.saveCommits} {
+	for _, task := range []func(){b.maintenanceLoop, b.retryLoop, b.placementLoop, b.catalogLoop, newDeleter(b).run, b.saveCommits} {
 		b.tasks.Go(task)
 	}
 	return topics
@@ -202,8 +202,22 @@ func (b *Manager) Stop() {
 	b.mu.Lock()
 	b.stop()
 	b.mu.Unlock()
-	b.tasks.Stop()
+	tasks.RepeatDuring(stopTimeout, b.expireAppends, b.tasks.Stop)
 	b.eachRange(func(r *Range) { r.close(errClosed) })
+}
+
+// stopTimeout is how long an append may wait for a leader or a quorum once the broker is stopping.
+const stopTimeout = 500 * time.Millisecond
+
+// expireAppends times out appends in place of the background loops, which have stopped. The remaining goroutines may
+// be waiting for an append that will never get a quorum.
+func (b *Manager) expireAppends() {
+	b.eachRange(b.retrying.add)
+	for _, r := range b.retrying.drain() {
+		part := r.lock()
+		r.ExpireAppends(stopTimeout)
+		part.FlushAndUnlock()
+	}
 }
 
 // FailRanges fails all outstanding appends with err, and makes the ranges reject further ones.
@@ -240,14 +254,14 @@ func (b *Manager) LedRanges() (led []*Range) {
 	return led
 }
 
-// OwnedRanges returns the ranges that the catalog assigns to this store, including idle ones whose leadership
-// this process has not acquired yet.
+// OwnedRanges returns the ranges that this store leads or should lead. That includes idle ones whose leadership this
+// process has not acquired yet, also from a leader that is down or lost.
 func (b *Manager) OwnedRanges() (owned []*Range) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	for _, t := range b.topics {
 		for _, r := range t.state.Load().activeRanges {
-			if r.catalogRange().Owner.Store == b.owner.Store {
+			if b.members.LeaderOf(r.catalogRange()) == b.owner.Store {
 				owned = append(owned, r)
 			}
 		}
@@ -303,57 +317,6 @@ func (b *Manager) LookupName(n catalog.Name) (*Topic, error) {
 	}
 	t, _ := b.getOrAddTopic(found)
 	return t, nil
-}
-
-// deleteRetired is the background loop that deletes local segments once a committed catalog command has marked
-// them for deletion (retired them). It then confirms the deletion in the catalog.
-func (b *Manager) deleteRetired() {
-	for {
-		deleted := false
-		for _, v := range b.control.Vnodes() {
-			var list []catalog.Retired
-			if b.control.View(func(s *catalog.Catalog) { list = s.State(v.Number).RetiredOn(b.owner.Store) }); len(list) == 0 {
-				continue
-			}
-			if err := b.deleteSegments(list[:min(len(list), catalog.MaxConfirm)]); err != nil {
-				b.log.Warn("failed to delete segments", "segments", len(list), "err", err)
-				continue
-			}
-			deleted = true
-		}
-		if deleted {
-			continue
-		}
-		select {
-		case <-b.ctx.Done():
-			return
-		case <-b.store.Done():
-			return
-		case <-b.retired:
-		}
-	}
-}
-
-func (b *Manager) deleteSegments(list []catalog.Retired) error {
-	ids := make([]ident.SegmentID, len(list))
-	for i := range list {
-		ids[i] = list[i].Segment
-		b.replicas.Forget(ids[i])
-	}
-	if err := b.store.Delete(ids...); err != nil {
-		return err
-	}
-	_, err := b.control.Propose(b.ctx, catalog.ConfirmRetired{Retired: list})
-	return err
-}
-
-// wakeDeleter notifies the background deletion loop that the catalog has marked more segments for deletion. It
-// does not block.
-func (b *Manager) wakeDeleter() {
-	select {
-	case b.retired <- struct{}{}:
-	default:
-	}
 }
 
 // Propose submits a command to the catalog and waits for its result. If the command removed segments from the

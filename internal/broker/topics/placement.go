@@ -102,7 +102,7 @@ func (r *Range) isMisplaced(part *replica.Driver, t *catalog.Topic) bool {
 // and a better replica set is available. It also works for idle ranges whose leadership has not been acquired.
 func (r *Range) isUnderReplicated(t *catalog.Topic) bool {
 	cr := r.catalogRange()
-	if r.b.cluster == nil || cr.Open == nil || leader.StoreFor(cr, r.b.members.Alive) != r.b.owner.Store {
+	if r.b.cluster == nil || cr.Open == nil || r.b.members.LeaderOf(cr) != r.b.owner.Store {
 		return false
 	}
 	nodes := r.b.Nodes()

@@ -44,6 +44,8 @@ type Range struct {
 	// the remote leader to advance it.
 	highWatermark  highWatermark
 	watchingLeader atomic.Bool
+	// serving is set while this process leads the range, for use without the range lock.
+	serving atomic.Bool
 	// load is the most recently measured load.
 	load          atomic.Pointer[Load]
 	followerIndex followerIndex
@@ -117,8 +119,8 @@ func (s leaderEnv) Now() ident.Timestamp { return s.r.b.clock.Timestamp() }
 // Elapsed returns the monotonic time.
 func (s leaderEnv) Elapsed() quorum.Instant { return s.r.b.replicas.Now() }
 
-// Alive reports whether a store's node is considered alive.
-func (s leaderEnv) Alive(id ident.StoreID) bool { return s.r.b.members.Alive(id) }
+// Alive reports whether a store's node may lead the range.
+func (s leaderEnv) Alive(id ident.StoreID) bool { return s.r.b.members.MayLead(s.r.catalogRange(), id) }
 
 // Room returns an error if a majority of the replicas is out of disk space. A full local disk alone is an error
 // only if the range has no other live replica that could lead it.
@@ -183,6 +185,11 @@ func (r *Range) Release() func() {
 	news := r.highWatermark.updateFromLeader(r.localReplica.Load())
 	if news {
 		r.b.written.add(r.t)
+	}
+	state := r.localReplica.Load().State()
+	if serving := state == quorum.Serving || state == quorum.Frozen; serving != r.serving.Load() {
+		r.serving.Store(serving)
+		news = news || !serving // waiting readers must start to watch the next leader
 	}
 	if len(answers) == 0 && !news {
 		return nil

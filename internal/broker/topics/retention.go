@@ -12,7 +12,6 @@ import (
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
-	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/replica"
 )
 
@@ -126,7 +125,7 @@ func (r *Range) openSegmentExpiry(s catalog.Settings) ident.Timestamp {
 		return never
 	}
 	cr := r.catalogRange()
-	if cr.Open == nil || leader.StoreFor(cr, r.b.members.Alive) != r.b.owner.Store {
+	if cr.Open == nil || r.b.members.LeaderOf(cr) != r.b.owner.Store {
 		return never
 	}
 	seg, ok := r.b.store.Segment(cr.Open.ID)

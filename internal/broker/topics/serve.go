@@ -46,7 +46,7 @@ func (b *Manager) RespondAsync(
 		ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout)
 		defer cancel()
 		res, payload, err := serve(ctx)
-		if errors.Is(err, logreader.ErrShortReplica) {
+		if errors.Is(err, logreader.ErrShortReplica) || errors.Is(err, storage.ErrOutOfRange) {
 			err = status.New(status.Unavailable, "%w", err)
 		}
 		if err != nil {
@@ -265,6 +265,7 @@ func (b *Manager) handleHighWatermark(ctx context.Context, q *peerpb.ReachReques
 		case <-changed:
 		case <-timer.C:
 		case <-ctx.Done():
+			until = time.Now()
 		}
 		timer.Stop()
 	}

@@ -10,6 +10,7 @@ type Node struct {
 	Peer       string            `json:"peer"`
 	Attributes map[string]string `json:"attributes"`
 	Store      string            `json:"store"`
+	Fault      string            `json:"fault,omitempty"`
 	DiskFull   bool              `json:"disk_full"`
 
 	Draining     bool   `json:"draining"`

@@ -10,7 +10,7 @@ import (
 // release is level 1. Each node advertises its level in an attribute, which level 1 nodes treat as an ordinary
 // attribute. Data that a lower level would reject or ignore is neither stored nor sent until all nodes
 // advertise support for it.
-const Level = 7
+const Level = 8
 
 // levelAttribute is the node attribute that holds the feature level. It has the reserved prefix, so it cannot
 // collide with a user's attribute.

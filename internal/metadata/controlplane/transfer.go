@@ -39,3 +39,16 @@ func (p *replica) hasOtherVoters() bool {
 	m := &p.meta.Membership
 	return len(m.State.Voters) > 1 || !m.Voter(p.self)
 }
+
+// Yield starts to transfer the leadership of all groups that this store leads. It does not block, and a transfer may
+// fail, so the caller should repeat it.
+func (c *Control) Yield() {
+	d := c.driver
+	d.inbox.post(func() {
+		for _, id := range d.order {
+			if d.err == nil && d.replicas[id].leading {
+				_ = d.host.TransferToBestVoter(id) // leadership may just have been lost
+			}
+		}
+	})
+}

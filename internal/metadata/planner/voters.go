@@ -42,6 +42,13 @@ func Voters(m multiraft.Membership, nodes []*catalog.Node, live func(ident.Store
 	return c, len(c.Voters)+len(c.Learners)+len(c.Remove) > 0
 }
 
+// Learners returns a change that adds the running nodes that are not members, if there are any. A node that is out of
+// service needs the catalog too: it cannot return until it has connected to every node, including new ones.
+func Learners(m multiraft.Membership, nodes []*catalog.Node, running func(ident.StoreID) bool) (multiraft.Change, bool) {
+	c := updateLearners(m, nil, nodes, running)
+	return c, len(c.Learners) > 0 && !m.Joint()
+}
+
 // member is the current state of one group member.
 type member struct {
 	store                 ident.StoreID

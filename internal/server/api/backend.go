@@ -29,6 +29,7 @@ type Backend interface {
 	redisstreams.Broker
 	WriteLoops() *eventloop.Loops
 	Ready() error
+	CheckInService() error
 	RequireFeatureLevel(level int, what string) error
 	Brokers() (Brokers, <-chan struct{})
 }

@@ -30,12 +30,13 @@ func (r *Redis) Publish(channel, message []byte, done func(AppendResult, error))
 const subscribeTimeout = 10 * time.Second
 
 // Subscribe starts a goroutine that calls deliver with each message that the tenant publishes from now on,
-// until ctx is done. If the topic is deleted and created again, it continues with the new one.
+// until ctx is done. If the topic is deleted and created again, it continues with the new one. It calls stalled
+// whenever this broker is degraded and cannot receive messages.
 //
 // One subscription can serve all of the tenant's clients and outlive this session. The server must check each
 // client's access by calling Admit with RedisRead, and call Delivered to charge the client for the messages
 // that it is sent.
-func (r *Redis) Subscribe(ctx context.Context, deliver func(channel, message []byte)) error {
+func (r *Redis) Subscribe(ctx context.Context, deliver func(channel, message []byte), stalled func()) error {
 	topic, backend := r.Topics.Messages, r.s.backend
 	if err := r.require(MayRead, topic); err != nil {
 		return err
@@ -58,6 +59,10 @@ func (r *Redis) Subscribe(ctx context.Context, deliver func(channel, message []b
 			deliver(v.Key, v.Value)
 			return ctx.Err()
 		})
+	}, func() {
+		if brokers, _ := backend.Brokers(); brokers.Degraded {
+			stalled()
+		}
 	})
 	return nil
 }

@@ -79,7 +79,7 @@ func (q *request) describeCluster() error {
 		out.Nodes = append(out.Nodes, jsonl.Node{
 			Node: n.Name, Alive: n.Alive, Role: n.Role.String(), Listen: n.Listen, HTTP: n.HTTP, Peer: n.Peer, Attributes: n.Attributes,
 			Store: n.Store.String(), DiskFull: n.DiskFull, Draining: n.Draining, Leads: n.Leads, Copies: n.Copies, CopyBytes: n.CopyBytes,
-			Missing: n.Missing, MissingBytes: n.MissingBytes, Written: n.Written,
+			Missing: n.Missing, MissingBytes: n.MissingBytes, Written: n.Written, Fault: string(n.Fault),
 		})
 	}
 	for _, h := range s.Unhealthy {

@@ -73,6 +73,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		s.log.Debug("response aborted", "path", r.URL.Path, "error", err)
 		panic(http.ErrAbortHandler) // abort, so that the client does not mistake the response for a complete one
 	}
+	if s.service.OutOfService() {
+		w.Header().Set("Connection", "close")
+	}
 	writeError(q.w, r, err)
 	q.drain()
 }

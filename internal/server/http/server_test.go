@@ -17,13 +17,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// broker is a fake that implements only Ready.
+// broker is a fake that implements only the health checks.
 type broker struct {
 	api.Backend
 	err error
 }
 
-func (b *broker) Ready() error { return b.err }
+func (b *broker) Ready() error          { return b.err }
+func (b *broker) CheckInService() error { return b.err }
 
 // start serves b on a loopback listener and returns its address.
 func start(t *testing.T, b *broker, metrics prometheus.Gatherer) (*Server, string) {

@@ -56,7 +56,7 @@ func brokersMessage(b api.Brokers) *quirev1.Brokers {
 	if b.Cluster == "" {
 		return nil
 	}
-	m := &quirev1.Brokers{Cluster: b.Cluster}
+	m := &quirev1.Brokers{Cluster: b.Cluster, Degraded: b.Degraded}
 	if len(b.Self) <= wire.MaxAddr {
 		m.Self = b.Self
 	}

@@ -105,7 +105,7 @@ func clusterStatus(s *api.ClusterStatus) *quirev1.ClusterStatusResponse {
 	for _, n := range s.Nodes {
 		m.Nodes = append(m.Nodes, &quirev1.Node{
 			Name: n.Name, Store: n.Store.String(), Listen: n.Listen, Http: n.HTTP, Peer: n.Peer,
-			Attributes: n.Attributes, Alive: n.Alive, Role: n.Role.String(), DiskFull: n.DiskFull,
+			Attributes: n.Attributes, Alive: n.Alive, Fault: string(n.Fault), Role: n.Role.String(), DiskFull: n.DiskFull,
 			Draining: n.Draining, Leads: n.Leads, Copies: n.Copies, CopyBytes: n.CopyBytes, Missing: n.Missing, MissingBytes: n.MissingBytes, Written: n.Written,
 		})
 	}

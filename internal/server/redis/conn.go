@@ -386,6 +386,7 @@ func (c *conn) write(calls []*call) {
 			c.out = append(c.out, k.reply.buf...)
 		}
 		k.count()
+		c.closing = c.closing || k.reply.isError() && c.s.cfg.Service.OutOfService()
 	}
 	c.recordStats(calls, len(c.out)-before)
 	for _, k := range calls {

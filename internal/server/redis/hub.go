@@ -82,7 +82,7 @@ func (h *hub) subscribe(c *conn, names [][]byte, pattern bool) error {
 			if ctx.Err() == nil {
 				h.broadcast(channel, message)
 			}
-		})
+		}, h.disconnectAll)
 		if err != nil {
 			stop()
 			return err
@@ -98,6 +98,16 @@ func (h *hub) subscribe(c *conn, names [][]byte, pattern bool) error {
 	}
 	h.bytes, h.subscribers[c] = bytes, struct{}{}
 	return nil
+}
+
+// disconnectAll closes the connections of all subscribers. The protocol has no other way to report that a subscription
+// has failed.
+func (h *hub) disconnectAll() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for c := range h.subscribers {
+		c.kill()
+	}
 }
 
 // checkLimits returns the memory that the tenant's subscriptions would use after c has subscribed to the given

@@ -667,7 +667,10 @@ type Brokers struct {
 	// The sending broker's address as host:port, or empty if unknown.
 	Self string `protobuf:"bytes,2,opt,name=self,proto3" json:"self,omitempty"`
 	// The addresses of the other brokers, at most 64.
-	Others        []string `protobuf:"bytes,3,rep,name=others,proto3" json:"others,omitempty"`
+	Others []string `protobuf:"bytes,3,rep,name=others,proto3" json:"others,omitempty"`
+	// The sending broker is out of service or has lost contact with the control plane. The client
+	// should move to a broker that is not degraded, if it can reach one.
+	Degraded      bool `protobuf:"varint,4,opt,name=degraded,proto3" json:"degraded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -721,6 +724,13 @@ func (x *Brokers) GetOthers() []string {
 		return x.Others
 	}
 	return nil
+}
+
+func (x *Brokers) GetDegraded() bool {
+	if x != nil {
+		return x.Degraded
+	}
+	return false
 }
 
 // PingRequest checks liveness. The broker responds immediately, even while other requests are in
@@ -3675,7 +3685,10 @@ type Node struct {
 	MissingBytes uint64 `protobuf:"varint,15,opt,name=missing_bytes,json=missingBytes,proto3" json:"missing_bytes,omitempty"`
 	// The write position of its data directory. Of two copies of a directory, the one with the higher
 	// position is newer.
-	Written       uint64 `protobuf:"varint,16,opt,name=written,proto3" json:"written,omitempty"`
+	Written uint64 `protobuf:"varint,16,opt,name=written,proto3" json:"written,omitempty"`
+	// Why the node cannot do its work although it is running: disk_stalled, link_failed or
+	// node_unresponsive. Empty if it is healthy or down.
+	Fault         string `protobuf:"bytes,17,opt,name=fault,proto3" json:"fault,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3820,6 +3833,13 @@ func (x *Node) GetWritten() uint64 {
 		return x.Written
 	}
 	return 0
+}
+
+func (x *Node) GetFault() string {
+	if x != nil {
+		return x.Fault
+	}
+	return ""
 }
 
 // TopicHealth describes the replication health of a topic for operators.
@@ -7730,11 +7750,12 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x0fmax_batch_bytes\x18\x05 \x01(\x04R\rmaxBatchBytes\x12\x14\n" +
 	"\x05pings\x18\x06 \x01(\bR\x05pings\x12+\n" +
 	"\abrokers\x18\a \x01(\v2\x11.quire.v1.BrokersR\abrokers\x12\x14\n" +
-	"\x05level\x18\b \x01(\rR\x05level\"O\n" +
+	"\x05level\x18\b \x01(\rR\x05level\"k\n" +
 	"\aBrokers\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
 	"\x04self\x18\x02 \x01(\tR\x04self\x12\x16\n" +
-	"\x06others\x18\x03 \x03(\tR\x06others\"\r\n" +
+	"\x06others\x18\x03 \x03(\tR\x06others\x12\x1a\n" +
+	"\bdegraded\x18\x04 \x01(\bR\bdegraded\"\r\n" +
 	"\vPingRequest\"\x0e\n" +
 	"\fPingResponse\"\xa9\x01\n" +
 	"\x05Error\x12\x12\n" +
@@ -7994,7 +8015,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03led\x18\x05 \x01(\bR\x03led\x12\x1c\n" +
 	"\tsplitting\x18\x06 \x01(\bR\tsplitting\x12\x16\n" +
 	"\x06leader\x18\a \x01(\tR\x06leader\x12\x16\n" +
-	"\x06voters\x18\b \x03(\tR\x06voters\"\xf8\x03\n" +
+	"\x06voters\x18\b \x03(\tR\x06voters\"\x8e\x04\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x16\n" +
@@ -8015,7 +8036,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"copy_bytes\x18\r \x01(\x04R\tcopyBytes\x12\x18\n" +
 	"\amissing\x18\x0e \x01(\x04R\amissing\x12#\n" +
 	"\rmissing_bytes\x18\x0f \x01(\x04R\fmissingBytes\x12\x18\n" +
-	"\awritten\x18\x10 \x01(\x04R\awritten\x1a=\n" +
+	"\awritten\x18\x10 \x01(\x04R\awritten\x12\x14\n" +
+	"\x05fault\x18\x11 \x01(\tR\x05fault\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdf\x02\n" +

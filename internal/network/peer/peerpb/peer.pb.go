@@ -140,7 +140,7 @@ func (x QueuePartRequest_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use QueuePartRequest_Kind.Descriptor instead.
 func (QueuePartRequest_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{35, 0}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{36, 0}
 }
 
 // ProduceRequest forwards a batch to the leader of its range. The batch is the payload.
@@ -2422,9 +2422,11 @@ func (x *FoundingResponse) GetFounder() string {
 
 // Presence lists the nodes that the control plane leader considers alive.
 type Presence struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	Live          [][]byte               `protobuf:"bytes,2,rep,name=live,proto3" json:"live,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Term  uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	Live  [][]byte               `protobuf:"bytes,2,rep,name=live,proto3" json:"live,omitempty"`
+	// Since level 8: the nodes that are running but cannot do their work.
+	Faults        []*NodeFault `protobuf:"bytes,3,rep,name=faults,proto3" json:"faults,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2473,6 +2475,84 @@ func (x *Presence) GetLive() [][]byte {
 	return nil
 }
 
+func (x *Presence) GetFaults() []*NodeFault {
+	if x != nil {
+		return x.Faults
+	}
+	return nil
+}
+
+// NodeFault is the reason why a running node cannot do its work.
+type NodeFault struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Store []byte                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
+	// disk_stalled, link_failed or node_unresponsive.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// For link_failed: the nodes that it cannot connect to, and those that cannot connect to it.
+	FailedOutbound [][]byte `protobuf:"bytes,3,rep,name=failed_outbound,json=failedOutbound,proto3" json:"failed_outbound,omitempty"`
+	FailedInbound  [][]byte `protobuf:"bytes,4,rep,name=failed_inbound,json=failedInbound,proto3" json:"failed_inbound,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *NodeFault) Reset() {
+	*x = NodeFault{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeFault) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeFault) ProtoMessage() {}
+
+func (x *NodeFault) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeFault.ProtoReflect.Descriptor instead.
+func (*NodeFault) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *NodeFault) GetStore() []byte {
+	if x != nil {
+		return x.Store
+	}
+	return nil
+}
+
+func (x *NodeFault) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *NodeFault) GetFailedOutbound() [][]byte {
+	if x != nil {
+		return x.FailedOutbound
+	}
+	return nil
+}
+
+func (x *NodeFault) GetFailedInbound() [][]byte {
+	if x != nil {
+		return x.FailedInbound
+	}
+	return nil
+}
+
 // Renewal requests a lease renewal, and Grant is the response.
 type Renewal struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -2485,14 +2565,23 @@ type Renewal struct {
 	// The write position of the sender's store; 0 from older nodes.
 	Written uint64 `protobuf:"varint,5,opt,name=written,proto3" json:"written,omitempty"`
 	// The write rate of the ranges that the sender leads, in bytes per second; 0 from older nodes.
-	Load          uint64 `protobuf:"varint,6,opt,name=load,proto3" json:"load,omitempty"`
+	Load uint64 `protobuf:"varint,6,opt,name=load,proto3" json:"load,omitempty"`
+	// The remaining fields are sent since level 8.
+	// A write to the sender's disk is overdue.
+	DiskStalled bool `protobuf:"varint,7,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
+	// The nodes to which the sender has no working connection, and those from which it has none.
+	FailedOutbound [][]byte `protobuf:"bytes,8,rep,name=failed_outbound,json=failedOutbound,proto3" json:"failed_outbound,omitempty"`
+	FailedInbound  [][]byte `protobuf:"bytes,9,rep,name=failed_inbound,json=failedInbound,proto3" json:"failed_inbound,omitempty"`
+	// Set if the leader of the control plane has taken the receiver out of service. The receiver may
+	// be unable to learn that from the leader itself.
+	Excluded      *NodeFault `protobuf:"bytes,10,opt,name=excluded,proto3" json:"excluded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Renewal) Reset() {
 	*x = Renewal{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2504,7 +2593,7 @@ func (x *Renewal) String() string {
 func (*Renewal) ProtoMessage() {}
 
 func (x *Renewal) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[31]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2517,7 +2606,7 @@ func (x *Renewal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Renewal.ProtoReflect.Descriptor instead.
 func (*Renewal) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{31}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Renewal) GetSent() int64 {
@@ -2562,6 +2651,34 @@ func (x *Renewal) GetLoad() uint64 {
 	return 0
 }
 
+func (x *Renewal) GetDiskStalled() bool {
+	if x != nil {
+		return x.DiskStalled
+	}
+	return false
+}
+
+func (x *Renewal) GetFailedOutbound() [][]byte {
+	if x != nil {
+		return x.FailedOutbound
+	}
+	return nil
+}
+
+func (x *Renewal) GetFailedInbound() [][]byte {
+	if x != nil {
+		return x.FailedInbound
+	}
+	return nil
+}
+
+func (x *Renewal) GetExcluded() *NodeFault {
+	if x != nil {
+		return x.Excluded
+	}
+	return nil
+}
+
 type Grant struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sent          int64                  `protobuf:"varint,1,opt,name=sent,proto3" json:"sent,omitempty"`
@@ -2572,7 +2689,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2584,7 +2701,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[32]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2597,7 +2714,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{32}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Grant) GetSent() int64 {
@@ -2624,7 +2741,7 @@ type Exception struct {
 
 func (x *Exception) Reset() {
 	*x = Exception{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2636,7 +2753,7 @@ func (x *Exception) String() string {
 func (*Exception) ProtoMessage() {}
 
 func (x *Exception) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[33]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2649,7 +2766,7 @@ func (x *Exception) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exception.ProtoReflect.Descriptor instead.
 func (*Exception) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{33}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Exception) GetRange() uint64 {
@@ -2683,7 +2800,7 @@ type CoordinateRequest struct {
 
 func (x *CoordinateRequest) Reset() {
 	*x = CoordinateRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +2812,7 @@ func (x *CoordinateRequest) String() string {
 func (*CoordinateRequest) ProtoMessage() {}
 
 func (x *CoordinateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[34]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +2825,7 @@ func (x *CoordinateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinateRequest.ProtoReflect.Descriptor instead.
 func (*CoordinateRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{34}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CoordinateRequest) GetType() uint32 {
@@ -2752,7 +2869,7 @@ type QueuePartRequest struct {
 
 func (x *QueuePartRequest) Reset() {
 	*x = QueuePartRequest{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2764,7 +2881,7 @@ func (x *QueuePartRequest) String() string {
 func (*QueuePartRequest) ProtoMessage() {}
 
 func (x *QueuePartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[35]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2777,7 +2894,7 @@ func (x *QueuePartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePartRequest.ProtoReflect.Descriptor instead.
 func (*QueuePartRequest) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{35}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *QueuePartRequest) GetTopic() string {
@@ -2820,7 +2937,7 @@ type QueuePartResponse struct {
 
 func (x *QueuePartResponse) Reset() {
 	*x = QueuePartResponse{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2832,7 +2949,7 @@ func (x *QueuePartResponse) String() string {
 func (*QueuePartResponse) ProtoMessage() {}
 
 func (x *QueuePartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[36]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2845,7 +2962,7 @@ func (x *QueuePartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePartResponse.ProtoReflect.Descriptor instead.
 func (*QueuePartResponse) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{36}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *QueuePartResponse) GetDescription() []byte {
@@ -2882,7 +2999,7 @@ type WrittenTopics struct {
 
 func (x *WrittenTopics) Reset() {
 	*x = WrittenTopics{}
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2894,7 +3011,7 @@ func (x *WrittenTopics) String() string {
 func (*WrittenTopics) ProtoMessage() {}
 
 func (x *WrittenTopics) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_peer_v1_peer_proto_msgTypes[37]
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2907,7 +3024,7 @@ func (x *WrittenTopics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenTopics.ProtoReflect.Descriptor instead.
 func (*WrittenTopics) Descriptor() ([]byte, []int) {
-	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{37}
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WrittenTopics) GetSequence() uint64 {
@@ -3132,17 +3249,28 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x05nodes\x18\x01 \x03(\v2\x13.quire.peer.v1.NodeR\x05nodes\"U\n" +
 	"\x10FoundingResponse\x12'\n" +
 	"\x04node\x18\x01 \x01(\v2\x13.quire.peer.v1.NodeR\x04node\x12\x18\n" +
-	"\afounder\x18\x02 \x01(\tR\afounder\"2\n" +
+	"\afounder\x18\x02 \x01(\tR\afounder\"d\n" +
 	"\bPresence\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x12\n" +
-	"\x04live\x18\x02 \x03(\fR\x04live\"\xb7\x01\n" +
+	"\x04live\x18\x02 \x03(\fR\x04live\x120\n" +
+	"\x06faults\x18\x03 \x03(\v2\x18.quire.peer.v1.NodeFaultR\x06faults\"\x85\x01\n" +
+	"\tNodeFault\x12\x14\n" +
+	"\x05store\x18\x01 \x01(\fR\x05store\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12'\n" +
+	"\x0ffailed_outbound\x18\x03 \x03(\fR\x0efailedOutbound\x12%\n" +
+	"\x0efailed_inbound\x18\x04 \x03(\fR\rfailedInbound\"\xe0\x02\n" +
 	"\aRenewal\x12\x12\n" +
 	"\x04sent\x18\x01 \x01(\x03R\x04sent\x122\n" +
 	"\adropped\x18\x02 \x03(\v2\x18.quire.peer.v1.ExceptionR\adropped\x12\x19\n" +
 	"\bclock_us\x18\x03 \x01(\x03R\aclockUs\x12\x1b\n" +
 	"\tdisk_full\x18\x04 \x01(\bR\bdiskFull\x12\x18\n" +
 	"\awritten\x18\x05 \x01(\x04R\awritten\x12\x12\n" +
-	"\x04load\x18\x06 \x01(\x04R\x04load\"M\n" +
+	"\x04load\x18\x06 \x01(\x04R\x04load\x12!\n" +
+	"\fdisk_stalled\x18\a \x01(\bR\vdiskStalled\x12'\n" +
+	"\x0ffailed_outbound\x18\b \x03(\fR\x0efailedOutbound\x12%\n" +
+	"\x0efailed_inbound\x18\t \x03(\fR\rfailedInbound\x124\n" +
+	"\bexcluded\x18\n" +
+	" \x01(\v2\x18.quire.peer.v1.NodeFaultR\bexcluded\"M\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04sent\x18\x01 \x01(\x03R\x04sent\x120\n" +
 	"\x06except\x18\x02 \x03(\v2\x18.quire.peer.v1.ExceptionR\x06except\"7\n" +
@@ -3188,7 +3316,7 @@ func file_quire_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(ReshapeRequest_Change)(0),   // 0: quire.peer.v1.ReshapeRequest.Change
 	(QueuePartRequest_Kind)(0),   // 1: quire.peer.v1.QueuePartRequest.Kind
@@ -3223,32 +3351,35 @@ var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(*JoinResponse)(nil),         // 30: quire.peer.v1.JoinResponse
 	(*FoundingResponse)(nil),     // 31: quire.peer.v1.FoundingResponse
 	(*Presence)(nil),             // 32: quire.peer.v1.Presence
-	(*Renewal)(nil),              // 33: quire.peer.v1.Renewal
-	(*Grant)(nil),                // 34: quire.peer.v1.Grant
-	(*Exception)(nil),            // 35: quire.peer.v1.Exception
-	(*CoordinateRequest)(nil),    // 36: quire.peer.v1.CoordinateRequest
-	(*QueuePartRequest)(nil),     // 37: quire.peer.v1.QueuePartRequest
-	(*QueuePartResponse)(nil),    // 38: quire.peer.v1.QueuePartResponse
-	(*WrittenTopics)(nil),        // 39: quire.peer.v1.WrittenTopics
-	nil,                          // 40: quire.peer.v1.Node.AttributesEntry
+	(*NodeFault)(nil),            // 33: quire.peer.v1.NodeFault
+	(*Renewal)(nil),              // 34: quire.peer.v1.Renewal
+	(*Grant)(nil),                // 35: quire.peer.v1.Grant
+	(*Exception)(nil),            // 36: quire.peer.v1.Exception
+	(*CoordinateRequest)(nil),    // 37: quire.peer.v1.CoordinateRequest
+	(*QueuePartRequest)(nil),     // 38: quire.peer.v1.QueuePartRequest
+	(*QueuePartResponse)(nil),    // 39: quire.peer.v1.QueuePartResponse
+	(*WrittenTopics)(nil),        // 40: quire.peer.v1.WrittenTopics
+	nil,                          // 41: quire.peer.v1.Node.AttributesEntry
 }
 var file_quire_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 0: quire.peer.v1.WriteKeysRequest.operations:type_name -> quire.peer.v1.WriteKeyRequest
 	9,  // 1: quire.peer.v1.WriteKeysResponse.outcomes:type_name -> quire.peer.v1.WriteKeyResponse
 	11, // 2: quire.peer.v1.ScanKeysResponse.items:type_name -> quire.peer.v1.KeyValue
 	0,  // 3: quire.peer.v1.ReshapeRequest.change:type_name -> quire.peer.v1.ReshapeRequest.Change
-	40, // 4: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
+	41, // 4: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
 	28, // 5: quire.peer.v1.JoinRequest.node:type_name -> quire.peer.v1.Node
 	28, // 6: quire.peer.v1.JoinResponse.nodes:type_name -> quire.peer.v1.Node
 	28, // 7: quire.peer.v1.FoundingResponse.node:type_name -> quire.peer.v1.Node
-	35, // 8: quire.peer.v1.Renewal.dropped:type_name -> quire.peer.v1.Exception
-	35, // 9: quire.peer.v1.Grant.except:type_name -> quire.peer.v1.Exception
-	1,  // 10: quire.peer.v1.QueuePartRequest.kind:type_name -> quire.peer.v1.QueuePartRequest.Kind
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	33, // 8: quire.peer.v1.Presence.faults:type_name -> quire.peer.v1.NodeFault
+	36, // 9: quire.peer.v1.Renewal.dropped:type_name -> quire.peer.v1.Exception
+	33, // 10: quire.peer.v1.Renewal.excluded:type_name -> quire.peer.v1.NodeFault
+	36, // 11: quire.peer.v1.Grant.except:type_name -> quire.peer.v1.Exception
+	1,  // 12: quire.peer.v1.QueuePartRequest.kind:type_name -> quire.peer.v1.QueuePartRequest.Kind
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_quire_peer_v1_peer_proto_init() }
@@ -3265,7 +3396,7 @@ func file_quire_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_peer_v1_peer_proto_rawDesc), len(file_quire_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   39,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -15,7 +15,7 @@
  * @typedef {{severity: string, summary: string, cause: string, remedy: string, kind?: string, node?: string,
  *   topic?: string, href?: string}} Problem
  * @typedef {{
- *   node: string, alive: boolean, role: string, listen: string, http: string, attributes: Record<string, string> | null,
+ *   node: string, alive: boolean, fault?: string, role: string, listen: string, http: string, attributes: Record<string, string> | null,
  *   disk_full: boolean, draining: boolean, leads: Int, copies: Int, copy_bytes: Int, missing: Int,
  * }} Node
  * @typedef {{

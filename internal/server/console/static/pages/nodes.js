@@ -40,8 +40,11 @@ export function NodesPage() {
 /** Renders the nodes, with their actions if a permission is given. @param {Cluster} cluster @param {Permission=} administer */
 export function nodeTable(cluster, administer) {
 	const usage = (/** @type {Node} */ n) => cluster.usage.find((u) => u.node === n.node);
-	// Only a node that responded to this request is known to be up.
-	const state = (/** @type {Node} */ n) => (usage(n) ? ['ok', 'up'] : n.alive ? ['critical', 'not responding'] : ['critical', 'down']);
+	const state = (/** @type {Node} */ n) => {
+		if (n.fault) return ['critical', n.fault.replaceAll('_', ' ')];
+		// Only a node that responded to this request is known to be up.
+		return usage(n) ? ['ok', 'up'] : ['critical', n.alive ? 'not responding' : 'down'];
+	};
 	const disk = (/** @type {import('../lib/json.js').Int=} */ free) => (free === undefined ? '–' : size(free));
 	/** @type {import('../ui/table.js').Column<Node>[]} */
 	const columns = [
