@@ -79,6 +79,10 @@ type Config struct {
 	// AddressesChanged, if not nil, receives the broker addresses that clients should have in their connection
 	// URL. It is called when a node of a cluster starts, and again whenever the cluster's nodes change.
 	AddressesChanged func(addrs string)
+	// OpenListener opens the listener for an address of this configuration. Default: TCP.
+	OpenListener func(addr string) (net.Listener, error)
+	// Opened, if not nil, receives the broker before the servers start, so that a test can inspect it.
+	Opened func(*node.Broker)
 	// Ready, if not nil, is called once when the daemon starts serving. http and redis are nil if those servers
 	// are disabled.
 	Ready func(native, http, redis net.Addr)
@@ -109,6 +113,9 @@ func runUntilStopped(ctx context.Context, cfg Config, stopping func()) error {
 	if cfg.Node.Registry == nil {
 		cfg.Node.Registry = prometheus.NewRegistry()
 	}
+	if cfg.OpenListener == nil {
+		cfg.OpenListener = node.Listen
+	}
 	if err := reportExposure(&cfg); err != nil {
 		return err
 	}
@@ -132,6 +139,9 @@ func runUntilStopped(ctx context.Context, cfg Config, stopping func()) error {
 		return errors.Join(err, d.closeListeners())
 	}
 	d.broker = broker
+	if cfg.Opened != nil {
+		cfg.Opened(broker)
+	}
 	if err := d.serve(); err != nil {
 		return errors.Join(err, broker.Close())
 	}
@@ -199,16 +209,16 @@ func (d *daemon) listen() (err error) {
 			err = errors.Join(err, d.closeListeners())
 		}
 	}()
-	if d.nativeListener, err = node.Listen(d.cfg.Listen); err != nil {
+	if d.nativeListener, err = d.cfg.OpenListener(d.cfg.Listen); err != nil {
 		return err
 	}
 	if d.cfg.HTTP != "" {
-		if d.httpListener, err = node.Listen(d.cfg.HTTP); err != nil {
+		if d.httpListener, err = d.cfg.OpenListener(d.cfg.HTTP); err != nil {
 			return err
 		}
 	}
 	if d.cfg.Redis != "" {
-		if d.redisListener, err = node.Listen(d.cfg.Redis); err != nil {
+		if d.redisListener, err = d.cfg.OpenListener(d.cfg.Redis); err != nil {
 			return err
 		}
 	}
@@ -217,7 +227,7 @@ func (d *daemon) listen() (err error) {
 		if err != nil {
 			return err
 		}
-		if d.peerListener, err = node.Listen(c.Peer); err != nil {
+		if d.peerListener, err = d.cfg.OpenListener(c.Peer); err != nil {
 			return err
 		}
 		d.cfg.Node.Cluster = &node.ClusterConfig{
