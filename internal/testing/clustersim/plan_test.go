@@ -1,0 +1,139 @@
+//go:build simruntime
+
+package clustersim
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// tools/simulate --help describes these flags.
+var (
+	seed           = flag.Uint64("seed", 1, "the seed; run one test per process")
+	trace          = flag.Bool("trace", false, "print faults, client errors and the brokers' logs")
+	stormTime      = flag.Duration("storm", 30*time.Second, "how long faults overlap")
+	maxSkew        = flag.Duration("skew", 30*time.Second, "the largest step of a clock")
+	onlyNodes      = flag.Int("nodes", 0, "replaces the seed's number of nodes")
+	onlyFaults     = flag.String("faults", "", "replaces the seed's faults: a list with commas, or none")
+	onlyOperations = flag.String("operations", "", "replaces the seed's operations")
+	onlyWorkloads  = flag.String("workloads", "", "replaces the seed's workloads")
+	onlySequel     = flag.String("sequel", "", "replaces the lasting fault or the maintenance that follows the storm")
+	without        = flag.String("without", "", "faults, operations, workloads and sequels to leave out")
+)
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if err := checkFlags(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(2)
+	}
+	os.Exit(m.Run())
+}
+
+func checkFlags() error {
+	switch {
+	case *onlyNodes != 0 && (*onlyNodes < 3 || *onlyNodes > 7):
+		return fmt.Errorf("--nodes must be between 3 and 7, got %d", *onlyNodes)
+	case *stormTime < 0:
+		return fmt.Errorf("--storm must not be negative, got %v", *stormTime)
+	case *maxSkew < time.Second:
+		return fmt.Errorf("--skew must be at least 1s, got %v", *maxSkew)
+	case len(splitList(*onlySequel)) > 1:
+		return fmt.Errorf("--sequel takes one name, got %q", *onlySequel)
+	}
+	return errors.Join(
+		checkList("faults", *onlyFaults, namesOf(faults)),
+		checkList("operations", *onlyOperations, namesOf(operations)),
+		checkList("workloads", *onlyWorkloads, namesOf(workloads)),
+		checkList("sequel", *onlySequel, sequelNames()),
+		checkList("without", *without, slices.Concat(namesOf(faults), namesOf(operations), namesOf(workloads), namesOf(maintenance))))
+}
+
+func checkList(option, list string, known []string) error {
+	for _, name := range splitList(list) {
+		if !slices.Contains(known, name) {
+			return fmt.Errorf("--%s has the unknown name %q; use none, or %s", option, name, strings.Join(known, ", "))
+		}
+	}
+	return nil
+}
+
+func splitList(list string) []string {
+	if list == "" || list == "none" {
+		return nil
+	}
+	return strings.Split(list, ",")
+}
+
+func namesOf[T any](table map[string]T) []string { return slices.Sorted(maps.Keys(table)) }
+
+// plan is the configuration of one run.
+type plan struct {
+	nodes                         int
+	faults, operations, workloads []string
+	sequel                        string
+	// These are the mean pauses between two faults, two operations, and two requests of a client.
+	faultGap, operationGap, pace  time.Duration
+	latency, syncTime, segmentAge time.Duration
+	// These are broker settings. Zero selects the default.
+	snapshotBytes, cacheBytes int64
+	busyQueueRate             int
+	// preempt lets the brokers' goroutines overtake each other at locks.
+	preempt bool
+	// allServers adds the HTTP and Redis servers to the native one.
+	allServers bool
+}
+
+// newPlan draws a seed's plan. Most seeds enable only a few features, because one client's traffic can hide another's
+// stall, and one fault can mask another. Some run all workloads together.
+func newPlan(seed uint64) plan {
+	r := rand.New(rand.NewPCG(seed, 1))
+	of := func(unit time.Duration, n ...time.Duration) time.Duration { return unit * oneOf(r, n...) }
+	workloadCount := 1 + r.IntN(3)
+	if r.IntN(40) == 0 {
+		workloadCount = math.MaxInt
+	}
+	p := plan{
+		nodes:         cmp.Or(*onlyNodes, oneOf(r, 3, 3, 3, 3, 3, 3, 4, 5)),
+		faults:        subset(r, namesOf(faults), r.IntN(10), *onlyFaults),
+		operations:    subset(r, append(namesOf(operations), "split", "split", "merge"), r.IntN(9), *onlyOperations),
+		workloads:     slices.Compact(subset(r, append(namesOf(workloads), "quiet"), workloadCount, *onlyWorkloads)),
+		sequel:        strings.Join(subset(r, sequelNames(), 1, *onlySequel), ""),
+		faultGap:      of(time.Second, 1, 2, 4),
+		operationGap:  of(time.Millisecond, 300, 1000, 4000),
+		pace:          of(time.Millisecond, 150, 300, 700),
+		latency:       of(time.Microsecond, 200, 2000, 10000),
+		syncTime:      of(time.Millisecond, 1, 5, 30),
+		segmentAge:    of(time.Second, 2, 10, 3600),
+		snapshotBytes: oneOf[int64](r, 0, 4<<10),
+		cacheBytes:    oneOf[int64](r, 0, 4<<10),
+		busyQueueRate: oneOf(r, 0, 0, 2),
+		preempt:       oneOf(r, false, true, true),
+		allServers:    true,
+	}
+	p.pace = min(p.pace*time.Duration(max(1, len(p.workloads))), maxPause/2)
+	return p
+}
+
+func oneOf[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
+
+// subset returns n of the names in sorted order, or the list in override. It always draws the same random numbers, so
+// a flag changes only its own part of the plan.
+func subset(r *rand.Rand, names []string, n int, override string) []string {
+	r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	if names = names[:min(n, len(names))]; override != "" {
+		names = splitList(override)
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(splitList(*without), name) })
+}
