@@ -36,7 +36,8 @@ func OnGap(f func(Gap)) MemberOption {
 //
 // A record is committed only after handle has returned nil for it. If handle returns an error, Process commits the
 // earlier records, leaves the group and returns that error. The group then delivers the failed record again. Retry
-// temporary failures inside handle, and return nil to skip a record.
+// temporary failures inside handle, and return nil to skip a record. A panic or [runtime.Goexit] in handle counts
+// as an error, whose text has the panic's value and source line.
 //
 // Delivery is at least once. Process commits after each batch, which takes about a second at most unless a single
 // record takes longer. Records handled since then are redelivered if the program crashes or the member is fenced.
@@ -74,10 +75,12 @@ func (g *Group) Process(
 }
 
 // pauseToRetry reports whether a processing loop should continue after err, and backs off if so. StoreFailed is
-// retried because that broker will be restarted.
+// retried because that broker will be restarted. A join fails with MemberFenced if an outage outlasts the new
+// session, and the next join starts another.
 func pauseToRetry(ctx context.Context, err error) bool {
 	code := status.CodeOf(err)
-	if err == nil || ctx.Err() != nil || errors.Is(err, ErrClosed) || !status.Lookup(code).Retryable && code != status.StoreFailed {
+	transient := status.Lookup(code).Retryable || code == status.StoreFailed || code == status.MemberFenced
+	if err == nil || ctx.Err() != nil || errors.Is(err, ErrClosed) || !transient {
 		return false
 	}
 	tasks.Pause(ctx, firstBackoff)
@@ -109,7 +112,7 @@ func (m *Member) process(ctx context.Context, handle func(context.Context, Group
 		case err != nil:
 			return unlessDone(ctx, err)
 		default:
-			handled, err := m.handleBatch(ctx, recs, handle)
+			handled, err := m.handleBatchGuarded(ctx, recs, handle)
 			if markErr := m.markProcessed(handled, len(recs)); markErr != nil {
 				return markErr
 			}
@@ -119,6 +122,27 @@ func (m *Member) process(ctx context.Context, handle func(context.Context, Group
 		}
 	}
 	return nil
+}
+
+// handleBatchGuarded is like handleBatch, but treats a panic or runtime.Goexit as an error of the current record. The
+// batch runs on its own goroutine, which Goexit may end.
+func (m *Member) handleBatchGuarded(
+	ctx context.Context, recs []record.Record, handle func(context.Context, GroupRecord) error,
+) (handled int, err error) {
+	started, before, aborted := 0, m.tx.mark(), make(chan error)
+	go guardHandler(func() error {
+		handled, err = m.handleBatch(ctx, recs, func(ctx context.Context, rec GroupRecord) error {
+			handled, before = started, m.tx.mark()
+			started++
+			return handle(ctx, rec)
+		})
+		return nil
+	}, func(cause error) { aborted <- cause })
+	if cause := <-aborted; cause != nil {
+		m.tx.rollBack(before)
+		return handled, cause
+	}
+	return handled, err
 }
 
 // handleBatch calls handle for the records of a poll and returns how many succeeded. It stops early, without an

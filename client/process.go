@@ -32,7 +32,8 @@ const (
 //
 // If handle returns nil, the record is acknowledged. If it returns an error, the record is redelivered after a
 // backoff. The record becomes a dead letter, with the error text as its reason, when it runs out of attempts or
-// the error is [ErrReject].
+// the error is [ErrReject]. A panic or [runtime.Goexit] in handle counts as an error, whose text has the panic's
+// value and source line.
 //
 // Delivery is at least once. A handled record is redelivered if the program or the queue's coordinator fails
 // before the acknowledgement. Effects that handle adds to [Job.Tx] are applied exactly once: they commit with the
@@ -135,12 +136,13 @@ func (p *processor) handle(ctx context.Context, handle func(context.Context, Job
 		delete(p.running, job.Receipt)
 		p.mu.Unlock()
 	}()
-	err := handle(held, job)
-	// The lease is extended until the result is reported, even through an outage. Once ctx is done, try again
-	// as a single call. If that fails too, the record is redelivered when its lease expires.
-	if p.settle(withLongRunning(ctx, 0), job, err) != nil && ctx.Err() != nil {
-		_ = p.settle(context.WithoutCancel(ctx), job, err)
-	}
+	guardHandler(func() error { return handle(held, job) }, func(err error) {
+		// The lease is extended until the result is reported, even through an outage. Once ctx is done, try again
+		// as a single call. If that fails too, the record is redelivered when its lease expires.
+		if p.settle(withLongRunning(ctx, 0), job, err) != nil && ctx.Err() != nil {
+			_ = p.settle(context.WithoutCancel(ctx), job, err)
+		}
+	})
 }
 
 // settle acks, rejects or nacks the job according to the handler's error.

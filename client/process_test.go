@@ -149,3 +149,15 @@ func TestReasonIsTruncated(t *testing.T) {
 		want(t, s.said[0], "VERDICT_REJECT r "+queue.SanitizeReason(text))
 	})
 }
+
+// An outage can outlast a session between the join and its response.
+func TestGroupProcessRetriesFencedJoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStation(t)
+		ended := background(func() error { return s.n.client().Group("orders", "g").Process(t.Context(), nil) })
+		p := s.n.accept()
+		p.refuse(p.next(wire.TypeSyncGroupRequest).ID, status.MemberFenced, "the session expired")
+		p.refuse(p.next(wire.TypeSyncGroupRequest).ID, status.TopicNotFound, "the topic was deleted")
+		want(t, status.CodeOf(<-ended), status.TopicNotFound)
+	})
+}

@@ -28,6 +28,9 @@ func (a *app) consumeGroup(ctx context.Context, topic string, f consumeFlags) er
 	joining, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	m, err := c.Group(topic, f.group).Join(joining, opts...)
+	for status.CodeOf(err) == status.MemberFenced { // an outage outlasted the new session
+		m, err = c.Group(topic, f.group).Join(joining, opts...)
+	}
 	if err != nil {
 		return err
 	}
