@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"context"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -65,6 +66,25 @@ func TestReaderCauses(t *testing.T) {
 	} {
 		if r, err := Reader(t.Context(), "t", c.facts, c.next, c.nextMatch); err != nil || r.Cause != c.want {
 			t.Errorf("got %+v, %v; want %s", r, err, c.want)
+		}
+	}
+}
+
+// An operator who follows a remedy must not take records from the application, or use up their attempts.
+func TestRemediesDoNotConsumeRecords(t *testing.T) {
+	type description = quirev1.DescribeQueueResponse
+	consumes := regexp.MustCompile(`\b(consume|claim|ack|nack|reject|purge|reset|discard)\b`)
+	for _, r := range []Result{
+		groupResult("t", "g", &quirev1.DescribeGroupResponse{}),
+		groupResult("t", "g", &quirev1.DescribeGroupResponse{Paused: true}),
+		queueResult("t q", QueueState{&description{Depth: 3}, true}),
+		queueResult("t q", QueueState{&description{Depth: 3}, false}),
+		queueResult("t q", QueueState{&description{Depth: 3, InFlight: 3}, true}),
+		queueResult("t q", QueueState{&description{Depth: 3, InFlight: 2, Full: true}, true}),
+		queueResult("t q", QueueState{&description{Dead: 1}, true}),
+	} {
+		if consumes.MatchString(r.Do) {
+			t.Errorf("the remedy for %s is %q", r.Cause, r.Do)
 		}
 	}
 }

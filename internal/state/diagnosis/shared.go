@@ -40,7 +40,8 @@ func groupResult(topic, group string, g *quirev1.DescribeGroupResponse) (r Resul
 		r.Do = "resume it with `quire group resume " + topic + " " + group + "`"
 	case len(g.Members) == 0:
 		r.Cause, r.What = NoMembers, fmt.Sprintf("the group has no members and a lag of %s", plural(lag, "record"))
-		r.Do = "start a member with `quire consume " + topic + " --group " + group + " --follow`"
+		r.Do = "start the application that reads this group, or check that it uses this topic and group; " +
+			"`quire group describe " + topic + " " + group + "` shows the group's position"
 	case lag == 0:
 		r.Cause, r.What, r.Do = AtEnd, "the group has read all records", waitForRecords
 	case idle > 0:
@@ -129,20 +130,25 @@ func queueResult(args string, q QueueState) (r Result) {
 		r.Do = "wait for the delays to expire"
 	case q.ListsConsumers && len(q.Consumers) == 0 && q.InFlight == 0:
 		r.Cause, r.What = NoWorkers, fmt.Sprintf("%s waiting, and no worker has asked for any recently", recordsAre(ready))
-		r.Do = "start a worker, or check that the workers use this topic and queue; `quire queue claim " + args + "` claims a record"
+		r.Do = "start a worker, or check that the workers use this topic and queue; `quire queue describe " + args + "` shows the backlog"
 	case q.Full:
 		r.Cause = TooManyOpen
 		r.What = fmt.Sprintf("the queue has reached its limit of outstanding records: %d are claimed by consumers", q.InFlight)
-		r.Do = "ack or reject claimed records; with order=key, records waiting for an earlier record of their key also count"
+		r.Do = checkWorkers(args) + "; with order=key, records waiting for an earlier record of their key also count"
 	case q.GetSettings().GetValues()["order"] == "key" && q.InFlight > 0:
 		r.Cause = Held
 		r.What = fmt.Sprintf("%d records are claimed, and with order=key they block later records with the same keys", q.InFlight)
-		r.Do = "ack or reject the claimed records; records with other keys can still be claimed"
+		r.Do = checkWorkers(args) + "; records with other keys can still be claimed"
 	default:
 		r.Cause, r.What = NothingWrong, recordsAre(ready)+" ready to be claimed"
-		r.Do = "claim them, or check the consumers"
+		r.Do = "check that the workers are running, or add more"
 	}
 	return r
+}
+
+// checkWorkers returns the remedy for a queue that waits for claimed records.
+func checkWorkers(args string) string {
+	return "check the workers that hold the claimed records, which `quire queue peek " + args + "` lists"
 }
 
 // plural returns a count with its noun, such as "1 member" or "2 members".

@@ -42,7 +42,7 @@ export function GroupPage({ topic, name }) {
 				['Behind', secondsCell(g.members), 'number'],
 			], {
 				id: (m) => m.i, // names need not be unique
-				empty: html`<${Empty} title="No members">The group keeps its position. Join it with <code>${command('consume', [topic], { group: name })}</code>.<//>`,
+				empty: html`<${Empty} title="No members">The group keeps its position. Start the application that reads it.<//>`,
 			})}
 		<//>`;
 	return html`

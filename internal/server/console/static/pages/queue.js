@@ -62,17 +62,17 @@ function renderTab(tab, reader, queue, may) {
 	if (tab !== 'workers' && tab !== 'settings') return html`<${DeadLetters} reader=${reader} total=${queue.dead} permission=${may.share} />`;
 	const target = { route: readerRoute(reader), subcommand: 'queue set', args };
 	return html`
-		<${Card}>${tab === 'workers' ? workerTable(queue, args) : html`<${Settings} values=${queue.settings} target=${target} permission=${may.manage} />`}<//>
+		<${Card}>${tab === 'workers' ? workerTable(queue) : html`<${Settings} values=${queue.settings} target=${target} permission=${may.manage} />`}<//>
 		<${Command} line=${command('queue describe', args)} />`;
 }
 
-/** @param {Queue} queue @param {string[]} args */
-const workerTable = ({ consumers = [] }, args) =>
+/** @param {Queue} queue */
+const workerTable = ({ consumers = [] }) =>
 	table(consumers ?? [], [
 		['Worker', (c) => c.name || html`<span class="faint">unnamed</span>`, 'fill'],
 		['In flight', (c) => count(c.in_flight), 'number'],
 		['Last claim', (c) => `${duration(c.idle_seconds)} ago`, 'number'],
 	], {
 		id: (c) => c.name,
-		empty: html`<${Empty} title="No workers">None has claimed records in the last 30 seconds. Try <code>${command('queue claim', args)}</code>.<//>`,
+		empty: html`<${Empty} title="No workers">None has claimed records in the last 30 seconds. Start the application that processes this queue.<//>`,
 	});
