@@ -60,8 +60,10 @@ func (a *app) serve(ctx context.Context, flags *pflag.FlagSet) error {
 	level.Set(cfg.logLevel.Level())
 	cfg.logLevel = &level
 	log := newServeLog(a.stderr, &cfg)
+	defer log.queue.Flush()
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(
+		daemon.DroppedLinesMetric("broker", log.queue.Dropped),
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)

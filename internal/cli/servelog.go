@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/quirelog/quire/internal/base/logqueue"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/status"
@@ -18,25 +20,43 @@ import (
 
 // serveLog writes a broker's output to stderr: the log, plus a few notices that operators and scripts rely on.
 // With --log-format json, every line is a JSON object.
+//
+// All output goes through a queue, because the broker logs while it holds locks and must not wait for the reader of
+// stderr. Flush the queue before exiting.
 type serveLog struct {
-	out  io.Writer
-	json bool
-	log  *slog.Logger
+	queue *logqueue.Queue
+	// out takes the notices, which are kept even if log lines have filled the queue.
+	out      io.Writer
+	terminal bool
+	json     bool
+	log      *slog.Logger
 	// listeners is the daemon's configuration, from which the web console's URL is derived.
 	listeners daemon.Config
 }
 
 func newServeLog(out io.Writer, cfg *serveConfig) *serveLog {
-	options := slog.HandlerOptions{Level: cfg.logLevel}
-	var handler slog.Handler = slog.NewTextHandler(out, &options)
+	terminal := isTerminal(out)
 	if cfg.logJSON {
-		options.ReplaceAttr = asText
-		handler = slog.NewJSONHandler(escapeIfTerminal(out), &options)
+		out = escapeIfTerminal(out)
 	}
+	queue := logqueue.New(out, func(dropped uint64) []byte {
+		var line bytes.Buffer
+		newLogger(&line, cfg.logJSON, slog.LevelWarn).
+			Warn("dropped log lines because the output was stalled or failed", "node", cfg.node, "lines", dropped)
+		return line.Bytes()
+	})
 	return &serveLog{
-		out: out, json: cfg.logJSON, log: slog.New(handler).With("node", cfg.node),
+		queue: queue, out: queue.Reserved(), terminal: terminal,
+		json: cfg.logJSON, log: newLogger(queue, cfg.logJSON, cfg.logLevel).With("node", cfg.node),
 		listeners: daemon.Config{Listen: cfg.listen, HTTP: cfg.http, Redis: cfg.redis, Secure: cfg.secure, Insecure: cfg.insecure, Advertise: cfg.advertise},
 	}
+}
+
+func newLogger(out io.Writer, json bool, level slog.Leveler) *slog.Logger {
+	if json {
+		return slog.New(slog.NewJSONHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: asText}))
+	}
+	return slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level}))
 }
 
 // asText makes the JSON handler log a fmt.Stringer as its string, as the text handler does. Otherwise an ID
@@ -53,8 +73,7 @@ func asText(_ []string, a slog.Attr) slog.Attr {
 
 // logAlways writes a JSON log line regardless of the configured log level.
 func (l *serveLog) logAlways(level slog.Level, message string, attrs ...any) {
-	log := slog.New(slog.NewJSONHandler(escapeIfTerminal(l.out), &slog.HandlerOptions{Level: level, ReplaceAttr: asText}))
-	log.Log(context.Background(), level, message, attrs...)
+	newLogger(l.out, true, level).Log(context.Background(), level, message, attrs...)
 }
 
 // ready prints the console's URL and the addresses that the broker listens on. Scripts search for the line with the
@@ -98,11 +117,14 @@ func (l *serveLog) firstAdmin(dir, url string) (func(), error) {
 			l.logAlways(slog.LevelWarn, "saved the first administrator's credential URL to a file", "file", path)
 			return
 		}
-		if !isTerminal(l.out) {
+		if !l.terminal {
 			fmt.Fprintf(l.out, "quire: saved the first administrator's credential URL; connect with: quire --addr @%s\n", path)
 			return
 		}
 		fmt.Fprintf(l.out, "quire: the first administrator's credential URL is shown only once:\n\n    export QUIRE_ADDR='%s'\n\n", url)
+		if !l.queue.Flush() {
+			return // the terminal is stalled, so the file may be the only copy
+		}
 		_ = os.Remove(path) // best effort: read access to the directory already grants full access
 	}, nil
 }
@@ -124,11 +146,14 @@ func (l *serveLog) warnExposed(addrs ...string) {
 	}
 }
 
-// failed logs the broker's fatal error as JSON and marks it as printed. In text mode it returns err unchanged
-// for Main to print.
+// failed prints the broker's fatal error and marks it as printed, so that Main does not write to a stalled stderr.
 func (l *serveLog) failed(err error) error {
-	if err == nil || !l.json {
-		return err
+	if err == nil {
+		return nil
+	}
+	if !l.json {
+		(&app{stderr: l.out}).printError(err)
+		return &cliError{err: err, printed: true}
 	}
 	err = withCode(err)
 	hint := status.Lookup(status.CodeOf(err)).Remedy()

@@ -3,8 +3,12 @@ package cli
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
+	"io"
 	"net"
+	"strings"
 	"testing"
+	"testing/synctest"
 )
 
 func TestReadyLineMatchesInTextAndJSON(t *testing.T) {
@@ -12,8 +16,11 @@ func TestReadyLineMatchesInTextAndJSON(t *testing.T) {
 	const want = "quire ready listen=127.0.0.1:4600 http=127.0.0.1:4680"
 	const console = "http://127.0.0.1:4680/console/"
 	var text, object bytes.Buffer
-	newServeLog(&text, &serveConfig{}).ready(native, http, nil)
-	newServeLog(&object, &serveConfig{logJSON: true}).ready(native, http, nil)
+	synctest.Test(t, func(*testing.T) {
+		newServeLog(&text, &serveConfig{}).ready(native, http, nil)
+		newServeLog(&object, &serveConfig{logJSON: true}).ready(native, http, nil)
+		synctest.Wait()
+	})
 	if text.String() != "web console: "+console+"\n"+want+"\n" {
 		t.Errorf("as text: %q", &text)
 	}
@@ -23,5 +30,37 @@ func TestReadyLineMatchesInTextAndJSON(t *testing.T) {
 	}
 	if line.Msg != want || line.Listen != native.String() || line.HTTP != http.String() || line.Console != console {
 		t.Errorf("in JSON: %s", &object)
+	}
+}
+
+func TestUnreadOutputBlocksNeitherLoggingNorExit(t *testing.T) {
+	for _, asJSON := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			reader, stderr := io.Pipe()
+			l := newServeLog(stderr, &serveConfig{logJSON: asJSON})
+			for l.queue.Dropped() < 3 {
+				l.log.Info(strings.Repeat("x", 10_000))
+				synctest.Wait()
+			}
+			l.ready(&net.TCPAddr{Port: 4600}, nil, nil)
+			if exit := (&app{stderr: stderr}).printError(l.failed(errors.New("disk failed"))); exit == 0 || l.queue.Flush() {
+				t.Errorf("exit status is %d; want a failure and a flush that times out", exit)
+			}
+			go func() {
+				l.queue.Flush()
+				_ = stderr.Close()
+			}()
+			output, _ := io.ReadAll(reader)
+			for _, want := range []string{"quire ready", "disk failed", "dropped log lines"} {
+				if !bytes.Contains(output, []byte(want)) {
+					t.Errorf("the resumed output lacks %q", want)
+				}
+			}
+			for line := range bytes.Lines(output) {
+				if json.Valid(line) != asJSON {
+					t.Errorf("line %.80q has the wrong format", line)
+				}
+			}
+		})
 	}
 }

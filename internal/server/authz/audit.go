@@ -2,16 +2,14 @@ package authz
 
 import (
 	"encoding/json"
-	"errors"
-	"io/fs"
 	"log/slog"
-	"os"
 	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/logqueue"
 	"github.com/quirelog/quire/status"
 )
 
@@ -48,52 +46,56 @@ type Event struct {
 
 // Audit is an audit log in JSON Lines format. It never contains record values or secrets.
 type Audit struct {
-	path  string
 	clock func() time.Time
 	log   *slog.Logger
+	// queue is the only writer of file.
+	queue *logqueue.Queue
+	file  *auditFile
 
 	mu              sync.Mutex
-	file            *os.File
-	size            int64
 	refusals, flood *rate.Limiter
 	omitted         int
-	failed          bool
+	closed          bool
 	// backlog holds the lines that are not yet published to the audit topic.
 	backlog backlog
 }
 
 // OpenAudit opens the audit file at path for appending, creating it with mode 0600 if necessary.
 func OpenAudit(path string, clock func() time.Time, log *slog.Logger) (*Audit, error) {
-	a := &Audit{path: path, clock: clock, log: log, refusals: rate.NewLimiter(failuresPerSecond, failureBurst)}
-	a.flood = rate.NewLimiter(floodPerSecond, 1)
-	a.backlog.lines = make(chan []byte, maxBacklog)
-	if err := a.open(); err != nil {
+	file, err := openAuditFile(path, log)
+	if err != nil {
 		return nil, status.New(status.DataReadOnly, "cannot write the audit log: %w", err)
 	}
+	a := &Audit{file: file, clock: clock, log: log, refusals: rate.NewLimiter(failuresPerSecond, failureBurst)}
+	a.flood = rate.NewLimiter(floodPerSecond, 1)
+	a.backlog.lines = make(chan []byte, maxBacklog)
+	a.queue = logqueue.New(file, func(dropped uint64) []byte {
+		line, _ := json.Marshal(Event{Time: clock().UTC(), Action: "write audit log", Code: status.Unavailable, Left: int(dropped)})
+		return append(line, '\n')
+	})
 	return a, nil
 }
 
-func (a *Audit) open() error {
-	f, err := os.OpenFile(a.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
+// Dropped returns the number of events that could not be written to the file, or 0 if a is nil.
+func (a *Audit) Dropped() uint64 {
+	if a == nil {
+		return 0
 	}
-	info, err := f.Stat()
-	if err != nil {
-		return errors.Join(err, f.Close())
-	}
-	a.file, a.size = f, info.Size()
-	return nil
+	return a.queue.Dropped()
 }
 
-// Close closes the audit file. It does nothing if a is nil.
+// Close waits up to a second for queued events, and closes the audit file. It does nothing if a is nil.
 func (a *Audit) Close() error {
 	if a == nil {
 		return nil
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.file.Close()
+	a.closed = true
+	if !a.queue.Flush() {
+		return nil // the stalled write still uses the file
+	}
+	return a.file.close()
 }
 
 // sampleThrottled reports whether a failure of a throttled host should be logged. If not, it counts the failure
@@ -118,6 +120,9 @@ func (a *Audit) logEvent(e Event, err error) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if a.closed {
+		return
+	}
 	e.Time = a.clock().UTC()
 	if e.Code = status.CodeOf(err); err == nil {
 		e.Code = "ok"
@@ -130,31 +135,12 @@ func (a *Audit) logEvent(e Event, err error) {
 	e.Who, e.About = acl.Redact(e.Who), acl.Redact(e.About)
 	e.About = e.About[:min(len(e.About), maxAboutBytes)]
 	line, _ := json.Marshal(e) // cannot fail for an Event
-	err = a.write(append(line, '\n'))
 	a.backlog.add(line)
-	if err != nil && !a.failed {
-		a.log.Error("failed to write audit log", "file", a.path, "err", err)
+	// An event reaches a regular file before the client gets its response, so that killing the broker cannot lose it.
+	// If the disk hangs, only the first event waits, and for a limited time.
+	wait := !a.file.stream && a.queue.Idle()
+	_, _ = a.queue.Write(append(line, '\n')) // never fails
+	if wait {
+		a.queue.Flush()
 	}
-	a.failed = err != nil
-}
-
-func (a *Audit) write(line []byte) error {
-	if a.size+int64(len(line)) > MaxAudit {
-		if err := a.file.Close(); err != nil && !errors.Is(err, fs.ErrClosed) {
-			return err
-		}
-		if err := os.Rename(a.path, a.path+".1"); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		if err := a.open(); err != nil {
-			return err
-		}
-	}
-	n, err := a.file.Write(line)
-	// After a failed write, as on a full disk, truncate the partial line. Count the bytes only if they remain in
-	// the file.
-	if err == nil || a.file.Truncate(a.size) != nil {
-		a.size += int64(n)
-	}
-	return err
 }

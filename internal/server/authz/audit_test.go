@@ -45,7 +45,7 @@ func TestAuditLogRateLimitsAndRotates(t *testing.T) {
 		t.Errorf("log ends with %s, want a count of omitted events", b[len(b)-300:])
 	}
 	// A full file is rotated.
-	a.size = MaxAudit
+	a.file.size = MaxAudit
 	a.logEvent(Event{Who: "admin", Action: "create topic"}, status.New(status.TopicExists, "no"))
 	before, err := os.ReadFile(path + ".1")
 	if err != nil || !bytes.Equal(before, b) {
