@@ -5,10 +5,10 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/syserr"
 	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/status"
 )
@@ -147,7 +147,7 @@ func (n *node) connect(ctx context.Context, addr string, l Lane) (*conn, error) 
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	nc, err := n.mesh.cfg.Dial(dialing, "tcp", addr)
-	if errors.Is(err, syscall.ECONNREFUSED) {
+	if syserr.IsRefused(err) {
 		n.refused.Add(1)
 	} else {
 		n.refused.Store(0)
