@@ -21,12 +21,19 @@ groups:
           summary: "No broker of {{ $labels.job }} is responding"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quireallnodesaredown
       - alert: QuireNodeIsDead
-        expr: min by (job, node) (quire_node_alive and on (job, instance) quire_control_plane_has_leader == 1) == 0
+        expr: min by (job, node) (quire_node_alive and on (job, instance) quire_control_plane_has_leader == 1) == 0 unless on (job, node) quire_node_fault == 1
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "The cluster considers node {{ $labels.node }} dead"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirenodeisdead
+      - alert: QuireNodeIsFaulty
+        expr: max by (job, node, cause) (quire_node_fault) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.node }} is running but cannot do its work: {{ $labels.cause }}"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirenodeisfaulty
       - alert: QuireHasNoLeader
         expr: min by (job) (quire_vnodes_leaderless) > 0
         for: 1m
@@ -84,6 +91,13 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is full"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirediskisfull
+      - alert: QuireDiskIsStalled
+        expr: quire_commit_pending_seconds > 10
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A write to the disk of {{ $labels.instance }} does not complete"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirediskisstalled
       - alert: QuireDiskIsSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(quire_commit_round_seconds_bucket[5m]))) > 0.25
         for: 10m

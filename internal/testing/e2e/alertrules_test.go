@@ -25,6 +25,10 @@ type ruleCase struct {
 var ruleCases = []ruleCase{
 	{"all brokers down", 2, map[string]string{`up{}`: "0"}, "QuireIsDown QuireAllNodesAreDown"},
 	{"dead node", 3, map[string]string{`quire_node_alive{node="b"}`: "0", `quire_control_plane_has_leader{}`: "1"}, "QuireNodeIsDead"},
+	{"hung disk", 3, map[string]string{
+		`quire_node_alive{node="a"}`: "0", `quire_control_plane_has_leader{}`: "1",
+		`quire_node_fault{node="a",cause="disk_stalled"}`: "1", `quire_commit_pending_seconds{}`: "5+60",
+	}, "QuireNodeIsFaulty QuireDiskIsStalled"},
 	{"no quorum", 20, map[string]string{
 		`quire_node_alive{node="b"}`: "0", `quire_control_plane_has_leader{}`: "0", `quire_vnodes_leaderless{}`: "1",
 		`quire_ranges_leaderless{}`: "1", `quire_measurement_complete{source="readers"}`: "0",
