@@ -232,6 +232,7 @@ func (r *restoreJob) markInherited(ctx context.Context, heir ident.Incarnation) 
 func (r *restoreJob) writeCatalog(store *storage.Store, heir ident.Incarnation) error {
 	owner := catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
 	state := r.state.MovedWith(owner, func(id ident.SegmentID) bool { return r.inBucket[id] })
+	state.SkipSessions(ident.TimestampOf(r.to.Clock()))
 	if len(r.inBucket) > 0 {
 		// The location may differ from the manifest's, if the bucket is a replica of the original's.
 		record := catalog.Bucket{Location: r.to.inherit.String(), Owner: heir, Token: ident.NewIncarnation()}
