@@ -34,7 +34,6 @@ func (d *daemon) serve() (err error) {
 			return errors.Join(err, d.closeListeners())
 		}
 	}
-	d.cfg.Node.Registry.MustRegister(DroppedLinesMetric("audit", audit.Dropped))
 	guarded := authz.Config{Catalog: d.broker, Clock: d.clock(), Log: d.cfg.Node.Log, Certificates: d.certs, AuthRequired: d.authRequired, Audit: audit}
 	if d.provider != nil {
 		guarded.Provider = d.provider
