@@ -125,11 +125,14 @@ func New(cfg Config) *Guard {
 // Throttle returns the throttle that delays hosts after repeated failed logins.
 func (g *Guard) Throttle() *tlsconf.Throttle { return &g.throttle }
 
+// DroppedAuditEvents returns the number of events that could not be written to the audit file.
+func (g *Guard) DroppedAuditEvents() uint64 { return g.audit.Dropped() }
+
 // Close stops the background work and closes the audit log. It does not end open sessions.
 func (g *Guard) Close() {
 	g.stop()
 	g.tasks.Stop()
-	_ = g.audit.Close() // the file is unbuffered, so no line is lost
+	_ = g.audit.Close() // failed writes have been logged already
 }
 
 // reload rebuilds the snapshot from the catalog, and ends the sessions whose credentials, permissions or quotas

@@ -145,6 +145,7 @@ func runUntilStopped(ctx context.Context, cfg Config, stopping func()) error {
 	if err := d.serve(); err != nil {
 		return errors.Join(err, broker.Close())
 	}
+	d.cfg.Node.Registry.MustRegister(DroppedLinesMetric("audit", d.guard.DroppedAuditEvents))
 	if err = broker.Joined(ctx); err == nil && d.authRequired {
 		err = d.bootstrapAccess(ctx)
 		d.catalogSynced.Store(err == nil)
