@@ -75,7 +75,7 @@ func (r *Range) applyDurable(c *replica, w pendingWrite) {
 	case WriteAppend:
 		c.durable, c.needsAck = w.tail, true
 	case WriteTruncate:
-		c.durable = w.tail
+		c.durable, c.sealing = w.tail, false // Stored continues with the seal
 	case WriteSeal:
 		r.completeSeal(c)
 	}
@@ -93,7 +93,7 @@ func (r *Range) handleDiskFull(c *replica, w pendingWrite, serial uint64) {
 		c.full = true
 		c.rollBack()
 	case WriteTruncate, WriteSeal:
-		c.sealing = false // sealing is retried when the leader resends the seal
+		c.sealing, r.sealRetryAt = false, r.now.Add(r.cfg.Retry)
 		c.written = c.durable
 	}
 	if w.kind <= WriteAppend && r.rejectUnwritten(c) {
@@ -144,7 +144,7 @@ func (r *Range) stopOnFailure() {
 	r.abandonOrphans()
 	r.changeState(storeDied, NoReason)
 	clear(r.replicas)
-	r.order, r.fences = nil, nil
+	r.order, r.fences, r.sealRetryAt = nil, nil, 0
 }
 
 // learnSeal records a segment's seal, which is its final end offset and checksum as committed in the catalog. A
@@ -167,6 +167,9 @@ func (r *Range) learnSeal(id ident.SegmentID, seal catalog.Seal) {
 // sealReplica truncates and seals a replica that has reached its sealed end. It does nothing while writes are
 // in flight, because it could not yet tell whether truncation is needed.
 func (r *Range) sealReplica(c *replica) {
+	if r.sealRetryAt != 0 {
+		return // see retrySeals
+	}
 	if c.seal == nil || c.sealing || c.damaged || c.pending > 0 || !c.created || c.durable.End < c.seal.End {
 		return
 	}
@@ -175,12 +178,26 @@ func (r *Range) sealReplica(c *replica) {
 	if c.durable.End > end.End && !r.cfg.breaks(ruleCut) {
 		c.written = end
 		r.write(Write{Kind: WriteTruncate, Segment: c.seg, Tail: end}, c)
-	} else if c.durable.End == end.End && c.durable.Chain != end.Chain {
+		return // the seal waits for the outcome, or a rejected truncation would leave the excess in a sealed replica
+	}
+	if c.durable.End == end.End && c.durable.Chain != end.Chain {
 		c.damaged = true
 		r.next.Faults = append(r.next.Faults, c.seg.ID)
 		return
 	}
 	r.write(Write{Kind: WriteSeal, Segment: c.seg, Tail: end}, c)
+}
+
+// retrySeals resumes sealing one retry interval after the disk rejected a seal. An immediate retry would spin for as
+// long as the disk is full or the process has no file descriptors.
+func (r *Range) retrySeals() {
+	if r.sealRetryAt == 0 || r.now < r.sealRetryAt {
+		return
+	}
+	r.sealRetryAt = 0
+	for _, id := range r.order {
+		r.sealReplica(r.replicas[id])
+	}
 }
 
 // completeSeal drops the in-memory state of a replica that has been durably sealed, and acknowledges the

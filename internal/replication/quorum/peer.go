@@ -190,7 +190,7 @@ func (r *Range) loadForPeer(s *stream, p *peer) bool {
 		p.loading = true
 	}
 	if p.loading {
-		p.sentAt, p.probing = r.now, true
+		p.sentAt, p.probing, p.sendNow = r.now, true, false // if the read fails, wait for the retry interval
 	}
 	return p.loading
 }

@@ -21,7 +21,9 @@ type Range struct {
 	order              []ident.SegmentID
 	closed             []ident.SegmentID
 	closedThrough      ident.SegmentID
-	fences             []pendingFence
+	// sealRetryAt is when sealing resumes after the disk rejected a seal, or 0 if it is not suspended.
+	sealRetryAt Instant
+	fences      []pendingFence
 
 	// Disk state. Each write has a serial number. The serial field is the number of the last write issued, and
 	// the stored field is the number of the last one completed. The pending field holds the writes in flight,
@@ -108,6 +110,7 @@ func (r *Range) Tick(now Instant) {
 	}
 	r.respondToFences()
 	r.retryPending()
+	r.retrySeals()
 	r.checkQuorumLoss()
 	r.expireReads()
 	r.expireOrphans()
@@ -129,7 +132,7 @@ func (r *Range) waitsOnlyFor(match func(*peer) bool) bool {
 	if r.state != Idle && r.state != Serving && r.state != Ended && r.state != Stopped {
 		return false
 	}
-	if len(r.fences)+len(r.reads)+len(r.orphans.entries) > 0 {
+	if len(r.fences)+len(r.reads)+len(r.orphans.entries) > 0 || r.sealRetryAt != 0 {
 		return false
 	}
 	for _, s := range r.finishing {

@@ -117,8 +117,11 @@ func sealBelowLocalEnd(tr *trio) error {
 	tr.deliver(tr.intercept(2))
 	tr.ranges[1].Observe(tr.now, s.seg.ID, s.seg.seal(s.commit))
 	var got []string
-	for _, w := range tr.ranges[1].Ready().Writes {
-		got = append(got, fmt.Sprintf("%v at %d", w.Kind, w.Tail.End))
+	for range 2 { // the seal waits for the truncation
+		for _, w := range tr.ranges[1].Ready().Writes {
+			got = append(got, fmt.Sprintf("%v at %d", w.Kind, w.Tail.End))
+			tr.ranges[1].Stored(tr.now, w.Serial, Durable)
+		}
 	}
 	if want := []string{"cut at 1", "seal at 1"}; !slices.Equal(got, want) {
 		return fmt.Errorf("the follower's writes are %q, want %q", got, want)
