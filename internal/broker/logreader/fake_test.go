@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -31,6 +32,7 @@ type fakeCluster struct {
 
 	mu       sync.Mutex
 	info     catalog.Topic
+	state    *State
 	segments map[ident.SegmentID]*fakeSegment
 	now      ident.Timestamp // append time of the latest batch
 	reads    int             // successful calls of Replica.Read
@@ -224,7 +226,11 @@ func (c *fakeCluster) State() *State {
 		}
 	}
 	slices.SortFunc(active, func(a, b *catalog.Range) int { return cmp.Compare(a.KeyRange.First, b.KeyRange.First) })
-	return StateOf(&info, active)
+	// Like a real topic, return the same pointer until the state changes.
+	if c.state == nil || !reflect.DeepEqual(c.state.Info, &info) {
+		c.state = StateOf(&info, active)
+	}
+	return c.state
 }
 
 func (c *fakeCluster) Err() error {
