@@ -69,6 +69,9 @@ func TimestampOf(t time.Time) Timestamp {
 // Sub returns the duration t-u.
 func (t Timestamp) Sub(u Timestamp) time.Duration { return time.Duration(t-u) * time.Microsecond }
 
+// Add returns the time d after t, in whole microseconds.
+func (t Timestamp) Add(d time.Duration) Timestamp { return t + Timestamp(d.Microseconds()) }
+
 // Time converts t to a time.Time in UTC. A zero Timestamp converts to the zero time.Time.
 func (t Timestamp) Time() time.Time {
 	if t == 0 {

@@ -156,6 +156,7 @@ func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 		case b.version.Epoch != 0 || !k.GetCached(b.topic, l.Key, &v):
 			return f
 		}
+		v.Expiry = r.ExpiryLead().FromLog(v.Expiry)
 		b.add(&v)
 		l.WithPrevious = n > 0
 	}
@@ -233,6 +234,7 @@ func (k *Store) readLocal(ctx context.Context, r *topics.Range, b *ReadBatch) er
 	}
 	read, bytes := b.Read, b.bytes
 	f := k.lookUp(r, b)
+	lead := r.ExpiryLead()
 	switch {
 	case b.By == topics.Stale:
 		// The index holds committed writes only, so a leader that has lost its majority can still use it.
@@ -261,6 +263,7 @@ func (k *Store) readLocal(ctx context.Context, r *topics.Range, b *ReadBatch) er
 		if v.Found && b.version.Epoch == 0 {
 			k.PutCached(b.topic, key, &v)
 		}
+		v.Expiry = lead.FromLog(v.Expiry)
 		b.add(&v)
 	}
 	return err

@@ -222,10 +222,16 @@ func (k *Store) scanLocal(ctx context.Context, r *topics.Range, q *KeyScan) (out
 	if part == nil || err != nil {
 		return out, false, err
 	}
-	page := r.Keys().Scan(q.Prefix, q.After, q.Limit, k.manager.Clock().Timestamp())
+	page := r.Keys().Scan(q.Prefix, q.After, q.Limit, r.LogTime())
 	if page.Tick {
 		return out, false, r.TickAndWait(ctx, part.FlushAndUnlock)
 	}
+	lead := r.ExpiryLead()
+	defer func() {
+		for i := range out.Items {
+			out.Items[i].Expiry = lead.FromLog(out.Items[i].Expiry)
+		}
+	}()
 	// Note the topic's type now. Confirming the read releases the range lock, after which a split may move the
 	// key index to another range.
 	counters, cache := r.Keys().Counter.Index != nil, r.Keys().Cache.Index != nil

@@ -262,6 +262,7 @@ func (c *Cluster) joinLoop() {
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		err := c.tryJoin(ctx)
 		if err == nil {
+			c.awaitClusterTime()
 			close(c.joined)
 			return
 		}

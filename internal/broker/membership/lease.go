@@ -17,6 +17,7 @@ const renewEvery = 300 * time.Millisecond
 // renew periodically asks every other store to renew this process's read leases, for all ranges in one message
 // (R9). The message also carries this node's clock, health report, write progress and load.
 func (c *Cluster) renew() {
+	c.tickClock()
 	ticker := time.NewTicker(renewEvery)
 	defer ticker.Stop()
 	for {
@@ -25,6 +26,8 @@ func (c *Cluster) renew() {
 			return
 		case <-ticker.C:
 		}
+		c.tickClock()
+		clock, clusterTime := c.Clock.report(c.Members.Level())
 		leases, full := c.replicas.Leases(), c.Store.Full()
 		c.Members.full.set(c.Owner.Store, full)
 		nodes, verdict := c.Nodes(), c.monitor.verdictToRelay()
@@ -37,7 +40,7 @@ func (c *Cluster) renew() {
 			}
 			r := leases.Renewal(c.replicas.Now(), n.Store)
 			c.notify(n.Store, typeRenewal, &peerpb.Renewal{
-				Sent: int64(r.Sent), Dropped: exceptionsToPB(r.Dropped), ClockUs: int64(ident.TimestampOf(c.Clock.now())), DiskFull: full,
+				Sent: int64(r.Sent), Dropped: exceptionsToPB(r.Dropped), ClockUs: int64(clock), ClusterTimeUs: int64(clusterTime), DiskFull: full,
 				Written: c.Store.Written(), Load: c.Members.Load(c.Owner.Store),
 				DiskStalled: report.DiskStalled, FailedOutbound: outbound, FailedInbound: inbound, Excluded: faultToPB(verdict.Exclusion(n.Store)),
 			})
@@ -69,7 +72,7 @@ func (c *Cluster) lease(from peer.Remote, m *peer.Message) error {
 	c.Members.SetLoad(from.Store, r.Load)
 	c.progress.observe(from.Store, from.Process, r.Written)
 	if r.ClockUs != 0 {
-		c.Clock.Observe(from.Store, ident.Timestamp(r.ClockUs))
+		c.Clock.observe(from.Store, ident.Timestamp(r.ClockUs), ident.Timestamp(r.ClusterTimeUs))
 	}
 	g, ok := leases.Grant(now, quorum.Renewal{Holder: other, Sent: quorum.Instant(r.Sent), Dropped: exceptionsFromPB(r.Dropped)})
 	if ok {

@@ -207,7 +207,8 @@ type Broker struct {
 // directory belongs to a cluster member and Config.Cluster is nil.
 func Open(cfg Config) (*Broker, error) {
 	cfg = cfg.withDefaults()
-	b := &Broker{cfg: cfg, log: cfg.Log, metrics: metrics.New(cfg.Registry, cfg.Log), clock: membership.NewClock(cfg.Clock)}
+	b := &Broker{cfg: cfg, log: cfg.Log, metrics: metrics.New(cfg.Registry, cfg.Log)}
+	b.clock = membership.NewClock(cfg.Clock, cfg.Log, cfg.Cluster == nil)
 	storeConfig := cfg.Store
 	storeConfig.Observer, storeConfig.Log = b.metrics, cfg.Log
 	storeConfig.TailCacheBytes, storeConfig.QueueBytes = cfg.Memory.Tail, cfg.Memory.WriteQueue
@@ -273,6 +274,7 @@ func Open(cfg Config) (*Broker, error) {
 	}
 	b.reportBudget()
 	b.registerMetrics()
+	b.registerClockMetrics()
 	r := store.Recovery()
 	b.log.Info("store open", "store", store.Identity(), "segments", r.Segments, "topics", served,
 		"replayed_rounds", r.Rounds, "replayed_bytes", r.Replayed, "kept_bytes", r.Kept, "torn_bytes", r.Torn, "took", r.Took)
@@ -302,7 +304,7 @@ func (b *Broker) Log() *slog.Logger { return b.log }
 // Registry returns the broker's metrics registry.
 func (b *Broker) Registry() prometheus.Registerer { return b.cfg.Registry }
 
-// Now returns the broker's wall-clock time.
+// Now returns the cluster time.
 func (b *Broker) Now() ident.Timestamp { return b.clock.Timestamp() }
 
 // Recovery returns the statistics of the store's recovery at startup.

@@ -24,6 +24,8 @@ type ClusterStatus struct {
 	// Cluster is the cluster ID. On a single-node broker, both Cluster and Nodes are empty.
 	Cluster string
 	Nodes   []NodeStatus
+	// clockProblems lists the nodes whose clocks are wrong.
+	clockProblems []*problem
 	// Led is set if the control plane has a leader and can accept commands.
 	Led bool
 	// VotersWanted is how many nodes should vote in the control plane.
@@ -127,7 +129,7 @@ const minInventoryTimeout = 250 * time.Millisecond
 func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	s := ClusterStatus{Node: b.name(), Time: b.cfg.Clock(), Warnings: b.sizes.currentWarnings(), diskFull: b.store.Full()}
+	s := ClusterStatus{Node: b.name(), Time: b.Now().Time(), Warnings: b.sizes.currentWarnings(), diskFull: b.store.Full()}
 	usage := make(chan []*quirev1.NodeUsage, 1)
 	go func() { usage <- b.clusterUsage(limited) }()
 	stuck := make(chan []*peerpb.StuckTarget, 1)
@@ -138,6 +140,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	alive := b.aliveFunc(nodes, s.Led)
 	s.ownFault = b.faultOf(b.owner.Store)
 	nodes = slices.DeleteFunc(nodes, func(n *catalog.Node) bool { return n.Lost })
+	s.clockProblems = b.clockProblems(nodes)
 	if b.cluster == nil && b.cfg.Exposed {
 		s.Exposed = []string{"this broker"}
 	}

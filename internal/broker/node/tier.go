@@ -16,7 +16,7 @@ func (b *Broker) newTier() *tier.Tier {
 	t := tier.New(tier.Config{
 		Bucket: b.cfg.Bucket, Grace: cmp.Or(b.cfg.BucketGrace, tier.DefaultGrace), Interval: b.cfg.MaintenanceInterval,
 		CacheBytes: b.cfg.Memory.BucketReads, Uploads: b.cfg.Memory.Uploads(),
-		Self: b.owner.Store, Members: b.members, Topics: b.Topics, Clock: b.clock.Check, Log: b.log, Registry: b.cfg.Registry,
+		Self: b.owner.Store, Members: b.members, Topics: b.Topics, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
 		Pacer: func() func(context.Context) { return repair.Pacer(b.store) },
 	})
 	b.Topics.ReadCache().SetBucket(t)

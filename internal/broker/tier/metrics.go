@@ -158,7 +158,7 @@ func (t *Tier) registerMetrics() {
 		gauge("quire_upload_backlog_age_seconds", "Age of the newest record in the oldest segment that waits for its upload, or 0.",
 			func() float64 {
 				since := t.usage().BacklogSince
-				if now, _ := t.cfg.Clock(); since != 0 {
+				if now := t.cfg.Clock.Timestamp(); since != 0 {
 					return max(now.Sub(since).Seconds(), 0)
 				}
 				return 0

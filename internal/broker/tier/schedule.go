@@ -72,10 +72,10 @@ type scheduler struct {
 }
 
 type basis struct {
-	members            uint64
-	owner              ident.Incarnation
-	adopted            int
-	contested, clockOK bool
+	members, clock uint64
+	owner          ident.Incarnation
+	adopted        int
+	contested      bool
 }
 
 func newScheduler(t *Tier) *scheduler {
@@ -114,8 +114,8 @@ func (s *scheduler) refresh() {
 	for _, id := range delta.Deleted {
 		changed[id] = true
 	}
-	members, e := s.cfg.Members.Generation(), s.env()
-	now := basis{members, e.Bucket.Owner, len(e.Bucket.Adopted), e.Bucket.Contested, e.ClockOK}
+	members, clock, e := s.cfg.Members.Generation(), s.cfg.Clock.Generation(), s.env()
+	now := basis{members, clock, e.Bucket.Owner, len(e.Bucket.Adopted), e.Bucket.Contested}
 	if all := delta.All || now != s.basis; all || s.until != 0 && e.Now >= s.until {
 		s.basis, s.until = now, 0
 		for id, t := range s.topics {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/timeofday"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/tiering"
 	"github.com/quirelog/quire/internal/storage/objstore"
@@ -31,6 +32,8 @@ type sweeper struct {
 	// markers maps the owner ID of inherited objects to the key of the heir marker that this process has written to
 	// keep that owner from deleting them.
 	markers map[ident.Incarnation]string
+	// ages dates the starts of the grace periods.
+	ages timeofday.Ages[ident.Timestamp]
 }
 
 func (s *sweeper) run(ctx context.Context) {
@@ -191,11 +194,12 @@ func (s *sweeper) markInherited(ctx context.Context) error {
 func (s *sweeper) sweep(ctx context.Context, heartbeat string) error {
 	seen := tiering.Evidence{Heartbeat: heartbeat, Heirs: map[ident.Incarnation][]string{}}
 	var heirs []string
+	starts := map[ident.Timestamp]bool{}
 	for _, v := range s.control.Vnodes() {
 		// Stop in time for the next heartbeat, even if many objects are left.
 		for end := time.Now().Add(sweepIntervals * s.cfg.Interval); time.Now().Before(end); {
 			e := s.env()
-			plan := e.Sweep(s.retiredIn(v.Number), s.cfg.Grace, seen)
+			plan := e.Sweep(s.redate(s.retiredIn(v.Number), starts), s.cfg.Grace, seen)
 			if len(plan.Date)+len(plan.Delete)+len(plan.Forget)+len(plan.List) == 0 {
 				break
 			}
@@ -211,8 +215,22 @@ func (s *sweeper) sweep(ctx context.Context, heartbeat string) error {
 			}
 		}
 	}
+	s.ages.Retain(starts)
 	s.setHeirs(heirs)
 	return nil
+}
+
+// redate returns a copy of retired in which the start of each grace period is corrected for the clock steps since then. It
+// adds the original times to starts.
+func (s *sweeper) redate(retired []catalog.RetiredObject, starts map[ident.Timestamp]bool) []catalog.RetiredObject {
+	history, elapsed := s.cfg.Clock.History()
+	retired = slices.Clone(retired)
+	for i := range retired {
+		if since := retired[i].Since; since != 0 {
+			retired[i].Since, starts[since] = s.ages.Date(history, elapsed, since, since), true
+		}
+	}
+	return retired
 }
 
 func (s *sweeper) apply(ctx context.Context, v catalog.Vnode, now ident.Timestamp, plan tiering.Sweep) error {

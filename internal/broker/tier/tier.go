@@ -16,6 +16,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/metadata/tiering"
@@ -40,8 +41,7 @@ type Config struct {
 	Self    ident.StoreID
 	Members Members
 	Topics  Topics
-	// Clock returns the wall time and reports whether it can be trusted.
-	Clock func() (ident.Timestamp, bool)
+	Clock   *membership.Clock
 	// Pacer returns a function that pauses a background copy while producers use the disk.
 	Pacer    func() func(context.Context)
 	Log      *slog.Logger
@@ -61,6 +61,8 @@ type Topics interface {
 	Propose(context.Context, catalog.Command) (catalog.Result, error)
 	// Stream returns the log of a topic, or nil if the topic is not served on this node.
 	Stream(ident.TopicID) *logreader.Log
+	// SegmentWritten implements tiering.Env.Written.
+	SegmentWritten(ident.TopicID, *catalog.SealedSegment) ident.Timestamp
 	// Spawn starts a goroutine. When the broker closes, it cancels Context and waits for the goroutine.
 	Spawn(func()) bool
 	Context() context.Context
@@ -128,7 +130,8 @@ func (t *Tier) record() (b catalog.Bucket) {
 
 func (t *Tier) env() *tiering.Env {
 	e := &tiering.Env{Self: t.cfg.Self, Alive: t.cfg.Members.Alive, Location: t.cfg.Bucket.String(), Bucket: t.record()}
-	e.Now, e.ClockOK = t.cfg.Clock()
+	e.Now, e.ClockOK = t.cfg.Clock.Check()
+	e.Written = t.cfg.Topics.SegmentWritten
 	return e
 }
 

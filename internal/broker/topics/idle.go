@@ -3,7 +3,6 @@ package topics
 import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/replication/replica"
 )
@@ -12,10 +11,10 @@ import (
 // unlocked. Skipping idle ranges matters because a broker may have thousands, and checking them would dominate
 // its idle CPU use.
 type idleState struct {
-	// topic and nodesGeneration are the topic's catalog entry and the version of the cluster's membership when
+	// topic and generation are the topic's catalog entry and the result of Manager.generation when
 	// the range was found to be idle. If either changes, the range needs maintenance again.
-	topic           *catalog.Topic
-	nodesGeneration uint64
+	topic      *catalog.Topic
+	generation uint64
 	// until is when the open segment is due to be rolled, or its records expire.
 	until ident.Timestamp
 }
@@ -23,7 +22,7 @@ type idleState struct {
 // isIdle reports whether nothing has changed or become due since the range was last maintained.
 func (r *Range) isIdle(topic *catalog.Topic, now ident.Timestamp) bool {
 	l := r.idleState.Load()
-	return l != nil && l.topic == topic && l.nodesGeneration == r.b.members.Generation() && now < l.until
+	return l != nil && l.topic == topic && l.generation == r.b.generation() && now < l.until
 }
 
 // maintenanceDeadline returns the time at which the range next needs maintenance if nothing changes. It need not
@@ -37,10 +36,10 @@ func (r *Range) maintenanceDeadline(s catalog.Settings) ident.Timestamp {
 
 // markIdle marks the range as idle, unless it has pending work, and frees its spare buffers. The mark takes
 // effect when the lock is released. The caller must hold the range lock.
-func (r *Range) markIdle(part *replica.Driver, topic *catalog.Topic, nodes uint64) {
+func (r *Range) markIdle(part *replica.Driver, topic *catalog.Topic, generation uint64) {
 	s := topic.Settings
-	l := &idleState{topic: topic, nodesGeneration: nodes, until: never}
-	_, tail, serving := part.Committed()
+	l := &idleState{topic: topic, generation: generation, until: never}
+	_, _, serving := part.Committed()
 	switch {
 	case r.Busy():
 		return
@@ -48,11 +47,10 @@ func (r *Range) markIdle(part *replica.Driver, topic *catalog.Topic, nodes uint6
 		return // the leader is changing
 	case !serving:
 		l.until = r.openSegmentExpiry(s) // the open segment may hold records from a previous process
-	case r.FirstAppendTime() != 0:
-		l.until = r.FirstAppendTime() + ident.Timestamp(leader.RollAge(&s).Microseconds())
-	}
-	if serving && s.RetentionAge > 0 && tail.Users > 0 {
-		l.until = min(l.until, tail.LastTime+ident.Timestamp(s.RetentionAge.Microseconds()))
+	default:
+		if due, ok := r.RollDeadline(&s); ok {
+			l.until = due
+		}
 	}
 	if again := r.Shrink(); again != 0 {
 		l.until = min(l.until, again)

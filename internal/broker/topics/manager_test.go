@@ -26,7 +26,7 @@ func newManager(t *testing.T) *Manager {
 	}
 	log, owner := slog.New(slog.DiscardHandler), catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
 	b := New(Config{
-		Owner: owner, Store: store, Members: membership.NewMembers(owner.Store, true), Clock: membership.NewClock(time.Now), Log: log,
+		Owner: owner, Store: store, Members: membership.NewMembers(owner.Store, true), Clock: membership.NewClock(time.Now, log, true), Log: log,
 		Metrics: metrics.New(prometheus.NewRegistry(), log), MaxTopics: 10, WaitingBytes: 1 << 20, SnapshotBytes: 1 << 20,
 		KeyIndexBytes: 1 << 20, CompactRate: 1 << 20, MaintenanceInterval: time.Hour, // tests call maintain themselves
 	})

@@ -60,7 +60,7 @@ func (t *Topic) TrimSealed(ctx context.Context, cut *catalog.Topic) (complete bo
 		}
 	}
 	if hold := info.Settings.RetentionHoldBytes; hold > 0 {
-		over = planner.Expired(info, catalog.Settings{RetentionBytes: hold}, t.bytes(info), 0, false)
+		over = planner.Expired(info, catalog.Settings{RetentionBytes: hold}, t.bytes(info), nil)
 	}
 	free, err := t.applyRetentionHolds(info, gone, over)
 	if err != nil {

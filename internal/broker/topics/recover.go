@@ -18,11 +18,11 @@ import (
 const recoveryRetryInterval = 100 * time.Millisecond
 
 // recover starts a goroutine that rebuilds the producer state and key index from the log for a new leader. It
-// retries until it succeeds or the state machine no longer needs the result. The caller must hold the range
-// lock.
+// retries until it succeeds or the state machine no longer needs the result. It first waits for the cluster time,
+// so that a node that starts with a wrong clock appends nothing. The caller must hold the range lock.
 func (r *Range) recover(epoch ident.Epoch) {
 	r.b.Spawn(func() {
-		for attempt := 0; r.b.ctx.Err() == nil; attempt++ {
+		for attempt := 0; r.b.clock.Wait(r.b.ctx) && r.b.ctx.Err() == nil; attempt++ {
 			known, err := r.recoverLatestState()
 			if err != nil && attempt == 0 {
 				r.b.log.Error("failed to recover range, appends are blocked until its log is readable", "topic", r.t.name, "range", r.id, "err", err)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/base/timeofday"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
@@ -103,6 +104,13 @@ func (t *Topic) mergePair(ctx context.Context, pair func(*topicState) []*Range) 
 		}
 		return nil, leader.ErrMoved
 	}, func(ends []catalog.Ending, ranges []*catalog.Range) (catalog.Command, error) {
+		// The merged range continues from the later log time, which would expire the other range's keys early.
+		last := max(ranges[0].LastTime, ranges[1].LastTime, ends[0].Seal.LastTime, ends[1].Seal.LastTime)
+		if t.Info().Type.Compacts() && timeofday.IsAhead(last, t.b.clock.Timestamp()) {
+			return nil, status.New(status.InvalidArgument,
+				"cannot merge ranges of topic %q while their append times are in the future: a clock was set back, so wait until it has caught up",
+				t.name.Short())
+		}
 		return catalog.Merge{
 			Topic: t.id, Left: ends[0], Right: ends[1], Replicas: t.b.placeReplicas(t.Info(), ranges[0].ID, ends[0].Version, ranges[0].KeyRange.First),
 		}, nil

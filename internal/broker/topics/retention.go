@@ -7,16 +7,18 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/timeofday"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/replica"
 )
 
 // maintain runs the maintenance of the topic's ranges and applies retention. Only the leader of the first range trims
-// the topic. If clockOK is false, because the clock has jumped, nothing is deleted by age. It returns when the topic
+// the topic. If clockOK is false, because the time is not known yet, nothing is deleted by age. It returns when the topic
 // needs maintenance again even if nothing changes: now while work is pending, a later time, or never.
 func (t *Topic) maintain(now ident.Timestamp, clockOK bool) (next ident.Timestamp) {
 	next = never
@@ -36,6 +38,9 @@ func (t *Topic) maintain(now ident.Timestamp, clockOK bool) (next ident.Timestam
 		if t.b.cluster != nil && state.Info.Type.Compacts() && !r.catchUpFollowerIndex() {
 			next = now
 		}
+	}
+	if s.RetentionAge > 0 {
+		t.dateSegments(state.Info) // on every node, since any may become the leader
 	}
 	if !state.activeRanges[0].RemoteLeader().IsZero() {
 		return next
@@ -61,7 +66,7 @@ func (t *Topic) retentionDeadline(state *topicState, now ident.Timestamp) ident.
 			continue
 		}
 		if s.RetentionAge > 0 {
-			next = min(next, expiry(cr.Segments[0].LastTime, s.RetentionAge))
+			next = min(next, expiry(t.segmentWritten(&cr.Segments[0]), s.RetentionAge))
 		}
 		if s.RetentionBytes > 0 && t.b.cluster != nil && len(state.activeRanges) > 1 {
 			// Poll the size, because this broker can learn that a range with a remote leader has grown without locking
@@ -80,13 +85,14 @@ func expiry(written ident.Timestamp, age time.Duration) ident.Timestamp {
 // maintain times out queued appends and starts compaction if needed. It rolls the open segment if it is too old,
 // and schedules a roll if a better replica set is available (R5). If there is nothing to do, it marks the range as idle.
 func (r *Range) maintain(t *catalog.Topic, now ident.Timestamp, clockOK bool) {
-	nodes := r.b.members.Generation()
+	generation := r.b.generation()
 	part := r.lock()
 	defer part.FlushAndUnlock()
 	r.ExpireAppends(r.b.appendTimeout())
 	r.measureKeys()
 	busy := clockOK && r.rollByAge(part, t.Settings, now)
 	busy = t.Type.Compacts() && r.maintainKeys(t) || busy
+	busy = r.KeepTime() || busy
 	if r.rolledRecently(part) {
 		return // not idle, so that its placement is checked again later
 	}
@@ -95,7 +101,7 @@ func (r *Range) maintain(t *catalog.Topic, now ident.Timestamp, clockOK bool) {
 		return
 	}
 	if clockOK && !busy {
-		r.markIdle(part, t, nodes)
+		r.markIdle(part, t, generation)
 	}
 }
 
@@ -117,11 +123,12 @@ func (r *Range) rollByAge(part *replica.Driver, s catalog.Settings, now ident.Ti
 	return true
 }
 
-// openSegmentExpiry returns the time at which all records of the open segment are past the retention age. It returns
-// the constant never if this store should not lead the range or no record can expire. It detects segments left open by
-// a previous process.
+// openSegmentExpiry returns the time at which a range that a previous process left open needs a leader, or the constant
+// never if this store should not lead it. That is when all records of the open segment are past the retention age. A range
+// with keys needs one at once if its log is ahead of the cluster time, because its time passes only under a leader.
 func (r *Range) openSegmentExpiry(s catalog.Settings) ident.Timestamp {
-	if s.RetentionAge == 0 {
+	hasKeys := r.t.Info().Type.Compacts()
+	if s.RetentionAge == 0 && !hasKeys {
 		return never
 	}
 	cr := r.catalogRange()
@@ -133,17 +140,24 @@ func (r *Range) openSegmentExpiry(s catalog.Settings) ident.Timestamp {
 		return never
 	}
 	tail := seg.Info().Tail
-	if tail.UserBefore == cr.Open.UserBefore {
+	if hasKeys && timeofday.IsAhead(tail.LastTime, r.b.clock.Timestamp()) {
+		return overdue
+	}
+	if s.RetentionAge == 0 || tail.UserBefore == cr.Open.UserBefore {
 		return never
 	}
-	return expiry(tail.LastTime, s.RetentionAge)
+	return expiry(r.t.date(segmentEnd{cr.Open.ID, tail.Base}, tail.LastTime), s.RetentionAge)
 }
 
 // trim starts a goroutine that removes the segments that exceed the retention settings, unless one is already
 // running. It reports whether there are any such segments.
 func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, clockOK bool) bool {
 	kept := t.bytes(info)
-	gone := planner.Expired(info, info.Settings, kept, now, clockOK)
+	gone := planner.Expired(info, info.Settings, kept, func(from []catalog.SealedSegment) bool {
+		s := &info.Settings
+		return clockOK && (now.Sub(t.segmentWritten(&from[0])) > s.RetentionAge ||
+			timeofday.IsAhead(from[0].LastTime, now) && planner.Outlived(from, s.RetentionAge, leader.RollAge(s)))
+	})
 	if len(gone) == 0 || !t.trimming.CompareAndSwap(false, true) {
 		return len(gone) > 0
 	}
@@ -151,7 +165,7 @@ func (t *Topic) trim(info *catalog.Topic, now ident.Timestamp, clockOK bool) boo
 		defer t.trimming.Store(false)
 		if hold := info.Settings.RetentionHoldBytes; hold > 0 {
 			var err error
-			if gone, err = t.applyRetentionHolds(info, gone, planner.Expired(info, catalog.Settings{RetentionBytes: hold}, kept, now, clockOK)); err != nil {
+			if gone, err = t.applyRetentionHolds(info, gone, planner.Expired(info, catalog.Settings{RetentionBytes: hold}, kept, nil)); err != nil {
 				t.b.log.Warn("retention postponed: failed to read the positions of groups and queues", "topic", info.Name.Short(), "err", err)
 				return
 			}

@@ -14,7 +14,7 @@ import (
 //   - Its catalog entry changes, or one of its ranges is locked and unlocked. Both add it to
 //     Manager.needsMaintenance.
 //   - The deadline that Topic.maintain last returned passes.
-//   - The nodes of the cluster or their liveness change. Then all topics are visited.
+//   - The nodes of the cluster or their liveness change, or the cluster time steps. Then all topics are visited.
 //
 // A slow scan of all topics limits the damage if one of these triggers is ever missed.
 
@@ -29,11 +29,17 @@ const (
 // never is the deadline of a topic that needs no maintenance until something changes.
 const never = ident.Timestamp(math.MaxInt64)
 
+// overdue is a deadline that has always passed.
+const overdue = ident.Timestamp(1)
+
+// generation returns a number that changes whenever all topics need maintenance.
+func (b *Manager) generation() uint64 { return b.members.Generation() + b.clock.Generation() }
+
 // maintenance is the state of maintenanceLoop.
 type maintenance struct {
 	b         *Manager
 	deadlines deadlines
-	// generation is the version of the cluster's membership at the last scan of all topics, and untilScan the number
+	// generation is the result of Manager.generation at the last scan of all topics, and untilScan the number
 	// of ticks until the next one.
 	generation uint64
 	untilScan  int
@@ -46,7 +52,7 @@ type maintenance struct {
 func (b *Manager) maintenanceLoop() {
 	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
 	defer ticker.Stop()
-	m := maintenance{b: b}
+	m, steps := maintenance{b: b}, uint64(0)
 	for {
 		select {
 		case <-b.ctx.Done():
@@ -56,7 +62,7 @@ func (b *Manager) maintenanceLoop() {
 		case <-ticker.C:
 		}
 		now, clockOK := b.clock.Check()
-		if !clockOK {
+		for ; steps < b.clock.Steps(); steps++ {
 			b.metrics.Limit("clock_jump")
 		}
 		m.tick(now, clockOK)
@@ -70,7 +76,7 @@ func (m *maintenance) tick(now ident.Timestamp, clockOK bool) int {
 		b.needsMaintenance.add(heap.Pop(&m.deadlines).(*Topic))
 	}
 	m.untilScan--
-	if generation := b.members.Generation(); m.untilScan <= 0 || generation != m.generation {
+	if generation := b.generation(); m.untilScan <= 0 || generation != m.generation {
 		all := b.AllTopics()
 		for _, t := range all {
 			b.needsMaintenance.add(t)

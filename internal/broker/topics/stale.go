@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/timeofday"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -28,7 +29,8 @@ type followerIndex struct {
 
 // FindStale looks up a key in the follower index, and reports whether the range holds counters. ok is false if
 // the caller must use the leader's index instead: this store is the leader, has no replica of the open segment,
-// has no memory for the index, or cannot read the log.
+// has no memory for the index, or cannot read the log. The same holds for a key that expires if the log is ahead of the
+// cluster time, because only the leader knows by how much.
 func (r *Range) FindStale(key []byte, version keyindex.Version) (f leader.Found, isCounter, ok bool) {
 	s := &r.followerIndex
 	s.mu.Lock()
@@ -45,7 +47,9 @@ func (r *Range) FindStale(key []byte, version keyindex.Version) (f leader.Found,
 	if keys == nil {
 		return f, false, false
 	}
-	return keys.Find(key, version, r.b.clock.Timestamp()), keys.Counter.Index != nil, true
+	now := r.b.clock.Timestamp()
+	f = keys.Find(key, version, now)
+	return f, keys.Counter.Index != nil, f.Expiry == 0 || !timeofday.IsAhead(keys.Clock(), now)
 }
 
 // catchUpFollowerIndex applies newly committed records to the follower index in the background. It does nothing

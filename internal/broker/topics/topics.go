@@ -40,6 +40,7 @@ type Topic struct {
 	// of deadlines. A zero deadline means that it is not in the heap. Only maintenanceLoop uses them.
 	deadline      ident.Timestamp
 	deadlineIndex int32
+	ages          segmentAges
 	// trimming is set while a retention goroutine is running.
 	trimming atomic.Bool
 	// retentionGuard, if set, is called before retention deletes segments.

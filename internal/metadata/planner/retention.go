@@ -1,6 +1,8 @@
 package planner
 
 import (
+	"time"
+
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
@@ -14,8 +16,8 @@ type Expiry struct {
 // Expired returns, per range, the sealed segments that retention may delete. It selects the topic's oldest
 // segment repeatedly, as long as that segment is older than RetentionAge or the rest would still hold
 // RetentionBytes. Parent ranges therefore expire before their children. kept is the topic's current size in
-// bytes. The age limit applies only if clockTrusted is set.
-func Expired(info *catalog.Topic, s catalog.Settings, kept uint64, now ident.Timestamp, clockTrusted bool) []Expiry {
+// bytes. If there is an age limit, isOld reports whether the first of a range's remaining segments exceeds it.
+func Expired(info *catalog.Topic, s catalog.Settings, kept uint64, isOld func([]catalog.SealedSegment) bool) []Expiry {
 	type candidate struct {
 		r    *catalog.Range
 		next int
@@ -42,7 +44,7 @@ func Expired(info *catalog.Topic, s catalog.Settings, kept uint64, now ident.Tim
 		}
 		g := &oldest.r.Segments[oldest.next]
 		tooMany := s.RetentionBytes > 0 && kept-g.Bytes >= s.RetentionBytes
-		tooOld := s.RetentionAge > 0 && clockTrusted && now.Sub(g.LastTime) > s.RetentionAge
+		tooOld := s.RetentionAge > 0 && isOld(oldest.r.Segments[oldest.next:])
 		if !tooMany && !tooOld {
 			break
 		}
@@ -57,4 +59,18 @@ func Expired(info *catalog.Topic, s catalog.Settings, kept uint64, now ident.Tim
 		}
 	}
 	return list
+}
+
+// Outlived reports whether the later segments of a range show that the first one is older than age. It serves for append
+// times in the future, whose age a broker otherwise counts from its own start, so that regular restarts would keep them
+// forever. A range in use seals a segment every rollAge. A gap of more than twice that may be a clock step and does not
+// count, and the same amount is deducted for smaller steps.
+func Outlived(segments []catalog.SealedSegment, age, rollAge time.Duration) bool {
+	passed := -2 * rollAge
+	for i := 1; i < len(segments) && passed <= age; i++ {
+		if gap := segments[i].LastTime.Sub(segments[i-1].LastTime); gap <= 2*rollAge {
+			passed += gap
+		}
+	}
+	return passed > age
 }

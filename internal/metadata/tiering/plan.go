@@ -28,10 +28,17 @@ func (e *Env) Plan(t *catalog.Topic) (tasks []Task, until ident.Timestamp) {
 		case !e.stored(l.Object) || l.due && !e.Bucket.Contested:
 			tasks = append(tasks, Task{l.in, l.ID, l.LastTime})
 		case until == 0 && !l.due && !l.pinned && t.Settings.LocalAge > 0:
-			until = l.LastTime + ident.Timestamp(t.Settings.LocalAge.Microseconds()) + 1
+			until = e.written(t, l.SealedSegment).Add(t.Settings.LocalAge) + 1
 		}
 	}
 	return tasks, until
+}
+
+func (e *Env) written(t *catalog.Topic, g *catalog.SealedSegment) ident.Timestamp {
+	if e.Written == nil {
+		return g.LastTime
+	}
+	return e.Written(t.ID, g)
 }
 
 // uploads reports whether this node is responsible for uploading and releasing a segment. The responsible node is the
@@ -79,7 +86,7 @@ func (e *Env) localSegments(t *catalog.Topic) (list []localSegment) {
 		l := &list[i]
 		bytes += l.Bytes
 		tooLarge := s.LocalBytes > 0 && bytes > s.LocalBytes
-		tooOld := s.LocalAge > 0 && e.ClockOK && e.Now.Sub(l.LastTime) > s.LocalAge
+		tooOld := s.LocalAge > 0 && e.ClockOK && e.Now.Sub(e.written(t, l.SealedSegment)) > s.LocalAge
 		l.due = !l.pinned && (tooLarge || tooOld || e.broken == ruleLocalLimit)
 	}
 	return list

@@ -28,9 +28,11 @@ type Env struct {
 	// Location is the bucket that this node is configured with, and Bucket is the catalog's record.
 	Location string
 	Bucket   catalog.Bucket
-	// Now is the wall time. Unless ClockOK is set, nothing is released or deleted because of its age.
+	// Now is the cluster time. Unless ClockOK is set, nothing is released or deleted because of its age.
 	Now     ident.Timestamp
 	ClockOK bool
+	// Written, if not nil, returns a segment's last append time, corrected for the clock steps since then.
+	Written func(ident.TopicID, *catalog.SealedSegment) ident.Timestamp
 
 	broken rule
 }

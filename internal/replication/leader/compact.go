@@ -216,7 +216,7 @@ func (c *Compaction) Next() (Step, error) {
 		// Append a control record that states up to which offset compaction has copied the live records. The
 		// old segments may be deleted only after that record commits (K5).
 		b := batch.NewBuilder(batch.Options{Kind: batch.Control})
-		rec.Time = r.now()
+		rec.Time = r.LogTime()
 		if err := b.Add(&rec); err != nil {
 			return Step{}, err
 		}

@@ -132,7 +132,8 @@ func (w *deliveryWriter) addRecord(it *outbox.Item, _ ident.Position) (written b
 		return false, err
 	}
 	rec := batch.Record{
-		Key: it.Key, Value: it.Value, Headers: it.Headers, Time: cmp.Or(it.Time, w.at), Expiry: it.Expires, Sequence: w.nextSequence(),
+		Key: it.Key, Value: it.Value, Headers: it.Headers, Time: cmp.Or(it.Time, w.at), Sequence: w.nextSequence(),
+		Expiry: w.r.ExpiryLead().ToLog(it.Expires),
 	}
 	if it.NotBefore > rec.Time {
 		rec.NotBefore = it.NotBefore

@@ -83,7 +83,7 @@ func TestAppliedEffectsAreSkippedAfterSnapshotAndLongOutage(t *testing.T) {
 	a, b := effectOf(outbox.Append, "k", "a", false), effectOf(outbox.Append, "k", "b", false)
 	applyDelivery(t, r, w, deliveryOf(1, a))
 	w.wallTime += ident.Timestamp((400 * 24 * time.Hour).Microseconds())
-	if err := r.writeSnapshot(r.now()); err != nil {
+	if err := r.writeSnapshot(r.LogTime()); err != nil {
 		t.Fatal(err)
 	}
 	w.settle(r, quorum.Committed)

@@ -20,12 +20,12 @@ const (
 
 // SkipGrace lets the records appended so far be deleted as soon as they are compacted, without the usual delay
 // for slow readers. It is used when compaction is requested explicitly.
-func (r *Leader) SkipGrace() { r.skipGraceUntil = r.now() }
+func (r *Leader) SkipGrace() { r.skipGraceUntil = r.LogTime() }
 
 // pastGrace returns those of the given compacted segments, from the oldest on, that have been kept long enough
 // for slow readers and may now be trimmed.
 func (r *Leader) pastGrace(oldest []keyindex.Extent) []keyindex.Extent {
-	now, most := r.now(), graceFactor*compactionThreshold(r.cfg.Env.Topic())
+	now, most := r.LogTime(), graceFactor*compactionThreshold(r.cfg.Env.Topic())
 	behind := r.keys.Usage().All
 	for i, e := range oldest {
 		behind -= e.Bytes

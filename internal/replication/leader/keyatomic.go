@@ -175,7 +175,7 @@ func (r *Leader) nextVersion(d *draft) keyindex.Version {
 // draftGroupWrite adds the record of a put or delete whose group has passed all checks.
 func (r *Leader) draftGroupWrite(d *draft, w KeyWrite, sequence uint64, at ident.Timestamp, out *KeyOutcome) {
 	w.IfAbsent, w.IfVersion = false, ""
-	next, _ := w.Apply(&cache.Value{}, false, at, len(w.Value), out)
+	next, _ := r.inLogTime(&w).Apply(&cache.Value{}, false, at, len(w.Value), out)
 	next.Version = r.nextVersion(d)
 	out.Version = next.Version
 	if err := d.add(&w, &next, false, producers.Record{Sequence: sequence, Position: keyspace.PositionOf(w.Key)}); err != nil {

@@ -68,6 +68,9 @@ func (r *Leader) tryKeyOps(a *Append, at ident.Timestamp) bool {
 	d.builder = batch.Acquire(options)
 	defer d.reset()
 	r.draftOps(d, a, at)
+	for i := range d.outcomes {
+		d.outcomes[i].Expiry = r.clock.Lead().FromLog(d.outcomes[i].Expiry)
+	}
 	p := pending{a: *a, at: at, res: Result{Keys: d.outcomes}, read: d.read}
 	switch {
 	case d.broken != nil:
@@ -129,7 +132,7 @@ func (r *Leader) draftOps(d *draft, a *Append, at ident.Timestamp) {
 		if d.now = (cache.Value{}); !r.cfg.KeyRange.Contains(position) || !w.IsBlind() && !r.readKey(d, a, w, position, at) {
 			return
 		}
-		next, write := w.Apply(&d.now, isCounter, at, maxBytes, out)
+		next, write := r.inLogTime(w).Apply(&d.now, isCounter, at, maxBytes, out)
 		switch {
 		case !write:
 		case len(d.records) > 0 && d.builder.Size()+out.Stored > KeyedBatchBytes:

@@ -58,7 +58,7 @@ func (r *Leader) FindKey(key []byte, version keyindex.Version) Found {
 	if f.Found && r.keys.Log.Index != nil && !r.retained(f.Place) {
 		return Found{} // the record was trimmed, although the index still lists its segment
 	}
-	f.Tick = f.Expiry != 0 && keyindex.ExpiryOf(f.Expiry) <= r.cfg.Env.Now() // read the clock only for keys that expire
+	f.Tick = f.Expiry != 0 && keyindex.ExpiryOf(f.Expiry) <= r.LogTime() // read the clock only for keys that expire
 	if f.Tick && r.breaks(ruleKeyTick) {
 		return Found{}
 	}

@@ -253,5 +253,5 @@ func (r *Leader) appendTimeRecord(at ident.Timestamp) error {
 // Tick appends a control record with the current time, so that all replicas agree on which keys have expired by
 // now. It calls the done callback when the record is committed or has failed.
 func (r *Leader) Tick(done func(error)) error {
-	return r.appendControl(r.now(), pending{a: r.internalAppend(done)}, &batch.Record{})
+	return r.appendControl(r.LogTime(), pending{a: r.internalAppend(done)}, &batch.Record{})
 }

@@ -39,6 +39,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/base/timeofday"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/state/producers"
@@ -70,7 +71,7 @@ type Env interface {
 	// Present returns the range's latest catalog entry, which may be newer than the one in Topic, or nil if the
 	// catalog no longer has it.
 	Present() *catalog.Range
-	// Now returns the wall-clock time, and Elapsed the monotonic time.
+	// Now returns the cluster time, and Elapsed the monotonic time.
 	Now() ident.Timestamp
 	Elapsed() quorum.Instant
 	// Alive reports whether a store's process is considered alive.
@@ -149,6 +150,7 @@ type Leader struct {
 	// onDrained, if not nil, is called when pending becomes empty.
 	onDrained func()
 
+	clock timeofday.LogClock
 	first ident.Timestamp // time of the open segment's first append, or 0
 	// The end field is the offset after the last batch passed to the log. The rollbacks field counts how often
 	// a truncation has lowered that offset.
@@ -278,14 +280,8 @@ func (r *Leader) HasQueued() bool { return len(r.queue) > 0 }
 // Busy reports whether any append is queued or being replicated.
 func (r *Leader) Busy() bool { return len(r.queue)+len(r.pending) > 0 }
 
-// FirstAppendTime returns the time of the open segment's first append, or 0 if there was none.
-func (r *Leader) FirstAppendTime() ident.Timestamp { return r.first }
-
 // Keys returns the key index, or nil if this process does not lead the range or the topic is not read by key.
 func (r *Leader) Keys() *KeyIndex { return r.keys }
-
-// now returns the log time for the next append. It never decreases, even if the wall clock does.
-func (r *Leader) now() ident.Timestamp { return max(r.cfg.Env.Now(), r.log.Tail().LastTime) }
 
 // cachedCatalogRange returns the range's entry in the cached topic, or a placeholder if the topic no longer
 // lists it.

@@ -42,7 +42,7 @@ func TestRecoverySkipsInterruptedSnapshots(t *testing.T) {
 	w.settle(r, quorum.Committed)
 	appendIDs(t, r, w, 0, ids)
 	for range 2 {
-		if err := r.writeSnapshot(r.now()); err != nil {
+		if err := r.writeSnapshot(r.LogTime()); err != nil {
 			t.Fatal(err)
 		}
 		w.batches = w.batches[:len(w.batches)-1] // a crash loses the last part

@@ -80,10 +80,10 @@ func (r *Leader) Shrink() (again ident.Timestamp) {
 		return 0
 	}
 	r.updatePolicy()
-	if !r.producers.Expire(r.now()) {
+	if !r.producers.Expire(r.LogTime()) {
 		return 0
 	}
-	return r.now() + ident.Timestamp(idleExpiryInterval.Microseconds())
+	return r.cfg.Env.Now().Add(idleExpiryInterval)
 }
 
 // completeAfterCommit completes a request that appends nothing, once all appends before it are committed. If a

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"math"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -100,12 +101,23 @@ func RollAge(s *catalog.Settings) time.Duration {
 	return min(s.SegmentAge, max(s.RetentionAge/4, time.Second))
 }
 
-// RollIfOld requests a roll if the open segment has reached RollAge, or if all its records are past retention
-// and could be deleted. It reports whether it did.
+// RollDeadline returns the cluster time at which the open segment reaches RollAge, or all its records are past retention
+// and could be deleted. It returns false if the segment need not be rolled at any time. The range must be serving.
+func (r *Leader) RollDeadline(s *catalog.Settings) (ident.Timestamp, bool) {
+	due := ident.Timestamp(math.MaxInt64)
+	if r.first != 0 {
+		due = r.first.Add(RollAge(s))
+	}
+	if _, tail, _ := r.log.Committed(); s.RetentionAge > 0 && tail.Users > 0 {
+		due = min(due, tail.LastTime.Add(s.RetentionAge))
+	}
+	r.LogTime() // updates the lead
+	return r.clock.Lead().FromLog(due), due != math.MaxInt64
+}
+
+// RollIfOld requests a roll if RollDeadline has passed, and reports whether it did.
 func (r *Leader) RollIfOld(s *catalog.Settings, now ident.Timestamp) bool {
-	_, tail, serving := r.log.Committed()
-	old := r.first != 0 && now.Sub(r.first) >= RollAge(s)
-	if !serving || !old && !(s.RetentionAge > 0 && tail.Users > 0 && now.Sub(tail.LastTime) > s.RetentionAge) {
+	if due, ok := r.RollDeadline(s); !ok || now < due {
 		return false
 	}
 	r.RollSegment(Full)

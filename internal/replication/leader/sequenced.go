@@ -154,7 +154,7 @@ func (r *Leader) CloseProducer(id batch.ProducerID, session uint64) {
 	if !r.open || !r.producers.CanClose(id, session) {
 		return
 	}
-	at := r.now()
+	at := r.LogTime()
 	if !r.snapshot.written && r.writeSnapshot(at) != nil {
 		return
 	}

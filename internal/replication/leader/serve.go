@@ -2,6 +2,7 @@ package leader
 
 import (
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/timeofday"
 	"github.com/quirelog/quire/internal/replication/quorum"
 )
 
@@ -53,6 +54,7 @@ func (r *Leader) Recovered(epoch ident.Epoch, known RecoveredState, err error) b
 		// The recovered key index includes records of later leaders, so this process must resign.
 		r.log.Resign()
 	default:
+		r.clock = timeofday.LogClock{} // another leader may have appended
 		r.producers, r.keys = known.Producers, known.Keys
 		r.resume()
 	}
@@ -72,7 +74,7 @@ func (r *Leader) resume() {
 	if r.open && !r.snapshot.written {
 		// Write a snapshot of the producer state, so that recovery no longer needs the earlier segments. If
 		// that fails, the next append tries again.
-		_ = r.writeSnapshot(r.now())
+		_ = r.writeSnapshot(r.LogTime())
 	}
 	r.CheckDurability()
 }

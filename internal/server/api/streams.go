@@ -83,7 +83,7 @@ func (st Streams) open(ctx context.Context, p Permission, use Use, name string) 
 	if err == nil {
 		err = st.s.admit(ctx, use)
 	}
-	return streamstore.Store{Topic: t}, err
+	return streamstore.Store{Topic: t, Now: st.s.Now}, err
 }
 
 // Create creates a stream, and reports whether it already existed with the same configuration. A fork also needs

@@ -10,6 +10,9 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
+// Now returns the cluster time. Unlike the system clock, it is safe for computing when something is due.
+func (s *Session) Now() time.Time { return s.backend.Now().Time() }
+
 // maxWhoamiTopics limits the topics that one request can check.
 const maxWhoamiTopics = 100
 

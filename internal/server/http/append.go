@@ -38,7 +38,7 @@ func isLines(contentType string) bool {
 // appendValue appends the request body as the value of one record. If the topic has a key index, the response
 // includes the record's version.
 func (q *request) appendValue(maxBytes int, indexed bool) error {
-	rec := record.Record{Time: time.Now()}
+	rec := record.Record{Time: q.session.Now()}
 	err := q.parseRecordParams(&rec)
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (q *request) parseRecordParams(rec *record.Record) (err error) {
 	}
 	delay, err := q.duration("delay", 0)
 	if delay > 0 {
-		rec.NotBefore = time.Now().Add(delay)
+		rec.NotBefore = q.session.Now().Add(delay)
 	}
 	return err
 }

@@ -50,7 +50,7 @@ func (q *request) position(name string, fallback api.Start) (api.Start, error) {
 	if !q.query.Has(name) {
 		return fallback, nil
 	}
-	return parseStart(q.query.Get(name))
+	return q.parseStart(q.query.Get(name))
 }
 
 // headerFilter returns the headers that the request's header parameters select.
@@ -212,7 +212,7 @@ func (q *request) trimTopic() error {
 	if body.Before == "" {
 		return invalid(`request body has no position: expected an object such as {"before":"7d"}`)
 	}
-	before, err := parseStart(body.Before)
+	before, err := q.parseStart(body.Before)
 	if err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func (q *request) joinOrCommit(t *nextRequest) (m *api.Member, err error) {
 			return nil, err
 		}
 	}
-	if join.From, err = parseGroupStart(t.From); err != nil {
+	if join.From, err = q.parseGroupStart(t.From); err != nil {
 		return nil, err
 	}
 	return q.session.Groups().Join(q.Context(), join)
@@ -128,11 +128,11 @@ func (q *request) respondBatch(m *api.Member, d *api.Delivery) error {
 }
 
 // parseGroupStart parses a start position for a group. It returns nil for an empty string.
-func parseGroupStart(text string) (*quirev1.Start, error) {
+func (q *request) parseGroupStart(text string) (*quirev1.Start, error) {
 	if text == "" {
 		return nil, nil
 	}
-	s, err := parseStart(text)
+	s, err := q.parseStart(text)
 	switch {
 	case err != nil:
 		return nil, err

@@ -42,7 +42,7 @@ func (q *request) followSeveral() error {
 	}
 	start, err := api.Start{}, error(nil)
 	if from := q.query.Get("from"); from != "" {
-		if start, err = parseStart(from); err != nil {
+		if start, err = q.parseStart(from); err != nil {
 			return err
 		}
 	}

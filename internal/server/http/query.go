@@ -146,7 +146,7 @@ func parseQueryTime(text string) (time.Time, error) {
 }
 
 // parseStart parses a start position: "start", "end", a cursor, a time, or a duration before now.
-func parseStart(text string) (api.Start, error) {
+func (q *request) parseStart(text string) (api.Start, error) {
 	text = strings.TrimSpace(text)
 	switch strings.ToLower(text) {
 	case "start":
@@ -159,7 +159,7 @@ func parseStart(text string) (api.Start, error) {
 		return api.Start{Kind: api.StartCursor, Cursor: text}, nil
 	}
 	if ago, err := api.ParseDuration(text); err == nil && text != "0" {
-		return api.Start{Kind: api.StartTime, Time: ident.TimestampOf(time.Now().Add(-ago))}, nil
+		return api.Start{Kind: api.StartTime, Time: ident.TimestampOf(q.session.Now().Add(-ago))}, nil
 	}
 	at, err := parseQueryTime(text)
 	if err != nil {

@@ -88,7 +88,7 @@ func (q *request) resetTarget() (*quirev1.Start, error) {
 	if p.To == "" {
 		return nil, invalid(`field "to" is required: use start, end, a time or a cursor`)
 	}
-	return parseGroupStart(p.To)
+	return q.parseGroupStart(p.To)
 }
 
 // previewReset responds with what a reset of the request's consumer group would change, without performing it.

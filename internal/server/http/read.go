@@ -100,7 +100,7 @@ func (q *request) parseFetchRequest() (req api.FetchRequest, err error) {
 	case from[0] == 'v' && req.Filter.Key != nil:
 		req.Start, err = q.session.Log().StartAfterVersion(req.Filter.Key, from)
 	default:
-		req.Start, err = parseStart(from)
+		req.Start, err = q.parseStart(from)
 	}
 	return req, err
 }
@@ -113,7 +113,7 @@ func (q *request) parseEnd() (*api.Start, error) {
 	if err := q.rejectParams("a read with an upper bound", "wait"); err != nil {
 		return nil, err
 	}
-	end, err := parseStart(q.query.Get("to"))
+	end, err := q.parseStart(q.query.Get("to"))
 	return &end, err
 }
 

@@ -202,7 +202,7 @@ func (u *upload) add(line []byte) error {
 		return invalid("%w", err)
 	}
 	if rec.Time.IsZero() {
-		rec.Time = time.Now()
+		rec.Time = u.q.session.Now()
 	}
 	return u.records.Add(&rec, u.line)
 }

@@ -49,7 +49,7 @@ func (q *request) why() error {
 }
 
 func (q *request) whyReader(ctx context.Context) (d api.Diagnosis, err error) {
-	from, err := parseStart(cmp.Or(q.query.Get("from"), "start"))
+	from, err := q.parseStart(cmp.Or(q.query.Get("from"), "start"))
 	if err != nil {
 		return d, err
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"time"
 
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/state/durablestream"
@@ -29,12 +28,12 @@ func (st Store) Create(
 	ctx context.Context, name string, c durablestream.Config, body []byte, check Precondition,
 ) (s *Stream, existed bool, err error) {
 	s, err = st.update(ctx, name, st.load, func(s *Stream) (*change, error) {
-		existed = s.Live(time.Now())
+		existed = s.Live(st.Now())
 		if err := check(s, existed); err != nil {
 			return nil, err
 		}
 		if existed {
-			_, _, err := s.Create(c, 0, time.Now())
+			_, _, err := s.Create(c, 0, st.Now())
 			return nil, err
 		}
 		if err := st.checkNameFree(ctx, s); err != nil {
@@ -50,7 +49,7 @@ func (st Store) Create(
 		if err != nil {
 			return nil, err
 		}
-		next, _, err := s.Create(c, len(data), time.Now())
+		next, _, err := s.Create(c, len(data), st.Now())
 		return &change{data, next}, err
 	})
 	return s, existed, err
@@ -72,7 +71,7 @@ func (st Store) Append(
 		case a.Data > 0 && a.ContentType == "":
 			return nil, invalid("Content-Type is required and must match the stream's type, %s", s.ContentType)
 		}
-		next, known, err := s.Append(a, time.Now())
+		next, known, err := s.Append(a, st.Now())
 		if repeated = known; known || err != nil {
 			return nil, err
 		}

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/quirelog/quire/internal/state/durablestream"
 	"github.com/quirelog/quire/record"
@@ -51,7 +50,7 @@ func (st Store) fork(ctx context.Context, s *Stream, c *durablestream.Config, bo
 		return nil, err
 	}
 	data = append(data, own...)
-	next, _, err := s.Fork(&source.Stream, at, *c, len(data), time.Now())
+	next, _, err := s.Fork(&source.Stream, at, *c, len(data), st.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +123,7 @@ func (st Store) liveForks(ctx context.Context, s *Stream, names []string, depth 
 			return nil, err
 		}
 		there := f.IsForkOf(&s.Stream)
-		if there && !f.Live(time.Now()) {
+		if there && !f.Live(st.Now()) {
 			if there, err = st.hasLiveForks(ctx, f, depth-1); err != nil {
 				return nil, err
 			}

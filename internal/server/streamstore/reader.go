@@ -36,11 +36,11 @@ func (r *Reader) AtEnd() bool { return r.Position == r.End() }
 
 // Renew extends the expiry of a stream with a TTL if that is due, since a read counts as use.
 func (r *Reader) Renew(ctx context.Context) error {
-	if _, due := r.Read(time.Now()); !due {
+	if _, due := r.Read(r.store.Now()); !due {
 		return nil
 	}
 	s, err := r.store.update(ctx, r.Name, r.store.loadLive, func(s *Stream) (*change, error) {
-		if next, due := s.Read(time.Now()); due {
+		if next, due := s.Read(r.store.Now()); due {
 			return &change{next: next}, nil
 		}
 		return nil, nil

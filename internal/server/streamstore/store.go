@@ -41,7 +41,11 @@ type Topic interface {
 }
 
 // Store changes and reads the streams of a Topic.
-type Store struct{ Topic Topic }
+type Store struct {
+	Topic Topic
+	// Now returns the time by which streams expire.
+	Now func() time.Time
+}
 
 // Stream is the state of a stream at the time that it was read or written.
 type Stream struct {
@@ -101,7 +105,7 @@ func (st Store) load(ctx context.Context, name string) (s *Stream, err error) {
 // loadLive is like load, but returns an error if the stream does not exist.
 func (st Store) loadLive(ctx context.Context, name string) (*Stream, error) {
 	s, err := st.load(ctx, name)
-	if err != nil || s.Live(time.Now()) {
+	if err != nil || s.Live(st.Now()) {
 		return s, err
 	}
 	return nil, cmp.Or(st.checkNameFree(ctx, s), NotFound(name))
@@ -162,7 +166,7 @@ func (st Store) writeState(ctx context.Context, key, version string, data [][]by
 	b := builders.Get().(*batch.Builder)
 	defer builders.Put(b)
 	b.Reset(batch.Options{})
-	rec := record.Record{Key: []byte(key), Time: time.Now()}
+	rec := record.Record{Key: []byte(key), Time: st.Now()}
 	for i := 0; i < len(data) && err == nil; i++ {
 		rec.Value = data[i]
 		err = b.AddRecord(&rec)

@@ -24,6 +24,9 @@ func ExpiryOf(t ident.Timestamp) ident.Timestamp {
 	return (t + expiryStep - 1) / expiryStep * expiryStep
 }
 
+// LastExpiry returns a log time after which no committed key is left to expire.
+func (x *Index) LastExpiry() ident.Timestamp { return ExpiryOf(x.lastExpiry) }
+
 // Expired reports whether the entry has expired at the given log time.
 func (e *Entry) Expired(at ident.Timestamp) bool {
 	return e.Expiry != 0 && e.Expiry <= at && ExpiryOf(e.Expiry) <= at

@@ -22,7 +22,9 @@ type Index struct {
 	// replaced holds bitmaps of the overwritten records in the oldest few segments, which compaction can skip.
 	replaced []replaced
 	clock    ident.Timestamp // the highest append time in the committed log
-	tail     tail
+	// lastExpiry is at least the latest expiry of any committed entry.
+	lastExpiry ident.Timestamp
+	tail       tail
 	// prefetched is the sequence number of the first uncommitted change whose index entry has not yet been
 	// prefetched into the CPU cache.
 	prefetched int
@@ -223,6 +225,7 @@ func (x *Index) put(p *Entry, e Entry) {
 	}
 	x.account(p, -1)
 	x.account(&e, 1)
+	x.lastExpiry = max(x.lastExpiry, e.Expiry)
 	e.keyEnd = p.keyEnd
 	*p = e
 }

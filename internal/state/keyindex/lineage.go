@@ -17,7 +17,7 @@ func (x *Index) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*Index, err
 	}
 	c := &Index{
 		id: id, keyRange: keyRange, semantics: x.semantics, table: x.table.Clone(), extents: x.sealed(), dropped: x.dropped,
-		clock: x.clock, tail: newTail(), unswept: true,
+		clock: x.clock, lastExpiry: x.lastExpiry, tail: newTail(), unswept: true,
 	}
 	c.clearEmptied()
 	return c, nil
@@ -77,6 +77,7 @@ func Merge(lower, upper *Index, id ident.RangeID) (*Index, error) {
 	m := &Index{
 		id: id, keyRange: keyspace.KeyRange{First: lower.keyRange.First, Last: upper.keyRange.Last}, semantics: lower.semantics,
 		table: most.table.Clone(), extents: most.sealed(), dropped: most.dropped, clock: max(lower.clock, upper.clock), tail: newTail(),
+		lastExpiry: most.lastExpiry,
 	}
 	numbers := m.mergeExtents(other.sealed())
 	for key, e := range other.table.From(nil) {

@@ -34,6 +34,7 @@ func Join(parts []*Index) {
 	x := parts[0]
 	for _, p := range parts[1:] {
 		x.table.concat(p.table, string(p.part.from))
+		x.lastExpiry = max(x.lastExpiry, p.lastExpiry)
 		for i := range p.extents {
 			x.extents[i].Live += p.extents[i].Live
 			x.extents[i].Keys += p.extents[i].Keys

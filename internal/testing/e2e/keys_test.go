@@ -122,7 +122,10 @@ func TestExpiredValuesStayExpired(t *testing.T) {
 		}
 		return found
 	}
-	c.nodes[0].fault("clock 1h")
+	for _, m := range c.nodes {
+		m.fault("clock 1h")
+	}
+	eventually(t, "the cluster time follows the clocks", func() bool { return !found([]byte("0")) })
 	check := func(when string) {
 		t.Helper()
 		for i := range keys {
@@ -135,6 +138,16 @@ func TestExpiredValuesStayExpired(t *testing.T) {
 		}
 	}
 	check("an hour later")
+	for _, m := range c.nodes {
+		m.fault("clock 0s")
+	}
+	for _, m := range c.nodes {
+		admin := c.dial(m).Admin()
+		eventually(t, "no clock differs from the cluster time", func() bool {
+			s, err := admin.ClusterStatus(t.Context())
+			return err == nil && len(s.Problems) == 0
+		})
+	}
 	c.nodes[0].Kill()
 	check("by a clock that is behind")
 	if _, err := cache.Put(t.Context(), []byte("0"), []byte("w"), client.IfAbsent()); err != nil {

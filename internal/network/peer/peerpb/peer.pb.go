@@ -2574,7 +2574,9 @@ type Renewal struct {
 	FailedInbound  [][]byte `protobuf:"bytes,9,rep,name=failed_inbound,json=failedInbound,proto3" json:"failed_inbound,omitempty"`
 	// Set if the leader of the control plane has taken the receiver out of service. The receiver may
 	// be unable to learn that from the leader itself.
-	Excluded      *NodeFault `protobuf:"bytes,10,opt,name=excluded,proto3" json:"excluded,omitempty"`
+	Excluded *NodeFault `protobuf:"bytes,10,opt,name=excluded,proto3" json:"excluded,omitempty"`
+	// The sender's cluster time, or 0 if it does not know it yet.
+	ClusterTimeUs int64 `protobuf:"varint,11,opt,name=cluster_time_us,json=clusterTimeUs,proto3" json:"cluster_time_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2677,6 +2679,13 @@ func (x *Renewal) GetExcluded() *NodeFault {
 		return x.Excluded
 	}
 	return nil
+}
+
+func (x *Renewal) GetClusterTimeUs() int64 {
+	if x != nil {
+		return x.ClusterTimeUs
+	}
+	return 0
 }
 
 type Grant struct {
@@ -3258,7 +3267,7 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12'\n" +
 	"\x0ffailed_outbound\x18\x03 \x03(\fR\x0efailedOutbound\x12%\n" +
-	"\x0efailed_inbound\x18\x04 \x03(\fR\rfailedInbound\"\xe0\x02\n" +
+	"\x0efailed_inbound\x18\x04 \x03(\fR\rfailedInbound\"\x88\x03\n" +
 	"\aRenewal\x12\x12\n" +
 	"\x04sent\x18\x01 \x01(\x03R\x04sent\x122\n" +
 	"\adropped\x18\x02 \x03(\v2\x18.quire.peer.v1.ExceptionR\adropped\x12\x19\n" +
@@ -3270,7 +3279,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x0ffailed_outbound\x18\b \x03(\fR\x0efailedOutbound\x12%\n" +
 	"\x0efailed_inbound\x18\t \x03(\fR\rfailedInbound\x124\n" +
 	"\bexcluded\x18\n" +
-	" \x01(\v2\x18.quire.peer.v1.NodeFaultR\bexcluded\"M\n" +
+	" \x01(\v2\x18.quire.peer.v1.NodeFaultR\bexcluded\x12&\n" +
+	"\x0fcluster_time_us\x18\v \x01(\x03R\rclusterTimeUs\"M\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04sent\x18\x01 \x01(\x03R\x04sent\x120\n" +
 	"\x06except\x18\x02 \x03(\v2\x18.quire.peer.v1.ExceptionR\x06except\"7\n" +

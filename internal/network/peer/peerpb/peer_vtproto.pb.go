@@ -2221,6 +2221,11 @@ func (m *Renewal) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ClusterTimeUs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ClusterTimeUs))
+		i--
+		dAtA[i] = 0x58
+	}
 	if m.Excluded != nil {
 		size, err := m.Excluded.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -3525,6 +3530,9 @@ func (m *Renewal) SizeVT() (n int) {
 	if m.Excluded != nil {
 		l = m.Excluded.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.ClusterTimeUs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.ClusterTimeUs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -9871,6 +9879,25 @@ func (m *Renewal) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ClusterTimeUs", wireType)
+			}
+			m.ClusterTimeUs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ClusterTimeUs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

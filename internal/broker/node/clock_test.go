@@ -1,0 +1,179 @@
+package node_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/status"
+)
+
+const year = 365 * 24 * time.Hour
+
+// skewed is a single broker whose clock runs, but is off by skew. It has the cache "c" and the log "t".
+type skewed struct {
+	*node.Broker
+	t    *testing.T
+	fs   vfs.FS
+	skew atomic.Int64
+}
+
+func withSkew(t *testing.T, skew time.Duration, test func(*testing.T, *skewed)) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &skewed{t: t, fs: vfs.NewMem()}
+		b.skew.Store(int64(skew))
+		b.restart()
+		createKeyed(t, b.Broker, "c", catalog.Cache)
+		create(t, b.Broker, "t", map[string]string{"retention-age": "20s"})
+		test(t, b)
+	})
+}
+
+func (b *skewed) restart() {
+	if b.Broker != nil {
+		if err := b.Close(); err != nil {
+			b.t.Fatal(err)
+		}
+	}
+	b.Broker = open(b.t, b.fs, func(c *node.Config) {
+		c.Clock = func() time.Time { return time.Now().Add(time.Duration(b.skew.Load())) }
+		c.MaintenanceInterval = 200 * time.Millisecond
+	})
+}
+
+func (b *skewed) put(key string, w leader.KeyWrite) {
+	b.t.Helper()
+	w.Topic, w.Key, w.Value = "c", []byte(key), []byte(key)
+	if _, err := write(b.Broker, w); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// expectKeys reads keys of one letter each. An absent key appears as "-".
+func (b *skewed) expectKeys(keys, want string) {
+	b.t.Helper()
+	got := ""
+	for _, key := range keys {
+		got += value(b.t, b.Broker, "c", string(key))
+	}
+	if got != want {
+		b.t.Errorf("keys are %s, want %s", got, want)
+	}
+}
+
+func (b *skewed) expectRecords(want ...string) {
+	b.t.Helper()
+	got, _ := readAll(b.t, b.Broker, "t", logreader.Start{}, 0)
+	same(b.t, got, want)
+}
+
+func TestKeysExpireOnTimeAfterClockIsSetBack(t *testing.T) {
+	for _, skew := range []time.Duration{time.Minute, year} {
+		for _, restart := range []bool{false, true} {
+			withSkew(t, skew, func(t *testing.T, b *skewed) {
+				b.put("x", leader.KeyWrite{TTL: time.Second})
+				b.put("o", leader.KeyWrite{TTL: 12 * time.Second})
+				time.Sleep(2 * time.Second)
+				b.expectKeys("xo", "-o")
+				if b.skew.Store(0); restart {
+					b.restart()
+				}
+				due := ident.TimestampOf(time.Now().Add(10 * time.Second))
+				b.put("r", leader.KeyWrite{TTL: 10 * time.Second})
+				b.put("a", leader.KeyWrite{ExpireAt: due})
+				records := batch.NewBuilder(batch.Options{})
+				if err := records.Add(&batch.Record{Key: []byte("p"), Value: []byte("p"), Time: due, Expiry: due}); err != nil {
+					t.Fatal(err)
+				}
+				expectProduce(t, b.Broker, "c", records.Finish(), "appended")
+				time.Sleep(9 * time.Second)
+				b.expectKeys("xorap", "-orap")
+				page, err := b.Keys.ScanKeys(t.Context(), kv.KeyScan{Topic: "c"})
+				if err != nil || len(page.Items) != 4 {
+					t.Fatalf("scan returned %d keys and %v, want 4", len(page.Items), err)
+				}
+				for _, listed := range page.Items {
+					read, err := b.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: listed.Key})
+					if err != nil || read.Expiry != listed.Expiry || read.Expiry.Sub(due).Abs() > 100*time.Millisecond {
+						t.Errorf("expiry of %s is off by %v, in a scan by %v: %v", listed.Key, read.Expiry.Sub(due), listed.Expiry.Sub(due), err)
+					}
+				}
+				time.Sleep(2 * time.Second)
+				b.expectKeys("xorap", "-----")
+			})
+		}
+	}
+}
+
+func TestIdleLogThatIsAheadKeepsTimeAcrossRestart(t *testing.T) {
+	withSkew(t, year, func(_ *testing.T, b *skewed) {
+		b.put("k", leader.KeyWrite{TTL: time.Minute})
+		b.skew.Store(0)
+		time.Sleep(30 * time.Second)
+		b.restart()
+		time.Sleep(35 * time.Second)
+		b.expectKeys("k", "-")
+	})
+}
+
+func TestCacheRangeThatIsAheadIsNotMerged(t *testing.T) {
+	withSkew(t, 0, func(t *testing.T, b *skewed) {
+		if err := b.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
+			t.Fatal(err)
+		}
+		b.skew.Store(int64(time.Minute))
+		b.put("k", leader.KeyWrite{})
+		b.skew.Store(0)
+		if err := b.Topics.MergeTopic(t.Context(), "c"); status.CodeOf(err) != status.InvalidArgument {
+			t.Errorf("merge returned %v, want invalid_argument", err)
+		}
+		time.Sleep(2 * time.Minute)
+		if err := b.Topics.MergeTopic(t.Context(), "c"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestRetentionFollowsElapsedTimeAcrossClockSteps(t *testing.T) {
+	for _, step := range []time.Duration{time.Minute, -time.Minute, year, -year} {
+		for _, brief := range []bool{false, true} {
+			withSkew(t, 0, func(t *testing.T, b *skewed) {
+				produceAll(t, b.Broker, "t", []string{"before"})
+				b.skew.Store(int64(step))
+				time.Sleep(time.Second)
+				if produceAll(t, b.Broker, "t", []string{"during"}); brief {
+					b.skew.Store(0)
+				}
+				time.Sleep(18 * time.Second)
+				b.expectRecords("before", "during")
+				produceAll(t, b.Broker, "t", []string{"after"})
+				time.Sleep(19 * time.Second)
+				b.expectRecords("after")
+				time.Sleep(13 * time.Second)
+				b.expectRecords()
+			})
+		}
+	}
+}
+
+func TestRetentionDeletesFutureRecordsAfterRestart(t *testing.T) {
+	withSkew(t, year, func(t *testing.T, b *skewed) {
+		produceAll(t, b.Broker, "t", []string{"future"})
+		b.skew.Store(0)
+		b.restart()
+		time.Sleep(19 * time.Second)
+		b.expectRecords("future")
+		time.Sleep(4 * time.Second)
+		b.expectRecords()
+	})
+}
