@@ -223,6 +223,13 @@ groups:
         annotations:
           summary: "The certificate in tls-cert of {{ $labels.instance }} expires within a week"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirecertificateends
+      - alert: QuireClockIsOff
+        expr: abs(quire_clock_offset_seconds) > 5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quireclockisoff
       - alert: QuireIsOpen
         expr: quire_insecure > 0
         for: 1d

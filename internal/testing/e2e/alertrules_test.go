@@ -73,6 +73,7 @@ var ruleCases = []ruleCase{
 	{"paused readers", 20, stoppedReaders("1"), ""},
 	{"stuck transaction", 2, map[string]string{`quire_transaction_oldest_seconds{}`: "90+60"}, "QuireTransactionsAreStuck"},
 	{"dead letters", 1, map[string]string{`quire_queue_dead_letters{queue="q"}`: "1"}, "QuireHasDeadLetters"},
+	{"wrong clock", 3, map[string]string{`quire_clock_offset_seconds{}`: "-60"}, "QuireClockIsOff"},
 	{"expiring certificate", 1, map[string]string{`quire_certificate_expiry_timestamp_seconds{}`: "86400"}, "QuireCertificateEnds"},
 	{"limits", 20, map[string]string{
 		`quire_vnode_snapshot_bytes{}`: "60", `quire_vnode_snapshot_limit_bytes{}`: "100",
