@@ -137,7 +137,7 @@ func resultError(r rq.TxResult) error {
 		return errStaleInput
 	case rq.TxUnknown:
 		return status.NewPermanent(status.Unknown,
-			"the jobs are already acknowledged, and it is no longer known whether an earlier attempt of this transaction did that")
+			"the leases have ended, and it is no longer known whether an earlier attempt of this transaction acknowledged the jobs")
 	}
 	return nil
 }
