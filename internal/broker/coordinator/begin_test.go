@@ -2,6 +2,7 @@ package coordinator_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -12,37 +13,39 @@ import (
 )
 
 func TestFastPathAcksCompleteAfterSharedWrite(t *testing.T) {
-	fs := vfs.NewCrashableMem()
-	d := openWith(t, fs, 0, coordinator.Config{MaintenanceEvery: time.Hour})
-	d.create("t")
-	d.produce("t", "a1", "b1", "c1", "d1")
-	claim := &quirev1.ClaimRequest{Topic: "t", Queue: "q"}
-	if d.Begin(claim) != nil {
-		t.Fatal("Begin accepted a claim before the queue was loaded")
-	}
-	d.settle(ack, d.claim(1, 0)...)
-	var acks []*wire.PendingResponse
-	for _, want := range []string{"b1/1", "c1/1"} {
-		var b *wire.PendingResponse
-		eventually(t, "a record in memory", func() bool { b = d.Begin(claim); return b != nil })
-		answer, _ := b.Answer(t.Context())
-		records := answer.(*quirev1.ClaimResponse).Records
-		d.want(records, want)
-		acks = append(acks, d.Begin(&quirev1.SettleRequest{Topic: "t", Queue: "q", Verdict: ack, Receipts: []string{records[0].Receipt}}))
-	}
-	if acks[0].Ready() || acks[1].Ready() || acks[1].Save != nil {
-		t.Fatal("ack is ready before its write, or the second ack has a separate write")
-	}
-	acks[0].Save()
-	for _, b := range acks {
-		ready := b.Ready()
-		if answer, err := b.Answer(t.Context()); !ready || err != nil || len(answer.(*quirev1.SettleResponse).Refused) > 0 {
-			t.Fatalf("ready %v: %v, %v", ready, answer, err)
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewCrashableMem()
+		d := openWith(t, fs, 0, coordinator.Config{MaintenanceEvery: time.Hour})
+		d.create("t")
+		d.produce("t", "a1", "b1", "c1", "d1")
+		claim := &quirev1.ClaimRequest{Topic: "t", Queue: "q"}
+		if d.Begin(claim) != nil {
+			t.Fatal("Begin accepted a claim before the queue was loaded")
 		}
-	}
-	d = d.after(fs)
-	d.want(d.await(10), "d1/1")
-	if d.Begin(claim) != nil {
-		t.Error("Begin accepted a claim that may block")
-	}
+		d.settle(ack, d.claim(1, 0)...)
+		var acks []*wire.PendingResponse
+		for _, want := range []string{"b1/1", "c1/1"} {
+			var b *wire.PendingResponse
+			eventually(t, "a record in memory", func() bool { b = d.Begin(claim); return b != nil })
+			answer, _ := b.Answer(t.Context())
+			records := answer.(*quirev1.ClaimResponse).Records
+			d.want(records, want)
+			acks = append(acks, d.Begin(&quirev1.SettleRequest{Topic: "t", Queue: "q", Verdict: ack, Receipts: []string{records[0].Receipt}}))
+		}
+		if acks[0].Ready() || acks[1].Ready() || acks[1].Save != nil {
+			t.Fatal("ack is ready before its write, or the second ack has a separate write")
+		}
+		acks[0].Save()
+		for _, b := range acks {
+			ready := b.Ready()
+			if answer, err := b.Answer(t.Context()); !ready || err != nil || len(answer.(*quirev1.SettleResponse).Refused) > 0 {
+				t.Fatalf("ready %v: %v, %v", ready, answer, err)
+			}
+		}
+		d = d.after(fs)
+		d.want(d.await(10), "d1/1")
+		if d.Begin(claim) != nil {
+			t.Error("Begin accepted a claim that may block")
+		}
+	})
 }

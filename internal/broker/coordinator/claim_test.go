@@ -3,6 +3,7 @@ package coordinator_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -48,14 +49,16 @@ func TestClaimReturnsAllReadyRecords(t *testing.T) {
 }
 
 func TestClaimIncludesDueRecordsOfSchedule(t *testing.T) {
-	fs := vfs.NewMem()
-	d := open(t, fs)
-	d.create("t")
-	d.later("t", "late", time.Hour)
-	d.produce("t", "now")
-	d.want(d.claim(10, 0), "now/1")
-	eventually(t, "a record in the schedule", func() bool { return d.describe().Delayed == 1 })
-	d.close()
-	d = openAt(t, fs, 2*time.Hour)
-	d.want(d.claim(10, 0), "now/2", "late/1")
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		d := open(t, fs)
+		d.create("t")
+		d.later("t", "late", time.Hour)
+		d.produce("t", "now")
+		d.want(d.claim(10, 0), "now/1")
+		eventually(t, "a record in the schedule", func() bool { return d.describe().Delayed == 1 })
+		d.close()
+		d = openAt(t, fs, 2*time.Hour)
+		d.want(d.claim(10, 0), "now/2", "late/1")
+	})
 }

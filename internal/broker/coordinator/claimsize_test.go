@@ -38,17 +38,19 @@ func (d *session) claimTwice(n, wantAttempt uint32) []*quirev1.QueueRecord {
 }
 
 func TestOversizedClaimLeasesNothing(t *testing.T) {
-	d := open(t, vfs.NewMem())
-	d.create("t")
-	d.produce("t", large(5, 10_000)...)
-	d.settle(nack, d.claimTwice(5, 1)...)
-	// A small record makes the queue underestimate the redeliveries, which are not prefetched.
-	d.produce("t", "small")
-	eventually(t, "the small record is prefetched", func() bool {
-		d.claimWithin(6, 1, 0)
-		return d.gauge("quire_queue_read_ahead_bytes") > 0
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, vfs.NewMem())
+		d.create("t")
+		d.produce("t", large(5, 10_000)...)
+		d.settle(nack, d.claimTwice(5, 1)...)
+		// A small record makes the queue underestimate the redeliveries, which are not prefetched.
+		d.produce("t", "small")
+		eventually(t, "the small record is prefetched", func() bool {
+			d.claimWithin(6, 1, 0)
+			return d.gauge("quire_queue_read_ahead_bytes") > 0
+		})
+		d.claimTwice(5, 2)
 	})
-	d.claimTwice(5, 2)
 }
 
 func TestLargeRecordIsOfferedToOneWaitingClaimAtATime(t *testing.T) {
@@ -90,16 +92,18 @@ func TestPrefetchForClaimsHasHardLimit(t *testing.T) {
 }
 
 func TestRepeatedClaimGoesToSameShard(t *testing.T) {
-	d := openCut(t)
-	values := oneEach('a', "")
-	values[1] += strings.Repeat("x", 10_000)
-	for range 6 {
-		d.produce("t", values...)
-	}
-	eventually(t, "a claim that needs more memory", func() bool { return d.claimWithin(1, 1000, 0).NeededBytes > 0 })
-	if got := d.claimWithin(1, 20_000, 0).Records; len(got) != 1 || string(got[0].Value) != values[1] {
-		t.Errorf("the repeated claim got %d records, want the large one", len(got))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		d := openCut(t)
+		values := oneEach('a', "")
+		values[1] += strings.Repeat("x", 10_000)
+		for range 6 {
+			d.produce("t", values...)
+		}
+		eventually(t, "a claim that needs more memory", func() bool { return d.claimWithin(1, 1000, 0).NeededBytes > 0 })
+		if got := d.claimWithin(1, 20_000, 0).Records; len(got) != 1 || string(got[0].Value) != values[1] {
+			t.Errorf("the repeated claim got %d records, want the large one", len(got))
+		}
+	})
 }
 
 func TestRepeatedClaimTakesRecordsThatFit(t *testing.T) {

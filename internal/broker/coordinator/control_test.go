@@ -173,31 +173,33 @@ func TestQueueResetRepeatsRecordsAndInvalidatesReceipts(t *testing.T) {
 }
 
 func TestShardedQueueIsViewedPausedAndPurgedAsOne(t *testing.T) {
-	d := openCut(t)
-	leased, delayed, ready := oneEach('a', "1"), oneEach('a', "2"), oneEach('a', "3")
-	d.produce("t", leased...)
-	d.produceDelayed(time.Hour, delayed...)
-	d.wantAll(leased...)
-	if got := d.peekAll(false); !slices.Equal(got, slices.Sorted(slices.Values(leased))) {
-		t.Errorf("leased records = %q, want %q", got, leased)
-	}
-	eventually(t, "three delayed records", func() bool { return slices.Equal(d.peekAll(true), slices.Sorted(slices.Values(delayed))) })
-	if got := d.describe().Consumers; len(got) != 1 || got[0].InFlight != 3 {
-		t.Errorf("consumers = %v, want one with 3 leases", got)
-	}
-	d.setPaused(true)
-	d.produce("t", ready...)
-	d.wantAll()
-	if got, want := d.resetQueue(1, true), "skipped 9, repeated 0, leased 3"; got != want {
-		t.Errorf("purge = %s, want %s", got, want)
-	}
-	d.produce("t", leased...)
-	d.wantAll()
-	d.setPaused(false)
-	d.wantAll(leased...)
-	if got := d.peekAll(true); len(got) > 0 {
-		t.Errorf("delayed records after the purge = %q, want none", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		d := openCut(t)
+		leased, delayed, ready := oneEach('a', "1"), oneEach('a', "2"), oneEach('a', "3")
+		d.produce("t", leased...)
+		d.produceDelayed(time.Hour, delayed...)
+		d.wantAll(leased...)
+		if got := d.peekAll(false); !slices.Equal(got, slices.Sorted(slices.Values(leased))) {
+			t.Errorf("leased records = %q, want %q", got, leased)
+		}
+		eventually(t, "three delayed records", func() bool { return slices.Equal(d.peekAll(true), slices.Sorted(slices.Values(delayed))) })
+		if got := d.describe().Consumers; len(got) != 1 || got[0].InFlight != 3 {
+			t.Errorf("consumers = %v, want one with 3 leases", got)
+		}
+		d.setPaused(true)
+		d.produce("t", ready...)
+		d.wantAll()
+		if got, want := d.resetQueue(1, true), "skipped 9, repeated 0, leased 3"; got != want {
+			t.Errorf("purge = %s, want %s", got, want)
+		}
+		d.produce("t", leased...)
+		d.wantAll()
+		d.setPaused(false)
+		d.wantAll(leased...)
+		if got := d.peekAll(true); len(got) > 0 {
+			t.Errorf("delayed records after the purge = %q, want none", got)
+		}
+	})
 }
 
 func TestPausedGroupAssignsNoKeys(t *testing.T) {

@@ -1,7 +1,10 @@
 package coordinator_test
 
 import (
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -66,36 +69,38 @@ func TestCommitSurvivesPowerFailure(t *testing.T) {
 // Members share a range, so a topic is never split for a group. Splits that older versions made for groups are
 // merged again, but splits made by a user are kept.
 func TestLegacyGroupSplitsAreMerged(t *testing.T) {
-	d := open(t, vfs.NewMem())
-	d.create("t")
-	for range 3 {
-		if err := d.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, vfs.NewMem())
+		d.create("t")
+		for range 3 {
+			if err := d.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for i := range uint64(6) {
+			d.joins(i + 1)
+		}
+		d.shared(6)
+		id, err := d.TopicID("t")
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	for i := range uint64(6) {
-		d.joins(i + 1)
-	}
-	d.shared(6)
-	id, err := d.TopicID("t")
-	if err != nil {
-		t.Fatal(err)
-	}
-	states, err := d.StateStore(t.Context(), "_quire.readers")
-	if err != nil {
-		t.Fatal(err)
-	}
-	owed := kv.Change{Key: append([]byte("s"), id[:]...), Value: append([]byte{2}, "t"...)}
-	if err := states.Write(owed); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "no splits for groups", func() bool {
-		left, err := states.Scan(t.Context(), []byte("s"), nil, 1)
-		return err == nil && len(left.Items) == 0
+		states, err := d.StateStore(t.Context(), "_quire.readers")
+		if err != nil {
+			t.Fatal(err)
+		}
+		owed := kv.Change{Key: append([]byte("s"), id[:]...), Value: append([]byte{2}, "t"...)}
+		if err := states.Write(owed); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "no splits for groups", func() bool {
+			left, err := states.Scan(t.Context(), []byte("s"), nil, 1)
+			return err == nil && len(left.Items) == 0
+		})
+		if n, err := d.Ranges("t"); err != nil || n != 2 {
+			t.Errorf("got %d ranges, want 2 after merging those split for groups: %v", n, err)
+		}
 	})
-	if n, err := d.Ranges("t"); err != nil || n != 2 {
-		t.Errorf("got %d ranges, want 2 after merging those split for groups: %v", n, err)
-	}
 }
 
 // shared waits until the given number of members each own part of the topic.
@@ -151,4 +156,29 @@ func TestMemberCommitsOnlyOwnedKeys(t *testing.T) {
 	if now, err := cursors.Decode(again.Cursor); err != nil || now.Entries[0].Place.Offset != 2 {
 		t.Errorf("next member starts at %+v, %v, want offset 2", now, err)
 	}
+}
+
+// Member 1 commits everything, and member 2 nothing. The group runs below the level of its compact encoding.
+func TestLaggingMemberLosesKeys(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.level.Store(2)
+		c.produce("t", "a")
+		turns := map[uint64]uint64{1: c.joins(1).Turn, 2: c.joins(2).Turn}
+		share := func(member uint64) (at cursors.Cursor) {
+			for range 2 { // the second request acknowledges the generation that the first announces
+				var res *quirev1.SyncGroupResponse
+				res, at = c.assignment(&quirev1.SyncGroupRequest{Member: member, Turn: turns[member]})
+				turns[member] = res.Turn
+			}
+			return at
+		}
+		half, otherHalf := share(1), share(2)
+		if err := c.commit(half, 1, turns[1], 1); err != nil {
+			t.Fatal(err)
+		}
+		pass(8 * time.Second)
+		if now := share(2); slices.Equal(now.KeyRanges(), otherHalf.KeyRanges()) {
+			t.Errorf("the lagging member still has %v", now.KeyRanges())
+		}
+	})
 }

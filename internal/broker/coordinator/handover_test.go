@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 // Consumers keep their leases across a planned restart, and can settle them with their old receipts.
@@ -71,4 +73,21 @@ func TestLosingQueueWithLeasesIsLogged(t *testing.T) {
 	if got := out.String(); len(held) != 2 || strings.Count(got, "stopped coordinating a queue") != 1 || !strings.Contains(got, "leases=2") {
 		t.Errorf("log after losing a queue with %d leases:\n%s", len(held), got)
 	}
+}
+
+func TestLeasesSurviveTransferOfStateStore(t *testing.T) {
+	withMovingQueue(t, func(t *testing.T, c *cluster, leased *quirev1.QueueRecord) {
+		c.mustMove(1)
+		var handedOver atomic.Bool
+		c.plannedMove.Store(new(func(context.Context) {
+			c.plannedMove.Store(nil)
+			handedOver.Store(true)
+			pass(time.Second) // the ack arrives now, and must not make the old leader load the queue again
+			c.elect(1)
+		}))
+		eventually(t, "the handover", handedOver.Load)
+		if !c.confirms(ack, leased) || c.leader.Load() != 1 {
+			t.Error("the new leader did not confirm the ack")
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -24,21 +25,23 @@ import (
 // second step fails, only this coordinator knows that the record is settled, so it must finish the ack before
 // another coordinator reads the schedule.
 func TestInterruptedAckSurvivesHandover(t *testing.T) {
-	t.Parallel()
-	fs := vfs.NewMem()
-	d := interruptAck(t, fs, coordinator.Config{MaintenanceEvery: 10 * time.Millisecond})
-	d.Coordinator.HandOver(t.Context(), func(context.Context) {})
-	d.close()
-	d = openAt(t, fs, 2*time.Hour)
-	d.want(d.claim(1, 0))
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		d := interruptAck(t, fs, coordinator.Config{MaintenanceEvery: 10 * time.Millisecond})
+		d.Coordinator.HandOver(t.Context(), func(context.Context) {})
+		d.close()
+		d = openAt(t, fs, 2*time.Hour)
+		d.want(d.claim(1, 0))
+	})
 }
 
 func TestInterruptedAckSurvivesSharding(t *testing.T) {
-	t.Parallel()
-	const often = 50 * time.Millisecond
-	d := interruptAck(t, vfs.NewMem(), coordinator.Config{SweepEvery: often, MaintenanceEvery: often, BusyFor: 1})
-	d.cut()
-	d.wantAll()
+	synctest.Test(t, func(t *testing.T) {
+		const often = 50 * time.Millisecond
+		d := interruptAck(t, vfs.NewMem(), coordinator.Config{SweepEvery: often, MaintenanceEvery: often, BusyFor: 1})
+		d.cut()
+		d.wantAll()
+	})
 }
 
 // interruptAck returns a queue whose only record is acked but still in the schedule.

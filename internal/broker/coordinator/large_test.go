@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -64,29 +66,31 @@ func TestClaimLeasesOnlyRecordsThatFitResponse(t *testing.T) {
 
 // The prefetch memory of all queues together is limited, and an idle queue releases its share.
 func TestPrefetchMemoryIsLimited(t *testing.T) {
-	const limit, size = 4 << 20, 100_000
-	d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaintenanceEvery: 10 * time.Millisecond, RestAfter: 200 * time.Millisecond, ReadAheadBytes: limit})
-	d.create("t")
-	for _, v := range large(100, size) {
-		d.produce("t", v)
-	}
-	most := 0.0
-	for i := range 50 {
-		m := &quirev1.ClaimRequest{Topic: "t", Queue: fmt.Sprint("q", i), Max: 1}
-		if got := ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, m).Records; len(got) != 1 || got[0].Attempt != 1 {
-			t.Fatalf("queue %d: %d records", i, len(got))
+	synctest.Test(t, func(t *testing.T) {
+		const limit, size = 4 << 20, 100_000
+		d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaintenanceEvery: 10 * time.Millisecond, RestAfter: 200 * time.Millisecond, ReadAheadBytes: limit})
+		d.create("t")
+		for _, v := range large(100, size) {
+			d.produce("t", v)
 		}
-		most = max(most, d.gauge("quire_queue_read_ahead_bytes"))
-	}
-	// Several concurrent fetches can overshoot the limit.
-	if most == 0 || most > 2*limit {
-		t.Errorf("prefetched %v bytes, want more than 0 and at most twice the limit", most)
-	}
-	eventually(t, "nothing is read ahead for queues that nobody uses", func() bool { return d.gauge("quire_queue_read_ahead_bytes") == 0 })
-	m := &quirev1.ClaimRequest{Topic: "t", Queue: "q7", Max: 1000}
-	if got := ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, m).Records; len(got) == 0 || string(got[0].Value[:3]) != "001" {
-		t.Errorf("claim on an idle queue returned %d records, want record 001 first", len(got))
-	}
+		most := 0.0
+		for i := range 50 {
+			m := &quirev1.ClaimRequest{Topic: "t", Queue: fmt.Sprint("q", i), Max: 1}
+			if got := ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, m).Records; len(got) != 1 || got[0].Attempt != 1 {
+				t.Fatalf("queue %d: %d records", i, len(got))
+			}
+			most = max(most, d.gauge("quire_queue_read_ahead_bytes"))
+		}
+		// Several concurrent fetches can overshoot the limit.
+		if most == 0 || most > 2*limit {
+			t.Errorf("prefetched %v bytes, want more than 0 and at most twice the limit", most)
+		}
+		eventually(t, "nothing is read ahead for queues that nobody uses", func() bool { return d.gauge("quire_queue_read_ahead_bytes") == 0 })
+		m := &quirev1.ClaimRequest{Topic: "t", Queue: "q7", Max: 1000}
+		if got := ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, m).Records; len(got) == 0 || string(got[0].Value[:3]) != "001" {
+			t.Errorf("claim on an idle queue returned %d records, want record 001 first", len(got))
+		}
+	})
 }
 
 func (d *session) gauge(name string) float64 {
@@ -106,65 +110,86 @@ func (d *session) gauge(name string) float64 {
 
 // Records of the maximum size can be dead-lettered, redriven and delayed like any other.
 func TestLargestRecordsCanBeDeadLetteredAndDelayed(t *testing.T) {
-	fs := vfs.NewMem()
-	d := open(t, fs)
-	if _, err := d.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"max-value-bytes": "8128KiB"}); err != nil {
-		t.Fatal(err)
-	}
-	value := strings.Repeat("x", record.MaxValueBound)
-	whole := func(r *quirev1.QueueRecord) bool { return string(r.Value) == value }
-	d.produce("t", value, "small")
-	for range 2 {
-		d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
-	}
-	var dead []*quirev1.DeadLetter
-	eventually(t, "two dead letters", func() bool { dead = d.dead(); return len(dead) == 2 })
-	d.later("t", value, 20*time.Minute)
-	d.want(d.claim(1, 0))
-	eventually(t, "one in the schedule", func() bool { return d.describe().Delayed == 1 })
-	d.close()
-	d = openAt(t, fs, 25*time.Minute)
-	late := d.await(1)
-	if len(late) != 1 || !whole(late[0]) {
-		t.Fatalf("%d delayed records", len(late))
-	}
-	d.settle(ack, late...)
-	if dead = d.dead(); len(dead) != 2 || !whole(dead[0].Record) {
-		t.Fatalf("%d dead letters after a restart", len(dead))
-	}
-	redrive := &quirev1.SettleDeadLettersRequest{Topic: "t", Queue: "q", Ids: []string{dead[0].Id}, Redrive: true}
-	if res := ask[*quirev1.SettleDeadLettersResponse](d, wire.TypeSettleDeadLettersRequest, redrive); len(res.Unknown) > 0 {
-		t.Error("redrive of the large dead letter failed")
-	}
-	if again := d.await(1); len(again) != 1 || !whole(again[0]) {
-		t.Errorf("%d records are redriven", len(again))
-	}
-	for _, name := range []string{"_quire.dead", "_quire.delayed"} {
-		keys, err := d.StateStore(t.Context(), name)
-		if err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		d := open(t, fs)
+		if _, err := d.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"max-value-bytes": "8128KiB"}); err != nil {
 			t.Fatal(err)
 		}
-		if left, err := keys.Scan(t.Context(), []byte{0xff}, nil, 10); err != nil || len(left.Items) > 0 {
-			t.Errorf("%s still stores %d values of acknowledged records, %v", name, len(left.Items), err)
+		value := strings.Repeat("x", record.MaxValueBound)
+		whole := func(r *quirev1.QueueRecord) bool { return string(r.Value) == value }
+		d.produce("t", value, "small")
+		for range 2 {
+			d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
 		}
-	}
+		var dead []*quirev1.DeadLetter
+		eventually(t, "two dead letters", func() bool { dead = d.dead(); return len(dead) == 2 })
+		d.later("t", value, 20*time.Minute)
+		d.want(d.claim(1, 0))
+		eventually(t, "one in the schedule", func() bool { return d.describe().Delayed == 1 })
+		d.close()
+		d = openAt(t, fs, 25*time.Minute)
+		late := d.await(1)
+		if len(late) != 1 || !whole(late[0]) {
+			t.Fatalf("%d delayed records", len(late))
+		}
+		d.settle(ack, late...)
+		if dead = d.dead(); len(dead) != 2 || !whole(dead[0].Record) {
+			t.Fatalf("%d dead letters after a restart", len(dead))
+		}
+		redrive := &quirev1.SettleDeadLettersRequest{Topic: "t", Queue: "q", Ids: []string{dead[0].Id}, Redrive: true}
+		if res := ask[*quirev1.SettleDeadLettersResponse](d, wire.TypeSettleDeadLettersRequest, redrive); len(res.Unknown) > 0 {
+			t.Error("redrive of the large dead letter failed")
+		}
+		if again := d.await(1); len(again) != 1 || !whole(again[0]) {
+			t.Errorf("%d records are redriven", len(again))
+		}
+		for _, name := range []string{"_quire.dead", "_quire.delayed"} {
+			keys, err := d.StateStore(t.Context(), name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if left, err := keys.Scan(t.Context(), []byte{0xff}, nil, 10); err != nil || len(left.Items) > 0 {
+				t.Errorf("%s still stores %d values of acknowledged records, %v", name, len(left.Items), err)
+			}
+		}
+	})
 }
 
 // Rejected records become dead letters regardless of their total size.
 func TestManyLargeRecordsAreRejectedAtOnce(t *testing.T) {
-	d := open(t, vfs.NewMem())
-	d.create("t")
-	const records = 40
-	for _, v := range large(records, 1_000_000) {
-		d.produce("t", v)
-	}
-	var all []*quirev1.QueueRecord
-	for len(all) < records {
-		all = append(all, d.await(100)...)
-	}
-	d.settle(quirev1.SettleRequest_VERDICT_REJECT, all...)
-	eventually(t, "all are dead letters", func() bool { q := d.describe(); return q.Dead == records && q.Depth == 0 })
-	if n := len(d.dead()); n != records {
-		t.Errorf("%d dead letters", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, vfs.NewMem())
+		d.create("t")
+		const records = 40
+		for _, v := range large(records, 1_000_000) {
+			d.produce("t", v)
+		}
+		var all []*quirev1.QueueRecord
+		for len(all) < records {
+			all = append(all, d.await(100)...)
+		}
+		d.settle(quirev1.SettleRequest_VERDICT_REJECT, all...)
+		eventually(t, "all are dead letters", func() bool { q := d.describe(); return q.Dead == records && q.Depth == 0 })
+		if n := len(d.dead()); n != records {
+			t.Errorf("%d dead letters", n)
+		}
+	})
+}
+
+// Nodes below level 2 cannot read a record whose value is stored under a separate key.
+func TestLargeCopiesWaitForLevel2(t *testing.T) {
+	withConfiguredCluster(t, coordinator.Config{MaxStored: 1}, func(t *testing.T, c *cluster) {
+		c.level.Store(1)
+		c.produceDelayed(11*time.Second, "delayed")
+		c.settle(reject, c.lease("rejected"))
+		pass(2 * time.Second)
+		if n := len(c.contents(statestore.Schedule)) + len(c.contents(statestore.Dead)); n > 0 {
+			t.Fatalf("%d keys were written at level 1", n)
+		}
+		c.level.Store(2)
+		c.want(c.await(10), "delayed/1")
+		c.redrive(c.redriveOfAll())
+		c.wantAll("rejected")
+	})
 }

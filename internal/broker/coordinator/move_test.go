@@ -1,11 +1,12 @@
 package coordinator_test
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,116 +18,86 @@ import (
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
-	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/status"
 )
 
-// movingQueue is the queue q in a simulated cluster without faults. Its record "acked" is acknowledged, and its
-// record "leased" is leased.
-type movingQueue struct {
-	*world
-	t       *testing.T
-	u       *user
-	receipt string
-}
-
-func withMovingQueue(t *testing.T, f func(t *testing.T, q *movingQueue)) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(1, false, false)
-		defer w.close()
-		w.mu.Lock()
-		w.calm = true
-		w.mu.Unlock()
-		w.withMoves()
-		q := &movingQueue{world: w, t: t, u: w.user()}
-		for _, value := range []string{"acked", "leased"} {
-			w.append(&batch.Record{Value: []byte(value)})
-			if q.receipt = q.claim()[0].Receipt; value == "acked" && !q.settle(ack) {
-				t.Fatal("the ack was rejected")
-			}
-		}
-		tasks.Pause(t.Context(), 2*time.Second) // the claim's attempt count is saved
-		f(t, q)
+// withMovingQueue runs f with a queue that has one acknowledged and one leased record.
+func withMovingQueue(t *testing.T, f func(t *testing.T, c *cluster, leased *quirev1.QueueRecord)) {
+	withConfiguredCluster(t, coordinator.Config{SweepEvery: time.Second, MinBaseBytes: 1}, func(t *testing.T, c *cluster) {
+		c.settle(ack, c.lease("acked"))
+		leased := c.lease("leased")
+		pass(2 * time.Second) // the claim's attempt count is saved
+		f(t, c, leased)
 	})
 }
 
-func (q *movingQueue) claim() []*quirev1.QueueRecord {
-	q.t.Helper()
-	m := &quirev1.ClaimRequest{Topic: "t", Queue: "q", Max: 10, LeaseMs: 3_600_000}
-	res, err := request[*quirev1.ClaimResponse](q.t.Context(), q.u, wire.TypeClaimRequest, m)
-	if err != nil {
-		q.t.Fatal(err)
-	}
-	return res.Records
-}
-
-// settle reports whether the last receipt was accepted.
-func (q *movingQueue) settle(verdict quirev1.SettleRequest_Verdict) bool {
-	m := &quirev1.SettleRequest{Topic: "t", Queue: "q", Verdict: verdict, LeaseMs: 3_600_000, Receipts: []string{q.receipt}}
-	res, err := request[*quirev1.SettleResponse](q.t.Context(), q.u, wire.TypeSettleRequest, m)
-	return err == nil && len(res.Refused) == 0
-}
-
-func (q *movingQueue) move(store uint32) error {
-	m := &peerpb.MoveReaderRequest{Topic: "t", Queue: "q", Store: store}
-	_, err := request[*peerpb.MoveReaderResponse](q.t.Context(), q.u, node.TypeMoveReader, m)
+func (c *cluster) move(store uint32) error {
+	_, err := c.Handle(c.t.Context(), node.TypeMoveReader, &peerpb.MoveReaderRequest{Topic: "t", Queue: "q", Store: store})
 	return err
 }
 
-func (q *movingQueue) mustMove(stores ...uint32) {
-	q.t.Helper()
+func (c *cluster) mustMove(stores ...uint32) {
+	c.t.Helper()
 	for _, store := range stores {
-		if err := q.move(store); err != nil {
-			q.t.Fatal(err)
+		if err := c.move(store); err != nil {
+			c.t.Fatal(err)
 		}
 	}
 }
 
-// onWrite calls f, with the world's lock held, before each write of a state in the first three stores is applied.
-func (q *movingQueue) onWrite(f func()) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, name := range statestore.StateTopics()[:simBrokers] {
-		q.caches[name].heard = func(key string, _ []byte) {
-			if !strings.HasPrefix(key, string(statestore.BasePrefix(nil))) {
-				f()
-			}
+// afterWrite calls f after each write of a state, before the writer receives the response.
+func (c *cluster) afterWrite(f func()) {
+	c.intercept(func(op operation) error {
+		if op.apply(); op.write && !bytes.HasPrefix(op.key, statestore.BasePrefix(nil)) {
+			f()
 		}
-	}
+		return nil
+	})
 }
 
-// crashAll kills all brokers, calls f with the world's lock held, and restarts them.
-func (q *movingQueue) crashAll(f func()) {
-	q.mu.Lock()
-	for _, b := range q.brokers {
-		b.dead = true
-	}
-	f()
-	q.mu.Unlock()
-	var restarting sync.WaitGroup
-	for at := range simBrokers {
-		restarting.Go(func() { q.restart(at, true) })
-	}
-	restarting.Wait()
-}
-
-// snapshot returns the contents of the first three stores. The caller must hold the world's lock.
-func (q *movingQueue) snapshot() (stores []map[string]kv.KeyValue) {
-	for _, name := range statestore.StateTopics()[:simBrokers] {
-		stores = append(stores, maps.Clone(q.caches[name].values))
+// snapshot returns the contents of the first three stores.
+func (c *cluster) snapshot() (stores []map[string][]byte) {
+	for _, name := range statestore.StateTopics()[:clusterSize] {
+		stores = append(stores, c.contents(name))
 	}
 	return stores
 }
 
+// restore replaces the contents of a store.
+func (c *cluster) restore(number int, contents map[string][]byte) {
+	c.t.Helper()
+	name := statestore.StateTopics()[number]
+	keys := c.contents(name)
+	maps.Copy(keys, contents)
+	for key := range keys {
+		if err := c.store(name).Write(kv.Change{Key: []byte(key), Value: contents[key]}); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+func (c *cluster) queueKey(name string) []byte {
+	id, _ := c.TopicID("t")
+	return append(statestore.StatePrefix(statestore.QueueKind, id), name...)
+}
+
+// storeOf returns the number of the store that the directory names for a queue.
+func (c *cluster) storeOf(queue string) int {
+	c.t.Helper()
+	entry, err := statestore.ParseValue(c.contents(statestore.Readers)[string(c.queueKey(queue))])
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return entry.Store
+}
+
 // hostedValues returns the number of hosted values of the queue, including leftovers.
-func (q *movingQueue) hostedValues() (n int) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, store := range q.snapshot() {
-		if store[string(statestore.HostedKey(statestore.StatePrefix(statestore.QueueKind, simTopicID)))+"q"].Found {
+func (c *cluster) hostedValues() (n int) {
+	for _, store := range c.snapshot() {
+		if store[string(statestore.HostedKey(c.queueKey("q")))] != nil {
 			n++
 		}
 	}
@@ -138,27 +109,22 @@ func (q *movingQueue) hostedValues() (n int) {
 func TestMoveSurvivesCrashAfterEachWrite(t *testing.T) {
 	for _, move := range []struct{ from, to, writes uint32 }{{0, 1, 4}, {1, 2, 5}, {1, 0, 4}} {
 		for crashAfter := uint32(1); crashAfter <= move.writes; crashAfter++ {
-			withMovingQueue(t, func(t *testing.T, q *movingQueue) {
-				q.mustMove(move.from)
-				writes := uint32(0)
-				q.onWrite(func() {
-					if writes++; writes == crashAfter {
-						for _, b := range q.brokers {
-							b.dead = true
-						}
+			withMovingQueue(t, func(t *testing.T, c *cluster, leased *quirev1.QueueRecord) {
+				c.mustMove(move.from)
+				var writes atomic.Uint32
+				c.afterWrite(func() {
+					if writes.Add(1) == crashAfter {
+						c.crash()
 					}
 				})
-				if err := q.move(move.to); err == nil {
-					t.Fatalf("move %v succeeded after %d writes", move, writes)
+				if err := c.move(move.to); err == nil {
+					t.Fatalf("move %v succeeded after %d writes", move, writes.Load())
 				}
-				q.crashAll(func() {})
-				kept, again := q.settle(quirev1.SettleRequest_VERDICT_EXTEND), q.claim()
+				kept, again := c.confirms(extend, leased), c.all()
 				if kept != (crashAfter < move.writes) || kept && len(again) > 0 || !kept && (len(again) != 1 || string(again[0].Value) != "leased") {
 					t.Errorf("move %v, crash after write %d: lease is valid = %v, redelivered %v", move, crashAfter, kept, again)
 				}
-				q.mu.Lock()
-				defer q.mu.Unlock()
-				if got := q.storeOf("q"); got != int(move.to) {
+				if got := c.storeOf("q"); got != int(move.to) {
 					t.Errorf("move %v, crash after write %d: the queue is in store %d", move, crashAfter, got)
 				}
 			})
@@ -168,21 +134,20 @@ func TestMoveSurvivesCrashAfterEachWrite(t *testing.T) {
 
 // A backup copies the directory first and the other stores later, while the queue keeps moving.
 func TestBackupDuringMovesKeepsQueue(t *testing.T) {
-	withMovingQueue(t, func(t *testing.T, q *movingQueue) {
-		var history [][]map[string]kv.KeyValue
-		q.onWrite(func() { history = append(history, q.snapshot()) })
-		q.mustMove(1, 2, 1, 0, 1)
-		q.onWrite(func() {})
+	withMovingQueue(t, func(t *testing.T, c *cluster, _ *quirev1.QueueRecord) {
+		history := [][]map[string][]byte{c.snapshot()}
+		c.afterWrite(func() { history = append(history, c.snapshot()) })
+		c.mustMove(1, 2, 1, 0, 1)
+		c.heal()
 		for first := range history {
 			for _, later := range []int{first, (first + len(history)) / 2, len(history) - 1} {
-				q.crashAll(func() {
-					for number, from := range []int{first, later, max(first, later-3)} {
-						q.caches[statestore.StateTopics()[number]].values = maps.Clone(history[from][number])
-					}
-				})
-				m := &quirev1.DescribeQueueRequest{Topic: "t", Queue: "q"}
-				if got, err := request[*quirev1.DescribeQueueResponse](t.Context(), q.u, wire.TypeDescribeQueueRequest, m); err != nil || got.Depth != 1 {
-					t.Fatalf("directory of write %d with stores of write %d: %v, %v; want depth 1", first, later, got, err)
+				c.crash()
+				synctest.Wait()
+				for number, from := range []int{first, later, max(first, later-3)} {
+					c.restore(number, history[from][number])
+				}
+				if got := c.describe(); got.Depth != 1 {
+					t.Fatalf("directory of write %d with stores of write %d: %v; want depth 1", first, later, got)
 				}
 			}
 		}
@@ -191,19 +156,19 @@ func TestBackupDuringMovesKeepsQueue(t *testing.T) {
 
 // The value that a move leaves behind is never served again, and is deleted in the end.
 func TestLeftoverOfMoveIsIgnoredAndRemoved(t *testing.T) {
-	withMovingQueue(t, func(t *testing.T, q *movingQueue) {
-		q.mustMove(1, 2)
-		if !q.settle(ack) {
+	withMovingQueue(t, func(t *testing.T, c *cluster, leased *quirev1.QueueRecord) {
+		c.mustMove(1, 2)
+		if !c.confirms(ack, leased) {
 			t.Fatal("the receipt was rejected after two moves")
 		}
 		for _, stores := range [][]uint32{{1}, {0, 2}} {
-			if q.mustMove(stores...); len(q.claim()) > 0 {
+			if c.mustMove(stores...); len(c.all()) > 0 {
 				t.Fatalf("an acknowledged record was redelivered after moves to %v", stores)
 			}
 		}
 		for _, want := range []int{2, 1} {
-			if tasks.Pause(t.Context(), 21*time.Minute); q.hostedValues() != want { // 60 sweeps
-				t.Fatalf("found %d hosted values, want %d", q.hostedValues(), want)
+			if pass(62 * c.cfg.SweepEvery); c.hostedValues() != want {
+				t.Fatalf("found %d hosted values, want %d", c.hostedValues(), want)
 			}
 		}
 	})
@@ -211,52 +176,40 @@ func TestLeftoverOfMoveIsIgnoredAndRemoved(t *testing.T) {
 
 // The first write at a move's destination is applied only after the queue has been deleted and created again.
 func TestLateArrivalDoesNotReviveDeletedQueue(t *testing.T) {
-	withMovingQueue(t, func(t *testing.T, q *movingQueue) {
-		q.mustMove(1)
-		q.mu.Lock()
-		old := q.snapshot()[1]
-		q.mu.Unlock()
-		m := &quirev1.DeleteReaderRequest{Topic: "t", Queue: "q"}
-		if _, err := request[*quirev1.DeleteReaderResponse](t.Context(), q.u, wire.TypeDeleteReaderRequest, m); err != nil || q.hostedValues() > 0 {
-			t.Fatalf("deletion: %v, with %d hosted values left", err, q.hostedValues())
+	withMovingQueue(t, func(t *testing.T, c *cluster, _ *quirev1.QueueRecord) {
+		c.mustMove(1)
+		key := string(statestore.HostedKey(c.queueKey("q")))
+		old, err := statestore.ParseValue(c.snapshot()[1][key])
+		if err != nil {
+			t.Fatal(err)
 		}
-		q.mu.Lock()
-		for key, v := range old {
-			if value, err := statestore.ParseValue(v.Value); err == nil && value.Role == statestore.Hosted {
-				value.Generation *= 2 // its broker's clock was far ahead
-				v.Value = value.Append(nil)
-				q.caches[statestore.StateTopics()[1]].values[key] = v
-			}
+		ask[*quirev1.DeleteReaderResponse](c.session, wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: "t", Queue: "q"})
+		if n := c.hostedValues(); n > 0 {
+			t.Fatalf("%d hosted values are left after the deletion", n)
 		}
-		q.mu.Unlock()
-		records := q.claim()
-		if len(records) != 2 {
-			t.Fatalf("the new queue delivered %d records, want 2", len(records))
-		}
-		q.receipt = records[0].Receipt
-		if q.mustMove(1); !q.settle(ack) {
+		old.Generation *= 2 // its broker's clock was far ahead
+		c.restore(1, map[string][]byte{key: old.Append(nil)})
+		records := c.wantAll("acked", "leased")
+		if c.mustMove(1); !c.confirms(ack, records[0]) {
 			t.Error("the new queue lost its lease by moving to the store of the deleted one")
 		}
 	})
 }
 
 func TestNothingMovesBeforeLevel7(t *testing.T) {
-	withMovingQueue(t, func(t *testing.T, q *movingQueue) {
+	withCluster(t, func(t *testing.T, c *cluster) {
 		stores := func() (used []int) {
-			tasks.Pause(t.Context(), 5*time.Second)
-			q.mu.Lock()
-			defer q.mu.Unlock()
-			return slices.Sorted(slices.Values([]int{q.storeOf("q"), q.storeOf("r")}))
+			pass(5 * time.Second)
+			return []int{c.storeOf("q"), c.storeOf("r")}
 		}
-		q.moves.Store(false)
-		m := &quirev1.ClaimRequest{Topic: "t", Queue: "r"}
-		if _, err := request[*quirev1.ClaimResponse](t.Context(), q.u, wire.TypeClaimRequest, m); err != nil {
-			t.Fatal(err)
+		c.level.Store(6)
+		for _, name := range []string{"q", "r"} {
+			ask[*quirev1.ClaimResponse](c.session, wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: name})
 		}
-		if err := q.move(1); err == nil || !slices.Equal(stores(), []int{0, 0}) {
+		if err := c.move(1); err == nil || !slices.Equal(stores(), []int{0, 0}) {
 			t.Errorf("before the upgrade: move = %v, stores %v", err, stores())
 		}
-		q.moves.Store(true)
+		c.level.Store(7)
 		if used := stores(); used[0] == used[1] {
 			t.Errorf("after the upgrade both queues are in store %d", used[0])
 		}

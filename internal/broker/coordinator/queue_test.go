@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -159,8 +160,10 @@ func (d *session) want(records []*quirev1.QueueRecord, want ...string) {
 }
 
 const (
-	ack  = quirev1.SettleRequest_VERDICT_ACK
-	nack = quirev1.SettleRequest_VERDICT_NACK
+	ack    = quirev1.SettleRequest_VERDICT_ACK
+	nack   = quirev1.SettleRequest_VERDICT_NACK
+	reject = quirev1.SettleRequest_VERDICT_REJECT
+	extend = quirev1.SettleRequest_VERDICT_EXTEND
 )
 
 func TestRecordIsRedeliveredUntilSettled(t *testing.T) {
@@ -212,25 +215,26 @@ func TestAckSurvivesPowerFailure(t *testing.T) {
 }
 
 func TestExpiredLeaseIsRedelivered(t *testing.T) {
-	t.Parallel() // the shortest lease is a second
-	d := open(t, vfs.NewMem())
-	d.create("t")
-	d.produce("t", "a1")
-	first := d.claim(1, time.Second)
-	second := d.await(1)
-	d.want(second, "a1/2")
-	if n := d.settle(ack, first...); n != 1 {
-		t.Error("expired receipt was accepted")
-	}
-	if d.describe().OldestUs == 0 {
-		t.Error("OldestUs = 0, want the time of the leased record")
-	}
-	if n := d.settle(ack, second...); n != 0 {
-		t.Error("receipt of the second delivery was rejected")
-	}
-	if at := d.describe().OldestUs; at != 0 {
-		t.Errorf("OldestUs of an empty queue = %v, want 0", at)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, vfs.NewMem())
+		d.create("t")
+		d.produce("t", "a1")
+		first := d.claim(1, time.Second)
+		second := d.await(1)
+		d.want(second, "a1/2")
+		if n := d.settle(ack, first...); n != 1 {
+			t.Error("expired receipt was accepted")
+		}
+		if d.describe().OldestUs == 0 {
+			t.Error("OldestUs = 0, want the time of the leased record")
+		}
+		if n := d.settle(ack, second...); n != 0 {
+			t.Error("receipt of the second delivery was rejected")
+		}
+		if at := d.describe().OldestUs; at != 0 {
+			t.Errorf("OldestUs of an empty queue = %v, want 0", at)
+		}
+	})
 }
 
 func TestRecordIsDeadLetteredAfterMaxAttempts(t *testing.T) {
@@ -296,37 +300,38 @@ func TestRejectedRecordIsListedImmediately(t *testing.T) {
 
 // The redelivery delay grows with each attempt, and the dead letter's reason is that the lease expired.
 func TestQueueBackoff(t *testing.T) {
-	t.Parallel() // the shortest lease is a second
-	fs := vfs.NewMem()
-	d := open(t, fs)
-	d.create("t")
-	d.produce("t", "a1")
-	d.set("max-attempts", "3")
-	if got := d.set("backoff", "400ms")["backoff"]; got != "400ms" {
-		t.Errorf("the back-off is %q", got)
-	}
-	first := d.claim(1, 0)
-	gave := time.Now()
-	d.settle(nack, first...)
-	d.want(d.claim(1, 0))
-	second := d.await(1)
-	d.want(second, "a1/2")
-	if took := time.Since(gave); took < 400*time.Millisecond {
-		t.Errorf("redelivered after %v, want at least 400ms", took)
-	}
-	gave = time.Now()
-	d.settle(nack, second...)
-	d.close()
-	d = open(t, fs)
-	m := &quirev1.ClaimRequest{Topic: "t", Queue: "q", Max: 1, WaitMs: 10_000, LeaseMs: 1000}
-	d.want(ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, m).Records, "a1/3")
-	if took := time.Since(gave); took < 800*time.Millisecond {
-		t.Errorf("second redelivery after %v, want at least 800ms", took)
-	}
-	eventually(t, "a dead letter", func() bool { return len(d.dead()) == 1 })
-	if got := d.dead()[0].Reason; got != rq.LeaseEnded {
-		t.Errorf("dead letter reason = %q, want lease expiry", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		d := open(t, fs)
+		d.create("t")
+		d.produce("t", "a1")
+		d.set("max-attempts", "3")
+		if got := d.set("backoff", "400ms")["backoff"]; got != "400ms" {
+			t.Errorf("the back-off is %q", got)
+		}
+		first := d.claim(1, 0)
+		gave := time.Now()
+		d.settle(nack, first...)
+		d.want(d.claim(1, 0))
+		second := d.await(1)
+		d.want(second, "a1/2")
+		if took := time.Since(gave); took < 400*time.Millisecond {
+			t.Errorf("redelivered after %v, want at least 400ms", took)
+		}
+		gave = time.Now()
+		d.settle(nack, second...)
+		d.close()
+		d = open(t, fs)
+		m := &quirev1.ClaimRequest{Topic: "t", Queue: "q", Max: 1, WaitMs: 10_000, LeaseMs: 1000}
+		d.want(ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, m).Records, "a1/3")
+		if took := time.Since(gave); took < 800*time.Millisecond {
+			t.Errorf("second redelivery after %v, want at least 800ms", took)
+		}
+		eventually(t, "a dead letter", func() bool { return len(d.dead()) == 1 })
+		if got := d.dead()[0].Reason; got != rq.LeaseEnded {
+			t.Errorf("dead letter reason = %q, want lease expiry", got)
+		}
+	})
 }
 
 // A request with a value out of range is rejected and has no effect.
@@ -388,18 +393,20 @@ func eventually(t testing.TB, what string, f func() bool) {
 
 // Deleting a topic removes all stored data of its queues.
 func TestQueueIsDeletedWithTopic(t *testing.T) {
-	d := open(t, vfs.NewMem())
-	d.create("t")
-	d.produce("t", "a1", "b1")
-	d.later("t", "late", time.Hour)
-	records := d.claim(10, 0)
-	d.settle(quirev1.SettleRequest_VERDICT_REJECT, records[0])
-	d.settle(ack, records[1])
-	eventually(t, "a dead letter and one in the schedule", func() bool { return len(d.dead()) == 1 && d.describe().Delayed == 1 })
-	if err := d.Topics.DeleteTopic(t.Context(), "t"); err != nil {
-		t.Fatal(err)
-	}
-	d.awaitEmpty("_quire.readers", "_quire.dead", "_quire.delayed")
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, vfs.NewMem())
+		d.create("t")
+		d.produce("t", "a1", "b1")
+		d.later("t", "late", time.Hour)
+		records := d.claim(10, 0)
+		d.settle(quirev1.SettleRequest_VERDICT_REJECT, records[0])
+		d.settle(ack, records[1])
+		eventually(t, "a dead letter and one in the schedule", func() bool { return len(d.dead()) == 1 && d.describe().Delayed == 1 })
+		if err := d.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+			t.Fatal(err)
+		}
+		d.awaitEmpty("_quire.readers", "_quire.dead", "_quire.delayed")
+	})
 }
 
 // awaitEmpty waits until the named state stores have no keys.
@@ -430,61 +437,63 @@ func (d *session) later(topic, value string, delay time.Duration) {
 }
 
 func TestDelayedRecordsAreDeliveredWhenDue(t *testing.T) {
-	t.Parallel()
-	fs := vfs.NewMem()
-	d := open(t, fs)
-	d.create("t")
-	began := time.Now()
-	d.later("t", "much later", time.Hour)
-	d.later("t", "soon", time.Second)
-	d.produce("t", "now")
-	d.want(d.claim(10, 0), "now/1")
-	d.want(d.await(10), "soon/1")
-	if took := time.Since(began); took < time.Second || took > 3*time.Second {
-		t.Errorf("record delayed by 1s was delivered after %v", took)
-	}
-	eventually(t, "a record in the schedule", func() bool { q := d.describe(); return q.Delayed == 1 && q.InFlight == 2 })
-	d.close()
-	d = open(t, fs)
-	d.want(d.claim(10, 0), "soon/2", "now/2")
-	if q := d.describe(); q.Delayed != 1 || q.Depth != 3 {
-		t.Errorf("%v", q)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		d := open(t, fs)
+		d.create("t")
+		began := time.Now()
+		d.later("t", "much later", time.Hour)
+		d.later("t", "soon", time.Second)
+		d.produce("t", "now")
+		d.want(d.claim(10, 0), "now/1")
+		d.want(d.await(10), "soon/1")
+		if took := time.Since(began); took < time.Second || took > 3*time.Second {
+			t.Errorf("record delayed by 1s was delivered after %v", took)
+		}
+		eventually(t, "a record in the schedule", func() bool { q := d.describe(); return q.Delayed == 1 && q.InFlight == 2 })
+		d.close()
+		d = open(t, fs)
+		d.want(d.claim(10, 0), "soon/2", "now/2")
+		if q := d.describe(); q.Delayed != 1 || q.Depth != 3 {
+			t.Errorf("%v", q)
+		}
+	})
 }
 
 // A scheduled record is delivered when it is due, even after a restart, and is redelivered until it is settled.
 func TestScheduleSurvivesRestart(t *testing.T) {
-	t.Parallel()
-	fs := vfs.NewMem()
-	d := open(t, fs)
-	d.create("t")
-	d.set("max-attempts", "3")
-	d.later("t", "late", 20*time.Minute)
-	d.later("t", "later", 30*time.Minute)
-	d.want(d.claim(10, 0))
-	eventually(t, "two records in the schedule", func() bool { return d.describe().Delayed == 2 })
-	d.close()
-	d = openAt(t, fs, 25*time.Minute)
-	first := d.await(10)
-	d.want(first, "late/1")
-	d.close()
-	d = openAt(t, fs, 26*time.Minute)
-	again := d.await(10)
-	d.want(again, "late/2")
-	if again[0].Id != first[0].Id {
-		t.Errorf("delayed record has ID %s before the restart and %s after", first[0].Id, again[0].Id)
-	}
-	first = again
-	d.settle(ack, first...)
-	d.close()
-	d = openAt(t, fs, 40*time.Minute)
-	for i := range 3 {
-		later := d.await(10)
-		d.want(later, fmt.Sprint("later/", i+1))
-		d.settle(nack, later...)
-	}
-	eventually(t, "a dead letter of the schedule", func() bool { return len(d.dead()) == 1 && d.describe().Depth == 0 })
-	if got := string(d.dead()[0].Record.Value); got != "later" {
-		t.Errorf("the dead letter is %q", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		d := open(t, fs)
+		d.create("t")
+		d.set("max-attempts", "3")
+		d.later("t", "late", 20*time.Minute)
+		d.later("t", "later", 30*time.Minute)
+		d.want(d.claim(10, 0))
+		eventually(t, "two records in the schedule", func() bool { return d.describe().Delayed == 2 })
+		d.close()
+		d = openAt(t, fs, 25*time.Minute)
+		first := d.await(10)
+		d.want(first, "late/1")
+		d.close()
+		d = openAt(t, fs, 26*time.Minute)
+		again := d.await(10)
+		d.want(again, "late/2")
+		if again[0].Id != first[0].Id {
+			t.Errorf("delayed record has ID %s before the restart and %s after", first[0].Id, again[0].Id)
+		}
+		first = again
+		d.settle(ack, first...)
+		d.close()
+		d = openAt(t, fs, 40*time.Minute)
+		for i := range 3 {
+			later := d.await(10)
+			d.want(later, fmt.Sprint("later/", i+1))
+			d.settle(nack, later...)
+		}
+		eventually(t, "a dead letter of the schedule", func() bool { return len(d.dead()) == 1 && d.describe().Depth == 0 })
+		if got := string(d.dead()[0].Record.Value); got != "later" {
+			t.Errorf("the dead letter is %q", got)
+		}
+	})
 }

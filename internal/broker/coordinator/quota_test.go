@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -45,51 +46,55 @@ func (d *session) wantError(t wire.Type, m wire.Message, want status.Code) {
 }
 
 func TestDeadLetterWaitsForStorage(t *testing.T) {
-	fs := vfs.NewMem()
-	d := open(t, fs)
-	d.create("t")
-	d.produce("t", "a", "b")
-	d.fillQuota()
-	d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
-	d.settle(ack, d.await(1)...)
-	if dead := d.dead(); len(dead) > 0 {
-		t.Fatalf("stored %v beyond the quota", dead)
-	}
-	d.close()
-	d = open(t, fs)
-	quota := d.fillQuota()
-	if got := d.describe(); got.Depth != 1 || got.OverQuota != 1 || got.QuotaError != "storage is used up" {
-		t.Errorf("after a restart: %v", got)
-	}
-	d.want(d.claim(1, 0))
-	quota.full.Store(false)
-	eventually(t, "the dead letter", func() bool { return len(d.dead()) == 1 })
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		d := open(t, fs)
+		d.create("t")
+		d.produce("t", "a", "b")
+		d.fillQuota()
+		d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
+		d.settle(ack, d.await(1)...)
+		if dead := d.dead(); len(dead) > 0 {
+			t.Fatalf("stored %v beyond the quota", dead)
+		}
+		d.close()
+		d = open(t, fs)
+		quota := d.fillQuota()
+		if got := d.describe(); got.Depth != 1 || got.OverQuota != 1 || got.QuotaError != "storage is used up" {
+			t.Errorf("after a restart: %v", got)
+		}
+		d.want(d.claim(1, 0))
+		quota.full.Store(false)
+		eventually(t, "the dead letter", func() bool { return len(d.dead()) == 1 })
 
-	quota.overdrawn.Store(true)
-	m := &quirev1.SettleDeadLettersRequest{Topic: "t", Queue: "q", Ids: []string{d.dead()[0].Id}, Redrive: true}
-	d.wantError(wire.TypeSettleDeadLettersRequest, m, status.Quota)
-	m.Redrive = false
-	if unknown := d.redrive(m); len(unknown) > 0 || len(d.dead()) > 0 {
-		t.Error("the dead letter was not discarded")
-	}
+		quota.overdrawn.Store(true)
+		m := &quirev1.SettleDeadLettersRequest{Topic: "t", Queue: "q", Ids: []string{d.dead()[0].Id}, Redrive: true}
+		d.wantError(wire.TypeSettleDeadLettersRequest, m, status.Quota)
+		m.Redrive = false
+		if unknown := d.redrive(m); len(unknown) > 0 || len(d.dead()) > 0 {
+			t.Error("the dead letter was not discarded")
+		}
+	})
 }
 
 func TestHeldRecordWithStoredLetterCanBeDiscarded(t *testing.T) {
-	d, b := openFaulty(t, vfs.NewMem())
-	d.create("t")
-	d.produce("t", "poison")
-	b.holdValue.Store(new("poison"))
-	d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
-	apply := <-b.held
-	d.fillQuota()
-	apply()
-	eventually(t, "the discard", func() bool {
-		dead := d.dead()
-		return len(dead) == 1 && len(d.redrive(&quirev1.SettleDeadLettersRequest{Topic: "t", Queue: "q", Ids: []string{dead[0].Id}})) == 0
+	synctest.Test(t, func(t *testing.T) {
+		d, b := openFaulty(t, vfs.NewMem())
+		d.create("t")
+		d.produce("t", "poison")
+		b.holdValue.Store(new("poison"))
+		d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
+		apply := <-b.held
+		d.fillQuota()
+		apply()
+		eventually(t, "the discard", func() bool {
+			dead := d.dead()
+			return len(dead) == 1 && len(d.redrive(&quirev1.SettleDeadLettersRequest{Topic: "t", Queue: "q", Ids: []string{dead[0].Id}})) == 0
+		})
+		if got := d.describe(); got.Depth > 0 || len(d.dead()) > 0 {
+			t.Errorf("after the discard: %v", got)
+		}
 	})
-	if got := d.describe(); got.Depth > 0 || len(d.dead()) > 0 {
-		t.Errorf("after the discard: %v", got)
-	}
 }
 
 func TestFullQuotaDoesNotBlockOrderedKey(t *testing.T) {
@@ -118,49 +123,53 @@ func TestHeldRecordsDoNotBlockWindow(t *testing.T) {
 }
 
 func TestDelayedRecordIsDeliveredWithoutStorage(t *testing.T) {
-	for _, order := range []string{"none", "key"} {
-		d, b := openFaulty(t, vfs.NewMem())
-		d.create("t")
-		d.set("order", order)
-		d.fillQuota()
-		d.later("t", "late", time.Hour)
-		d.produce("t", "now")
-		claimed := d.await(2)
-		d.want(claimed, "now/1")
-		d.settle(ack, claimed...)
-		if got := d.describe(); got.OverQuota != 1 {
-			t.Errorf("while the record is delayed: %v", got)
+	synctest.Test(t, func(t *testing.T) {
+		for _, order := range []string{"none", "key"} {
+			d, b := openFaulty(t, vfs.NewMem())
+			d.create("t")
+			d.set("order", order)
+			d.fillQuota()
+			d.later("t", "late", time.Hour)
+			d.produce("t", "now")
+			claimed := d.await(2)
+			d.want(claimed, "now/1")
+			d.settle(ack, claimed...)
+			if got := d.describe(); got.OverQuota != 1 {
+				t.Errorf("while the record is delayed: %v", got)
+			}
+			d.awaitEmpty(statestore.Schedule)
+			b.skew.Store(int64(time.Hour))
+			claimed = d.await(1)
+			d.want(claimed, "late/1")
+			if d.settle(ack, claimed...); d.describe().Depth > 0 {
+				t.Errorf("after the ack: %v", d.describe())
+			}
 		}
-		d.awaitEmpty(statestore.Schedule)
-		b.skew.Store(int64(time.Hour))
-		claimed = d.await(1)
-		d.want(claimed, "late/1")
-		if d.settle(ack, claimed...); d.describe().Depth > 0 {
-			t.Errorf("after the ack: %v", d.describe())
-		}
-	}
+	})
 }
 
 func TestStoredBytesIncludeCopies(t *testing.T) {
-	const size = 100_000
-	for _, maxStored := range []int{0, size / 2} {
-		d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaxStored: maxStored})
-		d.create("t")
-		d.produce("t", strings.Repeat("a", size))
-		d.later("t", strings.Repeat("b", size), time.Hour)
-		log := d.StoredBytes(t.Context(), d.TopicsOf("default"))
-		hasCopies := func(n uint64) func() bool {
-			return func() bool {
-				extra := d.StoredBytes(t.Context(), d.TopicsOf("default")) - log
-				return extra > n*size && extra < n*size+1000
+	synctest.Test(t, func(t *testing.T) {
+		const size = 100_000
+		for _, maxStored := range []int{0, size / 2} {
+			d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaxStored: maxStored})
+			d.create("t")
+			d.produce("t", strings.Repeat("a", size))
+			d.later("t", strings.Repeat("b", size), time.Hour)
+			log := d.StoredBytes(t.Context(), d.TopicsOf("default"))
+			hasCopies := func(n uint64) func() bool {
+				return func() bool {
+					extra := d.StoredBytes(t.Context(), d.TopicsOf("default")) - log
+					return extra > n*size && extra < n*size+1000
+				}
 			}
+			m := d.reject(d.await(1)...)
+			eventually(t, "a dead letter and a scheduled copy", hasCopies(2))
+			m.Redrive = false
+			d.redrive(m)
+			eventually(t, "only the scheduled copy", hasCopies(1))
 		}
-		m := d.reject(d.await(1)...)
-		eventually(t, "a dead letter and a scheduled copy", hasCopies(2))
-		m.Redrive = false
-		d.redrive(m)
-		eventually(t, "only the scheduled copy", hasCopies(1))
-	}
+	})
 }
 
 func TestQueuesAndGroupsPerTopicAreLimited(t *testing.T) {
@@ -219,19 +228,21 @@ func TestWaitingClaimsAreLimited(t *testing.T) {
 }
 
 func TestShardedQueueWaitsForStorage(t *testing.T) {
-	d := openTrio(t, vfs.NewMem(), 0)
-	d.create("t")
-	quota := d.fillQuota()
-	rejectOnePerShard := func(suffix string) {
-		d.produce("t", oneEach('a', suffix)...)
-		d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.wantAll(oneEach('a', suffix)...)...)
-	}
-	rejectOnePerShard("1")
-	d.cut()
-	rejectOnePerShard("2")
-	if got := d.describe(); got.OverQuota != 6 || len(d.dead()) > 0 {
-		t.Errorf("while the quota is used up: %v", got)
-	}
-	quota.full.Store(false)
-	eventually(t, "six dead letters", func() bool { return len(d.dead()) == 6 && d.describe().Depth == 0 })
+	synctest.Test(t, func(t *testing.T) {
+		d := openTrio(t, vfs.NewMem(), 0)
+		d.create("t")
+		quota := d.fillQuota()
+		rejectOnePerShard := func(suffix string) {
+			d.produce("t", oneEach('a', suffix)...)
+			d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.wantAll(oneEach('a', suffix)...)...)
+		}
+		rejectOnePerShard("1")
+		d.cut()
+		rejectOnePerShard("2")
+		if got := d.describe(); got.OverQuota != 6 || len(d.dead()) > 0 {
+			t.Errorf("while the quota is used up: %v", got)
+		}
+		quota.full.Store(false)
+		eventually(t, "six dead letters", func() bool { return len(d.dead()) == 6 && d.describe().Depth == 0 })
+	})
 }

@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -30,6 +32,11 @@ func (d *session) reject(records ...*quirev1.QueueRecord) *quirev1.SettleDeadLet
 	d.t.Helper()
 	d.settle(quirev1.SettleRequest_VERDICT_REJECT, records...)
 	eventually(d.t, "the dead letters", func() bool { return d.describe().Dead == uint64(len(records)) })
+	return d.redriveOfAll()
+}
+
+func (d *session) redriveOfAll() *quirev1.SettleDeadLettersRequest {
+	d.t.Helper()
 	m := &quirev1.SettleDeadLettersRequest{Topic: "t", Queue: "q", Redrive: true}
 	for _, letter := range d.dead() {
 		m.Ids = append(m.Ids, letter.Id)
@@ -63,110 +70,139 @@ func header(r *quirev1.QueueRecord, name string) string {
 }
 
 func TestRedriveKeepsOriginalIDs(t *testing.T) {
-	for _, key := range [][]byte{nil, []byte("ann")} {
-		d := open(t, vfs.NewMem())
-		d.create("t")
-		d.produceRecord(&batch.Record{Key: key, Value: []byte("book"), Headers: []record.Header{
-			record.MessageID("order-1"), {Key: "trace", Value: []byte("x")},
-		}})
-		claimed := d.await(1)
-		id := claimed[0].Id
-		for round := range 3 {
-			d.redrive(d.reject(claimed...))
-			if claimed = d.claim(1, 0); len(claimed) != 1 {
-				t.Fatalf("redrive %d was lost", round)
-			}
-			r := claimed[0]
-			if header(r, record.OriginalIDHeader) != id || header(r, record.OriginalMessageIDHeader) != "order-1" || header(r, "trace") != "x" {
-				t.Errorf("redrive %d of record %s has headers %v", round, id, r.Headers)
+	synctest.Test(t, func(t *testing.T) {
+		for _, key := range [][]byte{nil, []byte("ann")} {
+			d := open(t, vfs.NewMem())
+			d.create("t")
+			d.produceRecord(&batch.Record{Key: key, Value: []byte("book"), Headers: []record.Header{
+				record.MessageID("order-1"), {Key: "trace", Value: []byte("x")},
+			}})
+			claimed := d.await(1)
+			id := claimed[0].Id
+			for round := range 3 {
+				d.redrive(d.reject(claimed...))
+				if claimed = d.claim(1, 0); len(claimed) != 1 {
+					t.Fatalf("redrive %d was lost", round)
+				}
+				r := claimed[0]
+				if header(r, record.OriginalIDHeader) != id || header(r, record.OriginalMessageIDHeader) != "order-1" || header(r, "trace") != "x" {
+					t.Errorf("redrive %d of record %s has headers %v", round, id, r.Headers)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestRedriveUsesNoProducer(t *testing.T) {
-	d, b := openFaulty(t, vfs.NewMem())
-	d.create("t")
-	d.produce("t", "a1", "b1", "a2")
-	m := d.reject(d.await(3)...)
-	m.Ids = append(m.Ids, m.Ids[0], "nonsense")
-	if unknown := fmt.Sprint(d.redrive(m)); unknown != "[3 4]" {
-		t.Errorf("unknown IDs are %s, want the repeated and the malformed one", unknown)
-	}
-	d.want(d.claim(10, 0), "a1/1", "b1/1", "a2/1")
-	if n := b.producerBatches.Load(); n > 0 {
-		t.Errorf("%d appends took a producer slot", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		d, b := openFaulty(t, vfs.NewMem())
+		d.create("t")
+		d.produce("t", "a1", "b1", "a2")
+		m := d.reject(d.await(3)...)
+		m.Ids = append(m.Ids, m.Ids[0], "nonsense")
+		if unknown := fmt.Sprint(d.redrive(m)); unknown != "[3 4]" {
+			t.Errorf("unknown IDs are %s, want the repeated and the malformed one", unknown)
+		}
+		d.want(d.claim(10, 0), "a1/1", "b1/1", "a2/1")
+		if n := b.producerBatches.Load(); n > 0 {
+			t.Errorf("%d appends took a producer slot", n)
+		}
+	})
 }
 
 func TestRedriveAfterQueueIsRecreated(t *testing.T) {
-	d := open(t, vfs.NewMem())
-	d.create("t")
-	d.produce("t", "a1")
-	d.redrive(d.reject(d.await(1)...))
-	ask[*quirev1.DeleteReaderResponse](d, wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: "t", Queue: "q"})
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, vfs.NewMem())
+		d.create("t")
+		d.produce("t", "a1")
+		d.redrive(d.reject(d.await(1)...))
+		ask[*quirev1.DeleteReaderResponse](d, wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: "t", Queue: "q"})
 
-	both := d.await(2)
-	d.want(both, "a1/1", "a1/1")
-	d.redrive(d.reject(both[0]))
-	d.want(d.claim(10, 0), "a1/1")
+		both := d.await(2)
+		d.want(both, "a1/1", "a1/1")
+		d.redrive(d.reject(both[0]))
+		d.want(d.claim(10, 0), "a1/1")
+	})
 }
 
 func TestInterruptedRedriveAppendsOnce(t *testing.T) {
 	for _, window := range []string{"0s", "2m"} {
 		for _, appended := range []bool{false, true} {
 			t.Run(fmt.Sprintf("window=%s/appended=%v", window, appended), func(t *testing.T) {
-				fs := vfs.NewMem()
-				d, b := openFaulty(t, fs)
-				if _, err := d.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"duplicate-window": window}); err != nil {
-					t.Fatal(err)
-				}
-				d.produce("t", "a1", "a2")
-				m := d.reject(d.await(2)...)
-				b.loseAppend.Store(!appended)
-				b.loseResponse.Store(appended)
-				if _, err := d.Handle(t.Context(), wire.TypeSettleDeadLettersRequest, m); status.CodeOf(err) != status.Unknown {
-					t.Fatalf("interrupted redrive: %v", err)
-				}
-				d.close()
+				synctest.Test(t, func(t *testing.T) {
+					fs := vfs.NewMem()
+					d, b := openFaulty(t, fs)
+					if _, err := d.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"duplicate-window": window}); err != nil {
+						t.Fatal(err)
+					}
+					d.produce("t", "a1", "a2")
+					m := d.reject(d.await(2)...)
+					b.loseAppend.Store(!appended)
+					b.loseResponse.Store(appended)
+					if _, err := d.Handle(t.Context(), wire.TypeSettleDeadLettersRequest, m); status.CodeOf(err) != status.Unknown {
+						t.Fatalf("interrupted redrive: %v", err)
+					}
+					d.close()
 
-				d = openAt(t, fs, 24*time.Hour)
-				if unknown := d.redrive(m); len(unknown) > 0 {
-					t.Errorf("dead letters %v are gone before their redrive finished", unknown)
-				}
-				d.want(d.claim(10, 0), "a1/1", "a2/1")
-				d.awaitEmpty("_quire.dead")
+					d = openAt(t, fs, 24*time.Hour)
+					if unknown := d.redrive(m); len(unknown) > 0 {
+						t.Errorf("dead letters %v are gone before their redrive finished", unknown)
+					}
+					d.want(d.claim(10, 0), "a1/1", "a2/1")
+					d.awaitEmpty("_quire.dead")
+				})
 			})
 		}
 	}
 }
 
 func TestRedriveOfRecordAtHeaderLimits(t *testing.T) {
-	many := func(n int) (headers []record.Header) {
-		for i := range n {
-			headers = append(headers, record.Header{Key: fmt.Sprint("h", i)})
+	synctest.Test(t, func(t *testing.T) {
+		many := func(n int) (headers []record.Header) {
+			for i := range n {
+				headers = append(headers, record.Header{Key: fmt.Sprint("h", i)})
+			}
+			return headers
 		}
-		return headers
-	}
-	for name, c := range map[string]struct {
-		headers []record.Header
-		hasID   bool
-	}{
-		"room for one header": {many(record.MaxHeaders - 1), true},
-		"too many headers":    {many(record.MaxHeaders), false},
-		"too many bytes":      {[]record.Header{{Key: "h", Value: make([]byte, record.MaxHeaderBytes-1)}}, false},
-	} {
-		d := open(t, vfs.NewMem())
-		d.create("t")
-		d.produceRecord(&batch.Record{Value: []byte("a1"), Headers: c.headers})
-		first := d.await(1)
-		d.redrive(d.reject(first...))
-		again := d.await(1)
-		if len(again) != 1 || len(again[0].Headers) < len(c.headers) {
-			t.Fatalf("%s: redriven as %v", name, again)
+		for name, c := range map[string]struct {
+			headers []record.Header
+			hasID   bool
+		}{
+			"room for one header": {many(record.MaxHeaders - 1), true},
+			"too many headers":    {many(record.MaxHeaders), false},
+			"too many bytes":      {[]record.Header{{Key: "h", Value: make([]byte, record.MaxHeaderBytes-1)}}, false},
+		} {
+			d := open(t, vfs.NewMem())
+			d.create("t")
+			d.produceRecord(&batch.Record{Value: []byte("a1"), Headers: c.headers})
+			first := d.await(1)
+			d.redrive(d.reject(first...))
+			again := d.await(1)
+			if len(again) != 1 || len(again[0].Headers) < len(c.headers) {
+				t.Fatalf("%s: redriven as %v", name, again)
+			}
+			if id := header(again[0], record.MessageIDHeader); strings.Contains(id, first[0].Id) != c.hasID {
+				t.Errorf("%s: message ID is %q", name, id)
+			}
 		}
-		if id := header(again[0], record.MessageIDHeader); strings.Contains(id, first[0].Id) != c.hasID {
-			t.Errorf("%s: message ID is %q", name, id)
-		}
-	}
+	})
+}
+
+// The queue writes the dead letter again until it gets a response, which would undo the redrive's deletion.
+func TestRedriveWaitsUntilDeadLetterIsConfirmed(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.intercept(func(op operation) error {
+			if op.apply(); op.writesTo(statestore.Dead) && len(c.contents(statestore.Dead)) > 0 {
+				return errLost
+			}
+			return nil
+		})
+		c.settle(reject, c.lease("a"))
+		eventually(t, "the dead letter", func() bool { return len(c.contents(statestore.Dead)) > 0 })
+		m := c.redriveOfAll()
+		c.wantError(wire.TypeSettleDeadLettersRequest, m, status.Unavailable)
+		c.crashAndHeal()
+		c.redrive(m)
+		c.wantAll("a")
+	})
 }

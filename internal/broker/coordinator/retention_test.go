@@ -4,11 +4,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -58,51 +61,59 @@ func (d *session) startOf(topic string) uint64 {
 
 // Records that retention removes before the queue has delivered them are counted as missed.
 func TestQueueCountsRecordsMissedToRetention(t *testing.T) {
-	d := open(t, vfs.NewMem())
-	d.flood(map[string]string{})
-	eventually(t, "retention", func() bool { return d.start() > 10 })
-	start := d.start()
-	if got := d.describe(); got.Missed != 0 || got.Depth < 40-start-10 || got.Depth > 40-10 {
-		t.Errorf("before the first claim: %v", got)
-	}
-	first := d.await(1)
-	if got := d.describe(); len(first) != 1 || got.Missed < start || got.Missed+got.Depth != 40 {
-		t.Errorf("after retention deleted %d records: %v", start, got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, vfs.NewMem())
+		d.flood(map[string]string{})
+		eventually(t, "retention", func() bool { return d.start() > 10 })
+		start := d.start()
+		if got := d.describe(); got.Missed != 0 || got.Depth < 40-start-10 || got.Depth > 40-10 {
+			t.Errorf("before the first claim: %v", got)
+		}
+		first := d.await(1)
+		if got := d.describe(); len(first) != 1 || got.Missed < start || got.Missed+got.Depth != 40 {
+			t.Errorf("after retention deleted %d records: %v", start, got)
+		}
+	})
 }
 
 // Retention holds records back for groups and queues only up to the configured limit.
 func TestRetentionWaitsUpToItsLimit(t *testing.T) {
-	d := open(t, vfs.NewMem())
-	d.flood(map[string]string{"retention-hold-bytes": "192KiB"})
-	eventually(t, "retention", func() bool { return d.start() > 0 })
-	d.passes()
-	if left := 40 - d.start(); left < 12 || left > 30 {
-		t.Errorf("%d records of 10 kB remain, want 12 to 30", left)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, vfs.NewMem())
+		d.flood(map[string]string{"retention-hold-bytes": "192KiB"})
+		eventually(t, "retention", func() bool { return d.start() > 0 })
+		d.passes()
+		if left := 40 - d.start(); left < 12 || left > 30 {
+			t.Errorf("%d records of 10 kB remain, want 12 to 30", left)
+		}
+	})
 }
 
 // A topic can be configured to keep the records that its groups and queues have not read yet.
 func TestRetentionWaitsForGroupsAndQueues(t *testing.T) {
-	d := open(t, vfs.NewMem())
-	d.flood(map[string]string{"retention-hold-bytes": "10MiB"})
-	d.passes()
-	all := d.claim(1000, 0)
-	if len(all) != 40 || d.start() > 0 {
-		t.Fatalf("got %d records from offset %d, want 40 from 0", len(all), d.start())
-	}
-	d.settle(ack, all...)
-	ask[*quirev1.ResetGroupResponse](d, wire.TypeResetGroupRequest, &quirev1.ResetGroupRequest{
-		Topic: "t", Group: "g", Start: &quirev1.Start{At: &quirev1.Start_End{End: true}},
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, vfs.NewMem())
+		d.flood(map[string]string{"retention-hold-bytes": "10MiB"})
+		d.passes()
+		all := d.claim(1000, 0)
+		if len(all) != 40 || d.start() > 0 {
+			t.Fatalf("got %d records from offset %d, want 40 from 0", len(all), d.start())
+		}
+		d.settle(ack, all...)
+		ask[*quirev1.ResetGroupResponse](d, wire.TypeResetGroupRequest, &quirev1.ResetGroupRequest{
+			Topic: "t", Group: "g", Start: &quirev1.Start{At: &quirev1.Start_End{End: true}},
+		})
+		eventually(t, "retention", func() bool { return d.start() > 10 })
 	})
-	eventually(t, "retention", func() bool { return d.start() > 10 })
 }
 
 // When retention removes records of a lagging key, only those count as missed, not the acked records of other
 // keys in the same span.
 func TestOnlyDeferredRecordsCountAsMissed(t *testing.T) {
 	for _, unread := range []int{0, 40} {
-		t.Run(fmt.Sprint(unread, " others are not read"), func(t *testing.T) { missBehindAKey(t, unread) })
+		t.Run(fmt.Sprint(unread, " others are not read"), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { missBehindAKey(t, unread) })
+		})
 	}
 }
 
@@ -152,4 +163,47 @@ func missBehindAKey(t *testing.T, unread int) {
 	if got, want := d.describe(), uint64(51+unread-acked); got.Missed < want || got.Missed > want+1 || got.Depth != 0 {
 		t.Errorf("%d records, %d acked: Missed = %d, Depth = %d", 51+unread, acked, got.Missed, got.Depth)
 	}
+}
+
+// The fetch returns a gap and no record.
+func TestQueueCountsMissedRecordsOfEmptiedRange(t *testing.T) {
+	inBubble(t, func(t *testing.T, d *session, _ vfs.FS) {
+		d.set("order", "none") // creates the queue
+		d.produce("t", "a", "b", "c")
+		d.trimAll()
+		d.wantAll()
+		if got := d.describe(); got.Missed != 3 || got.Depth != 0 {
+			t.Errorf("queue = %v, want 3 missed records and no others", got)
+		}
+	})
+}
+
+func (d *session) trimAll() {
+	d.t.Helper()
+	topic, err := d.Topics.Lookup("t")
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	plan, err := topic.PlanTrim(d.t.Context(), logreader.Start{Kind: logreader.StartEnd})
+	if err == nil {
+		_, err = topic.Trim(d.t.Context(), logreader.Start{Kind: logreader.StartCursor, Cursor: plan.Before})
+	}
+	if err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+func TestRecordsTrimmedAfterTheyWereReadCountAsMissed(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.drop(func(op operation) bool { return op.writesTo(statestore.Schedule) || op.writesTo(statestore.Dead) })
+		c.produceDelayed(time.Hour, "delayed")
+		c.settle(reject, c.lease("rejected"))
+		c.settle(nack, c.lease("nacked"))
+		c.trimAll()
+		c.crashAndHeal()
+		c.want(c.await(10))
+		if got := c.describe(); got.Missed != 3 || got.Depth != 0 {
+			t.Errorf("queue = %v, want 3 missed records and no others", got)
+		}
+	})
 }

@@ -2,6 +2,7 @@ package coordinator_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -59,35 +60,37 @@ func TestSettleRetryIsDeduplicatedAfterFailover(t *testing.T) {
 // A broker may crash after saving an ack but before deleting the record from the schedule. The next coordinator
 // must recognize the retried ack and still delete the record.
 func TestRetriedAckDeletesScheduledRecord(t *testing.T) {
-	fs := vfs.NewMem()
-	d := open(t, fs)
-	d.create("t")
-	d.later("t", "late", 20*time.Minute)
-	d.want(d.claim(1, 0))
-	eventually(t, "a record in the schedule", func() bool { return d.describe().Delayed == 1 })
-	d.close()
-	d = openAt(t, fs, 25*time.Minute)
-	late := d.await(1)
-	d.want(late, "late/1")
-	schedule, err := d.StateStore(t.Context(), "_quire.delayed")
-	if err != nil {
-		t.Fatal(err)
-	}
-	there, err := schedule.Scan(t.Context(), nil, nil, 10)
-	if err != nil || len(there.Items) != 1 {
-		t.Fatalf("the schedule has %d records, %v", len(there.Items), err)
-	}
-	d.settle(ack, late...)
-	if err := schedule.Write(kv.Change{Key: there.Items[0].Key, Value: there.Items[0].Value}); err != nil {
-		t.Fatal(err)
-	}
-	d.close()
-	d = openAt(t, fs, 25*time.Minute)
-	if n := d.settle(ack, late...); n != 0 {
-		t.Error("retry of a successful ack was rejected")
-	}
-	d.want(d.claim(1, 0))
-	d.close()
-	d = openAt(t, fs, 25*time.Minute)
-	d.want(d.claim(1, 0))
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		d := open(t, fs)
+		d.create("t")
+		d.later("t", "late", 20*time.Minute)
+		d.want(d.claim(1, 0))
+		eventually(t, "a record in the schedule", func() bool { return d.describe().Delayed == 1 })
+		d.close()
+		d = openAt(t, fs, 25*time.Minute)
+		late := d.await(1)
+		d.want(late, "late/1")
+		schedule, err := d.StateStore(t.Context(), "_quire.delayed")
+		if err != nil {
+			t.Fatal(err)
+		}
+		there, err := schedule.Scan(t.Context(), nil, nil, 10)
+		if err != nil || len(there.Items) != 1 {
+			t.Fatalf("the schedule has %d records, %v", len(there.Items), err)
+		}
+		d.settle(ack, late...)
+		if err := schedule.Write(kv.Change{Key: there.Items[0].Key, Value: there.Items[0].Value}); err != nil {
+			t.Fatal(err)
+		}
+		d.close()
+		d = openAt(t, fs, 25*time.Minute)
+		if n := d.settle(ack, late...); n != 0 {
+			t.Error("retry of a successful ack was rejected")
+		}
+		d.want(d.claim(1, 0))
+		d.close()
+		d = openAt(t, fs, 25*time.Minute)
+		d.want(d.claim(1, 0))
+	})
 }

@@ -63,13 +63,19 @@ func withTxSession(t *testing.T, f func(*testing.T, *txSession)) {
 	synctest.Test(t, func(t *testing.T) {
 		d := openTx(t, vfs.NewCrashableMem(), false)
 		d.create("t")
-		for name, typ := range map[string]catalog.TopicType{"sums": catalog.Counter, "state": catalog.Cache} {
-			if _, err := d.CreateTopic(t.Context(), name, typ, nil); err != nil {
-				t.Fatal(err)
-			}
-		}
+		d.createTargets()
 		f(t, d)
 	})
+}
+
+// createTargets creates the counter "sums" and the cache "state".
+func (d *session) createTargets() {
+	d.t.Helper()
+	for name, typ := range map[string]catalog.TopicType{"sums": catalog.Counter, "state": catalog.Cache} {
+		if _, err := d.CreateTopic(d.t.Context(), name, typ, nil); err != nil {
+			d.t.Fatal(err)
+		}
+	}
 }
 
 func openTx(t testing.TB, fs *vfs.MemFS, stalled bool) *txSession {
@@ -113,7 +119,7 @@ func ifFirst(m *quirev1.CommitRequest) *quirev1.CommitRequest {
 }
 
 // outcome sends a transaction and returns "committed", "repeated" or the error code.
-func (d *txSession) outcome(m *quirev1.CommitRequest) string {
+func (d *session) outcome(m *quirev1.CommitRequest) string {
 	res, err := d.Handle(d.t.Context(), wire.TypeCommitRequest, m)
 	switch {
 	case err != nil:
@@ -124,7 +130,7 @@ func (d *txSession) outcome(m *quirev1.CommitRequest) string {
 	return "committed"
 }
 
-func (d *txSession) wantOutcome(m *quirev1.CommitRequest, want string) {
+func (d *session) wantOutcome(m *quirev1.CommitRequest, want string) {
 	d.t.Helper()
 	if got := d.outcome(m); got != want {
 		d.t.Fatalf("outcome of the transaction is %s, want %s", got, want)
@@ -157,7 +163,7 @@ func (d *txSession) drain() {
 	}
 }
 
-func (d *txSession) wantSum(want int64) {
+func (d *session) wantSum(want int64) {
 	d.t.Helper()
 	if v, err := d.Keys.ReadKey(d.t.Context(), kv.KeyRead{Topic: "sums", Sum: true, Key: []byte("sum")}); err != nil || v.Sum != want {
 		d.t.Fatalf("sum is %d, %v; want %d", v.Sum, err, want)
@@ -344,9 +350,9 @@ func byMember(member *quirev1.SyncGroupRequest, m *quirev1.CommitRequest) *quire
 	return m
 }
 
-func (d *txSession) wantGroup(members int, lag uint64) {
+func (d *session) wantGroup(members int, lag uint64) {
 	d.t.Helper()
-	g := ask[*quirev1.DescribeGroupResponse](d.session, wire.TypeDescribeGroupRequest, &quirev1.DescribeGroupRequest{Topic: "t", Group: "g"})
+	g := ask[*quirev1.DescribeGroupResponse](d, wire.TypeDescribeGroupRequest, &quirev1.DescribeGroupRequest{Topic: "t", Group: "g"})
 	if len(g.Members) != members || g.Lag.Records != lag {
 		d.t.Fatalf("the group has %d members and a lag of %d, want %d and %d", len(g.Members), g.Lag.Records, members, lag)
 	}

@@ -17,8 +17,6 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// This file has scripted tests of the faults that the simulation meets too rarely.
-
 func (b *stallingBroker) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
 	keys, err := b.Keys.OpenInternalCache(ctx, name)
 	return statestore.New(stallingKeys{keys, b, name}), err

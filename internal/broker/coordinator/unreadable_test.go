@@ -3,6 +3,7 @@ package coordinator_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -88,15 +89,16 @@ func TestUnreadableRecordDoesNotBlockClaims(t *testing.T) {
 }
 
 func TestUnreadableRecordDoesNotBlockDeadLetters(t *testing.T) {
-	t.Parallel() // a failed write is retried after a second
-	d, keys := scheduled(t, 4)
-	var all []*quirev1.QueueRecord
-	for len(all) < 4 {
-		all = append(all, d.await(4)...)
-	}
-	d.damage(keys[0])
-	d.settle(quirev1.SettleRequest_VERDICT_REJECT, all[:3]...)
-	eventually(t, "the others are dead letters", func() bool { return len(d.dead()) == 2 })
-	d.settle(quirev1.SettleRequest_VERDICT_REJECT, all[3])
-	eventually(t, "a later one is a dead letter", func() bool { return len(d.dead()) == 3 })
+	synctest.Test(t, func(t *testing.T) {
+		d, keys := scheduled(t, 4)
+		var all []*quirev1.QueueRecord
+		for len(all) < 4 {
+			all = append(all, d.await(4)...)
+		}
+		d.damage(keys[0])
+		d.settle(quirev1.SettleRequest_VERDICT_REJECT, all[:3]...)
+		eventually(t, "the others are dead letters", func() bool { return len(d.dead()) == 2 })
+		d.settle(quirev1.SettleRequest_VERDICT_REJECT, all[3])
+		eventually(t, "a later one is a dead letter", func() bool { return len(d.dead()) == 3 })
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -61,35 +62,37 @@ func (d *session) delayed(n int) {
 
 // Delayed records become due while a fetch is in flight. Together they must not exceed the window.
 func TestDueRecordsAndFetchShareWindow(t *testing.T) {
-	fs := vfs.NewMem()
-	d := open(t, fs)
-	d.create("t")
-	d.delayed(rq.Window + 20)
-	d.want(d.claim(1, 0))
-	eventually(t, "all are in the schedule", func() bool { return d.describe().Delayed == rq.Window+20 })
-	d.close()
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		d := open(t, fs)
+		d.create("t")
+		d.delayed(rq.Window + 20)
+		d.want(d.claim(1, 0))
+		eventually(t, "all are in the schedule", func() bool { return d.describe().Delayed == rq.Window+20 })
+		d.close()
 
-	slow := &slowFetch{begun: make(chan struct{}), on: make(chan struct{})}
-	d = openAs(t, fs, 25*time.Minute, coordinator.Config{}, func(b *node.Broker) coordinator.Broker {
-		slow.Broker = b
-		return slow
+		slow := &slowFetch{begun: make(chan struct{}), on: make(chan struct{})}
+		d = openAs(t, fs, 25*time.Minute, coordinator.Config{}, func(b *node.Broker) coordinator.Broker {
+			slow.Broker = b
+			return slow
+		})
+		d.await(1)
+		eventually(t, "the window is full", func() bool { return d.describe().Delayed < 1000 })
+		d.produce("t", "a1", "a2", "a3")
+		close(slow.on)
+		for delivered := false; !delivered; { // due records may follow a3 in its claim
+			got := d.await(1000)
+			if len(got) == 0 {
+				t.Fatal("new records were not delivered")
+			}
+			for _, r := range got {
+				delivered = delivered || string(r.Value) == "a3"
+			}
+		}
+		if n := d.describe().InFlight; n > rq.Window {
+			t.Errorf("%d records in flight, want at most %d", n, rq.Window)
+		}
 	})
-	d.await(1)
-	eventually(t, "the window is full", func() bool { return d.describe().Delayed < 1000 })
-	d.produce("t", "a1", "a2", "a3")
-	close(slow.on)
-	for delivered := false; !delivered; { // due records may follow a3 in its claim
-		got := d.await(1000)
-		if len(got) == 0 {
-			t.Fatal("new records were not delivered")
-		}
-		for _, r := range got {
-			delivered = delivered || string(r.Value) == "a3"
-		}
-	}
-	if n := d.describe().InFlight; n > rq.Window {
-		t.Errorf("%d records in flight, want at most %d", n, rq.Window)
-	}
 }
 
 // A claim that does not wait still finds a ready record, however many delayed records precede it.
