@@ -133,7 +133,9 @@ func (b *Manager) markDeleted(t *Topic) {
 	b.mu.Unlock()
 	for _, r := range t.state.Load().activeRanges {
 		r.end(status.New(status.TopicNotFound, "topic %q was deleted", t.name.Short()))
-		b.replicas.Drop(r.id)
+	}
+	for _, cr := range t.Info().Ranges { // sealed ranges have replicas too
+		b.replicas.Drop(cr.ID)
 	}
 	b.needsMaintenance.add(t) // cancels its deadline
 	t.log.Notifier.Notify()

@@ -5,15 +5,18 @@ package clustersim
 import (
 	"context"
 	"fmt"
+	"maps"
 	"path"
 	"regexp"
 	"runtime"
 	"slices"
 	"strings"
 	"time"
+	"weak"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/status"
 )
 
@@ -31,8 +34,17 @@ const (
 // cacheShares are the shares of the memory budget whose entries stay until newer ones evict them.
 var cacheShares = []string{"tail", "values", "positions", "shared_reads", "bucket_reads", "redis_streams"}
 
-// residualBytes is the accounted memory that internal topics may keep. All other shares must return to zero.
-var residualBytes = map[string]float64{"key_index": 32 << 10}
+// residualBytes returns the memory of a share that the node's internal topics may keep. A key takes less memory in the
+// index than twice its record's size on disk.
+func (m *machine) residualBytes(share string) (n float64) {
+	if share == "key_index" {
+		n = 4 << 10
+		for _, f := range m.segmentFiles() {
+			n += 2 * float64(f.Size)
+		}
+	}
+	return n
+}
 
 // expectNoLeak deletes all topics, and checks that their files and objects disappear.
 func (w *world) expectNoLeak() {
@@ -149,7 +161,7 @@ func (w *world) leakedShares(context.Context) error {
 			return err
 		}
 		for share, used := range shares {
-			if used < 0 || used > residualBytes[share] && !slices.Contains(cacheShares, share) {
+			if used < 0 || used > m.residualBytes(share) && !slices.Contains(cacheShares, share) {
 				left = append(left, fmt.Sprintf("%s %s %.0f bytes", m.name, share, used))
 			}
 		}
@@ -175,4 +187,24 @@ func (m *machine) memoryInUse() (map[string]float64, error) {
 		err = fmt.Errorf("%s exports no quire_memory_used_bytes", m.name)
 	}
 	return shares, err
+}
+
+// trackTopics returns a check that the brokers no longer refer to any of the current user topics. It finds the leaks that are
+// too small for the size of the heap to show. Cached Redis streams refer to their topic until they are evicted.
+func (w *world) trackTopics() func(context.Context) error {
+	tracked := map[string]weak.Pointer[topics.Topic]{}
+	for _, m := range w.machines {
+		if b := m.running(); b != nil {
+			for _, t := range b.Topics.AllTopics() {
+				if name := t.Info().Name; !name.IsInternal() && !t.Info().HoldsRedisStreams() {
+					tracked[m.name+" "+name.Short()] = weak.Make(t)
+				}
+			}
+		}
+	}
+	return func(context.Context) error {
+		w.scheduler.quiesce(runtime.GC)
+		maps.DeleteFunc(tracked, func(_ string, t weak.Pointer[topics.Topic]) bool { return t.Value() == nil })
+		return leakError("deleted topics in memory", namesOf(tracked))
+	}
 }

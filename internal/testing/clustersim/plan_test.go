@@ -88,10 +88,16 @@ type plan struct {
 	// These are broker settings. Zero selects the default.
 	snapshotBytes, cacheBytes int64
 	busyQueueRate             int
+	recoveryInterval          time.Duration
 	// preempt lets the brokers' goroutines overtake each other at locks.
 	preempt bool
 	// allServers adds the HTTP and Redis servers to the native one.
 	allServers bool
+}
+
+func (p plan) String() string {
+	return fmt.Sprintf("nodes=%d faults=%s operations=%s workloads=%s sequel=%s latency=%v sync=%v segment-age=%v preempt=%t", p.nodes,
+		strings.Join(p.faults, ","), strings.Join(p.operations, ","), strings.Join(p.workloads, ","), p.sequel, p.latency, p.syncTime, p.segmentAge, p.preempt)
 }
 
 // newPlan draws a seed's plan. Most seeds enable only a few features, because one client's traffic can hide another's
@@ -104,22 +110,23 @@ func newPlan(seed uint64) plan {
 		workloadCount = math.MaxInt
 	}
 	p := plan{
-		nodes:         cmp.Or(*onlyNodes, oneOf(r, 3, 3, 3, 3, 3, 3, 4, 5)),
-		faults:        subset(r, namesOf(faults), r.IntN(10), *onlyFaults),
-		operations:    subset(r, append(namesOf(operations), "split", "split", "merge"), r.IntN(9), *onlyOperations),
-		workloads:     slices.Compact(subset(r, append(namesOf(workloads), "quiet"), workloadCount, *onlyWorkloads)),
-		sequel:        strings.Join(subset(r, sequelNames(), 1, *onlySequel), ""),
-		faultGap:      of(time.Second, 1, 2, 4),
-		operationGap:  of(time.Millisecond, 300, 1000, 4000),
-		pace:          of(time.Millisecond, 150, 300, 700),
-		latency:       of(time.Microsecond, 200, 2000, 10000),
-		syncTime:      of(time.Millisecond, 1, 5, 30),
-		segmentAge:    of(time.Second, 2, 10, 3600),
-		snapshotBytes: oneOf[int64](r, 0, 4<<10),
-		cacheBytes:    oneOf[int64](r, 0, 4<<10),
-		busyQueueRate: oneOf(r, 0, 0, 2),
-		preempt:       oneOf(r, false, true, true),
-		allServers:    true,
+		nodes:            cmp.Or(*onlyNodes, oneOf(r, 3, 3, 3, 3, 3, 3, 4, 5)),
+		faults:           subset(r, namesOf(faults), r.IntN(10), *onlyFaults),
+		operations:       subset(r, append(namesOf(operations), "split", "split", "merge"), r.IntN(9), *onlyOperations),
+		workloads:        slices.Compact(subset(r, append(namesOf(workloads), "quiet"), workloadCount, *onlyWorkloads)),
+		sequel:           strings.Join(subset(r, sequelNames(), 1, *onlySequel), ""),
+		faultGap:         of(time.Second, 1, 2, 4),
+		operationGap:     of(time.Millisecond, 300, 1000, 4000),
+		pace:             of(time.Millisecond, 150, 300, 700),
+		latency:          of(time.Microsecond, 200, 2000, 10000),
+		syncTime:         of(time.Millisecond, 1, 5, 30),
+		segmentAge:       of(time.Second, 2, 10, 3600),
+		snapshotBytes:    oneOf[int64](r, 0, 4<<10),
+		cacheBytes:       oneOf[int64](r, 0, 4<<10),
+		busyQueueRate:    oneOf(r, 0, 0, 2),
+		preempt:          oneOf(r, false, true, true),
+		recoveryInterval: of(time.Second, 0, 0, 0, 0, 0, 20),
+		allServers:       true,
 	}
 	p.pace = min(p.pace*time.Duration(max(1, len(p.workloads))), maxPause/2)
 	return p
