@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/quirelog/quire/internal/base/ident"
 )
 
 const (
@@ -80,7 +78,10 @@ func (w *world) expectRecovery() {
 // expectLiveness checks that no actor stalls and no leadership flaps, from the start of a fault until every actor has
 // made progress well after the failover. Some runs watch for longer, to catch slow oscillations.
 func (w *world) expectLiveness(faulty *machine) {
-	began, witness, leaders := time.Now(), pick(w.others(faulty)...), leaderHistory{}
+	began, leaders := time.Now(), leaderHistory{}
+	ctx, cancel := context.WithCancel(w.ctx)
+	defer cancel()
+	w.background.Go(func() { leaders.observe(ctx, pick(w.others(faulty)...)) })
 	finished := w.progressSince(began.Add(pick[time.Duration](1, 1, 1, 1, 1, 4) * (failoverTime + maxPause)))
 	for ; time.Since(began) < failoverTime || finished(w.ctx) != nil; time.Sleep(250 * time.Millisecond) {
 		if err := w.overdue(began); err != nil {
@@ -89,21 +90,33 @@ func (w *world) expectLiveness(faulty *machine) {
 			w.dumpGoroutines()
 			return
 		}
-		leaders.observe(witness)
 	}
-	for id, history := range leaders {
+	for subject, history := range leaders {
 		if len(history)-1 > maxLeaderChanges {
-			w.failf("flapping", "with %s faulty, range %d had the leaders %v within %v", faulty.name, id, history, time.Since(began))
+			w.failf("flapping", "with %s faulty, %s had the leaders %v within %v", faulty.name, subject, history, time.Since(began))
 		}
 	}
 }
 
-// leaderHistory lists the successive leaders of each range.
-type leaderHistory map[ident.RangeID][]ident.StoreID
+// leaderHistory lists the successive leaders of the control plane and of each range.
+type leaderHistory map[string][]string
 
-func (h leaderHistory) observe(witness *machine) {
-	for _, r := range rangesOf(witness.catalog()) {
-		h[r.ID] = slices.Compact(append(h[r.ID], r.Owner.Store))
+func (h leaderHistory) add(subject, leader string) {
+	h[subject] = slices.Compact(append(h[subject], leader))
+}
+
+// observe samples the witness's view of the leaders until ctx is done.
+func (h leaderHistory) observe(ctx context.Context, witness *machine) {
+	for admin := witness.w.via(witness).Admin(); ctx.Err() == nil; sleep(ctx, 500*time.Millisecond) {
+		for _, r := range rangesOf(witness.catalog()) {
+			h.add(fmt.Sprint("range ", r.ID), r.Owner.Store.String())
+		}
+		s, _ := admin.ClusterStatus(ctx) // a failure only costs a sample
+		for _, n := range s.Nodes {
+			if n.Role == "leader" {
+				h.add("the control plane", n.Name)
+			}
+		}
 	}
 }
 

@@ -10,7 +10,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/cli/backup"
 )
 
 // newLog creates a log with two idempotent producers, each with its own keys, and one without sequence numbers.
@@ -155,5 +159,35 @@ func trimWorkload(w *world) {
 		if i := slices.IndexFunc(gone, func(n int) bool { return v.seen[n] }); i >= 0 {
 			w.failf("trimmed-record", "record %d was read after a trim that all nodes had confirmed", gone[i])
 		}
+	})
+}
+
+// backupWorkload takes incremental backups during the faults. The last one that succeeded must restore all records that
+// were acknowledged before it began.
+func backupWorkload(w *world) {
+	l, source, repository := w.newLog("saved"), w.client("backup").Admin(), backup.NewDir(vfs.NewMem(), "backups")
+	restored := w.modelOf("restored")
+	create := func(ctx context.Context) error {
+		before := l.acked
+		_, err := repository.Create(ctx, source, archive.Config{Keep: 2})
+		if w.logf("backup: %v", err); err == nil {
+			restored.acked = before
+		}
+		return err
+	}
+	w.writers.Go(func() {
+		for sleep(w.writing, rand.N(30*time.Second)) {
+			_ = create(w.writing) // it may fail during a fault
+		}
+	})
+	w.finalChecks = append(w.finalChecks, func() {
+		if restored.acked == nil {
+			w.eventually("backup", create)
+		}
+		w.eventually("restore", func(ctx context.Context) error {
+			_, err := repository.RestoreTopics(ctx, backup.TopicTarget{Client: w.admin, Topic: l.topic, As: restored.topic})
+			return err
+		})
+		restored.replay(restored.topic, false)
 	})
 }
