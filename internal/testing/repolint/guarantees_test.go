@@ -48,6 +48,10 @@ var (
 	proofName        = regexp.MustCompile(`^([a-z0-9/_.]+)\.((?:Test|Fuzz|Example)\w*)(?:/([\w.-]+))?$`)
 )
 
+// seededSimulation matches the names of the tests that draw a schedule of faults from a seed. Any change shifts those
+// schedules, so such a test may stop reaching a mutant.
+var seededSimulation = regexp.MustCompile(`UnderFaults$|^TestSimulation|^TestSeeds?$`)
+
 // TestGuaranteesHaveTestsAndMutants checks that every documented guarantee cites an existing test and a mutant.
 func TestGuaranteesHaveTestsAndMutants(t *testing.T) {
 	report(t, guaranteeProblems(repository(t)))
@@ -187,6 +191,9 @@ func guaranteeProblems(t *tree) []string {
 			}
 			mutants++
 			used[pr.mutant] = true
+			if seededSimulation.MatchString(pr.test) {
+				bad(pr.line, "%s: %s is a seeded simulation; cite a scripted test that kills the mutant %s", p.id, pr.test, pr.mutant)
+			}
 			if _, ok := t.files[mutantPath(pr.mutant)]; !ok {
 				bad(pr.line, "%s: there is no mutant %s", p.id, pr.mutant)
 			}
