@@ -1,8 +1,10 @@
+//go:build ci
+
 package e2e
 
 import "testing"
 
-// These tests run in every `go test`. The slower ones have the build tag ci.
+// The landing gate runs the tests in this file. The soak runs the whole package.
 
 // This test kills and restarts each node in turn, starting with the leader.
 func TestKilledNodesLoseNothing(t *testing.T) {
