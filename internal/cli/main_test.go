@@ -16,7 +16,12 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/cli"
 	"github.com/quirelog/quire/internal/server/daemon"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/internal/testing/faultfs"
 )
+
+// waitTimeout is how long a test waits for a command before it fails.
+const waitTimeout = time.Minute
 
 // failingWriter is a writer that always returns err.
 type failingWriter struct{ err error }
@@ -44,12 +49,12 @@ func TestStdoutErrorFailsExceptForClosedPipe(t *testing.T) {
 // broker runs a broker in this process and returns its address.
 func broker(t *testing.T) string {
 	t.Helper()
-	dir := t.TempDir()
+	store := storage.Config{JournalFileBytes: 1 << 20, BallastReserve: -1}
 	ctx, stop := context.WithCancel(t.Context())
 	ready, ended := make(chan string, 1), make(chan error, 1)
 	go func() {
 		ended <- daemon.Run(ctx, daemon.Config{
-			Node: node.Config{Dir: dir}, Listen: "127.0.0.1:0",
+			Node: node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: store}, Listen: "127.0.0.1:0",
 			Ready: func(native, _, _ net.Addr) { ready <- native.String() },
 		})
 	}()

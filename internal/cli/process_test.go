@@ -1,3 +1,5 @@
+//go:build ci
+
 package cli_test
 
 import (
@@ -17,9 +19,6 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 )
-
-// waitTimeout is how long a test waits for a process before it fails.
-const waitTimeout = time.Minute
 
 // processes holds a script's broker and its background program.
 type processes struct{ broker, other *process }

@@ -1,3 +1,5 @@
+//go:build ci
+
 package cli_test
 
 import (
@@ -8,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -32,6 +35,10 @@ func TestMain(m *testing.M) {
 // TestScripts runs the scripts in testdata/script. They can use scriptCommands in addition to testscript's
 // built-in commands.
 func TestScripts(t *testing.T) {
+	// A shell's background jobs ignore SIGINT. The scripts' processes would inherit that, unless it is handled here.
+	if signal.Ignored(os.Interrupt) {
+		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
+	}
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
 		RequireExplicitExec: true,

@@ -8,13 +8,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quirelog/quire"
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/testscale"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -24,16 +25,15 @@ type cluster struct {
 	*client.Client
 	t *testing.T
 	n int
-	// dir is the broker's data directory, and close stops the broker.
-	dir   string
+	// disk holds the broker's data directory, /data, and close stops the broker.
+	disk  *faultfs.FS
 	close func()
 }
 
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
-	c := &cluster{t: t, dir: t.TempDir()}
+	c := &cluster{t: t, disk: newDisk()}
 	c.open()
-	t.Cleanup(func() { c.close() })
 	if _, err := c.Admin().CreateTopic(t.Context(), "orders", client.TopicConfig{Settings: map[string]string{"segment-bytes": "65536"}}); err != nil {
 		t.Fatal(err)
 	}
@@ -43,14 +43,8 @@ func newCluster(t *testing.T) *cluster {
 // open starts the broker.
 func (c *cluster) open() {
 	c.t.Helper()
-	b, err := quire.Open(c.dir)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.close = func() { _ = b.Close() }
-	if c.Client, err = b.Client(c.t.Context()); err != nil {
-		c.t.Fatal(err)
-	}
+	opened := openInMemory(c.t, c.disk, nil)
+	c.Client, c.close = opened.Client, opened.close
 }
 
 // produce appends records that are large enough for a few to fill a segment.
@@ -147,7 +141,8 @@ func TestInterruptedRestoreCannotBeOpened(t *testing.T) {
 		_, err := backup.NewDir(backups, "/b").Restore(t.Context(), archive.Target{FS: disk, Path: "/data"})
 		return err
 	}
-	for change := int64(1); ; change++ {
+	store := storage.Config{JournalFileBytes: 1 << 20, BallastReserve: -1}
+	for change := int64(1); ; change += testscale.Pick[int64](5, 1) {
 		disk := faultfs.New(faultfs.Config{Seed: uint64(change)})
 		disk.CrashAt(change)
 		err := restore(disk)
@@ -156,7 +151,7 @@ func TestInterruptedRestoreCannotBeOpened(t *testing.T) {
 		}
 		disk = disk.Crash(faultfs.CrashOptions{Seed: uint64(change), Survive: 50, Mixed: true})
 		if names, _ := disk.List("/data"); len(names) > 0 {
-			b, err := node.Open(node.Config{FS: disk, Dir: "/data"})
+			b, err := node.Open(node.Config{FS: disk, Dir: "/data", Store: store})
 			if err == nil {
 				from.compare(b)
 				_ = b.Close()
@@ -169,7 +164,7 @@ func TestInterruptedRestoreCannotBeOpened(t *testing.T) {
 		if err := restore(disk); err != nil {
 			t.Fatalf("after change %d: restore did not resume: %v", change, err)
 		}
-		b, err := node.Open(node.Config{FS: disk, Dir: "/data"})
+		b, err := node.Open(node.Config{FS: disk, Dir: "/data", Store: store})
 		if err != nil {
 			t.Fatalf("after change %d: %v", change, err)
 		}

@@ -1,14 +1,10 @@
 package backup_test
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/archive"
@@ -21,12 +17,11 @@ import (
 // restored restores the backup in dir to a new cluster and returns a client for it.
 func (c *cluster) restored(dir *backup.Dir) *client.Client {
 	c.t.Helper()
-	there := &cluster{t: c.t, dir: filepath.Join(c.t.TempDir(), "data")}
-	if _, err := dir.Restore(c.t.Context(), archive.Target{FS: vfs.Default, Path: there.dir}); err != nil {
+	there := &cluster{t: c.t, disk: newDisk()}
+	if _, err := dir.Restore(c.t.Context(), archive.Target{FS: there.disk, Path: "/data"}); err != nil {
 		c.t.Fatal(err)
 	}
 	there.open()
-	c.t.Cleanup(func() { there.close() })
 	return there.Client
 }
 
@@ -98,9 +93,9 @@ func TestRetentionDoesNotDeleteRestoredRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	for days, want := range map[int][]archive.Setting{6: nil, 8: {{Topic: "orders", Name: "retention-age", Value: "7d"}}} {
-		there := &cluster{t: t, dir: filepath.Join(t.TempDir(), "data")}
+		there := &cluster{t: t, disk: newDisk()}
 		got, err := dir.Restore(t.Context(), archive.Target{
-			FS: vfs.Default, Path: there.dir, Clock: func() time.Time { return time.Now().AddDate(0, 0, days) },
+			FS: there.disk, Path: "/data", Clock: func() time.Time { return time.Now().AddDate(0, 0, days) },
 		})
 		if err != nil || !slices.Equal(got.Later, want) {
 			t.Fatalf("after %d days: %+v, %v", days, got.Later, err)
@@ -176,10 +171,7 @@ func TestRolledBackClusterIsRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.close()
-	earlier := filepath.Join(t.TempDir(), "earlier")
-	if err := os.CopyFS(earlier, os.DirFS(c.dir)); err != nil {
-		t.Fatal(err)
-	}
+	earlier := c.disk.Clone()
 	for range 2 {
 		c.open()
 		if err := create(); err != nil {
@@ -187,7 +179,7 @@ func TestRolledBackClusterIsRejected(t *testing.T) {
 		}
 		c.close()
 	}
-	c.dir = earlier
+	c.disk = earlier
 	c.open()
 	if err := create(); status.CodeOf(err) != status.InvalidArgument || !strings.Contains(err.Error(), "rolled back") {
 		t.Errorf("Create after a disk rollback = %v, want a rollback error", err)

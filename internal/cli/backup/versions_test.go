@@ -2,11 +2,8 @@ package backup_test
 
 import (
 	"fmt"
-	"path/filepath"
 	"slices"
 	"testing"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/archive"
@@ -65,11 +62,11 @@ func TestVersionFromAfterBackupBeginsWithGap(t *testing.T) {
 			events.after(c)
 			write("lost0", "lost1")
 
-			path := filepath.Join(t.TempDir(), "data")
-			if _, err := dir.Restore(t.Context(), archive.Target{FS: vfs.Default, Path: path}); err != nil {
+			disk := newDisk()
+			if _, err := dir.Restore(t.Context(), archive.Target{FS: disk, Path: "/data"}); err != nil {
 				t.Fatal(err)
 			}
-			b, err := node.Open(node.Config{Dir: path, FS: vfs.Default})
+			b, err := node.Open(node.Config{Dir: "/data", FS: disk})
 			if err != nil {
 				t.Fatal(err)
 			}

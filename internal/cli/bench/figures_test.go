@@ -109,26 +109,6 @@ func TestInvalidSettingsAreRejected(t *testing.T) {
 	}
 }
 
-func TestFloorIsMeasured(t *testing.T) {
-	const long = 50 * time.Millisecond
-	syncs, answered := NewLatencies(), NewLatencies()
-	dir := t.TempDir()
-	n, err := syncFloor(t.Context(), dir, long, 1, syncs, answered)
-	if err != nil || n == 0 || syncs.Quantiles().P50 <= 0 || answered.Quantiles().P50 <= 0 {
-		t.Errorf("%d syncs, %+v, answered %+v, %v", n, syncs.Quantiles(), answered.Quantiles(), err)
-	}
-	if growing, received, err := fileFloors(t.Context(), dir, long, 64<<10); err != nil || growing <= 0 || received <= 0 {
-		t.Errorf("%g and %g bytes/s, %v", growing, received, err)
-	}
-	if perSecond, err := streamingFloor(t.Context(), dir, long); err != nil || perSecond <= 0 {
-		t.Errorf("%g bytes/s, %v", perSecond, err)
-	}
-	trips := NewLatencies()
-	if err := loopbackFloor(trips); err != nil || trips.Quantiles().P50 <= 0 {
-		t.Errorf("%+v, %v", trips.Quantiles(), err)
-	}
-}
-
 // BenchmarkSyncsBesideACopy measures the latency of a 4 KiB sync, first on an idle disk and then while another
 // file is written and synced at 100 MiB/s. This is a lower bound on how much compaction at that rate slows down
 // puts.

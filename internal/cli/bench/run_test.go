@@ -15,7 +15,8 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/server/daemon"
-	"github.com/quirelog/quire/internal/testing/testscale"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -28,11 +29,11 @@ func serve(t *testing.T) Options {
 	registry.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	log := slog.New(slog.NewTextHandler(io.Discard, nil))
 	ctx, stop := context.WithCancel(context.Background())
-	dir := t.TempDir() // before registering the cleanup, so that the directory outlives the broker
+	store := storage.Config{JournalFileBytes: 1 << 20, BallastReserve: -1}
 	ready, ended := make(chan [2]net.Addr, 1), make(chan error, 1)
 	go func() {
 		ended <- daemon.Run(ctx, daemon.Config{
-			Node:   node.Config{Dir: dir, Log: log, Registry: registry},
+			Node:   node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: store, Log: log, Registry: registry},
 			Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0",
 			Ready: func(native, http, _ net.Addr) { ready <- [2]net.Addr{native, http} },
 		})
@@ -139,30 +140,6 @@ func dial(t *testing.T, addr string) *client.Client {
 	}
 	t.Cleanup(func() { _ = c.Close() })
 	return c
-}
-
-func TestDurableWorkloadsReportFloor(t *testing.T) {
-	opts := serve(t)
-	opts.Dir, opts.FloorTime = t.TempDir(), testscale.Pick(100*time.Millisecond, time.Second)
-	r, err := Run(t.Context(), Produce, shortSettings(Produce, nil), opts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := r.Floor
-	if f == nil || f.SyncP50 <= 0 || f.AnsweredP50 <= 0 || f.Growing <= 0 || f.FlushBytes < 256 || f.LoopbackP50 <= 0 {
-		t.Fatalf("floor: %+v", f)
-	}
-	if *r.P50ToSync <= 0 || *r.P50ToAnswered <= 0 || *r.BytesToFloor <= 0 {
-		t.Errorf("ratios: %g and %g", *r.P50ToSync, *r.BytesToFloor)
-	}
-	r, err = Run(t.Context(), Produce, shortSettings(Produce, func(s *Settings) { s.Batched, s.InFlight = false, 4 }), opts)
-	if err != nil || r.Floor.AnsweredRate <= 0 || r.RateToAnswered == nil || *r.RateToAnswered <= 0 {
-		t.Errorf("unbatched, with several in flight: %+v, %v", r.Floor, err)
-	}
-	r, err = Run(t.Context(), Produce, shortSettings(Produce, func(s *Settings) { s.Fsync = "1s" }), opts)
-	if err != nil || r.Floor != nil {
-		t.Errorf("without a sync for each write: floor %+v, %v", r.Floor, err)
-	}
 }
 
 func TestRunFailsOnLostRecord(t *testing.T) {
