@@ -200,7 +200,8 @@ func crossing(t *testing.T, befall func(r *restartable, round int), read func(co
 	if _, err := c.Admin().CreateTopic(t.Context(), "numbers", client.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	l := &load{acks: make(chan int)}
+	// Without a buffer most acknowledgements go uncounted, so each round has many more records.
+	l := &load{acks: make(chan int, testscale.Pick(50, 0))}
 	stop, written := make(chan struct{}), make(chan int, 1)
 	var running sync.WaitGroup
 	defer running.Wait()

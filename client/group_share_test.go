@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quirelog/quire/client"
@@ -60,39 +61,25 @@ func awaitNoLag(t *testing.T, c *client.Client) {
 // A member that is slow on one record blocks only that key, not the keys that other members could read.
 func TestBusyMemberReleasesOtherKeys(t *testing.T) {
 	t.Parallel()
-	c := shared(t)
-	const keys = 100
-	for i := range keys {
-		if _, err := c.Produce(t.Context(), "t", record.Record{Key: fmt.Append(nil, i), Value: fmt.Append(nil, i)}); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		c := shared(t)
+		const keys = 100
+		for i := range keys {
+			if _, err := c.Produce(t.Context(), "t", record.Record{Key: fmt.Append(nil, i), Value: fmt.Append(nil, i)}); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	slow := join(t, c, client.PollMaxWait(20*time.Millisecond))
-	defer slow.Close()
-	first, err := slow.PollMax(t.Context(), 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	seen := map[string]int{}
-	other := join(t, c, client.PollMaxWait(20*time.Millisecond))
-	defer other.Close()
-	for len(seen) < keys*8/10 {
-		recs, err := other.Poll(t.Context())
+		slow := join(t, c, client.PollMaxWait(20*time.Millisecond))
+		defer slow.Close()
+		first, err := slow.PollMax(t.Context(), 1)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, rec := range recs {
-			seen[string(rec.Value)]++
-		}
-	}
-	if seen[string(first[0].Value)] > 0 {
-		t.Error("record being processed was delivered to another member")
-	}
-	// When the slow member finishes, its record is committed and it continues.
-	seen[string(first[0].Value)]++
-	for len(seen) < keys {
-		for _, m := range []*client.Member{slow, other} {
-			recs, err := m.Poll(t.Context())
+		seen := map[string]int{}
+		other := join(t, c, client.PollMaxWait(20*time.Millisecond))
+		defer other.Close()
+		for len(seen) < keys*8/10 {
+			recs, err := other.Poll(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -100,12 +87,28 @@ func TestBusyMemberReleasesOtherKeys(t *testing.T) {
 				seen[string(rec.Value)]++
 			}
 		}
-	}
-	for v, n := range seen {
-		if n > 1 {
-			t.Errorf("record %s was delivered %d times, want once", v, n)
+		if seen[string(first[0].Value)] > 0 {
+			t.Error("record being processed was delivered to another member")
 		}
-	}
+		// When the slow member finishes, its record is committed and it continues.
+		seen[string(first[0].Value)]++
+		for len(seen) < keys {
+			for _, m := range []*client.Member{slow, other} {
+				recs, err := m.Poll(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, rec := range recs {
+					seen[string(rec.Value)]++
+				}
+			}
+		}
+		for v, n := range seen {
+			if n > 1 {
+				t.Errorf("record %s was delivered %d times, want once", v, n)
+			}
+		}
+	})
 }
 
 // One member joins and leaves in a loop. The others keep reading, and no record is duplicated or reordered.

@@ -6,12 +6,13 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/quirelog/quire"
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/testing/testscale"
+	"github.com/quirelog/quire/quiretest"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -77,89 +78,81 @@ func (g *groupChecker) count() int {
 // shared returns a client of an embedded broker with an empty topic "t".
 func shared(t *testing.T) *client.Client {
 	t.Helper()
-	broker, err := quire.Open(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = broker.Close() })
-	c, err := broker.Client(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.Close() })
-	if _, err := c.Admin().CreateTopic(t.Context(), "t", client.TopicConfig{}); err != nil {
-		t.Fatal(err)
-	}
-	return c
+	broker := quiretest.New(t)
+	broker.CreateTopic("t", client.TopicConfig{})
+	return broker.Client()
 }
 
 // Each record is processed once and in key order, while members join and leave and ranges are split and merged.
 func TestGroupMembersShareTopic(t *testing.T) {
 	t.Parallel()
-	c := shared(t)
-	const keys, rounds = 40, 12
-	each := testscale.Pick(5, 25)
-	g := &groupChecker{t: t, c: c, next: map[string]int{}, by: map[string]int{}}
-	all, stop := context.WithCancel(t.Context())
-	defer stop()
-	some, leave := context.WithCancel(t.Context())
-	defer leave()
-	written := 0
-	for round := range rounds {
-		switch round {
-		case 1, 3:
-			g.join(all, fmt.Sprint("stays ", round))
-		case 4:
-			g.join(some, "leaves")
-		case 2, 5, 6:
-			if err := c.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
-				t.Fatal(err)
-			}
-		case 8:
-			leave()
-		case 7, 9:
-			if err := c.Admin().MergeTopic(t.Context(), "t"); err != nil {
-				t.Fatal(err)
-			}
-		}
-		var recs []record.Record
-		for n := range each {
-			for k := range keys {
-				recs = append(recs, record.Record{Key: fmt.Append(nil, "k", k), Value: fmt.Append(nil, round*each+n)})
-			}
-		}
-		for part := range slices.Chunk(recs, 100) {
-			for _, r := range part {
-				if _, err := c.Produce(t.Context(), "t", r); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		c := shared(t)
+		const keys, rounds = 40, 12
+		each := testscale.Pick(5, 25)
+		g := &groupChecker{t: t, c: c, next: map[string]int{}, by: map[string]int{}}
+		all, stop := context.WithCancel(t.Context())
+		defer stop()
+		some, leave := context.WithCancel(t.Context())
+		defer leave()
+		written := 0
+		for round := range rounds {
+			switch round {
+			case 1, 3:
+				g.join(all, fmt.Sprint("stays ", round))
+			case 4:
+				g.join(some, "leaves")
+			case 2, 5, 6:
+				if err := c.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
+					t.Fatal(err)
+				}
+			case 8:
+				leave()
+			case 7, 9:
+				if err := c.Admin().MergeTopic(t.Context(), "t"); err != nil {
 					t.Fatal(err)
 				}
 			}
-			written += len(part)
-		}
-	}
-	deadline := time.After(30 * time.Second)
-	for g.count() < written {
-		select {
-		case <-deadline:
-			info, err := c.Group("t", "g").Describe(t.Context())
-			at, _ := cursors.Decode(info.Cursor)
-			d, _ := c.Admin().DescribeTopic(t.Context(), "t")
-			for _, e := range at.Entries {
-				t.Logf("%x-%x at %+v", e.KeyRange.First, e.KeyRange.Last, e.Place)
+			var recs []record.Record
+			for n := range each {
+				for k := range keys {
+					recs = append(recs, record.Record{Key: fmt.Append(nil, "k", k), Value: fmt.Append(nil, round*each+n)})
+				}
 			}
-			for _, r := range d.Ranges {
-				t.Logf("%d: %x-%x %d to %d, children %v", r.ID, r.First, r.Last, r.Start, r.End, r.Children)
+			for part := range slices.Chunk(recs, 100) {
+				for _, r := range part {
+					if _, err := c.Produce(t.Context(), "t", r); err != nil {
+						t.Fatal(err)
+					}
+				}
+				written += len(part)
+				time.Sleep(100 * time.Millisecond)
 			}
-			t.Fatalf("%d of %d records were read: %v; %+v, %v", g.count(), written, g.by, info, err)
-		case <-time.After(10 * time.Millisecond):
 		}
-	}
-	stop()
-	g.over.Wait()
-	if g.seen != written || len(g.by) < 3 {
-		t.Errorf("read %d records, want %d from at least 3 members: %v", g.seen, written, g.by)
-	}
-	t.Log(g.by)
+		deadline := time.After(30 * time.Second)
+		for g.count() < written {
+			select {
+			case <-deadline:
+				info, err := c.Group("t", "g").Describe(t.Context())
+				at, _ := cursors.Decode(info.Cursor)
+				d, _ := c.Admin().DescribeTopic(t.Context(), "t")
+				for _, e := range at.Entries {
+					t.Logf("%x-%x at %+v", e.KeyRange.First, e.KeyRange.Last, e.Place)
+				}
+				for _, r := range d.Ranges {
+					t.Logf("%d: %x-%x %d to %d, children %v", r.ID, r.First, r.Last, r.Start, r.End, r.Children)
+				}
+				t.Fatalf("%d of %d records were read: %v; %+v, %v", g.count(), written, g.by, info, err)
+			case <-time.After(10 * time.Millisecond):
+			}
+		}
+		stop()
+		g.over.Wait()
+		if g.seen != written || len(g.by) < 3 {
+			t.Errorf("read %d records, want %d from at least 3 members: %v", g.seen, written, g.by)
+		}
+		t.Log(g.by)
+	})
 }
 
 // Retrying a rejected commit must not make it succeed.

@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/pipenet"
 )
 
 // produceLarge appends a record of 10 kB.
@@ -40,6 +41,7 @@ func load(t *testing.T, b *node.Broker, topic string, keys int) (stop func() (re
 				return
 			}
 			n++
+			time.Sleep(2 * time.Millisecond)
 		}
 	})
 	return func() int {
@@ -67,67 +69,77 @@ func active(t *testing.T, b *node.Broker, topic string) (ranges []topics.RangeDe
 // A busy topic is split automatically and its leaders spread over several nodes, without errors for the
 // producer. When the load drops, automatic splits are merged again but a manual split stays.
 func TestRangesSplitAndMergeWithLoad(t *testing.T) {
-	c := &testCluster{t: t, balance: 20 * time.Millisecond}
-	c.startInZones("", "", "")
-	b := c.nodes[0].Broker
-	create(t, b, "t", map[string]string{"split-rate": "64KiB"})
-	if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
-		t.Fatal(err)
-	}
-	stop := load(t, b, "t", 100)
-	eventually(t, "the topic is split, and several nodes lead its ranges", func() bool {
-		byLoad, leaders := 0, map[ident.StoreID]bool{}
-		for _, r := range active(t, b, "t") {
-			if r.ByLoad {
-				byLoad++
-			}
-		}
-		topic, err := b.Topics.Lookup("t")
-		if err != nil {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &testCluster{t: t, pipes: pipenet.New(), balance: 20 * time.Millisecond}
+		c.startInZones("", "", "")
+		b := c.nodes[0].Broker
+		create(t, b, "t", map[string]string{"split-rate": "64KiB"})
+		if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
-		for _, r := range topic.ActiveRanges() {
-			leaders[r.Catalog().Owner.Store] = true
+		stop := load(t, b, "t", 100)
+		eventually(t, "the topic is split, and several nodes lead its ranges", func() bool {
+			byLoad, leaders := 0, map[ident.StoreID]bool{}
+			for _, r := range active(t, b, "t") {
+				if r.ByLoad {
+					byLoad++
+				}
+			}
+			topic, err := b.Topics.Lookup("t")
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, r := range topic.ActiveRanges() {
+				leaders[r.Catalog().Owner.Store] = true
+			}
+			return byLoad >= 2 && len(leaders) >= 2
+		})
+		written := stop()
+		// Watch the catalog. Describing the topic reads from each leader, which then contests the merge.
+		eventually(t, "the ranges are merged again", func() bool {
+			topic, err := b.Topics.Lookup("t")
+			return err == nil && len(topic.ActiveRanges()) == 2
+		})
+		for _, r := range active(t, b, "t") {
+			if r.ByLoad {
+				t.Errorf("range is still marked as split by load: %+v", r)
+			}
 		}
-		return byLoad >= 2 && len(leaders) >= 2
+		if got, _ := readAll(t, b, "t", logreader.Start{}, written); len(got) != written {
+			t.Errorf("read %d records, want %d", len(got), written)
+		}
 	})
-	written := stop()
-	eventually(t, "the ranges are merged again", func() bool { return len(active(t, b, "t")) == 2 })
-	for _, r := range active(t, b, "t") {
-		if r.ByLoad {
-			t.Errorf("range is still marked as split by load: %+v", r)
-		}
-	}
-	if got, _ := readAll(t, b, "t", logreader.Start{}, written); len(got) != written {
-		t.Errorf("read %d records, want %d", len(got), written)
-	}
 }
 
 // A range whose load comes from one key is not split, and reports that key.
 func TestHotKeyIsReportedNotSplit(t *testing.T) {
-	c := &testCluster{t: t, balance: 20 * time.Millisecond}
-	c.startInZones("", "")
-	b := c.nodes[0].Broker
-	create(t, b, "t", map[string]string{"split-rate": "64KiB"})
-	stop := load(t, b, "t", 1)
-	eventually(t, "the other broker names the key", func() bool {
-		ranges := active(t, c.nodes[1].Broker, "t")
-		return len(ranges) == 1 && string(ranges[0].HotKey) == "k0" && ranges[0].HotPercent == 100 && ranges[0].Rate > 0
-	})
-	for _, n := range c.nodes {
-		eventually(t, "the cluster status ranks the topic", func() bool {
-			s, err := n.ClusterStatus(t.Context())
-			return err == nil && len(s.Busiest) == 1 && s.Busiest[0].Topic == "t" && s.Busiest[0].HotKey && s.Busiest[0].Rate > 0
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &testCluster{t: t, pipes: pipenet.New(), balance: 20 * time.Millisecond}
+		c.startInZones("", "")
+		b := c.nodes[0].Broker
+		create(t, b, "t", map[string]string{"split-rate": "64KiB"})
+		stop := load(t, b, "t", 1)
+		eventually(t, "the other broker names the key", func() bool {
+			ranges := active(t, c.nodes[1].Broker, "t")
+			return len(ranges) == 1 && string(ranges[0].HotKey) == "k0" && ranges[0].HotPercent == 100 && ranges[0].Rate > 0
 		})
-	}
-	stop()
-	eventually(t, "it is over", func() bool {
-		ranges := active(t, b, "t")
-		return len(ranges) == 1 && ranges[0].HotKey == nil && ranges[0].Rate == 0
-	})
-	eventually(t, "the cluster status omits the idle topic", func() bool {
-		s, err := b.ClusterStatus(t.Context())
-		return err == nil && s.Busiest != nil && len(s.Busiest) == 0
+		for _, n := range c.nodes {
+			eventually(t, "the cluster status ranks the topic", func() bool {
+				s, err := n.ClusterStatus(t.Context())
+				return err == nil && len(s.Busiest) == 1 && s.Busiest[0].Topic == "t" && s.Busiest[0].HotKey && s.Busiest[0].Rate > 0
+			})
+		}
+		stop()
+		eventually(t, "it is over", func() bool {
+			ranges := active(t, b, "t")
+			return len(ranges) == 1 && ranges[0].HotKey == nil && ranges[0].Rate == 0
+		})
+		eventually(t, "the cluster status omits the idle topic", func() bool {
+			s, err := b.ClusterStatus(t.Context())
+			return err == nil && s.Busiest != nil && len(s.Busiest) == 0
+		})
 	})
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/pipenet"
 )
 
 // testCluster is an in-process cluster.
@@ -27,7 +28,7 @@ type testCluster struct {
 	t     testing.TB
 	nodes []*member
 	// pipes connects the brokers. If it is nil, they use loopback sockets.
-	pipes *pipeNetwork
+	pipes *pipenet.Network
 
 	mu    sync.Mutex
 	alone string // address of the partitioned broker, if any
@@ -51,7 +52,7 @@ func (c *testCluster) dial(from string) func(context.Context, string, string) (n
 	return func(ctx context.Context, network, to string) (net.Conn, error) {
 		dial := new(net.Dialer).DialContext
 		if c.pipes != nil {
-			dial = c.pipes.dial
+			dial = c.pipes.Dial
 		}
 		nc, err := dial(ctx, network, to)
 		if err != nil {
@@ -95,7 +96,7 @@ type member struct {
 func inCluster(t *testing.T, n int, f func(t *testing.T, c *testCluster)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &testCluster{t: t, pipes: newPipeNetwork()}
+		c := &testCluster{t: t, pipes: pipenet.New()}
 		c.grow(n)
 		f(t, c)
 	})
@@ -167,7 +168,7 @@ func (c *testCluster) begin(i int) {
 func (c *testCluster) listen(i int) net.Listener {
 	c.t.Helper()
 	if c.pipes != nil {
-		return c.pipes.listen(cmp.Or(c.nodes[i].peer, fmt.Sprint("n", i, peerPort)))
+		return c.pipes.Listen(cmp.Or(c.nodes[i].peer, fmt.Sprint("n", i, peerPort)))
 	}
 	ln, err := net.Listen("tcp", cmp.Or(c.nodes[i].peer, "127.0.0.1:0"))
 	if err != nil {

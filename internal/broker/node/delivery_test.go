@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -188,14 +189,17 @@ func TestBindEffectsChecksTopicsAndPinsLevel(t *testing.T) {
 }
 
 func TestTransactionsRequireUpgradedCluster(t *testing.T) {
-	full := map[string]string{} // no attribute is left for the feature level, so the nodes appear to be at level 1
-	for i := range catalog.MaxAttributes {
-		full[fmt.Sprint("a", i)] = "b"
-	}
-	b := openWithAttributes(t, full)[0]
-	create(t, b, "events", nil)
-	err := b.Topics.BindEffects([]outbox.Effect{{Kind: outbox.Append, Topic: outbox.Target{Name: "events"}}})
-	if status.CodeOf(err) != status.NotSupported {
-		t.Errorf("BindEffects = %v, want not_supported", err)
-	}
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		full := map[string]string{} // no attribute is left for the feature level, so the nodes appear to be at level 1
+		for i := range catalog.MaxAttributes {
+			full[fmt.Sprint("a", i)] = "b"
+		}
+		b := openWithAttributes(t, full)[0]
+		create(t, b, "events", nil)
+		err := b.Topics.BindEffects([]outbox.Effect{{Kind: outbox.Append, Topic: outbox.Target{Name: "events"}}})
+		if status.CodeOf(err) != status.NotSupported {
+			t.Errorf("BindEffects = %v, want not_supported", err)
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/testing/testscale"
 )
 
 // On every broker, the end cursor is after all acknowledged records, including those in a range that was just
@@ -15,7 +16,7 @@ func TestEndCursorIsCurrentDuringSplits(t *testing.T) {
 	c := newTestCluster(t, 3)
 	create(t, c.nodes[0].Broker, "t", nil)
 	n := 0
-	for round := range 60 {
+	for round := range testscale.Pick(10, 60) {
 		changed := make(chan error, 1)
 		go func() {
 			if round%2 == 0 {

@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/testing/testscale"
 	"github.com/quirelog/quire/record"
 )
 
@@ -36,7 +37,8 @@ func packed(t *testing.T, b *node.Broker, batches int, keys ...string) {
 func TestFilterLimitsUncompressedResponseSize(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
-	packed(t, b, 20, "a", "b")
+	batches := testscale.Pick(6, 20)
+	packed(t, b, batches, "a", "b")
 	for _, f := range []logreader.Filter{{Key: []byte("a")}, {Prefix: []byte{}}, {}} {
 		n, start := 0, logreader.Start{}
 		for answers := 0; ; answers++ {
@@ -64,7 +66,7 @@ func TestFilterLimitsUncompressedResponseSize(t *testing.T) {
 			}
 			start = logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}
 		}
-		if want := map[bool]int{true: 700, false: 1400}[f.Key != nil]; n != want {
+		if want := batches * map[bool]int{true: 35, false: 70}[f.Key != nil]; n != want {
 			t.Errorf("filter %+v: %d records, want %d", f, n, want)
 		}
 	}

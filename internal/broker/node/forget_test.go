@@ -64,7 +64,7 @@ func TestFailedCopyIsRetriedWhenLinkReturns(t *testing.T) {
 					if broken.Load() && addr == other+peerPort {
 						return nil, syscall.EHOSTUNREACH
 					}
-					return s.dial(ctx, network, addr)
+					return s.Dial(ctx, network, addr)
 				}
 			})
 		}

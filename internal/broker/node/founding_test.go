@@ -15,11 +15,12 @@ import (
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/testing/pipenet"
 )
 
 // site is a set of nodes on an in-memory network. A node's name is also its host name.
 type site struct {
-	*pipeNetwork
+	*pipenet.Network
 	t *testing.T
 	// join, foundWith and secure configure the nodes that start from now on.
 	join      []string
@@ -45,7 +46,7 @@ func peers(names ...string) (addrs []string) {
 
 func inSite(t *testing.T, f func(t *testing.T, s *site)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{t: t, disks: map[string]vfs.FS{}, brokers: map[string]*node.Broker{}, pipeNetwork: newPipeNetwork()}
+		s := &site{t: t, disks: map[string]vfs.FS{}, brokers: map[string]*node.Broker{}, Network: pipenet.New()}
 		t.Cleanup(func() {
 			if t.Failed() {
 				t.Log(s.log.String())
@@ -81,14 +82,14 @@ func (s *site) start(names ...string) {
 }
 
 func (s *site) startWith(name string, change func(*node.ClusterConfig)) {
-	l := s.listen(name + peerPort)
+	l := s.Listen(name + peerPort)
 	if s.disks[name] == nil {
 		s.disks[name] = vfs.NewMem()
 	}
 	s.brokers[name] = open(s.t, s.disks[name], func(c *node.Config) {
 		c.MaintenanceInterval, c.Log = time.Second, slog.New(slog.NewTextHandler(s, nil)).With("at", name)
 		c.Cluster = &node.ClusterConfig{
-			Name: name, Listener: l, Peer: l.addr, Client: name + ":4600", Secret: []byte("a secret of the tests"), Dial: s.dial,
+			Name: name, Listener: l, Peer: l.Addr().String(), Client: name + ":4600", Secret: []byte("a secret of the tests"), Dial: s.Dial,
 			Secure: s.secure, Join: s.join, FoundWith: s.foundWith, FoundAfter: membership.DefaultFoundAfter,
 		}
 		change(c.Cluster)
@@ -255,7 +256,7 @@ func TestSingleJoinAddressFoundsOnlyIfOwn(t *testing.T) {
 	inSite(t, func(_ *testing.T, s *site) {
 		s.join = peers("n1")
 		s.startWith("n1", func(c *node.ClusterConfig) { c.Join = peers("balancer") })
-		s.alias("balancer"+peerPort, "n1"+peerPort)
+		s.Alias("balancer"+peerPort, "n1"+peerPort)
 		s.waiting("n1")
 		s.stop("n1")
 		s.start("n1", "n2")
@@ -301,7 +302,7 @@ func TestHealthChecksDoNotDelayFounding(t *testing.T) {
 	withAndWithoutTLS(t, func(t *testing.T, s *site) {
 		s.start("n1")
 		for range 20 {
-			c, err := s.dial(t.Context(), "tcp", "n1"+peerPort)
+			c, err := s.Dial(t.Context(), "tcp", "n1"+peerPort)
 			if err != nil {
 				t.Fatal(err)
 			}

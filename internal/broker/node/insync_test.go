@@ -38,7 +38,7 @@ func (s *site) awaitInSync(name string) node.ClusterStatus {
 func (s *site) startAt(name, host string) {
 	s.startWith(name, func(c *node.ClusterConfig) {
 		_ = c.Listener.Close()
-		c.Listener, c.Peer = s.listen(host+peerPort), host+peerPort
+		c.Listener, c.Peer = s.Listen(host+peerPort), host+peerPort
 	})
 }
 

@@ -2,16 +2,17 @@ package node_test
 
 import (
 	"fmt"
-	"net"
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/pipenet"
 	"github.com/quirelog/quire/status"
 )
 
@@ -40,25 +41,10 @@ func readBatch(b *node.Broker, keys ...string) (values []string) {
 
 // openWithAttributes starts a cluster of three nodes that have the given attributes.
 func openWithAttributes(t *testing.T, attributes map[string]string) (nodes []*node.Broker) {
-	var join []string
-	for i := range 3 {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		b := open(t, faultfs.New(faultfs.Config{}), func(c *node.Config) {
-			c.Cluster = &node.ClusterConfig{
-				Name: fmt.Sprint("n", i), Listener: ln, Peer: ln.Addr().String(), Client: fmt.Sprint("127.0.0.1:", 1+i),
-				Secret: []byte("a secret of the tests"), Attributes: attributes, Join: join,
-			}
-		})
-		eventually(t, "the node in its cluster", func() bool {
-			s, err := b.ClusterStatus(t.Context())
-			return err == nil && len(s.Nodes) == i+1
-		})
-		if nodes = append(nodes, b); i == 0 {
-			join = []string{ln.Addr().String()}
-		}
+	c := &testCluster{t: t, pipes: pipenet.New(), configure: func(cfg *node.Config) { cfg.Cluster.Attributes = attributes }}
+	c.grow(3)
+	for _, m := range c.nodes {
+		nodes = append(nodes, m.Broker)
 	}
 	return nodes
 }
@@ -71,38 +57,40 @@ func TestKeyBatchesWorkThroughEveryNode(t *testing.T) {
 	}
 	for level, attributes := range map[int]map[string]string{1: full, catalog.Level: nil} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			nodes := openWithAttributes(t, attributes)
-			createKeyed(t, nodes[0], "c", catalog.Cache)
-			for _, m := range nodes {
-				eventually(t, "the topic and the feature level", func() bool {
-					_, err := m.Topics.Lookup("c")
-					return err == nil && m.Topics.Level() == level
-				})
-			}
-			const rounds, step = 10, 100_000_000
-			var clients sync.WaitGroup
-			for i := range 2 * len(nodes) {
-				clients.Go(func() {
-					own := []byte(fmt.Sprint("own", i))
-					for round := range rounds {
-						out := writeBatch(nodes[i/2],
-							leader.KeyWrite{Key: []byte("shared"), Change: leader.KeyIncrement, Delta: step},
-							leader.KeyWrite{Key: own, Change: leader.KeyAppend, Value: []byte("x")},
-							leader.KeyWrite{Key: own, IfAbsent: true},
-							leader.KeyWrite{Key: own, Change: leader.KeyGet})
-						if out[0].Err != nil || out[1].Sum != int64(round+1) || status.CodeOf(out[2].Err) != status.ConditionFailed || len(out[3].Bytes) != round+1 {
-							t.Errorf("client %d, round %d: got %+v", i, round, out)
-						}
-					}
-				})
-			}
-			clients.Wait()
-			want := fmt.Sprint([]string{strconv.Itoa(6*rounds*step) + " <nil>", " <nil>", "xxxxxxxxxx <nil>"})
-			for i, m := range nodes {
-				if got := fmt.Sprint(readBatch(m, "shared", "missing", "own0")); got != want {
-					t.Errorf("node %d: got %s, want %s", i, got, want)
+			synctest.Test(t, func(t *testing.T) {
+				nodes := openWithAttributes(t, attributes)
+				createKeyed(t, nodes[0], "c", catalog.Cache)
+				for _, m := range nodes {
+					eventually(t, "the topic and the feature level", func() bool {
+						_, err := m.Topics.Lookup("c")
+						return err == nil && m.Topics.Level() == level
+					})
 				}
-			}
+				const rounds, step = 10, 100_000_000
+				var clients sync.WaitGroup
+				for i := range 2 * len(nodes) {
+					clients.Go(func() {
+						own := []byte(fmt.Sprint("own", i))
+						for round := range rounds {
+							out := writeBatch(nodes[i/2],
+								leader.KeyWrite{Key: []byte("shared"), Change: leader.KeyIncrement, Delta: step},
+								leader.KeyWrite{Key: own, Change: leader.KeyAppend, Value: []byte("x")},
+								leader.KeyWrite{Key: own, IfAbsent: true},
+								leader.KeyWrite{Key: own, Change: leader.KeyGet})
+							if out[0].Err != nil || out[1].Sum != int64(round+1) || status.CodeOf(out[2].Err) != status.ConditionFailed || len(out[3].Bytes) != round+1 {
+								t.Errorf("client %d, round %d: got %+v", i, round, out)
+							}
+						}
+					})
+				}
+				clients.Wait()
+				want := fmt.Sprint([]string{strconv.Itoa(6*rounds*step) + " <nil>", " <nil>", "xxxxxxxxxx <nil>"})
+				for i, m := range nodes {
+					if got := fmt.Sprint(readBatch(m, "shared", "missing", "own0")); got != want {
+						t.Errorf("node %d: got %s, want %s", i, got, want)
+					}
+				}
+			})
 		})
 	}
 }

@@ -37,7 +37,7 @@ func (s *largeSite) launch(i int) {
 	s.startWith(name, func(c *node.ClusterConfig) {
 		c.Attributes = map[string]string{"zone": fmt.Sprint(i % zoneCount)}
 		c.Dial = func(ctx context.Context, network, to string) (net.Conn, error) {
-			nc, err := s.dial(ctx, network, to)
+			nc, err := s.Dial(ctx, network, to)
 			if err != nil {
 				return nil, err
 			}

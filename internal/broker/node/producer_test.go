@@ -24,6 +24,7 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/testscale"
 	"github.com/quirelog/quire/status"
 )
 
@@ -296,7 +297,7 @@ func TestProducerSnapshotSurvivesPowerLoss(t *testing.T) {
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
-		for step := 1; ; step++ {
+		for step := 1; ; step += testscale.Pick(3, 1) {
 			fs := before.Clone()
 			b := open(t, fs, small)
 			steps := 0

@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/testscale"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -113,7 +114,7 @@ func TestCursorSurvivesSplitsAndMerges(t *testing.T) {
 			cursor string
 		}
 		var readers []*reader
-		for step := range 30 {
+		for step := range testscale.Pick(12, 30) {
 			write()
 			d, err := b.Fetch(ctx, logreader.FetchRequest{Topic: "t", MaxRecords: 1 + rng.IntN(100)})
 			if err != nil {

@@ -7,6 +7,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testscale.Overlap(4) // the cluster tests mostly wait for elections and timeouts
+	testscale.Overlap(8) // the cluster tests mostly wait for elections and timeouts
 	m.Run()
 }

@@ -10,6 +10,7 @@ import (
 )
 
 func TestDeadLettersCountTowardsStorageQuota(t *testing.T) {
+	t.Parallel()
 	const size = 100_000
 	admin, limit := administrator(t), client.Quota{"storage": 2.5 * size}
 	admin.tenant("beta", nil)

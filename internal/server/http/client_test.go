@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
 
@@ -44,11 +45,14 @@ func openWrapped(t *testing.T, wrap func(api.Backend) api.Backend, set ...func(*
 
 func unwrapped(b api.Backend) api.Backend { return b }
 
+// smallStore makes brokers start quickly: a new store writes its whole journal file and reserves space.
+var smallStore = storage.Config{JournalFileBytes: 1 << 20, BallastReserve: -1}
+
 // openOn is like openWrapped, but serves on l.
 func openOn(t *testing.T, l net.Listener, wrap func(api.Backend) api.Backend, set ...func(*Config)) *site {
 	t.Helper()
 	registry := prometheus.NewRegistry()
-	b, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Registry: registry})
+	b, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: smallStore, Registry: registry})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/testscale"
 	"github.com/quirelog/quire/status"
 )
 
@@ -111,7 +112,7 @@ func (b *faultyBroker) Fetch(ctx context.Context, req logreader.FetchRequest) (l
 // openBroker opens a broker on an in-memory disk.
 func openBroker(t *testing.T) *testBroker {
 	t.Helper()
-	b, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: storage.Config{JournalFileBytes: 1 << 20}})
+	b, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: storage.Config{JournalFileBytes: 1 << 20, BallastReserve: -1}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -283,8 +284,9 @@ func TestDataCommandsCoverCommandTable(t *testing.T) {
 // Each command runs once for every call that it makes to the broker, with that call failing. It must return
 // an error, or else have the same result as without the failure. After TRYAGAIN nothing may have changed.
 func TestBrokerFailureIsNeverHidden(t *testing.T) {
-	for _, code := range []status.Code{status.Unavailable, status.NoQuorum} {
-		for _, command := range dataCommands {
+	codes := []status.Code{status.Unavailable, status.NoQuorum}
+	for i, command := range dataCommands {
+		for _, code := range testscale.Pick([]status.Code{codes[i%len(codes)]}, codes) {
 			t.Run(string(code)+"/"+command, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { failEachCall(t, command, code) })
 			})
