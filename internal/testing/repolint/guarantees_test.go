@@ -269,7 +269,7 @@ func (s *source) hasOutput(f *ast.FuncDecl) bool {
 // systemFile matches test file names with an OS or architecture suffix.
 var systemFile = regexp.MustCompile(`_(linux|darwin|windows|freebsd|amd64|arm64)_test\.go$`)
 
-// constrained reports whether a build constraint could exclude the file from the builds of .ci/run.
+// constrained reports whether a build constraint could exclude the file from the gate and the soak.
 func constrained(s *source) bool {
 	if systemFile.MatchString(s.path) {
 		return true

@@ -1,7 +1,7 @@
 // Package testscale decides how much a test repeats itself.
 //
 // By default every test runs, but randomized tests use few seeds, so that `go test ./...` stays quick. With
-// QUIRE_LONG=1 they use all their seeds, rounds and sizes. .ci/run sets it, also when it checks the mutants.
+// QUIRE_LONG=1 they use all their seeds, rounds and sizes. .ci/soak sets it, and so does the mutant runner.
 package testscale
 
 import (
