@@ -159,7 +159,7 @@ func TestRetentionFollowsElapsedTimeAcrossClockSteps(t *testing.T) {
 				produceAll(t, b.Broker, "t", []string{"after"})
 				time.Sleep(19 * time.Second)
 				b.expectRecords("after")
-				time.Sleep(13 * time.Second)
+				time.Sleep(3 * time.Second)
 				b.expectRecords()
 			})
 		}

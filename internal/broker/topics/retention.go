@@ -109,11 +109,14 @@ func (r *Range) maintain(t *catalog.Topic, now ident.Timestamp, clockOK bool) {
 // deletes sealed segments. It acts only on the range's leader, and reports whether a roll was needed. The
 // caller must hold the range lock.
 func (r *Range) rollByAge(part *replica.Driver, s catalog.Settings, now ident.Timestamp) bool {
-	_, _, serving := part.Committed()
+	open, tail, serving := part.Committed()
 	switch {
 	case r.Ended() != nil:
 		return false
 	case serving:
+		if s.RetentionAge > 0 && timeofday.IsAhead(tail.LastTime, now) {
+			r.t.date(segmentEnd{open.ID, tail.End}, tail.LastTime) // so that it ages before it is sealed
+		}
 		return r.RollIfOld(&s, now)
 	case now < r.openSegmentExpiry(s):
 		return false

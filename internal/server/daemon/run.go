@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/coordinator"
@@ -34,7 +35,8 @@ func (d *daemon) serve() (err error) {
 			return errors.Join(err, d.closeListeners())
 		}
 	}
-	guarded := authz.Config{Catalog: d.broker, Clock: d.clock(), Log: d.cfg.Node.Log, Certificates: d.certs, AuthRequired: d.authRequired, Audit: audit}
+	clusterTime := func() time.Time { return d.broker.Now().Time() }
+	guarded := authz.Config{Catalog: d.broker, Clock: clusterTime, Log: d.cfg.Node.Log, Certificates: d.certs, AuthRequired: d.authRequired, Audit: audit}
 	if d.provider != nil {
 		guarded.Provider = d.provider
 	}

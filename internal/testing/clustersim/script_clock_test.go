@@ -177,7 +177,7 @@ func TestTimersWorkAfterAllClocksAreCorrected(t *testing.T) {
 			s.start(n2) // takes the lock that has expired
 			time.Sleep(25 * time.Second)
 			start1 := faults["kill"](w, n1)
-			s.expectPunctual(n2, 24*time.Second) // a segment with a future append time ages once it is sealed
+			s.expectPunctual(n2, 24*time.Second) // the new leader has known the segment only since it was sealed
 			start1()
 			w.eventually("restart", w.healthy)
 		}
