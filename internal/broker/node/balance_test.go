@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -41,7 +42,7 @@ func load(t *testing.T, b *node.Broker, topic string, keys int) (stop func() (re
 				return
 			}
 			n++
-			time.Sleep(2 * time.Millisecond)
+			tasks.Pause(t.Context(), 2*time.Millisecond) // lets the simulated clock advance
 		}
 	})
 	return func() int {

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/internal/storage"
@@ -76,7 +77,7 @@ func startCluster(t *testing.T, n int) *brokers {
 // to a minute.
 func (c *brokers) do(node int, method, path, body string, headers ...string) string {
 	c.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; tasks.Pause(c.t.Context(), 50*time.Millisecond) {
 		req, err := http.NewRequestWithContext(c.t.Context(), method, c.urls[node]+path, strings.NewReader(body))
 		if err != nil {
 			c.t.Fatal(err)
