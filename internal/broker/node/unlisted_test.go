@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/storage"
 )
 
-// A follower can store a segment before its own catalog lists it, so a missing entry is no reason to delete one.
+// A catalog that was recovered from an older copy may never have listed a segment, so no command has dropped it.
 func TestOnlyRetiredSegmentsAreDeleted(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *testCluster) {
 		const unlisted ident.SegmentID = 1000
@@ -36,7 +36,7 @@ func TestOnlyRetiredSegmentsAreDeleted(t *testing.T) {
 		if err := m.Topics.DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
-		tasks.Pause(t.Context(), 10*time.Second)
+		tasks.Pause(t.Context(), time.Minute)
 		store = stopAndOpenStore()
 		defer store.Close()
 		for id, want := range map[ident.SegmentID]bool{retired: false, unlisted: true} {

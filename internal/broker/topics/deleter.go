@@ -94,21 +94,21 @@ func (d *deleter) deleteOrphans() error {
 			return err
 		}
 	}
-	var orphans []ident.SegmentID
-	var unassigned []storage.Meta
+	byUse := map[catalog.ReplicaUse][]storage.Meta{}
 	for _, m := range candidates {
-		var use catalog.ReplicaUse
-		b.control.View(func(c *catalog.Catalog) { use = c.UseOf(b.owner.Store, m.Range, m.ID) })
-		switch use {
-		case catalog.ReplicaUnassigned:
-			unassigned = append(unassigned, m)
-		case catalog.SegmentDropped:
-			orphans = append(orphans, m.ID)
-		case catalog.RangeDropped:
-			orphans = append(orphans, m.ID)
-			b.replicas.Forget(m.ID)
-			b.replicas.Drop(m.Range) // the delayed message has loaded the range again
-		}
+		b.control.View(func(c *catalog.Catalog) {
+			use := c.UseOf(b.owner.Store, m.Range, m.ID)
+			byUse[use] = append(byUse[use], m)
+		})
+	}
+	if unknown := len(byUse[catalog.SegmentUnknown]); unknown > 0 {
+		// The catalog was recovered from an older copy, so a missing entry is no evidence of a deletion.
+		b.log.Warn("the data directory has segments that are newer than the catalog, and keeps them", "segments", unknown)
+		clear(byUse)
+	}
+	var orphans []ident.SegmentID
+	for _, m := range slices.Concat(byUse[catalog.SegmentDropped], byUse[catalog.RangeDropped]) {
+		orphans = append(orphans, m.ID)
 	}
 	if len(orphans) > 0 {
 		if err := d.delete(orphans); err != nil {
@@ -116,7 +116,10 @@ func (d *deleter) deleteOrphans() error {
 		}
 		b.log.Info("deleted orphaned segments", "segments", len(orphans))
 	}
-	d.checked, d.unassigned = mark, unassigned
+	for _, m := range byUse[catalog.RangeDropped] {
+		b.replicas.Drop(m.Range) // the delayed message has loaded the range again
+	}
+	d.checked, d.unassigned = mark, byUse[catalog.ReplicaUnassigned]
 	return nil
 }
 

@@ -4,7 +4,6 @@ package clustersim
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -14,12 +13,8 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
-	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/status"
 )
-
-// failoverLimit is the longest pause that the manual allows clients when one node is faulty.
-const failoverLimit = 10 * time.Second
 
 // pauses records the longest time that each client has gone without progress.
 type pauses struct {
@@ -90,7 +85,7 @@ func survive(t *testing.T, node int, kind string, fault func(w *world, m *machin
 		}
 		time.Sleep(between(8*time.Second, 10*time.Second))
 		heal := fault(w, victim)
-		time.Sleep(failoverLimit)
+		time.Sleep(failoverTime)
 		epoch := w.newestEpoch("t")
 		for range 4 {
 			w.expectFaultyNode(kind)
@@ -103,7 +98,7 @@ func survive(t *testing.T, node int, kind string, fault func(w *world, m *machin
 		w.eventually("unhealthy", w.healthy)
 		for name := range p.last {
 			p.progress(name)
-			if w.logf("longest pause of %s: %v", name, p.longest[name]); p.longest[name] > failoverLimit {
+			if w.logf("longest pause of %s: %v", name, p.longest[name]); p.longest[name] > failoverTime {
 				w.failf("stall", "the %s paused for %v", name, p.longest[name])
 			}
 		}
@@ -128,6 +123,9 @@ func (w *world) expectFaultyNode(kind string) {
 	if at < 0 {
 		w.must(fmt.Errorf("the status has no problem %s: %+v", kind, s.Problems))
 	}
+	if slices.ContainsFunc(s.Nodes, func(n client.Node) bool { return n.Role == "leader" && !n.Alive }) {
+		w.failf("faulty-leader", "a node that is out of service leads the control plane: %+v", s.Nodes)
+	}
 	for _, m := range w.machines {
 		if err := m.proc.broker.Ready(); (err != nil) != (m.name == s.Problems[at].Node && kind != "node_dead") {
 			w.failf("readiness", "the readiness check of %s returns %v, and the problem is %+v", m.name, err, s.Problems[at])
@@ -142,6 +140,16 @@ func TestClientsSurviveHungDiskOfControlLeader(t *testing.T) {
 }
 
 func TestClientsSurviveIsolatedNode(t *testing.T) { survive(t, 1, "node_dead", faults["isolate"]) }
+
+func TestClientsSurviveFrozenDisk(t *testing.T) { survive(t, 1, "disk_stalled", faults["frozendisk"]) }
+
+func TestClientsSurviveNodeThatCannotDial(t *testing.T) {
+	survive(t, 1, "link_failed", faults["nodial"])
+}
+
+func TestClientsSurviveControlLeaderThatCannotDial(t *testing.T) {
+	survive(t, 0, "link_failed", faults["nodial"])
+}
 
 func cutLinkTo(peer int, out, in bool) func(*world, *machine) func() {
 	return func(w *world, m *machine) func() { return w.cutPeers(m, w.machines[peer:peer+1], out, in) }
@@ -167,8 +175,8 @@ func TestWaitingReadFailsAtIsolatedNode(t *testing.T) {
 	scenario(t, func(w *world, _, n2, _ *machine) {
 		w.createAt(n2, "t", client.TopicLog)
 		w.must(produce(w.admin, "t", 1)(w.ctx))
-		time.AfterFunc(time.Second, func() { time.AfterFunc(2*failoverLimit, faults["isolate"](w, n2)) })
-		ctx, cancel := context.WithTimeout(w.ctx, failoverLimit)
+		time.AfterFunc(time.Second, func() { time.AfterFunc(2*failoverTime, faults["isolate"](w, n2)) })
+		ctx, cancel := context.WithTimeout(w.ctx, failoverTime)
 		defer cancel()
 		// A client that cannot switch brokers by itself, such as one over HTTP, depends on this error.
 		_, err := n2.proc.broker.Fetch(ctx, logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartEnd}, Wait: time.Minute})
@@ -183,7 +191,7 @@ func TestSoleReplicaServesWhileOutOfService(t *testing.T) {
 		w.createAt(n2, "n2", client.TopicLog, "replicas=1")
 		w.createAt(n3, "n3", client.TopicLog, "replicas=1")
 		defer w.cutPeers(n2, []*machine{n3}, true, true)()
-		time.Sleep(failoverLimit)
+		time.Sleep(failoverTime)
 		w.expectFaultyNode("link_failed")
 		for _, topic := range []string{"n2", "n3"} {
 			w.must(produce(w.via(n1), topic, 1)(w.ctx))
@@ -209,7 +217,7 @@ func TestSubscriberGetsLastRecordOfDeadLeader(t *testing.T) {
 		defer w.cutPeers(n3, []*machine{successor}, true, false)()
 		w.must(produce(w.admin, "t", 1)(w.ctx))
 		defer faults["power"](w, n3)()
-		if time.Sleep(failoverLimit); received != 2 {
+		if time.Sleep(failoverTime); received != 2 {
 			w.failf("subscriber", "%d of 2 records have arrived", received)
 		}
 	})
@@ -219,19 +227,12 @@ func TestControlLeaderWithHungDiskExitsAndIsReplaced(t *testing.T) {
 	scenario(t, func(w *world, n1, n2, _ *machine) {
 		w.createAt(n2, "t", client.TopicLog)
 		defer faults["hungdisk"](w, n1)()
-		go func() { _ = produce(w.admin, "t", 1)(w.ctx) }()
+		go func() { _ = produce(w.admin, "t", 1)(w.ctx) }() // makes n1 create a segment
 		time.Sleep(100 * time.Millisecond)
-		p, began := n1.proc, time.Now()
-		p.doomed = true
-		defer faults["restart"](w, n1)()
+		defer faults["restart"](w, n1)() // checks the time until the exit
 		time.Sleep(5 * time.Second)
 		if brokers, _ := n2.proc.broker.Brokers(); brokers.Degraded {
 			w.failf("stall", "n2 has no contact with a leader of the control plane")
-		}
-		select {
-		case <-p.exited:
-		case <-time.After(daemon.ExitTimeout + time.Second - time.Since(began)):
-			w.must(errors.New("n1 has not exited"))
 		}
 	})
 }

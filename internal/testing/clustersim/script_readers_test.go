@@ -81,19 +81,34 @@ func TestSubscriberOfFollowerWakesAfterPause(t *testing.T) {
 				}
 			}
 		}()
-		for _, burst := range []int{1, 1, 2, 2, 3, 2, 1} {
-			time.Sleep(2500 * time.Millisecond)
+		for i, burst := range []int{1, 1, 2, 2, 3, 2, 1, 1} {
+			pause := 2500 * time.Millisecond
+			if i == 7 {
+				pause = 40 * time.Second // longer than a watcher of the leader runs
+			}
+			time.Sleep(pause)
 			for range burst {
 				w.must(produce(w.admin, "t", 1)(w.ctx))
 				sent++
 				time.Sleep(200 * time.Millisecond)
 			}
-			w.within(10*time.Minute, "subscriber", func(context.Context) error {
+			w.within(time.Second, "subscriber", func(context.Context) error {
 				if got < sent && len(w.failed) == 0 {
 					return fmt.Errorf("%d of %d records have arrived", got, sent)
 				}
 				return nil
 			})
 		}
+	})
+}
+
+func TestLeaderWithRemoteSubscriberStopsWithoutSpinning(t *testing.T) {
+	scenario(t, func(w *world, n1, n2, _ *machine) {
+		w.createAt(n2, "t", client.TopicLog, "replicas=1")
+		w.must(produce(w.admin, "t", 1)(w.ctx))
+		go func() { _ = subscribeAndCall(w.ctx, w.via(n1), "t", func() {}) }()
+		time.Sleep(1300 * time.Millisecond)
+		w.must(n2.proc.broker.Close()) // skips the handover, so the long poll of n1 is still waiting
+		faults["kill"](w, n2)()
 	})
 }

@@ -1,0 +1,110 @@
+//go:build simruntime
+
+package clustersim
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/quirelog/quire/client"
+)
+
+// sendText connects to a port of m and sends a request. The connection times out after failoverTime.
+func (w *world) sendText(m *machine, port, request string) net.Conn {
+	c, err := (&endpoint{net: w.net, host: "client"}).dial(w.ctx, "tcp", m.name+port)
+	w.must(err)
+	w.clients = append(w.clients, c)
+	w.must(c.SetDeadline(time.Now().Add(failoverTime)))
+	_, err = io.WriteString(c, request)
+	w.must(err)
+	return c
+}
+
+// expectClosed checks that the broker sends the given text and closes the connection.
+func (w *world) expectClosed(c net.Conn, want string) {
+	if got, err := io.ReadAll(c); errors.Is(err, os.ErrDeadlineExceeded) || !strings.Contains(string(got), want) {
+		w.failf("connection-kept", "read %q with the error %v, want %q and the end of the connection", got, err, want)
+	}
+}
+
+func withAllServers(t *testing.T, script func(w *world, n1, n2 *machine)) {
+	p := plan{nodes: 3, latency: time.Millisecond, syncTime: time.Millisecond, segmentAge: time.Hour, allServers: true}
+	simulate(t, p, func(w *world) {
+		time.Sleep(3 * time.Second) // for the Redis server's topics
+		script(w, w.machines[0], w.machines[1])
+	})
+}
+
+func TestWaitingRedisClientsLeaveIsolatedNode(t *testing.T) {
+	withAllServers(t, func(w *world, _, n2 *machine) {
+		subscriber := w.sendText(n2, redisPort, "SUBSCRIBE news\r\n")
+		reader := w.sendText(n2, redisPort, "XREAD BLOCK 0 STREAMS s 0\r\n")
+		time.Sleep(500 * time.Millisecond)
+		defer faults["isolate"](w, n2)()
+		w.expectClosed(subscriber, "news")
+		if line, err := bufio.NewReader(reader).ReadString('\n'); !strings.HasPrefix(line, "-TRYAGAIN") {
+			w.failf("silent-stall", "the blocked reader got %q and the error %v", line, err)
+		}
+	})
+}
+
+func TestNodeOutOfServiceClosesConnectionsAfterError(t *testing.T) {
+	withAllServers(t, func(w *world, n1, n2 *machine) {
+		w.createAt(n1, "t", client.TopicLog)
+		defer faults["nodial"](w, n2)()
+		time.Sleep(failoverTime)
+		const cause = "node n2 is out of service because it cannot connect to n1, n3"
+		w.expectClosed(w.sendText(n2, redisPort, "GET k\r\n"), cause)
+		w.expectClosed(w.sendText(n2, httpPort, "POST /v1/topics/t/records HTTP/1.1\r\nHost: n2\r\nContent-Length: 1\r\n\r\nx"), cause)
+	})
+}
+
+func TestClientsLeaveAndAvoidNodeOutOfService(t *testing.T) {
+	scenario(t, func(w *world, n1, n2, _ *machine) {
+		w.createAt(n1, "t", client.TopicLog)
+		idle := w.via(n2)
+		w.must(produce(idle, "t", 1)(w.ctx))
+		defer faults["nodial"](w, n2)()
+		time.Sleep(failoverTime)
+		for _, c := range []*client.Client{idle, w.via(n2)} {
+			began := time.Now()
+			if err := produce(c, "t", 1)(w.ctx); err != nil || time.Since(began) > 250*time.Millisecond {
+				w.failf("stall", "a write took %v, error %v", time.Since(began), err)
+			}
+		}
+	})
+}
+
+func TestNodeReturnsToServiceAfterClusterHasGrown(t *testing.T) {
+	scenario(t, func(w *world, _, n2, _ *machine) {
+		w.createAt(n2, "t", client.TopicLog)
+		w.addMachine("n4")
+		w.eventually("join", w.healthy)
+		heal := faults["nodial"](w, n2) // n4 takes its vote, and it leaves the Raft group
+		time.Sleep(failoverTime)
+		w.addMachine("n5")
+		time.Sleep(failoverTime)
+		heal()
+		w.eventually("unhealthy", w.healthy)
+	})
+}
+
+func TestStatusOfSingleNodeReportsHungDisk(t *testing.T) {
+	simulate(t, plan{nodes: 1, latency: time.Millisecond, syncTime: time.Millisecond, segmentAge: time.Hour}, func(w *world) {
+		w.createTopic("t", client.TopicLog)
+		defer faults["hungdisk"](w, w.machines[0])()
+		go func() { _ = produce(w.client("writer"), "t", 1)(w.ctx) }()
+		time.Sleep(failoverTime / 2)
+		s, err := w.admin.Admin().ClusterStatus(w.ctx)
+		if !slices.ContainsFunc(s.Problems, func(p client.Problem) bool { return p.Kind == "disk_stalled" && p.Critical }) {
+			w.failf("silent-stall", "the problems are %+v, error %v", s.Problems, err)
+		}
+	})
+}
