@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -35,7 +34,7 @@ type releasedBroker struct {
 func openReleased(t *testing.T, commit string) *releasedBroker {
 	t.Helper()
 	dir, b := t.TempDir(), &releasedBroker{t: t}
-	unpack(t, "testdata/released/"+commit+".tar.gz", dir)
+	clock := unpack(t, "testdata/released/"+commit+".tar.gz", dir)
 	kept, err := os.ReadFile(filepath.Join(dir, "servers"))
 	if err != nil {
 		t.Fatal(err)
@@ -44,8 +43,7 @@ func openReleased(t *testing.T, commit string) *releasedBroker {
 	if _, err := fmt.Sscan(string(kept), &written, &b.pin, &b.offset); err != nil {
 		t.Fatal(err)
 	}
-	started, ready, ended := time.Now(), make(chan string, 1), make(chan error, 1)
-	clock := func() time.Time { return time.Unix(written, 0).Add(time.Minute + time.Since(started)) }
+	ready, ended := make(chan string, 1), make(chan error, 1)
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
 		ended <- daemon.Run(ctx, daemon.Config{
@@ -72,6 +70,13 @@ func openReleased(t *testing.T, commit string) *releasedBroker {
 	}
 	t.Cleanup(func() { _ = b.Close() })
 	return b
+}
+
+// forEachRelease runs a subtest on the directory of each release that has the HTTP and Redis servers.
+func forEachRelease(t *testing.T, test func(*testing.T, *releasedBroker)) {
+	for _, commit := range []string{"7867cce", "dae24d8e"} {
+		t.Run(commit, func(t *testing.T) { test(t, openReleased(t, commit)) })
+	}
 }
 
 // http sends a request that must succeed and returns the response body. Headers are pairs of name and value.
@@ -141,78 +146,82 @@ func (b *releasedBroker) values(topic string) (values []string) {
 }
 
 func TestReleasedRedisDataSurvivesUpgrade(t *testing.T) {
-	b := openReleased(t, "7867cce")
-	for _, step := range [][2]string{
-		{"GET plain", "value"},
-		{"TTL plain", ":-1"},
-		{"GET expiring", "value"},
-		{"EXISTS deleted", ":0"},
-		{"INCR number", ":42"},
-		{"XRANGE events - +", "1-1 n one 2-1 n two 3-1 n three"},
-		{"XPENDING events workers", ":1 2-1 2-1 ada 1"},
-		{"XREADGROUP GROUP workers bob STREAMS events >", "events 3-1 n three"},
-		{"XADD events 4-* n five", "4-2"},
-	} {
-		b.expect(step[0], b.redis(step[0]), step[1])
-	}
-	var ttl int
-	if _, err := fmt.Sscanf(b.redis("TTL expiring"), ":%d", &ttl); err != nil || ttl <= 0 || ttl > 3541 {
-		t.Errorf("TTL is %d, want the rest of an hour after a minute: %v", ttl, err)
-	}
+	forEachRelease(t, func(t *testing.T, b *releasedBroker) {
+		for _, step := range [][2]string{
+			{"GET plain", "value"},
+			{"TTL plain", ":-1"},
+			{"GET expiring", "value"},
+			{"EXISTS deleted", ":0"},
+			{"INCR number", ":42"},
+			{"XRANGE events - +", "1-1 n one 2-1 n two 3-1 n three"},
+			{"XPENDING events workers", ":1 2-1 2-1 ada 1"},
+			{"XREADGROUP GROUP workers bob STREAMS events >", "events 3-1 n three"},
+			{"XADD events 4-* n five", "4-2"},
+		} {
+			b.expect(step[0], b.redis(step[0]), step[1])
+		}
+		var ttl int
+		if _, err := fmt.Sscanf(b.redis("TTL expiring"), ":%d", &ttl); err != nil || ttl <= 0 || ttl > 3541 {
+			t.Errorf("TTL is %d, want the rest of an hour after a minute: %v", ttl, err)
+		}
+	})
 }
 
 func TestReleasedDurableStreamsSurviveUpgrade(t *testing.T) {
-	b := openReleased(t, "7867cce")
-	b.http("POST", "stream/chat", "two,", "Content-Type", "text/plain", "Producer-Id", "writer", "Producer-Epoch", "0", "Producer-Seq", "0")
-	b.http("POST", "stream/chat", "three", "Content-Type", "text/plain")
-	b.expect("stream after a retry and an append", b.http("GET", "stream/chat?offset=-1", ""), "one,two,three")
-	b.expect("stream from a kept offset", b.http("GET", "stream/chat?offset="+b.offset, ""), "two,three")
-	b.expect("fork", b.http("GET", "stream/branch?offset=-1", ""), "one,other")
+	forEachRelease(t, func(t *testing.T, b *releasedBroker) {
+		b.http("POST", "stream/chat", "two,", "Content-Type", "text/plain", "Producer-Id", "writer", "Producer-Epoch", "0", "Producer-Seq", "0")
+		b.http("POST", "stream/chat", "three", "Content-Type", "text/plain")
+		b.expect("stream after a retry and an append", b.http("GET", "stream/chat?offset=-1", ""), "one,two,three")
+		b.expect("stream from a kept offset", b.http("GET", "stream/chat?offset="+b.offset, ""), "two,three")
+		b.expect("fork", b.http("GET", "stream/branch?offset=-1", ""), "one,other")
+	})
 }
 
 func TestReleasedTenantsAndIdentitiesSurviveUpgrade(t *testing.T) {
-	b := openReleased(t, "7867cce")
-	tenants, err := client.Collect(b.Admin().Tenants(t.Context()))
-	if err != nil || len(tenants) != 2 {
-		t.Fatalf("tenants: %v, %v", tenants, err)
-	}
-	b.expect("quota of acme", tenants[0].Quota, client.Quota{"storage": 1 << 30, "topics": 5})
-	b.expect("topic of acme", b.values("acme/default/orders"), []string{"for acme"})
-	list, err := client.Collect(b.Admin().Identities(t.Context()))
-	if err != nil || len(list) != 3 || len(list[0].Tokens) != 1 {
-		t.Fatalf("identities: %v, %v", list, err)
-	}
-	list[0].Tokens = nil
-	b.expect("identities and roles", list, []client.Access{
-		{Name: "acme/shop", Allow: []string{"read,write:orders"}, Tenant: "acme", Quota: client.Quota{"write-records": 1000}},
-		{Name: "archiver", Roles: []string{"backup"}, External: true},
-		{Name: "backup", Role: true, Allow: []string{"read:orders"}},
+	forEachRelease(t, func(t *testing.T, b *releasedBroker) {
+		tenants, err := client.Collect(b.Admin().Tenants(t.Context()))
+		if err != nil || len(tenants) != 2 {
+			t.Fatalf("tenants: %v, %v", tenants, err)
+		}
+		b.expect("quota of acme", tenants[0].Quota, client.Quota{"storage": 1 << 30, "topics": 5})
+		b.expect("topic of acme", b.values("acme/default/orders"), []string{"for acme"})
+		list, err := client.Collect(b.Admin().Identities(t.Context()))
+		if err != nil || len(list) != 3 || len(list[0].Tokens) != 1 {
+			t.Fatalf("identities: %v, %v", list, err)
+		}
+		list[0].Tokens = nil
+		b.expect("identities and roles", list, []client.Access{
+			{Name: "acme/shop", Allow: []string{"read,write:orders"}, Tenant: "acme", Quota: client.Quota{"write-records": 1000}},
+			{Name: "archiver", Roles: []string{"backup"}, External: true},
+			{Name: "backup", Role: true, Allow: []string{"read:orders"}},
+		})
+		if allowed, why, err := b.Admin().ExplainAccess(t.Context(), "archiver", "read", "orders"); err != nil || !allowed {
+			t.Errorf("the user-defined role backup no longer applies: %s, %v", why, err)
+		}
+		if grant, err := b.Admin().Grant(t.Context(), client.Access{Name: "acme/shop"}, 0); err != nil || !strings.Contains(grant.URL, "pin="+b.pin) {
+			t.Errorf("the pin changed: %v", err)
+		}
 	})
-	if allowed, why, err := b.Admin().ExplainAccess(t.Context(), "archiver", "read", "orders"); err != nil || !allowed {
-		t.Errorf("the user-defined role backup no longer applies: %s, %v", why, err)
-	}
-	if grant, err := b.Admin().Grant(t.Context(), client.Access{Name: "acme/shop"}, 0); err != nil || !strings.Contains(grant.URL, "pin="+b.pin) {
-		t.Errorf("the pin changed: %v", err)
-	}
 }
 
 func TestRetriesOfReleasedWritesAreDeduplicated(t *testing.T) {
-	b := openReleased(t, "7867cce")
-	message := record.Record{Key: []byte("ada"), Value: []byte("native"), Headers: []record.Header{record.MessageID("native-1")}}
-	if _, err := b.Produce(t.Context(), "payments", message); err != nil {
-		t.Error(err)
-	}
-	const path = "topics/payments/records"
-	b.http("POST", path, "single", "Idempotency-Key", "single-1")
-	b.http("POST", path, "numbered", "Producer-Id", "till", "Producer-Seq", "0")
-	b.http("POST", path, `{"key":"ada","value":"line 1"}`+"\n"+`{"key":"ada","value":"line 2"}`+"\n",
-		"Content-Type", "application/x-ndjson", "Idempotency-Key", "upload-1")
-	b.http("POST", path, "new", "Idempotency-Key", "single-2")
-	b.expect("records", b.values("payments"), []string{"native", "single", "numbered", "line 1", "line 2", "new"})
+	forEachRelease(t, func(t *testing.T, b *releasedBroker) {
+		message := record.Record{Key: []byte("ada"), Value: []byte("native"), Headers: []record.Header{record.MessageID("native-1")}}
+		if _, err := b.Produce(t.Context(), "payments", message); err != nil {
+			t.Error(err)
+		}
+		const path = "topics/payments/records"
+		b.http("POST", path, "single", "Idempotency-Key", "single-1")
+		b.http("POST", path, "numbered", "Producer-Id", "till", "Producer-Seq", "0")
+		b.http("POST", path, `{"key":"ada","value":"line 1"}`+"\n"+`{"key":"ada","value":"line 2"}`+"\n",
+			"Content-Type", "application/x-ndjson", "Idempotency-Key", "upload-1")
+		b.http("POST", path, "new", "Idempotency-Key", "single-2")
+		b.expect("records", b.values("payments"), []string{"native", "single", "numbered", "line 1", "line 2", "new"})
 
-	b.http("POST", "topics/balances/keys/ada/add?delta=5", "", "Idempotency-Key", "add-1")
-	b.expect("sum after a retried and a new add", b.http("POST", "topics/balances/keys/ada/add?delta=1", "", "Idempotency-Key", "add-2"), "6")
-	b.http("PUT", "topics/profiles/keys/ada", "first", "Idempotency-Key", "put-1")
-	b.http("DELETE", "topics/profiles/keys/ada", "", "Idempotency-Key", "delete-1")
-	b.expect("value after a retried put and delete", b.http("GET", "topics/profiles/keys/ada", ""), "second")
+		b.http("POST", "topics/balances/keys/ada/add?delta=5", "", "Idempotency-Key", "add-1")
+		b.expect("sum after a retried and a new add", b.http("POST", "topics/balances/keys/ada/add?delta=1", "", "Idempotency-Key", "add-2"), "6")
+		b.http("PUT", "topics/profiles/keys/ada", "first", "Idempotency-Key", "put-1")
+		b.http("DELETE", "topics/profiles/keys/ada", "", "Idempotency-Key", "delete-1")
+		b.expect("value after a retried put and delete", b.http("GET", "topics/profiles/keys/ada", ""), "second")
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -14,8 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire"
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/server/embedded"
 	"github.com/quirelog/quire/record"
 )
 
@@ -29,19 +31,9 @@ func TestDirectoriesOfReleasedBuildsOpenWhole(t *testing.T) {
 	for _, archive := range archives {
 		t.Run(strings.TrimSuffix(filepath.Base(archive), ".tar.gz"), func(t *testing.T) {
 			dir := t.TempDir()
-			unpack(t, archive, dir)
-			kept, err := os.ReadFile(filepath.Join(dir, "kept"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			cursor, version, _ := strings.Cut(strings.TrimSpace(string(kept)), "\n")
-			visit(t, filepath.Join(dir, "data"), func(ctx context.Context, c *client.Client) {
-				checkReleased(ctx, t, c, cursor, version)
-				if behind, err := os.ReadFile(filepath.Join(dir, "trimmed")); err == nil { // only builds that can trim
-					checkTrimmedAndPaused(ctx, t, c, strings.TrimSpace(string(behind)))
-				}
-			})
-			visit(t, filepath.Join(dir, "data"), func(ctx context.Context, c *client.Client) {
+			cfg := node.Config{Dir: filepath.Join(dir, "data"), Clock: unpack(t, archive, dir)}
+			visit(t, cfg, func(ctx context.Context, c *client.Client) { checkFixture(ctx, t, c, dir) })
+			visit(t, cfg, func(ctx context.Context, c *client.Client) {
 				if err := c.Admin().GrowVnodes(ctx, 4); err != nil {
 					t.Error(err)
 				}
@@ -49,21 +41,38 @@ func TestDirectoriesOfReleasedBuildsOpenWhole(t *testing.T) {
 					t.Errorf("after another start there are %d orders, want 81", n)
 				}
 			})
-			checkTiered(t, dir)
+			if cfg.Bucket = loadBucket(t, dir); cfg.Bucket != nil {
+				checkTiered(t, cfg)
+			}
 		})
 	}
 }
 
-// visit opens a broker on dir for the duration of the callback.
-func visit(t *testing.T, dir string, look func(context.Context, *client.Client)) {
+// checkFixture checks the data that every build writes, with the cursors and the version that are saved in dir.
+func checkFixture(ctx context.Context, t *testing.T, c *client.Client, dir string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	broker, err := quire.Open(dir)
+	kept, err := os.ReadFile(filepath.Join(dir, "kept"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := broker.Client(ctx)
+	cursor, version, _ := strings.Cut(strings.TrimSpace(string(kept)), "\n")
+	checkReleased(ctx, t, c, cursor, version)
+	if behind, err := os.ReadFile(filepath.Join(dir, "trimmed")); err == nil { // only builds that can trim
+		checkTrimmedAndPaused(ctx, t, c, strings.TrimSpace(string(behind)))
+	}
+}
+
+// visit opens a broker for the duration of the callback.
+func visit(t *testing.T, cfg node.Config, look func(context.Context, *client.Client)) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	broker, err := embedded.Open(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return broker.Dial(ctx) }
+	c, err := client.Dial(ctx, embedded.Addr, client.WithDialer(dial))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,11 +127,8 @@ func checkReleased(ctx context.Context, t *testing.T, c *client.Client, cursor, 
 	_, found, err = sessions.Get(ctx, []byte("bob"))
 	check("a value that was deleted", found, false, err)
 	eve, found, err := sessions.Get(ctx, []byte("eve"))
-	if time.Now().Before(eve.Expires) {
-		check("a value that expires", string(eve.Value), "here", err)
-	} else {
-		check("a value that has expired", found, false, err)
-	}
+	check("a value that expires", string(eve.Value), "here", err)
+	check("its expiry", found && !eve.Expires.IsZero(), true, nil)
 	sum, err := c.Counter("visits").Add(ctx, []byte("/home"), 1)
 	check("a sum", sum, int64(7), err)
 
@@ -161,8 +167,9 @@ func checkTrimmedAndPaused(ctx context.Context, t *testing.T, c *client.Client, 
 	}
 }
 
-// unpack extracts an archive into a directory, turning blocks of zeros into holes.
-func unpack(t *testing.T, archive, dir string) {
+// unpack extracts an archive into a directory, turning blocks of zeros into holes. It returns a clock that starts one
+// minute after the archive was written, so that TTLs, delays and duplicate windows do not depend on the date of the test.
+func unpack(t *testing.T, archive, dir string) (clock func() time.Time) {
 	t.Helper()
 	packed, err := os.ReadFile(archive)
 	if err != nil {
@@ -173,13 +180,18 @@ func unpack(t *testing.T, archive, dir string) {
 		t.Fatal(err)
 	}
 	files := tar.NewReader(plain)
+	var written time.Time
 	for {
 		h, err := files.Next()
 		if err == io.EOF {
-			return
+			started := time.Now()
+			return func() time.Time { return written.Add(time.Minute + time.Since(started)) }
 		}
 		if err != nil {
 			t.Fatal(err)
+		}
+		if h.ModTime.After(written) {
+			written = h.ModTime
 		}
 		path := filepath.Join(dir, h.Name)
 		if h.Typeflag == tar.TypeDir {

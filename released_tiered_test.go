@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 )
 
@@ -20,8 +21,8 @@ type savedBucket struct{ *faultbucket.Bucket }
 
 func (savedBucket) String() string { return "s3://test/fixture" }
 
-// checkTiered reads the tiered topic of an unpacked archive, if its build had buckets.
-func checkTiered(t *testing.T, dir string) {
+// loadBucket returns the bucket of an unpacked archive, or nil if its build had no buckets.
+func loadBucket(t *testing.T, dir string) objstore.Bucket {
 	t.Helper()
 	bucket, objects := savedBucket{faultbucket.New()}, os.DirFS(filepath.Join(dir, "bucket"))
 	err := fs.WalkDir(objects, ".", func(key string, entry fs.DirEntry, err error) error {
@@ -33,10 +34,19 @@ func checkTiered(t *testing.T, dir string) {
 		return err
 	})
 	if errors.Is(err, fs.ErrNotExist) {
-		return
+		return nil
 	}
-	b, openErr := node.Open(node.Config{Dir: filepath.Join(dir, "data"), Bucket: bucket})
-	if err := errors.Join(err, openErr); err != nil {
+	if err != nil {
+		t.Fatal(err)
+	}
+	return bucket
+}
+
+// checkTiered reads the tiered topic of an unpacked archive.
+func checkTiered(t *testing.T, cfg node.Config) {
+	t.Helper()
+	b, err := node.Open(cfg)
+	if err != nil {
 		t.Fatal(err)
 	}
 	defer b.Close()

@@ -6,7 +6,8 @@
 #
 # A release with a Redis server also gets Redis data, Durable Streams, tenants, identities and idempotent writes, and
 # writes a backup to internal/cli/backup/testdata/released/COMMIT. No token is kept. A build that can use a bucket gets
-# a tiered topic, whose objects are saved beside the data.
+# a tiered topic, and the bucket is saved beside the data with its recovery manifests and a backup. A build with
+# transactions gets some, and delayed jobs.
 #
 # The broker is killed after it has acknowledged every write, so the directory needs crash recovery.
 set -euo pipefail
@@ -42,6 +43,7 @@ if [[ $("$dir/quire" serve --help) == *--bucket* ]]; then
 	AWS_ENDPOINT_URL=$(<"$dir/endpoint")
 	export AWS_ENDPOINT_URL AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret
 	servers+=(--bucket s3://test/fixture)
+	export QUIRE_BUCKET_RECOVERY_INTERVAL=5s
 fi
 "$dir/quire" serve --data "$dir/data" --listen "$QUIRE_ADDR" --node released "${servers[@]}" 2>"$dir/log" &
 broker=$!
@@ -56,6 +58,26 @@ redis() { # sends the commands on stdin, and fails if a reply is an error
 	exec {connection}<>"/dev/tcp/127.0.0.1/$((port + 2))"
 	{ cat && echo QUIT; } | sed 's/$/\r/' >&"$connection"
 	! grep '^-' <&"$connection" >&2
+}
+
+objects() { curl -sSf --noproxy '*' "$AWS_ENDPOINT_URL/test" | grep -o '<Key>[^<]*' | cut -c6-; }
+newest_manifest() { objects | sed -n '\|/recovery/|p' | sort | tail -1; }
+ship() { printf '{"append":"shipments","key":"k","value":"%s"}\n{"add":"revenue","key":"total","delta":10}\n' "$1"; }
+
+# write_transactions commits one of two jobs and a transaction with a message ID, and schedules delayed jobs.
+write_transactions() {
+	local n receipt delay
+	q topic create parcels
+	q topic create shipments
+	q topic set shipments duplicate-window=1h
+	q topic create revenue --type counter
+	for n in 1 2; do q produce parcels --value "parcel $n"; done
+	receipt=$(q queue claim parcels shipping --json | grep -o '"receipt":"[^"]*"' | cut -d'"' -f4)
+	ship 'parcel 1' | q queue commit parcels shipping "$receipt"
+	ship gift | q commit gift-1
+	q topic create reminders
+	for delay in 50s 2h 1000h; do q produce reminders --value $delay --delay $delay; done
+	q queue claim reminders sender --wait 3s
 }
 
 # write_servers writes through HTTP and Redis. It prints the time, the cluster's pin and an offset in the stream chat.
@@ -164,11 +186,9 @@ if [[ -n $store ]]; then
 		until q topic describe $topic --json | grep -q '"released":true.*"backlog_bytes":0\|"backlog_bytes":0.*"released":true'; do sleep 0.1; done
 	done >>"$dir/answers"
 	q topic delete deleted >>"$dir/answers"
-	for key in $(curl -sSf --noproxy '*' "$AWS_ENDPOINT_URL/test" | grep -o '<Key>[^<]*/segments/[^<]*' | cut -c6- | grep -v pieces); do
-		curl -sSf --noproxy '*' --create-dirs -o "$dir/bucket/${key#fixture/}" "$AWS_ENDPOINT_URL/test/$key"
-	done
 	files=(bucket "${files[@]}")
 fi
+if [[ $(q queue --help) == *commit* ]]; then write_transactions >>"$dir/answers"; fi
 if [[ ${files[*]} == *servers ]]; then
 	write_servers >"$dir/servers"
 	backup=internal/cli/backup/testdata/released/$commit
@@ -176,8 +196,21 @@ if [[ ${files[*]} == *servers ]]; then
 	mkdir -p "$backup"
 	cp -r "$dir/backup/manifests" "$dir/backup/segments" "$backup"
 fi
+if [[ -n $store && $(q serve --help) == *--bucket-recovery-interval* ]]; then
+	q backup create s3://test/fixture >>"$dir/answers"
+	for _ in 1 2; do # the first manifest may have been started before the last write
+		seen=$(newest_manifest)
+		q counter add visits /other 1 >>"$dir/answers" # an idle broker rarely writes a manifest
+		while [[ $(newest_manifest) == "$seen" ]]; do kill -0 "$broker" && sleep 0.5; done
+	done
+fi
 kill -9 "$broker"
 wait "$broker" 2>/dev/null || true
+if [[ -n $store ]]; then
+	for key in $(objects); do
+		curl -sSf --noproxy '*' --create-dirs -o "$dir/bucket/${key#fixture/}" "$AWS_ENDPOINT_URL/test/$key"
+	done
+fi
 mkdir -p "$out"
 tar -C "$dir" -S --owner 0 --group 0 -cf - "${files[@]}" | gzip -9n >"$out/$commit.tar.gz"
 ls -l "$out/$commit.tar.gz"

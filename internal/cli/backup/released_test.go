@@ -14,14 +14,20 @@ import (
 
 // The backups in testdata/released were written by tools/released.sh.
 func TestReleasedBackupRestores(t *testing.T) {
+	for commit, access := range map[string]archive.Coverage{"7867cce": archive.NoAccess, "dae24d8e": archive.AccessWithoutSecrets} {
+		t.Run(commit, func(t *testing.T) { restoreReleased(t, commit, access) })
+	}
+}
+
+func restoreReleased(t *testing.T, commit string, access archive.Coverage) {
 	path := t.TempDir() // a restore into a running broker writes to the directory
-	must(t, os.CopyFS(path, os.DirFS("testdata/released/7867cce")))
+	must(t, os.CopyFS(path, os.DirFS("testdata/released/"+commit)))
 	dir := backup.NewDir(vfs.Default, path)
 	if v, err := dir.Verify(t.Context(), "", nil); err != nil || len(v.Problems) > 0 {
 		t.Fatalf("verify: %+v, %v", v, err)
 	}
 	t.Run("new cluster", func(t *testing.T) {
-		s := serve(t, restoreDisk(t, dir, &acl.BackupKey{1}, archive.NoAccess), false, 0)
+		s := serve(t, restoreDisk(t, dir, &acl.BackupKey{1}, access), false, 0)
 		checkReleasedData(s)
 		group, err := dial(t, s.nativeAddr).Group("orders", "billing").Describe(t.Context())
 		if err != nil || group.Lag.Records != 50 {

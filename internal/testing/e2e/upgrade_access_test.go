@@ -17,7 +17,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// releasedLevel returns the feature level of the program that QUIRE_RELEASED names. Only the first release lacks tenants.
+// releasedLevel returns the feature level of the program that QUIRE_RELEASED names. Only the first release lacks tenants,
+// and only the first two cannot trim.
 func releasedLevel(t *testing.T, cl *client.Client) int {
 	t.Helper()
 	_, err := client.Collect(cl.Admin().Tenants(t.Context()))
@@ -27,7 +28,10 @@ func releasedLevel(t *testing.T, cl *client.Client) int {
 	case err != nil:
 		t.Fatal(err)
 	}
-	return 3
+	if _, err := cl.Admin().PreviewTrim(t.Context(), "missing", client.FromEnd()); status.CodeOf(err) == status.NotSupported {
+		return 3
+	}
+	return 7
 }
 
 // releasedData is a workload of Redis data, a Durable Stream and idempotent writes. Each round adds one item to
@@ -110,7 +114,7 @@ func (d *releasedData) round(writer *machine) {
 }
 
 // Redis data, streams, tenants and identities survive a rolling upgrade, and retries are deduplicated by old and new
-// nodes alike. The backup role and key are rejected until the last old node is gone.
+// nodes alike. The backup role and key are rejected until the last node that lacks them is gone.
 func TestUpgradedClusterKeepsStreamsTenantsAndIdempotency(t *testing.T) {
 	released := os.Getenv("QUIRE_RELEASED")
 	if released == "" {
@@ -146,7 +150,7 @@ func TestUpgradedClusterKeepsStreamsTenantsAndIdempotency(t *testing.T) {
 		if level >= 3 {
 			data.round(m)
 		}
-		if i < len(c.nodes)-1 {
+		if i < len(c.nodes)-1 && level < 4 {
 			_, keyErr := c.dial(m).Admin().SetBackupKey(ctx, secret)
 			_, roleErr := c.dial(m).Admin().Grant(ctx, client.Access{Name: "cron", Roles: []string{"backup"}}, 0)
 			if status.CodeOf(keyErr) != status.NotSupported || status.CodeOf(roleErr) != status.NotSupported {

@@ -14,7 +14,8 @@ import (
 )
 
 // Queues with open leases and groups with uncommitted batches stay on one node during a rolling upgrade under load,
-// and are spread afterwards. No lease ends, no member is fenced, and nothing that was settled is delivered again.
+// unless the release spreads them already, and are spread afterwards. No lease ends, no member is fenced,
+// and nothing that was settled is delivered again.
 func TestUpgradeSpreadsReadersWithOpenWork(t *testing.T) {
 	const secret, readers = "a secret of the tests, long enough", 9
 	must := func(err error) {
@@ -36,7 +37,8 @@ func TestUpgradeSpreadsReadersWithOpenWork(t *testing.T) {
 	}
 	c.status("three released nodes", allAlive(3))
 	load, cl, ctx := c.startGroup(c.nodes[0]), c.dial(), t.Context()
-	handsOverLeases := releasedLevel(t, cl) >= 2
+	level := releasedLevel(t, cl)
+	handsOverLeases, spreadsReaders := level >= 2, level >= 7
 	c.create("work", c.nodes[0])
 	for _, value := range []string{"settled", "open"} {
 		_, err := cl.Produce(ctx, "work", record.Record{Key: []byte("key"), Value: []byte(value)})
@@ -75,7 +77,7 @@ func TestUpgradeSpreadsReadersWithOpenWork(t *testing.T) {
 		return len(nodes)
 	}
 	for _, m := range c.nodes {
-		if n := coordinators(); n != 1 {
+		if n := coordinators(); n != 1 && !spreadsReaders {
 			t.Errorf("%d nodes coordinate queues before %s is upgraded, want 1", n, m.name)
 		}
 		load.awaitProgress()

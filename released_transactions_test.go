@@ -1,0 +1,90 @@
+package quire_test
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/cli/backup"
+	"github.com/quirelog/quire/record"
+)
+
+// Transactions, delayed jobs, and trimmed and tiered topics survive in every form in which a release stores them.
+func TestReleasedTransactionsAndDelayedJobsSurvive(t *testing.T) {
+	for _, source := range []string{"data directory", "recovery manifest", "backup in a bucket", "backup in a directory"} {
+		t.Run(source, func(t *testing.T) {
+			dir := t.TempDir()
+			clock := unpack(t, "testdata/released/dae24d8e.tar.gz", dir)
+			cfg := node.Config{Dir: filepath.Join(dir, "restored"), Clock: clock, Bucket: loadBucket(t, dir)}
+			target := archive.Target{FS: vfs.Default, Path: cfg.Dir, Clock: clock}
+			clusters, err := archive.ListRecoverable(t.Context(), cfg.Bucket)
+			if err != nil || len(clusters) != 1 {
+				t.Fatalf("recoverable clusters: %+v, %v", clusters, err)
+			}
+			switch source {
+			case "data directory":
+				cfg.Dir = filepath.Join(dir, "data")
+			case "recovery manifest":
+				_, err = archive.RecoveryOf(cfg.Bucket, clusters[0].Owner).Restore(t.Context(), target)
+			case "backup in a bucket":
+				_, err = backup.InBucket(cfg.Bucket).Restore(t.Context(), target)
+			case "backup in a directory":
+				_, err = backup.NewDir(vfs.Default, "internal/cli/backup/testdata/released/dae24d8e").Restore(t.Context(), target)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			visit(t, cfg, func(ctx context.Context, c *client.Client) {
+				checkFixture(ctx, t, c, dir)
+				b := &releasedBroker{Client: c, t: t}
+				b.expect("tiered records", len(b.values("history")), 6)
+				b.checkTransactions(ctx)
+				b.checkDelayedJobs(ctx)
+			})
+		})
+	}
+}
+
+// checkTransactions retries a transaction with a message ID, and commits the job after the one that the release did.
+func (b *releasedBroker) checkTransactions(ctx context.Context) {
+	ship := func(value string) *client.Tx {
+		var tx client.Tx
+		tx.Append("shipments", record.Record{Key: []byte("k"), Value: []byte(value)})
+		tx.Add("revenue", []byte("total"), 10)
+		return &tx
+	}
+	repeated, err := b.Commit(ctx, ship("gift"), "gift-1")
+	b.expect("retried transaction is recognized", []any{repeated, err}, []any{true, nil})
+	queue := b.Queue("parcels", "shipping")
+	jobs, err := queue.Claim(ctx, 10)
+	if err != nil || len(jobs) != 1 {
+		b.t.Fatalf("uncommitted jobs: %+v, %v; want one", jobs, err)
+	}
+	b.expect("commit", queue.Commit(ctx, ship(string(jobs[0].Value)), jobs[0].Receipt), nil)
+	b.expect("appends", b.values("shipments"), []string{"parcel 1", "gift", "parcel 2"})
+	sum, err := b.Counter("revenue").Add(ctx, []byte("total"), 1)
+	b.expect("sum", []any{sum, err}, []any{int64(31), nil})
+}
+
+// checkDelayedJobs checks that only the job that became due while the broker was down is delivered.
+func (b *releasedBroker) checkDelayedJobs(ctx context.Context) {
+	queue := b.Queue("reminders", "sender")
+	jobs, err := queue.Claim(ctx, 10, client.ClaimMaxWait(30*time.Second))
+	if err != nil || len(jobs) != 1 || string(jobs[0].Value) != "50s" {
+		b.t.Errorf("due jobs: %+v, %v; want the one with a delay of 50s", jobs, err)
+	}
+	var delays []string
+	for job, err := range queue.Delayed(ctx) {
+		b.expect("listing delayed jobs", err, nil)
+		delays = append(delays, string(job.Value))
+	}
+	slices.Sort(delays)
+	b.expect("delayed jobs", delays, []string{"1000h", "2h"})
+}
