@@ -51,6 +51,9 @@ func (b *skewed) restart() {
 	})
 }
 
+// pass lets virtual time pass.
+func (*skewed) pass(d time.Duration) { <-time.After(d) }
+
 func (b *skewed) put(key string, w leader.KeyWrite) {
 	b.t.Helper()
 	w.Topic, w.Key, w.Value = "c", []byte(key), []byte(key)
@@ -83,7 +86,7 @@ func TestKeysExpireOnTimeAfterClockIsSetBack(t *testing.T) {
 			withSkew(t, skew, func(t *testing.T, b *skewed) {
 				b.put("x", leader.KeyWrite{TTL: time.Second})
 				b.put("o", leader.KeyWrite{TTL: 12 * time.Second})
-				time.Sleep(2 * time.Second)
+				b.pass(2 * time.Second)
 				b.expectKeys("xo", "-o")
 				if b.skew.Store(0); restart {
 					b.restart()
@@ -96,7 +99,7 @@ func TestKeysExpireOnTimeAfterClockIsSetBack(t *testing.T) {
 					t.Fatal(err)
 				}
 				expectProduce(t, b.Broker, "c", records.Finish(), "appended")
-				time.Sleep(9 * time.Second)
+				b.pass(9 * time.Second)
 				b.expectKeys("xorap", "-orap")
 				page, err := b.Keys.ScanKeys(t.Context(), kv.KeyScan{Topic: "c"})
 				if err != nil || len(page.Items) != 4 {
@@ -108,7 +111,7 @@ func TestKeysExpireOnTimeAfterClockIsSetBack(t *testing.T) {
 						t.Errorf("expiry of %s is off by %v, in a scan by %v: %v", listed.Key, read.Expiry.Sub(due), listed.Expiry.Sub(due), err)
 					}
 				}
-				time.Sleep(2 * time.Second)
+				b.pass(2 * time.Second)
 				b.expectKeys("xorap", "-----")
 			})
 		}
@@ -119,9 +122,9 @@ func TestIdleLogThatIsAheadKeepsTimeAcrossRestart(t *testing.T) {
 	withSkew(t, year, func(_ *testing.T, b *skewed) {
 		b.put("k", leader.KeyWrite{TTL: time.Minute})
 		b.skew.Store(0)
-		time.Sleep(30 * time.Second)
+		b.pass(30 * time.Second)
 		b.restart()
-		time.Sleep(35 * time.Second)
+		b.pass(35 * time.Second)
 		b.expectKeys("k", "-")
 	})
 }
@@ -137,7 +140,7 @@ func TestCacheRangeThatIsAheadIsNotMerged(t *testing.T) {
 		if err := b.Topics.MergeTopic(t.Context(), "c"); status.CodeOf(err) != status.InvalidArgument {
 			t.Errorf("merge returned %v, want invalid_argument", err)
 		}
-		time.Sleep(2 * time.Minute)
+		b.pass(2 * time.Minute)
 		if err := b.Topics.MergeTopic(t.Context(), "c"); err != nil {
 			t.Error(err)
 		}
@@ -150,16 +153,16 @@ func TestRetentionFollowsElapsedTimeAcrossClockSteps(t *testing.T) {
 			withSkew(t, 0, func(t *testing.T, b *skewed) {
 				produceAll(t, b.Broker, "t", []string{"before"})
 				b.skew.Store(int64(step))
-				time.Sleep(time.Second)
+				b.pass(time.Second)
 				if produceAll(t, b.Broker, "t", []string{"during"}); brief {
 					b.skew.Store(0)
 				}
-				time.Sleep(18 * time.Second)
+				b.pass(18 * time.Second)
 				b.expectRecords("before", "during")
 				produceAll(t, b.Broker, "t", []string{"after"})
-				time.Sleep(19 * time.Second)
+				b.pass(19 * time.Second)
 				b.expectRecords("after")
-				time.Sleep(3 * time.Second)
+				b.pass(3 * time.Second)
 				b.expectRecords()
 			})
 		}
@@ -171,9 +174,36 @@ func TestRetentionDeletesFutureRecordsAfterRestart(t *testing.T) {
 		produceAll(t, b.Broker, "t", []string{"future"})
 		b.skew.Store(0)
 		b.restart()
-		time.Sleep(19 * time.Second)
+		b.pass(19 * time.Second)
 		b.expectRecords("future")
-		time.Sleep(4 * time.Second)
+		b.pass(4 * time.Second)
 		b.expectRecords()
 	})
+}
+
+func TestTieringFollowsElapsedTimeAcrossClockSteps(t *testing.T) {
+	for _, step := range []time.Duration{year, -year} {
+		synctest.Test(t, func(t *testing.T) {
+			var skew atomic.Int64
+			b := newTieredBroker(t, map[string]string{"local-age": "10s"})
+			b.restart(func(c *node.Config) {
+				c.Clock = func() time.Time { return time.Now().Add(time.Duration(skew.Load())) }
+			})
+			b.write(2)
+			skew.Add(int64(step))
+			b.expectStates("uu")
+			time.Sleep(10 * time.Second)
+			b.expectStates("ru")
+
+			if err := b.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(tierSettle)
+			skew.Add(int64(step))
+			if time.Sleep(tierSettle); len(b.storedKeys()) != 2 {
+				t.Fatalf("the bucket has %v within the grace period", b.storedKeys())
+			}
+			b.expectNoStrayObjects()
+		})
+	}
 }
