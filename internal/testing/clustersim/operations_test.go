@@ -58,6 +58,16 @@ func (w *world) operate(until context.Context) {
 	}
 }
 
+// cancelDrains undoes the operation "drain". A request that a fault has delayed can still start a drain, so it first
+// waits for the cluster to work again, and for such requests to finish.
+func (w *world) cancelDrains() {
+	w.eventually("stall", w.progressSince(time.Now()))
+	time.Sleep(failoverTime / 2)
+	for _, m := range w.machines {
+		w.eventually("cancel-drain", func(ctx context.Context) error { return w.admin.Admin().CancelDrain(ctx, m.name) })
+	}
+}
+
 // maintenance has the procedures of the operator's manual. Each starts on a healthy cluster and must finish.
 var maintenance = map[string]func(*world){
 	"newdisk":          (*world).replaceDisk,

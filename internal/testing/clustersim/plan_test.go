@@ -22,7 +22,7 @@ var (
 	seed           = flag.Uint64("seed", 1, "the seed; run one test per process")
 	trace          = flag.Bool("trace", false, "print faults, client errors and the brokers' logs")
 	stormTime      = flag.Duration("storm", 30*time.Second, "how long faults overlap")
-	maxSkew        = flag.Duration("skew", 30*time.Second, "the largest step of a clock")
+	maxSkew        = flag.Duration("skew", 365*24*time.Hour, "the largest step of a clock")
 	onlyNodes      = flag.Int("nodes", 0, "replaces the seed's number of nodes")
 	onlyFaults     = flag.String("faults", "", "replaces the seed's faults: a list with commas, or none")
 	onlyOperations = flag.String("operations", "", "replaces the seed's operations")
