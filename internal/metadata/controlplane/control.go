@@ -39,7 +39,7 @@ type Control struct {
 // Config.Admit agrees. Open overrides cfg.Groups and cfg.Machine.
 func Open(store *storage.Store, cfg Config) (*Control, error) {
 	s := &shards{catalog: catalog.NewCatalog(catalog.New()), changed: cfg.Changed}
-	cfg.Groups, cfg.adopt, cfg.Machine, cfg.Host.Parent = []multiraft.GroupID{Root}, s.adopt, s.machine, ParentGroup
+	cfg.Groups, cfg.adopt, cfg.Machine, cfg.Host.Parent = []multiraft.GroupID{Root}, s.adopt, s.machine, parentGroup
 	d, err := OpenDriver(store, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("open the catalog: %w", err)

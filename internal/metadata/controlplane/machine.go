@@ -43,9 +43,9 @@ func GroupOf(v catalog.Vnode) multiraft.GroupID { return Root + multiraft.GroupI
 // VnodeOf returns the vnode that a Raft group replicates.
 func VnodeOf(id multiraft.GroupID) catalog.Vnode { return catalog.Vnode(id - Root) }
 
-// ParentGroup returns the group that id is split from, or 0 for Root. It is the value for
+// parentGroup returns the group that id is split from, or 0 for Root. It is the value for
 // multiraft.Config.Parent.
-func ParentGroup(id multiraft.GroupID) multiraft.GroupID {
+func parentGroup(id multiraft.GroupID) multiraft.GroupID {
 	if id == Root {
 		return 0
 	}

@@ -2,7 +2,6 @@ package leader
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -20,7 +19,7 @@ const (
 	// minDeadBytes is the amount of garbage below which a range is not compacted. A topic with smaller segments
 	// uses its segment size instead.
 	minDeadBytes = 16 << 20
-	// CopyBytes is the default for Config.CompactionChunkBytes.
+	// CopyBytes is about how many bytes a compaction copies per lock acquisition.
 	CopyBytes = 64 << 10
 	// sweepLeaves is how many leaves of the key index are scanned for obsolete keys each time the lock is held.
 	sweepLeaves = 16
@@ -190,8 +189,8 @@ const (
 	Trim
 )
 
-// Interrupted reports whether the range has changed so that the compaction must stop.
-func (c *Compaction) Interrupted() bool {
+// interrupted reports whether the range has changed so that the compaction must stop.
+func (c *Compaction) interrupted() bool {
 	r := c.r
 	return r.ended != nil || r.keys == nil || !r.Serves() || r.log.Epoch() != c.epoch || r.rollbacks != c.rollbacks
 }
@@ -199,7 +198,7 @@ func (c *Compaction) Interrupted() bool {
 // Next returns the next step, or ErrInterrupted.
 func (c *Compaction) Next() (Step, error) {
 	r := c.r
-	if c.Interrupted() {
+	if c.interrupted() {
 		return Step{}, ErrInterrupted
 	}
 	if c.at < c.from.End && c.needsMore() {
@@ -260,12 +259,12 @@ func (c *Compaction) Trimmed(some bool) { c.held = !some }
 // callback is called when the batch is committed or has failed.
 func (c *Compaction) Copy(left []keyindex.Source, done func(error)) (rest []keyindex.Source, some bool, err error) {
 	r := c.r
-	if c.Interrupted() {
+	if c.interrupted() {
 		return nil, false, ErrInterrupted
 	}
 	c.copies.Reset(batch.Options{Kind: batch.Restated, Compression: left[0].Compression()})
 	for len(left) > 0 {
-		more, err := r.keys.rewriteLive(&left[0], &c.copies, cmp.Or(r.cfg.CompactionChunkBytes, CopyBytes))
+		more, err := r.keys.rewriteLive(&left[0], &c.copies, CopyBytes)
 		if err != nil {
 			return nil, false, err
 		}

@@ -24,7 +24,7 @@ func TestInternalAppendsAreNotRetried(t *testing.T) {
 		if len(answers) != 1 || answers[0].Err == nil {
 			t.Errorf("fate %v: whoever waits is told %+v", fate, answers)
 		}
-		if work, _ := r.Work(); len(work.Dropped) > 0 || r.HasQueued() {
+		if work, _ := r.Work(); len(work.Dropped) > 0 || len(r.queue) > 0 {
 			t.Errorf("fate %v: the record is sent again", fate)
 		}
 	}

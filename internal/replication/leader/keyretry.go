@@ -102,7 +102,7 @@ func (r *Leader) completeRetry(a *Append, known []producers.Result, at ident.Tim
 // acknowledges the append before it commits, in case the append must be retried. Operations that wrote nothing
 // are replaced with gets instead of being removed, so that the others keep their sequence numbers.
 func appliedOps(ops []KeyWrite, outcomes []KeyOutcome) []KeyWrite {
-	ops = CloneOps(ops[:len(outcomes)])
+	ops = cloneOps(ops[:len(outcomes)])
 	for i := range ops {
 		if outcomes[i].Stored == 0 || outcomes[i].Duplicate {
 			ops[i].Change = KeyGet

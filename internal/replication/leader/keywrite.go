@@ -198,8 +198,8 @@ func KeyAppendOf(ops []KeyWrite, number *batch.Producer, began quorum.Instant, d
 	return a
 }
 
-// CloneOps returns a copy of ops that shares no memory with them.
-func CloneOps(ops []KeyWrite) []KeyWrite {
+// cloneOps returns a copy of ops that shares no memory with them.
+func cloneOps(ops []KeyWrite) []KeyWrite {
 	ops = slices.Clone(ops)
 	for i := range ops {
 		w := &ops[i]

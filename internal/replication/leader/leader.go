@@ -1,7 +1,6 @@
 // Package leader implements the decisions of a range's leader: ordering and deduplicating appends, checking
 // conditions, rolling segments, recovering state after a failover, and compaction. It sits on top of package
-// quorum, which replicates the batches. The package is deterministic and does no I/O, so the broker and the
-// cluster simulation run the same code.
+// quorum, which replicates the batches. The package is deterministic and does no I/O.
 //
 // # The write path
 //
@@ -119,11 +118,6 @@ type Config struct {
 	// SnapshotBytes is the number of bytes appended between two snapshots of the producer state. A large
 	// snapshot is written less often; see snapshotRatio.
 	SnapshotBytes int64
-	// SegmentBytes, if not 0, overrides the topic's segment size.
-	SegmentBytes uint64
-	// CompactionChunkBytes is about how many bytes a compaction copies per lock acquisition. The default is
-	// CopyBytes.
-	CompactionChunkBytes int
 
 	broken rule
 }
@@ -273,9 +267,6 @@ func (r *Leader) Serves() bool { return r.open && r.log.State() == quorum.Servin
 
 // Ended returns the reason why the range accepts no more appends, or nil.
 func (r *Leader) Ended() error { return r.ended }
-
-// HasQueued reports whether any append is waiting for a leader or an open segment.
-func (r *Leader) HasQueued() bool { return len(r.queue) > 0 }
 
 // Busy reports whether any append is queued or being replicated.
 func (r *Leader) Busy() bool { return len(r.queue)+len(r.pending) > 0 }

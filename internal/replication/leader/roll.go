@@ -82,9 +82,6 @@ const minRollBytes = 64 << 10
 // quarter of the retention limit so that the retained bytes stay close to that limit.
 func (r *Leader) rollBytes() uint64 {
 	s := &r.cfg.Env.Topic().Settings
-	if r.cfg.SegmentBytes > 0 {
-		return r.cfg.SegmentBytes
-	}
 	size := s.SegmentBytes
 	if s.RetentionBytes > 0 {
 		size = min(size, max(s.RetentionBytes/4, minRollBytes))

@@ -108,7 +108,7 @@ type Config struct {
 	// MaxReads limits the pending quorum reads. Default 1024.
 	MaxReads int
 
-	// broken is a rule that a test has disabled, to check that the simulation detects the violation.
+	// broken is a rule that a test has disabled, to check that its script detects the violation.
 	broken rule
 }
 

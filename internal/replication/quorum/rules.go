@@ -1,7 +1,7 @@
 package quorum
 
 // rule identifies a safety rule from docs/rules.md, or part of one, that a test can disable to check that the
-// simulation detects the violation. Production code always uses ruleNone.
+// rule's script detects the violation. Production code always uses ruleNone.
 type rule uint8
 
 const (

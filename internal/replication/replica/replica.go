@@ -4,7 +4,7 @@
 //
 // A caller locks the Driver, calls it, and then calls FlushAndUnlock, which submits the resulting writes to the
 // disk, sends the messages and delivers results to the [Primary]. A call and its effects are thus one atomic
-// step, as they are in the simulation. Blocking disk and catalog operations run in their own goroutines and
+// step. Blocking disk and catalog operations run in their own goroutines and
 // take the lock to report back. An idle range has no goroutine and no timer.
 package replica
 
