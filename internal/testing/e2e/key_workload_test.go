@@ -10,9 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/anishathalye/porcupine"
-
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/testing/keyhistory"
 	"github.com/quirelog/quire/status"
 )
 
@@ -32,8 +31,8 @@ type keyWorkload struct {
 	over    sync.WaitGroup
 
 	mu       sync.Mutex
-	history  map[string][]porcupine.Operation // by topic
-	writes   map[string]int                   // successful writes by topic
+	history  map[string][]keyhistory.Operation // by topic
+	writes   map[string]int                    // successful writes by topic
 	failures map[status.Code]int
 	more     chan struct{} // closed and replaced after each successful write
 }
@@ -51,18 +50,18 @@ func (c *cluster) startKeyWorkload(primary *machine) *keyWorkload {
 	}
 	ctx, stop := context.WithCancel(c.t.Context())
 	a := &keyWorkload{
-		t: c.t, began: time.Now(), stopped: stop, history: map[string][]porcupine.Operation{}, writes: map[string]int{},
+		t: c.t, began: time.Now(), stopped: stop, history: map[string][]keyhistory.Operation{}, writes: map[string]int{},
 		failures: map[status.Code]int{}, more: make(chan struct{}),
 	}
-	for i, m := range c.nodes {
+	for _, m := range c.nodes {
 		for _, topic := range []string{cacheTopic, counterTopic} {
-			k := &keyClient{
-				keyWorkload: a, name: fmt.Sprint(m.name, "-"), topic: topic, versions: map[string]string{},
-				rand: rand.New(rand.NewPCG(uint64(i), uint64(len(topic)))),
+			k := &keyhistory.Client{Name: m.name, Began: a.began}
+			if topic == cacheTopic {
+				k.Cache = c.dial(m).Cache(topic)
+			} else {
+				k.Counter = c.dial(m).Counter(topic)
 			}
-			own := c.dial(m)
-			k.cache, k.counter = own.Cache(topic), own.Counter(topic)
-			a.over.Go(func() { k.run(ctx) })
+			a.over.Go(func() { a.run(ctx, topic, k) })
 		}
 	}
 	c.t.Cleanup(func() {
@@ -72,18 +71,8 @@ func (c *cluster) startKeyWorkload(primary *machine) *keyWorkload {
 	return a
 }
 
-// keyClient sends sequential requests to one of the topics.
-type keyClient struct {
-	*keyWorkload
-	name, topic string
-	cache       *client.Cache
-	counter     *client.Counter
-	rand        *rand.Rand
-	asked       int
-	versions    map[string]string // last version read, by key
-}
-
-func (k *keyClient) run(ctx context.Context) {
+// run sends one client's requests until ctx is done.
+func (a *keyWorkload) run(ctx context.Context, topic string, k *keyhistory.Client) {
 	tick := time.NewTicker(requestInterval)
 	defer tick.Stop()
 	for {
@@ -92,95 +81,29 @@ func (k *keyClient) run(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		q := k.nextRequest()
-		from := time.Since(k.began)
-		ask, cancel := context.WithTimeout(k.t.Context(), waitTimeout)
-		a, err := k.send(ask, &q)
+		request, cancel := context.WithTimeout(a.t.Context(), waitTimeout)
+		op, err := k.Do(request, fmt.Sprint("k", rand.N(3)))
 		cancel()
-		k.note(&q, from, &a, err)
+		a.record(topic, op, err)
 	}
 }
 
-// nextRequest generates a random request.
-func (k *keyClient) nextRequest() keyRequest {
-	k.asked++
-	q := keyRequest{key: fmt.Sprint("k", k.rand.IntN(3))}
-	draw := k.rand.IntN(10)
-	if k.topic == counterTopic {
-		if q.verb = sum; draw < 5 {
-			q.verb, q.delta = add, k.rand.Int64N(7)-2
-		}
-		return q
-	}
-	if draw < 5 {
-		return q // a get
-	}
-	q.verb, q.value = put, fmt.Sprint(k.name, k.asked)
-	switch draw {
-	case 5:
-		q.verb, q.value = remove, ""
-	case 6:
-		q.absent = true
-	case 7:
-		q.version = k.versions[q.key]
-	}
-	return q
-}
-
-func (k *keyClient) send(ctx context.Context, q *keyRequest) (a reply, err error) {
-	var opts []client.WriteOption
-	if q.absent {
-		opts = append(opts, client.IfAbsent())
-	}
-	if q.version != "" {
-		opts = append(opts, client.IfVersion(q.version))
-	}
-	switch q.verb {
-	case get:
-		item, _, err := k.cache.Get(ctx, []byte(q.key))
-		k.versions[q.key] = item.Version
-		return reply{value: string(item.Value), version: item.Version}, err
-	case put:
-		a.version, err = k.cache.Put(ctx, []byte(q.key), []byte(q.value), opts...)
-	case remove:
-		err = k.cache.Delete(ctx, []byte(q.key), opts...)
-	case add:
-		a.sum, err = k.counter.Add(ctx, []byte(q.key), q.delta)
-	case sum:
-		a.sum, err = k.counter.Get(ctx, []byte(q.key))
-	}
-	return a, err
-}
-
-// note adds an operation to the history, unless it failed in a way that reveals nothing about the key.
-func (k *keyClient) note(q *keyRequest, from time.Duration, a *reply, err error) {
-	to := time.Since(k.began)
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	reads := q.verb == get || q.verb == sum
-	a.outcome = yes
+// record adds an operation to the history of its topic.
+func (a *keyWorkload) record(topic string, op keyhistory.Operation, err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	if err != nil {
 		code := status.CodeOf(err)
-		k.failures[code]++
+		a.failures[code]++
 		if code == status.DataCorrupt || code == status.Internal {
-			k.t.Errorf("%+v: %v", *q, err)
-		}
-		switch {
-		case reads:
-			return
-		case code == status.ConditionFailed:
-			a.outcome = no
-		case status.Lookup(code).Outcome == status.MaybeApplied:
-			a.outcome = unknown
-		default:
-			return
+			a.t.Errorf("%+v: %v", op, err)
 		}
 	}
-	k.history[k.topic] = append(k.history[k.topic], newOperation(*q, from, *a, to))
-	if !reads && a.outcome == yes {
-		k.writes[k.topic]++
-		close(k.more)
-		k.more = make(chan struct{})
+	a.history[topic] = append(a.history[topic], op)
+	if op.Writes() && op.Outcome == keyhistory.Succeeded {
+		a.writes[topic]++
+		close(a.more)
+		a.more = make(chan struct{})
 	}
 }
 
@@ -210,10 +133,10 @@ func (a *keyWorkload) end() {
 	a.t.Helper()
 	a.stopped()
 	a.over.Wait()
-	a.t.Logf("%v writes of %d and %d questions, failed: %v",
+	a.t.Logf("%v writes of %d and %d requests, failed: %v",
 		a.writes, len(a.history[cacheTopic]), len(a.history[counterTopic]), a.failures)
 	for topic, all := range a.history {
-		if err := linearizable(all); err != nil {
+		if err := keyhistory.Check(all); err != nil {
 			a.t.Errorf("%s: %v", topic, err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/testing/keyhistory"
 )
 
 // watcher watches the cache of a keyWorkload, starting with its existing values.
@@ -99,7 +100,7 @@ func (w *watcher) end(since int64) {
 	t.Helper()
 	keys := map[string]bool{}
 	for _, op := range w.a.history[cacheTopic] {
-		keys[op.Input.(*keyRequest).key] = true
+		keys[op.Key] = true
 	}
 	for key := range keys {
 		version, err := w.cl.Cache(cacheTopic).Put(t.Context(), []byte(key), []byte("the end"))
@@ -123,18 +124,17 @@ func (w *watcher) end(since int64) {
 		}
 	}
 	for _, op := range w.a.history[cacheTopic] {
-		q, a := op.Input.(*keyRequest), op.Output.(*reply)
-		if op.Call < since || a.outcome != yes {
+		if int64(op.Start) < since || op.Outcome != keyhistory.Succeeded {
 			continue
 		}
-		switch q.verb {
-		case put:
-			if is := fmt.Sprintf("%s is %s in version %s", q.key, q.value, a.version); told[is] != 1 {
+		switch op.Verb {
+		case keyhistory.Put:
+			if is := fmt.Sprintf("%s is %s in version %s", op.Key, op.Value, op.Version); told[is] != 1 {
 				t.Errorf("watcher got %d notifications that %s, want 1", told[is], is)
 			}
-		case remove:
-			if deleted[q.key]--; deleted[q.key] == -1 {
-				t.Errorf("watcher missed the deletion of %s", q.key)
+		case keyhistory.Delete:
+			if deleted[op.Key]--; deleted[op.Key] == -1 {
+				t.Errorf("watcher missed the deletion of %s", op.Key)
 			}
 		}
 	}
