@@ -127,13 +127,10 @@ func (r *Range) rollByAge(part *replica.Driver, s catalog.Settings, now ident.Ti
 }
 
 // openSegmentExpiry returns the time at which a range that a previous process left open needs a leader, or the constant
-// never if this store should not lead it. That is when all records of the open segment are past the retention age. A range
-// with keys needs one at once if its log is ahead of the cluster time, because its time passes only under a leader.
+// never if this store should not lead it. That is when the open segment reaches the roll age, or all its records are past
+// the retention age. A range with keys needs one at once if its log is ahead of the cluster time, because its time passes
+// only under a leader.
 func (r *Range) openSegmentExpiry(s catalog.Settings) ident.Timestamp {
-	hasKeys := r.t.Info().Type.Compacts()
-	if s.RetentionAge == 0 && !hasKeys {
-		return never
-	}
 	cr := r.catalogRange()
 	if cr.Open == nil || r.b.members.LeaderOf(cr) != r.b.owner.Store {
 		return never
@@ -142,14 +139,20 @@ func (r *Range) openSegmentExpiry(s catalog.Settings) ident.Timestamp {
 	if !ok {
 		return never
 	}
-	tail := seg.Info().Tail
-	if hasKeys && timeofday.IsAhead(tail.LastTime, r.b.clock.Timestamp()) {
+	info := seg.Info()
+	tail := info.Tail
+	if r.t.Info().Type.Compacts() && timeofday.IsAhead(tail.LastTime, r.b.clock.Timestamp()) {
 		return overdue
 	}
-	if s.RetentionAge == 0 || tail.UserBefore == cr.Open.UserBefore {
+	if tail.UserBefore == cr.Open.UserBefore {
 		return never
 	}
-	return expiry(r.t.date(segmentEnd{cr.Open.ID, tail.Base}, tail.LastTime), s.RetentionAge)
+	last := r.t.date(segmentEnd{cr.Open.ID, tail.Base}, tail.LastTime)
+	rollAt := expiry(min(info.FirstTime, last), leader.RollAge(&s))
+	if s.RetentionAge == 0 {
+		return rollAt
+	}
+	return min(rollAt, expiry(last, s.RetentionAge))
 }
 
 // trim starts a goroutine that removes the segments that exceed the retention settings, unless one is already
