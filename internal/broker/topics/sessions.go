@@ -50,13 +50,27 @@ func (t *Topic) nextSession() (session uint64, err error) {
 		}
 		var res catalog.Result
 		if res, err = b.Propose(b.ctx, catalog.OpenSession{Topic: t.id, Sessions: info.Sessions}); err == nil {
-			return res.Topic.Sessions, nil
+			return b.sessionBase(res.Topic) + res.Topic.Sessions, nil
 		}
 		if !errors.Is(err, catalog.ErrConflict) {
 			return 0, err
 		}
 	}
 	return 0, status.New(status.Unavailable, "too many producer sessions are starting concurrently: %w", err)
+}
+
+// sessionBaseLevel is the feature level from which all nodes add sessionBase. An older node would issue sessions that
+// are fenced from the start.
+const sessionBaseLevel = 8
+
+// sessionBase returns the number from which a topic's sessions count: its creation time in microseconds. A producer
+// addresses its topic by name, so it keeps its session if the topic is deleted and then created or restored. If the new
+// topic issued that number again, the successor's records would be acknowledged as duplicates.
+func (b *Manager) sessionBase(t *catalog.Topic) uint64 {
+	if b.Level() < sessionBaseLevel {
+		return 0
+	}
+	return uint64(max(t.Created, 0))
 }
 
 // MaxProducerName is the maximum length of a producer's name, in bytes.

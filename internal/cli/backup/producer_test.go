@@ -21,7 +21,7 @@ func TestRestoresDoNotReissueProducerSessions(t *testing.T) {
 		source.CreateTopic("orders", client.TopicConfig{})
 		_, err := dir.Create(t.Context(), source.Client(), archive.Config{})
 		must(t, err)
-		issued := uint64(1_000_000) // by the source, after the backup
+		issued := uint64(time.Now().UnixMicro()) + 1_000_000 // the source opens a million sessions after the backup
 		for restore := range 2 {
 			<-time.After(time.Second)
 			disk := newDisk()

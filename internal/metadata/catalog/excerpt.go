@@ -135,18 +135,18 @@ func (s *State) MovedWith(owner Owner, inBucket func(ident.SegmentID) bool) *Sta
 }
 
 // skippedSessions is the least number of producer sessions that SkipSessions skips.
-const skippedSessions = 1 << 32
+const skippedSessions = 1 << 20
 
 // SkipSessions raises the session counters of a catalog made by Moved above all numbers that producers may hold. If a
 // number were issued twice, the second producer's records would be acknowledged as duplicates of the first one's.
 //
 // A constant skip passes the sessions that the source cluster opened after the backup, but not those of an earlier
-// restore of the same backup. The counters therefore also advance by the Unix time in milliseconds, which grows
+// restore of the same backup. Each counter therefore first advances to its topic's age in microseconds, which grows
 // faster than a topic opens sessions.
 func (s *State) SkipSessions(now ident.Timestamp) {
 	for _, t := range slices.Clone(s.ordered) {
 		next := *t
-		next.Sessions = t.Sessions + skippedSessions + uint64(max(now, 0))/1000
+		next.Sessions = max(t.Sessions, uint64(max(now-t.Created, 0))) + skippedSessions
 		s.put(&next)
 	}
 }
