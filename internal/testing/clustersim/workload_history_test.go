@@ -24,7 +24,7 @@ func historyWorkload(w *world) {
 		var unknown [3]int
 		for i := range 3 {
 			a := w.actor(fmt.Sprint(topic, i))
-			c := keyhistory.Client{Name: a.name, Began: w.began}
+			c := keyhistory.Client{Name: a.name, Began: w.began, Rand: rand.New(rand.NewPCG(rand.Uint64(), 0))}
 			if kind == client.TopicCache {
 				c.Cache = a.Cache(topic)
 			} else {

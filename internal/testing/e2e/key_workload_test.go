@@ -53,9 +53,9 @@ func (c *cluster) startKeyWorkload(primary *machine) *keyWorkload {
 		t: c.t, began: time.Now(), stopped: stop, history: map[string][]keyhistory.Operation{}, writes: map[string]int{},
 		failures: map[status.Code]int{}, more: make(chan struct{}),
 	}
-	for _, m := range c.nodes {
+	for i, m := range c.nodes {
 		for _, topic := range []string{cacheTopic, counterTopic} {
-			k := &keyhistory.Client{Name: m.name, Began: a.began}
+			k := &keyhistory.Client{Name: m.name, Began: a.began, Rand: rand.New(rand.NewPCG(uint64(i), uint64(len(topic))))}
 			if topic == cacheTopic {
 				k.Cache = c.dial(m).Cache(topic)
 			} else {
@@ -82,7 +82,7 @@ func (a *keyWorkload) run(ctx context.Context, topic string, k *keyhistory.Clien
 		case <-tick.C:
 		}
 		request, cancel := context.WithTimeout(a.t.Context(), waitTimeout)
-		op, err := k.Do(request, fmt.Sprint("k", rand.N(3)))
+		op, err := k.Do(request, fmt.Sprint("k", k.Rand.IntN(3)))
 		cancel()
 		a.record(topic, op, err)
 	}

@@ -19,6 +19,8 @@ type Client struct {
 	Counter *client.Counter
 	// Began is the origin of the history's times. All clients of a topic must have the same.
 	Began time.Time
+	// Rand chooses the requests.
+	Rand *rand.Rand
 
 	puts     int
 	versions map[string]string // the last version read, by key
@@ -44,21 +46,21 @@ func (c *Client) Do(ctx context.Context, key string) (Operation, error) {
 }
 
 func (c *Client) draw(key string) Operation {
-	reads := rand.N(2) == 0
+	reads := c.Rand.IntN(2) == 0
 	switch {
 	case c.Counter != nil && reads:
 		return Operation{Verb: Sum}
 	case c.Counter != nil:
-		return Operation{Verb: Add, Delta: rand.Int64N(7) - 2}
+		return Operation{Verb: Add, Delta: c.Rand.Int64N(7) - 2}
 	case reads:
 		return Operation{Verb: Get}
 	}
 	op := Operation{Verb: Delete}
-	if rand.N(5) > 0 {
+	if c.Rand.IntN(5) > 0 {
 		c.puts++
-		op = Operation{Verb: Put, Value: fmt.Sprint(c.Name, "-", c.puts), IfAbsent: rand.N(4) == 0}
+		op = Operation{Verb: Put, Value: fmt.Sprint(c.Name, "-", c.puts), IfAbsent: c.Rand.IntN(4) == 0}
 	}
-	if !op.IfAbsent && rand.N(3) == 0 {
+	if !op.IfAbsent && c.Rand.IntN(3) == 0 {
 		op.IfVersion = c.versions[key]
 	}
 	return op
