@@ -64,17 +64,23 @@ func ReadAt(r *batch.Reader, list storage.Batches, p keyindex.Place) error {
 // f for each record that has not been trimmed. f must not retain v or its contents.
 func (l *Log) RecordsAt(ctx context.Context, places []keyindex.Place, f func(i int, h *batch.Header, v *batch.View)) error {
 	l.topic.Refresh()
-	for i, p := range places {
-		list, err := l.existingBatchAt(ctx, p)
+	var r batch.Reader
+	for i := 0; i < len(places); i++ {
+		list, err := l.existingBatchAt(ctx, places[i])
 		if errors.Is(err, ErrCompacted) {
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		var r batch.Reader
-		if err = ReadAt(&r, list, p); err == nil && r.Next() {
+		// Reading and verifying a batch costs far more than decoding one of its records, so take all the records
+		// that follow in the same batch. Otherwise redelivering a claim can take longer than its lease.
+		for err = ReadAt(&r, list, places[i]); err == nil && r.Next(); i++ {
 			f(i, r.Header(), r.Record())
+			if i+1 == len(places) || !followsInBatch(places[i+1], places[i], r.Header()) {
+				break
+			}
+			r.Skip(int(places[i+1].Offset - places[i].Offset - 1))
 		}
 		list.Release()
 		if err = errors.Join(err, r.Err()); err != nil {
@@ -82,6 +88,11 @@ func (l *Log) RecordsAt(ctx context.Context, places []keyindex.Place, f func(i i
 		}
 	}
 	return nil
+}
+
+// followsInBatch reports whether next comes after p in the batch that contains p, whose header is h.
+func followsInBatch(next, p keyindex.Place, h *batch.Header) bool {
+	return next.Range == p.Range && p.Offset < next.Offset && next.Offset < h.End()
 }
 
 // existingBatchAt is like CommittedAt, but returns ErrCompacted only if the catalog confirms that the record

@@ -27,6 +27,10 @@ func (r *run) transact(ctx context.Context) (s Step, err error) {
 			return s, err
 		}
 	}
+	// On a busy machine a lease can expire several times, which must not turn its jobs into dead letters.
+	if _, err := r.client.Queue(mainTopic, reportQueue).Alter(ctx, map[string]string{"max-attempts": "0"}); err != nil {
+		return s, err
+	}
 	total, pid := len(r.quakes.records), r.broker.PID()
 	var handled atomic.Int64
 	var killed atomic.Bool
