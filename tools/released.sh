@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 commit=$(git rev-parse --short "$1")
 out=testdata/${2:-released}
 dir=$(mktemp -d)
-broker= store=
+broker='' store=''
 finish() {
 	[[ -z $store ]] || kill "$store" 2>/dev/null || true
 	[[ -z $broker ]] || kill -9 "$broker" 2>/dev/null || true

@@ -92,7 +92,7 @@ func concurrently(n int, f func(i int)) {
 	calls.Wait()
 }
 
-// Unlike package sim, this runs whole brokers with their drivers, on in-memory disks and connections and a simulated
+// This runs whole brokers with their drivers, on in-memory disks and connections and a simulated
 // clock. The leader of the control plane crashes together with a tenth of the nodes, all in one zone. They come back,
 // one of them with an empty disk.
 func TestManyBrokersSurviveLossOfSeveral(t *testing.T) {
