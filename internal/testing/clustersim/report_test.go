@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// patience is the virtual time within which anything that has no tighter deadline must happen.
-const patience = 2 * time.Minute
+// eventualTimeout is the virtual time within which anything that has no tighter deadline must happen.
+const eventualTimeout = 2 * time.Minute
 
 func (w *world) enter(phase string) {
 	w.phase = phase
@@ -64,7 +64,7 @@ func (w *world) within(limit time.Duration, check string, f func(context.Context
 
 // eventually retries f, and ends the run with a violation if it does not succeed.
 func (w *world) eventually(check string, f func(context.Context) error) {
-	if !w.within(patience, check, f) {
+	if !w.within(eventualTimeout, check, f) {
 		w.abort()
 	}
 }
@@ -75,8 +75,8 @@ func (w *world) await(check string, g *sync.WaitGroup) {
 	go func() { g.Wait(); close(done) }()
 	select {
 	case <-done:
-	case <-time.After(patience):
-		w.failf(check, "still running after %v", patience)
+	case <-time.After(eventualTimeout):
+		w.failf(check, "still running after %v", eventualTimeout)
 		w.abort()
 	}
 }

@@ -126,7 +126,7 @@ func retentionWorkload(w *world) {
 	})
 	w.finalChecks = append(w.finalChecks, func() {
 		w.expectEmptyQueue("short")
-		w.within(patience, "retention", func(ctx context.Context) error {
+		w.within(eventualTimeout, "retention", func(ctx context.Context) error {
 			res, err := w.admin.Fetch(ctx, "short", client.FromStart())
 			if len(res.Records) > 0 {
 				return fmt.Errorf("%d expired records are left, the first appended at %v", len(res.Records), res.Records[0].AppendTime.Sub(w.began))
