@@ -12,7 +12,6 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/node"
-	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/record"
 )
 
@@ -34,9 +33,9 @@ func TestReleasedTransactionsAndDelayedJobsSurvive(t *testing.T) {
 			case "recovery manifest":
 				_, err = archive.RecoveryOf(cfg.Bucket, clusters[0].Owner).Restore(t.Context(), target)
 			case "backup in a bucket":
-				_, err = backup.InBucket(cfg.Bucket).Restore(t.Context(), target)
+				_, err = archive.InBucket(cfg.Bucket).Restore(t.Context(), target)
 			case "backup in a directory":
-				_, err = backup.NewDir(vfs.Default, "internal/cli/backup/testdata/released/dae24d8e").Restore(t.Context(), target)
+				_, err = archive.InDirectory(vfs.Default, "internal/cli/backup/testdata/released/dae24d8e").Restore(t.Context(), target)
 			}
 			if err != nil {
 				t.Fatal(err)
