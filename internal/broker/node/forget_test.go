@@ -51,14 +51,15 @@ func TestLostNodeIsForgottenOnceUnused(t *testing.T) {
 	})
 }
 
-// Only the link between the two replicas fails, so both stay alive for the control plane, which a third node leads.
+// Only the link between the two replicas fails. The copy is assigned before either goes out of service, and is retried
+// before the probation ends.
 func TestFailedCopyIsRetriedWhenLinkReturns(t *testing.T) {
 	t.Parallel()
 	inSite(t, func(t *testing.T, s *site) {
 		var broken atomic.Bool
 		broken.Store(true)
 		s.join = peers("n1")
-		for name, other := range map[string]string{"n1": "", "n2": "n3", "n3": "n2"} {
+		start := func(name, other string) {
 			s.startWith(name, func(c *node.ClusterConfig) {
 				c.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 					if broken.Load() && addr == other+peerPort {
@@ -68,10 +69,17 @@ func TestFailedCopyIsRetriedWhenLinkReturns(t *testing.T) {
 				}
 			})
 		}
-		s.joined("n1", "n2", "n3")
-		source, copier := s.brokers["n2"], s.brokers["n3"]
+		start("n1", "")
+		start("n2", "n3")
+		s.joined("n1", "n2")
+		source := s.brokers["n2"]
 		create(t, source, "t", map[string]string{"replicas": "1"})
 		records := sealSegments(t, source, "t", 1)
+		start("n3", "n2")
+		if err := s.awaitJoin("n3"); err != nil {
+			t.Fatal(err)
+		}
+		copier := s.brokers["n3"]
 		if err := source.DrainNode(t.Context(), "n1", true); err != nil {
 			t.Fatal(err)
 		}

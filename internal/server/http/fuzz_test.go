@@ -15,10 +15,11 @@ import (
 	"github.com/quirelog/quire/internal/server/authz"
 )
 
-// onlyReady is a broker that panics on every method except Ready.
+// onlyReady is a broker that panics on every method except the health checks.
 type onlyReady struct{ api.Backend }
 
-func (onlyReady) Ready() error { return nil }
+func (onlyReady) Ready() error          { return nil }
+func (onlyReady) CheckInService() error { return nil }
 
 // FuzzStranger sends arbitrary requests without valid credentials, and checks that none reaches the broker.
 func FuzzStranger(f *testing.F) {

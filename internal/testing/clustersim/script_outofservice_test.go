@@ -5,6 +5,7 @@ package clustersim
 import (
 	"bufio"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -105,6 +106,29 @@ func TestStatusOfSingleNodeReportsHungDisk(t *testing.T) {
 		s, err := w.admin.Admin().ClusterStatus(w.ctx)
 		if !slices.ContainsFunc(s.Problems, func(p client.Problem) bool { return p.Kind == "disk_stalled" && p.Critical }) {
 			w.failf("silent-stall", "the problems are %+v, error %v", s.Problems, err)
+		}
+	})
+}
+
+// A node that follows only some vnodes receives segments that its catalog lacks, although it knows higher IDs.
+func TestNodeWithStaleCatalogKeepsNewSegments(t *testing.T) {
+	scenario(t, func(w *world, n1, n2, n3 *machine) {
+		w.must(w.admin.Admin().GrowVnodes(w.ctx, 4))
+		for i := range 8 {
+			w.createAt(n3, fmt.Sprint("t", i), client.TopicLog)
+		}
+		time.Sleep(15 * time.Second) // for the leaders of the vnodes to spread
+		defer w.cutPeers(n1, []*machine{n2}, true, true)()
+		time.Sleep(failoverTime)
+		for round := range 4 {
+			for _, topic := range w.topics {
+				w.eventually("write", produce(w.admin, topic, (64+round)<<10))
+			}
+		}
+		before := n2.segmentFiles()
+		time.Sleep(30 * time.Second)
+		if after := n2.segmentFiles(); len(before) < 3*len(w.topics) || len(after) < len(before) {
+			w.failf("replica-deleted", "n2 had %d segments, and now has %d", len(before), len(after))
 		}
 	})
 }
