@@ -244,6 +244,13 @@ groups:
         annotations:
           summary: "A vnode's snapshot has reached half of its size limit"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirevnodeistoolarge
+      - alert: QuireKeyMemoryFillsUp
+        expr: quire_memory_used_bytes{share="key_index"} / quire_memory_share_bytes{share="key_index"} >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The key indexes of {{ $labels.instance }} use {{ $value | humanizePercentage }} of their memory"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirekeymemoryfillsup
       - alert: QuireDropsMessageIDs
         expr: increase(quire_limit_hits_total{limit="message_ids"}[5m]) > 0
         labels: {severity: warning}

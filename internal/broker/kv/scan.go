@@ -87,7 +87,8 @@ func (k *Store) recordsAt(ctx context.Context, t *topics.Topic, items []keyindex
 		}
 		next = keyindex.Place{Range: p.Range, Offset: p.Offset + 1}
 	}
-	return values, nil
+	// The index of a log also points to tombstones.
+	return slices.DeleteFunc(values, func(v KeyValue) bool { return !v.Found }), nil
 }
 
 // sumsOf converts index entries to counter values. The index holds the sums, so the log is not read.

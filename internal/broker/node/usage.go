@@ -22,6 +22,7 @@ func (b *Broker) usage() *quirev1.NodeUsage {
 	b.addBucketUsage(u)
 	b.addBucketDamage(u)
 	b.addBusiestTopics(u)
+	b.addKeyMemory(u)
 	return u
 }
 

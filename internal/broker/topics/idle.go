@@ -15,7 +15,7 @@ type idleState struct {
 	// the range was found to be idle. If either changes, the range needs maintenance again.
 	topic      *catalog.Topic
 	generation uint64
-	// until is when the open segment is due to be rolled, or its records expire.
+	// until is when the open segment is due to be rolled, its records expire, or a key does.
 	until ident.Timestamp
 }
 
@@ -50,6 +50,9 @@ func (r *Range) markIdle(part *replica.Driver, topic *catalog.Topic, generation 
 	default:
 		if due, ok := r.RollDeadline(&s); ok {
 			l.until = due
+		}
+		if due := r.NextExpiry(); due != 0 {
+			l.until = min(l.until, due)
 		}
 	}
 	if again := r.Shrink(); again != 0 {

@@ -2,6 +2,7 @@ package topics
 
 import (
 	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/status"
 )
 
@@ -45,5 +46,30 @@ func (r *Range) measureKeys() {
 	if keys := r.Keys(); keys != nil {
 		n = keys.Memory()
 	}
-	r.b.keyMemory.Add(n - r.keyMemory.Swap(n))
+	if n != r.keyMemory.Load() {
+		r.b.keyMemory.Add(n - r.keyMemory.Swap(n))
+	}
+}
+
+// keyMemoryShort reports whether dead keys should be purged without delay. It leaves room for the keys that arrive
+// before the next maintenance tick.
+func (b *Manager) keyMemoryShort() bool { return b.keyMemory.Load() >= b.cfg.KeyIndexBytes/2 }
+
+// purgeKeys removes deleted and expired keys from the leader's index in the background, and reports whether there may
+// be any. It does not wait for compaction, which can take long. The caller must hold the range lock.
+func (r *Range) purgeKeys() bool {
+	if r.purging {
+		return true
+	}
+	state := r.PlanPurge(r.b.keyMemoryShort())
+	r.purging = state == leader.PurgeNow && r.b.Spawn(func() {
+		for more := true; more; {
+			part := r.lock()
+			more = r.Purge() && r.b.ctx.Err() == nil
+			r.purging = more
+			r.measureKeys()
+			part.FlushAndUnlock()
+		}
+	})
+	return state != leader.NoPurge
 }

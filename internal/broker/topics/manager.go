@@ -74,6 +74,8 @@ type Config struct {
 	Metrics *metrics.Metrics
 	// RetentionHolds reports which records retention should keep for groups and queues.
 	RetentionHolds RetentionHoldFunc
+	// StateTopics names the internal topics with the state of groups and queues.
+	StateTopics []string
 
 	// MaxTopics and the following limits have the same meaning as the fields of the same names in node.Config.
 	MaxTopics           int

@@ -3,6 +3,7 @@ package topics
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,6 +32,7 @@ type Range struct {
 
 	lastPlacementRoll time.Time // when a segment was last rolled to get a better replica set
 	compaction        compaction
+	purging           bool // a goroutine is removing dead keys from the index
 	// stateChanged is closed at the next change of leadership state. It is nil if no goroutine is waiting.
 	stateChanged chan struct{}
 
@@ -49,7 +51,7 @@ type Range struct {
 	// load is the most recently measured load.
 	load          atomic.Pointer[Load]
 	followerIndex followerIndex
-	// keyMemory is the estimated size of the leader's key index at the last maintenance.
+	// keyMemory is the estimated size of the leader's key index at the last commit or maintenance.
 	keyMemory atomic.Int64
 	// keyQueues holds the range's queues of pending key operations. Package kv owns them, and this package only
 	// stores the value.
@@ -137,8 +139,14 @@ func (s leaderEnv) Room(bytes int) error {
 	return nil
 }
 
-// RoomForKeys returns limit_reached once the key indexes have reached their memory limit.
-func (s leaderEnv) RoomForKeys() error { return s.r.b.CheckKeyMemory() }
+// RoomForKeys returns limit_reached once the key indexes have reached their memory limit. The state of groups and
+// queues is exempt, so that a full cache does not stop them.
+func (s leaderEnv) RoomForKeys() error {
+	if b := s.r.b; b.keyMemoryFull() && !slices.Contains(b.cfg.StateTopics, s.r.t.name.Short()) {
+		return b.CheckKeyMemory()
+	}
+	return nil
+}
 
 // Outdated reports whether a local segment's fsync policy differs from the topic's current setting.
 func (s leaderEnv) Outdated(id ident.SegmentID) bool {
@@ -185,6 +193,7 @@ func (r *Range) Release() func() {
 	news := r.highWatermark.updateFromLeader(r.localReplica.Load())
 	if news {
 		r.b.written.add(r.t)
+		r.measureKeys()
 	}
 	state := r.localReplica.Load().State()
 	if serving := state == quorum.Serving || state == quorum.Frozen; serving != r.serving.Load() {

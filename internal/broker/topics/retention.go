@@ -92,6 +92,7 @@ func (r *Range) maintain(t *catalog.Topic, now ident.Timestamp, clockOK bool) {
 	r.measureKeys()
 	busy := clockOK && r.rollByAge(part, t.Settings, now)
 	busy = t.Type.Compacts() && r.maintainKeys(t) || busy
+	busy = r.purgeKeys() || busy
 	busy = r.KeepTime() || busy
 	if r.rolledRecently(part) {
 		return // not idle, so that its placement is checked again later
@@ -129,7 +130,8 @@ func (r *Range) rollByAge(part *replica.Driver, s catalog.Settings, now ident.Ti
 // openSegmentExpiry returns the time at which a range that a previous process left open needs a leader, or the constant
 // never if this store should not lead it. That is when the open segment reaches the roll age, or all its records are past
 // the retention age. A range with keys needs one at once if its log is ahead of the cluster time, because its time passes
-// only under a leader.
+// only under a leader. It also does if its topic may be large enough to compact, because only the key index shows how
+// much has expired.
 func (r *Range) openSegmentExpiry(s catalog.Settings) ident.Timestamp {
 	cr := r.catalogRange()
 	if cr.Open == nil || r.b.members.LeaderOf(cr) != r.b.owner.Store {
@@ -141,7 +143,8 @@ func (r *Range) openSegmentExpiry(s catalog.Settings) ident.Timestamp {
 	}
 	info := seg.Info()
 	tail := info.Tail
-	if r.t.Info().Type.Compacts() && timeofday.IsAhead(tail.LastTime, r.b.clock.Timestamp()) {
+	if r.t.Info().Type.Compacts() && (timeofday.IsAhead(tail.LastTime, r.b.clock.Timestamp()) ||
+		r.t.bytes(r.t.Info())+info.BatchBytes() >= leader.MinDeadBytes) {
 		return overdue
 	}
 	if tail.UserBefore == cr.Open.UserBefore {

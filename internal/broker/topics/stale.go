@@ -52,8 +52,8 @@ func (r *Range) FindStale(key []byte, version keyindex.Version) (f leader.Found,
 	return f, keys.Counter.Index != nil, f.Expiry == 0 || !timeofday.IsAhead(keys.Clock(), now)
 }
 
-// catchUpFollowerIndex applies newly committed records to the follower index in the background. It does nothing
-// on the leader, and drops the index if this store is no longer a replica. It returns false if it must be called again
+// catchUpFollowerIndex applies newly committed records to the follower index in the background, and removes its dead
+// keys. It does nothing on the leader, and drops the index if this store is no longer a replica. It returns false if it must be called again
 // even if the range does not change.
 func (r *Range) catchUpFollowerIndex() (done bool) {
 	s, cr := &r.followerIndex, r.catalogRange()
@@ -69,7 +69,7 @@ func (r *Range) catchUpFollowerIndex() (done bool) {
 		return true
 	}
 	end, ok := r.followerCommit(cr)
-	if fits := !ok || s.fits(r.b.cfg.KeyIndexBytes); !ok || !fits || !s.Behind(cr, end) {
+	if fits := !ok || s.fits(r.b.cfg.KeyIndexBytes); !ok || !fits || !s.Behind(cr, end) && !s.HasDeadKeys() {
 		s.unlock()
 		return fits
 	}
@@ -77,6 +77,7 @@ func (r *Range) catchUpFollowerIndex() (done bool) {
 		defer s.unlock()
 		if x := r.recovery(); x.Range.Open != nil && x.Range.Open.ID == cr.Open.ID {
 			_ = s.Follow(&x, end, r.b.maps) // retried on the next maintenance tick
+			s.Tidy(x.Topic, r.id, r.b.replicas.Now(), r.b.keyMemoryShort())
 		}
 	}, s.unlock)
 	return false

@@ -16,9 +16,9 @@ import (
 // Compaction thresholds and work limits. See Compaction for the mechanism.
 
 const (
-	// minDeadBytes is the amount of garbage below which a range is not compacted. A topic with smaller segments
+	// MinDeadBytes is the amount of garbage below which a range is not compacted. A topic with smaller segments
 	// uses its segment size instead.
-	minDeadBytes = 16 << 20
+	MinDeadBytes = 16 << 20
 	// CopyBytes is about how many bytes a compaction copies per lock acquisition.
 	CopyBytes = 64 << 10
 	// sweepLeaves is how many leaves of the key index are scanned for obsolete keys each time the lock is held.
@@ -103,7 +103,7 @@ func (r *Leader) Upkeep(t *catalog.Topic) Upkeep {
 }
 
 // compactionThreshold returns the minimum number of dead bytes for which a range of t is compacted.
-func compactionThreshold(t *catalog.Topic) uint64 { return min(t.Settings.SegmentBytes, minDeadBytes) }
+func compactionThreshold(t *catalog.Topic) uint64 { return min(t.Settings.SegmentBytes, MinDeadBytes) }
 
 // Sweep removes some keys that no longer belong to the range from its index, and reports whether more remain.
 func (r *Leader) Sweep() bool { return r.keys != nil && r.keys.Sweep(sweepLeaves) }

@@ -22,6 +22,7 @@ type KeyIndex struct {
 	Log     history.State
 	reader  batch.Reader
 	scratch draft
+	purges  purgeSchedule
 	// claims lists the keys that are reserved for the retries of failed atomic groups.
 	claims []keyClaim
 	// open is the segment that is currently being appended to.
@@ -66,6 +67,7 @@ func (x *KeyIndex) Forget(t *catalog.Topic) {
 
 // append updates the key index with a batch that was just appended to the log and is not committed yet.
 func (x *KeyIndex) append(maps SegmentMaps, b []byte) error {
+	defer x.releaseBatch(b)
 	if err := x.reader.Reset(b); err != nil {
 		return err
 	}
@@ -79,6 +81,33 @@ func (x *KeyIndex) append(maps SegmentMaps, b []byte) error {
 	return maps.Append(x.open, b)
 }
 
+// maxRetainedBatch is the size of the largest batch that the index may keep referring to.
+const maxRetainedBatch = 16 << 10
+
+// releaseBatch drops the reader's references to a large batch, which no memory budget accounts for. The buffer of a
+// compressed batch is reused, and freed once the range is idle.
+func (x *KeyIndex) releaseBatch(b []byte) {
+	if len(b) > maxRetainedBatch && x.reader.Header().Compression == batch.None {
+		x.reader = batch.Reader{}
+	}
+}
+
+// addsKey reports whether a batch writes a key that the index does not have. The tombstones of a cache do not count,
+// since they are purged.
+func (x *KeyIndex) addsKey(b []byte) bool {
+	var r batch.Reader
+	if r.Reset(b) != nil {
+		return true
+	}
+	for r.Next() {
+		v := r.Record()
+		if v.Key != nil && (v.Kind != batch.Tombstone || x.Log.Index != nil) && x.Latest(v.Key).Version == (keyindex.Version{}) {
+			return true
+		}
+	}
+	return false
+}
+
 // truncateMaps makes the per-segment index from keys to record offsets forget the open segment's records at and
 // after the given offset.
 func (x *KeyIndex) truncateMaps(maps SegmentMaps, from ident.Offset) {
@@ -89,6 +118,7 @@ func (x *KeyIndex) truncateMaps(maps SegmentMaps, from ident.Offset) {
 
 // Read updates the key index with a committed batch from the log.
 func (x *KeyIndex) Read(b []byte) error {
+	defer x.releaseBatch(b)
 	if err := x.reader.Reset(b); err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
 )
 
 // pending is an uncommitted append, or a response that must wait until the appends before it are committed
@@ -74,7 +75,7 @@ func (r *Leader) Shrink() (again ident.Timestamp) {
 		r.pending, r.pendingBuf = nil, nil
 	}
 	if r.keys != nil {
-		r.keys.scratch = draft{}
+		r.keys.scratch, r.keys.reader = draft{}, batch.Reader{}
 	}
 	if !r.open {
 		return 0

@@ -45,14 +45,16 @@ func (r *Leader) submit(a Append) error {
 	return r.enqueue(a)
 }
 
-// checkKeyMemory rejects a batch of records while the key indexes are at their memory limit, because the batch
-// may add keys. Key operations such as puts and deletes are checked individually instead, so that deletes and
-// writes to existing keys still succeed.
+// checkKeyMemory rejects a batch of records that adds a key while the key indexes are at their memory limit. Key
+// operations such as puts and deletes are checked individually instead.
 func (r *Leader) checkKeyMemory(a *Append) error {
 	if r.keys == nil || a.Fences || len(a.Ops) > 0 || a.Delivery != nil {
 		return nil
 	}
-	return r.cfg.Env.RoomForKeys()
+	if err := r.cfg.Env.RoomForKeys(); err != nil && r.keys.addsKey(a.Batch) {
+		return err
+	}
+	return nil
 }
 
 // tryAppend is the core of the write path. It either passes a to the log or arranges for its completion, and

@@ -122,6 +122,17 @@ func (w *model) look(t *rapid.T) {
 	if rapid.IntRange(0, 9).Draw(t, "sweep") == 0 {
 		w.anyLeaf().x.Sweep(1)
 	}
+	if rapid.IntRange(0, 5).Draw(t, "purge") == 0 {
+		x := w.anyLeaf().x
+		if x.BeginPurge(x.CommittedHead()); x.Purge(1) {
+			t.Fatal("the purge of one leaf has not finished")
+		}
+		for key, e := range x.From(nil) {
+			if !e.Live(x.Clock()) || e.Expiry != 0 && (x.FirstExpiry() == 0 || x.FirstExpiry() > keyindex.ExpiryOf(e.Expiry)) {
+				t.Fatalf("%q is %+v after a purge at %d, and the first expiry is %d", key, e, x.Clock(), x.FirstExpiry())
+			}
+		}
+	}
 	for _, key := range keys {
 		r := w.leafOf(key)
 		if o, e := w.latest(key, false), r.x.Latest([]byte(key)); o != nil && e.Version != o.version && (e.Version.Epoch != 0 || !o.deleted && o.expiry == 0) {

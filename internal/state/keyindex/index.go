@@ -24,6 +24,7 @@ type Index struct {
 	clock    ident.Timestamp // the highest append time in the committed log
 	// lastExpiry is at least the latest expiry of any committed entry.
 	lastExpiry ident.Timestamp
+	purge      purge
 	tail       tail
 	// prefetched is the sequence number of the first uncommitted change whose index entry has not yet been
 	// prefetched into the CPU cache.
@@ -79,11 +80,10 @@ func (x *Index) End() ident.Offset {
 // Head returns the version that the next record will get, or zero if there are uncommitted batches. As long as
 // it returns the same nonzero version, no key has changed.
 func (x *Index) Head() Version {
-	if len(x.tail.batches) > 0 || len(x.extents) == 0 {
+	if len(x.tail.batches) > 0 {
 		return Version{}
 	}
-	last := &x.extents[len(x.extents)-1]
-	return Version{last.Epoch, last.End}
+	return x.CommittedHead()
 }
 
 // Append adds the batch in r as uncommitted, to be followed by Commit or Discard. It consumes r.
@@ -159,7 +159,7 @@ func (x *Index) Discard(from ident.Offset) { x.tail.discard(from) }
 
 // Latest returns a key's index entry including uncommitted changes, which conditional writes and counter
 // increments must see (K7). It returns the zero Entry for an unknown key. Deleted and expired entries are
-// returned too; see Entry.Live.
+// returned too, until they are purged; see Entry.Live.
 func (x *Index) Latest(key []byte) Entry { return x.latest(key, keyspace.PositionOf(key)) }
 
 func (x *Index) latest(key []byte, at ident.Position) Entry {
@@ -226,6 +226,7 @@ func (x *Index) put(p *Entry, e Entry) {
 	x.account(p, -1)
 	x.account(&e, 1)
 	x.lastExpiry = max(x.lastExpiry, e.Expiry)
+	x.purge.noteExpiry(&e)
 	e.keyEnd = p.keyEnd
 	*p = e
 }

@@ -19,6 +19,7 @@ func (x *Index) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*Index, err
 		id: id, keyRange: keyRange, semantics: x.semantics, table: x.table.Clone(), extents: x.sealed(), dropped: x.dropped,
 		clock: x.clock, lastExpiry: x.lastExpiry, tail: newTail(), unswept: true,
 	}
+	c.purge.inherit(&x.purge)
 	c.clearEmptied()
 	return c, nil
 }
@@ -85,6 +86,8 @@ func Merge(lower, upper *Index, id ident.RangeID) (*Index, error) {
 		moved.extent = m.dropped + numbers[e.extent-other.dropped]
 		m.put(m.table.Set(key, keyspace.PositionOf(key)), moved)
 	}
+	m.purge.inherit(&lower.purge)
+	m.purge.inherit(&upper.purge)
 	m.clearEmptied()
 	return m, nil
 }

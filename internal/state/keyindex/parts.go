@@ -35,6 +35,7 @@ func Join(parts []*Index) {
 	for _, p := range parts[1:] {
 		x.table.concat(p.table, string(p.part.from))
 		x.lastExpiry = max(x.lastExpiry, p.lastExpiry)
+		x.purge.inherit(&p.purge)
 		for i := range p.extents {
 			x.extents[i].Live += p.extents[i].Live
 			x.extents[i].Keys += p.extents[i].Keys

@@ -170,7 +170,7 @@ func (t *Table) Sweep(key []byte, keep func([]byte, *Entry) bool) (next []byte, 
 	} else if n+1 < len(t.nodes) {
 		next, more = []byte(t.bounds.lows[n+1]), true
 	}
-	var places []int
+	places := make([]int, 0, maxLeaf)
 	for i := range old.cells {
 		if keep(old.key(i), &old.cells[i]) {
 			places = append(places, i)

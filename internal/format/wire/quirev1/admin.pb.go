@@ -145,8 +145,11 @@ type NodeUsage struct {
 	// Level 7: up to 32 topics with writes to ranges that the node leads. Those with a hot key come first, and
 	// then the busiest.
 	BusiestTopics []*TopicLoad `protobuf:"bytes,14,rep,name=busiest_topics,json=busiestTopics,proto3" json:"busiest_topics,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Level 8: the size of the node's key indexes, and the size at which it rejects new keys.
+	KeyIndexBytes      uint64 `protobuf:"varint,15,opt,name=key_index_bytes,json=keyIndexBytes,proto3" json:"key_index_bytes,omitempty"`
+	KeyIndexLimitBytes uint64 `protobuf:"varint,16,opt,name=key_index_limit_bytes,json=keyIndexLimitBytes,proto3" json:"key_index_limit_bytes,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *NodeUsage) Reset() {
@@ -275,6 +278,20 @@ func (x *NodeUsage) GetBusiestTopics() []*TopicLoad {
 		return x.BusiestTopics
 	}
 	return nil
+}
+
+func (x *NodeUsage) GetKeyIndexBytes() uint64 {
+	if x != nil {
+		return x.KeyIndexBytes
+	}
+	return 0
+}
+
+func (x *NodeUsage) GetKeyIndexLimitBytes() uint64 {
+	if x != nil {
+		return x.KeyIndexLimitBytes
+	}
+	return 0
 }
 
 // TopicLoad is the recent write load of a topic.
@@ -1290,7 +1307,7 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06remedy\x18\x05 \x01(\tR\x06remedy\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x14\n" +
-	"\x05topic\x18\a \x01(\tR\x05topic\"\x9b\x04\n" +
+	"\x05topic\x18\a \x01(\tR\x05topic\"\xf6\x04\n" +
 	"\tNodeUsage\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1d\n" +
 	"\n" +
@@ -1308,7 +1325,9 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"bucketHeir\x12#\n" +
 	"\rbucket_damage\x18\f \x01(\tR\fbucketDamage\x12.\n" +
 	"\x13bucket_damage_topic\x18\r \x01(\tR\x11bucketDamageTopic\x12:\n" +
-	"\x0ebusiest_topics\x18\x0e \x03(\v2\x13.quire.v1.TopicLoadR\rbusiestTopics\"d\n" +
+	"\x0ebusiest_topics\x18\x0e \x03(\v2\x13.quire.v1.TopicLoadR\rbusiestTopics\x12&\n" +
+	"\x0fkey_index_bytes\x18\x0f \x01(\x04R\rkeyIndexBytes\x121\n" +
+	"\x15key_index_limit_bytes\x18\x10 \x01(\x04R\x12keyIndexLimitBytes\"d\n" +
 	"\tTopicLoad\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12(\n" +
 	"\x10bytes_per_second\x18\x02 \x01(\x04R\x0ebytesPerSecond\x12\x17\n" +

@@ -133,6 +133,18 @@ func (m *NodeUsage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.KeyIndexLimitBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.KeyIndexLimitBytes))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x80
+	}
+	if m.KeyIndexBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.KeyIndexBytes))
+		i--
+		dAtA[i] = 0x78
+	}
 	if len(m.BusiestTopics) > 0 {
 		for iNdEx := len(m.BusiestTopics) - 1; iNdEx >= 0; iNdEx-- {
 			size, err := m.BusiestTopics[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
@@ -1216,6 +1228,12 @@ func (m *NodeUsage) SizeVT() (n int) {
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
+	if m.KeyIndexBytes != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.KeyIndexBytes))
+	}
+	if m.KeyIndexLimitBytes != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.KeyIndexLimitBytes))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -2250,6 +2268,44 @@ func (m *NodeUsage) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 15:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KeyIndexBytes", wireType)
+			}
+			m.KeyIndexBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.KeyIndexBytes |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 16:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KeyIndexLimitBytes", wireType)
+			}
+			m.KeyIndexLimitBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.KeyIndexLimitBytes |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

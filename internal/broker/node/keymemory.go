@@ -1,0 +1,44 @@
+package node
+
+import (
+	"fmt"
+
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+const (
+	// keyMemoryLevel is the feature level from which nodes report the size of their key indexes.
+	keyMemoryLevel = 8
+	// keyMemoryWarning is the percentage of the key indexes' share from which the status warns.
+	keyMemoryWarning = 80
+)
+
+func (b *Broker) addKeyMemory(u *quirev1.NodeUsage) {
+	if b.Level() >= keyMemoryLevel {
+		u.KeyIndexBytes, u.KeyIndexLimitBytes = uint64(max(b.Topics.KeyIndexBytes(), 0)), uint64(b.cfg.Memory.KeyIndex)
+	}
+}
+
+// keyMemoryProblems returns a problem for each node whose key indexes are full or nearly so.
+func (s *ClusterStatus) keyMemoryProblems() (all []*problem) {
+	for _, u := range s.Usage {
+		percent := 100 * u.KeyIndexBytes / max(u.KeyIndexLimitBytes, 1)
+		if percent < keyMemoryWarning {
+			continue
+		}
+		subject := "the broker"
+		if u.Node != "" {
+			subject = "node " + u.Node
+		}
+		p := &problem{
+			Kind: "key_memory_low", Node: u.Node, Summary: subject + " is running out of memory for keys",
+			Cause:  fmt.Sprintf("its key indexes use %d%% of their %d MiB", percent, u.KeyIndexLimitBytes>>20),
+			Remedy: "delete keys of caches and counters or give them a TTL, trim logs with a key index, or restart with a larger --memory",
+		}
+		if percent >= 100 {
+			p.Kind, p.Critical, p.Summary = "key_memory_full", true, subject+" rejects new keys"
+		}
+		all = append(all, p)
+	}
+	return all
+}
