@@ -25,20 +25,27 @@ func TestSimulationStrength(t *testing.T) {
 	for mutant := range clusterMutants(t) {
 		t.Run(mutant, func(t *testing.T) {
 			t.Parallel()
-			if deadline, ok := t.Deadline(); ok && time.Until(deadline) < 30*time.Minute {
+			if outOfTime(t) {
 				t.Logf("%s: not measured, because the time limit is near", mutant)
 				return
 			}
 			sim := buildSimulation(t, mutant)
-			for i := range *maxSeeds {
-				if seed := *firstSeed + i; sim.fails(t, seed) {
-					t.Logf("%s: detected after %d seeds, by seed %d", mutant, i+1, seed)
+			tried := 0
+			for ; tried < *maxSeeds && !outOfTime(t); tried++ {
+				if seed := *firstSeed + tried; sim.fails(t, seed) {
+					t.Logf("%s: detected after %d seeds, by seed %d", mutant, tried+1, seed)
 					return
 				}
 			}
-			t.Logf("%s: survived %d seeds", mutant, *maxSeeds)
+			t.Logf("%s: survived %d seeds", mutant, tried)
 		})
 	}
+}
+
+// outOfTime reports whether another seed could exceed the test's time limit. A seed that hangs takes five minutes.
+func outOfTime(t *testing.T) bool {
+	deadline, ok := t.Deadline()
+	return ok && time.Until(deadline) < 6*time.Minute
 }
 
 // clusterMutants returns the selected mutants that change clusterCode or are killed by a script.
