@@ -78,7 +78,10 @@ func TestBusyMemberReleasesOtherKeys(t *testing.T) {
 		seen := map[string]int{}
 		other := join(t, c, client.PollMaxWait(20*time.Millisecond))
 		defer other.Close()
-		for len(seen) < keys*8/10 {
+		for began := time.Now(); len(seen) < keys*8/10; {
+			if time.Since(began) > time.Minute {
+				t.Fatalf("the other member got only %d of %d keys", len(seen), keys)
+			}
 			recs, err := other.Poll(t.Context())
 			if err != nil {
 				t.Fatal(err)
