@@ -88,7 +88,7 @@ func impure(imp string) bool {
 var jitterPackages = []string{"client", "internal/server/api", "internal/server/redis"}
 
 // randomnessProblems finds random sources that a test cannot seed. crypto/rand is allowed, because it generates
-// identifiers.
+// identifiers. So is the global source in the simulation, whose runtime seeds it.
 func randomnessProblems(t *tree) (problems []string) {
 	for _, s := range t.ofModule() {
 		if slices.Contains(s.imports(), "math/rand") {
@@ -100,7 +100,7 @@ func randomnessProblems(t *tree) (problems []string) {
 				return true
 			}
 			pkg, name, ok := s.qualified(sel)
-			if ok && pkg == "math/rand/v2" && !strings.HasPrefix(name, "New") && !randTypes[name] &&
+			if ok && pkg == "math/rand/v2" && !strings.HasPrefix(name, "New") && !randTypes[name] && s.dir != simulationDir &&
 				(s.test || !slices.Contains(jitterPackages, s.dir)) {
 				problems = append(problems, fmt.Sprintf("%s: rand.%s uses the global source, which a test cannot seed", t.at(n.Pos()), name))
 			}
