@@ -27,7 +27,7 @@ const (
 	sweepTimeout = 5 * time.Minute
 	// lazyGoroutines is the number of goroutines of one function that a broker may start on demand and keep.
 	lazyGoroutines = 2
-	// maxHeapGrowth is the memory that a broker and its disk may gain from internal topics and reusable buffers.
+	// maxHeapGrowth is the memory that a broker may gain outside its budget, from metadata and reusable buffers.
 	maxHeapGrowth = 8 << 20
 )
 
@@ -145,11 +145,25 @@ func (w *world) expectFootprint(idle footprint) {
 				left = append(left, fmt.Sprintf("%d goroutines in %s, at first %d", n, name, idle.goroutines[name]))
 			}
 		}
-		if now.heapBytes > idle.heapBytes+maxHeapGrowth*w.nodes {
-			left = append(left, fmt.Sprintf("a heap of %d MiB, at first %d MiB", now.heapBytes>>20, idle.heapBytes>>20))
+		if growth := now.heapBytes - idle.heapBytes - w.accountedBytes(); growth > maxHeapGrowth*w.nodes {
+			left = append(left, fmt.Sprintf("%d MiB of heap outside the disks and the memory budgets", growth>>20))
 		}
 		return leakError("leaks", left)
 	})
+}
+
+// accountedBytes returns the part of the heap that other checks cover: the simulated disks and the brokers' memory shares.
+func (w *world) accountedBytes() (n int) {
+	for _, m := range w.machines {
+		for _, f := range m.fs.Files() {
+			n += int(f.Size)
+		}
+		shares, _ := m.memoryInUse() // leakedShares reports an error
+		for _, used := range shares {
+			n += int(used)
+		}
+	}
+	return n
 }
 
 // leakedShares returns an error if a broker without clients and topics still charges memory to its budget.
