@@ -12,6 +12,9 @@ import (
 // CheckInService returns an unavailable error with the cause if the cluster has taken this node out of service.
 func (b *Broker) CheckInService() error { return b.cluster.CheckInService() }
 
+// Degraded reports whether clients should prefer another node; see membership.Members.Degraded.
+func (b *Broker) Degraded() bool { return b.members.Degraded() }
+
 // aliveFunc returns the test for live nodes in reports to operators. Liveness is broadcast by the leader, so without
 // one it uses this broker's own connections. A node that is out of service knows that those are misleading.
 func (b *Broker) aliveFunc(nodes []*catalog.Node, led bool) func(ident.StoreID) bool {

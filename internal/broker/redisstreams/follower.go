@@ -69,6 +69,9 @@ func (all *followers) follow(ctx context.Context, f *follower, b Broker, topic s
 			tasks.Pause(ctx, pause)
 		}
 	}, func() {
+		if !b.Degraded() {
+			return // another broker could do no better
+		}
 		// Blocked readers read their streams again, and get an error if those are unavailable.
 		for _, q := range all.changedStreams(f, &logreader.Delivery{}, true) {
 			q.wakeReaders()

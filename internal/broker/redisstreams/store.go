@@ -31,6 +31,7 @@ import (
 type Broker interface {
 	Now() ident.Timestamp
 	Level() int
+	Degraded() bool
 	Lookup(name string) (*topics.Topic, error)
 	ChangesSince(v controlplane.Version) controlplane.Delta
 	Served(id ident.TopicID) *topics.Topic

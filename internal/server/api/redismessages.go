@@ -60,7 +60,7 @@ func (r *Redis) Subscribe(ctx context.Context, deliver func(channel, message []b
 			return ctx.Err()
 		})
 	}, func() {
-		if brokers, _ := backend.Brokers(); brokers.Degraded {
+		if backend.Degraded() {
 			stalled()
 		}
 	})
