@@ -97,11 +97,7 @@ func TestRangesSplitAndMergeWithLoad(t *testing.T) {
 			return byLoad >= 2 && len(leaders) >= 2
 		})
 		written := stop()
-		// Watch the catalog. Describing the topic reads from each leader, which then contests the merge.
-		eventually(t, "the ranges are merged again", func() bool {
-			topic, err := b.Topics.Lookup("t")
-			return err == nil && len(topic.ActiveRanges()) == 2
-		})
+		eventually(t, "the ranges are merged again", func() bool { return len(active(t, b, "t")) == 2 })
 		for _, r := range active(t, b, "t") {
 			if r.ByLoad {
 				t.Errorf("range is still marked as split by load: %+v", r)

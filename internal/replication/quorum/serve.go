@@ -181,6 +181,9 @@ func (r *Range) checkQuorumLoss() {
 // handleHigherPromise handles a store that rejects this leader because it has promised a higher epoch to a
 // candidate. That candidate may never have become leader. This process therefore keeps leading as long as the
 // other stores form a quorum, and the store accepts it again once it obtains a new epoch.
+//
+// It gives way if its own store has promised the next epoch too. A candidate must wait out the lease, so a leader that renewed
+// its epoch every time could block a merge for as long as it gets requests.
 func (r *Range) handleHigherPromise(s *stream, p *peer, promise ident.Epoch) {
 	if promise <= r.epoch {
 		return
@@ -189,7 +192,7 @@ func (r *Range) handleHigherPromise(s *stream, p *peer, promise ident.Epoch) {
 	case s != r.active:
 		p.excluded = true
 		r.dropFinished()
-	case r.state == Repairing:
+	case r.state == Repairing, r.state == Serving && r.promise == r.epoch+1:
 		r.stepDown(Deposed)
 	default:
 		p.excluded = true
