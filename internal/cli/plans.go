@@ -241,7 +241,7 @@ func (a *app) printPlans(s *client.ClusterStatus) {
 		fmt.Fprintf(a.stdout, "copies: live nodes have yet to copy %s with %s\n", plural(segments, "segment"), sizeText(bytes))
 	}
 	for _, n := range s.Nodes {
-		if !n.Alive && n.Missing > 0 {
+		if !n.Alive && n.Fault == "" && n.Missing > 0 {
 			fmt.Fprintf(a.stdout, "copies: %s is down with %s (%s); start it, or run `quire cluster remove %s` to re-create its copies elsewhere\n",
 				n.Name, plural(n.Missing, "sealed segment"), sizeText(n.MissingBytes), n.Name)
 		}

@@ -25,12 +25,20 @@ type Broker interface {
 	Registry() prometheus.Registerer
 	Now() ident.Timestamp
 	Level() int
+	health
 	peers
 	nodes
 	sources
 	cursorResolver
 	records
 	transactor
+}
+
+// health tells whether the broker should fail requests early, so that clients try another one.
+type health interface {
+	Degraded() bool
+	CancelIfDegraded(context.Context) (context.Context, context.CancelFunc)
+	CheckInService() error
 }
 
 // peers provides access to other brokers and to the shared state stores.

@@ -81,18 +81,18 @@ func (c *Coordinator) checkKind(ctx context.Context, s *requestTarget) error {
 	return status.New(status.ReaderNotFound, "%q of topic %q is a %s, not a %s: use `quire %[3]s`", s.name, s.topic, is, isNot)
 }
 
-// timeoutError returns the error for a request that was not served within coordinatorTimeout. last is the error of its
-// last attempt.
-func timeoutError(m wire.Message, last error) error {
+// timeoutError returns the error for a request that was not served in time for the given cause. last is the error of
+// its last attempt.
+func timeoutError(m wire.Message, last, cause error) error {
 	if isReadFailure(last) {
 		return last
 	}
 	switch m.(type) {
 	case *quirev1.PauseRequest, *quirev1.ResetQueueRequest:
 		// The first shard of the queue may have stored the change before the others received it.
-		return status.New(status.Unknown, "the change may still take effect: %w", errNoCoordinator)
+		return status.New(status.Unknown, "the change may still take effect: %w", cause)
 	}
-	return errNoCoordinator
+	return cause
 }
 
 // pause stops or resumes the queue's deliveries, and responds once all its shards have done so.

@@ -24,6 +24,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -278,7 +279,7 @@ const (
 var errNoCoordinator = status.New(status.Unavailable, "the group or queue has no coordinator: too few replicas are reachable")
 
 // Handle serves the request m of type t, locally or by forwarding it to the coordinator. While no coordinator
-// is available, it retries for up to coordinatorTimeout.
+// is available, it retries for up to coordinatorTimeout. A degraded broker gives up sooner.
 func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (wire.Message, error) {
 	if l, ok := m.(*quirev1.ListReadersRequest); ok {
 		return c.list(ctx, l)
@@ -303,11 +304,32 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 		}
 		defer end()
 	}
-	answer, interrupted, err := c.sendWithRetries(ctx, &s, t, m)
+	bounded, cancel := c.b.CancelIfDegraded(ctx)
+	defer cancel()
+	if c.b.Degraded() {
+		shortenWait(m, membership.DegradedWait)
+	}
+	answer, interrupted, err := c.sendWithRetries(bounded, &s, t, m)
+	if status.CodeOf(err) == status.Canceled && ctx.Err() == nil && bounded.Err() != nil {
+		interrupted, err = true, timeoutError(m, err, cmp.Or(c.b.CheckInService(), errDegraded))
+	}
 	if interrupted && t.IsCoordinatedWrite() && status.CodeOf(err) == status.Unavailable {
 		err = status.New(status.Unknown, "an attempt got no response and may have been applied: %w", err)
 	}
 	return answer, err
+}
+
+var errDegraded error = status.New(status.Unavailable,
+	"the coordinator of the group or queue did not respond, and this node has no contact with a majority of the cluster")
+
+// shortenWait limits the waiting time of a long poll.
+func shortenWait(m wire.Message, limit time.Duration) {
+	switch m := m.(type) {
+	case *quirev1.ClaimRequest:
+		m.WaitMs = min(m.WaitMs, uint32(limit.Milliseconds()))
+	case *quirev1.SyncGroupRequest:
+		m.WaitMs = min(m.WaitMs, uint32(limit.Milliseconds()))
+	}
 }
 
 // sendWithRetries passes a request to its coordinator, and retries while there is none. interrupted reports whether an
@@ -362,7 +384,7 @@ func (c *Coordinator) sendWithRetries(
 		case status.CodeOf(err) != status.Unavailable && status.CodeOf(err) != status.Canceled:
 			return nil, interrupted, err
 		case time.Since(since) > coordinatorTimeout:
-			return nil, interrupted, timeoutError(m, err)
+			return nil, interrupted, timeoutError(m, err, errNoCoordinator)
 		default:
 			r := c.reroute(ctx, s)
 			if number, _ := c.hintedStore(s.key); isRoutable(m) && r != via || number != s.storeNumber {

@@ -24,6 +24,8 @@ type Members struct {
 	// exclusion and degraded are returned by the methods of the same names.
 	exclusion atomic.Pointer[liveness.Fault]
 	degraded  atomic.Bool
+	// work advances periodically while the node is degraded.
+	work generations
 	// alone is set for a standalone broker, for which no other node is ever alive.
 	alone bool
 	// generation counts the changes to the live set and to the catalog's node list.

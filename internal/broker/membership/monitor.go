@@ -22,8 +22,8 @@ const (
 	overdueCommit = time.Second
 	// StalledCommit is the age of a pending group commit at which a disk counts as stalled.
 	StalledCommit = overdueCommit + liveness.ConfirmAfter
-	// degradedInterval is how often a degraded node tries to hand over its Raft groups, and has its waiting readers
-	// check their leaders.
+	// degradedInterval is how often a degraded node tries to hand over its Raft groups, cancels old work, and has its
+	// waiting readers check their leaders.
 	degradedInterval = time.Second
 )
 
@@ -189,6 +189,7 @@ func (m *monitor) updateStanding() {
 	}
 	if degraded && time.Since(m.lastDegraded) >= degradedInterval {
 		m.lastDegraded = time.Now()
+		c.Members.work.advance()
 		c.control.Yield()
 		c.WakeReaders()
 	}
@@ -206,5 +207,8 @@ func (m *monitor) ownExclusion() *liveness.Fault {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if last := c.Members.Exclusion(); m.relayed.current() == nil && last != nil && last.Kind == liveness.LinkFailed {
+		return last // losing the remaining links is no recovery
+	}
 	return m.relayed.current()
 }

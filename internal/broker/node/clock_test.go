@@ -84,7 +84,8 @@ func TestKeysExpireOnTimeAfterClockIsSetBack(t *testing.T) {
 	for _, skew := range []time.Duration{time.Minute, year} {
 		for _, restart := range []bool{false, true} {
 			withSkew(t, skew, func(t *testing.T, b *skewed) {
-				b.put("x", leader.KeyWrite{TTL: time.Second})
+				// The log records the time at which x expires, and continues from there after a restart.
+				b.put("x", leader.KeyWrite{TTL: 2*time.Second - time.Millisecond})
 				b.put("o", leader.KeyWrite{TTL: 12 * time.Second})
 				b.pass(2 * time.Second)
 				b.expectKeys("xo", "-o")

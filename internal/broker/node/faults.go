@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -14,6 +15,11 @@ func (b *Broker) CheckInService() error { return b.cluster.CheckInService() }
 
 // Degraded reports whether clients should prefer another node; see membership.Members.Degraded.
 func (b *Broker) Degraded() bool { return b.members.Degraded() }
+
+// CancelIfDegraded bounds work on a degraded node; see membership.Members.CancelIfDegraded.
+func (b *Broker) CancelIfDegraded(ctx context.Context) (context.Context, context.CancelFunc) {
+	return b.members.CancelIfDegraded(ctx)
+}
 
 // aliveFunc returns the test for live nodes in reports to operators. Liveness is broadcast by the leader, so without
 // one it uses this broker's own connections. A node that is out of service knows that those are misleading.

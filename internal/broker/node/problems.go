@@ -125,7 +125,13 @@ func (s *ClusterStatus) topicProblems() (all []*problem) {
 
 // explainMissingCopies returns the most likely reason why topics have too few copies, and its remedy.
 func (s *ClusterStatus) explainMissingCopies() (cause, remedy string) {
-	if dead := s.nodesWhere(isDead); len(dead) > 0 {
+	dead := s.nodesWhere(isDead)
+	faulty := s.nodesWhere(func(n *NodeStatus) bool { return isDead(n) && n.Fault != "" })
+	if len(faulty) > 0 && len(faulty) == len(dead) {
+		return "copies on " + strings.Join(faulty, ", ") + " do not count while a node is out of service",
+			"repair the node's fault; the copies are then restored automatically"
+	}
+	if len(dead) > 0 {
 		return "copies on " + strings.Join(dead, ", ") + " are unavailable, and are not re-created while a node is only down",
 			"start, replace or remove the missing nodes; the copies are then restored automatically"
 	}

@@ -132,10 +132,12 @@ func (r *Leader) ExpireAppends(limit time.Duration) {
 	}
 	clear(r.queue[len(kept):])
 	r.queue = kept
-	for i := range r.pending {
-		if p := &r.pending[i]; p.a.Done != nil && now >= p.a.Began.Add(limit) {
-			r.complete(&p.a, Result{}, errNoQuorum)
-			p.a = Append{}
+	for _, list := range []pendingQueue{r.pending, r.orphaned} {
+		for i := range list {
+			if p := &list[i]; p.a.Done != nil && now >= p.a.Began.Add(limit) {
+				r.complete(&p.a, Result{}, errNoQuorum)
+				p.a = Append{}
+			}
 		}
 	}
 }

@@ -268,8 +268,8 @@ func (r *Leader) Serves() bool { return r.open && r.log.State() == quorum.Servin
 // Ended returns the reason why the range accepts no more appends, or nil.
 func (r *Leader) Ended() error { return r.ended }
 
-// Busy reports whether any append is queued or being replicated.
-func (r *Leader) Busy() bool { return len(r.queue)+len(r.pending) > 0 }
+// Busy reports whether any append is queued or waiting for its outcome.
+func (r *Leader) Busy() bool { return len(r.queue)+len(r.pending)+len(r.orphaned) > 0 }
 
 // Keys returns the key index, or nil if this process does not lead the range or the topic is not read by key.
 func (r *Leader) Keys() *KeyIndex { return r.keys }

@@ -122,6 +122,7 @@ func (r *Leader) stepDown(why quorum.StepDownReason) {
 	r.producers, r.keys, r.onDrained, r.ending = nil, nil, nil, nil
 	r.orphaned = append(r.orphaned, r.pending...)
 	r.pending, r.pendingBuf = nil, nil
+	r.work.Retry = r.work.Retry || len(r.orphaned) > 0 // so that they time out
 	switch {
 	case len(r.queue) == 0:
 	case why == quorum.Transferred:

@@ -69,10 +69,6 @@ func (s *Service) newSession(login *authz.Session) *Session {
 // Ready returns nil if the broker can serve requests, and the reason otherwise.
 func (s *Service) Ready() error { return s.cfg.Backend.Ready() }
 
-// OutOfService reports whether the cluster has taken this node out of service. A server then closes a connection after
-// an error, so that a client behind a load balancer reaches another node.
-func (s *Service) OutOfService() bool { return s.cfg.Backend.CheckInService() != nil }
-
 // Brokers returns the cluster's brokers and a channel that is closed when they change. The channel is nil on a
 // single node.
 func (s *Service) Brokers() (Brokers, <-chan struct{}) { return s.cfg.Backend.Brokers() }

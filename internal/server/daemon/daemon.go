@@ -150,6 +150,9 @@ func runUntilStopped(ctx context.Context, cfg Config, stopping func()) error {
 		err = d.bootstrapAccess(ctx)
 		d.catalogSynced.Store(err == nil)
 	}
+	if cfg.Cluster != nil {
+		d.workers.Go(func() { d.service.ShedConnections(running) })
+	}
 	if err == nil && cfg.Cluster != nil && cfg.AddressesChanged != nil {
 		d.workers.Go(func() { d.followAddresses(running) })
 	}
@@ -165,6 +168,9 @@ func runUntilStopped(ctx context.Context, cfg Config, stopping func()) error {
 		err = d.wait(ctx)
 	}
 	stopping()
+	// A thread that is blocked on a hung disk outlives the exit of the process, and would keep its ports open.
+	release := time.AfterFunc(ExitTimeout-time.Second, func() { _ = d.closeListeners() })
+	defer release.Stop()
 	d.stop()
 	if e := broker.Close(); err == nil {
 		err = e

@@ -65,6 +65,10 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = q.w.finish(q.route.serve(q))
 	}
+	if status.CodeOf(err) == status.Canceled && q.Context().Err() == nil && !q.w.started {
+		// The client is still waiting, so a deadline inside the broker has passed, and a retry may succeed.
+		err = status.New(status.Timeout, "%w", err)
+	}
 	q.count(err)
 	if err == nil {
 		return

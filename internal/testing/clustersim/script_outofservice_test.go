@@ -132,3 +132,22 @@ func TestNodeWithStaleCatalogKeepsNewSegments(t *testing.T) {
 		}
 	})
 }
+
+func TestNodeOutOfServiceClosesLastingConnections(t *testing.T) {
+	withAllServers(t, func(w *world, _, n2 *machine) {
+		c := w.sendText(n2, redisPort, "PING\r\n")
+		defer faults["nodial"](w, n2)()
+		w.expectClosed(c, "PONG")
+	})
+}
+
+func TestNodeStaysOutOfServiceAfterLosingAllLinks(t *testing.T) {
+	scenario(t, func(w *world, _, n2, _ *machine) {
+		defer faults["nodial"](w, n2)()
+		time.Sleep(failoverTime)
+		defer faults["isolate"](w, n2)()
+		if time.Sleep(failoverTime); n2.proc.broker.Ready() == nil {
+			w.failf("readiness", "n2 is ready again")
+		}
+	})
+}
