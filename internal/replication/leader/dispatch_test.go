@@ -43,3 +43,21 @@ func TestFailedElectionIsRetriedAfterInterval(t *testing.T) {
 		})
 	}
 }
+
+// A deposed leader that cannot read the catalog never learns the outcome of its last appends.
+func TestAppendOfDeposedLeaderTimesOut(t *testing.T) {
+	r := newRuleRange(t, catalog.Log, ruleNone)
+	reply := r.send(firstBatch)
+	r.OnStateChange(quorum.Idle, quorum.Deposed)
+	for _, want := range []string{"pending", "no_quorum"} {
+		if work, _ := r.Work(); !work.Retry {
+			t.Fatal("the leader does not ask for the retry timer")
+		}
+		r.env.wallTime += ident.Timestamp(RetryInterval.Microseconds())
+		r.OnRetryTimer(2 * RetryInterval)
+		runCallbacks(r.Completions())
+		if err := reply.want(want); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
