@@ -52,3 +52,11 @@ func (s *dataFS) restrict(f vfs.File) {
 	}
 	s.chownToOwner(f)
 }
+
+// allocatedBytes returns the disk space that a file occupies, including preallocated space, or 0 if that is unknown.
+func allocatedBytes(info fs.FileInfo) int64 {
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+		return int64(stat.Blocks) * 512
+	}
+	return 0
+}

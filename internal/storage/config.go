@@ -49,8 +49,8 @@ type Config struct {
 	// they fit, and leaves the rest to scrubs and reads. Default 128 MiB; a negative value disables
 	// verification.
 	VerifyBytes int64
-	// MinFreeBytes is the free disk space below which appends are rejected with disk_full. Default 64 MiB; a
-	// negative value disables the check.
+	// MinFreeBytes is the free disk space below which ordinary appends are rejected with disk_full. Default
+	// 64 MiB; a negative value disables the check.
 	MinFreeBytes int64
 	// BallastReserve sets the size of the file that reserves space for when the disk is full: the file is this
 	// much larger than the journal's capacity. Default 16 MiB; a negative value disables the file.

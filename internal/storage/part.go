@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/base/syserr"
+	"github.com/quirelog/quire/internal/format/batch"
 )
 
 // part holds the writes to one segment within one group commit.
@@ -20,6 +21,8 @@ type part struct {
 	seal   bool
 	direct bool
 	weak   bool
+	// priority is the lowest priority of the batches.
+	priority batch.Priority
 	// held is set if the segment's file is pinned open so that the group commit can sync it.
 	held bool
 	err  error
@@ -49,6 +52,7 @@ func (w *writer) newPart(g *Segment) *part {
 		p = &part{}
 	}
 	p.seg, p.start, p.end, p.weak = g, g.written, g.written, g.meta.Durability.Weak
+	p.priority = batch.Essential
 	w.bySeg[g] = p
 	w.parts = append(w.parts, p)
 	return p
@@ -60,14 +64,14 @@ func (w *writer) newPart(g *Segment) *part {
 // is fatal to the store.
 func (w *writer) writePart(p *part) error {
 	g := p.seg
-	if p.bytes > 0 && !g.meta.Critical && w.s.space.low() {
+	if p.bytes > 0 && !g.meta.Critical && !w.s.space.admit(p.priority, int64(p.bytes)) {
 		return w.rejectPart(p, errNoSpace, nil)
 	}
 	// A sealed segment must be entirely durable. A segment that acknowledges appends without a sync may have
 	// data only in the page cache, so sealing it requires syncing its file.
 	p.direct = p.weak && p.seal || !p.weak && w.useDirectSync(p)
 	f, err := w.file(g)
-	if syserr.IsNoSpace(err) && g.meta.Critical && w.borrowBallast() {
+	if syserr.IsNoSpace(err) && w.borrowBallastFor(p) {
 		f, err = w.file(g)
 	}
 	if isTransient(err) {
@@ -80,7 +84,7 @@ func (w *writer) writePart(p *part) error {
 		defer w.s.handles.put(g)
 	}
 	err = w.writeBatches(f, p)
-	if syserr.IsNoSpace(err) && g.meta.Critical && w.borrowBallast() {
+	if syserr.IsNoSpace(err) && w.borrowBallastFor(p) {
 		err = w.writeBatches(f, p)
 	}
 	if isTransient(err) {
@@ -106,6 +110,15 @@ func (w *writer) writePart(p *part) error {
 		w.round.tip(entrySeal, g.instance, &p.end)
 	}
 	return nil
+}
+
+// borrowBallastFor frees the ballast for a part whose write found no space, if the part may use it.
+func (w *writer) borrowBallastFor(p *part) bool {
+	// Another program has filled the disk. Measure it again, so that this part is checked against what is really left, and
+	// ordinary parts of the same group commit do not take the ballast's space.
+	w.s.space.markFull()
+	allowed := p.seg.meta.Critical || p.priority > batch.Ordinary && w.s.space.admit(p.priority, int64(p.bytes))
+	return allowed && w.borrowBallast()
 }
 
 // file opens the file of g for writing; the caller must release it with handleCache.put. If too many files are

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/status"
 )
 
@@ -26,6 +27,7 @@ func (k opKind) structural() bool { return k > opConfirm }
 // op is an operation queued for the writer.
 type op struct {
 	kind       opKind
+	priority   batch.Priority
 	seg        *Segment
 	term       uint64
 	batch      []byte

@@ -235,6 +235,12 @@ func (g *Segment) DurableEnd() ident.Offset {
 //   - a disk_full or limit_reached error if it was rejected and will never appear;
 //   - the store's error if the outcome is unknown.
 func (g *Segment) Append(b []byte, done func(error)) error {
+	return g.AppendWithPriority(b, batch.Ordinary, done)
+}
+
+// AppendWithPriority is like Append, but lets the batch use as much of a full disk's reserve as its priority allows. Batches
+// that share a group commit are admitted together, at the lowest of their priorities.
+func (g *Segment) AppendWithPriority(b []byte, p batch.Priority, done func(error)) error {
 	h, err := batch.ParseHeader(b)
 	if err != nil || int(h.Size) != len(b) {
 		return status.New(status.BatchCorrupt, "append to segment %v: %w", g.meta.ID, err)
@@ -252,7 +258,7 @@ func (g *Segment) Append(b []byte, done func(error)) error {
 	}
 	before := g.submitted
 	g.submitted.advance(&h, b)
-	if err := g.store.submit(op{kind: opAppend, seg: g, term: g.term, batch: b, done: done, tip: g.submitted}); err != nil {
+	if err := g.store.submit(op{kind: opAppend, priority: p, seg: g, term: g.term, batch: b, done: done, tip: g.submitted}); err != nil {
 		g.submitted = before
 		return err
 	}

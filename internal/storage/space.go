@@ -1,52 +1,106 @@
 package storage
 
 import (
+	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/internal/format/batch"
 )
 
-// spaceMonitor tracks free disk space, so that appends are rejected while there is still space for writes that
-// must not fail.
+// spaceMonitor decides which appends fit on the disk (D6).
+//
+// Ordinary appends stop when the free space falls below Config.MinFreeBytes. The disk then counts as full. That free space
+// and a part of the ballast form the reserve, which appends of a higher priority may use. The ballast's part remains even if
+// another program takes all free space. The rest of the ballast is kept for recovery and for critical segments.
+//
+// Measurements are cached, and reduced by each admitted append. Otherwise a fast writer would overrun the reserve between
+// two of them.
 type spaceMonitor struct {
-	fs  vfs.FS
-	dir string
-	min int64
+	fs      vfs.FS
+	dir     string
+	min     int64
+	ballast *ballast
+
+	// scarce is set while ordinary appends are rejected. It is written with mu held.
+	scarce atomic.Bool
 
 	mu      sync.Mutex
 	checked time.Time
-	scarce  bool
+	// free is the free space, less what the ballast has lent. reserve is the space left for all appends to segments that are
+	// not critical.
+	free, reserve int64
 }
 
 // spaceInterval is how long a free-space measurement is cached.
 const spaceInterval = 250 * time.Millisecond
 
-// low reports whether appends should be rejected for lack of space. Once low, it stays low until 25% more than
-// the minimum is free.
-func (s *spaceMonitor) low() bool {
+// unlimited is the space of a disk that is not monitored or cannot be measured.
+const unlimited = math.MaxInt64 / 2
+
+func newSpaceMonitor(fs vfs.FS, dir string, minFree int64, b *ballast) *spaceMonitor {
+	return &spaceMonitor{fs: fs, dir: dir, min: minFree, ballast: b, free: unlimited, reserve: unlimited}
+}
+
+// refresh measures the disk unless the last measurement is recent. A full disk stays full until 25% more than the minimum is
+// free. The caller must hold s.mu.
+func (s *spaceMonitor) refresh() {
+	if s.min < 0 || time.Since(s.checked) < spaceInterval {
+		return
+	}
+	if !s.ballast.mu.tryLock() {
+		return // the ballast is changing, so its space would be counted twice or not at all
+	}
+	defer s.ballast.mu.unlock()
+	s.checked, s.free, s.reserve = time.Now(), unlimited, unlimited
+	if usage, err := s.fs.GetDiskUsage(s.dir); err == nil {
+		all := int64(min(usage.AvailBytes, unlimited)) + s.ballast.held
+		s.free, s.reserve = all-s.ballast.peak, all-max(s.ballast.floor(), s.min/16)
+	}
+	need := s.min
+	if s.scarce.Load() {
+		need += need / 4
+	}
+	s.scarce.Store(s.free < need)
+}
+
+// margin returns the part of the reserve that appends of the given priority leave to higher ones.
+func (s *spaceMonitor) margin(p batch.Priority) int64 {
+	switch p {
+	case batch.Essential:
+		return 0
+	case batch.Freeing:
+		return s.min / 64
+	case batch.Compacting:
+		return s.min / 16
+	}
+	return s.min/16 + s.min/4 // enough to compact one segment; see Store.CompactedSegmentBytes
+}
+
+// fits reports whether the cached measurement admits an append. The caller must hold s.mu.
+func (s *spaceMonitor) fits(p batch.Priority, bytes int64) bool {
+	return !s.scarce.Load() && s.free-bytes >= s.min || p > batch.Ordinary && s.reserve-bytes >= s.margin(p)
+}
+
+// admit reports whether an append may be written, and if so accounts for it.
+func (s *spaceMonitor) admit(p batch.Priority, bytes int64) bool {
 	if s.min < 0 {
-		return false
+		return true
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Since(s.checked) < spaceInterval {
-		return s.scarce
+	if !s.fits(p, bytes) && !s.scarce.Load() {
+		s.checked = time.Time{} // do not declare the disk full on an estimate
 	}
-	s.checked = time.Now()
-	need := s.min
-	if s.scarce {
-		need += need / 4
+	if s.refresh(); !s.fits(p, bytes) {
+		s.scarce.Store(true)
+		return false
 	}
-	usage, err := s.fs.GetDiskUsage(s.dir)
-	s.scarce = err == nil && usage.AvailBytes < uint64(need)
-	return s.scarce
-}
-
-// Free returns the available disk space.
-func (s *Store) Free() (bytes uint64, err error) {
-	usage, err := s.fs.GetDiskUsage(s.dir)
-	return usage.AvailBytes, err
+	s.free, s.reserve = s.free-bytes, s.reserve-bytes
+	return true
 }
 
 // markFull records that a write failed for lack of space.
@@ -56,5 +110,80 @@ func (s *spaceMonitor) markFull() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.checked, s.scarce = time.Now(), true
+	s.checked = time.Time{}
+	s.refresh()
+	s.scarce.Store(true)
+}
+
+// invalidate discards the cached measurement.
+func (s *spaceMonitor) invalidate() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.checked = time.Time{}
+}
+
+// measure returns the free space and the reserve.
+func (s *spaceMonitor) measure() (free, reserve int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refresh()
+	return s.free, s.reserve
+}
+
+// Free returns the available disk space.
+func (s *Store) Free() (bytes uint64, err error) {
+	usage, err := s.fs.GetDiskUsage(s.dir)
+	return usage.AvailBytes, err
+}
+
+// Full reports whether ordinary appends are being rejected because disk space is low.
+func (s *Store) Full() bool {
+	s.space.measure()
+	return s.space.scarce.Load()
+}
+
+// KnownFull is like Full, but is cheap enough for each append: it measures only a disk that was full the last time.
+func (s *Store) KnownFull() bool { return s.space.scarce.Load() && s.Full() }
+
+// Reserve returns the bytes that are left for appends of the highest priority.
+func (s *Store) Reserve() int64 {
+	_, reserve := s.space.measure()
+	return max(reserve, 0)
+}
+
+// ReserveFor returns the bytes that an append of a priority above batch.Ordinary needs to find in a reserve.
+func (s *Store) ReserveFor(p batch.Priority, bytes int64) int64 { return bytes + s.space.margin(p) }
+
+// CompactedSegmentBytes returns the size limit for a new segment that compaction will have to copy before it can be deleted. On
+// a nearly full disk, the reserve has space for such a copy. With more free space the limit is higher, so that rolls stay rare,
+// and the caller extends the reserve with ReserveCopySpace.
+func (s *Store) CompactedSegmentBytes() uint64 {
+	free, _ := s.space.measure()
+	return uint64(max(s.space.min/4, free/128))
+}
+
+// ReserveCopySpace extends the reserve so that the largest segment for which compacted returns true can be copied, as far as
+// free space allows. It also restores the ballast if some of it was used.
+func (s *Store) ReserveCopySpace(compacted func(*Info) bool) {
+	if s.space.min < 0 {
+		return
+	}
+	var large []Info
+	s.mu.Lock()
+	for _, g := range s.segments {
+		if info := g.Info(); info.Bytes > s.space.min/4 {
+			large = append(large, info)
+		}
+	}
+	s.mu.Unlock()
+	extra := s.space.min / 4
+	for i := range large {
+		// A copied record is larger than its original, because it includes the original's location.
+		if need := large[i].Bytes*5/4 - s.space.min/8; need > extra && compacted(&large[i]) {
+			extra = need
+		}
+	}
+	if err := s.ballast.setCopySpace(extra); err != nil {
+		s.cfg.Log.Warn("cannot reserve disk space", "err", err)
+	}
 }

@@ -98,7 +98,6 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 		queue:          queue{limit: cfg.QueueBytes, wake: make(chan struct{}, 1)},
 		tail:           &tailCache{limit: cfg.TailCacheBytes},
 		largeReads:     make(chan struct{}, max(cfg.TailCacheBytes/batch.MaxSize, 2)),
-		space:          &spaceMonitor{fs: fsys, dir: dir, min: cfg.MinFreeBytes},
 		segments:       map[ident.SegmentID]*Segment{},
 		closeRequested: make(chan struct{}), writerEnded: make(chan struct{}), failed: make(chan struct{}),
 	}
@@ -106,6 +105,7 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 	s.files = newJournalFiles(fsys, dir, &cfg, s.remover)
 	s.handles = newHandleCache(s, cfg.OpenFiles, cfg.FileLimit)
 	s.ballast = newBallast(fsys, s.path(ballastFile), cfg.MinFreeBytes, cfg.BallastReserve)
+	s.space = newSpaceMonitor(fsys, dir, cfg.MinFreeBytes, s.ballast)
 	s.closeOnce = sync.OnceValue(s.close)
 	if err := s.open(); err != nil {
 		if s.segDir != nil {
@@ -411,6 +411,7 @@ func (s *Store) Delete(ids ...ident.SegmentID) error {
 		}
 	}
 	s.restoreBallast()
+	s.space.invalidate()
 	return first
 }
 

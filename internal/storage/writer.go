@@ -244,7 +244,7 @@ func (w *writer) groupBySegment() {
 			continue
 		}
 		p.bytes += len(o.batch)
-		p.end = o.tip
+		p.end, p.priority = o.tip, min(p.priority, o.priority)
 	}
 }
 
