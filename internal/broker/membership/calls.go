@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer"
@@ -102,6 +103,9 @@ func (c *Cluster) Call(ctx context.Context, to ident.StoreID, l peer.Lane, t pee
 func (c *Cluster) SendReplica(m *quorum.Message) {
 	if c == nil {
 		return
+	}
+	if c.Members.Level() < batch.ReserveLevel {
+		m.Priority = batch.Ordinary
 	}
 	lane := peer.Small
 	switch m.Kind {

@@ -92,6 +92,10 @@ func (l fakeLog) Committed() (catalog.OpenSegment, quorum.Tail, bool) {
 	return *l.topic.Ranges[0].Open, l.tail, true
 }
 
+func (l fakeLog) AppendWithPriority(at ident.Timestamp, token uint64, b []byte, _ batch.Priority) error {
+	return l.Append(at, token, b)
+}
+
 func (l fakeLog) Append(at ident.Timestamp, token uint64, b []byte) error {
 	w := l.fakeEnv
 	batch.Stamp{Epoch: 1, Base: w.tail.End, Chain: w.tail.Chain, AppendTime: at}.Apply(b)

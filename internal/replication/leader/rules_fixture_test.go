@@ -223,6 +223,10 @@ func (l ruleLog) Committed() (catalog.OpenSegment, quorum.Tail, bool) {
 	return *l.entry.Open, tail, true
 }
 
+func (l ruleLog) AppendWithPriority(at ident.Timestamp, token uint64, b []byte, _ batch.Priority) error {
+	return l.Append(at, token, b)
+}
+
 func (l ruleLog) Append(at ident.Timestamp, token uint64, b []byte) error {
 	stamp := batch.Stamp{Epoch: l.epoch, Base: l.tail.End, Chain: l.tail.Chain, AppendTime: at}
 	err := l.fakeLog.Append(at, token, b)

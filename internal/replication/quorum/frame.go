@@ -6,6 +6,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
@@ -24,6 +25,7 @@ const (
 	partTail
 	partHolder
 	partSeal
+	partPriority
 )
 
 func (m *Message) parts() (p parts) {
@@ -41,6 +43,7 @@ func (m *Message) parts() (p parts) {
 	add(partTail, m.Tail != Tail{})
 	add(partHolder, !m.Holder.IsZero())
 	add(partSeal, m.Seal != catalog.Seal{})
+	add(partPriority, m.Priority != batch.Ordinary)
 	return p
 }
 
@@ -84,6 +87,9 @@ func AppendMessage(b []byte, m *Message) []byte {
 	if p&partSeal != 0 {
 		s := &m.Seal
 		w.extent(s.End, s.Digest, s.Users, s.Bytes, s.LastTime)
+	}
+	if p&partPriority != 0 {
+		w.b = append(w.b, byte(m.Priority))
 	}
 	return w.b
 }

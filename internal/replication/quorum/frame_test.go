@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
@@ -63,6 +64,8 @@ func frameMessages() (names []string, all []Message) {
 	full.Segment.Replicas = []ident.StoreID{a, {}, c, b}
 	full.Batches, full.Holder, full.Seal, full.Rejection = [][]byte{{0}}, next, seal, Full
 	add("everything", full)
+	full.Priority = batch.Freeing
+	add("priority", full)
 	return names, all
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
@@ -73,6 +74,10 @@ func (r *frameReader) message(m *Message, p parts, payload []byte) {
 	if p&partSeal != 0 {
 		s := &m.Seal
 		s.End, s.Digest, s.Users, s.Bytes, s.LastTime = r.extent()
+	}
+	if p&partPriority != 0 {
+		m.Priority = batch.Priority(r.byte())
+		r.Bad = r.Bad || m.Priority > batch.Essential
 	}
 }
 

@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
@@ -82,6 +83,8 @@ type Message struct {
 	At      ident.Offset
 	Chain   uint64
 	Batches [][]byte
+	// Priority, in an Append, determines whether a full disk accepts the batches.
+	Priority batch.Priority
 	// Commit is the sender's commit offset: the leader's in an Append message, and the follower's in the
 	// response. It is valid only for the segment that the message names (R8).
 	Commit ident.Offset

@@ -157,16 +157,16 @@ func (r *Range) sendFrom(s *stream, p *peer) bool {
 		p.excluded = true // the store's replica ends in the middle of a batch
 		return false
 	}
-	n, size := 0, 0
+	n, size, priority := 0, 0, s.entries.at(i).priority
 	for i+n < s.entries.len() && s.entries.at(i+n).tail.End <= s.tail.End {
 		l := len(s.entries.at(i + n).batch)
-		if n > 0 && size+l > r.cfg.MaxMessageBytes {
+		if n > 0 && (size+l > r.cfg.MaxMessageBytes || s.entries.at(i+n).priority != priority) {
 			break
 		}
 		n, size = n+1, size+l
 	}
 	m := r.message(Append, s, p)
-	m.At, m.Chain = from.End, from.Chain
+	m.At, m.Chain, m.Priority = from.End, from.Chain, max(priority, r.repairPriority(s, p))
 	m.Batches = make([][]byte, n)
 	for k := range n {
 		m.Batches[k] = s.entries.at(i + k).batch
@@ -175,6 +175,16 @@ func (r *Range) sendFrom(s *stream, p *peer) bool {
 	p.next, p.sent = last.End, last.Bytes
 	r.send(m)
 	return true
+}
+
+// repairPriority returns the priority of batches that are sent to a store during an election. A range without a leader can be
+// neither read nor emptied, so the batches that were in flight when the disks filled up may use the reserve. A store that is
+// further behind has been full for a while, and would only exhaust its reserve.
+func (r *Range) repairPriority(s *stream, p *peer) batch.Priority {
+	if s != r.active || r.state != Repairing || s.tail.Bytes > p.durable.Bytes+uint64(r.cfg.MaxUncommittedBytes) {
+		return batch.Ordinary
+	}
+	return batch.Freeing
 }
 
 // loadForPeer reads batches that are not in memory from the local disk or fetches them from another store.
@@ -238,7 +248,7 @@ func (r *Range) sendLoaded(id ident.SegmentID, to ident.StoreID, at ident.Offset
 		return
 	}
 	m := r.message(Append, s, p)
-	m.At, m.Chain, m.Batches = at, chain, batches[:n:n]
+	m.At, m.Chain, m.Batches, m.Priority = at, chain, batches[:n:n], r.repairPriority(s, p)
 	p.next = end
 	r.send(m)
 }

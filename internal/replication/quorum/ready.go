@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
@@ -85,6 +86,8 @@ type Write struct {
 	Serial  uint64
 	Segment Segment
 	Batch   []byte
+	// Priority determines whether a full disk accepts Batch.
+	Priority batch.Priority
 	// Tail describes where the replica ends after the write.
 	Tail    Tail
 	Promise ident.Epoch

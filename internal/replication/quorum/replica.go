@@ -235,7 +235,7 @@ func (r *Range) writeBatches(c *replica, m *Message) Rejection {
 		}
 		c.written = c.written.after(&h, b)
 		c.mark(c.written)
-		r.write(Write{Kind: WriteAppend, Segment: c.seg, Batch: b, Tail: c.written}, c)
+		r.write(Write{Kind: WriteAppend, Segment: c.seg, Batch: b, Priority: m.Priority, Tail: c.written}, c)
 	}
 	return OK
 }

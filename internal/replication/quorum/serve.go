@@ -28,6 +28,11 @@ func (r *Range) serve(e event) {
 // the given append time, which it raises if necessary so that append times never decrease. A later Ready
 // delivers the append's Result, identified by the given token.
 func (r *Range) Append(now Instant, at ident.Timestamp, token uint64, b []byte) error {
+	return r.AppendWithPriority(now, at, token, b, batch.Ordinary)
+}
+
+// AppendWithPriority is like Append, but asks the replicas to store the batch with the given priority.
+func (r *Range) AppendWithPriority(now Instant, at ident.Timestamp, token uint64, b []byte, p batch.Priority) error {
 	r.advanceClock(now)
 	switch {
 	case r.state == Stopped:
@@ -56,7 +61,7 @@ func (r *Range) Append(now Instant, at ident.Timestamp, token uint64, b []byte) 
 	if err != nil {
 		return err
 	}
-	s.push(&h, b, token)
+	s.push(&h, b, token, p)
 	if r.cfg.breaks(ruleQuorumAck) {
 		r.next.Results = append(r.next.Results, Result{token, Committed, h.Base})
 	}

@@ -36,9 +36,10 @@ type stream struct {
 
 // entry is a batch in memory.
 type entry struct {
-	tail  Tail // the end of the log after this batch
-	batch []byte
-	token uint64
+	tail     Tail // the end of the log after this batch
+	batch    []byte
+	token    uint64
+	priority batch.Priority
 }
 
 func newStream(now Instant, seg Segment, tail Tail, source ident.StoreID) *stream {
@@ -126,12 +127,12 @@ func (s *stream) snapshotCredit() int {
 }
 
 // push appends a batch to the stream.
-func (s *stream) push(h *batch.Header, b []byte, token uint64) {
+func (s *stream) push(h *batch.Header, b []byte, token uint64, p batch.Priority) {
 	s.tail = s.tail.after(h, b)
 	if h.Kind == batch.Control && len(b) >= snapshotPartBytes {
 		s.credit, s.creditEnd = s.snapshotCredit()+2*len(b), s.tail.End
 	}
-	s.entries.push(entry{s.tail, b, token})
+	s.entries.push(entry{s.tail, b, token, p})
 }
 
 // holders returns the number of stores whose replicas are durable up to the given offset.

@@ -66,7 +66,7 @@ func (d *disk) append(w *quorum.Write) {
 	err := storage.ErrSealed
 	if d.seg = d.segment(w.Segment.ID); d.seg != nil {
 		seg := d.seg
-		err = seg.Append(w.Batch, func(err error) { d.onAppendDone(serial, err, err == nil && seg.DurableEnd() > end) })
+		err = seg.AppendWithPriority(w.Batch, w.Priority, func(err error) { d.onAppendDone(serial, err, err == nil && seg.DurableEnd() > end) })
 	}
 	if err != nil {
 		// The store refused this append because an earlier one failed, although that failure has not been

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
 )
@@ -188,6 +189,11 @@ func (r *Driver) Readable(id ident.SegmentID) (ident.Offset, bool) { return r.co
 // Append adds a batch to the log; see [quorum.Range.Append].
 func (r *Driver) Append(at ident.Timestamp, token uint64, b []byte) error {
 	return r.core.Append(r.h.now(), at, token, b)
+}
+
+// AppendWithPriority adds a batch that may use a full disk's reserve; see [quorum.Range.AppendWithPriority].
+func (r *Driver) AppendWithPriority(at ident.Timestamp, token uint64, b []byte, p batch.Priority) error {
+	return r.core.AppendWithPriority(r.h.now(), at, token, b, p)
 }
 
 // AcquireLeadership starts an election; see [quorum.Range.AcquireLeadership].

@@ -155,7 +155,9 @@ type ProduceRequest struct {
 	FenceProducer []byte `protobuf:"bytes,5,opt,name=fence_producer,json=fenceProducer,proto3" json:"fence_producer,omitempty"`
 	FenceSession  uint64 `protobuf:"varint,6,opt,name=fence_session,json=fenceSession,proto3" json:"fence_session,omitempty"`
 	// Level 4: the idempotency key of the upload that the batch belongs to.
-	UploadKey     []byte `protobuf:"bytes,7,opt,name=upload_key,json=uploadKey,proto3" json:"upload_key,omitempty"`
+	UploadKey []byte `protobuf:"bytes,7,opt,name=upload_key,json=uploadKey,proto3" json:"upload_key,omitempty"`
+	// Level 9: how much of the disk reserve the batch may use; see batch.Priority.
+	Priority      uint32 `protobuf:"varint,8,opt,name=priority,proto3" json:"priority,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -237,6 +239,13 @@ func (x *ProduceRequest) GetUploadKey() []byte {
 		return x.UploadKey
 	}
 	return nil
+}
+
+func (x *ProduceRequest) GetPriority() uint32 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
 }
 
 type ProduceResponse struct {
@@ -2577,6 +2586,8 @@ type Renewal struct {
 	Excluded *NodeFault `protobuf:"bytes,10,opt,name=excluded,proto3" json:"excluded,omitempty"`
 	// The sender's cluster time, or 0 if it does not know it yet.
 	ClusterTimeUs int64 `protobuf:"varint,11,opt,name=cluster_time_us,json=clusterTimeUs,proto3" json:"cluster_time_us,omitempty"`
+	// Level 9: the bytes that are left in the sender's disk reserve, if disk_full is set.
+	ReserveBytes  int64 `protobuf:"varint,12,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2684,6 +2695,13 @@ func (x *Renewal) GetExcluded() *NodeFault {
 func (x *Renewal) GetClusterTimeUs() int64 {
 	if x != nil {
 		return x.ClusterTimeUs
+	}
+	return 0
+}
+
+func (x *Renewal) GetReserveBytes() int64 {
+	if x != nil {
+		return x.ReserveBytes
 	}
 	return 0
 }
@@ -3054,7 +3072,7 @@ var File_quire_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x18quire/peer/v1/peer.proto\x12\rquire.peer.v1\"\xe3\x01\n" +
+	"\x18quire/peer/v1/peer.proto\x12\rquire.peer.v1\"\xff\x01\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x1b\n" +
@@ -3064,7 +3082,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x0efence_producer\x18\x05 \x01(\fR\rfenceProducer\x12#\n" +
 	"\rfence_session\x18\x06 \x01(\x04R\ffenceSession\x12\x1d\n" +
 	"\n" +
-	"upload_key\x18\a \x01(\fR\tuploadKey\"\x87\x02\n" +
+	"upload_key\x18\a \x01(\fR\tuploadKey\x12\x1a\n" +
+	"\bpriority\x18\b \x01(\rR\bpriority\"\x87\x02\n" +
 	"\x0fProduceResponse\x12$\n" +
 	"\x0eappend_time_us\x18\x01 \x01(\x03R\fappendTimeUs\x12\x1a\n" +
 	"\brepeated\x18\x02 \x01(\bR\brepeated\x12\x12\n" +
@@ -3267,7 +3286,7 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12'\n" +
 	"\x0ffailed_outbound\x18\x03 \x03(\fR\x0efailedOutbound\x12%\n" +
-	"\x0efailed_inbound\x18\x04 \x03(\fR\rfailedInbound\"\x88\x03\n" +
+	"\x0efailed_inbound\x18\x04 \x03(\fR\rfailedInbound\"\xad\x03\n" +
 	"\aRenewal\x12\x12\n" +
 	"\x04sent\x18\x01 \x01(\x03R\x04sent\x122\n" +
 	"\adropped\x18\x02 \x03(\v2\x18.quire.peer.v1.ExceptionR\adropped\x12\x19\n" +
@@ -3280,7 +3299,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x0efailed_inbound\x18\t \x03(\fR\rfailedInbound\x124\n" +
 	"\bexcluded\x18\n" +
 	" \x01(\v2\x18.quire.peer.v1.NodeFaultR\bexcluded\x12&\n" +
-	"\x0fcluster_time_us\x18\v \x01(\x03R\rclusterTimeUs\"M\n" +
+	"\x0fcluster_time_us\x18\v \x01(\x03R\rclusterTimeUs\x12#\n" +
+	"\rreserve_bytes\x18\f \x01(\x03R\freserveBytes\"M\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04sent\x18\x01 \x01(\x03R\x04sent\x120\n" +
 	"\x06except\x18\x02 \x03(\v2\x18.quire.peer.v1.ExceptionR\x06except\"7\n" +

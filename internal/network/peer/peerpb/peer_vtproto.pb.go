@@ -49,6 +49,11 @@ func (m *ProduceRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Priority != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Priority))
+		i--
+		dAtA[i] = 0x40
+	}
 	if len(m.UploadKey) > 0 {
 		i -= len(m.UploadKey)
 		copy(dAtA[i:], m.UploadKey)
@@ -2221,6 +2226,11 @@ func (m *Renewal) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ReserveBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ReserveBytes))
+		i--
+		dAtA[i] = 0x60
+	}
 	if m.ClusterTimeUs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ClusterTimeUs))
 		i--
@@ -2647,6 +2657,9 @@ func (m *ProduceRequest) SizeVT() (n int) {
 	l = len(m.UploadKey)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.Priority != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Priority))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3534,6 +3547,9 @@ func (m *Renewal) SizeVT() (n int) {
 	if m.ClusterTimeUs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.ClusterTimeUs))
 	}
+	if m.ReserveBytes != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.ReserveBytes))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3884,6 +3900,25 @@ func (m *ProduceRequest) UnmarshalVT(dAtA []byte) error {
 				m.UploadKey = []byte{}
 			}
 			iNdEx = postIndex
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Priority", wireType)
+			}
+			m.Priority = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Priority |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -9894,6 +9929,25 @@ func (m *Renewal) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.ClusterTimeUs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ReserveBytes", wireType)
+			}
+			m.ReserveBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ReserveBytes |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
