@@ -16,6 +16,15 @@ func policyOf(t *catalog.Topic, level int) producers.Policy {
 	return producers.Policy{Window: t.Settings.DuplicateWindow, Unscoped: level < producers.Level}
 }
 
+// Producers returns the deduplication state, or nil if the range has none or accepts no more appends. The driver charges its
+// memory to an account.
+func (r *Leader) Producers() *producers.State {
+	if r.ended != nil {
+		return nil
+	}
+	return r.producers
+}
+
 // updatePolicy passes the current duplicate window and feature level to the producer state.
 func (r *Leader) updatePolicy() {
 	level := r.cfg.Env.Level()

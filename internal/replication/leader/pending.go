@@ -68,7 +68,7 @@ func (r *Leader) addPending(p *pending) {
 // idleExpiryInterval is how often an idle range releases the message IDs that have expired.
 const idleExpiryInterval = time.Minute
 
-// Shrink releases memory that an idle range does not need. If the range still holds message IDs or uploads,
+// Shrink releases memory that an idle range does not need. If the range still holds producers or message IDs,
 // it returns the time at which to call it again, and otherwise zero.
 func (r *Leader) Shrink() (again ident.Timestamp) {
 	if len(r.pending) == 0 {
@@ -81,10 +81,20 @@ func (r *Leader) Shrink() (again ident.Timestamp) {
 		return 0
 	}
 	r.updatePolicy()
-	if !r.producers.Expire(r.LogTime()) {
+	at := r.LogTime()
+	next := r.producers.Expire(at)
+	if next == 0 {
 		return 0
 	}
-	return r.cfg.Env.Now().Add(idleExpiryInterval)
+	return r.cfg.Env.Now().Add(max(next.Sub(at), idleExpiryInterval))
+}
+
+// DropEndedState frees the state that a range kept for its children after a split or merge.
+func (r *Leader) DropEndedState() {
+	r.endedKeys = nil
+	if r.onDrained == nil { // otherwise Thaw may resume the range, which then steps down and drops the state
+		r.producers, r.open = nil, false
+	}
 }
 
 // completeAfterCommit completes a request that appends nothing, once all appends before it are committed. If a

@@ -36,6 +36,9 @@ type Recovery struct {
 	Log   Segments
 	// Workers replays the key index in parallel. If it is nil, the replay is sequential.
 	Workers *Workers
+	// Charge, if not nil, is called with each producer state that is about to be rebuilt, to set its account. The caller
+	// must release these accounts, whether or not the recovery succeeds.
+	Charge func(*producers.State)
 
 	policy producers.Policy
 	broken rule
@@ -80,7 +83,14 @@ func (x *Recovery) producersOf(cr *catalog.Range) (*producers.State, error) {
 	if len(parents) == 0 || len(parents) < len(cr.Parents) {
 		return producers.New(cr.ID, cr.KeyRange), nil
 	}
-	return childProducers(parents, cr.ID, cr.KeyRange, last, x.broken)
+	state, err := childProducers(parents, cr.ID, cr.KeyRange, last, x.broken)
+	for _, parent := range parents {
+		parent.SetAccount(nil)
+	}
+	if err == nil && x.Charge != nil {
+		x.Charge(state)
+	}
+	return state, err
 }
 
 // producersIn rebuilds the producer state by replaying a segment from its last complete snapshot. It returns
@@ -101,6 +111,7 @@ func (x *Recovery) producersIn(cr *catalog.Range, g *catalog.OpenSegment) (*prod
 			return state, nil
 		}
 		end = from
+		state.SetAccount(nil)
 	}
 	return nil, nil
 }
@@ -108,7 +119,9 @@ func (x *Recovery) producersIn(cr *catalog.Range, g *catalog.OpenSegment) (*prod
 // replayProducers returns the producer state that results from replaying the offsets [from, end) of a segment.
 func (x *Recovery) replayProducers(cr *catalog.Range, g *catalog.OpenSegment, from, end ident.Offset) (*producers.State, error) {
 	state := producers.New(cr.ID, cr.KeyRange)
-	state.Policy = x.policy
+	if state.Policy = x.policy; x.Charge != nil {
+		x.Charge(state)
+	}
 	for list, err := range x.Log.Read(cr, g, from, end) {
 		for i := 0; err == nil && i < len(list); i++ {
 			var h batch.Header

@@ -21,9 +21,12 @@ func (s *State) Accept(h *batch.Producer, records []Record, epoch ident.Epoch, b
 		return fmt.Errorf("%w: a batch from session %d of producer %x comes after the newer session %d, which fenced it", ErrLog, h.Session, h.ID, p.session)
 	}
 	place := Place{Range: s.id, Epoch: epoch, Offset: base, AppendTime: now}
+	defer s.updateCharge()
 	if p.continuedBy(h, records) {
+		before := p.sequenceBytes()
 		p.entries[0].raiseFloor(h.Floor)
 		p.entries[0].addRecords(records, place)
+		s.sequenceBytes += p.sequenceBytes() - before
 		p.last, s.nextEviction = p.usedAt(now), min(s.nextEviction, crowdedExpiry(h.ID, now))
 		return nil
 	}
@@ -53,13 +56,20 @@ func (s *State) put(id batch.ProducerID, p *producer) {
 	s.remove(id)
 	s.producers[id] = p
 	s.nextEviction = min(s.nextEviction, crowdedExpiry(id, p.last))
+	s.peak, s.sequenceBytes = max(s.peak, len(s.producers)), s.sequenceBytes+p.sequenceBytes()
 	if p.isUpload() {
 		s.uploads++
+	} else {
+		s.nextExpiry = min(s.nextExpiry, expiry(id, p.last))
 	}
 }
 
 func (s *State) remove(id batch.ProducerID) {
-	if p := s.producers[id]; p != nil && p.isUpload() {
+	p := s.producers[id]
+	if p == nil {
+		return
+	}
+	if s.sequenceBytes -= p.sequenceBytes(); p.isUpload() {
 		s.uploads--
 	}
 	delete(s.producers, id)
@@ -115,6 +125,8 @@ func (s *State) Discard(from ident.Offset) {
 			e.setRuns(kept)
 			entries[i] = e
 		}
+		s.sequenceBytes -= p.sequenceBytes()
 		p.entries = entries
+		s.sequenceBytes += p.sequenceBytes()
 	}
 }

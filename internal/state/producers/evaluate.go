@@ -65,7 +65,7 @@ func reject(code status.Code, format string, args ...any) Evaluation {
 //   - window_full: the producer has too many sequence numbers above its low
 //     watermark (MaxWindow), or too many distinct key ranges (MaxEntries)
 //   - out_of_order: an earlier record that may still arrive is not in the log
-//   - limit_reached: the range has too many other producers (MaxProducers)
+//   - limit_reached: the range has too many other producers (MaxProducers), or no memory for another
 func (s *State) Evaluate(h *batch.Producer, records []Record, now ident.Timestamp) Evaluation {
 	s.mustBeComplete()
 	if err := s.check(h, records); err != nil {

@@ -1,6 +1,7 @@
 package producers
 
 import (
+	"maps"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -15,9 +16,9 @@ const (
 	// RandomLifetime applies to producers with a random ID, which is used for a single run.
 	RandomLifetime = 2 * time.Hour
 	// CrowdedLifetime is the shorter lifetime of an idle unnamed producer in a range that tracks more than
-	// ManyProducers producers. A producer that retries an unacknowledged batch after this long may write it
-	// twice. The alternative is worse: a range that rejects new producers for hours because thousands exited
-	// without closing.
+	// ManyProducers producers, or has no memory for another. A producer that retries an unacknowledged batch
+	// after this long may write it twice. The alternative is worse: a range that rejects new producers for
+	// hours because thousands exited without closing.
 	CrowdedLifetime = 5 * time.Minute
 )
 
@@ -81,7 +82,8 @@ func (s *State) evictableAt(id batch.ProducerID, p *producer) ident.Timestamp {
 
 // hasCapacity reports whether the range can track one more producer.
 func (s *State) hasCapacity(now ident.Timestamp) bool {
-	if len(s.producers)-s.uploads < MaxProducers {
+	count := len(s.producers) - s.uploads
+	if count < MaxProducers && s.hasMemoryForProducer() {
 		return true
 	}
 	if now < s.nextEviction {
@@ -93,12 +95,12 @@ func (s *State) hasCapacity(now ident.Timestamp) bool {
 			live++
 		}
 	}
-	return live < MaxProducers
+	return live < min(count, MaxProducers)
 }
 
-// evict removes idle producers if the range has at least ManyProducers.
+// evict removes idle producers if the range has at least ManyProducers, or no memory for another.
 func (s *State) evict(now ident.Timestamp) {
-	if len(s.producers)-s.uploads < ManyProducers || now < s.nextEviction {
+	if now < s.nextEviction || len(s.producers)-s.uploads < ManyProducers && s.hasMemoryForProducer() {
 		return
 	}
 	s.nextEviction = forever
@@ -108,5 +110,42 @@ func (s *State) evict(now ident.Timestamp) {
 		} else if !p.isUpload() {
 			s.nextEviction = min(s.nextEviction, at)
 		}
+	}
+}
+
+// Expire frees the producers, uploads and message IDs whose lifetimes have ended. It returns the earliest time at which
+// another call may free more, or zero if none remain.
+func (s *State) Expire(now ident.Timestamp) (next ident.Timestamp) {
+	s.messages.expire(now, &s.Policy)
+	s.trimUploads(now)
+	s.expireProducers(now)
+	s.updateCharge()
+	switch {
+	case s.Messages()+s.uploads > 0:
+		return now
+	case len(s.producers) > 0:
+		return s.nextExpiry
+	}
+	return 0
+}
+
+// sweepInterval is the minimum time between two scans for expired producers.
+const sweepInterval = time.Minute
+
+func (s *State) expireProducers(now ident.Timestamp) {
+	if now >= s.nextExpiry {
+		s.nextExpiry = forever
+		for id, p := range s.producers {
+			switch at := expiry(id, p.last); {
+			case p.isUpload():
+			case now >= at:
+				s.remove(id)
+			default:
+				s.nextExpiry = min(s.nextExpiry, max(at, now.Add(sweepInterval)))
+			}
+		}
+	}
+	if len(s.producers) < s.peak/4 {
+		s.producers, s.peak = maps.Collect(maps.All(s.producers)), len(s.producers)
 	}
 }

@@ -32,10 +32,18 @@ func (s *State) checkSession(p *producer, session uint64, now ident.Timestamp) *
 	case p != nil && session < p.session:
 		return status.New(status.ProducerFenced, "the producer was fenced by a later session or epoch of the same name")
 	case p == nil && session != UploadSession && !s.hasCapacity(now):
-		return status.New(status.LimitReached,
-			"the range has reached the limit of %d producers; for single writes, use a message ID instead of a new producer", MaxProducers)
+		return s.tooManyProducers()
 	}
 	return nil
+}
+
+func (s *State) tooManyProducers() *status.Error {
+	const advice = "for single writes, use a message ID instead of a new producer"
+	if count := len(s.producers) - s.uploads; count < MaxProducers {
+		return status.New(status.LimitReached,
+			"the range has %d producers, and the broker has no memory for more: reuse producers or raise the broker's memory; %s", count, advice)
+	}
+	return status.New(status.LimitReached, "the range has reached the limit of %d producers; %s", MaxProducers, advice)
 }
 
 // Fence starts or renews a producer's session without a batch, so that the range rejects its earlier sessions.
@@ -46,9 +54,13 @@ func (s *State) Fence(id batch.ProducerID, session uint64, now ident.Timestamp) 
 	if session == UploadSession {
 		last += ident.Timestamp(UploadRenewalInterval(s.Policy.Window).Microseconds())
 	}
+	if p == nil && session != UploadSession {
+		s.evict(now)
+	}
 	if p == nil || p.session <= session {
 		s.put(id, &producer{session, last, s.session(p, session)})
 	}
+	s.updateCharge()
 }
 
 // FenceRecord returns the control record that fences the sessions of a producer before this one.

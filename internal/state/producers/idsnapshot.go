@@ -142,9 +142,10 @@ func (s *State) replayIDs(value []byte) error {
 		if l.appends > MaxMessages || l.keyWrites > MaxMessages {
 			return fmt.Errorf("%w: snapshot has %d append IDs and %d key write IDs, maximum is %d each", ErrCorrupt, l.appends, l.keyWrites, MaxMessages)
 		}
-		m.appends.resize(int(l.appends))
-		m.keyWrites.resize(int(l.keyWrites))
 		s.loading = l
+		// The snapshot may be from a broker with more memory, so the tables may be too small for all its IDs.
+		m.keyWrites.resize(min(int(l.keyWrites), s.reserve(&m.keyWrites, int(l.keyWrites))))
+		m.appends.resize(min(int(l.appends), s.reserve(&m.appends, int(l.appends))))
 	}
 	l := s.loading
 	if l == nil || index != l.parts {
@@ -157,7 +158,7 @@ func (s *State) replayIDs(value []byte) error {
 			table, left = &l.messages.keyWrites, &l.keyWrites
 		}
 		l.last.scan(&in, l.appends == 0)
-		table.push(&l.last, MaxMessages)
+		table.push(&l.last, len(table.ring))
 		*left--
 	}
 	if in.Bad || len(in.Rest) > 0 {

@@ -113,10 +113,9 @@ func (t *idTable) push(e *idEntry, limit int) {
 	t.index[slot] = tag | uint32(p+1)
 }
 
-// add inserts an entry that was just appended to the range's log. It first removes the entries written at or
-// before the given time.
-func (t *idTable) add(e *idEntry, since ident.Timestamp, limit int) {
-	t.expire(since)
+// add inserts an entry that was just appended to the range's log. If the table already has limit entries, it
+// evicts the oldest.
+func (t *idTable) add(e *idEntry, limit int) {
 	t.push(e, limit)
 	t.uncommitted++
 }
@@ -133,6 +132,15 @@ func (t *idTable) resize(n int) {
 	for e := range old.all() {
 		t.push(e, size)
 	}
+}
+
+// shrink moves the newest entries into a ring of the given size, and evicts the others.
+func (t *idTable) shrink(size int) {
+	if excess := t.count - size; excess > 0 {
+		t.droppedUntil = max(t.droppedUntil, t.nth(excess-1).at)
+		t.head, t.count, t.uncommitted = t.position(excess), size, min(t.uncommitted, size)
+	}
+	t.resize(size)
 }
 
 // unindex removes the entry at a ring position from the index. It shifts later slots of the probe

@@ -11,8 +11,8 @@ import (
 
 const (
 	// MaxMessages is how many message IDs a range remembers for deduplicating appends. A separate limit of the
-	// same size applies to puts, deletes, adds and touches. Beyond the limit the oldest IDs are dropped, even
-	// within the deduplication window.
+	// same size applies to puts, deletes, adds and touches. Beyond the limit, or if the state's Account has no
+	// more memory, the oldest IDs are dropped, even within the deduplication window.
 	MaxMessages = 1 << 20
 	// maxUnscoped is the number of message IDs that a range keeps below feature level 4, where all of them must
 	// fit into one record.
@@ -77,19 +77,23 @@ func (s *State) Duplicates(list []Message, now ident.Timestamp) (repeated []int,
 // Remember stores the message IDs of an appended batch, so that retries are detected as duplicates. The base
 // argument is the offset of the batch's first record.
 func (s *State) Remember(list []Message, epoch ident.Epoch, base ident.Offset, now ident.Timestamp) {
-	if s.Policy.Window == 0 {
+	if s.Policy.Window == 0 || len(list) == 0 {
 		return
 	}
-	since := windowStart(now, s.Policy.Window)
+	table, limit := &s.messages.appends, MaxMessages
+	if s.Policy.Unscoped {
+		table, limit = &s.messages.unscoped, maxUnscoped
+	}
+	table.expire(windowStart(now, s.Policy.Window))
+	limit = min(limit, s.reserve(table, table.count+len(list)))
 	for i := range list {
 		e := idEntry{id: list[i].ID, at: now, epoch: epoch, offset: base + ident.Offset(list[i].Index)}
 		if s.Policy.Unscoped {
 			e.id = list[i].Unscoped
-			s.messages.unscoped.add(&e, since, maxUnscoped)
-		} else {
-			s.messages.appends.add(&e, since, MaxMessages)
 		}
+		table.add(&e, limit)
 	}
+	s.updateCharge()
 }
 
 // keyWriteSession is a reserved session number. In a batch with this session, the producer ID field holds the
@@ -117,7 +121,10 @@ func (s *State) FindKeyWrite(id MessageID, now ident.Timestamp) (Place, bool) {
 // the same result. The write must have been appended with KeyWriteFields.
 func (s *State) RememberKeyWrite(id MessageID, at Place) {
 	e := idEntry{id: id, at: at.AppendTime, epoch: at.Epoch, offset: at.Offset, sum: at.Sum}
-	s.messages.keyWrites.add(&e, windowStart(at.AppendTime, s.Policy.keyWriteWindow()), MaxMessages)
+	table := &s.messages.keyWrites
+	table.expire(windowStart(at.AppendTime, s.Policy.keyWriteWindow()))
+	table.add(&e, s.reserve(table, table.count+1))
+	s.updateCharge()
 }
 
 // ShortAppendWindow returns the effective deduplication window for appends if the range has evicted message IDs
@@ -132,15 +139,12 @@ func (s *State) ShortKeyWriteWindow(now ident.Timestamp) time.Duration {
 	return shortWindow(s.messages.keyWrites.droppedUntil, now, s.Policy.keyWriteWindow())
 }
 
-// Expire forgets the message IDs and bulk uploads that are older than their deduplication windows, and reports
-// whether any remain.
-func (s *State) Expire(now ident.Timestamp) (remaining bool) {
-	since := windowStart(now, s.Policy.Window)
-	s.messages.appends.expire(since)
-	s.messages.unscoped.expire(since)
-	s.messages.keyWrites.expire(windowStart(now, s.Policy.keyWriteWindow()))
-	s.trimUploads(now)
-	return s.Messages()+s.uploads > 0
+// expire forgets the message IDs that are older than their deduplication windows.
+func (m *messages) expire(now ident.Timestamp, policy *Policy) {
+	since := windowStart(now, policy.Window)
+	m.appends.expire(since)
+	m.unscoped.expire(since)
+	m.keyWrites.expire(windowStart(now, policy.keyWriteWindow()))
 }
 
 // Messages returns the number of message IDs in memory; some may have expired.

@@ -66,6 +66,13 @@ type State struct {
 	producers map[batch.ProducerID]*producer
 	// nextEviction is a lower bound on the time at which any producer becomes evictable.
 	nextEviction ident.Timestamp
+	// nextExpiry is when Expire next looks for expired producers other than uploads.
+	nextExpiry ident.Timestamp
+	// peak is the most entries that the producers map has had. A Go map does not shrink.
+	peak int
+	// sequenceBytes is the sum of producer.sequenceBytes.
+	sequenceBytes int64
+	charge        charge
 	// pending holds a producer snapshot of which only some records have been replayed so far, or nil.
 	pending *snapshotParts
 	// NoEarlyEviction keeps idle producers for their full lifetime even if the range tracks very many. Set it
@@ -113,7 +120,7 @@ func (e entry) cloneFor(keyRange keyspace.KeyRange) entry {
 
 // New returns an empty State.
 func New(id ident.RangeID, keyRange keyspace.KeyRange) *State {
-	return &State{id: id, keyRange: keyRange, producers: map[batch.ProducerID]*producer{}, nextEviction: forever}
+	return &State{id: id, keyRange: keyRange, producers: map[batch.ProducerID]*producer{}, nextEviction: forever, nextExpiry: forever}
 }
 
 // Len returns the number of producers in memory; some may have expired.
@@ -147,6 +154,7 @@ func (s *State) ids() []batch.ProducerID {
 func (s *State) Close(id batch.ProducerID, session uint64) {
 	if s.CanClose(id, session) {
 		s.remove(id)
+		s.updateCharge()
 	}
 }
 

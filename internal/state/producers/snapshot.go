@@ -166,7 +166,9 @@ func (s *State) replayPart(value []byte) error {
 	if c.left > 0 {
 		return fmt.Errorf("%w: the snapshot ends before the state of its last producer is complete", ErrCorrupt)
 	}
+	c.state.charge = s.charge
 	*s = *c.state
+	s.updateCharge()
 	return nil
 }
 

@@ -18,7 +18,7 @@ import (
 const (
 	// UploadSession is the session that marks a producer as an upload.
 	UploadSession = math.MaxUint64 - 1
-	// MaxUploads is how many uploads a range is sure to keep within the duplicate window.
+	// MaxUploads is how many uploads a range keeps within the duplicate window, if there is memory for them.
 	MaxUploads = 100_000
 	// anonymousLifetime is how long an upload without an idempotency key is remembered after its last use. It
 	// only has to outlast the retries of a broker that forwards a batch.
@@ -82,23 +82,37 @@ func (s *State) trimUploads(now ident.Timestamp) {
 	if s.uploads == 0 {
 		return
 	}
-	evictUntil := ident.Timestamp(math.MinInt64)
-	if s.uploads > MaxUploads {
-		times := make([]ident.Timestamp, 0, s.uploads)
-		for _, p := range s.producers {
-			if p.isUpload() {
-				times = append(times, p.last)
-			}
-		}
-		slices.Sort(times)
-		if beyond := times[len(times)-MaxUploads] - 1; beyond >= times[0] {
-			evictUntil, s.messages.uploadsDroppedUntil = beyond, max(beyond, s.messages.uploadsDroppedUntil)
-		}
-	}
 	for id, p := range s.producers {
-		if p.isUpload() && (p.last <= evictUntil || now >= s.expiryOf(id, p)) {
+		if p.isUpload() && now >= s.expiryOf(id, p) {
 			s.remove(id)
 		}
 	}
+	s.dropOldestUploads(MaxUploads)
 	s.trimAt = s.uploads + max(s.uploads/8, minTrimInterval)
+}
+
+// dropOldestUploads evicts all but the newest keep uploads, and reports whether it evicted any. Uploads that were last used at
+// the same time are kept together.
+func (s *State) dropOldestUploads(keep int) bool {
+	if s.uploads <= keep {
+		return false
+	}
+	times := make([]ident.Timestamp, 0, s.uploads)
+	for _, p := range s.producers {
+		if p.isUpload() {
+			times = append(times, p.last)
+		}
+	}
+	slices.Sort(times)
+	until := times[len(times)-keep] - 1
+	if until < times[0] {
+		return false
+	}
+	s.messages.uploadsDroppedUntil = max(until, s.messages.uploadsDroppedUntil)
+	for id, p := range s.producers {
+		if p.isUpload() && p.last <= until {
+			s.remove(id)
+		}
+	}
+	return true
 }
