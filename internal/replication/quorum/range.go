@@ -156,7 +156,13 @@ func (r *Range) Shrink() {
 	r.pending.shrink()
 	r.local.shrink()
 	if r.active != nil {
+		if r.state == Serving {
+			r.active.shrink(0) // a follower that is down gets these batches from the disk
+		}
 		r.active.entries.shrink()
+	}
+	for _, s := range r.finishing {
+		s.shrink(0)
 	}
 }
 
@@ -229,6 +235,15 @@ func (r *Range) Ready() Ready {
 			r.dirty = true
 		}
 	}
+	// A range that goes idle must not keep its last batches. The slowest store acknowledges them after they commit.
+	if r.state == Serving {
+		r.active.shrink(r.cfg.MaxRetainedBytes)
+	}
+	if p := r.previous; p != nil {
+		clear(p.Writes)
+		clear(p.Messages)
+		p.Writes, p.Messages = p.Writes[:0], p.Messages[:0]
+	}
 	if r.next.Empty() {
 		return Ready{}
 	}
@@ -236,8 +251,6 @@ func (r *Range) Ready() Ready {
 		r.previous = new(Ready)
 	}
 	out, p := r.next, r.previous
-	clear(p.Writes)
-	clear(p.Messages)
 	r.next = Ready{
 		Writes: p.Writes[:0], Messages: p.Messages[:0], Loads: p.Loads[:0], Results: p.Results[:0],
 		Reads: p.Reads[:0], Incomplete: p.Incomplete[:0], Faults: p.Faults[:0],
