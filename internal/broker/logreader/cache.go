@@ -55,8 +55,7 @@ type segmentMap struct {
 	used uint64 // Cache.clock at last use; used and size are protected by Cache.mu
 	size int64
 
-	mu     sync.Mutex
-	reader batch.Reader
+	mu sync.Mutex
 	*history.Map
 }
 
@@ -115,14 +114,19 @@ func (h *Cache) add(id ident.SegmentID, m *segmentMap, batches ...[]byte) error 
 	return err
 }
 
+// mapReaders holds the readers for segmentMap.add. A reader in each map would keep the segment's last batch in memory.
+var mapReaders = sync.Pool{New: func() any { return new(batch.Reader) }}
+
 func (m *segmentMap) add(batches [][]byte) (size int64, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	r := mapReaders.Get().(*batch.Reader)
+	defer mapReaders.Put(r)
 	for _, b := range batches {
 		var head batch.Header
 		if head, err = batch.ParseHeader(b); err == nil && head.Base == m.End() {
-			if err = m.reader.Reset(b); err == nil {
-				err = m.Add(&m.reader)
+			if err = r.Reset(b); err == nil {
+				err = m.Add(r)
 			}
 		}
 		if err != nil {
@@ -142,6 +146,16 @@ func (h *Cache) evictOldest() {
 	}
 	h.bytes -= h.maps[least].size
 	delete(h.maps, least)
+}
+
+// Drop frees the key map of a deleted segment.
+func (h *Cache) Drop(id ident.SegmentID) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if m := h.maps[id]; m != nil {
+		h.bytes -= m.size
+		delete(h.maps, id)
+	}
 }
 
 // Cut rolls back a segment's in-memory index of keys after the log was truncated at the given offset.

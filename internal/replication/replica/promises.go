@@ -29,8 +29,12 @@ type promises struct {
 
 	mu      sync.Mutex
 	epochs  map[ident.RangeID]ident.Epoch
-	seg     *storage.Segment
 	builder *batch.Builder
+	// seg is the segment that receives new promises, and records is their number. segments lists it, last, with all older
+	// segments that have not been deleted.
+	seg      *storage.Segment
+	records  int
+	segments []ident.SegmentID
 }
 
 // openPromises loads the minimum leader epochs that earlier processes on this store promised to enforce, and
@@ -40,7 +44,6 @@ func openPromises(store *storage.Store, clock func() time.Time) (*promises, erro
 		store: store, clock: clock, epochs: map[ident.RangeID]ident.Epoch{},
 		builder: batch.NewBuilder(batch.Options{Kind: batch.Control}),
 	}
-	var old []ident.SegmentID
 	for _, info := range store.SegmentsFrom(promiseBit) {
 		if info.ID&promiseBit == 0 || info.ID&^promiseBit >= promiseBit {
 			continue
@@ -48,15 +51,28 @@ func openPromises(store *storage.Store, clock func() time.Time) (*promises, erro
 		if err := p.read(&info); err != nil {
 			return nil, fmt.Errorf("segment %v: %w", info.ID, err)
 		}
-		old = append(old, info.ID)
+		p.segments = append(p.segments, info.ID)
 	}
-	if len(old) == 0 {
-		return p, nil
+	return p, p.compact()
+}
+
+// compact replaces the segments with one that has a record for each range, unless there is only one and at least half of its
+// records are current.
+func (p *promises) compact() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	old := p.segments
+	if len(old) == 0 || p.seg != nil && len(old) == 1 && p.records <= 2*len(p.epochs) {
+		return nil
 	}
 	if err := p.startSegment(old[len(old)-1] + 1); err != nil {
-		return nil, err
+		return err
 	}
-	return p, store.Delete(old...)
+	if err := p.store.Delete(old...); err != nil {
+		return err
+	}
+	p.segments = []ident.SegmentID{p.seg.ID()}
+	return nil
 }
 
 func (p *promises) read(info *storage.Info) error {
@@ -93,7 +109,7 @@ func (p *promises) startSegment(id ident.SegmentID) error {
 	if err != nil {
 		return err
 	}
-	p.seg = seg
+	p.seg, p.records, p.segments = seg, 0, append(p.segments, id)
 	var last <-chan error // if the last write succeeds, so did the earlier ones
 	for _, r := range slices.Sorted(maps.Keys(p.epochs)) {
 		if last, err = p.append(r, p.epochs[r]); err != nil {
@@ -113,7 +129,7 @@ func (p *promises) epochOf(r ident.RangeID) ident.Epoch {
 	return p.epochs[r]
 }
 
-// forget drops the promise of a deleted range from memory. The record stays on disk.
+// forget drops the promise of a deleted range from memory. The record stays on disk until compact removes it.
 func (p *promises) forget(r ident.RangeID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -152,6 +168,7 @@ func (p *promises) append(r ident.RangeID, e ident.Epoch) (<-chan error, error) 
 		return nil, err
 	}
 	b := p.builder.Finish()
+	p.records++
 	written := make(chan error, 1)
 	for {
 		tail := p.seg.Tail()
