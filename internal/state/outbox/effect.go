@@ -39,9 +39,9 @@ type Kind uint8
 const (
 	// Append appends a record to a log topic.
 	Append Kind = iota + 1
-	// Put sets a key of a cache topic.
+	// Put sets a key of a cache or of a log with a key index.
 	Put
-	// Delete removes a key of a cache or counter topic.
+	// Delete removes a key of a cache, a counter or a log with a key index.
 	Delete
 	// Add adds to a key of a counter topic.
 	Add
@@ -84,7 +84,7 @@ type Effect struct {
 	KeepTTL bool
 
 	// IfAbsent and IfVersion make the whole transaction conditional on this effect's key. At most one effect may
-	// have a condition, and it must be a put, a delete in a cache, or an append to a log with a key index.
+	// have a condition, and its topic must be a cache or a log with a key index.
 	IfAbsent  bool
 	IfVersion string
 }

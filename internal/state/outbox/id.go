@@ -16,7 +16,7 @@ import (
 type ID struct {
 	// Version is the version of the effect's entry in the state store.
 	Version keyindex.Version
-	// Index is the effect's index in the entry.
+	// Index is the effect's index in the entry, after the reordering of steps.
 	Index uint32
 }
 

@@ -64,7 +64,7 @@ type tracked struct {
 	Stored
 	size  int
 	since time.Duration
-	// unapplied counts the entry's queued effects, and unappliedKeys those of them that are not appends.
+	// unapplied counts the entry's queued effects, and unappliedKeys those of them that are not late.
 	unapplied, unappliedKeys int
 	// decidedBy is the topic that evaluates the entry's condition. It is nil if the entry has no condition, or once the
 	// outcome is stored.
@@ -90,12 +90,13 @@ type target struct {
 
 type queued struct {
 	Item
+	late  bool // see step
 	entry *tracked
 }
 
 // ready reports whether the effect may be delivered. An append waits for its entry's puts, deletes and adds, so
 // that a reader of the appended record finds them (T8).
-func (q *queued) ready() bool { return q.Kind != Append || q.entry.unappliedKeys == 0 }
+func (q *queued) ready() bool { return !q.late || q.entry.unappliedKeys == 0 }
 
 // Work lists what the driver of a Relay must do.
 type Work struct {
@@ -134,28 +135,28 @@ func (r *Relay) Add(s Stored, now time.Duration) {
 	}
 	e.Version, e.decidedBy = s.Version, nil
 	if i := s.Entry.condition(); i >= 0 {
-		e.decidedBy = r.enqueue(e, i)
+		e.decidedBy = r.enqueue(e, i, step{Effect: &s.Entry.Effects[i]})
 		e.decidedBy.undecided = append(e.decidedBy.undecided, ID{s.Version, uint32(i)})
 		return
 	}
-	for i := range s.Entry.Effects {
-		r.enqueue(e, i)
+	for i, next := range steps(s.Entry.Effects) {
+		r.enqueue(e, i, next)
 	}
 	if e.unapplied == 0 {
 		r.work.Finished = append(r.work.Finished, e.Stored)
 	}
 }
 
-// enqueue adds the entry's effect at an index to the queue of its topic.
-func (r *Relay) enqueue(e *tracked, index int) *target {
-	effect := &e.Entry.Effects[index]
+// enqueue adds one of the entry's effects to the queue of its topic. The index becomes part of its ID.
+func (r *Relay) enqueue(e *tracked, index int, s step) *target {
+	effect := s.Effect
 	t := r.byTopic[effect.Topic.ID]
 	if t == nil {
 		t = &target{topic: effect.Topic}
 		r.byTopic[effect.Topic.ID], r.targets = t, append(r.targets, t)
 	}
-	t.queue = append(t.queue, queued{Item{ID{e.Version, uint32(index)}, effect}, e})
-	if e.unapplied++; effect.Kind != Append {
+	t.queue = append(t.queue, queued{Item{ID{e.Version, uint32(index)}, effect}, s.late, e})
+	if e.unapplied++; !s.late {
 		e.unappliedKeys++
 	}
 	return t
@@ -227,7 +228,7 @@ func (r *Relay) Delivered(d *Delivery, receipt Receipt, err error, now time.Dura
 	applied := t.queue[:len(d.Items)]
 	for _, q := range applied {
 		e := q.entry
-		if e.unapplied--; q.Kind != Append {
+		if e.unapplied--; !q.late {
 			e.unappliedKeys--
 		}
 		switch {
