@@ -16,6 +16,9 @@ import (
 // [Reader.Version]), make a decision, and append the resulting events. If another writer appended first,
 // AppendIf fails with [status.ConditionFailed] and the error message contains the current version.
 //
+// Unlike the condition of [Cache.Put], this one counts the record of a delete and an expired record: IfAbsent fails while
+// the key has any record, and IfVersion accepts the version of such a record.
+//
 // The topic must be a log with the key-index setting. The limits of [Client.Produce] apply.
 func (c *Client) AppendIf(ctx context.Context, topic string, recs []record.Record, condition WriteOption) (version string, err error) {
 	p := put{m: &quirev1.WriteKeyRequest{}}

@@ -81,6 +81,9 @@ func (k *Cache) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Change, erro
 				}
 				continue
 			}
+			if rec.Key == nil {
+				continue // a log can have records without a key
+			}
 			version, kind := sub.walker.current()
 			if old, ok := seen[string(rec.Key)]; ok && version.Compare(old) <= 0 {
 				continue // already covered by the initial values

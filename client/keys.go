@@ -12,12 +12,15 @@ import (
 // Cache is a handle to a topic of type "cache", a key-value store. Each key holds its latest value until it is
 // deleted or expires. A Get observes every Put that was acknowledged before the Get started. A Cache is safe
 // for concurrent use.
+//
+// All methods also work on a log with the key-index setting, where the value of a key is its newest record. Each write
+// then appends a record that stays until retention removes it.
 type Cache struct {
 	c     *Client
 	topic string
 }
 
-// Cache returns a handle to a cache topic. It does not contact the broker.
+// Cache returns a handle to a cache, or to the keys of a log with key-index. It does not contact the broker.
 func (c *Client) Cache(topic string) *Cache { return &Cache{c, topic} }
 
 // Item is a cache entry.
@@ -76,8 +79,7 @@ func StaleOK() GetOption {
 	return func(cfg *getConfig) { cfg.by = quirev1.ReadBy_READ_BY_ANY }
 }
 
-// Get returns the value of key. found is false if the key has no value. On a log with the key-index setting,
-// Get returns the key's newest record.
+// Get returns the value of key. found is false if the key has no value.
 func (k *Cache) Get(ctx context.Context, key []byte, opts ...GetOption) (item Item, found bool, err error) {
 	return k.GetVersion(ctx, key, "", opts...)
 }

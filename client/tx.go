@@ -58,12 +58,14 @@ func (tx *Tx) Append(topic string, rec record.Record, opts ...WriteOption) {
 	tx.add(topic, &e, opts)
 }
 
-// Put sets a key of a cache. It takes the options of [Cache.Put], except [MessageID] and [Sequence].
+// Put sets a key of a cache or of a log with key-index. It takes the options of [Cache.Put], except [MessageID] and
+// [Sequence].
 func (tx *Tx) Put(topic string, key, value []byte, opts ...WriteOption) {
 	tx.add(topic, &quirev1.Effect{Kind: quirev1.Effect_KIND_PUT, Key: presentKey(key), Value: value}, opts)
 }
 
-// Delete removes a key of a cache or counter. On a cache, [IfVersion] makes the transaction conditional.
+// Delete removes a key of a cache, a counter or a log with key-index. Except on a counter, [IfVersion] makes the
+// transaction conditional.
 func (tx *Tx) Delete(topic string, key []byte, opts ...WriteOption) {
 	tx.add(topic, &quirev1.Effect{Kind: quirev1.Effect_KIND_DELETE, Key: presentKey(key)}, opts)
 }

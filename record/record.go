@@ -44,8 +44,8 @@ type Record struct {
 	// should any reader that keeps a copy. Deleted is ignored if the record has a value, so a tombstone that is
 	// read and then given a value is written as a normal record.
 	Deleted bool
-	// Expires is the time at which a cache drops the value. Zero means never. Other topic types keep the record
-	// and pass the time on to readers.
+	// Expires is the time at which a cache drops the value. Zero means never. A log keeps the record and passes the time
+	// on to readers. If it has a key index, gets and scans no longer return the value after that time.
 	Expires time.Time
 }
 

@@ -18,7 +18,7 @@ import (
 func (a *app) cacheCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "cache",
-		Short:   "Read, write and watch the keys of a cache",
+		Short:   "Read, write and watch the keys of a cache or an indexed log",
 		Example: "  quire topic create sessions --type cache\n  quire cache put sessions ada online --ttl 30m\n  quire cache get sessions ada",
 		GroupID: groupData,
 	}

@@ -67,7 +67,7 @@ func (a *app) topicCreateCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&topicType, "type", "log",
 		"topic type: log (keeps every record), cache (latest value per key) or counter (sum per key)")
-	flags.BoolVar(&keyIndex, "key-index", false, "index a log by key, for produce --if-version and fast reads of one key")
+	flags.BoolVar(&keyIndex, "key-index", false, "index a log by key, for the cache commands, produce --if-version and fast reads of one key")
 	flags.IntVar(&ranges, "ranges", 1,
 		"initial number of ranges, which are not merged automatically; brokers split ranges further as load grows")
 	// The flags come from the settings table, so that none can be missing. The broker validates the values.

@@ -10,7 +10,6 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/topics"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/state/cache"
@@ -21,8 +20,7 @@ import (
 // Lookup is the read of one key. The caller sets Key and NoValue.
 type Lookup struct {
 	Key []byte
-	// NoValue skips reading the value, and asks only for Found, Version and Sum. In a log topic, Found may then
-	// be set even if the key's newest record is a tombstone.
+	// NoValue skips reading the value, and asks only for Found, Version and Sum.
 	NoValue bool
 	// Value is the result of the lookup. Its write time may be omitted if the value is short.
 	cache.Value
@@ -342,14 +340,12 @@ func (k *Store) LoadValues(ctx context.Context, r *topics.Range, loads []leader.
 	return nil
 }
 
-// GetCached implements topics.ValueStore. Values are kept in memory only for topics of type cache.
+// GetCached implements topics.ValueStore.
 func (k *Store) GetCached(t *topics.Topic, key []byte, v *cache.Value) bool {
-	return t.Info().Type == catalog.Cache && k.values.get(valueIDOf(t, keyspace.PositionOf(key), v.Version), v)
+	return k.values.get(valueIDOf(t, keyspace.PositionOf(key), v.Version), v)
 }
 
 // PutCached implements topics.ValueStore.
 func (k *Store) PutCached(t *topics.Topic, key []byte, v *cache.Value) {
-	if t.Info().Type == catalog.Cache {
-		k.values.put(valueIDOf(t, keyspace.PositionOf(key), v.Version), v)
-	}
+	k.values.put(valueIDOf(t, keyspace.PositionOf(key), v.Version), v)
 }

@@ -87,8 +87,7 @@ func (k *Store) recordsAt(ctx context.Context, t *topics.Topic, items []keyindex
 		}
 		next = keyindex.Place{Range: p.Range, Offset: p.Offset + 1}
 	}
-	// The index of a log also points to tombstones.
-	return slices.DeleteFunc(values, func(v KeyValue) bool { return !v.Found }), nil
+	return values, nil
 }
 
 // sumsOf converts index entries to counter values. The index holds the sums, so the log is not read.
@@ -120,7 +119,7 @@ type KeyScan struct {
 	Limit int
 	// Sums must be set if and only if the topic is a counter.
 	Sums bool
-	// KeysOnly allows the values of a cache to be omitted. A leader of an older release still returns them.
+	// KeysOnly allows the values to be omitted. A leader of an older release still returns them.
 	KeysOnly bool
 }
 
@@ -223,7 +222,7 @@ func (k *Store) scanLocal(ctx context.Context, r *topics.Range, q *KeyScan) (out
 	if part == nil || err != nil {
 		return out, false, err
 	}
-	page := r.Keys().Scan(q.Prefix, q.After, q.Limit, r.LogTime())
+	page := r.RetainedKeys().Scan(q.Prefix, q.After, q.Limit, r.LogTime())
 	if page.Tick {
 		return out, false, r.TickAndWait(ctx, part.FlushAndUnlock)
 	}
@@ -235,18 +234,15 @@ func (k *Store) scanLocal(ctx context.Context, r *topics.Range, q *KeyScan) (out
 	}()
 	// Note the topic's type now. Confirming the read releases the range lock, after which a split may move the
 	// key index to another range.
-	counters, cache := r.Keys().Counter.Index != nil, r.Keys().Cache.Index != nil
+	counters := r.Keys().Counter.Index != nil
 	if current, err := r.ConfirmReadAndUnlock(ctx, part, topics.ByLease); !current || err != nil {
 		return out, false, err
 	}
 	if counters {
 		return KeyPage{sumsOf(page.Items), page.Next}, true, nil
 	}
-	if q.KeysOnly && cache {
+	if q.KeysOnly {
 		return KeyPage{keysOf(page.Items), page.Next}, true, nil
-	}
-	if trimmed := r.Topic().TrimFilter(); trimmed != nil {
-		page.Items = slices.DeleteFunc(page.Items, func(item keyindex.ScanItem) bool { return trimmed(item.Place) })
 	}
 	values, err := k.recordsAt(ctx, r.Topic(), page.Items)
 	if errors.Is(err, logreader.ErrCompacted) {

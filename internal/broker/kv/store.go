@@ -1,5 +1,5 @@
-// Package kv implements key-value reads and writes on caches and counters. Any broker can serve them: a
-// request is forwarded to the leader of the key's range.
+// Package kv implements key-value reads and writes on caches, counters and logs with a key index. Any broker can serve
+// them: a request is forwarded to the leader of the key's range.
 //
 // Writes are batches of operations that the leader evaluates in order (write.go, leader.KeyBatch). The leader's
 // index maps a key to the location of its newest record. A read looks its keys up under the range lock, confirms
@@ -74,29 +74,22 @@ type KeyRead struct {
 	By topics.Freshness
 }
 
-// check returns wrong_topic_type unless the topic is the cache or counter that the request expects.
-func (q *KeyRead) check(typ catalog.TopicType) error {
-	if q.Sum == (typ == catalog.Counter) && typ != catalog.Log {
-		return nil
-	}
-	return status.New(status.WrongTopicType, "topic %q is a %v topic, which does not support this operation", q.Topic, typ)
-}
-
-// checkTopic is like check, but also accepts a log with a key index, where a read returns the key's newest
-// record.
+// checkTopic returns wrong_topic_type unless the topic has the values or sums that the request expects.
 func (q *KeyRead) checkTopic(t *catalog.Topic) error {
-	if t.Type == catalog.Log && t.Settings.KeyIndex && !q.Sum {
+	if t.ReadByKey() && q.Sum == (t.Type == catalog.Counter) {
 		return nil
 	}
-	return q.check(t.Type)
+	return status.New(status.WrongTopicType, "topic %q is a %v topic, which does not support this operation", q.Topic, t.Type)
 }
 
 // KeyValue is a key with its value or sum. A counter that does not exist has the sum 0.
 type KeyValue struct {
-	Key     []byte
-	Found   bool
-	Value   []byte
-	Sum     int64
+	Key   []byte
+	Found bool
+	Value []byte
+	Sum   int64
+	// Version identifies the value. For a deleted or expired key of a log, it identifies the newest record, unless the
+	// read is stale or the leader runs an older release.
 	Version string
 	// Expiry is zero if the key does not expire.
 	Expiry ident.Timestamp

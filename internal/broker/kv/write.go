@@ -118,7 +118,10 @@ func (k *Store) check(t *topics.Topic, w *leader.KeyWrite) error {
 	if what := w.NeedsLevel2(info.Type); err == nil && what != "" {
 		err = k.manager.RequireFeatureLevel(2, what)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return k.manager.CheckLogKeyWrites(info)
 }
 
 // WriteKey writes a key without waiting for the result. done is called exactly once, possibly before WriteKey

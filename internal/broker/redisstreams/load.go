@@ -22,8 +22,8 @@ func (q *Queue) current(ctx context.Context) (newest keyindex.Version, current b
 		if err != nil {
 			return newest, false, err
 		}
-		if !v.Found {
-			return newest, !q.state.Exists, nil // the stream never existed or was deleted
+		if v.Version == "" {
+			return newest, !q.state.Exists, nil // the stream never existed, or an older leader has found it deleted
 		}
 		version = v.Version
 	}
@@ -53,8 +53,8 @@ func (q *Queue) load(ctx context.Context, stale bool) error {
 		q.log = q.store.logOf(t)
 		q.reset()
 	}
-	// A new stream needs no replay. But a broker other than the leader cannot tell a new stream from a deleted
-	// one. A conditional append to a deleted stream needs the version of its last record, which only a replay
+	// A new stream needs no replay. But a leader of an older release does not tell other brokers whether it is new or
+	// deleted. A conditional append to a deleted stream needs the version of its last record, which only a replay
 	// finds.
 	var start keyindex.Version
 	if q.history.Version == start {

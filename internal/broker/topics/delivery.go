@@ -27,7 +27,7 @@ func (b *Manager) BindEffects(effects []outbox.Effect) error {
 		return err
 	}
 	// Look up each topic name once, so that all its effects get the same topic ID even if the topic is being recreated.
-	bound := make(map[string]*catalog.Topic, 4)
+	bound, level := make(map[string]*catalog.Topic, 4), outbox.Level
 	for i := range effects {
 		e := &effects[i]
 		info := bound[e.Topic.Name]
@@ -39,7 +39,11 @@ func (b *Manager) BindEffects(effects []outbox.Effect) error {
 			info = t.Info()
 			bound[e.Topic.Name] = info
 		}
-		if err := leader.CheckEffect(info, e); err != nil {
+		err := leader.CheckEffect(info, e)
+		if err == nil && e.Kind != outbox.Append && info.Type == catalog.Log {
+			level, err = leader.LogKeysLevel, b.CheckLogKeyWrites(info)
+		}
+		if err != nil {
 			return outbox.EffectError(i, e, err)
 		}
 		e.Topic = outbox.Target{Name: info.Name.Short(), ID: info.ID}
@@ -51,19 +55,20 @@ func (b *Manager) BindEffects(effects []outbox.Effect) error {
 			return err
 		}
 	}
-	return b.pinTransactionLevel()
+	return b.pinTransactionLevel(level)
 }
 
 // pinTransactionLevel locks older nodes out of the cluster before its first transaction (T15). Such nodes would ignore
-// unfinished outbox entries, and omit the record of applied effects from their snapshots.
-func (b *Manager) pinTransactionLevel() error {
+// unfinished outbox entries, and omit the record of applied effects from their snapshots. Nodes below
+// leader.LogKeysLevel could never apply a committed put or delete to a log.
+func (b *Manager) pinTransactionLevel(level int) error {
 	pinned := 0
-	if b.control.View(func(c *catalog.Catalog) { pinned = c.Root().PinnedLevel() }); pinned >= outbox.Level {
+	if b.control.View(func(c *catalog.Catalog) { pinned = c.Root().PinnedLevel() }); pinned >= level {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(b.ctx, leader.AppendTimeout)
 	defer cancel()
-	_, err := b.Propose(ctx, catalog.PinLevel{Level: outbox.Level})
+	_, err := b.Propose(ctx, catalog.PinLevel{Level: uint32(level)})
 	if err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied {
 		// The outcome of PinLevel is unknown, but the transaction itself has certainly had no effect.
 		return status.New(status.Unavailable, "cannot enable transactions in the catalog: %s", err.Error())

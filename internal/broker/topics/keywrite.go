@@ -147,7 +147,7 @@ func (r *Range) parseKeyOps(list []*peerpb.WriteKeyRequest) ([]leader.KeyWrite, 
 	ops, info, name := make([]leader.KeyWrite, len(list)), r.t.Info(), r.t.Name()
 	// Skip the value size check here, because the sender may have a different view of the topic's limit. The
 	// leader checks each operation itself, so an oversized value does not fail the whole batch.
-	unlimited := catalog.Settings{MaxValueBytes: math.MaxUint64}
+	unlimited := catalog.Settings{MaxValueBytes: math.MaxUint64, KeyIndex: info.Settings.KeyIndex}
 	for i, q := range list {
 		var number *batch.Producer
 		if len(q.Producer) > 0 {

@@ -106,7 +106,7 @@ func (t *Topic) mergePair(ctx context.Context, pair func(*topicState) []*Range) 
 	}, func(ends []catalog.Ending, ranges []*catalog.Range) (catalog.Command, error) {
 		// The merged range continues from the later log time, which would expire the other range's keys early.
 		last := max(ranges[0].LastTime, ranges[1].LastTime, ends[0].Seal.LastTime, ends[1].Seal.LastTime)
-		if t.Info().Type.Compacts() && timeofday.IsAhead(last, t.b.clock.Timestamp()) {
+		if t.Info().ReadByKey() && timeofday.IsAhead(last, t.b.clock.Timestamp()) {
 			return nil, status.New(status.InvalidArgument,
 				"cannot merge ranges of topic %q while their append times are in the future: a clock was set back, so wait until it has caught up",
 				t.name.Short())

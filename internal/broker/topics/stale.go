@@ -53,8 +53,8 @@ func (r *Range) FindStale(key []byte, version keyindex.Version) (f leader.Found,
 }
 
 // catchUpFollowerIndex applies newly committed records to the follower index in the background, and removes its dead
-// keys. It does nothing on the leader, and drops the index if this store is no longer a replica. It returns false if it must be called again
-// even if the range does not change.
+// and trimmed keys. It does nothing on the leader, and drops the index if this store is no longer a replica. It returns
+// false if it must be called again even if the range does not change.
 func (r *Range) catchUpFollowerIndex() (done bool) {
 	s, cr := &r.followerIndex, r.catalogRange()
 	if cr.Open == nil || cr.Owner.Store == r.b.owner.Store {
@@ -68,15 +68,22 @@ func (r *Range) catchUpFollowerIndex() (done bool) {
 		s.unlock()
 		return true
 	}
-	end, ok := r.followerCommit(cr)
-	if fits := !ok || s.fits(r.b.cfg.KeyIndexBytes); !ok || !fits || !s.Behind(cr, end) && !s.HasDeadKeys() {
+	// A log may be much longer than a compacted topic, so its followers keep an index only once a stale read has built one.
+	if !s.Known() && !r.t.Info().Type.Compacts() {
+		s.unlock()
+		return true
+	}
+	end, readable := r.followerCommit(cr)
+	if fits := !readable || s.fits(r.b.cfg.KeyIndexBytes); !fits || !(readable && s.Behind(cr, end)) && !s.NeedsTidy(r.t.Info()) {
 		s.unlock()
 		return fits
 	}
 	r.b.SpawnOr(func() {
 		defer s.unlock()
 		if x := r.recovery(); x.Range.Open != nil && x.Range.Open.ID == cr.Open.ID {
-			_ = s.Follow(&x, end, r.b.maps) // retried on the next maintenance tick
+			if readable {
+				_ = s.Follow(&x, end, r.b.maps) // retried on the next maintenance tick
+			}
 			s.Tidy(x.Topic, r.id, r.b.replicas.Now(), r.b.keyMemoryShort())
 		}
 	}, s.unlock)

@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/state/cache"
 	"github.com/quirelog/quire/internal/state/history"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/producers"
@@ -62,7 +63,7 @@ func InvalidBatch(err error) error {
 // Condition is a precondition on a key, for an append to a log with a key index. At most one field may be set.
 // The zero value means no condition.
 type Condition struct {
-	// IfAbsent requires that the log has no record with the key.
+	// IfAbsent requires that the log has no record with the key, not even a tombstone or an expired one.
 	IfAbsent bool
 	// IfVersion requires that the key's newest record has this version.
 	IfVersion string
@@ -140,20 +141,17 @@ func (r *Leader) checkCondition(c *condition) error {
 	if c == nil {
 		return nil
 	}
-	current, holds := r.keys.Log.Evaluate(c.key, c.Condition, r.retained)
+	current, holds := r.RetainedKeys().Log.Evaluate(c.key, c.Condition)
 	switch {
 	case holds:
 		return nil
 	case current == keyindex.Version{}:
 		return status.New(status.ConditionFailed, "key %q has no record", c.key)
+	case r.keys.Cache.Evaluate(c.key, cache.Condition{Absent: true}, 0).Holds:
+		return status.New(status.ConditionFailed,
+			"key %q is deleted or expired, but the condition of an append counts its latest record, which has version %s", c.key, current)
 	}
 	return status.New(status.ConditionFailed, "the latest record of key %q has version %s", c.key, current)
-}
-
-// retained reports whether the record at a location is still in the log.
-func (r *Leader) retained(at keyindex.Place) bool {
-	cr, ok := r.cfg.Env.Topic().Range(at.Range)
-	return ok && at.Offset >= cr.First().Offset
 }
 
 // PositionOf returns a record's position in the keyspace, derived from its key or else its message ID. It

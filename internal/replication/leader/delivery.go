@@ -6,7 +6,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/state/cache"
 	"github.com/quirelog/quire/internal/state/history"
@@ -65,7 +64,7 @@ func (w *deliveryWriter) writeAll() error {
 	for i := range d.Items {
 		it := &d.Items[i]
 		position := d.Position(it)
-		if !r.cfg.KeyRange.Contains(position) || (it.Kind == outbox.Append) != (r.cfg.Env.Topic().Type == catalog.Log) {
+		if !r.cfg.KeyRange.Contains(position) || !supportsEffect(r.cfg.Env.Topic(), it.Kind) {
 			return status.New(status.ProtocolViolation, "transaction effect %v (%v) has a key outside range %v, or does not suit the topic's type", it.ID, it.Kind, r.cfg.Range)
 		}
 		if r.producers.Effects.Has(source, position, it.ID) {
@@ -83,8 +82,7 @@ func (w *deliveryWriter) writeAll() error {
 
 // write evaluates one effect, and adds its record to the current batch unless it writes nothing.
 func (w *deliveryWriter) write(it *outbox.Item, position ident.Position) error {
-	// The condition of an append is evaluated against the key index, so flush first to add the earlier records to it.
-	if w.isFullFor(it) || it.Kind == outbox.Append && it.Conditional() {
+	if w.isFullFor(it) || w.dependsOnBatch(it) {
 		if err := w.flush(false); err != nil {
 			return err
 		}
@@ -104,6 +102,16 @@ func (w *deliveryWriter) write(it *outbox.Item, position ident.Position) error {
 	}
 	w.receipt.Held = append(w.receipt.Held, it.ID)
 	return w.flush(true)
+}
+
+// dependsOnBatch reports whether an effect might miss records of the current batch, which must then be appended first.
+// The condition of an append sees only the key index. A put or delete also sees the batch's puts and deletes, but not
+// its appends.
+func (w *deliveryWriter) dependsOnBatch(it *outbox.Item) bool {
+	if it.Kind == outbox.Append {
+		return it.Conditional()
+	}
+	return (it.Conditional() || it.KeepTTL) && w.builder.Count() > len(w.records)
 }
 
 // isFullFor reports whether the current batch must be appended before an effect is added.
@@ -128,7 +136,7 @@ func (w *deliveryWriter) addRecord(it *outbox.Item, _ ident.Position) (written b
 			return false, nil
 		}
 	}
-	if err := w.checkKeyMemory(it.Key); err != nil {
+	if err := w.checkKeyMemory(it.Key, it.Tombstone); err != nil {
 		return false, err
 	}
 	rec := batch.Record{
@@ -162,21 +170,19 @@ func (w *deliveryWriter) addKeyWrite(it *outbox.Item, position ident.Position) (
 		}
 		return false, nil
 	}
-	if next.Found {
-		if err := w.checkKeyMemory(it.Key); err != nil {
-			return false, err
-		}
+	if err := w.checkKeyMemory(it.Key, !next.Found); err != nil {
+		return false, err
 	}
 	next.Version = keyindex.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End + ident.Offset(w.builder.Count())}
 	return true, w.add(&op, &next, isCounter, producers.Record{Sequence: w.nextSequence(), Position: position})
 }
 
 // checkKeyMemory returns an error if a key is new to the key index and there is no memory for it.
-func (w *deliveryWriter) checkKeyMemory(key []byte) error {
+func (w *deliveryWriter) checkKeyMemory(key []byte, tombstone bool) error {
 	if w.r.keys == nil || key == nil {
 		return nil
 	}
-	if err := w.r.cfg.Env.RoomForKeys(); err != nil && w.r.keys.Latest(key).Version == (keyindex.Version{}) {
+	if err := w.r.cfg.Env.RoomForKeys(); err != nil && w.r.keys.needsMemory(key, tombstone) {
 		return err
 	}
 	return nil

@@ -26,3 +26,11 @@ func CheckEffect(t *catalog.Topic, e *outbox.Effect) error {
 	}
 	return nil
 }
+
+// supportsEffect reports whether the ranges of topic t have the state that effects of this kind need.
+func supportsEffect(t *catalog.Topic, kind outbox.Kind) bool {
+	if kind == outbox.Append {
+		return t.Type == catalog.Log
+	}
+	return t.ReadByKey()
+}

@@ -18,6 +18,8 @@ type Follower struct {
 	// completeAt is the topic's catalog entry from the last time that the follower's key index was known to
 	// contain every live key.
 	completeAt *catalog.Topic
+	// tidiedAt is the topic's catalog entry at the last call of Tidy.
+	tidiedAt *catalog.Topic
 }
 
 // errTrimmed means that the next records to replay have been trimmed.
@@ -50,7 +52,7 @@ func (f *Follower) Follow(x *Recovery, end ident.Offset, maps SegmentMaps) (err 
 		if f.keys, err = x.Keys(maps); err != nil {
 			return err
 		}
-		f.in, f.at, f.completeAt = 0, 0, nil
+		f.in, f.at, f.completeAt, f.tidiedAt = 0, 0, nil, nil
 		if n := len(cr.Segments); n > 0 {
 			f.in, f.at = cr.Segments[n-1].ID, cr.Segments[n-1].End
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // An atomic group is a run of key operations that are linked by KeyWrite.WithNext. It consists of checks, puts and
-// deletes on one range of a cache. The leader evaluates all conditions against the state before the group, and then
+// deletes on one range. The leader evaluates all conditions against the state before the group, and then
 // appends either all of its records, in one log batch, or none. A log batch commits as a whole, so no reader and no
 // later leader sees a part of a group.
 //
@@ -124,7 +124,7 @@ func failAll(outcomes []KeyOutcome, err error) {
 // spans several ranges or has a value that is too large.
 func (r *Leader) admitGroup(ops []KeyWrite) error {
 	if r.keys.Cache.Index == nil {
-		return status.New(status.WrongTopicType, "only cache topics support atomic writes")
+		return status.New(status.WrongTopicType, "counter topics do not support atomic writes")
 	}
 	maxBytes, full := r.cfg.Env.Topic().Settings.MaxValueBytes, r.cfg.Env.RoomForKeys()
 	if full != nil && r.cfg.Env.Topic().Name.IsInternal() {
@@ -136,7 +136,7 @@ func (r *Leader) admitGroup(ops []KeyWrite) error {
 			return ErrSeveralRanges
 		case uint64(len(w.Value)) > maxBytes:
 			return w.valueTooLarge(maxBytes)
-		case full != nil && w.Change == KeyPut && r.keys.Latest(w.Key).Version == keyindex.Version{}:
+		case full != nil && w.Change != KeyCheck && r.keys.needsMemory(w.Key, w.Change == KeyDelete):
 			return full
 		}
 	}

@@ -137,7 +137,7 @@ func (r *Leader) draftOps(d *draft, a *Append, at ident.Timestamp) {
 		case !write:
 		case len(d.records) > 0 && d.builder.Size()+out.Stored > KeyedBatchBytes:
 			return
-		case full != nil && next.Found && r.keys.Latest(w.Key).Version == keyindex.Version{}:
+		case full != nil && r.keys.needsMemory(w.Key, !next.Found):
 			*out = KeyOutcome{Err: full}
 		default:
 			next.Version = keyindex.Version{Epoch: first.Epoch, Offset: first.Offset + ident.Offset(len(d.records))}
@@ -200,7 +200,7 @@ func (r *Leader) readKey(d *draft, a *Append, w *KeyWrite, position ident.Positi
 		d.tick = d.tick || !sum.Found && r.keys.Counter.LatestSum(w.Key, 0).Found
 		return true
 	}
-	now := r.keys.Cache.Evaluate(w.Key, cache.Condition{Exists: true}, at)
+	now := r.RetainedKeys().Cache.Evaluate(w.Key, cache.Condition{Exists: true}, at)
 	if r.breaks(ruleKeyAppended) && !w.needsValue() {
 		now = checkCommitted(r.keys, w.Key, at)
 	}

@@ -13,8 +13,9 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
-// KeyIndex is the in-memory index of a range's keys. Exactly one of the fields Cache, Counter and Log is set,
-// depending on the topic type. That field is a type-specific view of the embedded Index.
+// KeyIndex is the in-memory index of a range's keys. The fields Cache, Counter and Log are views of the embedded Index.
+// A counter has only Counter, and a cache only Cache. A log has both Cache and Log: it serves key operations as a cache
+// does, and differs only in keeping its dead keys.
 type KeyIndex struct {
 	*keyindex.Index
 	Cache   cache.State
@@ -27,6 +28,8 @@ type KeyIndex struct {
 	claims []keyClaim
 	// open is the segment that is currently being appended to.
 	open ident.SegmentID
+	// trimmedAs is the catalog entry whose trims RetainedKeys has last applied.
+	trimmedAs *catalog.Topic
 }
 
 // NewKeyIndex returns an empty index for a range, or nil if the topic is not read by key.
@@ -40,7 +43,7 @@ func NewKeyIndex(t *catalog.Topic, id ident.RangeID, keyRange keyspace.KeyRange)
 		return &KeyIndex{Index: c.Index, Counter: c}
 	case t.Settings.KeyIndex:
 		l := history.New(id, keyRange)
-		return &KeyIndex{Index: l.Index, Log: l}
+		return &KeyIndex{Index: l.Index, Cache: cache.State(l), Log: l}
 	}
 	return nil
 }
@@ -48,21 +51,38 @@ func NewKeyIndex(t *catalog.Topic, id ident.RangeID, keyRange keyspace.KeyRange)
 // withIndex returns a KeyIndex of the same type as x, backed by i.
 func (x *KeyIndex) withIndex(i *keyindex.Index) *KeyIndex {
 	switch {
-	case x.Cache.Index != nil:
-		return &KeyIndex{Index: i, Cache: cache.State{Index: i}}
+	case x.Log.Index != nil:
+		return &KeyIndex{Index: i, Cache: cache.State{Index: i}, Log: history.State{Index: i}}
 	case x.Counter.Index != nil:
 		return &KeyIndex{Index: i, Counter: counter.State{Index: i}}
 	}
-	return &KeyIndex{Index: i, Log: history.State{Index: i}}
+	return &KeyIndex{Index: i, Cache: cache.State{Index: i}}
 }
 
-// Forget drops trimmed segments from the index.
+// Forget drops trimmed records from the index.
 func (x *KeyIndex) Forget(t *catalog.Topic) {
 	for _, e := range x.Extents() {
-		if in, ok := t.Range(e.Range); !ok || e.End <= in.Start {
+		in, ok := t.Range(e.Range)
+		if !ok || e.End <= in.Start {
 			x.Trim(e.Range, e.End)
 		}
+		// Trim spares the newest segment, which is a trimmed one if a follower has not reached the open segment yet.
+		if ok && e.Base < in.First().Offset {
+			x.RaiseFloor(e.Range, in.First().Offset)
+		}
 	}
+}
+
+// RetainedKeys is like Keys, for a lookup. It first applies the latest trims to the index of a log, whose trimmed keys
+// must be absent as soon as the trim is confirmed.
+func (r *Leader) RetainedKeys() *KeyIndex {
+	if x := r.keys; x != nil && x.Log.Index != nil {
+		if t := r.cfg.Env.Topic(); t != x.trimmedAs {
+			x.Forget(t)
+			x.trimmedAs = t
+		}
+	}
+	return r.keys
 }
 
 // append updates the key index with a batch that was just appended to the log and is not committed yet.
@@ -71,12 +91,8 @@ func (x *KeyIndex) append(maps SegmentMaps, b []byte) error {
 	if err := x.reader.Reset(b); err != nil {
 		return err
 	}
-	if err := x.Append(&x.reader); err != nil || x.Log.Index == nil {
+	if err := x.Append(&x.reader); err != nil || x.Log.Index == nil || maps == nil {
 		return err
-	}
-	x.Sweep(1) // remove a few keys that a trim or a split has made obsolete
-	if maps == nil {
-		return nil
 	}
 	return maps.Append(x.open, b)
 }
@@ -92,8 +108,13 @@ func (x *KeyIndex) releaseBatch(b []byte) {
 	}
 }
 
-// addsKey reports whether a batch writes a key that the index does not have. The tombstones of a cache do not count,
-// since they are purged.
+// needsMemory reports whether a write of a key adds a lasting entry to the index. A tombstone does so only in a log,
+// since caches and counters purge it.
+func (x *KeyIndex) needsMemory(key []byte, tombstone bool) bool {
+	return (!tombstone || x.Log.Index != nil) && x.Latest(key).Version == keyindex.Version{}
+}
+
+// addsKey reports whether a batch has a record that needs memory in the index.
 func (x *KeyIndex) addsKey(b []byte) bool {
 	var r batch.Reader
 	if r.Reset(b) != nil {
@@ -101,7 +122,7 @@ func (x *KeyIndex) addsKey(b []byte) bool {
 	}
 	for r.Next() {
 		v := r.Record()
-		if v.Key != nil && (v.Kind != batch.Tombstone || x.Log.Index != nil) && x.Latest(v.Key).Version == (keyindex.Version{}) {
+		if v.Key != nil && x.needsMemory(v.Key, v.Kind == batch.Tombstone) {
 			return true
 		}
 	}

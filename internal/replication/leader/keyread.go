@@ -13,7 +13,8 @@ type Found struct {
 	// the log.
 	Found bool
 	Place keyindex.Place
-	// Version and Expiry describe the counter or the value that was found.
+	// Version and Expiry describe the counter or the value that was found. If a key of a log is deleted or expired,
+	// Version still identifies its newest record, on which an append can be conditional.
 	Version keyindex.Version
 	Expiry  ident.Timestamp
 	Sum     int64
@@ -31,19 +32,15 @@ func (x *KeyIndex) Find(key []byte, version keyindex.Version, now ident.Timestam
 	case x.Counter.Index != nil:
 		s := x.Counter.Get(key)
 		return Found{Found: s.Found, Version: s.Version, Expiry: s.Expiry, Sum: s.Sum, Tick: s.Tick(now)}
-	case x.Log.Index != nil:
-		e := x.Log.Get(key)
-		if version != e.Version && version != (keyindex.Version{}) {
-			f.Place, f.Found = x.PlaceOfVersion(key, version)
-			return f
-		}
-		return Found{Found: e.Version != keyindex.Version{}, Place: x.PlaceOf(&e), Version: e.Version}
 	case version != keyindex.Version{}:
 		f.Place, f.Found = x.Cache.At(key, version)
 		f.Version = version
 		return f
 	}
 	a := x.Cache.Get(key, now)
+	if !a.Found && x.Log.Index != nil {
+		return Found{Version: x.Log.Get(key).Version}
+	}
 	return Found{Found: a.Found, Place: a.Item.Place, Version: a.Item.Version, Expiry: a.Item.Expiry, Short: a.Item.Short, Tick: a.Tick}
 }
 
@@ -54,10 +51,7 @@ func (r *Leader) FindKey(key []byte, version keyindex.Version) Found {
 		e := r.keys.Latest(key)
 		return Found{Found: e.Size > 0, Version: e.Version, Place: r.keys.PlaceOf(&e)}
 	}
-	f := r.keys.Find(key, version, 0)
-	if f.Found && r.keys.Log.Index != nil && !r.retained(f.Place) {
-		return Found{} // the record was trimmed, although the index still lists its segment
-	}
+	f := r.RetainedKeys().Find(key, version, 0)
 	f.Tick = f.Expiry != 0 && keyindex.ExpiryOf(f.Expiry) <= r.LogTime() // read the clock only for keys that expire
 	if f.Tick && r.breaks(ruleKeyTick) {
 		return Found{}

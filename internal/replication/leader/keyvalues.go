@@ -110,7 +110,7 @@ func (r *Leader) cacheValues(b []byte) {
 	}
 	v := &r.keys.scratch.cached
 	for in.Next() {
-		if rec := in.Record(); rec.Kind == batch.Value {
+		if rec := in.Record(); rec.Kind == batch.Value && rec.Key != nil {
 			*v = cache.Value{Found: true, Version: keyindex.VersionOf(in.Header(), rec), Bytes: rec.Value, Expiry: rec.Expiry, Written: rec.AppendTime}
 			r.cfg.Values.Put(rec.Key, v)
 		}

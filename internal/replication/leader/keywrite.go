@@ -19,8 +19,8 @@ import (
 // KeyChange is the operation of a KeyWrite.
 type KeyChange uint8
 
-// The operations. KeyAdd applies only to counters, KeyDelete and KeyTouch to both kinds of topic, and the others
-// only to caches. The values are part of the peer protocol.
+// The operations. KeyAdd applies only to counters, KeyDelete and KeyTouch to all topics that are read by key, and the
+// others to caches and logs with a key index. The values are part of the peer protocol.
 const (
 	KeyPut KeyChange = iota
 	KeyDelete
@@ -57,7 +57,7 @@ const (
 	IfEarlier
 )
 
-// KeyWrite is an operation on one key of a cache or counter topic.
+// KeyWrite is an operation on one key of a cache, a counter or a log with a key index.
 type KeyWrite struct {
 	Topic  string
 	Key    []byte
@@ -122,7 +122,10 @@ func (w *KeyWrite) hasID() bool { return w.ID != producers.MessageID{} && w.Numb
 func (w *KeyWrite) Check(typ catalog.TopicType, settings *catalog.Settings) error {
 	conditional, counts := w.IfAbsent || w.IfVersion != "", typ == catalog.Counter
 	switch {
-	case typ == catalog.Log, w.Change == KeyAdd && !counts, (w.Change == KeyPut || w.Change >= KeyGet) && counts:
+	case typ == catalog.Log && !settings.KeyIndex:
+		return status.New(status.WrongTopicType,
+			"topic %q is a log topic without a key index, which does not support this operation: use a cache, or create the log with --key-index", w.Topic)
+	case w.Change == KeyAdd && !counts, (w.Change == KeyPut || w.Change >= KeyGet) && counts:
 		return status.New(status.WrongTopicType, "topic %q is a %v topic, which does not support this operation", w.Topic, typ)
 	case len(w.Key) > record.MaxKey:
 		return status.New(status.RecordTooLarge, "key must be at most %d bytes, got %d", record.MaxKey, len(w.Key))
@@ -152,6 +155,10 @@ func (w *KeyWrite) valueTooLarge(limit uint64) error {
 	return status.New(status.RecordTooLarge, "value must be at most %d bytes, got %d", limit, len(w.Value))
 }
 
+// LogKeysLevel is the feature level from which a log with a key index accepts key operations. An older leader rejects
+// them, and an older replica would return a value after it has expired.
+const LogKeysLevel = 9
+
 // NeedsLevel2 describes the feature of the write that requires feature level 2, or returns "" if there is none.
 func (w *KeyWrite) NeedsLevel2(typ catalog.TopicType) string {
 	switch {
@@ -167,7 +174,7 @@ func (w *KeyWrite) NeedsLevel2(typ catalog.TopicType) string {
 
 // NeedsLevel5 reports whether a leader below feature level 5 would reject or misread the operation.
 func (w *KeyWrite) NeedsLevel5(typ catalog.TopicType) bool {
-	return w.Change > KeyTouch || w.Change == KeyTouch && typ == catalog.Cache || w.ExpireAt != 0 || w.If != 0 || w.ReturnOld
+	return w.Change > KeyTouch || w.Change == KeyTouch && typ != catalog.Counter || w.ExpireAt != 0 || w.If != 0 || w.ReturnOld
 }
 
 // Append wraps a single write, which must have passed Check, in an append request. It copies w and w.Number.

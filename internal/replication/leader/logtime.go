@@ -29,9 +29,9 @@ func (r *Leader) lastExpiry() ident.Timestamp {
 }
 
 // ExpiryLead returns how far the range's stored expiries were ahead of the cluster time at the last lookup or append. A
-// log topic does not interpret expiries, and stores them as they are.
+// log without a key index does not interpret expiries, and stores them as they are.
 func (r *Leader) ExpiryLead() timeofday.Lead {
-	if r.keys == nil || r.keys.Log.Index != nil {
+	if r.keys == nil {
 		return 0
 	}
 	return r.clock.Lead()

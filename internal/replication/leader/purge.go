@@ -39,10 +39,16 @@ type purgeSchedule struct {
 	head, lastHead keyindex.Version
 }
 
+// hasPurgeableKeys reports whether some keys are dead at the given log time and may leave the index. The dead keys of a
+// log stay until their records are trimmed; see history.Condition.
+func (x *KeyIndex) hasPurgeableKeys(at ident.Timestamp) bool {
+	return x.Log.Index == nil && x.HasDeadKeys(at)
+}
+
 // planPurge schedules or begins a pass if some keys are dead at the given log time. If urgent, it shortens purgeDelay to
 // about the time between two calls.
 func (x *KeyIndex) planPurge(now quorum.Instant, at ident.Timestamp, urgent bool) PurgeState {
-	if x.Log.Index != nil || !x.HasDeadKeys(at) {
+	if !x.hasPurgeableKeys(at) {
 		x.purges = purgeSchedule{}
 		return NoPurge
 	}
@@ -71,6 +77,9 @@ func (r *Leader) PlanPurge(urgent bool) PurgeState {
 	if r.keys == nil || !r.Serves() {
 		return NoPurge
 	}
+	if r.keys.Log.Index != nil && r.RetainedKeys().NeedsSweep() {
+		return PurgeNow // a log has no compaction to remove the keys that were trimmed or split off
+	}
 	now, at := r.cfg.Env.Elapsed(), r.LogTime()
 	state := r.keys.planPurge(now, at, urgent)
 	first, logged := r.keys.FirstExpiry(), r.keys.AppendedClock()
@@ -82,7 +91,10 @@ func (r *Leader) PlanPurge(urgent bool) PurgeState {
 }
 
 // Purge removes some dead keys after PlanPurge has returned PurgeNow, and reports whether the pass has more to do.
-func (r *Leader) Purge() bool { return r.keys != nil && r.keys.Purge(sweepLeaves) }
+func (r *Leader) Purge() bool { return r.keys != nil && r.keys.removeObsolete() }
+
+// removeObsolete removes some trimmed or dead keys, and reports whether more remain.
+func (x *KeyIndex) removeObsolete() bool { return x.Sweep(sweepLeaves) || x.Purge(sweepLeaves) }
 
 // NextExpiry returns the cluster time at which the next key may expire, or zero if none will.
 func (r *Leader) NextExpiry() ident.Timestamp {
@@ -92,8 +104,10 @@ func (r *Leader) NextExpiry() ident.Timestamp {
 	return r.clock.Lead().FromLog(r.keys.FirstExpiry())
 }
 
-// HasDeadKeys reports whether Tidy has work to do, now or later.
-func (f *Follower) HasDeadKeys() bool { return f.keys != nil && f.keys.HasDeadKeys(f.keys.Clock()) }
+// NeedsTidy reports whether Tidy may have work to do, now or later, given the topic's current catalog entry.
+func (f *Follower) NeedsTidy(t *catalog.Topic) bool {
+	return f.keys != nil && (f.tidiedAt != t || f.keys.hasPurgeableKeys(f.keys.Clock()))
+}
 
 // Tidy removes trimmed segments from the follower's index and, if a pass is due, its dead keys.
 func (f *Follower) Tidy(t *catalog.Topic, id ident.RangeID, now quorum.Instant, urgent bool) {
@@ -101,8 +115,9 @@ func (f *Follower) Tidy(t *catalog.Topic, id ident.RangeID, now quorum.Instant, 
 		return
 	}
 	f.Keys(t, id)
+	f.tidiedAt = t
 	f.keys.reader = batch.Reader{} // frees the decompression buffer
 	f.keys.planPurge(now, f.keys.Clock(), urgent)
-	for f.keys.Sweep(sweepLeaves) || f.keys.Purge(sweepLeaves) {
+	for f.keys.removeObsolete() {
 	}
 }

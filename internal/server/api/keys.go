@@ -2,7 +2,7 @@ package api
 
 import "context"
 
-// Keys reads and writes the keys of caches and counters.
+// Keys reads and writes the keys of caches, counters and logs with a key index.
 type Keys struct{ s *Session }
 
 // Keys returns the session's operations on keys.
@@ -15,10 +15,31 @@ func useOf(w *KeyWrite) Use {
 	return Write
 }
 
+// beginWrite resolves the topic of w, and checks the permission and the quota.
+func (k Keys) beginWrite(ctx context.Context, w *KeyWrite) error {
+	if err := k.s.resolve(MayWrite, &w.Topic); err != nil {
+		return err
+	}
+	if w.Change == KeyDelete {
+		return k.s.admit(ctx, k.s.useOfDelete(w.Topic))
+	}
+	return k.s.admit(ctx, Write)
+}
+
+// useOfDelete returns the quota that applies to a delete in a resolved topic. In a log, a delete frees no storage.
+func (s *Session) useOfDelete(topic string) Use {
+	if s.HasQuota() {
+		if t, err := s.backend.Topic(topic); err == nil && t.Type == LogTopic {
+			return Write
+		}
+	}
+	return Free
+}
+
 // Submit starts a write. It blocks only for the client's quota. done is called exactly once, from any
 // goroutine, and must return quickly.
 func (k Keys) Submit(ctx context.Context, w KeyWrite, done func(KeyResult, error)) {
-	if err := k.s.begin(ctx, MayWrite, useOf(&w), &w.Topic); err != nil {
+	if err := k.beginWrite(ctx, &w); err != nil {
 		done(KeyResult{}, err)
 		return
 	}
@@ -39,13 +60,13 @@ func (k Keys) submit(w *KeyWrite, done func(KeyResult, error)) {
 
 // Write performs a write and waits for its result. opts replaces the conditions and producer fields of w.
 func (k Keys) Write(ctx context.Context, w KeyWrite, opts WriteOptions) (res KeyResult, err error) {
-	if err := k.s.begin(ctx, MayWrite, useOf(&w), &w.Topic); err != nil {
+	if err := k.beginWrite(ctx, &w); err != nil {
 		return res, err
 	}
 	if err := opts.applyTo(&w); err != nil {
 		return res, err
 	}
-	err = k.s.writeIf(ctx, w.Topic, w.Key, &opts, func(c Condition) (err error) {
+	err = k.s.writeIf(ctx, w.Topic, w.Key, false, &opts, func(c Condition) (err error) {
 		if c.IfAbsent && w.Change == KeyTouch { // only a key that exists can be touched
 			c = falseCondition()
 		}

@@ -60,7 +60,7 @@ func (l Log) Append(ctx context.Context, topic string, rec *record.Record, opts 
 	if opts.MessageID != "" {
 		rec.Headers = append(rec.Headers, record.MessageID(opts.MessageID))
 	}
-	err = l.s.writeIf(ctx, topic, rec.Key, &opts, func(c Condition) error {
+	err = l.s.writeIf(ctx, topic, rec.Key, true, &opts, func(c Condition) error {
 		b, err := singleRecordBatch(rec, opts.Producer.fields())
 		if err != nil {
 			return err

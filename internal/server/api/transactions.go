@@ -103,7 +103,7 @@ func (t Transactions) bindEffects(req *quirev1.CommitRequest) (use Use, size int
 			return use, 0, effectError(i, e, err)
 		}
 		e.TtlUs = min(e.TtlUs, uint64(MaxTTLMicros))
-		if e.Kind != quirev1.Effect_KIND_DELETE {
+		if e.Kind != quirev1.Effect_KIND_DELETE || use == Free && t.s.useOfDelete(targets.bound[e.Target].Topic) == Write {
 			use = Write
 		}
 	}

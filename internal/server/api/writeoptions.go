@@ -102,7 +102,10 @@ func falseCondition() Condition {
 // version, and the write is made conditional on that version; write is called again if the key changed in between. A
 // false condition goes to the leader too, so that the retry of an applied write is recognized as a duplicate instead
 // of failing. The version never reaches the client, who therefore needs no permission to read it.
-func (s *Session) writeIf(ctx context.Context, topic string, key []byte, opts *WriteOptions, write func(Condition) error) error {
+//
+// A deleted or expired key does not exist for a Check. But if the write appends a record to a log, it must be conditional
+// on that key's newest record.
+func (s *Session) writeIf(ctx context.Context, topic string, key []byte, appends bool, opts *WriteOptions, write func(Condition) error) error {
 	if opts.Check == nil {
 		return write(opts.If)
 	}
@@ -118,11 +121,15 @@ func (s *Session) writeIf(ctx context.Context, topic string, key []byte, opts *W
 		if code := status.CodeOf(err); err != nil && code != status.WrongTopicType && code != status.NoKeyIndex {
 			return err
 		}
+		newest := v.Version
 		if !v.Found {
 			v.Version = ""
 		}
 		if !opts.Check(v.Version) {
 			return write(falseCondition())
+		}
+		if appends {
+			v.Version = newest
 		}
 		if err := write(Condition{IfAbsent: v.Version == "", IfVersion: v.Version}); status.CodeOf(err) != status.ConditionFailed {
 			return err

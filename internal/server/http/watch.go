@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
-// watch streams the changes of a cache, or the sums of a counter topic, as server-sent events. With ?retained
+// watch streams the changes of keys, or the sums of a counter topic, as server-sent events. With ?retained
 // it first sends a snapshot between "resync-begin" and "resync-end" events. No change is lost between the
 // snapshot and the live events.
 type watch struct {
@@ -29,8 +29,8 @@ func (q *request) watch() error {
 		return err
 	}
 	w := &watch{q: q, sums: t.Type == api.CounterTopic}
-	if t.Type == api.LogTopic {
-		return invalid("cannot watch keys of log topic %q: follow its records with GET /v1/topics/%s/records", q.topic, q.topic)
+	if t.Type == api.LogTopic && !t.Settings.KeyIndex {
+		return invalid("cannot watch keys of log topic %q, which has no key index: follow its records with GET /v1/topics/%s/records", q.topic, q.topic)
 	}
 	if w.filter.Key, err = q.key(); err != nil {
 		return err
@@ -116,7 +116,7 @@ func (w *watch) delivery(e *eventWriter, d *api.Delivery) error {
 	told := map[string]bool{}
 	err := d.Each(&e.reader, func(v *batch.View, entry int) error {
 		id := e.advance(v, entry)
-		if v.Kind != batch.Value && v.Kind != batch.Tombstone && !w.sums {
+		if v.Key == nil || v.Kind != batch.Value && v.Kind != batch.Tombstone && !w.sums {
 			return nil
 		}
 		if w.sums && told[string(v.Key)] {

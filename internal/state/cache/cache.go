@@ -33,27 +33,28 @@ type State struct{ *keyindex.Index }
 
 // New returns the empty state of a range.
 func New(id ident.RangeID, keyRange keyspace.KeyRange) State {
-	return State{keyindex.New(id, keyRange, semantics{})}
+	return State{keyindex.New(id, keyRange, Semantics{})}
 }
 
-// semantics implements keyindex.Semantics for caches.
-type semantics struct{}
+// Semantics implements keyindex.Semantics for caches.
+type Semantics struct{}
 
-func (semantics) Accepts(k batch.RecordKind) bool { return k == batch.Value || k == batch.Tombstone }
+// Accepts reports whether the record is a value or a tombstone.
+func (Semantics) Accepts(k batch.RecordKind) bool { return k == batch.Value || k == batch.Tombstone }
 
 // Replaces reports whether a record always supersedes the key's current value. That is true except for copies
 // made by compaction, whose version may be older than the key's current one. A key's version must never
 // decrease (K1).
-func (semantics) Replaces(v *batch.View) bool { return v.Original.Epoch == 0 }
+func (Semantics) Replaces(v *batch.View) bool { return v.Original.Epoch == 0 }
 
 // Next returns a key's index entry after a record is applied, keeping whichever has the higher version. A copy
 // made by compaction has the version of its original, so it only changes the entry's location.
-func (semantics) Next(before, next *keyindex.Entry, v *batch.View) keyindex.Entry {
+func (Semantics) Next(before, next *keyindex.Entry, v *batch.View) keyindex.Entry {
 	if next.Version.Compare(before.Version) < 0 {
 		return *before
 	}
 	next.Expiry, next.Number = v.Expiry, int64(ShortOf(v.Value))
-	if v.Kind == batch.Tombstone {
+	if v.Kind != batch.Value {
 		next.Size = 0
 	}
 	return *next

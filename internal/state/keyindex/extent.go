@@ -18,6 +18,8 @@ type Extent struct {
 	Epoch    ident.Epoch
 	// Base and End delimit the committed offsets, [Base, End).
 	Base, End ident.Offset
+	// Floor, if it is above Base, is the first offset that has not been trimmed; see Index.RaiseFloor.
+	Floor ident.Offset
 	// Bytes is the size of the committed batches.
 	Bytes uint64
 	// LastTime is the highest append time in the log up to the segment's last batch.
@@ -100,6 +102,12 @@ func (x *Index) extentOf(e *Entry) *Extent {
 	return &x.extents[e.extent-x.dropped]
 }
 
+// trimmed reports whether an index entry points to a record that has left the log.
+func (x *Index) trimmed(e *Entry) bool {
+	in := x.extentOf(e)
+	return in.Gone || in.Base+ident.Offset(e.relOffset) < in.Floor
+}
+
 // dropGoneExtents removes trimmed segments from the front of the index's segment list. No index entry may refer
 // to them any more.
 func (x *Index) dropGoneExtents() {
@@ -123,7 +131,7 @@ func (x *Index) PlaceOfVersion(key []byte, v Version) (Place, bool) {
 	at := keyspace.PositionOf(key)
 	for i := range x.extents {
 		e := &x.extents[i]
-		if !e.Gone && e.Epoch == v.Epoch && e.Base <= v.Offset && v.Offset < e.End && e.KeyRange.Contains(at) {
+		if !e.Gone && e.Epoch == v.Epoch && max(e.Base, e.Floor) <= v.Offset && v.Offset < e.End && e.KeyRange.Contains(at) {
 			return Place{e.Range, v.Offset}, true
 		}
 	}
@@ -159,6 +167,17 @@ func (x *Index) Trim(id ident.RangeID, to ident.Offset) {
 	for i := range x.extents {
 		if e := &x.extents[i]; e.Range == id && e.End <= to && i < len(x.extents)-1 && !e.Gone {
 			e.Gone, e.Live, e.Keys = true, 0, 0
+			x.unswept, x.sweep = true, nil
+		}
+	}
+}
+
+// RaiseFloor records that the given range's records before an offset were removed, although their segment may remain.
+// Lookups no longer find them, and Sweep frees their index entries.
+func (x *Index) RaiseFloor(id ident.RangeID, to ident.Offset) {
+	for i := range x.extents {
+		if e := &x.extents[i]; e.Range == id && !e.Gone && max(e.Base, e.Floor) < to {
+			e.Floor = to
 			x.unswept, x.sweep = true, nil
 		}
 	}

@@ -181,7 +181,7 @@ func (x *Index) get(key []byte, at ident.Position) Entry {
 
 // loadEntry returns a copy of a table entry, or the zero Entry if p is nil or its record was trimmed.
 func (x *Index) loadEntry(p *Entry) Entry {
-	if p == nil || p.Version == (Version{}) || x.extentOf(p).Gone {
+	if p == nil || p.Version == (Version{}) || x.trimmed(p) {
 		return Entry{}
 	}
 	e := *p

@@ -46,10 +46,7 @@ func (x *Index) clearEmptied() {
 func (x *Index) Sweep(steps int) bool {
 	for ; x.unswept && steps > 0; steps-- {
 		x.sweep, x.unswept = x.table.Sweep(x.sweep, func(key []byte, e *Entry) bool {
-			if x.extentOf(e).Gone {
-				return false
-			}
-			if x.keyRange.Contains(keyspace.PositionOf(key)) {
+			if !x.trimmed(e) && x.keyRange.Contains(keyspace.PositionOf(key)) {
 				return true
 			}
 			x.account(e, -1)
@@ -61,6 +58,9 @@ func (x *Index) Sweep(steps int) bool {
 	}
 	return x.unswept
 }
+
+// NeedsSweep reports whether Sweep has work to do.
+func (x *Index) NeedsSweep() bool { return x.unswept }
 
 // Merge returns the index of the range that results from merging two adjacent ranges. It first sweeps both
 // inputs, which are otherwise unchanged, and then takes time proportional to the smaller one. Neither may have

@@ -15,7 +15,7 @@ func (x *Index) UnchangedSince(key []byte, since Version) bool {
 	at := keyspace.PositionOf(key)
 	for i := range x.extents {
 		// A key's log is trimmed only from its start, so all segments after this one are retained too.
-		if e := &x.extents[i]; !e.Gone && e.KeyRange.Contains(at) && (Version{e.Epoch, e.Base}).Compare(since) <= 0 {
+		if e := &x.extents[i]; !e.Gone && e.KeyRange.Contains(at) && (Version{e.Epoch, max(e.Base, e.Floor)}).Compare(since) <= 0 {
 			return true
 		}
 	}
