@@ -1,4 +1,4 @@
-// The keys of a cache or a counter.
+// The keys of a cache, a counter or a log with a key index.
 import { ApiError, get, idempotencyKey, list, path, post, request } from '../lib/api.js';
 import { count, relative } from '../lib/format.js';
 import { usePoll } from '../lib/poll.js';
@@ -20,6 +20,9 @@ import { Inline, Value } from '../ui/value.js';
  * @import {Item, TopicProps} from '../lib/types.js'
  */
 
+/** The keys of a log use the commands of a cache. @param {string} type */
+const commandOf = (type) => (type === 'counter' ? 'counter' : 'cache');
+
 /** @param {TopicProps} props */
 export function KeysTab({ topic, may }) {
 	const { prefix, from, key, key64 } = useRoute().params;
@@ -35,7 +38,7 @@ export function KeysTab({ topic, may }) {
 		<${Card}>
 			${may.read.allowed ? html`<${KeyList} topic=${topic.name} counter=${counter} prefix=${prefix} from=${from} />` : html`<${Forbidden} permission=${may.read} />`}
 		<//>
-		<${Command} line=${command(`${topic.type} scan`, [topic.name], { prefix })} />
+		<${Command} line=${command(`${commandOf(topic.type)} scan`, [topic.name], { prefix })} />
 		${open !== undefined && html`<${KeyDrawer} topic=${topic} may=${may} name=${open} />`}`;
 }
 
@@ -60,7 +63,8 @@ function KeyList({ topic, counter, prefix, from }) {
 const closeDrawer = () => navigate(withParams({ key: undefined, key64: undefined }));
 
 /** @param {TopicProps & {name: Bytes}} props */
-function KeyDrawer({ topic: { name: topic, type }, may, name }) {
+function KeyDrawer({ topic: { name: topic, type: topicType }, may, name }) {
+	const type = commandOf(topicType);
 	const query = typeof name === 'string' ? { key: name } : { key64: name?.base64 };
 	const polled = usePoll((signal) => get(path`topics/${topic}/keys`, { query: { ...query, json: true }, signal }), [topic, name], 3000);
 	const render = (/** @type {Item} */ item) => html`

@@ -47,7 +47,7 @@ function summarize(topic) {
 
 /** @param {Topic} topic @param {TopicPermissions} may @param {string=} requested */
 function renderTabs(topic, may, requested) {
-	const tabs = allTabs.filter(([id]) => id !== 'keys' || topic.type !== 'log');
+	const tabs = allTabs.filter(([id]) => id !== 'keys' || topic.type !== 'log' || topic.settings.key_index === 'true');
 	const [current, , Tab] = tabs.find(([id]) => id === (requested ?? id)) ?? [];
 	return html`
 		<${Tabs} tabs=${tabs.map(([id, label]) => [id, label, topicLink(topic.name, id)])} current=${current} />
