@@ -18,32 +18,37 @@ const maxUnknownWrites = 4
 // historyWorkload checks that random operations on a few keys of a cache and a counter are linearizable.
 func historyWorkload(w *world) {
 	for _, kind := range []string{client.TopicCache, client.TopicCounter} {
-		topic := "history-" + kind
-		w.createTopic(topic, kind)
-		var history []keyhistory.Operation
-		var unknown [3]int
-		for i := range 3 {
-			a := w.actor(fmt.Sprint(topic, i))
-			c := keyhistory.Client{Name: a.name, Began: w.began, Rand: rand.New(rand.NewPCG(rand.Uint64(), 0))}
-			if kind == client.TopicCache {
-				c.Cache = a.Cache(topic)
-			} else {
-				c.Counter = a.Counter(topic)
-			}
-			w.repeat(func(ctx context.Context) {
-				k := rand.N(len(unknown))
-				op, err := c.Do(ctx, fmt.Sprint("k", k, "-", unknown[k]/maxUnknownWrites))
-				history = append(history, op)
-				if op.Outcome == keyhistory.Unknown {
-					unknown[k]++
-				}
-				a.note(err)
-			})
+		w.createTopic("history-"+kind, kind)
+		w.checkLinearizable("history-"+kind, kind)
+	}
+}
+
+// checkLinearizable starts clients that use a few keys of a topic, and returns the history that they add to.
+func (w *world) checkLinearizable(topic, kind string) *[]keyhistory.Operation {
+	var history []keyhistory.Operation
+	var unknown [3]int
+	for i := range 3 {
+		a := w.actor(fmt.Sprint(topic, i))
+		c := keyhistory.Client{Name: a.name, Began: w.began, Rand: rand.New(rand.NewPCG(rand.Uint64(), 0))}
+		if kind == client.TopicCounter {
+			c.Counter = a.Counter(topic)
+		} else {
+			c.Cache = a.Cache(topic)
 		}
-		w.finalChecks = append(w.finalChecks, func() {
-			if err := keyhistory.Check(history); err != nil {
-				w.failf("not-linearizable", "%s: %v", topic, err)
+		w.repeat(func(ctx context.Context) {
+			k := rand.N(len(unknown))
+			op, err := c.Do(ctx, fmt.Sprint("k", k, "-", unknown[k]/maxUnknownWrites))
+			history = append(history, op)
+			if op.Outcome == keyhistory.Unknown {
+				unknown[k]++
 			}
+			a.note(err)
 		})
 	}
+	w.finalChecks = append(w.finalChecks, func() {
+		if err := keyhistory.Check(history); err != nil {
+			w.failf("not-linearizable", "%s: %v", topic, err)
+		}
+	})
+	return &history
 }

@@ -47,27 +47,31 @@ type expiringKey struct {
 	expired          bool // a read has not found it
 }
 
-// ttlWorkload checks that values expire neither early nor much too late, and stay expired.
 func ttlWorkload(w *world) {
 	w.createTopic("sessions", client.TopicCache)
+	w.expireKeys("sessions")
+}
+
+// expireKeys checks that values expire neither early nor much too late, and stay expired.
+func (w *world) expireKeys(topic string) {
 	var keys []*expiringKey
 	for i := range 2 {
-		a := w.actor(fmt.Sprint("ttl", i))
+		a := w.actor(fmt.Sprint(topic, "-ttl", i))
 		w.repeat(func(ctx context.Context) {
 			ttl := between(time.Second, 2*time.Minute)
 			k := &expiringKey{key: fmt.Append(nil, rand.Uint64()), earliest: time.Now().Add(ttl)}
-			if _, err := a.Cache("sessions").Put(ctx, k.key, value(0), client.TTL(ttl)); a.note(err) {
+			if _, err := a.Cache(topic).Put(ctx, k.key, value(0), client.TTL(ttl)); a.note(err) {
 				k.latest = time.Now().Add(ttl)
 				keys = append(keys, k)
-				pick(keys...).check(ctx, a)
+				pick(keys...).check(ctx, a, topic)
 			}
 		})
 	}
 }
 
-func (k *expiringKey) check(ctx context.Context, a *actor) {
+func (k *expiringKey) check(ctx context.Context, a *actor, topic string) {
 	late, expired := time.Since(k.latest), k.expired
-	_, found, err := a.Cache("sessions").Get(ctx, k.key, readOptions()...)
+	_, found, err := a.Cache(topic).Get(ctx, k.key, readOptions()...)
 	switch early := time.Until(k.earliest); {
 	case a.failed(err):
 	case !found && early > clockTolerance:
