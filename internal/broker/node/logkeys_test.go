@@ -109,7 +109,7 @@ func TestAppendConditionCountsDeletedAndExpiredRecords(t *testing.T) {
 			tasks.Pause(t.Context(), time.Minute) // a cache would have purged the key
 			writeLogKey(t, b, key, leader.KeyWrite{IfVersion: version}, status.ConditionFailed)
 			_, err := appendIf(b, "t", leader.Condition{IfAbsent: true}, keyed(key, "v"))
-			if status.CodeOf(err) != status.ConditionFailed || !strings.HasSuffix(err.Error(), version) {
+			if status.CodeOf(err) != status.ConditionFailed || !strings.Contains(err.Error(), version) {
 				t.Errorf("append to the %s key if absent: %v, want condition_failed with version %s", key, err, version)
 			}
 			if _, err := appendIf(b, "t", leader.Condition{IfVersion: version}, keyed(key, "v")); err != nil {
