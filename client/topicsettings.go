@@ -31,6 +31,17 @@ const (
 	SpreadSoft SpreadMode = "soft"
 )
 
+// FullPolicy selects what a cache does when the key memory of its brokers is full.
+type FullPolicy string
+
+// The policies for a full cache.
+const (
+	// FullReject rejects new keys. It is the default.
+	FullReject FullPolicy = "reject"
+	// FullEvict deletes the least recently written keys to make room.
+	FullEvict FullPolicy = "evict"
+)
+
 func (s TopicSettings) with(name, value string) TopicSettings {
 	changed := make(TopicSettings, len(s)+1)
 	maps.Copy(changed, s)
@@ -87,9 +98,19 @@ func (s TopicSettings) RetentionAge(d time.Duration) TopicSettings {
 	return s.with("retention-age", d.String())
 }
 
-// RetentionHoldBytes sets the topic size up to which segments past retention are kept for groups and queues.
+// RetentionHoldBytes sets the topic size up to which retention and compaction wait for groups and queues.
 func (s TopicSettings) RetentionHoldBytes(n int64) TopicSettings {
 	return s.with("retention-hold-bytes", strconv.FormatInt(n, 10))
+}
+
+// CompactAfter sets how long a cache or counter keeps each change before compaction may remove it.
+func (s TopicSettings) CompactAfter(d time.Duration) TopicSettings {
+	return s.with("compact-after", d.String())
+}
+
+// WhenFull sets whether a cache rejects new keys or evicts old ones when key memory is full.
+func (s TopicSettings) WhenFull(policy FullPolicy) TopicSettings {
+	return s.with("when-full", string(policy))
 }
 
 // LocalBytes sets the size beyond which a log's oldest sealed segments are kept only in the brokers' bucket. Zero

@@ -11,13 +11,13 @@ import (
 func TestTopicSettingsCoverEverySetting(t *testing.T) {
 	s := client.TopicSettings{}.Ack(client.AckPrimary).FsyncEvery(time.Second).Replicas(3).
 		Spread("rack").SpreadMin(2).SpreadMode(client.SpreadSoft).SegmentBytes(1 << 20).SegmentAge(time.Minute).
-		RetentionBytes(2 << 20).RetentionAge(48 * time.Hour).RetentionHoldBytes(3 << 20).MaxValueBytes(100).
+		RetentionBytes(2 << 20).RetentionAge(48 * time.Hour).RetentionHoldBytes(3 << 20).CompactAfter(time.Hour).WhenFull(client.FullEvict).MaxValueBytes(100).
 		MaxRanges(7).SplitRate(4 << 20).SplitBytes(5 << 20).DuplicateWindow(0).KeyIndex(true).
 		LocalAge(time.Hour).LocalBytes(1 << 20)
 	want := catalog.Settings{
 		Ack: catalog.AckPrimary, Fsync: catalog.Fsync(time.Second), Replicas: 3,
 		Spread: "rack", SpreadMin: 2, SpreadSoft: true, SegmentBytes: 1 << 20, SegmentAge: time.Minute,
-		RetentionBytes: 2 << 20, RetentionAge: 48 * time.Hour, RetentionHoldBytes: 3 << 20, MaxValueBytes: 100,
+		RetentionBytes: 2 << 20, RetentionAge: 48 * time.Hour, RetentionHoldBytes: 3 << 20, CompactAfter: time.Hour, Evict: true, MaxValueBytes: 100,
 		MaxRanges: 7, SplitRate: 4 << 20, SplitBytes: 5 << 20, KeyIndex: true, LocalAge: time.Hour, LocalBytes: 1 << 20,
 	}
 	if got, err := catalog.ParseSettings(s); err != nil || got != want {

@@ -170,7 +170,7 @@ func (b *Manager) validateSettings(typ catalog.TopicType, s catalog.Settings) er
 	if err := b.validateTiering(s); err != nil {
 		return err
 	}
-	if err := b.RequireFeatureLevel(s.Level(), "setting duplicate-window, split-rate or split-bytes"); err != nil {
+	if err := b.RequireFeatureLevel(s.Level(), "setting duplicate-window, split-rate, split-bytes, compact-after or when-full"); err != nil {
 		return err
 	}
 	if typ == catalog.Counter && (s.RetentionAge > 0 || s.RetentionBytes > 0) {

@@ -111,6 +111,13 @@ func checkSettings(t TopicType, settings Settings) error {
 	if t != Log && settings.KeyIndex {
 		return status.New(status.InvalidArgument, "key-index applies only to log topics: a %v topic is always indexed by key", t)
 	}
+	if settings.CompactAfter != 0 && !t.Compacts() {
+		return status.New(status.InvalidArgument,
+			"compact-after applies only to cache and counter topics: a log keeps every record until retention deletes it")
+	}
+	if settings.Evict && t != Cache {
+		return status.New(status.InvalidArgument, "when-full=evict applies only to cache topics, not to a %v topic", t)
+	}
 	if settings.Tiered() && (t != Log || settings.KeyIndex) {
 		return status.New(status.InvalidArgument, "local-age and local-bytes apply only to log topics without key-index: "+
 			"a topic that is indexed by key is read in full at each failover, so it must stay on the nodes")

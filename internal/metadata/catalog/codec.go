@@ -11,7 +11,7 @@ import (
 )
 
 // CommandVersion is the newest command format version that this build can read.
-const CommandVersion = 9
+const CommandVersion = 10
 
 // releasedVersion is the format version that all nodes can read, whatever their feature level. Anything that it
 // can represent is encoded in it, so that mixed-version clusters interoperate.
@@ -137,6 +137,9 @@ func minCommandVersion(c Command) uint32 {
 
 // minSettingsVersion returns the oldest format version that can represent s.
 func minSettingsVersion(s Settings) uint32 {
+	if s.CompactAfter != 0 || s.Evict {
+		return 10
+	}
 	if s.Tiered() {
 		return 9
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -68,7 +69,14 @@ func commands() []Command {
 		DateObjects{Vnode: 3, Now: 1_700_000_000_000_003, Objects: []ObjectID{attempt(3, 0xa0), attempt(4, 0xa2)}},
 		ForgetObjects{Vnode: 3, Objects: []ObjectID{attempt(3, 0xa0)}},
 		ForgetNode{Store: store1},
+		createEvictingCache(),
 	}
+}
+
+func createEvictingCache() CreateTopic {
+	c := createOrders(identity(0xcc))
+	c.Name.Topic, c.Type, c.Settings.CompactAfter, c.Settings.Evict = "sessions", Cache, time.Hour, true
+	return c
 }
 
 func encode(t testing.TB, c Command) []byte {
@@ -132,7 +140,7 @@ func TestUnmarshalRejectsInvalidCommands(t *testing.T) {
 		code status.Code
 	}{
 		{"nothing", nil, "has no version", status.DataCorrupt},
-		{"newer", bytesOf(newer), "catalog command has version 10, but this program supports up to version 9", status.DataNewer},
+		{"newer", bytesOf(newer), "catalog command has version 11, but this program supports up to version 10", status.DataNewer},
 		{"no version", bytesOf(noVersion), "has no version", status.DataCorrupt},
 		{"no kind", bytesOf(noKind), "unknown command kind", status.DataCorrupt},
 		{"unknown kind", withField99(bytesOf(noKind)), "unknown command kind", status.DataCorrupt},

@@ -81,6 +81,7 @@ func settingsToPB(s Settings) *pb.Settings {
 		SegmentBytes: s.SegmentBytes, SegmentAgeMs: s.SegmentAge.Milliseconds(),
 		RetentionBytes: s.RetentionBytes, RetentionAgeMs: s.RetentionAge.Milliseconds(), KeyIndex: s.KeyIndex,
 		RetentionHoldBytes: s.RetentionHoldBytes, LocalAgeMs: s.LocalAge.Milliseconds(), LocalBytes: s.LocalBytes,
+		CompactAfterMs: s.CompactAfter.Milliseconds(), Evict: s.Evict,
 	}
 	if s.MaxRanges != defaultMaxRanges {
 		m.MaxRanges = s.MaxRanges
@@ -114,6 +115,7 @@ func settingsFromPB(m *pb.Settings) Settings {
 		SegmentBytes: m.GetSegmentBytes(), SegmentAge: millis(m.GetSegmentAgeMs()),
 		RetentionBytes: m.GetRetentionBytes(), RetentionAge: millis(m.GetRetentionAgeMs()), KeyIndex: m.GetKeyIndex(),
 		RetentionHoldBytes: m.GetRetentionHoldBytes(), LocalAge: millis(m.GetLocalAgeMs()), LocalBytes: m.GetLocalBytes(),
+		CompactAfter: millis(m.GetCompactAfterMs()), Evict: m.GetEvict(),
 	}
 	if s.MaxRanges = m.GetMaxRanges(); s.MaxRanges == 0 {
 		s.MaxRanges = defaultMaxRanges

@@ -10,7 +10,7 @@ import (
 // release is level 1. Each node advertises its level in an attribute, which level 1 nodes treat as an ordinary
 // attribute. Data that a lower level would reject or ignore is neither stored nor sent until all nodes
 // advertise support for it.
-const Level = 8
+const Level = 9
 
 // levelAttribute is the node attribute that holds the feature level. It has the reserved prefix, so it cannot
 // collide with a user's attribute.
@@ -77,8 +77,14 @@ func (s *State) Level() int {
 	return level
 }
 
+// CacheSettingsLevel is the cluster feature level that the settings compact-after and when-full require.
+const CacheSettingsLevel = 9
+
 // Level returns the cluster feature level that these settings require.
 func (s Settings) Level() int {
+	if minSettingsVersion(s) == 10 {
+		return CacheSettingsLevel
+	}
 	if s.Tiered() {
 		return TierLevel
 	}

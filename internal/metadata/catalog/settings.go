@@ -31,9 +31,13 @@ type Settings struct {
 	// means no limit.
 	RetentionBytes uint64
 	RetentionAge   time.Duration
-	// RetentionHoldBytes is the topic size up to which segments past retention are kept for groups and queues
-	// that still need them.
+	// RetentionHoldBytes is the topic size up to which segments are kept from retention and compaction for groups
+	// and queues that still need them.
 	RetentionHoldBytes uint64
+	// CompactAfter is how long a cache or counter keeps each change before compaction may remove it.
+	CompactAfter time.Duration
+	// Evict makes a cache drop its least recently written keys, instead of rejecting new ones, when key memory is full.
+	Evict bool
 	// LocalAge and LocalBytes are the age and size beyond which the oldest segments are kept only in the bucket;
 	// 0 means no limit.
 	LocalAge   time.Duration

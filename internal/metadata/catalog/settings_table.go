@@ -92,9 +92,17 @@ var settingsTable = []Setting{
 			"which in a cache drops their values; 0 keeps everything; not for counters",
 		func(s *Settings) *time.Duration { return &s.RetentionAge }),
 	sizeSetting("retention-hold-bytes", "0", 1, 1<<50, true,
-		"records that groups or queues still need are kept past retention while the topic is no larger "+
+		"records that groups or queues still need are kept from retention and compaction while the topic is no larger "+
 			"than this; 0 disables the hold",
 		func(s *Settings) *uint64 { return &s.RetentionHoldBytes }),
+	durationSetting("compact-after", "0", time.Second, 36_500*day, true,
+		"compaction keeps every change for at least this long, so that readers can see it; only for caches and counters",
+		func(s *Settings) *time.Duration { return &s.CompactAfter }),
+	{
+		Name: "when-full", Default: "reject", Allowed: "reject, evict",
+		Meaning: "what a cache does when key memory is full: reject new keys, or delete its least recently written keys",
+		get:     getWhenFull, set: setWhenFull,
+	},
 	sizeSetting("local-bytes", "0", 1, 1<<50, true,
 		"sealed segments are uploaded to the bucket, and the oldest leave the nodes while the topic's sealed segments "+
 			"there are larger than this; 0 sets no limit; only for logs without key-index",
@@ -281,6 +289,21 @@ func setSpreadMode(s *Settings, text string) error {
 		return errChoice
 	}
 	s.SpreadSoft = text == "soft"
+	return nil
+}
+
+func getWhenFull(s *Settings) string {
+	if s.Evict {
+		return "evict"
+	}
+	return "reject"
+}
+
+func setWhenFull(s *Settings, text string) error {
+	if text != "reject" && text != "evict" {
+		return errChoice
+	}
+	s.Evict = text == "evict"
 	return nil
 }
 

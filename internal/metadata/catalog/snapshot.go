@@ -10,7 +10,7 @@ import (
 )
 
 // SnapshotVersion is the newest snapshot format version that this build can read.
-const SnapshotVersion = 9
+const SnapshotVersion = 10
 
 // MaxChunk is the maximum size of a snapshot chunk in bytes.
 const MaxChunk = 256 << 10
@@ -22,16 +22,16 @@ func (s *State) Snapshot() iter.Seq[[]byte] { return s.snapshot(s.minVersion()) 
 
 // minVersion returns the oldest format version that can represent the state, but at least releasedVersion.
 func (s *State) minVersion() uint32 {
-	if s.usesBucket() || s.hasForgottenNodes() || s.pinnedLevel > 0 {
-		return 9
-	}
 	version := uint32(releasedVersion)
 	if s.sharded() {
 		version = 7
 	}
+	if s.usesBucket() || s.hasForgottenNodes() || s.pinnedLevel > 0 {
+		version = 9
+	}
 	for _, t := range s.ordered {
 		if slices.ContainsFunc(t.Ranges, (*Range).hasSkippedEpochs) {
-			return 9
+			version = max(version, 9)
 		}
 		if slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.Floor != Floor{} }) {
 			version = max(version, 8)

@@ -3429,10 +3429,13 @@ type Settings struct {
 	// Since version 7; 0 is 64 GiB, -1 is none.
 	SplitBytes int64 `protobuf:"varint,18,opt,name=split_bytes,json=splitBytes,proto3" json:"split_bytes,omitempty"`
 	// Since version 9; 0 is no limit.
-	LocalAgeMs    int64  `protobuf:"varint,19,opt,name=local_age_ms,json=localAgeMs,proto3" json:"local_age_ms,omitempty"`
-	LocalBytes    uint64 `protobuf:"varint,20,opt,name=local_bytes,json=localBytes,proto3" json:"local_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LocalAgeMs int64  `protobuf:"varint,19,opt,name=local_age_ms,json=localAgeMs,proto3" json:"local_age_ms,omitempty"`
+	LocalBytes uint64 `protobuf:"varint,20,opt,name=local_bytes,json=localBytes,proto3" json:"local_bytes,omitempty"`
+	// Since version 10.
+	CompactAfterMs int64 `protobuf:"varint,21,opt,name=compact_after_ms,json=compactAfterMs,proto3" json:"compact_after_ms,omitempty"`
+	Evict          bool  `protobuf:"varint,22,opt,name=evict,proto3" json:"evict,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -3603,6 +3606,20 @@ func (x *Settings) GetLocalBytes() uint64 {
 		return x.LocalBytes
 	}
 	return 0
+}
+
+func (x *Settings) GetCompactAfterMs() int64 {
+	if x != nil {
+		return x.CompactAfterMs
+	}
+	return 0
+}
+
+func (x *Settings) GetEvict() bool {
+	if x != nil {
+		return x.Evict
+	}
+	return false
 }
 
 type Owner struct {
@@ -5178,7 +5195,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x04Name\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x14\n" +
-	"\x05topic\x18\x03 \x01(\tR\x05topic\"\xe9\x05\n" +
+	"\x05topic\x18\x03 \x01(\tR\x05topic\"\xa9\x06\n" +
 	"\bSettings\x12'\n" +
 	"\x03ack\x18\x01 \x01(\x0e2\x15.quire.catalog.v1.AckR\x03ack\x12-\n" +
 	"\x05fsync\x18\x02 \x01(\x0e2\x17.quire.catalog.v1.FsyncR\x05fsync\x12*\n" +
@@ -5207,7 +5224,9 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\flocal_age_ms\x18\x13 \x01(\x03R\n" +
 	"localAgeMs\x12\x1f\n" +
 	"\vlocal_bytes\x18\x14 \x01(\x04R\n" +
-	"localBytes\"7\n" +
+	"localBytes\x12(\n" +
+	"\x10compact_after_ms\x18\x15 \x01(\x03R\x0ecompactAfterMs\x12\x14\n" +
+	"\x05evict\x18\x16 \x01(\bR\x05evict\"7\n" +
 	"\x05Owner\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\fR\aprocess\"\x97\x02\n" +

@@ -3164,6 +3164,25 @@ func (m *Settings) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Evict {
+		i--
+		if m.Evict {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xb0
+	}
+	if m.CompactAfterMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.CompactAfterMs))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa8
+	}
 	if m.LocalBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LocalBytes))
 		i--
@@ -5946,6 +5965,12 @@ func (m *Settings) SizeVT() (n int) {
 	}
 	if m.LocalBytes != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.LocalBytes))
+	}
+	if m.CompactAfterMs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.CompactAfterMs))
+	}
+	if m.Evict {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -14267,6 +14292,45 @@ func (m *Settings) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 21:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field CompactAfterMs", wireType)
+			}
+			m.CompactAfterMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.CompactAfterMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 22:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Evict", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Evict = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
