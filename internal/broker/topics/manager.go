@@ -180,7 +180,7 @@ func (b *Manager) Serve(replicas *replica.Host, cluster *membership.Cluster) int
 		defer b.mu.RUnlock()
 		return len(b.topics)
 	})
-	for _, task := range []func(){b.maintenanceLoop, b.retryLoop, b.placementLoop, b.catalogLoop, newDeleter(b).run, b.saveCommits} {
+	for _, task := range []func(){b.maintenanceLoop, b.retryLoop, b.placementLoop, b.catalogLoop, newDeleter(b).run, b.saveCommits, b.diskLoop} {
 		b.tasks.Go(task)
 	}
 	return topics

@@ -39,6 +39,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/base/timeofday"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/state/producers"
@@ -54,6 +55,7 @@ type Log interface {
 	LocalEnd() ident.Offset
 	Leased() bool
 	Append(at ident.Timestamp, token uint64, b []byte) error
+	AppendWithPriority(at ident.Timestamp, token uint64, b []byte, p batch.Priority) error
 	AcquireLeadership(quorum.View) error
 	Roll() error
 	Regrant() error
@@ -75,7 +77,7 @@ type Env interface {
 	Elapsed() quorum.Instant
 	// Alive reports whether a store's process is considered alive.
 	Alive(ident.StoreID) bool
-	// Room returns an error if there is no disk space for an append of this size.
+	// Room returns an error if the disk's write queue has no capacity for an append of this size.
 	Room(bytes int) error
 	// RoomForKeys returns an error if there is no memory for a new key.
 	RoomForKeys() error
@@ -110,9 +112,10 @@ type Config struct {
 	Self       catalog.Owner
 	SingleNode bool
 	Env        Env
-	// Maps and Values may be nil.
+	// Maps, Values and Disk may be nil.
 	Maps   SegmentMaps
 	Values Values
+	Disk   Disk
 	// QueueBudget limits the bytes of queued appends. All ranges of the process share it.
 	QueueBudget *Budget
 	// SnapshotBytes is the number of bytes appended between two snapshots of the producer state. A large
@@ -153,6 +156,7 @@ type Leader struct {
 	// producers is the deduplication state. It is nil until it has been recovered.
 	producers *producers.State
 	snapshot  snapshot
+	disk      diskState
 	// keys is the key index, or nil if the topic has none or it has not been recovered.
 	keys *KeyIndex
 	// endedKeys is the final key index of a range that was split or merged. It is kept only so that the child

@@ -82,7 +82,7 @@ const minRollBytes = 64 << 10
 // quarter of the retention limit so that the retained bytes stay close to that limit.
 func (r *Leader) rollBytes() uint64 {
 	s := &r.cfg.Env.Topic().Settings
-	size := s.SegmentBytes
+	size := r.disk.limitSegment(s.SegmentBytes)
 	if s.RetentionBytes > 0 {
 		size = min(size, max(s.RetentionBytes/4, minRollBytes))
 	}
