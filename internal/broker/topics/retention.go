@@ -35,7 +35,7 @@ func (t *Topic) maintain(now ident.Timestamp, clockOK bool) (next ident.Timestam
 		next = min(next, r.maintenanceDeadline(s))
 		// Catch up the follower index after the range was marked idle, so that records that arrive meanwhile trigger
 		// maintenance again.
-		if t.b.cluster != nil && state.Info.Type.Compacts() && !r.catchUpFollowerIndex() {
+		if t.b.cluster != nil && state.Info.ReadByKey() && !r.catchUpFollowerIndex() {
 			next = now
 		}
 	}
@@ -143,8 +143,8 @@ func (r *Range) openSegmentExpiry(s catalog.Settings) ident.Timestamp {
 	}
 	info := seg.Info()
 	tail := info.Tail
-	if r.t.Info().Type.Compacts() && (timeofday.IsAhead(tail.LastTime, r.b.clock.Timestamp()) ||
-		r.t.bytes(r.t.Info())+info.BatchBytes() >= leader.MinDeadBytes) {
+	if t := r.t.Info(); t.ReadByKey() && timeofday.IsAhead(tail.LastTime, r.b.clock.Timestamp()) ||
+		t.Type.Compacts() && r.t.bytes(t)+info.BatchBytes() >= leader.MinDeadBytes {
 		return overdue
 	}
 	if tail.UserBefore == cr.Open.UserBefore {
