@@ -37,7 +37,8 @@ func (b *Manager) CheckKeyMemory() error {
 	}
 	b.metrics.Limit("key_index_bytes")
 	return status.New(status.LimitReached,
-		"key indexes use %d bytes and have reached this broker's memory limit: delete keys before adding new ones", b.keyMemory.Load())
+		"key indexes use %d bytes and have reached this broker's memory limit: delete keys of caches and counters, "+
+			"trim logs with a key index or shorten their retention, or restart with a larger --memory", b.keyMemory.Load())
 }
 
 // measureKeys records the current size of the range's key index. The caller must hold the range lock.
