@@ -28,6 +28,8 @@ type Extent struct {
 	// Keys is the number of their keys. For a segment inherited from a parent range, both may be too high until
 	// Sweep has removed the keys of other ranges.
 	Live, Keys uint64
+	// Expiring is the part of Live and Keys that has an expiry.
+	Expiring Expiring
 	// Emptied is set once compaction has copied all of the segment's live records, and a committed control
 	// record in this range's own log states so. See Index.EmptiedRecord.
 	Emptied bool
@@ -91,6 +93,7 @@ func (x *Index) account(e *Entry, sign int) {
 	if in := x.extentOf(e); !in.Gone {
 		in.Live += uint64(sign * int(e.Size))
 		in.Keys += uint64(sign)
+		in.Expiring.account(e, sign)
 	}
 }
 
@@ -142,7 +145,7 @@ func (x *Index) PlaceOfVersion(key []byte, v Version) (Place, bool) {
 func (x *Index) Extents() []Extent {
 	left := slices.DeleteFunc(slices.Clone(x.extents), func(e Extent) bool { return e.Gone })
 	slices.SortFunc(left, func(a, b Extent) int { return a.compare(&b) })
-	return left
+	return x.discountExpired(left)
 }
 
 // Trimmable returns the segments that this index no longer needs, oldest first. A segment may be deleted once

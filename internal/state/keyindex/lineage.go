@@ -99,7 +99,7 @@ func (x *Index) mergeExtents(extents []Extent) (numbers []uint32) {
 		n := slices.IndexFunc(x.extents, func(f Extent) bool { return f.compare(&e) == 0 })
 		if n < 0 {
 			n = len(x.extents)
-			e.Live, e.Keys = 0, 0
+			e.Live, e.Keys, e.Expiring = 0, 0, Expiring{}
 			x.extents = append(x.extents, e)
 		}
 		numbers = append(numbers, uint32(n))

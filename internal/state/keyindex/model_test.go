@@ -271,7 +271,7 @@ func (w *model) dump(x *keyindex.Index) string {
 	for x.Sweep(1) {
 	}
 	var b bytes.Buffer
-	keys := map[keyindex.Place]uint64{}
+	keys, expired := map[keyindex.Place]uint64{}, map[keyindex.Place]uint64{}
 	extents := x.Extents()
 	for key, e := range x.From(nil) {
 		if e.Size == 0 {
@@ -284,11 +284,14 @@ func (w *model) dump(x *keyindex.Index) string {
 		keys[keyindex.Place{Range: place.Range, Offset: extents[i].Base}]++
 		if e.Live(x.Clock()) {
 			fmt.Fprintf(&b, "%s %v %d until %d at %v\n", key, e.Version, e.Number, e.Expiry, place)
+		} else {
+			expired[keyindex.Place{Range: place.Range, Offset: extents[i].Base}]++
 		}
 	}
 	fmt.Fprintln(&b, "clock", x.Clock())
 	for _, s := range extents {
-		if s.Keys != keys[keyindex.Place{Range: s.Range, Offset: s.Base}] {
+		// The expired keys of a segment stop counting all at once.
+		if at := (keyindex.Place{Range: s.Range, Offset: s.Base}); s.Keys != keys[at] && s.Keys != keys[at]-expired[at] {
 			w.t.Fatalf("%d keys are counted in %+v", s.Keys, s)
 		}
 		fmt.Fprintln(&b, s.Range, s.KeyRange, s.Epoch, s.Base, s.End, s.Bytes, s.Emptied)

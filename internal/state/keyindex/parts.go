@@ -39,6 +39,7 @@ func Join(parts []*Index) {
 		for i := range p.extents {
 			x.extents[i].Live += p.extents[i].Live
 			x.extents[i].Keys += p.extents[i].Keys
+			x.extents[i].Expiring.merge(p.extents[i].Expiring)
 		}
 	}
 	x.part = keySpan{}
