@@ -1,5 +1,5 @@
-// Package membudget divides a broker's memory budget among its caches and buffers. It only computes sizes; each
-// component enforces its own share.
+// Package membudget divides a broker's memory budget among its caches and buffers. Each component enforces its own
+// share. A [Pool] divides a share further, among tenants and topics.
 package membudget
 
 import (
@@ -39,6 +39,8 @@ type Shares struct {
 
 	// KeyIndex limits the in-memory key indexes of all ranges that the broker leads or follows.
 	KeyIndex int64
+	// Deduplication limits the producers, uploads and message IDs of all ranges that the broker leads.
+	Deduplication int64
 	// Values limits the cache of key values, Tail the cache of recently appended batches, and Positions the
 	// per-segment filters that locate a key's records in a log.
 	Values, Tail, Positions int64
@@ -114,8 +116,10 @@ func divide(total int64, servers Servers) Shares {
 		s.RedisStreams = share(4, 0, math.MaxInt64)
 		s.RedisStream = total / 4
 	}
-	// Where the budget allows it, a quarter stays free for the catalog, the runtime and garbage.
+	// Where the budget allows it, a quarter is left. Deduplication gets a part of that, and the rest stays free for
+	// the catalog, the runtime and garbage.
 	s.KeyIndex = max(total/4*3-sum, total/4)
+	s.Deduplication = min(total/16, total-sum-s.KeyIndex)
 	return s
 }
 
@@ -123,14 +127,15 @@ func divide(total int64, servers Servers) Shares {
 // container's memory limit or the size of the machine, and the budget is four fifths of it. Default never
 // fails: with too little memory, it uses the minimum budget.
 //
-// The result differs from Divide's in three limits, because the operator has not dedicated the machine to the
+// The result differs from Divide's in four limits, because the operator has not dedicated the machine to the
 // broker or planned for a key limit. The value cache and the stream cache stay small. Key indexes may use up to
-// two thirds of the budget, on the assumption that the buffers are not all full at once.
+// two thirds of the budget and deduplication an eighth, on the assumption that the buffers are not all full at once.
 func Default(available int64, servers Servers) Shares {
 	total := available / 5 * 4
 	s := divide(max(total, servers.Minimum()), servers)
 	s.Total = total
 	s.KeyIndex = max(s.KeyIndex, min(total/3*2, 4*gib))
+	s.Deduplication = max(s.Deduplication, total/8)
 	s.RedisStreams = min(s.RedisStreams, 256*mib)
 	if s.Values = min(s.Values, 256*mib); !servers.Redis {
 		s.Values = min(s.Values, 64*mib)
@@ -167,6 +172,7 @@ type Share struct {
 func (s Shares) List() (list []Share) {
 	for _, share := range []Share{
 		{"key_index", s.KeyIndex},
+		{"deduplication", s.Deduplication},
 		{"values", s.Values},
 		{"tail", s.Tail},
 		{"positions", s.Positions},

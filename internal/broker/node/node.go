@@ -70,6 +70,9 @@ type Config struct {
 	// vnode is split when it reaches a quarter of this size, and a warning is issued at half. Default 256 MiB,
 	// the largest snapshot that a node accepts.
 	VnodeSnapshotBytes int64
+	// CatalogLogBytes is the size at which the catalog's Raft log is replaced by a snapshot, which limits how much a
+	// restart must replay. Default 16 MiB.
+	CatalogLogBytes int64
 	// WaitingBytes limits the total size of the batches, across all topics, that are queued waiting for an open
 	// segment. Default 64 MiB.
 	WaitingBytes int64
@@ -219,9 +222,11 @@ func Open(cfg Config) (*Broker, error) {
 	b.store, b.started = store, cfg.Clock()
 	b.owner = catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
 	b.members = membership.NewMembers(b.owner.Store, cfg.Cluster == nil)
+	deduplication := b.newDeduplicationPool()
 	b.Topics = topics.New(topics.Config{
 		Owner: b.owner, Store: store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics, RetentionHolds: b.retentionHolds,
-		StateTopics: statestore.StateTopics(), MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
+		Deduplication: deduplication,
+		StateTopics:   statestore.StateTopics(), MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
 		HistoryBytes: cfg.Memory.Positions, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
 	})
 	b.writeLoops.Commit = b.Topics.CommitInLoop
@@ -229,6 +234,7 @@ func Open(cfg Config) (*Broker, error) {
 	b.tier = b.newTier()
 	b.Keys = kv.New(b.Topics, cfg.Memory.Values)
 	controlConfig := controlplane.Config{Clock: cfg.Clock, Log: cfg.Log, Changed: b.catalogChanged, Voters: []ident.StoreID{store.Identity()}}
+	controlConfig.RollBytes, controlConfig.KeepBytes = cfg.CatalogLogBytes, int(min(cfg.CatalogLogBytes/4, 128<<10))
 	if cfg.Cluster != nil {
 		if b.cluster, err = b.newCluster(*cfg.Cluster); err != nil {
 			return nil, errors.Join(err, store.Close())
@@ -260,6 +266,7 @@ func Open(cfg Config) (*Broker, error) {
 		b.Topics.Spawn(b.drainLoop)
 	}
 	b.Topics.Spawn(b.watchStoreFailure)
+	b.Topics.Spawn(func() { deduplication.Run(b.Topics.Context()) })
 	b.sizes.register(cfg.Registry, cfg.VnodeSnapshotBytes)
 	b.Topics.Spawn(b.maintainVnodes)
 	b.balancer = balancer.New(balancer.Config{

@@ -135,7 +135,7 @@ func (b *Manager) markDeleted(t *Topic) {
 		r.end(status.New(status.TopicNotFound, "topic %q was deleted", t.name.Short()))
 	}
 	for _, cr := range t.Info().Ranges { // sealed ranges have replicas too
-		b.replicas.Drop(cr.ID)
+		b.releaseRange(cr)
 	}
 	b.needsMaintenance.add(t) // cancels its deadline
 	t.log.Notifier.Notify()

@@ -1,13 +1,13 @@
 package topics
 
 import (
+	"maps"
 	"sync"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/status"
 )
@@ -50,7 +50,7 @@ func (t *Topic) needsFence(id batch.ProducerID, session uint64) bool {
 		return t.b.Level() >= producers.Level
 	}
 	return session > 1 && !producers.IsRandomID(id) && t.b.Level() >= producers.Level &&
-		!t.b.fenced.has(fencedSession{t.id, id, session}, t.b.replicas.Now())
+		!t.b.fenced.has(fencedSession{t.id, id, session}, t.b.clock.Timestamp())
 }
 
 // fence makes every range reject a producer's sessions before the given one, and returns once all have
@@ -75,7 +75,7 @@ func (t *Topic) fence(id batch.ProducerID, session uint64) error {
 		switch now := t.b.replicas.Now(); {
 		case failed == nil:
 			if session != producers.UploadSession {
-				t.b.fenced.add(fencedSession{t.id, id, session}, now)
+				t.b.fenced.add(fencedSession{t.id, id, session}, t.b.clock.Timestamp())
 			}
 			return nil
 		case status.CodeOf(failed) != status.RangeMoved:
@@ -96,21 +96,35 @@ type fencedSession struct {
 // earlier sessions. It is safe for concurrent use.
 type fenceCache struct {
 	mu sync.Mutex
-	at map[fencedSession]quorum.Instant
+	at map[fencedSession]ident.Timestamp
 }
 
-func (c *fenceCache) has(s fencedSession, now quorum.Instant) bool {
+func (c *fenceCache) has(s fencedSession, now ident.Timestamp) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at, ok := c.at[s]
-	return ok && now < at.Add(fenceInterval)
+	return ok && isRecentFence(at, now)
 }
 
-func (c *fenceCache) add(s fencedSession, now quorum.Instant) {
+// isRecentFence reports whether a fence need not be repeated yet. It compares cluster times, because producers expire when
+// that time steps forward.
+func isRecentFence(at, now ident.Timestamp) bool { return now.Sub(at).Abs() < fenceInterval }
+
+// expire forgets the fences that are due to be repeated.
+func (c *fenceCache) expire(now ident.Timestamp) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.at, func(_ fencedSession, at ident.Timestamp) bool { return !isRecentFence(at, now) })
+	if len(c.at) == 0 {
+		c.at = nil
+	}
+}
+
+func (c *fenceCache) add(s fencedSession, now ident.Timestamp) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.at == nil || len(c.at) >= maxFenced {
-		c.at = map[fencedSession]quorum.Instant{}
+		c.at = map[fencedSession]ident.Timestamp{}
 	}
 	c.at[s] = now
 }

@@ -49,6 +49,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
@@ -76,6 +77,8 @@ type Config struct {
 	RetentionHolds RetentionHoldFunc
 	// StateTopics names the internal topics with the state of groups and queues.
 	StateTopics []string
+	// Deduplication is the memory for the producers and message IDs of all ranges.
+	Deduplication *membudget.Pool
 
 	// MaxTopics and the following limits have the same meaning as the fields of the same names in node.Config.
 	MaxTopics           int
@@ -183,6 +186,7 @@ func (b *Manager) Serve(replicas *replica.Host, cluster *membership.Cluster) int
 	for _, task := range []func(){b.maintenanceLoop, b.retryLoop, b.placementLoop, b.catalogLoop, newDeleter(b).run, b.saveCommits, b.diskLoop} {
 		b.tasks.Go(task)
 	}
+	b.tasks.Go(b.releaseLoop)
 	return topics
 }
 

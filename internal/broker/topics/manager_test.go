@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/metrics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -28,6 +29,7 @@ func newManager(t *testing.T) *Manager {
 	b := New(Config{
 		Owner: owner, Store: store, Members: membership.NewMembers(owner.Store, true), Clock: membership.NewClock(time.Now, log, true), Log: log,
 		Metrics: metrics.New(prometheus.NewRegistry(), log), MaxTopics: 10, WaitingBytes: 1 << 20, SnapshotBytes: 1 << 20,
+		Deduplication: membudget.NewPool(1<<20, func() {}),
 		KeyIndexBytes: 1 << 20, CompactRate: 1 << 20, MaintenanceInterval: time.Hour, // tests call maintain themselves
 	})
 	plane, err := controlplane.Open(store, controlplane.Config{Clock: time.Now, Log: log, Changed: b.OnCatalogChange, Voters: []ident.StoreID{owner.Store}})

@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/replication/replica"
+	"github.com/quirelog/quire/internal/state/producers"
 )
 
 // Range is this broker's handle for a range that accepts appends. The embedded state machine tracks who the
@@ -53,6 +54,8 @@ type Range struct {
 	followerIndex followerIndex
 	// keyMemory is the estimated size of the leader's key index at the last commit or maintenance.
 	keyMemory atomic.Int64
+	// chargedProducers is the deduplication state whose memory is charged to the broker's budget, or nil.
+	chargedProducers *producers.State
 	// keyQueues holds the range's queues of pending key operations. Package kv owns them, and this package only
 	// stores the value.
 	keyQueues     any
@@ -189,6 +192,7 @@ func (r *Range) Release() func() {
 	if w, some := r.Work(); some {
 		r.dispatchWork(&w)
 	}
+	r.chargeProducers()
 	answers := r.Completions()
 	news := r.highWatermark.updateFromLeader(r.localReplica.Load())
 	if news {

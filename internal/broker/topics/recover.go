@@ -23,11 +23,13 @@ const recoveryRetryInterval = 100 * time.Millisecond
 func (r *Range) recover(epoch ident.Epoch) {
 	r.b.Spawn(func() {
 		for attempt := 0; r.b.clock.Wait(r.b.ctx) && r.b.ctx.Err() == nil; attempt++ {
-			known, err := r.recoverLatestState()
+			charges := recoveryCharges{r: r}
+			known, err := r.recoverLatestState(&charges)
 			if err != nil && attempt == 0 {
 				r.b.log.Error("failed to recover range, appends are blocked until its log is readable", "topic", r.t.name, "range", r.id, "err", err)
 			}
 			part := r.lock()
+			charges.release()
 			over := r.Recovered(epoch, known, err)
 			part.FlushAndUnlock()
 			if over {
@@ -40,14 +42,15 @@ func (r *Range) recover(epoch ident.Epoch) {
 
 // recoverLatestState runs recoverState on the latest catalog entry. Retention may delete a segment while it is being
 // read. That is no reason to fail the waiting appends, so the recovery then starts again.
-func (r *Range) recoverLatestState() (leader.RecoveredState, error) {
+func (r *Range) recoverLatestState(charges *recoveryCharges) (leader.RecoveredState, error) {
 	for {
 		r.t.Refresh() // include the segment that was just sealed
 		before := r.t.Info()
-		known, err := r.recoverState()
+		known, err := r.recoverState(charges)
 		if err == nil || !trimmedBetween(before, r.t.latestInfo()) {
 			return known, err
 		}
+		charges.release()
 	}
 }
 
@@ -60,8 +63,9 @@ func trimmedBetween(before, after *catalog.Topic) bool {
 }
 
 // recoverState builds the producer state and key index that a new leader needs before it can append.
-func (r *Range) recoverState() (known leader.RecoveredState, err error) {
+func (r *Range) recoverState(charges *recoveryCharges) (known leader.RecoveredState, err error) {
 	x := r.recovery()
+	x.Charge = charges.add
 	if known.Producers, err = x.Producers(); err != nil {
 		return known, err
 	}

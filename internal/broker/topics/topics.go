@@ -272,11 +272,7 @@ func (t *Topic) Refresh() bool {
 			t.b.replicas.OnCatalogChange(cr)
 		}
 	}
-	for _, old := range before.Info.Ranges {
-		if _, ok := info.Range(old.ID); !ok {
-			t.b.replicas.Drop(old.ID) // the range is sealed and fully trimmed
-		}
-	}
+	t.releaseEnded(before, next)
 	return true
 }
 

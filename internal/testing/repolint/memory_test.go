@@ -11,6 +11,7 @@ import (
 func TestSizingPageListsMemoryShares(t *testing.T) {
 	descriptions := map[string]string{
 		"key_index":        "key indexes of leaders and followers | new keys get `limit_reached`",
+		"deduplication":    "[message IDs, uploads and producers](idempotency.md#capacity) | the largest topics drop their oldest IDs",
 		"values":           "cached values of cache topics | the oldest are evicted",
 		"tail":             "the batches of the last 2 to 4 s | the oldest are evicted",
 		"positions":        "position index of logs with `key-index`, 2 bytes per record | the least recently used are evicted",

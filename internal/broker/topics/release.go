@@ -1,0 +1,85 @@
+package topics
+
+import (
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+// This file frees what the broker holds for segments and ranges that have ended or left the catalog.
+
+// releaseInterval is the time between two runs of releaseLoop.
+const releaseInterval = time.Minute
+
+// releaseEnded frees the state of the ranges that were split or merged between two snapshots of the topic, and of the
+// segments that were trimmed. The children must have inherited from their parents.
+func (t *Topic) releaseEnded(before, next *topicState) {
+	for _, r := range before.activeRanges {
+		if cr, ok := next.Info.Range(r.id); !ok || cr.Sealed() {
+			t.b.Spawn(r.releaseState) // followerIndex.mu cannot be locked during a refresh
+		}
+	}
+	for _, old := range before.Info.Ranges {
+		cr, ok := next.Info.Range(old.ID)
+		if !ok {
+			t.b.releaseRange(old) // it is sealed and fully trimmed
+			continue
+		}
+		for i := 0; i < len(old.Segments) && old.Segments[i].End <= cr.Start; i++ {
+			t.b.maps.Drop(old.Segments[i].ID)
+		}
+		if old.Open != nil && (cr.Open == nil || cr.Open.ID != old.Open.ID) && cr.Segment(old.Open.ID) == nil {
+			t.b.maps.Drop(old.Open.ID)
+		}
+	}
+}
+
+// releaseState frees the key indexes and the deduplication state of a range that was split or merged. Its replica refers to
+// the Range for as long as any of its segments remain.
+func (r *Range) releaseState() {
+	r.followerIndex.mu.Lock()
+	r.followerIndex.Drop()
+	r.followerIndex.unlock()
+	part := r.lock()
+	defer part.FlushAndUnlock()
+	r.DropEndedState()
+}
+
+// releaseRange frees the replica and the cached key maps of a range that has left the catalog.
+func (b *Manager) releaseRange(cr *catalog.Range) {
+	b.replicas.Drop(cr.ID)
+	for _, g := range cr.All() {
+		b.maps.Drop(g.ID)
+	}
+}
+
+// releaseLoop frees what no single change of the catalog makes obsolete.
+func (b *Manager) releaseLoop() {
+	for tasks.Pause(b.ctx, releaseInterval); b.ctx.Err() == nil; tasks.Pause(b.ctx, releaseInterval) {
+		b.fenced.expire(b.clock.Timestamp())
+		if err := b.releaseReplicas(); err != nil {
+			b.log.Debug("postponed the release of deleted ranges", "err", err)
+		}
+	}
+}
+
+// releaseReplicas drops the replicas and the stored promises of deleted ranges. A range enters the catalog before any store
+// knows it, so the catalog must be synced after the ranges are listed, and not before.
+func (b *Manager) releaseReplicas() error {
+	exists := func(id ident.RangeID) (ok bool) {
+		b.control.View(func(c *catalog.Catalog) { _, ok = c.TopicOf(id) })
+		return ok
+	}
+	if unknown := slices.DeleteFunc(b.replicas.KnownRanges(), exists); len(unknown) > 0 {
+		if err := b.control.Barrier(b.ctx); err != nil {
+			return err
+		}
+		for _, id := range slices.DeleteFunc(unknown, exists) {
+			b.replicas.Drop(id)
+		}
+	}
+	return b.replicas.CompactPromises()
+}
