@@ -94,7 +94,8 @@ func (l *Log) skipTrimmed(s *readResult, p *rangePart) {
 		if e.Place.Range != cr.ID || e.Place.Offset >= to.Offset {
 			continue
 		}
-		if compacted {
+		// A reader that skips only copies and control records has missed nothing, unless it was looking for those copies.
+		if compacted && (e.Place.Users() != to.Users() || len(s.next.Gaps) > 0) {
 			from := e.Place
 			if from.Offset == 0 {
 				from.Epoch = min(from.Epoch, l.firstEpoch(cr))

@@ -12,7 +12,8 @@ import (
 
 // Lag is how far a reader is behind the end of a topic.
 type Lag struct {
-	// Records is the number of unread user records.
+	// Records is the number of unread user records. For a reader that compaction has overtaken, it includes the copies
+	// that stand in for the records that it missed.
 	Records uint64
 	// Oldest is the append time of the oldest unread record, or 0 if there is none. If that record is in a bucket
 	// that cannot be read, it is the time of the last record of its segment.
@@ -29,7 +30,7 @@ func (l *Log) Lag(ctx context.Context, c cursors.Cursor) (lag Lag, err error) {
 	if err := l.topic.SyncWatermarks(ctx); err != nil {
 		return lag, err
 	}
-	if lag = l.countUnreadUser(c); lag.Records == 0 {
+	if lag = l.unreadRecords(c); lag.Records == 0 {
 		return Lag{}, nil
 	}
 	l.eachUnread(c, func(a unreadSpan) {
@@ -53,7 +54,7 @@ func (l *Log) LagRecords(ctx context.Context, readers []cursors.Cursor) ([]uint6
 	}
 	records := make([]uint64, len(readers))
 	for i, c := range readers {
-		records[i] = l.countUnreadUser(c).Records
+		records[i] = l.unreadRecords(c).Records
 	}
 	return records, nil
 }

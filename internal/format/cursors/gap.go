@@ -43,8 +43,12 @@ type Gap struct {
 // there are more, the two closest gaps are replaced by a single gap that spans both. A wider gap can make the
 // reader receive a record twice, but never makes it miss one.
 func (c *Cursor) CrossGap(gap Gap) {
-	gaps := append(slices.Clone(c.Gaps), gap)
-	for most := min(MaxGaps, 4*len(c.Entries)); len(gaps) > most; {
+	c.Gaps = limitGaps(append(slices.Clone(c.Gaps), gap), min(MaxGaps, 4*len(c.Entries)))
+}
+
+// limitGaps merges the closest gaps until at most the given number remain. It modifies the slice.
+func limitGaps(gaps []Gap, most int) []Gap {
+	for len(gaps) > most {
 		slices.SortStableFunc(gaps, func(a, b Gap) int { return cmp.Compare(a.KeyRange.First, b.KeyRange.First) })
 		at := 1
 		for i := range gaps {
@@ -55,7 +59,7 @@ func (c *Cursor) CrossGap(gap Gap) {
 		gaps[at-1] = gaps[at-1].with(&gaps[at])
 		gaps = slices.Delete(gaps, at, at+1)
 	}
-	c.Gaps = gaps
+	return gaps
 }
 
 // with returns the smallest span of the log that covers both of the skipped spans g and h.

@@ -28,6 +28,7 @@ func (c Cursor) Share(keyRanges []keyspace.KeyRange) Cursor {
 			s.Gaps = append(s.Gaps, g)
 		}
 	}
+	s.Gaps = limitGaps(s.Gaps, MaxGaps)
 	return s
 }
 
@@ -54,6 +55,7 @@ func (c Cursor) With(share Cursor) Cursor {
 			s.Gaps = append(s.Gaps, g)
 		}
 	}
+	s.Gaps = limitGaps(s.Gaps, MaxGaps)
 	return s
 }
 
