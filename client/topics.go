@@ -285,7 +285,7 @@ func (a *Admin) ReassignTopic(ctx context.Context, name string) error {
 
 // CompactTopic starts compacting a cache or counter topic, however little space that reclaims. It returns once
 // compaction has started; use [Admin.DescribeTopic] to follow the progress. Brokers compact automatically when
-// a log holds more dead than live data.
+// a log holds more dead than live data. Changes that the settings compact-after and retention-hold-bytes keep stay.
 func (a *Admin) CompactTopic(ctx context.Context, name string) error {
 	var resp quirev1.CompactTopicResponse
 	_, err := a.c.do(ctx, call{

@@ -76,6 +76,8 @@ func (a *app) topicCompactCommand() *cobra.Command {
 		Short: "Compact a cache or a counter now",
 		Long: "Compact a cache or a counter now, to reclaim the space of overwritten values. Brokers\n" +
 			"compact automatically when a log has more dead bytes than live bytes.\n\n" +
+			"Changes that the settings compact-after and retention-hold-bytes keep for readers stay.\n" +
+			"To reclaim them too, lower those settings first.\n\n" +
 			"The command returns once compaction has started; `quire topic describe` shows the\n" +
 			"progress. Producers and consumers keep running.",
 		Example: "  quire topic compact sessions",

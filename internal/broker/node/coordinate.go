@@ -26,6 +26,8 @@ type CoordinatorHooks struct {
 	AskRelays AskRelaysFunc
 	// RetentionHolds reports which records groups and queues still need.
 	RetentionHolds topics.RetentionHoldFunc
+	// Rescue copies the open jobs of queues that compaction is about to remove from the log.
+	Rescue topics.RescueFunc
 	// HandOver releases the groups and queues that this broker coordinates. It calls move to transfer
 	// leadership of the ranges that store their state.
 	HandOver func(ctx context.Context, move func(context.Context))
@@ -98,6 +100,14 @@ func (b *Broker) retentionHolds(ctx context.Context, topic ident.TopicID) ([]cur
 		return nil, nil, errNoCoordinator
 	}
 	return h.RetentionHolds(ctx, topic)
+}
+
+// rescueOpenJobs implements topics.RescueFunc. A broker without a coordinator has no queues.
+func (b *Broker) rescueOpenJobs(ctx context.Context, topic ident.TopicID, before keyindex.Place) error {
+	if h := b.coordinator.Load(); h != nil && h.Rescue != nil {
+		return h.Rescue(ctx, topic, before)
+	}
+	return nil
 }
 
 // HasStateStore reports whether the named state store, an internal topic that holds the state of groups and

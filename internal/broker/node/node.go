@@ -95,8 +95,8 @@ type Config struct {
 	BusyQueueRate int
 	// MaintenanceInterval is how often retention and segment ages are checked. Default 1 s.
 	MaintenanceInterval time.Duration
-	// CompactRate limits the read rate of compaction, in bytes per second. Default 32 MiB, which barely affects
-	// puts.
+	// CompactRate fixes the read rate of compaction, in bytes per second. By default the rate starts at 32 MiB/s, which
+	// barely affects the latency of writes, and rises with the backlog.
 	CompactRate int64
 	// ScrubInterval is the pause between two scrubs, which verify all stored data. A negative value disables
 	// scrubbing. Default 24 h.
@@ -149,9 +149,6 @@ func (c Config) withDefaults() Config {
 	}
 	if c.MaintenanceInterval == 0 {
 		c.MaintenanceInterval = time.Second
-	}
-	if c.CompactRate == 0 {
-		c.CompactRate = 32 << 20
 	}
 	if c.ScrubInterval == 0 {
 		c.ScrubInterval = 24 * time.Hour
@@ -225,8 +222,8 @@ func Open(cfg Config) (*Broker, error) {
 	deduplication := b.newDeduplicationPool()
 	b.Topics = topics.New(topics.Config{
 		Owner: b.owner, Store: store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics, RetentionHolds: b.retentionHolds,
-		Deduplication: deduplication,
-		StateTopics:   statestore.StateTopics(), MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
+		Deduplication: deduplication, Rescue: b.rescueOpenJobs,
+		StateTopics: statestore.StateTopics(), MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
 		HistoryBytes: cfg.Memory.Positions, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
 	})
 	b.writeLoops.Commit = b.Topics.CommitInLoop

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -20,23 +21,15 @@ import (
 )
 
 // This file executes the compaction of caches and counters. The leader state machine plans the steps; the code
-// here does the I/O, for one range at a time and at no more than Config.CompactRate.
+// here does the I/O, for one range at a time and at the rate that compactionPace sets.
 //
 // A compaction reads the oldest sealed segments without the range lock. It then takes the lock briefly to
 // append copies of the records that are still live, so no write can come between the liveness check and the
 // copy. Once the copies are committed, the segments are trimmed from the log. The job is bound to one leader
 // epoch and is abandoned if that changes.
 
-const (
-	// compactionReadBytes is the approximate size of one read from a segment being compacted.
-	compactionReadBytes = 256 << 10
-	// copyWindowDuration limits how much data compaction may have appended but not yet committed: as much as it
-	// copies in this time at its configured rate. This keeps a client's write that shares a group commit with
-	// the copied records from being delayed for long. The limit is at least two batches and at most
-	// maxCopyWindow bytes.
-	copyWindowDuration = 2500 * time.Microsecond
-	maxCopyWindow      = 1 << 20
-)
+// compactionReadBytes is the approximate size of one read from a segment being compacted.
+const compactionReadBytes = 256 << 10
 
 // compaction is the state of a range's background compaction job. It is protected by the range lock.
 type compaction struct {
@@ -45,29 +38,33 @@ type compaction struct {
 	rerun bool
 	// lastWarning is when a failure was last logged.
 	lastWarning time.Time
+	// backlog is the range's contribution to compactionPace.backlog while it has a job.
+	backlog int64
+	// rescueFailingSince is when the attempts to copy the open jobs of queues began to fail, and lastRescue is the time of
+	// the last failure. Only the job uses them, without the lock.
+	rescueFailingSince, lastRescue time.Time
 }
 
 // maintainKeys starts the background work that a range with a key index needs: removing obsolete keys from the
 // index, trimming compacted segments, or compacting. It reports whether any such work is running or pending.
 // The caller must hold the range lock.
 func (r *Range) maintainKeys(t *catalog.Topic) bool {
-	if r.compaction.running {
-		return true
-	}
-	switch r.Upkeep(t) {
-	case leader.NoUpkeep:
+	// Reading the readers' holds takes I/O, so this plan ignores them. The job plans again, and reports the backlog if the
+	// topic has holds.
+	plan := r.PlanUpkeep(t, nil)
+	switch {
+	case r.compaction.running:
+	case plan.Do == leader.NoUpkeep:
 		return false
-	case leader.Grace:
-		// Compacted segments are kept for a grace period so that readers can finish them. Check again on the
-		// next maintenance tick.
-	case leader.SweepKeys:
+	case plan.Do == leader.Wait:
+		return true // check again on the next maintenance tick
+	case plan.Do == leader.SweepKeys:
 		r.runCompactionJob(r.sweepKeys)
-	case leader.TrimSegments:
-		r.runCompactionJob(func(ctx context.Context) error { return r.compactThrough(ctx, 0) })
-	case leader.Compact:
-		r.compact(false)
-	case leader.CompactOpen:
-		r.compact(true)
+	default:
+		r.runCompactionJob(r.compactAsPlanned)
+	}
+	if r.compaction.running && t.Settings.RetentionHoldBytes == 0 {
+		r.b.pace.report(&r.compaction.backlog, plan.Backlog)
 	}
 	return true
 }
@@ -83,21 +80,37 @@ func (r *Range) sweepKeys(context.Context) error {
 	return nil
 }
 
-// compact starts a background compaction. If the roll argument is true, the open segment is sealed first so
-// that it is included. The caller must hold the range lock.
-func (r *Range) compact(roll bool) {
-	r.runCompactionJob(func(ctx context.Context) error {
-		if roll {
-			if err := r.rollOpen(ctx); err != nil {
-				return err
-			}
+// compactAsPlanned rolls the open segment and compacts the log, as far as that is worthwhile and readers allow it.
+func (r *Range) compactAsPlanned(ctx context.Context) error {
+	plan, err := r.planWithHolds(ctx)
+	if err == nil && plan.Do == leader.Roll {
+		if err = r.rollOpen(ctx); err == nil {
+			plan, err = r.planWithHolds(ctx)
 		}
-		return r.compactThrough(ctx, r.id)
-	})
+	}
+	if err != nil || plan.Do == leader.NoUpkeep || plan.Do == leader.Wait {
+		return err
+	}
+	return r.compactThrough(ctx, plan.Through)
 }
 
-// compactNow starts a background compaction of the whole range that skips the grace period for readers. The
-// caller must hold the range lock.
+func (r *Range) planWithHolds(ctx context.Context) (leader.Plan, error) {
+	holds, err := r.t.compactionHolds(ctx)
+	if err != nil {
+		return leader.Plan{}, err
+	}
+	part, err := r.lockWritable(ctx, 0)
+	if err != nil {
+		return leader.Plan{}, err
+	}
+	defer part.FlushAndUnlock()
+	plan := r.PlanUpkeep(r.t.Info(), holds)
+	r.b.pace.report(&r.compaction.backlog, plan.Backlog)
+	return plan, nil
+}
+
+// compactNow starts a background compaction of the whole range that skips the grace period for readers. It still
+// respects compact-after and retention-hold-bytes, which are promises to readers. The caller must hold the range lock.
 func (r *Range) compactNow() {
 	r.runCompactionJob(func(ctx context.Context) error {
 		if err := r.rollOpen(ctx); err != nil {
@@ -106,9 +119,12 @@ func (r *Range) compactNow() {
 		part := r.lock()
 		r.SkipGrace()
 		part.FlushAndUnlock()
-		return r.compactThrough(ctx, r.id)
+		return r.compactThrough(ctx, endOf(r.id))
 	})
 }
+
+// endOf returns a location after all records of a range.
+func endOf(id ident.RangeID) keyindex.Place { return keyindex.Place{Range: id, Offset: math.MaxInt64} }
 
 // rollOpen seals the open segment unless it is empty. Unlike rollNow, it does not reacquire leadership if
 // another process has taken over.
@@ -147,6 +163,7 @@ func (r *Range) runCompactionJob(work func(context.Context) error) {
 		}
 		part := r.lock()
 		defer part.FlushAndUnlock()
+		r.b.pace.report(&r.compaction.backlog, 0)
 		if r.compaction.running = false; r.compaction.rerun {
 			r.compaction.rerun = false
 			r.compactNow()
@@ -196,14 +213,19 @@ type compactor struct {
 }
 
 // compactThrough copies the live records out of sealed segments and trims the emptied segments. It works
-// through the range's ancestors and then the range itself, and stops after the range with the given ID. If that
-// ID is 0, it copies nothing.
-func (r *Range) compactThrough(ctx context.Context, last ident.RangeID) error {
+// through the range's ancestors and then the range itself, and stops at the given location. If that is zero, it
+// copies nothing.
+func (r *Range) compactThrough(ctx context.Context, end keyindex.Place) error {
+	holds, err := r.t.compactionHolds(ctx)
+	if err != nil {
+		return err
+	}
 	part, err := r.lockWritable(ctx, 0)
 	if err != nil {
 		return err
 	}
-	c := compactor{Compaction: r.Compact(last), r: r, epoch: part.Epoch(), window: semaphore.NewWeighted(r.b.copyWindow()), nextReadAt: time.Now()}
+	c := compactor{Compaction: r.CompactThrough(end), r: r, epoch: part.Epoch(), window: semaphore.NewWeighted(maxCopyWindow), nextReadAt: time.Now()}
+	c.SetHolds(holds)
 	part.FlushAndUnlock()
 	c.ctx, c.fail = context.WithCancelCause(ctx)
 	defer c.fail(nil)
@@ -239,11 +261,23 @@ func (c *compactor) step() (bool, error) {
 	case leader.Copy:
 		err = c.copy(&next)
 	case leader.Trim:
-		var some bool
-		some, err = c.r.trimRange(c.ctx, next.Range, next.To)
-		c.Trimmed(some)
+		err = c.trim(&next)
 	}
 	return next.Do != leader.Finished, err
+}
+
+// trim deletes compacted segments, unless a reader that was created or reset during the compaction holds them.
+func (c *compactor) trim(next *leader.Step) error {
+	holds, err := c.r.t.compactionHolds(c.ctx)
+	if err != nil {
+		return err
+	}
+	if c.SetHolds(holds); holds.Keeps(next.Range, next.To) {
+		return nil // the next step respects the new holds
+	}
+	some, err := c.r.trimRange(c.ctx, next.Range, next.To)
+	c.Trimmed(some)
+	return err
 }
 
 // copy reads one chunk of a sealed segment and appends copies of its live records.
@@ -283,7 +317,8 @@ func (c *compactor) copy(next *leader.Step) error {
 // waits until few enough earlier copies are uncommitted. It returns the source batches that still have records
 // to examine.
 func (c *compactor) appendCopies(left []keyindex.Source) ([]keyindex.Source, error) {
-	if err := c.window.Acquire(c.ctx, leader.CopyBytes); err != nil {
+	share := c.r.b.pace.windowShare()
+	if err := c.window.Acquire(c.ctx, share); err != nil {
 		return nil, err
 	}
 	part, err := c.r.lockWritable(c.ctx, c.epoch)
@@ -295,10 +330,10 @@ func (c *compactor) appendCopies(left []keyindex.Source) ([]keyindex.Source, err
 		if err != nil {
 			c.fail(err)
 		}
-		c.window.Release(leader.CopyBytes)
+		c.window.Release(share)
 	})
 	if !some {
-		c.window.Release(leader.CopyBytes)
+		c.window.Release(share)
 	}
 	return left, err
 }
@@ -323,16 +358,11 @@ func (c *compactor) sealedSegment(next *leader.Step) (*logreader.Segment, error)
 	}
 }
 
-// copyWindow returns approximately how many bytes compaction may have appended but not yet committed.
-func (b *Manager) copyWindow() int64 {
-	return min(max(b.cfg.CompactRate/int64(time.Second/copyWindowDuration), 2*leader.CopyBytes), maxCopyWindow)
-}
-
-// throttleCompaction sleeps as long as needed to keep to Config.CompactRate, given the size of the last read
+// throttleCompaction sleeps as long as needed to keep to the current rate, given the size of the last read
 // and the time at which it began. It returns the start time for the next chunk.
 func (b *Manager) throttleCompaction(began time.Time, bytes int) time.Time {
 	b.metrics.Compacted.Add(float64(bytes))
-	next := began.Add(time.Duration(float64(bytes) / float64(b.cfg.CompactRate) * float64(time.Second)))
+	next := began.Add(b.pace.readTime(bytes))
 	if early := time.Until(next); early > time.Millisecond {
 		tasks.Pause(b.ctx, early)
 		return next

@@ -75,6 +75,8 @@ type Config struct {
 	Metrics *metrics.Metrics
 	// RetentionHolds reports which records retention should keep for groups and queues.
 	RetentionHolds RetentionHoldFunc
+	// Rescue, if not nil, is called before compaction trims a segment.
+	Rescue RescueFunc
 	// StateTopics names the internal topics with the state of groups and queues.
 	StateTopics []string
 	// Deduplication is the memory for the producers and message IDs of all ranges.
@@ -136,6 +138,7 @@ type Manager struct {
 	maps *logreader.Cache
 	// compactionSem allows one compaction job at a time on this broker.
 	compactionSem *semaphore.Weighted
+	pace          compactionPace
 	changes       pendingChanges
 	// retrying holds the ranges that need a retry timer, because they are waiting for a leader or for unresponsive
 	// replicas. misplaced holds those whose next segment would get a better replica set.
@@ -156,6 +159,7 @@ func New(cfg Config) *Manager {
 		misplaced:        newRangeSet(),
 		changes:          pendingChanges{topics: map[ident.TopicID]struct{}{}, wake: make(chan struct{}, 1)},
 		compactionSem:    semaphore.NewWeighted(1),
+		pace:             compactionPace{fixed: cfg.CompactRate},
 		written:          topicSet{flag: func(t *Topic) *atomic.Bool { return &t.written }},
 		needsMaintenance: topicSet{flag: func(t *Topic) *atomic.Bool { return &t.needsMaintenance }},
 	}

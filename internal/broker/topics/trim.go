@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -29,6 +30,9 @@ func (r *Range) trimRange(ctx context.Context, id ident.RangeID, to ident.Offset
 	to, err := r.safeTrimOffset(ctx, info, id, to)
 	if err != nil {
 		return false, err
+	}
+	if leader.SegmentsBefore(cr, to) == 0 || !r.rescueOpenJobs(ctx, keyindex.Place{Range: id, Offset: to}) {
+		return false, nil
 	}
 	return r.t.trimSegments(ctx, info, cr, to)
 }
@@ -117,13 +121,14 @@ func (r *Range) handleCompact(ctx context.Context, q *peerpb.CompactRequest) (*p
 		r.compactNow()
 	case ancestor != 0:
 		if res.Free = uint64(r.FreeOf(ancestor)); res.Free < q.Offset {
-			r.runCompactionJob(func(ctx context.Context) error { return r.compactThrough(ctx, ancestor) })
+			r.runCompactionJob(func(ctx context.Context) error { return r.compactThrough(ctx, endOf(ancestor)) })
 		}
 	}
 	return res, nil
 }
 
-// CompactTopic starts a compaction of a cache or counter, however little space it would reclaim. The errors are
+// CompactTopic starts a compaction of a cache or counter, however little space it would reclaim. It leaves the
+// segments that compact-after or retention-hold-bytes keeps. The errors are
 // topic_not_found, wrong_topic_type and unavailable.
 func (b *Manager) CompactTopic(ctx context.Context, name string) error {
 	t, err := b.Lookup(name)

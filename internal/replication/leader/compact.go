@@ -58,53 +58,6 @@ func (x *KeyIndex) Usage() (u Usage) {
 	return u
 }
 
-// Upkeep is the next maintenance action for the log of a cache or counter.
-type Upkeep uint8
-
-const (
-	// NoUpkeep means that there is nothing to do.
-	NoUpkeep Upkeep = iota
-	// SweepKeys means that the index still has keys that were trimmed, or that belong to another range since a
-	// split.
-	SweepKeys
-	// Grace means that compacted segments are being kept a while longer, so that slow readers can finish them.
-	Grace
-	// TrimSegments means that compacted segments can be deleted.
-	TrimSegments
-	// Compact means that the log has more dead bytes than live ones.
-	Compact
-	// CompactOpen is like Compact, but much of the garbage is in the open segment, which must be rolled first.
-	CompactOpen
-)
-
-// Upkeep returns the next maintenance action for the range's log. It also removes a few obsolete keys from the
-// index.
-func (r *Leader) Upkeep(t *catalog.Topic) Upkeep {
-	if r.keys == nil || !r.open {
-		return NoUpkeep
-	}
-	r.keys.Forget(t)
-	if r.keys.Sweep(sweepLeaves) {
-		return SweepKeys
-	}
-	now := r.keys.Usage()
-	least := compactionThreshold(t) + r.snapshotAllowance()
-	switch dead := now.Dead() - min(now.Dead(), now.emptied); {
-	case dead >= least && dead > now.Live && now.OpenDead() >= least:
-		return CompactOpen
-	case dead >= least && dead > now.Live:
-		return Compact
-	case len(r.pastGrace(r.keys.Trimmable())) > 0:
-		return TrimSegments
-	case len(r.keys.Trimmable()) > 0:
-		return Grace
-	}
-	return NoUpkeep
-}
-
-// compactionThreshold returns the minimum number of dead bytes for which a range of t is compacted.
-func compactionThreshold(t *catalog.Topic) uint64 { return min(t.Settings.SegmentBytes, MinDeadBytes) }
-
 // Sweep removes some keys that no longer belong to the range from its index, and reports whether more remain.
 func (r *Leader) Sweep() bool { return r.keys != nil && r.keys.Sweep(sweepLeaves) }
 
@@ -127,17 +80,19 @@ func (r *Leader) Sweep() bool { return r.keys != nil && r.keys.Sweep(sweepLeaves
 //  4. After a grace period for slow readers, the segment is trimmed. If it
 //     belongs to an ancestor, every range that shares it must agree first (K5).
 //
+// It stops at the first segment that compact-after or a reader holds.
+//
 // The driver calls Next in a loop with the lock held, and performs each Step without it. The compaction fails
 // with ErrInterrupted if the epoch changes, the range stops serving or appends are rolled back.
 type Compaction struct {
 	r         *Leader
 	epoch     ident.Epoch
 	rollbacks int
-	// last and end determine where the compaction stops. The last field identifies the newest range (this one
-	// or an ancestor) whose segments are compacted. The end field is the first offset of the segment that was
-	// open when the compaction started.
-	last ident.RangeID
-	end  ident.Offset
+	// through is the location after which no segment is compacted. It is never beyond the start of the segment that
+	// was open when the compaction started.
+	through keyindex.Place
+	// holds is the part of the log that readers need, which is neither copied nor trimmed.
+	holds Holds
 	// The from field is the segment being compacted, and the at field is the next offset to read from it.
 	from keyindex.Extent
 	at   ident.Offset
@@ -155,10 +110,27 @@ type Compaction struct {
 }
 
 // Compact starts a compaction that stops after the segments of the given range, which is this range or one of
-// its ancestors. If the ID is zero, it copies nothing and only trims segments that are no longer needed.
+// its ancestors.
 func (r *Leader) Compact(last ident.RangeID) *Compaction {
-	open, _, _ := r.log.Committed()
-	return &Compaction{r: r, epoch: r.log.Epoch(), rollbacks: r.rollbacks, last: last, end: open.Base}
+	return r.CompactThrough(keyindex.Place{Range: last, Offset: math.MaxInt64})
+}
+
+// CompactThrough starts a compaction of the sealed segments that end at or before a location. If that is zero, it copies
+// nothing and only trims segments that are no longer needed.
+func (r *Leader) CompactThrough(end keyindex.Place) *Compaction {
+	if open, _, _ := r.log.Committed(); end.Range == r.cfg.Range {
+		end.Offset = min(end.Offset, open.Base)
+	}
+	return &Compaction{r: r, epoch: r.log.Epoch(), rollbacks: r.rollbacks, through: end}
+}
+
+// SetHolds tells the compaction which segments readers need. It applies from the next segment on.
+func (c *Compaction) SetHolds(h Holds) { c.holds = h }
+
+// covers reports whether the compaction may copy a segment.
+func (c *Compaction) covers(e *keyindex.Extent) bool {
+	return (e.Range < c.through.Range || e.Range == c.through.Range && e.End <= c.through.Offset) &&
+		slices.Contains(c.r.released(c.r.keys.Extents(), c.holds), *e)
 }
 
 // Step is the next action that the driver of a compaction must perform.
@@ -225,12 +197,12 @@ func (c *Compaction) Next() (Step, error) {
 		c.until = r.end
 		return Step{Do: Commit}, nil
 	}
-	if free := r.pastGrace(r.free()); len(free) > 0 && !c.held {
+	if free := r.pastGrace(r.released(r.free(), c.holds)); len(free) > 0 && !c.held {
 		last := &free[len(free)-1]
 		return Step{Do: Trim, Range: last.Range, To: last.End}, nil
 	}
 	e, ok := r.keys.Oldest()
-	if !ok || e.Range > c.last || e.Range == r.cfg.Range && e.Base >= c.end {
+	if !ok || !c.covers(&e) {
 		return Step{}, nil
 	}
 	if e.Range == c.from.Range && e.Base == c.from.Base {
