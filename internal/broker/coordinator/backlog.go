@@ -164,7 +164,9 @@ func (c *Coordinator) loadReader(ctx context.Context, key, state []byte) (r stor
 		if uint64(q.Open()) == given {
 			continue
 		}
-		r.firstDue = earlier(r.firstDue, q.Due(q.Oldest()[0]))
+		if due := q.Due(q.Oldest()[0]); !rq.IsRedriven(due) {
+			r.firstDue = earlier(r.firstDue, due)
+		}
 		if places := q.LogLocations(); len(places) > 0 {
 			r.firstOpen = append(r.firstOpen, places[0])
 		}

@@ -65,6 +65,7 @@ type sources interface {
 	TopicID(name string) (ident.TopicID, error)
 	TopicName(id ident.TopicID) (name string, ok bool)
 	QueueTopic(name string) (ident.TopicID, error)
+	KeyedTopic(name string) (keyed, compacted bool, err error)
 	Ranges(topic string) (int, error)
 	MergeTopic(ctx context.Context, topic string) error
 	Deletions() uint64

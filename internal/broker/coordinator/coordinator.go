@@ -147,7 +147,9 @@ func New(b Broker, cfg Config) *Coordinator {
 	c.metrics = newMetrics(b.Registry(), c)
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	c.startRelays()
-	b.SetCoordinator(node.CoordinatorHooks{Handle: c.handleForwarded, AskRelays: c.askRelays, RetentionHolds: c.retentionHolds, HandOver: c.HandOver})
+	b.SetCoordinator(node.CoordinatorHooks{
+		Handle: c.handleForwarded, AskRelays: c.askRelays, RetentionHolds: c.retentionHolds, Rescue: c.rescueOpenJobs, HandOver: c.HandOver,
+	})
 	c.tasks.Go(c.maintain)
 	c.tasks.Go(c.maintainTopics)
 	c.tasks.Go(c.placementLoop)

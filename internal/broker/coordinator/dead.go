@@ -71,7 +71,7 @@ func (q *queue) writeDeadLetters(places []keyindex.Place, reserve reserveFunc) (
 		if r == nil {
 			continue
 		}
-		ok, err := q.encodeStored(q.deadKey(places[i]), &letters[i], r, &values, &changes)
+		ok, err := q.c.encodeStored(q.deadKey(places[i]), &letters[i], r, &values, &changes)
 		if err != nil {
 			return 0, err
 		}
@@ -146,7 +146,7 @@ func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest)
 	if err != nil {
 		return nil, err
 	}
-	list := pageIterator{store: dead, prefix: queuePrefix(q.key), after: after}
+	list := pageIterator{store: dead, prefix: letterPrefix(q.key), after: after}
 	out := &quirev1.ListDeadLettersResponse{}
 	for size, more := 0, true; more && len(out.Letters) < limit; {
 		var items []kv.KeyValue
@@ -271,7 +271,8 @@ func (q *queue) ensureDeadLettered(ctx context.Context, ids []string) error {
 
 // storedLetter is a dead letter that is being redriven or discarded.
 type storedLetter struct {
-	key []byte
+	key     []byte
+	version string
 	// size is the number of bytes that the letter holds in memory.
 	size int
 	// overflowed is set if the record was too large for one entry, so that its value is stored under a separate
@@ -323,7 +324,7 @@ func (q *queue) loadLetter(ctx context.Context, dead *statestore.Store, key []by
 	if err != nil || !v.Found {
 		return nil, err
 	}
-	l := &storedLetter{key: key, overflowed: hasOverflow(v.Value)}
+	l := &storedLetter{key: key, version: v.Version, overflowed: hasOverflow(v.Value)}
 	if decode {
 		v.Key = key
 		if l.letter, err = q.decodeLetter(ctx, dead, &v); l.letter == nil || err != nil {
@@ -334,8 +335,11 @@ func (q *queue) loadLetter(ctx context.Context, dead *statestore.Store, key []by
 	return l, nil
 }
 
-// settleBatch deletes dead letters, after appending their records again if redrive is set.
+// settleBatch deletes dead letters, after appending or requeueing their records if redrive is set.
 func (q *queue) settleBatch(ctx context.Context, dead *statestore.Store, letters []*storedLetter, redrive bool) error {
+	if redrive && q.requeues() {
+		return q.requeue(ctx, dead, letters)
+	}
 	if redrive {
 		if err := q.redrive(ctx, dead, letters); err != nil {
 			return err

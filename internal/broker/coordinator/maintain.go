@@ -107,6 +107,7 @@ func (q *queue) maintain() {
 		q.notify()
 	}
 	q.maintainReader()
+	q.maintainKeyed()
 	if q.unsaved {
 		_ = q.save()
 		return

@@ -26,10 +26,10 @@ type message interface {
 // that stores it to the changes list. If m is too large for one entry, r's value gets a separate overflow
 // entry. That write is appended to the values list, which the caller must apply first. encodeStored returns
 // false if m needs an overflow entry and some nodes are too old to read one.
-func (q *queue) encodeStored(key []byte, m message, r *quirev1.QueueRecord, values, changes *[]kv.Change) (bool, error) {
+func (c *Coordinator) encodeStored(key []byte, m message, r *quirev1.QueueRecord, values, changes *[]kv.Change) (bool, error) {
 	b, err := m.MarshalVT()
-	if err == nil && len(b) > q.c.cfg.MaxStored {
-		if q.c.b.Level() < 2 {
+	if err == nil && len(b) > c.cfg.MaxStored {
+		if c.b.Level() < 2 {
 			return false, nil
 		}
 		*values = append(*values, kv.Change{Key: overflowKey(key), Value: r.Value})
@@ -75,4 +75,21 @@ func loadOverflow(ctx context.Context, l *statestore.Store, key, stored []byte, 
 	}
 	r.Value = v.Value
 	return true, nil
+}
+
+// readStored returns the record that is stored at key, or nil if there is none. It also reports whether the record's
+// value is in an overflow entry.
+func readStored(ctx context.Context, store *statestore.Store, key []byte) (r *quirev1.QueueRecord, overflowed bool, err error) {
+	v, err := store.Get(ctx, key)
+	if err != nil || !v.Found {
+		return nil, false, err
+	}
+	r = &quirev1.QueueRecord{}
+	if err := decodeStored(v.Value, r); err != nil {
+		return nil, false, err
+	}
+	if there, err := loadOverflow(ctx, store, key, v.Value, r); !there || err != nil {
+		return nil, false, err
+	}
+	return r, hasOverflow(v.Value), nil
 }

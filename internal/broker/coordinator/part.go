@@ -168,6 +168,9 @@ func (q *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (*pee
 		out.Dead = q.state.Dead
 		return out, err
 	case peerpb.QueuePartRequest_KIND_RELEASE_DEAD:
+		q.mu.Lock()
+		q.loadRedriven()
+		q.mu.Unlock()
 		return out, q.ensureDeadLettered(ctx, m.DeadLetters)
 	}
 	return nil, errUnexpectedRequest

@@ -123,7 +123,7 @@ func (q *queue) peekSchedule(ctx context.Context, at peekPosition, limit int) (*
 			return nil, err
 		}
 		more = hasNext
-		for _, item := range q.ownGeneration(items) {
+		for _, item := range ownGeneration(prefix, items) {
 			if trimmed != nil && trimmed(placeOf(item.Key)) {
 				continue
 			}

@@ -81,7 +81,7 @@ func (s *prefetchBuffer) count(n int64) {
 }
 
 // put adds a copy of the record v, unless it is already buffered.
-func (s *prefetchBuffer) put(p keyindex.Place, h *batch.Header, v *batch.View) {
+func (s *prefetchBuffer) put(p keyindex.Place, v *batch.View) {
 	if s.has(p) {
 		return
 	}
@@ -99,7 +99,7 @@ func (s *prefetchBuffer) put(p keyindex.Place, h *batch.Header, v *batch.View) {
 		s.count(s.slab.bytes)
 	}
 	r := &quirev1.QueueRecord{}
-	fillRecord(r, h, v, s.slab.copyIn)
+	fillRecord(r, v, s.slab.copyIn)
 	s.add(p, r, s.slab)
 }
 

@@ -26,6 +26,12 @@ type queue struct {
 	nonce [8]byte
 	tag   uint32
 
+	// keyed is set if the topic is read by key, and compacted if it is a cache or counter. keyedMaintained is when
+	// maintainKeyed last ran, and recoverLock is held by recoverRecords.
+	keyed, compacted bool
+	keyedMaintained  time.Time
+	recoverLock      chan struct{}
+
 	// state is guarded by mu, except for its Part, LayoutID and Generation, which are immutable.
 	state *rq.State
 	// prefetch holds the payloads of records that were read but not yet claimed.
@@ -80,8 +86,8 @@ func newQueue(memory *prefetchBudget) session {
 	q := &queue{
 		prefetch: prefetchBuffer{memory: memory}, reader: reader{ahead: minReadAhead},
 		began: time.Now(), used: time.Now(), changed: make(chan struct{}), deadLock: make(chan struct{}, 1),
-		resetLock: make(chan struct{}, 1),
-		leaving:   map[keyindex.Place]ident.Timestamp{}, overflowed: map[keyindex.Place]bool{},
+		resetLock: make(chan struct{}, 1), recoverLock: make(chan struct{}, 1), keyedMaintained: time.Now(),
+		leaving: map[keyindex.Place]ident.Timestamp{}, overflowed: map[keyindex.Place]bool{},
 	}
 	q.deadLetterJob = moveJob{failureMessage: "dead letters are not written yet", moveBatch: q.writeDeadLetters}
 	q.scheduleJob = moveJob{failureMessage: "failed to write delayed records to the schedule", moveBatch: q.copyToSchedule}
@@ -92,6 +98,9 @@ func newQueue(memory *prefetchBudget) session {
 // restore loads the stored state, or creates the state of a new queue.
 func (q *queue) restore(ctx context.Context, stored []byte) (err error) {
 	q.tag = uint32(xxh3.Hash(q.key))
+	if q.keyed, q.compacted, err = q.c.b.KeyedTopic(q.topic); err != nil {
+		return err
+	}
 	var first *rq.State
 	if q.part.Number > 0 {
 		if first, stored, err = q.partState(ctx, stored); err != nil {
@@ -161,7 +170,7 @@ func (q *queue) notify() {
 	q.changed = make(chan struct{})
 }
 
-// countMissed counts n records that retention removed before they were acknowledged or dead-lettered. The
+// countMissed counts n records that retention or compaction removed before they were acknowledged or dead-lettered. The
 // caller must hold q.mu.
 func (q *queue) countMissed(n uint64) {
 	q.state.Missed += n

@@ -338,12 +338,14 @@ func (q *queue) ingest(d *logreader.Delivery, from cursors.Cursor) error {
 				Place: keyindex.Place{Range: start.Entries[s.Entry].Place.Range, Offset: v.Offset},
 				Epoch: r.Header().Epoch, Hidden: r.Header().Hidden(v.Offset),
 			}
-			t.Key = q.keyHash(v.Key, t.Place)
+			if t.Key = q.keyHash(v.Key, t.Place); q.compacted {
+				t.Origin = originOf(r.Header(), v)
+			}
 			q.delay(&t, v.NotBefore, day)
 			read = append(read, t)
 			q.recentRecordBytes = len(v.Key) + len(v.Value) + responseOverhead
 			if (!q.prefetch.full() || q.state.Claimable(&t)) && q.c.ahead.admits(q.recentRecordBytes) {
-				q.prefetch.put(t.Place, r.Header(), v)
+				q.prefetch.put(t.Place, v)
 			}
 		}
 	}

@@ -24,7 +24,7 @@ func (q *queue) scanLetters(ctx context.Context, after string, visit func([]*qui
 	if err != nil {
 		return "", err
 	}
-	list := pageIterator{store: dead, prefix: queuePrefix(q.key)}
+	list := pageIterator{store: dead, prefix: letterPrefix(q.key)}
 	if key, ok := q.letterKey(after); ok {
 		list.after = key
 	} else if after != "" {

@@ -12,10 +12,11 @@ import (
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
-// fillRecord copies the key, value, times and headers of v into r. The own callback must return a copy of its
+// fillRecord copies v into r. The own callback must return a copy of its
 // argument that outlives v.
-func fillRecord(r *quirev1.QueueRecord, h *batch.Header, v *batch.View, own func([]byte) []byte) {
-	r.Key, r.Value, r.TimeUs, r.AppendTimeUs = own(v.Key), own(v.Value), int64(v.Time), int64(h.AppendTime)
+func fillRecord(r *quirev1.QueueRecord, v *batch.View, own func([]byte) []byte) {
+	r.Key, r.Value, r.TimeUs, r.AppendTimeUs = own(v.Key), own(v.Value), int64(v.Time), int64(v.AppendTime)
+	r.Deleted, r.ExpiresUs, r.Counter = v.Kind == batch.Tombstone, int64(v.Expiry), v.Kind == batch.Delta || v.Kind == batch.Checkpoint
 	for key, value := range v.Headers() {
 		r.Headers = append(r.Headers, &quirev1.Header{Key: strings.ToValidUTF8(string(key), "\uFFFD"), Value: own(value)})
 	}
@@ -62,7 +63,7 @@ func (q *queue) readRecords(ctx context.Context, places []keyindex.Place, most i
 	scheduled, trimmed := make([][]byte, len(places)), q.c.b.TrimFilter(q.topic)
 	q.mu.Lock()
 	for i, p := range places {
-		if due := q.state.Due(p); due > 0 && (trimmed == nil || !trimmed(p)) { // the log omits trimmed records
+		if due := q.state.Due(p); due > 0 && (trimmed == nil || !trimmed(p) || rq.IsRedriven(due)) { // the log omits trimmed records
 			scheduled[i] = q.dueKey(due, p)
 		}
 	}
@@ -93,43 +94,43 @@ func (q *queue) readRecords(ctx context.Context, places []keyindex.Place, most i
 	return out, nil
 }
 
-// readFromLog reads the records at the given locations from the log, appends them to the given slice, and
-// subtracts their sizes from the remaining byte budget.
+// readFromLog reads the records at the given locations from the log, or their rescued copies, appends them to the
+// given slice, and subtracts their sizes from the remaining byte budget.
 func (q *queue) readFromLog(ctx context.Context, places []keyindex.Place, others []*quirev1.QueueRecord, left *int) ([]*quirev1.QueueRecord, error) {
 	found, n := make([]*quirev1.QueueRecord, len(places)), len(places)
-	err := q.c.b.RecordsAt(ctx, q.topic, places, func(i int, h *batch.Header, v *batch.View) {
+	err := q.c.b.RecordsAt(ctx, q.topic, places, func(i int, _ *batch.Header, v *batch.View) {
 		if *left <= 0 && len(others)+i > 0 {
 			n = min(n, i)
 			return
 		}
 		found[i] = &quirev1.QueueRecord{}
-		fillRecord(found[i], h, v, bytes.Clone)
+		fillRecord(found[i], v, bytes.Clone)
 		*left -= found[i].SizeVT()
 	})
+	for i := 0; i < n && err == nil && q.compacted; i++ {
+		switch {
+		case found[i] != nil:
+		case *left <= 0 && len(others)+i > 0:
+			n = i
+		default:
+			found[i], err = q.readRescued(ctx, places[i])
+			*left -= found[i].SizeVT()
+		}
+	}
 	return append(others, found[:n]...), err
 }
 
 // readFromSchedule returns the scheduled record at key, or nil if there is none.
 func (q *queue) readFromSchedule(ctx context.Context, key []byte) (*quirev1.QueueRecord, error) {
-	schedule, err := q.c.b.StateStore(ctx, scheduleTopic)
+	store, err := q.c.b.StateStore(ctx, storeOfDue(dueOf(key)))
 	if err != nil {
 		return nil, err
 	}
-	v, err := schedule.Get(ctx, key)
-	if err != nil || !v.Found {
-		return nil, err
-	}
-	r := &quirev1.QueueRecord{}
-	if err := decodeStored(v.Value, r); err != nil {
-		return nil, err
-	}
-	if there, err := loadOverflow(ctx, schedule, key, v.Value, r); !there || err != nil {
-		return nil, err
-	}
-	if hasOverflow(v.Value) {
+	r, overflowed, err := readStored(ctx, store, key)
+	if overflowed {
 		q.mu.Lock()
 		q.overflowed[placeOf(key)] = true
 		q.mu.Unlock()
 	}
-	return r, nil
+	return r, err
 }

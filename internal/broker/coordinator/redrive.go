@@ -83,7 +83,10 @@ func (q *queue) redrive(ctx context.Context, dead *statestore.Store, letters []*
 			continue
 		}
 		r := l.letter.Record
-		again := batch.Record{Key: r.Key, Value: r.Value, Time: ident.Timestamp(r.TimeUs)}
+		again := batch.Record{Key: r.Key, Value: r.Value, Time: ident.Timestamp(r.TimeUs), Expiry: ident.Timestamp(r.ExpiresUs)}
+		if r.Deleted {
+			again.Kind = batch.Tombstone
+		}
 		var complete bool
 		if again.Headers, complete = redriveHeaders(r, q.redriveID(l.letter)); !complete {
 			q.c.log.Warn("a redriven record has too many headers to keep its original IDs", "topic", q.topic, "queue", q.name, "record", r.Id)

@@ -185,9 +185,9 @@ func (q *queue) startSweep() {
 	}
 	q.sweeping = true
 	q.c.tasks.Go(func() {
-		err := q.sweepBefore(overflowKey(queuePrefix(q.key)), overflowKey(q.schedulePrefix()))
-		if err == nil {
-			err = q.sweepBefore(queuePrefix(q.key), q.schedulePrefix())
+		err := q.sweepRecords(scheduleTopic, queuePrefix(q.key), q.schedulePrefix())
+		if err == nil && q.requeues() {
+			err = q.sweepRecords(deadTopic, append(queuePrefix(q.key), redrivenKind), q.redrivenPrefix())
 		}
 		if isPermanent(err) && q.c.ctx.Err() == nil {
 			q.c.log.Warn("failed to delete the delayed records of a purged queue", "topic", q.topic, "queue", q.name, "err", err)
@@ -200,11 +200,18 @@ func (q *queue) startSweep() {
 	})
 }
 
-// sweepBefore deletes from the store of delayed records all keys that have the given prefix and sort before the
-// given end key.
-func (q *queue) sweepBefore(prefix, end []byte) error {
+// sweepRecords is like sweepBefore, and first deletes the records' overflow entries.
+func (q *queue) sweepRecords(store string, prefix, end []byte) error {
+	if err := q.sweepBefore(store, overflowKey(prefix), overflowKey(end)); err != nil {
+		return err
+	}
+	return q.sweepBefore(store, prefix, end)
+}
+
+// sweepBefore deletes from the named store all keys that have the given prefix and sort before the given end key.
+func (q *queue) sweepBefore(store string, prefix, end []byte) error {
 	ctx := q.c.ctx
-	schedule, err := q.c.b.StateStore(ctx, scheduleTopic)
+	schedule, err := q.c.b.StateStore(ctx, store)
 	if err != nil {
 		return err
 	}

@@ -49,13 +49,21 @@ func dueOf(key []byte) ident.Timestamp {
 
 // ownGeneration filters a page of stored delayed records, dropping those that were written after a later reset
 // of the queue. This is needed for a queue that was never reset, whose key prefix also matches those records.
-func (q *queue) ownGeneration(items []kv.KeyValue) []kv.KeyValue {
-	size := len(q.schedulePrefix()) + dueSize + placeSize
+func ownGeneration(prefix []byte, items []kv.KeyValue) []kv.KeyValue {
+	size := len(prefix) + dueSize + placeSize
 	return slices.DeleteFunc(items, func(v kv.KeyValue) bool { return len(v.Key) != size })
 }
 
 func (q *queue) dueKey(at ident.Timestamp, p keyindex.Place) []byte {
-	return appendPlace(binary.BigEndian.AppendUint64(q.schedulePrefix(), uint64(at)), p)
+	return appendPlace(binary.BigEndian.AppendUint64(q.prefixOfDue(at), uint64(at)), p)
+}
+
+// prefixOfDue returns the key prefix of the records with the given due time, in the store that storeOfDue names.
+func (q *queue) prefixOfDue(at ident.Timestamp) []byte {
+	if rq.IsRedriven(at) {
+		return q.redrivenPrefix()
+	}
+	return q.schedulePrefix()
 }
 
 func placeOf(key []byte) keyindex.Place {
@@ -106,7 +114,7 @@ func (q *queue) copyToSchedule(places []keyindex.Place, reserve reserveFunc) (in
 			continue
 		}
 		r.Attempt = q.state.ScheduleTag()
-		ok, err := q.encodeStored(q.dueKey(due[i], places[i]), r, r, &values, &changes)
+		ok, err := q.c.encodeStored(q.dueKey(due[i], places[i]), r, r, &values, &changes)
 		if err != nil {
 			return 0, err
 		}
@@ -179,31 +187,45 @@ func (q *queue) pollSchedule() {
 // scanSchedule adds the delayed records that have become due to the queue, starting at the given due time. All
 // records that were due earlier have already been added.
 func (q *queue) scanSchedule(from ident.Timestamp) error {
-	schedule, err := q.c.b.StateStore(q.c.ctx, scheduleTopic)
-	if err != nil {
-		return err
-	}
 	q.mu.Lock()
 	known := q.state.Scheduled
 	q.mu.Unlock()
-	prefix := q.schedulePrefix()
-	list := pageIterator{store: schedule, prefix: prefix, after: binary.BigEndian.AppendUint64(slices.Clip(prefix), uint64(from))}
 	var seen scheduleScan
-	for more := true; more && !seen.over; {
-		var items []kv.KeyValue
-		if items, more, err = list.next(q.c.ctx, 2*maxReadAhead); err != nil {
+	if rq.IsRedriven(from) && q.requeues() {
+		if _, err := q.scanDue(deadTopic, q.redrivenPrefix(), from, &seen); err != nil || seen.over {
 			return err
 		}
-		q.mu.Lock()
-		q.ingestDue(q.ownGeneration(items), &seen)
-		if !more && q.state.Scheduled == known-min(known, seen.fired) {
-			// The scan saw every stored delayed record and none was added meanwhile, so its count is exact.
-			q.state.Scheduled = seen.waiting
+	}
+	complete, err := q.scanDue(scheduleTopic, q.schedulePrefix(), from, &seen)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if complete && q.state.Scheduled == known-min(known, seen.fired) {
+		// The scan saw every stored delayed record and none was added meanwhile, so its count is exact.
+		q.state.Scheduled = seen.waiting
+	}
+	return err
+}
+
+// scanDue is the part of scanSchedule for the records with a key prefix in the named store. It reports whether it has
+// seen the last of them.
+func (q *queue) scanDue(name string, prefix []byte, from ident.Timestamp, seen *scheduleScan) (complete bool, err error) {
+	store, err := q.c.b.StateStore(q.c.ctx, name)
+	if err != nil {
+		return false, err
+	}
+	list := pageIterator{store: store, prefix: prefix, after: binary.BigEndian.AppendUint64(slices.Clip(prefix), uint64(from))}
+	more := true
+	for more && !seen.over {
+		var items []kv.KeyValue
+		if items, more, err = list.next(q.c.ctx, 2*maxReadAhead); err != nil {
+			return false, err
 		}
+		q.mu.Lock()
+		q.ingestDue(ownGeneration(prefix, items), seen)
 		q.state.Scheduled = max(q.state.Scheduled, seen.waiting)
 		q.mu.Unlock()
 	}
-	return nil
+	return !more, nil
 }
 
 // scheduleScan tracks one scan of the store of delayed records. It counts how many of this queue shard's
@@ -254,13 +276,25 @@ func (q *queue) ingestDue(items []kv.KeyValue, seen *scheduleScan) {
 	seen.fired += uint64(len(due))
 }
 
-// deleteScheduled deletes records from the store of delayed records, including any large values that are stored
+// deleteScheduled deletes delayed and redriven records from their stores, including any large values that are stored
 // under separate keys.
 func (q *queue) deleteScheduled(ctx context.Context, keys [][]byte) error {
+	byStore := map[string][][]byte{}
+	for _, key := range keys {
+		name := storeOfDue(dueOf(key))
+		byStore[name] = append(byStore[name], key)
+	}
+	if err := q.deleteDue(ctx, scheduleTopic, byStore[scheduleTopic]); err != nil {
+		return err
+	}
+	return q.deleteDue(ctx, deadTopic, byStore[deadTopic])
+}
+
+func (q *queue) deleteDue(ctx context.Context, store string, keys [][]byte) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	schedule, err := q.c.b.StateStore(ctx, scheduleTopic)
+	schedule, err := q.c.b.StateStore(ctx, store)
 	if err != nil {
 		return err
 	}

@@ -16,16 +16,29 @@ import (
 
 // This file contains the read and metadata methods that the servers and the group and queue coordinators use.
 
-// QueueTopic returns the ID of a topic, with wrong_topic_type if the topic cannot be read as a queue.
+// compactedQueueLevel is the feature level from which every node can coordinate the queue of a cache or counter.
+const compactedQueueLevel = 9
+
+// QueueTopic returns the ID of a topic, with not_supported if some nodes are too old to read it as a queue.
 func (b *Broker) QueueTopic(name string) (ident.TopicID, error) {
 	t, err := b.Topics.Lookup(name)
 	if err != nil {
 		return ident.TopicID{}, err
 	}
-	if typ := t.Info().Type; typ != catalog.Log {
-		return t.ID(), status.New(status.WrongTopicType, "topic %q is a %v topic, but queues require a log topic", name, typ)
+	if typ := t.Info().Type; typ.Compacts() && b.Level() < compactedQueueLevel {
+		return t.ID(), status.New(status.NotSupported, "topic %q is a %v topic, and queues on it need feature level %d: upgrade all nodes",
+			name, typ, compactedQueueLevel)
 	}
 	return t.ID(), nil
+}
+
+// KeyedTopic reports whether a topic is read by key, and whether it is compacted.
+func (b *Broker) KeyedTopic(name string) (keyed, compacted bool, err error) {
+	t, err := b.Topics.Lookup(name)
+	if err != nil {
+		return false, false, err
+	}
+	return t.Info().ReadByKey(), t.Info().Type.Compacts(), nil
 }
 
 // Ranges returns the number of active ranges of a topic.

@@ -62,13 +62,17 @@ type Job struct {
 	Attempt int
 	Record  *record.Record
 	ID      string
+	// Counter is set if the record is a change of a counter. Redriven is set for a dead letter that has returned to its queue.
+	Counter, Redriven bool
 }
 
 // AppendJob appends a job as a JSON object, which includes all fields of its record.
 func AppendJob(dst []byte, j *Job) []byte {
 	dst = AppendString(append(dst, `{"receipt":`...), j.Receipt)
 	dst = strconv.AppendInt(append(dst, `,"attempt":`...), int64(j.Attempt), 10)
-	dst = appendMembers(dst, j.Record)
+	if dst = appendMembers(dst, j.Record, j.Counter); j.Redriven {
+		dst = append(dst, `,"redriven":true`...)
+	}
 	return append(AppendString(append(dst, `,"id":`...), j.ID), '}')
 }
 
@@ -80,6 +84,8 @@ type Letter struct {
 	Record   *record.Record
 	Reason   string
 	RecordID string
+	// Counter is set if the record is a change of a counter.
+	Counter bool
 }
 
 // AppendLetter appends a dead letter as a JSON object, which includes all fields of its record.
@@ -87,15 +93,19 @@ func AppendLetter(dst []byte, l *Letter) []byte {
 	dst = AppendString(append(dst, `{"id":`...), l.ID)
 	dst = strconv.AppendInt(append(dst, `,"attempts":`...), int64(l.Attempts), 10)
 	dst = AppendTime(append(dst, `,"died":`...), l.Died)
-	dst = appendMembers(dst, l.Record)
+	dst = appendMembers(dst, l.Record, l.Counter)
 	dst = AppendString(append(dst, `,"reason":`...), l.Reason)
 	return append(AppendString(append(dst, `,"record_id":`...), l.RecordID), '}')
 }
 
 // appendMembers appends the fields of a record to an open JSON object that already has at least one field.
-func appendMembers(dst []byte, rec *record.Record) []byte {
+func appendMembers(dst []byte, rec *record.Record, counter bool) []byte {
 	at := len(dst)
-	dst = AppendRecord(dst, rec, "")
+	if counter {
+		dst = AppendCounterRecord(dst, rec, "")
+	} else {
+		dst = AppendRecord(dst, rec, "")
+	}
 	dst[at] = ','
 	return dst[:len(dst)-1]
 }

@@ -15,6 +15,8 @@ type Peeked struct {
 	Until    time.Time
 	Consumer string
 	Record   *record.Record
+	// Counter is set if the record is a change of a counter.
+	Counter bool
 }
 
 // AppendPeeked appends p as a JSON object, which includes all fields of its record.
@@ -25,5 +27,5 @@ func AppendPeeked(dst []byte, p *Peeked) []byte {
 	if p.Consumer != "" {
 		dst = AppendString(append(dst, `,"consumer":`...), p.Consumer)
 	}
-	return append(appendMembers(dst, p.Record), '}')
+	return append(appendMembers(dst, p.Record, p.Counter), '}')
 }

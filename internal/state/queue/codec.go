@@ -38,8 +38,9 @@ const (
 
 // Flags in the header of a queue's encoded state.
 const (
-	isOrdered = 1 << iota
-	hasLeases // the state includes leases; see HandOver
+	isOrdered  = 1 << iota
+	hasLeases  // the state includes leases; see HandOver
+	hasOrigins // each record has an Origin; only queues of caches and counters set it
 )
 
 // Store appends the queue's persistent state to b, in a format that all nodes at the given feature level can
@@ -61,6 +62,9 @@ func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level in
 	}
 	if s.Ordered {
 		flags = isOrdered
+	}
+	if s.hasOrigins {
+		flags |= hasOrigins
 	}
 	b = append(b, version, flags)
 	b = binary.AppendUvarint(b, uint64(day))
@@ -90,6 +94,9 @@ func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level in
 		for r := s.first; r != nil; r = r.next {
 			b = binary.LittleEndian.AppendUint64(b, r.key)
 		}
+	}
+	for r := s.first; r != nil && s.hasOrigins; r = r.next {
+		b = binary.LittleEndian.AppendUint64(b, uint64(r.origin))
 	}
 	if marks := s.acks.store(); version >= version2 {
 		b = s.appendV2(b, marks)
@@ -166,7 +173,7 @@ func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 	missed, scheduled, dead := in.Uvarint(), in.Uvarint(), in.Uvarint()
 	token := in.Take(in.Uvarint())
 	n := in.Uvarint()
-	if in.Bad || head[0] < version1 || head[0] > version2 || head[1]&^(isOrdered|hasLeases) != 0 || attempts > 1<<32-1 || n > maxLoadedRecords {
+	if in.Bad || head[0] < version1 || head[0] > version2 || head[1]&^(isOrdered|hasLeases|hasOrigins) != 0 || attempts > 1<<32-1 || n > maxLoadedRecords {
 		return nil, fmt.Errorf("%w: the header is truncated, or has an unsupported version, unknown flags or a count that is too large", ErrCorrupt)
 	}
 	at, err := cursors.Decode(string(token))
@@ -217,6 +224,12 @@ func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 			break
 		}
 		s.add(r, now, late[i])
+	}
+	s.hasOrigins = head[1]&hasOrigins != 0
+	for r := s.first; r != nil && s.hasOrigins; r = r.next {
+		if origin := in.Take(8); origin != nil {
+			r.origin = Origin(binary.LittleEndian.Uint64(origin))
+		}
 	}
 	if in.Bad || uint64(len(s.records)) != n {
 		return nil, fmt.Errorf("%w: the list of unacknowledged records is truncated or has a duplicate", ErrCorrupt)

@@ -64,6 +64,7 @@ func (s *State) markLagging(at map[uint64]cursors.Place) {
 	if next > 0 {
 		stay.Entries = append(stay.Entries, cursors.Entry{KeyRange: keyspace.KeyRange{First: next, Last: keyspace.Full().Last}})
 	}
+	stay.Gaps = s.cursor.Share(stay.KeyRanges()).Gaps // a deferred record may be a copy
 	s.cursor = s.cursor.With(stay)
 }
 

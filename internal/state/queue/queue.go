@@ -90,8 +90,9 @@ const (
 // record is the in-memory state of a record that the queue has read but that is not yet acknowledged or
 // dead-lettered. It does not hold the payload.
 type record struct {
-	place keyindex.Place
-	key   uint64 // key hash; set only in an ordered queue
+	place  keyindex.Place
+	key    uint64 // key hash; set only in an ordered queue
+	origin Origin // set only in a cache or counter
 	// seq numbers the records in the order in which they were ingested.
 	seq   uint64
 	until time.Duration // expiry of the lease or delay, or 0
@@ -121,6 +122,8 @@ type State struct {
 	// reordering is true while a change of the Ordered setting is postponed until all records in memory have
 	// been acknowledged or dead-lettered.
 	reordering bool
+	// hasOrigins is true once a record has had an Origin.
+	hasOrigins bool
 
 	cursor  cursors.Cursor
 	records map[keyindex.Place]*record
@@ -209,6 +212,8 @@ type FetchedRecord struct {
 	Place keyindex.Place
 	// Key is the hash of the record's key. It is arbitrary for a record without a key.
 	Key uint64
+	// Origin is zero unless the topic is compacted.
+	Origin Origin
 	// Delay is how long to hold the record in memory before delivering it. For a long delay the caller sets Due
 	// instead, and the record is moved to the schedule, a separate store of delayed records, until that time
 	// (Q5).
@@ -260,7 +265,7 @@ func (s *State) Ingest(now time.Duration, read FetchResult) {
 			left++
 			continue
 		}
-		r := &record{place: t.Place, key: t.Key, due: t.Due}
+		r := &record{place: t.Place, key: t.Key, origin: t.Origin, due: t.Due}
 		if r.due > 0 {
 			r.phase = parking
 		}
@@ -304,7 +309,7 @@ func (s *State) Unpark(now time.Duration, p keyindex.Place) {
 	if r := s.records[p]; r != nil && r.phase == parking {
 		s.remove(r)
 		s.Pin() // undoing an earlier read would now lose this record
-		s.add(&record{place: p, key: r.key}, now, 0)
+		s.add(&record{place: p, key: r.key, origin: r.origin}, now, 0)
 	}
 }
 
@@ -347,6 +352,7 @@ func (s *State) Due(p keyindex.Place) ident.Timestamp {
 // ready or delayed.
 func (s *State) add(r *record, now, delay time.Duration) {
 	s.lastSeq++
+	s.hasOrigins = s.hasOrigins || r.origin != 0
 	r.seq, r.prev = s.lastSeq, s.last
 	if s.last != nil {
 		s.last.next = r

@@ -5733,7 +5733,16 @@ type QueueRecord struct {
 	TimeUs       int64 `protobuf:"varint,6,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
 	AppendTimeUs int64 `protobuf:"varint,7,opt,name=append_time_us,json=appendTimeUs,proto3" json:"append_time_us,omitempty"`
 	// Identifies the record within its topic. It is the same in every delivery.
-	Id            string `protobuf:"bytes,8,opt,name=id,proto3" json:"id,omitempty"`
+	Id string `protobuf:"bytes,8,opt,name=id,proto3" json:"id,omitempty"`
+	// The record deletes its key.
+	Deleted bool `protobuf:"varint,9,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// When the value expires, or 0 if it does not.
+	ExpiresUs int64 `protobuf:"varint,10,opt,name=expires_us,json=expiresUs,proto3" json:"expires_us,omitempty"`
+	// The value is a zigzag varint. It is a counter's delta if the header "sum" is present, and otherwise its sum.
+	Counter bool `protobuf:"varint,11,opt,name=counter,proto3" json:"counter,omitempty"`
+	// The record was a dead letter that a redrive has returned to this queue alone. Later changes of its key may have
+	// been delivered before it.
+	Redriven      bool `protobuf:"varint,12,opt,name=redriven,proto3" json:"redriven,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5822,6 +5831,34 @@ func (x *QueueRecord) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *QueueRecord) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
+func (x *QueueRecord) GetExpiresUs() int64 {
+	if x != nil {
+		return x.ExpiresUs
+	}
+	return 0
+}
+
+func (x *QueueRecord) GetCounter() bool {
+	if x != nil {
+		return x.Counter
+	}
+	return false
+}
+
+func (x *QueueRecord) GetRedriven() bool {
+	if x != nil {
+		return x.Redriven
+	}
+	return false
 }
 
 // ClaimRequest leases records from a queue. The queue is created on first use.
@@ -8192,7 +8229,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03sum\x18\x06 \x01(\x12R\x03sum\"0\n" +
 	"\x06Header\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\xf1\x01\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xe0\x02\n" +
 	"\vQueueRecord\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\tR\areceipt\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x15\n" +
@@ -8201,7 +8238,13 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\aheaders\x18\x05 \x03(\v2\x10.quire.v1.HeaderR\aheaders\x12\x17\n" +
 	"\atime_us\x18\x06 \x01(\x03R\x06timeUs\x12$\n" +
 	"\x0eappend_time_us\x18\a \x01(\x03R\fappendTimeUs\x12\x0e\n" +
-	"\x02id\x18\b \x01(\tR\x02idB\x06\n" +
+	"\x02id\x18\b \x01(\tR\x02id\x12\x18\n" +
+	"\adeleted\x18\t \x01(\bR\adeleted\x12\x1d\n" +
+	"\n" +
+	"expires_us\x18\n" +
+	" \x01(\x03R\texpiresUs\x12\x18\n" +
+	"\acounter\x18\v \x01(\bR\acounter\x12\x1a\n" +
+	"\bredriven\x18\f \x01(\bR\bredrivenB\x06\n" +
 	"\x04_key\"\xdc\x01\n" +
 	"\fClaimRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +

@@ -1,0 +1,107 @@
+package coordinator
+
+import (
+	"context"
+	"encoding/binary"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/replication/leader"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+// In a topic that is read by key, appending a dead letter's record again would overwrite a newer value or add a delta
+// twice. A redrive therefore leaves such a topic alone, and returns the record to its own queue.
+//
+// One atomic write replaces the dead letter with a redriven record, which the queue loads, delivers and deletes like a
+// delayed record that is due; see rq.RedrivenDue. It stays in the store of dead letters instead of moving to the
+// schedule, so that neither a crash nor a backup can find it in both places or in none.
+
+// keyedQueueLevel is the feature level from which all nodes support redriven and rescued records.
+const keyedQueueLevel = 9
+
+// The first byte after the queue's prefix divides its keys in the store of dead letters.
+const (
+	letterKind   = 0 // the first byte of a range ID
+	rescuedKind  = 'k'
+	redrivenKind = 'r'
+)
+
+func letterPrefix(key []byte) []byte { return append(queuePrefix(key), letterKind) }
+
+// redrivenPrefix returns the key prefix of the queue's redriven records. Like schedulePrefix, it changes with each reset.
+func (q *queue) redrivenPrefix() []byte {
+	return binary.BigEndian.AppendUint64(append(queuePrefix(q.key), redrivenKind), q.state.Generation)
+}
+
+// storeOfDue returns the name of the store that holds the records with the given due time.
+func storeOfDue(due ident.Timestamp) string {
+	if rq.IsRedriven(due) {
+		return deadTopic
+	}
+	return scheduleTopic
+}
+
+// requeues reports whether a redrive returns records to the queue instead of appending them to the topic.
+func (q *queue) requeues() bool { return q.keyed && q.c.b.Level() >= keyedQueueLevel }
+
+// requeue replaces dead letters with redriven records.
+func (q *queue) requeue(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {
+	if len(letters) == 0 {
+		return nil
+	}
+	var values []kv.Change
+	var ops []leader.KeyWrite
+	firstOp := make([]int, len(letters))
+	for i, l := range letters {
+		r, place := l.letter.Record, placeOf(l.key)
+		r.Id, r.Redriven, r.Attempt = "", true, q.state.TagOfKey(hashOf(r.Key, place))
+		var entry []kv.Change
+		if _, err := q.c.encodeStored(q.dueKey(rq.RedrivenDue(ident.Timestamp(l.letter.DiedUs)), place), r, r, &values, &entry); err != nil {
+			return err
+		}
+		firstOp[i] = len(ops)
+		ops = append(ops, leader.KeyWrite{Key: entry[0].Key, Value: entry[0].Value, WithNext: true})
+		if l.overflowed {
+			ops = append(ops, leader.KeyWrite{Key: overflowKey(l.key), Change: leader.KeyDelete, WithNext: true})
+		}
+		ops = append(ops, leader.KeyWrite{Key: l.key, Change: leader.KeyDelete, IfVersion: l.version})
+	}
+	if err := q.confirmOwnership(ctx); err != nil {
+		return err
+	}
+	if err := dead.Write(values...); err != nil {
+		return err
+	}
+	outcomes := dead.WriteInOrder(ops)
+
+	var failed error
+	q.mu.Lock()
+	for i, l := range letters {
+		switch err := outcomes[firstOp[i]].Err; {
+		case status.CodeOf(err) == status.ConditionFailed:
+			failed = status.New(status.Unavailable, "dead letter %s changed during its redrive", letterID(l.key))
+		case err != nil:
+			failed = err
+		default:
+			q.state.DeadRedriven(l.letter.Record.Attempt)
+		}
+	}
+	q.unsaved = true
+	q.loadRedriven()
+	q.mu.Unlock()
+	// A shard that misses this request finds its records in maintainKeyed.
+	_, _ = q.callOtherParts(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_RELEASE_DEAD))
+	return failed
+}
+
+// loadRedriven makes the queue look for redriven records. The caller must hold q.mu.
+func (q *queue) loadRedriven() {
+	if q.requeues() {
+		q.lowerNextDue(1)
+		q.pollSchedule()
+	}
+}
