@@ -25,6 +25,8 @@ type DeadLetter struct {
 	Reason string
 	// RecordID is the [Job.ID] under which the record was delivered.
 	RecordID string
+	// Counter is as in [Job].
+	Counter *CounterChange `json:",omitempty"`
 }
 
 // DeadLetters returns an iterator over the queue's dead letters. The iteration stops after an error.
@@ -44,7 +46,7 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 			for _, m := range page.Letters {
 				letter := DeadLetter{
 					Record: recordOf(m.Record), ID: m.Id, Attempts: int(m.Record.Attempt), Died: ident.Timestamp(m.DiedUs).Time(),
-					Reason: m.Reason, RecordID: m.Record.Id,
+					Reason: m.Reason, RecordID: m.Record.Id, Counter: counterChangeOf(m.Record),
 				}
 				if !yield(letter, nil) {
 					return
@@ -57,7 +59,10 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 	}
 }
 
-// Redrive appends each of the given dead letters to its topic again, once. The new records are visible to all
+// Redrive has dead letters delivered again. In a cache, a counter or a log with a key index, they return to this queue
+// alone, with [Job.Redriven] set, and the topic does not change.
+//
+// In any other log, Redrive appends each of the given dead letters to its topic again, once. The new records are visible to all
 // readers of the topic, which can identify them with [record.Record.OriginalID]. If some IDs are unknown,
 // Redrive processes the others and returns [status.DeadLetterNotFound].
 func (q *Queue) Redrive(ctx context.Context, ids ...string) error {

@@ -23,6 +23,8 @@ type PeekedJob struct {
 	// Consumer names the holder of the lease. It is empty for a delayed record, and for a lease that was granted
 	// before the queue moved to its current broker.
 	Consumer string
+	// Counter is as in [Job].
+	Counter *CounterChange `json:",omitempty"`
 }
 
 // Leased returns an iterator over the records that are leased to consumers. The iteration stops after an error.
@@ -41,7 +43,10 @@ func (q *Queue) peek(ctx context.Context, delayed bool) iter.Seq2[PeekedJob, err
 			op:  "listing records of queue " + q.name + " of " + q.topic,
 		})
 		for _, p := range page.Records {
-			jobs = append(jobs, PeekedJob{recordOf(p.Record), p.Record.Id, int(p.Record.Attempt), ident.Timestamp(p.UntilUs).Time(), p.Consumer})
+			jobs = append(jobs, PeekedJob{
+				Record: recordOf(p.Record), ID: p.Record.Id, Attempts: int(p.Record.Attempt), Until: ident.Timestamp(p.UntilUs).Time(),
+				Consumer: p.Consumer, Counter: counterChangeOf(p.Record),
+			})
 		}
 		return jobs, page.Next, err
 	})

@@ -29,7 +29,7 @@ type Queue struct {
 // first use.
 func (c *Client) Queue(topic, name string) *Queue { return &Queue{c, topic, name} }
 
-// Job is a record delivered by a queue. Settle a job from [Queue.Claim] with its methods, or many jobs in one
+// Job is a record delivered by a queue. In a cache or counter it is one change of a key. Settle a job from [Queue.Claim] with its methods, or many jobs in one
 // request with the methods of the [Queue]. [Queue.Process] settles its jobs itself.
 type Job struct {
 	record.Record
@@ -43,6 +43,11 @@ type Job struct {
 	// A processed record is redelivered if the program or a broker fails before the acknowledgement. To write its
 	// results only once, add them to Tx, or store the ID in your database in the same transaction as the results.
 	ID string
+	// Counter is the change that a job on a counter topic made. It is nil for a deletion, and in other topics.
+	Counter *CounterChange `json:",omitempty"`
+	// Redriven is set if the job was a dead letter of a cache, a counter or a log with a key index. Later changes of its
+	// key may have been delivered before it.
+	Redriven bool `json:",omitempty"`
 	// Tx collects effects that [Queue.Process] commits together with the acknowledgement. It is nil for a job from
 	// [Queue.Claim]; see [Queue.Commit].
 	Tx *Tx `json:"-"`
@@ -134,7 +139,7 @@ func (q *Queue) Claim(ctx context.Context, n int, opts ...ClaimOption) ([]Job, e
 	})
 	jobs := make([]Job, len(res.Records))
 	for i, r := range res.Records {
-		jobs[i] = Job{Record: recordOf(r), Receipt: r.Receipt, Attempt: int(r.Attempt), ID: r.Id, queue: q}
+		jobs[i] = Job{Record: recordOf(r), Receipt: r.Receipt, Attempt: int(r.Attempt), ID: r.Id, Counter: counterChangeOf(r), Redriven: r.Redriven, queue: q}
 	}
 	return jobs, err
 }
@@ -142,6 +147,7 @@ func (q *Queue) Claim(ctx context.Context, n int, opts ...ClaimOption) ([]Job, e
 func recordOf(r *quirev1.QueueRecord) record.Record {
 	out := record.Record{
 		Key: r.Key, Value: r.Value, Time: ident.Timestamp(r.TimeUs).Time(), AppendTime: ident.Timestamp(r.AppendTimeUs).Time(),
+		Deleted: r.Deleted, Expires: ident.Timestamp(r.ExpiresUs).Time(),
 	}
 	for _, h := range r.Headers {
 		out.Headers = append(out.Headers, record.Header{Key: h.Key, Value: h.Value})

@@ -27,3 +27,11 @@ func (a *app) counterDetector(ctx context.Context, c *client.Client, topic strin
 		return ok && rec.Key != nil && isCounter()
 	}
 }
+
+// jobText returns the value to print for a record of a queue, which is in decimal for a change of a counter.
+func jobText(rec *record.Record, change *client.CounterChange) []byte {
+	if change == nil {
+		return rec.Value
+	}
+	return jsonl.AppendCounterText(nil, rec)
+}

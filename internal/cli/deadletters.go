@@ -26,7 +26,7 @@ func (a *app) queueDeadCommand() *cobra.Command {
 		a.deadListCommand(),
 		a.deadReasonsCommand(),
 		a.deadLetterActionCommand(deadAction{
-			name: "redrive", short: "Append dead letters to their topic again, once each, visible to all consumers",
+			name: "redrive", short: "Have dead letters delivered again, once each",
 			byID: (*client.Queue).Redrive, byReason: (*client.Queue).RedriveByReason, all: (*client.Queue).RedriveAll,
 		}),
 		a.deadLetterActionCommand(deadAction{
@@ -67,10 +67,10 @@ func (a *app) printLetter(out *bufio.Writer, l *client.DeadLetter) error {
 	var line []byte
 	if a.json {
 		line = jsonl.AppendLetter(nil, &jsonl.Letter{
-			ID: l.ID, Attempts: l.Attempts, Died: l.Died, Record: &l.Record, Reason: l.Reason, RecordID: l.RecordID,
+			ID: l.ID, Attempts: l.Attempts, Died: l.Died, Record: &l.Record, Reason: l.Reason, RecordID: l.RecordID, Counter: l.Counter != nil,
 		})
 	} else {
-		line = a.appendPair(nil, []byte(l.ID), l.Value)
+		line = a.appendPair(nil, []byte(l.ID), jobText(&l.Record, l.Counter))
 	}
 	_, err := out.Write(append(line, '\n'))
 	return err

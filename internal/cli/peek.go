@@ -43,8 +43,10 @@ func (a *app) queuePeekCommand() *cobra.Command {
 
 func (a *app) peekedLine(job *client.PeekedJob) []byte {
 	if a.json {
-		return jsonl.AppendPeeked(nil, &jsonl.Peeked{ID: job.ID, Attempt: job.Attempts, Until: job.Until, Consumer: job.Consumer, Record: &job.Record})
+		return jsonl.AppendPeeked(nil, &jsonl.Peeked{
+			ID: job.ID, Attempt: job.Attempts, Until: job.Until, Consumer: job.Consumer, Record: &job.Record, Counter: job.Counter != nil,
+		})
 	}
 	line := fmt.Appendf(nil, "%s\t%s\t%d\t", jsonTime(job.Until), printable(cmp.Or(job.Consumer, "-")), job.Attempts)
-	return a.appendData(line, job.Value)
+	return a.appendData(line, jobText(&job.Record, job.Counter))
 }

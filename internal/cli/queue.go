@@ -58,7 +58,9 @@ func (a *app) queueClaimCommand() *cobra.Command {
 		Use:   "claim TOPIC QUEUE",
 		Short: "Claim records for processing",
 		Long: "Claim records for processing. Each is printed as its receipt, a tab and its value. Ack\n" +
-			"it, nack it or extend its lease before the lease expires; otherwise it is redelivered.",
+			"it, nack it or extend its lease before the lease expires; otherwise it is redelivered.\n\n" +
+			"In a cache or counter, each put, add or delete is a record. An add is printed as its\n" +
+			"delta, and a delete has no value. --json adds the key, the sum and the expiry.",
 		Example: "  quire queue claim mails sender\n  quire queue claim mails sender --max 100 --lease 5m --wait 20s --json",
 		Args:    cobra.ExactArgs(2),
 	}
@@ -87,9 +89,11 @@ func (a *app) queueClaimCommand() *cobra.Command {
 func (a *app) printJob(out *bufio.Writer, job *client.Job) error {
 	var line []byte
 	if a.json {
-		line = jsonl.AppendJob(nil, &jsonl.Job{Receipt: job.Receipt, Attempt: job.Attempt, Record: &job.Record, ID: job.ID})
+		line = jsonl.AppendJob(nil, &jsonl.Job{
+			Receipt: job.Receipt, Attempt: job.Attempt, Record: &job.Record, ID: job.ID, Counter: job.Counter != nil, Redriven: job.Redriven,
+		})
 	} else {
-		line = a.appendPair(nil, []byte(job.Receipt), job.Value)
+		line = a.appendPair(nil, []byte(job.Receipt), jobText(&job.Record, job.Counter))
 	}
 	_, err := out.Write(append(line, '\n'))
 	return err

@@ -68,7 +68,9 @@ def show(item):
         case quire.Record():
             headers = {name: encode(value) for name, value in item.headers.items()}
             job = {name: getattr(item, name, None) for name in ("attempt", "receipt")}
-            return {"key": encode(item.key), "value": encode(item.value), "headers": headers, **job}
+            change = {"deleted": item.deleted, "expires": item.expires is not None, "redriven": item.redriven}
+            change |= {name: str(n) for name, n in (("delta", item.delta), ("sum", item.sum)) if n is not None}
+            return {"key": encode(item.key), "value": encode(item.value), "headers": headers, **job, **change}
 
 
 def show_error(error):

@@ -13,6 +13,8 @@ export class Job extends QuireRecord {
 	readonly receipt: string;
 	/** How many times the record has been delivered, including this time. */
 	readonly attempt: number;
+	/** Whether the job was a dead letter of a topic that is read by key. Later changes of its key may have come before it. */
+	readonly redriven: boolean;
 	readonly #lease: Lease;
 	readonly #queue: Queue;
 	#tx: Transaction | undefined;
@@ -23,6 +25,7 @@ export class Job extends QuireRecord {
 		this.#queue = queue;
 		this.receipt = lease.receipt;
 		this.attempt = line.attempt ?? 1;
+		this.redriven = line.redriven ?? false;
 	}
 
 	/** Whether `ack`, `nack` or `reject` has been called. */

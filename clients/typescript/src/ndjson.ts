@@ -19,6 +19,7 @@ export interface Line {
 	record_id?: string;
 	id?: string;
 	deleted?: boolean;
+	redriven?: boolean;
 	receipt?: string;
 	attempt?: number;
 	attempts?: number;

@@ -185,7 +185,7 @@ func (q *request) writePeeked(records []*quirev1.PeekedRecord, next string) erro
 	for _, p := range records {
 		rec := recordOf(p.Record)
 		out.buf = jsonl.AppendPeeked(out.buf, &jsonl.Peeked{
-			ID: p.Record.Id, Attempt: int(p.Record.Attempt), Until: time.UnixMicro(p.UntilUs), Consumer: p.Consumer, Record: &rec,
+			ID: p.Record.Id, Attempt: int(p.Record.Attempt), Until: time.UnixMicro(p.UntilUs), Consumer: p.Consumer, Record: &rec, Counter: p.Record.Counter,
 		})
 		out.endLine()
 	}

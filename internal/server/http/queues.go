@@ -50,7 +50,9 @@ func (q *request) claim() error {
 	defer out.release()
 	for _, r := range res.GetRecords() {
 		rec := recordOf(r)
-		out.buf = jsonl.AppendJob(out.buf, &jsonl.Job{Receipt: r.Receipt, Attempt: int(r.Attempt), Record: &rec, ID: r.Id})
+		out.buf = jsonl.AppendJob(out.buf, &jsonl.Job{
+			Receipt: r.Receipt, Attempt: int(r.Attempt), Record: &rec, ID: r.Id, Counter: r.Counter, Redriven: r.Redriven,
+		})
 		out.endLine()
 	}
 	return out.flush()
@@ -72,6 +74,7 @@ func (q *request) consumerName() string {
 func recordOf(r *quirev1.QueueRecord) record.Record {
 	out := record.Record{
 		Key: r.Key, Value: r.Value, Time: ident.Timestamp(r.TimeUs).Time(), AppendTime: ident.Timestamp(r.AppendTimeUs).Time(),
+		Deleted: r.Deleted, Expires: ident.Timestamp(r.ExpiresUs).Time(),
 	}
 	for _, h := range r.Headers {
 		out.Headers = append(out.Headers, record.Header{Key: h.Key, Value: h.Value})
@@ -283,6 +286,7 @@ func (q *request) deadLetters() error {
 		rec := recordOf(l.Record)
 		out.buf = jsonl.AppendLetter(out.buf, &jsonl.Letter{
 			ID: l.Id, Attempts: int(l.Record.Attempt), Died: time.UnixMicro(l.DiedUs), Record: &rec, Reason: l.Reason, RecordID: l.Record.Id,
+			Counter: l.Record.Counter,
 		})
 		out.endLine()
 	}
@@ -304,7 +308,7 @@ type deadLetterIDs struct {
 func (q *request) redrive() error { return q.settleLetters(true) }
 func (q *request) discard() error { return q.settleLetters(false) }
 
-// settleLetters appends the listed dead letters to their topic again if redrive is set, and discards them
+// settleLetters redrives the listed dead letters if redrive is set, and discards them
 // otherwise.
 func (q *request) settleLetters(redrive bool) error {
 	var l deadLetterIDs

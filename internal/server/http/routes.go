@@ -193,7 +193,7 @@ func queueRoutes() []route {
 		},
 		{
 			method: http.MethodPost, path: deadLettersPath + "/redrive", access: writes, serve: (*request).redrive, requestBodies: []any{deadLetterIDs{}}, responseBodies: []any{settleResponse{}},
-			summary: "Redrive dead letters: append each one to its topic again, once",
+			summary: "Redrive dead letters: have each one delivered again, once",
 		},
 		{
 			method: http.MethodPost, path: deadLettersPath + "/discard", access: writes, serve: (*request).discard, requestBodies: []any{deadLetterIDs{}}, responseBodies: []any{settleResponse{}},

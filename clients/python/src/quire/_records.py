@@ -91,6 +91,11 @@ class Record:
         return None if value is None else value.decode(errors="replace")
 
     @property
+    def redriven(self) -> bool:
+        """Whether the job was a dead letter of a topic that is read by key. Later changes may have come before it."""
+        return bool(self._line.get("redriven"))
+
+    @property
     def version(self) -> str | None:
         """The key's version after this record. It is set only when reading a single key."""
         return self._line.get("version")

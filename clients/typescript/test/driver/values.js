@@ -25,8 +25,9 @@ export function toOptions(args) {
 	return { ifVersion: args.if_version, ifAbsent: args.if_absent, messageId: args.message_id, ttl: args.ttl, keepTtl: args.keep_ttl };
 }
 
-export function encodeRecord({ key, value, headers, id, attempt, receipt }) {
-	return { key: encodeBytes(key), value: encodeBytes(value), headers: mapValues(headers, encodeBytes), id, attempt, receipt };
+export function encodeRecord({ key, value, headers, id, attempt, receipt, deleted, expires, redriven = false, delta, sum }) {
+	const change = { deleted, expires: expires !== undefined, redriven, delta: delta?.toString(), sum: sum?.toString() };
+	return { key: encodeBytes(key), value: encodeBytes(value), headers: mapValues(headers, encodeBytes), id, attempt, receipt, ...change };
 }
 
 export function encodeItem({ type, key, value, version, expires }) {

@@ -71,6 +71,7 @@ function SettleActions({ reader, permission, selection, what, suffix }) {
 				<${Form} submit="Redrive" command=${line('redrive')} run=${() => settle('redrive', 'Redrove')}>
 					${quoted}
 					<p>Each record is appended to ${reader.topic} again, once. All readers of the topic receive it, not only this queue.</p>
+					<p>In a cache, a counter or a log with a key index, the record returns to this queue alone, and the topic does not change.</p>
 				<//>
 			<//>
 			<${Action} label="Discard${suffix}" title="Discard ${what}" kind="danger" permission=${permission}>
