@@ -89,7 +89,7 @@ func (c *Cluster) dropForgotten(before, now []*catalog.Node) {
 		if !remaining[n.Store] {
 			c.progress.drop(n.Store)
 			c.monitor.forget(n.Store)
-			c.Members.full.set(n.Store, false)
+			c.Members.full.set(n.Store, false, 0)
 			c.Members.SetLoad(n.Store, 0)
 		}
 	}

@@ -28,8 +28,11 @@ func (c *Cluster) renew() {
 		}
 		c.tickClock()
 		clock, clusterTime := c.Clock.report(c.Members.Level())
-		leases, full := c.replicas.Leases(), c.Store.Full()
-		c.Members.full.set(c.Owner.Store, full)
+		leases, full, reserve := c.replicas.Leases(), c.Store.Full(), int64(0)
+		if full {
+			reserve = c.Store.Reserve()
+		}
+		c.Members.full.set(c.Owner.Store, full, reserve)
 		nodes, verdict := c.Nodes(), c.monitor.verdictToRelay()
 		report := c.monitor.examine(nodes)
 		c.monitor.record(c.Owner.Store, report, nil)
@@ -41,7 +44,7 @@ func (c *Cluster) renew() {
 			r := leases.Renewal(c.replicas.Now(), n.Store)
 			c.notify(n.Store, typeRenewal, &peerpb.Renewal{
 				Sent: int64(r.Sent), Dropped: exceptionsToPB(r.Dropped), ClockUs: int64(clock), ClusterTimeUs: int64(clusterTime), DiskFull: full,
-				Written: c.Store.Written(), Load: c.Members.Load(c.Owner.Store),
+				ReserveBytes: reserve, Written: c.Store.Written(), Load: c.Members.Load(c.Owner.Store),
 				DiskStalled: report.DiskStalled, FailedOutbound: outbound, FailedInbound: inbound, Excluded: faultToPB(verdict.Exclusion(n.Store)),
 			})
 		}
@@ -66,7 +69,7 @@ func (c *Cluster) lease(from peer.Remote, m *peer.Message) error {
 	if err := r.UnmarshalVT(m.Body); err != nil {
 		return err
 	}
-	c.Members.full.set(from.Store, r.DiskFull)
+	c.Members.full.set(from.Store, r.DiskFull, r.ReserveBytes)
 	report := liveness.Report{DiskStalled: r.DiskStalled, Failed: linksFromPB(r.FailedOutbound, r.FailedInbound)}
 	c.monitor.record(from.Store, report, faultFromPB(r.Excluded))
 	c.Members.SetLoad(from.Store, r.Load)

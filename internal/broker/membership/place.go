@@ -14,7 +14,7 @@ import (
 //
 // Successive segments of a log are spread over the nodes. For a compacted topic, placement depends on the
 // range's first key position (the from argument) instead, so that its segments stay on the nodes that already
-// index those keys.
+// index those keys. Nodes with full disks are avoided if the others are enough for a majority.
 func (m *Members) Place(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeID, version uint64, from ident.Position, writer ident.StoreID) []ident.StoreID {
 	l := planner.LayoutOf(t.Settings, max(planner.Remaining(nodes), 1))
 	if l.Slots == 1 {
@@ -23,6 +23,9 @@ func (m *Members) Place(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeI
 	key := uint64(id)<<32 ^ version
 	if t.Type.Compacts() {
 		key = binary.LittleEndian.Uint64(t.ID[:]) ^ uint64(from)
+	}
+	if m.SomeFull() && m.nodesWithSpace(nodes) > l.Slots/2 {
+		return planner.Place(nodes, func(s ident.StoreID) bool { return m.Alive(s) && !m.Full(s) }, l, key, writer)
 	}
 	return planner.Place(nodes, m.Alive, l, key, writer)
 }

@@ -68,7 +68,7 @@ func (q *Queue) produce(events []redisstream.Event, condition leader.Condition) 
 	done := make(chan response, 1)
 	s.broker.BatchWrites(func() {
 		accepted := new(atomic.Bool)
-		s.broker.Produce(topics.ProduceRequest{Topic: q.topic, Batch: b.Finish(), If: condition, Accepted: accepted},
+		s.broker.Produce(topics.ProduceRequest{Topic: q.topic, Batch: b.Finish(), Priority: q.priorityOf(events), If: condition, Accepted: accepted},
 			func(res leader.Result, err error) { done <- response{res.Version, err} })
 		for _, o := range q.appending {
 			if ordered, ok := o.(OrderedOp); ok && accepted.Load() {
@@ -78,6 +78,24 @@ func (q *Queue) produce(events []redisstream.Event, condition leader.Condition) 
 	})
 	res := <-done
 	return res.version, res.err
+}
+
+// priorityOf returns how much of a full disk's reserve an append of events may use. Creating a group or a consumer frees nothing,
+// but may be needed to work off a backlog.
+func (q *Queue) priorityOf(events []redisstream.Event) batch.Priority {
+	lowest := batch.Freeing
+	for i := range events {
+		switch e := &events[i]; {
+		case e.Name == "":
+			return batch.Ordinary
+		case !e.Consumes():
+			lowest = batch.Incidental
+		}
+	}
+	if q.rewriting {
+		return max(lowest, batch.Compacting)
+	}
+	return lowest
 }
 
 // Appends to a stream are conditional, so a broker that writes continuously can starve one that must first

@@ -2,6 +2,7 @@ package redisstreams
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,6 +36,8 @@ type Queue struct {
 	loaded, hinted bool
 	// appending holds the operations whose events are being appended.
 	appending []Op
+	// rewriting is set if some of the events being appended copy the stream so that its older records can be deleted.
+	rewriting bool
 	// size is the memory of this stream that is currently counted in Store.bytes.
 	size int64
 	// servedTurn is the version of the last redisstream.Turn event that this broker can ignore, because it
@@ -124,6 +127,7 @@ func (q *Queue) round(ops []Op, until time.Time) ([]result, error) {
 			q.wakeReaders() // blocked readers may have missed an entry, so make them read again
 			return make([]result, len(ops)), err
 		}
+		q.rewriting = false
 		results, events, outdated := q.apply(ctx, ops)
 		switch {
 		case outdated:
@@ -138,8 +142,9 @@ func (q *Queue) round(ops []Op, until time.Time) ([]result, error) {
 			switch code := status.CodeOf(err); {
 			case err == nil:
 				return results, nil
-			case len(results) > 1 && (code == status.BatchTooLarge || code == status.RecordTooLarge):
-				ops = ops[:len(results)/2] // bisect, so that only the oversized operation fails
+			case len(results) > 1 && (code == status.BatchTooLarge || code == status.RecordTooLarge),
+				len(results) > 1 && code == status.DiskFull && slices.ContainsFunc(events, isNotEntry):
+				ops = ops[:len(results)/2] // bisect, so that only the operations that do not fit fail
 				continue
 			case code != status.ConditionFailed:
 				q.loaded = false
@@ -203,6 +208,8 @@ func (q *Queue) apply(ctx context.Context, ops []Op) (results []result, events [
 	}
 	return results, t.events, false
 }
+
+func isNotEntry(e redisstream.Event) bool { return e.Name != "" }
 
 func sizeOf(events []redisstream.Event) (size int) {
 	for i := range events {

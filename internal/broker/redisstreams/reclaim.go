@@ -22,12 +22,13 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/redisstream"
 	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
 )
 
 // All streams of a tenant share one log, and a log can only lose its oldest segments. Space is reclaimed in four steps:
 //
 //  1. A survey estimates how much of the log is dead. The other steps run only if that is more than half, so each
-//     byte that is copied frees at least one more.
+//     byte that is copied frees at least one more. On a full disk less is enough, provided that the copies fit.
 //  2. The open segments are sealed. The catalog entry that shows this is the cut.
 //  3. Each stream is rewritten, unless it needs no records before the cut.
 //  4. The segments before the cut are trimmed.
@@ -42,6 +43,10 @@ const (
 	reclaimInterval = 5 * time.Second
 	// minReclaimBytes is the size below which a topic is left alone.
 	minReclaimBytes = 1 << 20
+	// minDeadShareWhenFull is the share of garbage from which a topic is rewritten on a full disk.
+	minDeadShareWhenFull = 0.2
+	// surveyError is the typical error of a survey's estimate of that share.
+	surveyError = 0.05
 	// A survey, which estimates how much of the log is garbage, reads the whole log. The pause before the next
 	// survey is the duration of the last one times surveyPauseFactor, or times idleSurveyPauseFactor if this
 	// broker has only added entries since.
@@ -87,6 +92,9 @@ func (s *Store) runReclaimer() {
 				s.logs.Delete(id)
 			} else if err := s.reclaim(l); err != nil && s.ctx.Err() == nil {
 				l.retryPause = min(max(2*l.retryPause, minRetryPause), maxRetryPause)
+				if status.CodeOf(err) == status.DiskFull {
+					l.retryPause = reclaimInterval // no write succeeds until space is freed
+				}
 				l.retryAt = time.Now().Add(l.retryPause)
 				s.cfg.Log.Warn("failed to reclaim the space of Redis streams", "topic", l.topic.Name(), "err", err)
 			}
@@ -119,7 +127,7 @@ func (s *Store) reclaim(l *logState) error {
 	return err
 }
 
-// cutIfMostlyDead estimates a topic's garbage if an estimate is due. If more than half of the log is garbage,
+// cutIfMostlyDead estimates a topic's garbage if an estimate is due. If the log is worth rewriting,
 // it seals the open segments and stores the resulting catalog entry in l.cut.
 func (s *Store) cutIfMostlyDead(l *logState) error {
 	size := l.topic.Bytes()
@@ -128,11 +136,15 @@ func (s *Store) cutIfMostlyDead(l *logState) error {
 	}
 	began := time.Now()
 	l.changed.Store(false)
-	mostlyDead, err := s.survey(l.topic)
+	dead, err := s.survey(l.topic)
 	l.surveyed, l.surveyTime = time.Now(), min(time.Since(began), maxSurveyTime(size))
-	if err == nil && !mostlyDead {
+	switch {
+	case err != nil:
+	case dead <= 0.5 && (dead < minDeadShareWhenFull || !l.topic.DiskFull()):
 		l.surveyedBytes, l.retryPause = size, 0
-	} else if err == nil {
+	case !l.topic.HasSpaceToCopy(uint64(min(1-dead+surveyError, 2*(1-dead)) * float64(size))):
+		l.surveyedBytes = 0 // survey again, since space may be freed elsewhere
+	default:
 		l.cut, err = l.topic.SealSegments(s.ctx)
 	}
 	return err
@@ -198,7 +210,7 @@ func (s *Store) rewriteAll(t *topics.Topic, cut *catalog.Topic) (wrote bool, err
 		}
 		seen[string(r.Key)] = true
 		if after := firstVersionAfter(cut, r.Key); at.Compare(after) < 0 {
-			job := rewriteJob{topic: t.Name(), key: bytes.Clone(r.Key), entries: true, after: after, written: &written}
+			job := rewriteJob{topic: t.Name(), key: bytes.Clone(r.Key), entries: true, frees: true, after: after, written: &written}
 			rewrites.Go(func() error {
 				if err := s.rewrite(job); err != nil {
 					return fmt.Errorf("rewrite stream %q: %w", job.key, err)
@@ -238,25 +250,24 @@ type sample struct {
 // maxSamples is the number of samples at which half of them are discarded.
 const maxSamples = 128
 
-// survey samples a topic's log and reports whether more than half of its bytes are probably no longer needed by
-// any stream.
-func (s *Store) survey(t *topics.Topic) (mostlyDead bool, err error) {
+// survey samples a topic's log and estimates the share of its bytes that no stream needs any more.
+func (s *Store) survey(t *topics.Topic) (deadShare float64, err error) {
 	// Seed with the log's size, so that different records are sampled once the log has grown.
 	x := survey{stride: 1, random: rand.New(rand.NewPCG(t.Bytes(), 0))}
 	if err := s.scan(t, x.add); err != nil {
-		return false, err
+		return 0, err
 	}
 	dead := 0
 	for _, one := range x.samples {
 		var live bool
 		if err := s.do(t.Name(), one.key, func(t *Txn) { live = t.queue.history.IsLive(t.Stream, &one.event, one.at) }); err != nil {
-			return false, err
+			return 0, err
 		}
 		if !live {
 			dead++
 		}
 	}
-	return 2*dead > len(x.samples), nil
+	return float64(dead) / float64(max(len(x.samples), 1)), nil
 }
 
 var errOtherData = errors.New("cannot free the space of Redis streams: the topic also has records without a key, or Durable Streams, and they would be lost")

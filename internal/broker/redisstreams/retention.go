@@ -60,7 +60,9 @@ func (s *Store) saveGroups(t *topics.Topic, info *catalog.Topic, gone []planner.
 	checkpoints.SetLimit(maxConcurrentRewrites)
 	var written atomic.Uint64
 	for key := range keys {
-		checkpoints.Go(func() error { return s.rewrite(rewriteJob{topic: t.Name(), key: []byte(key), written: &written}) })
+		checkpoints.Go(func() error {
+			return s.rewrite(rewriteJob{topic: t.Name(), key: []byte(key), frees: true, written: &written})
+		})
 	}
 	err := cmp.Or(checkpoints.Wait(), readErr)
 	if limit := info.Settings.RetentionBytes; limit > 0 && written.Load() > limit/2 {

@@ -24,6 +24,8 @@ type rewriteJob struct {
 	// hinted makes the last record of the stream's new copy point to the first, so that loading the stream can
 	// start there. The first record's version must be known for that, so the copy takes at least two batches.
 	hinted bool
+	// frees is set if segments are deleted once the job is done. It may then use the reserve of a full disk.
+	frees bool
 	// written, if not nil, is increased by the estimated size of the events.
 	written *atomic.Uint64
 }
@@ -56,7 +58,7 @@ func (s *Store) rewrite(job rewriteJob) error {
 			}
 			if !skip {
 				next, events = progress.Step(t.Stream, budget, t.Fields)
-				t.events = append(t.events, events...)
+				t.events, t.queue.rewriting = append(t.events, events...), job.frees
 			}
 		})
 		if err != nil || skip {

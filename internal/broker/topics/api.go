@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 )
@@ -24,6 +25,8 @@ type ProduceRequest struct {
 	Fence bool
 	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
 	UploadKey string
+	// Priority lets a batch that the broker has built use the reserve of a full disk. Never take it from a client.
+	Priority batch.Priority
 	// Accepted, if not nil, points to a flag that is set when this broker appends the batch as the leader of
 	// the topic's only range. Batches submitted after that are ordered after this one, unless the leader fails
 	// before they are committed.

@@ -1,25 +1,44 @@
 package topics
 
 import (
+	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
 )
 
-// copySpaceInterval is how often the disk reserve is adjusted to the segments that compaction may have to copy.
-const copySpaceInterval = 5 * time.Second
+// copySpaceTicks is the number of maintenance intervals between two adjustments of the disk reserve.
+const copySpaceTicks = 5
 
-// diskLoop keeps the disk reserve large enough for compaction.
+// diskLoop keeps the disk reserve large enough for compaction. While disks are full, it also schedules the maintenance of idle
+// caches and counters, which may have garbage that was not worth compacting before.
 func (b *Manager) diskLoop() {
-	ticker := time.NewTicker(copySpaceInterval)
+	ticker := time.NewTicker(copySpaceTicks * b.cfg.MaintenanceInterval)
 	defer ticker.Stop()
 	for {
 		b.store.ReserveCopySpace(b.isCompacted)
+		if b.store.KnownFull() || b.members.SomeFull() {
+			b.wakeFullRanges()
+		}
 		select {
 		case <-b.ctx.Done():
 			return
 		case <-ticker.C:
+		}
+	}
+}
+
+// wakeFullRanges schedules maintenance for the ranges of caches and counters that this broker leads and cannot append to.
+func (b *Manager) wakeFullRanges() {
+	for _, t := range b.AllTopics() {
+		for _, r := range t.ActiveRanges() {
+			if t.Info().Type.Compacts() && r.serving.Load() && (rangeDisk{r}).Check(batch.Ordinary, 0) != nil {
+				r.lock().FlushAndUnlock() // any use of the lock ends a range's idle state
+			}
 		}
 	}
 }
@@ -31,4 +50,68 @@ func (b *Manager) isCompacted(seg *storage.Info) (compacted bool) {
 		compacted = ok && t.Type.Compacts()
 	})
 	return compacted
+}
+
+// rangeDisk implements leader.Disk.
+type rangeDisk struct{ r *Range }
+
+// Check returns an error if the only replica, or else a majority of the replicas, has no space for an append. If only the
+// leader's disk is full, the append is admitted, and its failure makes another replica take over.
+func (d rangeDisk) Check(p batch.Priority, bytes int64) error {
+	b := d.r.b
+	localFull := b.store.KnownFull()
+	if !localFull && !b.members.SomeFull() && p != batch.Compacting {
+		return nil
+	}
+	need, open := b.store.ReserveFor(p, bytes), d.r.catalogRange().Open
+	local := b.cluster == nil || open != nil && len(open.Replicas) == 1 && open.Replicas[0] == b.owner.Store
+	if !local && b.Level() < batch.ReserveLevel {
+		p = batch.Ordinary // the other replicas would reject the append
+	}
+	switch {
+	case p == batch.Ordinary && local && localFull:
+		return leader.ErrDiskFull
+	case p == batch.Ordinary && !local:
+		return b.members.CheckSpace(b.Nodes(), open)
+	case p == batch.Compacting && need > b.store.Reserve():
+		return status.New(status.DiskFull, "compaction needs %d bytes of disk space, but %d are left: delete more data, or free space on the disk",
+			need, b.store.Reserve())
+	case p > batch.Ordinary && local && localFull && need > b.store.Reserve():
+		return errReserveUsedUp
+	case p > batch.Ordinary && !local:
+		return b.members.CheckReserve(b.Nodes(), open, need)
+	}
+	return nil
+}
+
+var errReserveUsedUp = status.New(status.DiskFull, "the disk is full and its reserve is used up: delete a topic, or free space on the disk")
+
+// Stalled reports whether the open segment has several replicas, of which too few have space.
+func (d rangeDisk) Stalled() bool {
+	return d.r.b.members.SomeFull() && d.r.b.members.Stalled(d.r.catalogRange().Open)
+}
+
+// PutPriority lets the state of groups and queues use the reserve, because acknowledgements free space. The other internal
+// topics hold dead letters, delayed records and access rules.
+func (d rangeDisk) PutPriority() batch.Priority {
+	switch name := d.r.t.name; {
+	case !name.IsInternal():
+		return batch.Ordinary
+	case slices.Contains(d.r.b.cfg.StateTopics, name.Short()):
+		return batch.Freeing
+	}
+	return batch.Incidental
+}
+
+// CompactedSegmentBytes returns the local store's limit.
+func (d rangeDisk) CompactedSegmentBytes() uint64 { return d.r.b.store.CompactedSegmentBytes() }
+
+// HasSpaceToCopy reports whether the disks of all the topic's ranges can take a copy of the given size.
+func (t *Topic) HasSpaceToCopy(bytes uint64) bool {
+	return !slices.ContainsFunc(t.ActiveRanges(), func(r *Range) bool { return rangeDisk{r}.Check(batch.Compacting, int64(bytes)) != nil })
+}
+
+// DiskFull reports whether full disks make a range of the topic reject ordinary appends.
+func (t *Topic) DiskFull() bool {
+	return slices.ContainsFunc(t.ActiveRanges(), func(r *Range) bool { return rangeDisk{r}.Check(batch.Ordinary, 0) != nil })
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/replication/replica"
+	"github.com/quirelog/quire/status"
 )
 
 // highWatermark is this broker's view of the committed end of a range. It has its own lock so that readers and
@@ -345,6 +346,9 @@ func (r *Range) TickAndWait(ctx context.Context, unlock func()) error {
 	done := make(chan error, 1)
 	err := r.Tick(func(err error) { done <- err })
 	unlock()
+	if status.CodeOf(err) == status.DiskFull {
+		return err
+	}
 	if err != nil {
 		return r.WaitForChange(ctx, nil)
 	}

@@ -41,7 +41,7 @@ func (b *Manager) Produce(req ProduceRequest, done func(leader.Result, error)) {
 			done(res, err)
 		}
 	}
-	if a.UploadKey = req.UploadKey; len(routes.Ranges()) == 1 {
+	if a.UploadKey, a.Priority = req.UploadKey, req.Priority; len(routes.Ranges()) == 1 {
 		a.Accepted = req.Accepted
 	}
 	if req.Fence {

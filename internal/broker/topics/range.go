@@ -67,7 +67,7 @@ func newRange(t *Topic, cr *catalog.Range) *Range {
 	r.followerIndex.totalMemory = &t.b.keyMemory
 	r.Leader = leader.New(leader.Config{
 		Range: cr.ID, KeyRange: cr.KeyRange, Self: t.b.owner, SingleNode: t.b.cluster == nil, Env: leaderEnv{r},
-		Maps: t.b.maps, Values: topicValues{t}, QueueBudget: t.b.queueBudget, SnapshotBytes: t.b.cfg.SnapshotBytes,
+		Maps: t.b.maps, Values: topicValues{t}, Disk: rangeDisk{r}, QueueBudget: t.b.queueBudget, SnapshotBytes: t.b.cfg.SnapshotBytes,
 	})
 	return r
 }
@@ -127,16 +127,10 @@ func (s leaderEnv) Elapsed() quorum.Instant { return s.r.b.replicas.Now() }
 // Alive reports whether a store's node may lead the range.
 func (s leaderEnv) Alive(id ident.StoreID) bool { return s.r.b.members.MayLead(s.r.catalogRange(), id) }
 
-// Room returns an error if a majority of the replicas is out of disk space. A full local disk alone is an error
-// only if the range has no other live replica that could lead it.
+// Room returns an error if the local disk's write queue is full and the range has no other live replica that could
+// lead it.
 func (s leaderEnv) Room(bytes int) error {
-	b := s.r.b
-	if b.members.SomeFull() {
-		if err := b.members.CheckSpace(b.Nodes(), s.r.catalogRange().Open); err != nil {
-			return err
-		}
-	}
-	if err := b.store.CheckQueueSpace(bytes); err != nil && !s.r.HasLiveReplica() {
+	if err := s.r.b.store.CheckQueueSpace(bytes); err != nil && !s.r.HasLiveReplica() {
 		return err
 	}
 	return nil

@@ -181,7 +181,7 @@ func (b *Manager) handleProduce(m *peer.Message, answer func(peer.Message, error
 	if len(q.FenceProducer) > 0 {
 		a = leader.Fence(batch.ProducerID(membership.StoreOf(q.FenceProducer)), q.FenceSession, r.catalogRange().KeyRange, b.replicas.Now(), done)
 	} else if a, err = r.t.Accept(m.Payload, done); err == nil {
-		a.UploadKey = string(q.UploadKey)
+		a.UploadKey, a.Priority = string(q.UploadKey), batch.Priority(min(q.Priority, uint32(batch.Freeing)))
 		err = a.SetCondition(r.t.Info(), leader.Condition{IfAbsent: q.IfAbsent, IfVersion: q.IfVersion})
 	}
 	if err == nil {

@@ -41,6 +41,9 @@ type Append struct {
 	Fences bool
 	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
 	UploadKey string
+	// Priority determines whether Batch may use the reserve of a full disk. Only the broker sets it, for records that it
+	// builds itself. The leader derives the priority of key operations.
+	Priority batch.Priority
 	// Accepted, if not nil, is set when the batch is passed to the log.
 	Accepted *atomic.Bool
 
@@ -55,6 +58,8 @@ type Append struct {
 	// returned is set when a key operation is retried because it was rolled back after the client had been
 	// acknowledged. The log is then known to contain no earlier attempt of it.
 	returned bool
+	// retriedForSpace is set once the append has been retried after a full disk rejected it.
+	retriedForSpace bool
 	// original is the append as the client sent it, if records with duplicate message IDs have since been
 	// removed from the batch. Otherwise it is nil.
 	original *Append

@@ -120,6 +120,7 @@ func (r *Leader) ExpireAppends(limit time.Duration) {
 	if !r.Busy() {
 		return
 	}
+	r.unblockStalled()
 	now := r.cfg.Env.Elapsed()
 	kept := r.queue[:0]
 	for i := range r.queue {

@@ -43,9 +43,14 @@ func (r *Leader) OnAppendResult(res quorum.Result) {
 		}
 	default:
 		err := r.outcomeError(res)
-		r.completePending(&p, err)
+		fail := func(p *pending) {
+			if res.Outcome != quorum.Rejected || !r.retryWithReserve(p) {
+				r.completePending(p, err)
+			}
+		}
+		fail(&p)
 		for i := range resting {
-			r.completePending(&resting[i], err)
+			fail(&resting[i])
 		}
 	}
 	if len(r.pending) == 0 && r.onDrained != nil {

@@ -28,6 +28,7 @@ func (r *Leader) OnStateChange(s quorum.State, why quorum.StepDownReason) {
 // and otherwise requests a recovery first.
 func (r *Leader) startServing() {
 	r.first = 0
+	r.beginSegment()
 	if r.inherited != 0 && r.inherited != r.log.Epoch() && !r.breaks(ruleParentOwner) {
 		r.producers, r.keys = nil, nil
 	}

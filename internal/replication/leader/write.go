@@ -36,6 +36,9 @@ func (r *Leader) submit(a Append) error {
 	if err := r.cfg.Env.Room(a.AppendedBytes()); err != nil {
 		return err
 	}
+	if err := r.checkSpace(&a); err != nil {
+		return err
+	}
 	if err := r.checkKeyMemory(&a); err != nil {
 		return err
 	}
@@ -148,7 +151,11 @@ func (r *Leader) afterAppend(a *Append, at ident.Timestamp) {
 func (r *Leader) appendToLog(b []byte, records int, at ident.Timestamp, p pending) (ident.Offset, error) {
 	base := r.log.Tail().End
 	p.token, p.base, p.end, p.batch = r.token+1, base, base+ident.Offset(records), b
-	if err := r.log.Append(at, p.token, b); err != nil {
+	priority, err := r.admit(b, &p)
+	if err != nil {
+		return base, err
+	}
+	if err := r.log.AppendWithPriority(at, p.token, b, priority); err != nil {
 		return base, err
 	}
 	r.token++
@@ -208,7 +215,14 @@ func (r *Leader) handleAppendError(a *Append, err error) bool {
 	case errors.Is(err, quorum.ErrFrozen), errors.Is(err, quorum.ErrNotLeader):
 		return false
 	case errors.Is(err, quorum.ErrDiskFull):
+		if r.retryWithReserve(&pending{a: *a}) {
+			return true
+		}
 		err = r.diskFullError()
+	case status.CodeOf(err) == status.DiskFull && len(a.Ops) > 1:
+		if r.splitByPriority(a, err) {
+			return true
+		}
 	case errors.Is(err, quorum.ErrOverloaded):
 		r.cfg.Env.Limit("uncommitted_bytes")
 		err = status.New(status.Overloaded, "the range's replication backlog is full: %w", err)
@@ -225,8 +239,11 @@ func (r *Leader) diskFullError() error {
 	if err := r.cfg.Env.Refusal(); status.CodeOf(err) == status.LimitReached {
 		return err
 	}
-	return status.New(status.DiskFull, "not enough disk space for the append")
+	return ErrDiskFull
 }
+
+// ErrDiskFull rejects an ordinary append for which the local disk has no space.
+var ErrDiskFull = status.New(status.DiskFull, "not enough disk space for the append: delete, acknowledge or trim data to free some")
 
 // enqueue queues an append and looks for a leader. It fails if the queue budget is exhausted.
 func (r *Leader) enqueue(a Append) error {

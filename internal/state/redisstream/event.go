@@ -52,6 +52,15 @@ func (e *Event) Wakes() bool {
 	return e.Name == "" || e.Name == drop || e.Name == setGroup || e.Name == dropGroup
 }
 
+// Consumes reports whether the event only removes something from the stream, or delivers or acknowledges entries.
+func (e *Event) Consumes() bool {
+	switch e.Name {
+	case drop, trim, remove, dropGroup, dropMember, deliver, deliverNoAck, assign, acknowledge:
+		return true
+	}
+	return false
+}
+
 func text(s string) []byte { return []byte(s) }
 
 func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }

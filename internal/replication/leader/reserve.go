@@ -1,0 +1,207 @@
+package leader
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/status"
+)
+
+// This file decides which appends may use the reserve of a full disk (D6). Every batch passes admit, which assigns its
+// priority. The replicas then enforce that priority too, because the leader's view of their disks is slightly out of date.
+
+const (
+	// stallTimeout is how long an append waits for replicas with full disks before its segment is rolled.
+	stallTimeout = 500 * time.Millisecond
+	// minDeadBytesWhenFull is the least garbage for which a range is compacted on a full disk.
+	minDeadBytesWhenFull = 1 << 20
+)
+
+var errCompactionFirst = status.New(status.DiskFull,
+	"the disk is full, and compaction needs the rest of its reserve to free the keys deleted so far: retry in a moment")
+
+// admit returns the priority of a batch that is about to be appended, or an error if the disks have no space for it.
+func (r *Leader) admit(b []byte, p *pending) (batch.Priority, error) {
+	if r.cfg.Disk == nil {
+		return batch.Ordinary, nil
+	}
+	if p.a.acked {
+		return batch.Incidental, nil // the client has its acknowledgement, so the append must wait for space
+	}
+	priority, need := r.priorityOf(b, p), int64(len(b))
+	if priority == batch.Compacting && p.a.Internal {
+		// A partly copied segment frees nothing, so compaction continues only if all of it fits.
+		need = max(need, r.nextCopyBytes())
+	}
+	if err := r.cfg.Disk.Check(priority, need); err != nil {
+		r.cfg.Env.Limit("disk_full")
+		return priority, err
+	}
+	if priority == batch.Freeing && len(p.a.Ops) > 0 && r.starvesCompaction(need) {
+		return priority, errCompactionFirst
+	}
+	r.disk.mayStall = r.disk.mayStall || priority < batch.Freeing
+	return priority, nil
+}
+
+// priorityOf returns the priority of batch b, which was built for p.
+func (r *Leader) priorityOf(b []byte, p *pending) batch.Priority {
+	if len(p.a.Ops) > 0 {
+		lowest := batch.Freeing
+		for i, n := 0, 0; i < len(p.res.Keys) && lowest > batch.Ordinary; i += n {
+			if n = GroupLen(p.a.Ops[i:]); n > 1 || p.res.Keys[i].Stored > 0 && p.res.Keys[i].Found {
+				lowest = min(lowest, r.groupPriority(p.a.Ops[i:i+n]))
+			}
+		}
+		return lowest
+	}
+	if p.a.Done != nil && !p.a.Internal {
+		return p.a.Priority
+	}
+	switch h, _ := batch.ParseHeader(b); {
+	case h.Kind == batch.Control:
+		return batch.Essential
+	case h.Kind == batch.Restated:
+		return max(batch.Compacting, r.cfg.Disk.PutPriority())
+	case p.a.Internal:
+		return batch.Freeing // the broker's own data batches only delete keys
+	}
+	return batch.Ordinary // the effects of transactions
+}
+
+// groupPriority returns the priority of a single key operation or of an atomic group. A group that stores a value is ordinary
+// even in an internal topic, where it stores a transaction with the data of its effects.
+func (r *Leader) groupPriority(ops []KeyWrite) batch.Priority {
+	for i := range ops {
+		switch ops[i].Change {
+		case KeyDelete, KeyGet, KeyCheck:
+		default:
+			if len(ops) > 1 {
+				return batch.Ordinary
+			}
+			return r.cfg.Disk.PutPriority()
+		}
+	}
+	return batch.Freeing
+}
+
+// mayUseReserve reports whether some part of an append may be accepted by a full disk. A touch may turn out to be a delete.
+func (r *Leader) mayUseReserve(a *Append) bool {
+	if r.cfg.Disk == nil {
+		return false
+	}
+	for i, n := 0, 0; i < len(a.Ops); i += n {
+		if n = GroupLen(a.Ops[i:]); r.groupPriority(a.Ops[i:i+n]) > batch.Ordinary || a.Ops[i].Change == KeyTouch {
+			return true
+		}
+	}
+	return a.Priority > batch.Ordinary || a.Fences
+}
+
+// checkSpace rejects an ordinary append before it is queued or forwarded, if the disks are full.
+func (r *Leader) checkSpace(a *Append) error {
+	if r.cfg.Disk == nil {
+		return nil
+	}
+	if err := r.cfg.Disk.Check(batch.Ordinary, 0); err != nil && !r.mayUseReserve(a) {
+		r.cfg.Env.Limit("disk_full")
+		return err
+	}
+	return nil
+}
+
+// splitByPriority handles key operations whose batch was not admitted. The operations of several clients share a batch, so a
+// put must not make a delete fail. Only the leading operations of the same priority are completed: they are rejected with err
+// if that priority has no space, and otherwise tried on their own. KeyBatch then submits the others again. splitByPriority
+// returns false if all operations have the same priority.
+func (r *Leader) splitByPriority(a *Append, err error) bool {
+	n := GroupLen(a.Ops)
+	first := r.groupPriority(a.Ops[:n])
+	for size := 0; n < len(a.Ops); n += size {
+		if size = GroupLen(a.Ops[n:]); r.groupPriority(a.Ops[n:n+size]) != first {
+			break
+		}
+	}
+	switch {
+	case n == len(a.Ops):
+		return false
+	case r.cfg.Disk.Check(first, 0) != nil:
+		outcomes := make([]KeyOutcome, n)
+		failAll(outcomes, err)
+		r.complete(a, Result{Keys: outcomes}, nil)
+		return true
+	}
+	if a.Ops, a.Records = a.Ops[:n], n; a.sequenced != nil {
+		a.sequenced.records = a.sequenced.records[:n]
+	}
+	return r.tryKeyOps(a, r.LogTime())
+}
+
+// retryWithReserve retries an append that the store rejected, if it may use the reserve, and reports whether it did. The store
+// rejects everything that is queued after a batch that does not fit, whatever its priority.
+func (r *Leader) retryWithReserve(p *pending) bool {
+	if p.a.Done == nil || p.a.Internal || p.a.retriedForSpace || !r.mayUseReserve(&p.a) {
+		return false
+	}
+	p.a.retriedForSpace = true
+	r.reroute(p)
+	return true
+}
+
+// nextCopyBytes returns the size of the live records that compaction must copy before it can delete the next segment.
+func (r *Leader) nextCopyBytes() int64 {
+	if r.keys == nil {
+		return 0
+	}
+	all := r.keys.Extents()
+	for i := range all {
+		if all[i].Keys > 0 {
+			return int64(all[i].Live)
+		}
+	}
+	return 0
+}
+
+// starvesCompaction reports whether a batch of tombstones would take the space with which compaction can free what has been
+// deleted so far. Without this check, deleting many keys at once could use up the reserve and leave no way to regain it.
+func (r *Leader) starvesCompaction(bytes int64) bool {
+	d := r.cfg.Disk
+	if d.PutPriority() > batch.Ordinary || !r.mustCompactForSpace() {
+		return false
+	}
+	need := r.nextCopyBytes()
+	return d.Check(batch.Compacting, need+need/4+bytes) != nil && d.Check(batch.Compacting, need) == nil
+}
+
+// mustCompactForSpace reports whether the disks are full and the range has enough garbage to make a difference. The usual rule,
+// that each copied byte must free another, does not apply then: no write succeeds until some space is freed.
+func (r *Leader) mustCompactForSpace() bool {
+	if r.cfg.Disk == nil || r.cfg.Disk.Check(batch.Ordinary, 0) == nil || r.keys == nil || !r.cfg.Env.Topic().Type.Compacts() {
+		return false
+	}
+	u := r.keys.Usage()
+	return u.Dead()-min(u.Dead(), u.emptied) >= r.deadBytesWhenFull(u.Live)
+}
+
+// deadBytesWhenFull returns the garbage for which a full disk makes it worthwhile to copy the given live bytes.
+func (r *Leader) deadBytesWhenFull(live uint64) uint64 {
+	return min(max(live/8, minDeadBytesWhenFull), compactionThreshold(r.cfg.Env.Topic())) + r.snapshotAllowance()
+}
+
+// beginSegment resets the state for a new open segment. Segments of caches and counters are limited to what a full disk can
+// compact.
+func (r *Leader) beginSegment() {
+	r.disk = diskState{}
+	if r.cfg.Disk != nil && r.cfg.Env.Topic().Type.Compacts() {
+		r.disk.segmentBytes = r.cfg.Disk.CompactedSegmentBytes()
+	}
+}
+
+// unblockStalled rolls the open segment if its replicas have filled up while an ordinary append was in flight. A replica stores
+// batches in order, so that append would block all later ones. The roll returns the uncommitted appends, which then go through
+// admit again. It also lets a replica that has long been full and lags far behind take part in the next quorum.
+func (r *Leader) unblockStalled() {
+	if r.disk.mayStall && len(r.pending) > 0 && r.cfg.Disk.Stalled() && r.LogTime().Sub(r.pending[0].at) >= stallTimeout {
+		r.RollSegment(Renew)
+	}
+}
