@@ -77,7 +77,7 @@ func (s *spaceMonitor) margin(p batch.Priority) int64 {
 	case batch.Compacting:
 		return s.min / 16
 	}
-	return s.min/16 + s.min/4 // enough to compact one segment; see Store.CompactedSegmentBytes
+	return s.min/16 + s.min/4 // enough to compact one segment; see Store.SegmentBytes
 }
 
 // fits reports whether the cached measurement admits an append. The caller must hold s.mu.
@@ -154,12 +154,17 @@ func (s *Store) Reserve() int64 {
 // ReserveFor returns the bytes that an append of a priority above batch.Ordinary needs to find in a reserve.
 func (s *Store) ReserveFor(p batch.Priority, bytes int64) int64 { return bytes + s.space.margin(p) }
 
-// CompactedSegmentBytes returns the size limit for a new segment that compaction will have to copy before it can be deleted. On
-// a nearly full disk, the reserve has space for such a copy. With more free space the limit is higher, so that rolls stay rare,
-// and the caller extends the reserve with ReserveCopySpace.
-func (s *Store) CompactedSegmentBytes() uint64 {
+// SegmentBytes returns the size limit for a new segment. Space is freed in whole segments, so they shrink as the disk fills up.
+//
+// The limit is lower for a segment that compaction has to copy before it can be deleted. On a nearly full disk, the reserve has
+// space for such a copy. With more free space the limit is higher, so that rolls stay rare, and the caller extends the reserve
+// with ReserveCopySpace.
+func (s *Store) SegmentBytes(compacted bool) uint64 {
 	free, _ := s.space.measure()
-	return uint64(max(s.space.min/4, free/128))
+	if compacted {
+		return uint64(max(s.space.min/4, free/128))
+	}
+	return uint64(max(s.space.min/4, free/8))
 }
 
 // ReserveCopySpace extends the reserve so that the largest segment for which compacted returns true can be copied, as far as

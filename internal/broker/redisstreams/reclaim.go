@@ -66,6 +66,8 @@ type reclaimState struct {
 	// that they can be deleted.
 	cut       *catalog.Topic
 	redundant bool
+	// before, if not zero, limits the deletion to the segments whose records all precede this version.
+	before keyindex.Version
 	// surveyedBytes is the size of the topic when it was last found to have too little garbage to reclaim.
 	surveyedBytes uint64
 	// surveyed is when the last estimate of the log's garbage ended, and surveyTime is how long it took.
@@ -111,14 +113,14 @@ func (s *Store) reclaim(l *logState) error {
 		return nil
 	}
 	if l.redundant {
-		complete, err := t.TrimSealed(s.ctx, l.cut)
+		complete, err := t.TrimSealed(s.ctx, l.cut, l.before)
 		if complete {
-			l.cut, l.redundant, l.retryPause = nil, false, 0
+			l.cut, l.before, l.redundant, l.retryPause = nil, keyindex.Version{}, false, 0
 		}
 		return err
 	}
 	if l.cut == nil {
-		if err := s.cutIfMostlyDead(l); err != nil || l.cut == nil {
+		if err := s.cutIfMostlyDead(l); err != nil || l.cut == nil || l.redundant {
 			return err
 		}
 	}
@@ -138,14 +140,15 @@ func (s *Store) cutIfMostlyDead(l *logState) error {
 	l.changed.Store(false)
 	dead, err := s.survey(l.topic)
 	l.surveyed, l.surveyTime = time.Now(), min(time.Since(began), maxSurveyTime(size))
-	switch {
+	switch full, live := l.topic.DiskFull(), min(1-dead+surveyError, 2*(1-dead)); {
 	case err != nil:
-	case dead <= 0.5 && (dead < minDeadShareWhenFull || !l.topic.DiskFull()):
-		l.surveyedBytes, l.retryPause = size, 0
-	case !l.topic.HasSpaceToCopy(uint64(min(1-dead+surveyError, 2*(1-dead)) * float64(size))):
-		l.surveyedBytes = 0 // survey again, since space may be freed elsewhere
-	default:
+	case (dead > 0.5 || full && dead >= minDeadShareWhenFull) && l.topic.HasSpaceToCopy(uint64(live*float64(size))):
 		l.cut, err = l.topic.SealSegments(s.ctx)
+	case dead > 0.5 || full && dead > 0:
+		l.surveyedBytes = 0 // survey again, since space may be freed elsewhere
+		err = s.cutDeadPrefix(l)
+	default:
+		l.surveyedBytes, l.retryPause = size, 0
 	}
 	return err
 }
@@ -165,7 +168,7 @@ func (l *logState) surveyIsDue(size uint64) bool {
 		l.surveyed = time.Now()
 	}
 	pause := idleSurveyPauseFactor * l.surveyTime
-	if l.changed.Load() {
+	if l.changed.Load() || l.topic.DiskFull() && l.surveyedBytes > 0 {
 		pause = surveyPauseFactor * l.surveyTime
 	}
 	if !l.topic.ActiveRanges()[0].RemoteLeader().IsZero() {

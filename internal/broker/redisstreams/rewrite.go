@@ -24,6 +24,8 @@ type rewriteJob struct {
 	// hinted makes the last record of the stream's new copy point to the first, so that loading the stream can
 	// start there. The first record's version must be known for that, so the copy takes at least two batches.
 	hinted bool
+	// always makes a checkpoint save the metadata of a stream that has no groups.
+	always bool
 	// frees is set if segments are deleted once the job is done. It may then use the reserve of a full disk.
 	frees bool
 	// written, if not nil, is increased by the estimated size of the events.
@@ -50,7 +52,7 @@ func (s *Store) rewrite(job rewriteJob) error {
 		err := s.do(job.topic, job.key, func(t *Txn) {
 			history, budget := &t.queue.history, rewriteStepBytes
 			if first {
-				skip = !job.entries && len(t.Groups()) == 0 ||
+				skip = !job.entries && !job.always && len(t.Groups()) == 0 ||
 					job.entries && history.Base != keyindex.Version{} && history.Base.Compare(job.after) >= 0
 				if progress.Token = history.Version.String(); job.hinted {
 					budget = 0

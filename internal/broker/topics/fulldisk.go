@@ -14,8 +14,8 @@ import (
 // copySpaceTicks is the number of maintenance intervals between two adjustments of the disk reserve.
 const copySpaceTicks = 5
 
-// diskLoop keeps the disk reserve large enough for compaction. While disks are full, it also schedules the maintenance of idle
-// caches and counters, which may have garbage that was not worth compacting before.
+// diskLoop keeps the disk reserve large enough for compaction. While disks are full, it also wakes the idle ranges that may be able
+// to free space.
 func (b *Manager) diskLoop() {
 	ticker := time.NewTicker(copySpaceTicks * b.cfg.MaintenanceInterval)
 	defer ticker.Stop()
@@ -32,15 +32,35 @@ func (b *Manager) diskLoop() {
 	}
 }
 
-// wakeFullRanges schedules maintenance for the ranges of caches and counters that this broker leads and cannot append to.
+// wakeFullRanges schedules maintenance for the ranges that this broker should lead and cannot append to. A cache or counter may
+// have garbage that was not worth compacting before, and a log may exceed a retention limit that was just lowered.
 func (b *Manager) wakeFullRanges() {
 	for _, t := range b.AllTopics() {
+		info := t.Info()
+		size, limit := t.bytes(info), info.Settings.RetentionBytes
+		if !info.Type.Compacts() && limit == 0 {
+			continue
+		}
 		for _, r := range t.ActiveRanges() {
-			if t.Info().Type.Compacts() && r.serving.Load() && (rangeDisk{r}).Check(batch.Ordinary, 0) != nil {
-				r.lock().FlushAndUnlock() // any use of the lock ends a range's idle state
+			if !r.RemoteLeader().IsZero() || size+r.openBytes() < max(limit, leader.MinDeadBytesWhenFull) || !(rangeDisk{r}).full() {
+				continue
 			}
+			part := r.lock() // any use of the lock ends a range's idle state
+			r.DispatchQueued()
+			r.RollIfLarge()
+			part.FlushAndUnlock()
 		}
 	}
+}
+
+// openBytes returns the size of the local replica of the open segment, which is known even if the range has no leader.
+func (r *Range) openBytes() uint64 {
+	if open := r.catalogRange().Open; open != nil {
+		if seg, ok := r.b.store.Segment(open.ID); ok {
+			return uint64(seg.Info().Bytes)
+		}
+	}
+	return 0
 }
 
 // isCompacted reports whether a segment belongs to a cache or counter.
@@ -86,6 +106,8 @@ func (d rangeDisk) Check(p batch.Priority, bytes int64) error {
 
 var errReserveUsedUp = status.New(status.DiskFull, "the disk is full and its reserve is used up: delete a topic, or free space on the disk")
 
+func (d rangeDisk) full() bool { return d.Check(batch.Ordinary, 0) != nil }
+
 // Stalled reports whether the open segment has several replicas, of which too few have space.
 func (d rangeDisk) Stalled() bool {
 	return d.r.b.members.SomeFull() && d.r.b.members.Stalled(d.r.catalogRange().Open)
@@ -103,8 +125,10 @@ func (d rangeDisk) PutPriority() batch.Priority {
 	return batch.Incidental
 }
 
-// CompactedSegmentBytes returns the local store's limit.
-func (d rangeDisk) CompactedSegmentBytes() uint64 { return d.r.b.store.CompactedSegmentBytes() }
+// SegmentBytes returns the local store's limit.
+func (d rangeDisk) SegmentBytes() uint64 {
+	return d.r.b.store.SegmentBytes(d.r.t.Info().Type.Compacts())
+}
 
 // HasSpaceToCopy reports whether the disks of all the topic's ranges can take a copy of the given size.
 func (t *Topic) HasSpaceToCopy(bytes uint64) bool {
@@ -113,5 +137,5 @@ func (t *Topic) HasSpaceToCopy(bytes uint64) bool {
 
 // DiskFull reports whether full disks make a range of the topic reject ordinary appends.
 func (t *Topic) DiskFull() bool {
-	return slices.ContainsFunc(t.ActiveRanges(), func(r *Range) bool { return rangeDisk{r}.Check(batch.Ordinary, 0) != nil })
+	return slices.ContainsFunc(t.ActiveRanges(), func(r *Range) bool { return rangeDisk{r}.full() })
 }

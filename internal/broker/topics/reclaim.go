@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
 // This file supports components that keep their state in a log with a key index and compact it themselves, by
@@ -47,14 +48,21 @@ func (t *Topic) SealSegments(ctx context.Context) (*catalog.Topic, error) {
 // TrimSealed deletes the segments that were already sealed in the given, earlier catalog entry of the topic,
 // and reports whether all of them are gone. It keeps those that groups or queues still need, as long as the
 // topic is within retention-hold-bytes or that setting is 0. A range is trimmed only after its parents, so the
-// remaining records of each key are always its newest.
-func (t *Topic) TrimSealed(ctx context.Context, cut *catalog.Topic) (complete bool, err error) {
+// remaining records of each key are always its newest. Unless before is zero, it also keeps the segments that have a
+// record with that version or a later one.
+func (t *Topic) TrimSealed(ctx context.Context, cut *catalog.Topic, before keyindex.Version) (complete bool, err error) {
 	t.Refresh()
 	info := t.Info()
 	var gone, over []planner.Expiry
 	for _, cr := range info.Ranges {
 		if then, ok := cut.Range(cr.ID); ok {
-			if n := leader.SegmentsBefore(cr, then.End()); n > 0 {
+			n := leader.SegmentsBefore(cr, then.End())
+			for ; n > 0 && before != (keyindex.Version{}); n-- {
+				if last := &cr.Segments[n-1]; before.Compare(keyindex.Version{Epoch: last.Epoch, Offset: last.End}) >= 0 {
+					break
+				}
+			}
+			if n > 0 {
 				gone = append(gone, planner.Expiry{Range: cr.ID, Through: cr.Segments[n-1].ID})
 			}
 		}

@@ -11,8 +11,8 @@ type Disk interface {
 	// PutPriority returns the priority of writes that store a value under a key. It is batch.Ordinary unless the topic is
 	// internal.
 	PutPriority() batch.Priority
-	// CompactedSegmentBytes returns the size above which a full disk might have no space to compact a segment.
-	CompactedSegmentBytes() uint64
+	// SegmentBytes returns the size limit for a new segment, which keeps it small enough to be freed on a full disk.
+	SegmentBytes() uint64
 }
 
 // diskState is what a Leader tracks about the open segment in case the disks fill up.

@@ -13,8 +13,8 @@ import (
 const (
 	// stallTimeout is how long an append waits for replicas with full disks before its segment is rolled.
 	stallTimeout = 500 * time.Millisecond
-	// minDeadBytesWhenFull is the least garbage for which a range is compacted on a full disk.
-	minDeadBytesWhenFull = 1 << 20
+	// MinDeadBytesWhenFull is the least garbage for which a range is compacted on a full disk.
+	MinDeadBytesWhenFull = 1 << 20
 )
 
 var errCompactionFirst = status.New(status.DiskFull,
@@ -37,7 +37,7 @@ func (r *Leader) admit(b []byte, p *pending) (batch.Priority, error) {
 		r.cfg.Env.Limit("disk_full")
 		return priority, err
 	}
-	if priority == batch.Freeing && len(p.a.Ops) > 0 && r.starvesCompaction(need) {
+	if priority == batch.Freeing && !p.a.Internal && r.starvesCompaction(need) {
 		return priority, errCompactionFirst
 	}
 	r.disk.mayStall = r.disk.mayStall || priority < batch.Freeing
@@ -56,7 +56,7 @@ func (r *Leader) priorityOf(b []byte, p *pending) batch.Priority {
 		return lowest
 	}
 	if p.a.Done != nil && !p.a.Internal {
-		return p.a.Priority
+		return max(p.a.Priority, r.recordsPriority(b))
 	}
 	switch h, _ := batch.ParseHeader(b); {
 	case h.Kind == batch.Control:
@@ -67,6 +67,25 @@ func (r *Leader) priorityOf(b []byte, p *pending) batch.Priority {
 		return batch.Freeing // the broker's own data batches only delete keys
 	}
 	return batch.Ordinary // the effects of transactions
+}
+
+// recordsPriority returns the priority of a batch of records that was not built from key operations. Only a full disk makes it
+// worthwhile to decode the batch, to find out whether it only deletes keys.
+func (r *Leader) recordsPriority(b []byte) batch.Priority {
+	put := r.cfg.Disk.PutPriority()
+	if put == batch.Freeing || r.cfg.Disk.Check(batch.Ordinary, 0) == nil || !r.cfg.Env.Topic().ReadByKey() {
+		return put
+	}
+	var in batch.Reader
+	if in.Reset(b) != nil {
+		return put
+	}
+	for in.Next() {
+		if in.Record().Kind != batch.Tombstone {
+			return put
+		}
+	}
+	return batch.Freeing
 }
 
 // groupPriority returns the priority of a single key operation or of an atomic group. A group that stores a value is ordinary
@@ -95,7 +114,7 @@ func (r *Leader) mayUseReserve(a *Append) bool {
 			return true
 		}
 	}
-	return a.Priority > batch.Ordinary || a.Fences
+	return a.Priority > batch.Ordinary || a.Fences || len(a.Ops) == 0 && a.Delivery == nil && r.recordsPriority(a.Batch) > batch.Ordinary
 }
 
 // checkSpace rejects an ordinary append before it is queued or forwarded, if the disks are full.
@@ -185,15 +204,22 @@ func (r *Leader) mustCompactForSpace() bool {
 
 // deadBytesWhenFull returns the garbage for which a full disk makes it worthwhile to copy the given live bytes.
 func (r *Leader) deadBytesWhenFull(live uint64) uint64 {
-	return min(max(live/8, minDeadBytesWhenFull), compactionThreshold(r.cfg.Env.Topic())) + r.snapshotAllowance()
+	return min(max(live/8, MinDeadBytesWhenFull), compactionThreshold(r.cfg.Env.Topic())) + r.snapshotAllowance()
 }
 
-// beginSegment resets the state for a new open segment. Segments of caches and counters are limited to what a full disk can
-// compact.
+// beginSegment resets the state for a new open segment.
 func (r *Leader) beginSegment() {
 	r.disk = diskState{}
-	if r.cfg.Disk != nil && r.cfg.Env.Topic().Type.Compacts() {
-		r.disk.segmentBytes = r.cfg.Disk.CompactedSegmentBytes()
+	if r.cfg.Disk != nil {
+		r.disk.segmentBytes = r.cfg.Disk.SegmentBytes()
+	}
+}
+
+// RollIfLarge rolls the open segment if it has reached its size limit, which may have been lowered. Normally the next append
+// does that, but on a full disk there is none, and retention deletes only sealed segments.
+func (r *Leader) RollIfLarge() {
+	if r.Serves() && r.log.Tail().Bytes >= r.snapshot.bytes+r.rollBytes() {
+		r.RollSegment(Full)
 	}
 }
 
