@@ -16,5 +16,5 @@ func (*dataFS) chownToOwner(vfs.File) {}
 
 func (*dataFS) restrict(vfs.File) {}
 
-// allocatedBytes returns 0, because the space that a file occupies is unknown.
-func allocatedBytes(fs.FileInfo) int64 { return 0 }
+// allocatedBytes returns the size of a file, because these systems preallocate by writing.
+func allocatedBytes(info fs.FileInfo) (bytes int64, known bool) { return info.Size(), true }

@@ -53,10 +53,10 @@ func (s *dataFS) restrict(f vfs.File) {
 	s.chownToOwner(f)
 }
 
-// allocatedBytes returns the disk space that a file occupies, including preallocated space, or 0 if that is unknown.
-func allocatedBytes(info fs.FileInfo) int64 {
+// allocatedBytes returns the disk space that a file occupies, including preallocated space, and whether that is known.
+func allocatedBytes(info fs.FileInfo) (bytes int64, known bool) {
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
-		return int64(stat.Blocks) * 512
+		return int64(stat.Blocks) * 512, true
 	}
-	return 0
+	return 0, false
 }

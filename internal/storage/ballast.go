@@ -10,12 +10,12 @@ import (
 )
 
 // ballast is a preallocated file that reserves disk space for use when the disk is full (D6). Its target size
-// is the journal's capacity, because crash recovery may have to copy the whole journal to the segment files,
-// plus a margin for appends that free space; see spaceMonitor.
+// is the journal's capacity plus a margin, because crash recovery may have to copy the whole journal to the
+// segment files.
 //
-// The file is deleted to make space for journal replay, for the manifest, for critical segments such as the
-// catalog's log, and for appends that may use the reserve. The remaining space is reserved again immediately,
-// before another program can take it, because the next startup needs some too.
+// The file is deleted to make space for journal replay, for the manifest and for critical segments such as the
+// catalog's log. The remaining space is reserved again immediately, before another program can take it, because
+// the next startup needs some too.
 type ballast struct {
 	fs   vfs.FS
 	path string
@@ -25,13 +25,9 @@ type ballast struct {
 	min, reserve int64
 
 	mu chanMutex // guards reserve and the fields below
-	// journal is the journal's capacity, or 0 until recovery has finished. copySpace is the additional space for
-	// compacting a segment.
-	journal, copySpace int64
-	// held is the space known to be allocated. The file can exist with no space allocated, for example in a copy
-	// of the data directory. peak is the most that it has held. The difference has been used, and is restored
-	// before ordinary appends get any space.
-	held, peak int64
+	// size is the target size and held is the space known to be allocated. The file can exist with no space
+	// allocated, for example in a copy of the data directory.
+	size, held int64
 	exists     bool
 	// released is set when the file has been deleted and its space has not been reserved again.
 	released bool
@@ -46,31 +42,8 @@ func newBallast(fs vfs.FS, path string, minFree, reserve int64) *ballast {
 
 // detect records whether an earlier run left a ballast file, which reserves space for when the disk is full.
 func (b *ballast) detect() {
-	info, err := b.fs.Stat(b.path)
-	if b.exists = err == nil; b.exists {
-		b.held = allocatedBytes(info)
-		b.peak = b.held
-	}
-}
-
-// target returns the size that the file should have. The caller must hold b.mu.
-func (b *ballast) target() int64 { return b.journal + b.reserve + b.copySpace }
-
-// floor returns the space that only recovery, the manifest and critical segments may use. The caller must hold b.mu.
-func (b *ballast) floor() int64 { return min(b.journal+b.reserve/4, b.peak/8*7) }
-
-// setCopySpace sets the space that is reserved for compacting a segment, and resizes the file. Shrinking it means
-// deleting it for a moment, so that is done only for a substantial gain.
-func (b *ballast) setCopySpace(bytes int64) error {
-	b.mu.lock()
-	defer b.mu.unlock()
-	b.copySpace = bytes
-	if b.reserve >= 0 && b.peak > b.target()+b.reserve/4 && !b.lent {
-		if b.peak = b.target(); b.held > b.peak {
-			b.remove()
-		}
-	}
-	return b.fill()
+	_, err := b.fs.Stat(b.path)
+	b.exists = err == nil
 }
 
 // resize sets how much emergency disk space to reserve for a journal of the given capacity, and tries to
@@ -78,9 +51,9 @@ func (b *ballast) setCopySpace(bytes int64) error {
 func (b *ballast) resize(journal int64) (bool, error) {
 	b.mu.lock()
 	defer b.mu.unlock()
-	b.journal = journal
+	b.size = journal + b.reserve
 	err := b.fill()
-	return b.reserve < 0 || b.held >= b.journal+b.reserve+min(b.copySpace, b.reserve), err
+	return b.reserve < 0 || b.held >= b.size, err
 }
 
 // restore grows the file that reserves emergency disk space back to its target size, as far as free space
@@ -95,10 +68,10 @@ func (b *ballast) restore() error {
 const minBallastBytes = 64 << 10
 
 // fill grows the file that reserves emergency disk space toward its target size. It normally leaves twice
-// Config.MinFreeBytes for other writes. It always tries to regain the space that it once held, and to reserve a
-// small amount, without which the store could not be opened on a full disk. The caller must hold b.mu.
+// Config.MinFreeBytes for other writes. It always tries to reserve a small amount, without which the store
+// could not be opened on a full disk. The caller must hold b.mu.
 func (b *ballast) fill() error {
-	if b.reserve < 0 || b.lent || b.journal == 0 || b.held >= max(b.target(), b.peak) {
+	if b.reserve < 0 || b.lent || b.held >= b.size {
 		return nil
 	}
 	usage, err := b.fs.GetDiskUsage(b.fs.PathDir(b.path))
@@ -107,14 +80,13 @@ func (b *ballast) fill() error {
 	}
 	free := int64(min(usage.AvailBytes, 1<<62))
 	size := b.held + free - 2*b.min
-	if b.released && b.peak == 0 {
+	if b.released {
 		size = free // reserve all free space, which came from deleting this file
 	}
-	size = min(max(size, b.held, min(free/4, 16*minBallastBytes)), b.target())
-	size = max(size, min(b.held+free, b.peak))
+	size = min(max(size, b.held, min(free/4, 16*minBallastBytes)), b.size)
 	for ; size >= minBallastBytes && size > b.held; size -= max(size/8, minBallastBytes) {
 		if err = b.allocate(size); err == nil {
-			b.held, b.peak, b.exists, b.released = size, max(b.peak, size), true, false
+			b.held, b.exists, b.released = size, true, false
 			return nil
 		}
 		if errors.Is(err, errors.ErrUnsupported) {

@@ -422,7 +422,6 @@ func (s *Store) makeSpare() {
 		}
 		if covered, err := s.ballast.resize(s.files.capacity() + s.cfg.JournalFileBytes); !covered {
 			s.cfg.Log.Debug("cannot grow the journal: not enough disk space to reserve", "err", err)
-			_, _ = s.ballast.resize(s.files.capacity()) // any error has just been logged
 			return
 		}
 		jf, err := s.files.makeFile(s.cfg.JournalFileBytes)

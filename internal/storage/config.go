@@ -53,7 +53,7 @@ type Config struct {
 	// 64 MiB; a negative value disables the check.
 	MinFreeBytes int64
 	// BallastReserve sets the size of the file that reserves space for when the disk is full: the file is this
-	// much larger than the journal's capacity. Default 16 MiB; a negative value disables the file.
+	// much larger than the journal's capacity. Default 16 MiB; a negative value disables it and the reserve file.
 	BallastReserve int64
 	// Observer receives the store's metrics events. It may be nil.
 	Observer Observer

@@ -58,15 +58,30 @@ func (w *writer) borrowBallast() bool {
 	return true
 }
 
+// borrowReserve frees the reserve file for the current group commit, and reports whether it had any space.
+func (w *writer) borrowReserve() bool {
+	if !w.s.reserve.lend() {
+		return false
+	}
+	w.borrowedReserve = true
+	return true
+}
+
 // returnBallast restores the store's emergency reserve of disk space, as far as free space allows, if the
 // current group commit freed it.
 func (w *writer) returnBallast() {
-	if !w.borrowed {
-		return
+	if w.borrowed {
+		w.s.logReserveError(w.s.ballast.reclaim())
 	}
-	w.borrowed = false
-	if err := w.s.ballast.reclaim(); err != nil {
-		w.s.cfg.Log.Warn("cannot reserve disk space", "err", err)
+	if w.borrowedReserve {
+		w.s.logReserveError(w.s.reserve.reclaim())
+	}
+	w.borrowed, w.borrowedReserve = false, false
+}
+
+func (s *Store) logReserveError(err error) {
+	if err != nil {
+		s.cfg.Log.Warn("cannot reserve disk space", "err", err)
 	}
 }
 

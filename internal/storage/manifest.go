@@ -18,6 +18,7 @@ const (
 	storeFile    = "STORE"
 	manifestFile = "MANIFEST"
 	ballastFile  = "BALLAST"
+	reserveName  = "RESERVE"
 	journalDir   = "journal"
 	segmentDir   = "segments"
 	tempSuffix   = ".tmp"

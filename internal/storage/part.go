@@ -71,7 +71,7 @@ func (w *writer) writePart(p *part) error {
 	// data only in the page cache, so sealing it requires syncing its file.
 	p.direct = p.weak && p.seal || !p.weak && w.useDirectSync(p)
 	f, err := w.file(g)
-	if syserr.IsNoSpace(err) && w.borrowBallastFor(p) {
+	for syserr.IsNoSpace(err) && w.borrowFor(p) {
 		f, err = w.file(g)
 	}
 	if isTransient(err) {
@@ -84,7 +84,7 @@ func (w *writer) writePart(p *part) error {
 		defer w.s.handles.put(g)
 	}
 	err = w.writeBatches(f, p)
-	if syserr.IsNoSpace(err) && w.borrowBallastFor(p) {
+	for syserr.IsNoSpace(err) && w.borrowFor(p) {
 		err = w.writeBatches(f, p)
 	}
 	if isTransient(err) {
@@ -112,13 +112,16 @@ func (w *writer) writePart(p *part) error {
 	return nil
 }
 
-// borrowBallastFor frees the ballast for a part whose write found no space, if the part may use it.
-func (w *writer) borrowBallastFor(p *part) bool {
-	// Another program has filled the disk. Measure it again, so that this part is checked against what is really left, and
-	// ordinary parts of the same group commit do not take the ballast's space.
+// borrowFor frees reserved space for a part whose write found none, and reports whether it did. Only a critical segment may use
+// the ballast, once the reserve file is gone.
+func (w *writer) borrowFor(p *part) bool {
+	// Measure the disk again, so that this part is checked against what is really left, and ordinary parts of the same group
+	// commit do not take the freed space.
 	w.s.space.markFull()
-	allowed := p.seg.meta.Critical || p.priority > batch.Ordinary && w.s.space.admit(p.priority, int64(p.bytes))
-	return allowed && w.borrowBallast()
+	if p.seg.meta.Critical {
+		return w.borrowReserve() || w.borrowBallast()
+	}
+	return p.priority > batch.Ordinary && w.s.space.admit(p.priority, int64(p.bytes)) && w.borrowReserve()
 }
 
 // file opens the file of g for writing; the caller must release it with handleCache.put. If too many files are

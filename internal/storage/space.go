@@ -13,9 +13,9 @@ import (
 
 // spaceMonitor decides which appends fit on the disk (D6).
 //
-// Ordinary appends stop when the free space falls below Config.MinFreeBytes. The disk then counts as full. That free space
-// and a part of the ballast form the reserve, which appends of a higher priority may use. The ballast's part remains even if
-// another program takes all free space. The rest of the ballast is kept for recovery and for critical segments.
+// Ordinary appends stop when the free space falls below Config.MinFreeBytes. The disk then counts as full. The space that is left
+// is the reserve, which appends of a higher priority may use. Half of it is held by a reserveFile, and so remains if another
+// program takes all free space. The ballast is not part of the reserve: it is kept for recovery and for critical segments.
 //
 // Measurements are cached, and reduced by each admitted append. Otherwise a fast writer would overrun the reserve between
 // two of them.
@@ -24,13 +24,14 @@ type spaceMonitor struct {
 	dir     string
 	min     int64
 	ballast *ballast
+	file    *reserveFile
 
 	// scarce is set while ordinary appends are rejected. It is written with mu held.
 	scarce atomic.Bool
 
 	mu      sync.Mutex
 	checked time.Time
-	// free is the free space, less what the ballast has lent. reserve is the space left for all appends to segments that are
+	// free is the free space, including the reserve file's base. reserve is the space left for all appends to segments that are
 	// not critical.
 	free, reserve int64
 }
@@ -41,8 +42,8 @@ const spaceInterval = 250 * time.Millisecond
 // unlimited is the space of a disk that is not monitored or cannot be measured.
 const unlimited = math.MaxInt64 / 2
 
-func newSpaceMonitor(fs vfs.FS, dir string, minFree int64, b *ballast) *spaceMonitor {
-	return &spaceMonitor{fs: fs, dir: dir, min: minFree, ballast: b, free: unlimited, reserve: unlimited}
+func newSpaceMonitor(s *Store) *spaceMonitor {
+	return &spaceMonitor{fs: s.fs, dir: s.dir, min: s.cfg.MinFreeBytes, ballast: s.ballast, file: s.reserve, free: unlimited, reserve: unlimited}
 }
 
 // refresh measures the disk unless the last measurement is recent. A full disk stays full until 25% more than the minimum is
@@ -51,14 +52,22 @@ func (s *spaceMonitor) refresh() {
 	if s.min < 0 || time.Since(s.checked) < spaceInterval {
 		return
 	}
+	// While a file is changing or lent, its space would be counted twice or not at all.
 	if !s.ballast.mu.tryLock() {
-		return // the ballast is changing, so its space would be counted twice or not at all
+		return
 	}
 	defer s.ballast.mu.unlock()
+	if !s.file.mu.tryLock() {
+		return
+	}
+	defer s.file.mu.unlock()
+	if s.ballast.lent || s.file.lent {
+		return
+	}
 	s.checked, s.free, s.reserve = time.Now(), unlimited, unlimited
 	if usage, err := s.fs.GetDiskUsage(s.dir); err == nil {
-		all := int64(min(usage.AvailBytes, unlimited)) + s.ballast.held
-		s.free, s.reserve = all-s.ballast.peak, all-max(s.ballast.floor(), s.min/16)
+		free := int64(min(usage.AvailBytes, unlimited))
+		s.free, s.reserve = free+min(s.file.held, s.file.base), free+s.file.held-s.min/16 // critical segments get the rest
 	}
 	need := s.min
 	if s.scarce.Load() {
@@ -168,9 +177,9 @@ func (s *Store) SegmentBytes(compacted bool) uint64 {
 }
 
 // ReserveCopySpace extends the reserve so that the largest segment for which compacted returns true can be copied, as far as
-// free space allows. It also restores the ballast if some of it was used.
+// free space allows. Until the first call, nothing protects the reserve from other programs.
 func (s *Store) ReserveCopySpace(compacted func(*Info) bool) {
-	if s.space.min < 0 {
+	if s.cfg.MinFreeBytes < 0 || s.cfg.BallastReserve < 0 {
 		return
 	}
 	var large []Info
@@ -181,14 +190,12 @@ func (s *Store) ReserveCopySpace(compacted func(*Info) bool) {
 		}
 	}
 	s.mu.Unlock()
-	extra := s.space.min / 4
+	size := int64(0)
 	for i := range large {
 		// A copied record is larger than its original, because it includes the original's location.
-		if need := large[i].Bytes*5/4 - s.space.min/8; need > extra && compacted(&large[i]) {
-			extra = need
+		if need := large[i].Bytes*5/4 + s.space.min/8; need > size && compacted(&large[i]) {
+			size = need
 		}
 	}
-	if err := s.ballast.setCopySpace(extra); err != nil {
-		s.cfg.Log.Warn("cannot reserve disk space", "err", err)
-	}
+	s.logReserveError(s.reserve.resize(size))
 }

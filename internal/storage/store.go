@@ -46,6 +46,7 @@ type Store struct {
 	largeReads  chan struct{}
 	space       *spaceMonitor
 	ballast     *ballast
+	reserve     *reserveFile
 	files       *journalFiles
 	writer      *writer
 	checkpoints *checkpointer
@@ -105,7 +106,8 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 	s.files = newJournalFiles(fsys, dir, &cfg, s.remover)
 	s.handles = newHandleCache(s, cfg.OpenFiles, cfg.FileLimit)
 	s.ballast = newBallast(fsys, s.path(ballastFile), cfg.MinFreeBytes, cfg.BallastReserve)
-	s.space = newSpaceMonitor(fsys, dir, cfg.MinFreeBytes, s.ballast)
+	s.reserve = newReserveFile(fsys, s.path(reserveName), cfg.MinFreeBytes, s.ballast)
+	s.space = newSpaceMonitor(s)
 	s.closeOnce = sync.OnceValue(s.close)
 	if err := s.open(); err != nil {
 		if s.segDir != nil {
@@ -188,6 +190,7 @@ func openError(dir string, err error) error {
 // open reads or creates the store's files and runs recovery.
 func (s *Store) open() error {
 	s.ballast.detect()
+	s.reserve.detect()
 	if err := s.loadIdentity(); err != nil {
 		return err
 	}
@@ -411,6 +414,7 @@ func (s *Store) Delete(ids ...ident.SegmentID) error {
 		}
 	}
 	s.restoreBallast()
+	s.logReserveError(s.reserve.restore())
 	s.space.invalidate()
 	return first
 }

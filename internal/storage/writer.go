@@ -63,8 +63,9 @@ type writer struct {
 	unmarkedSince time.Time
 	weak          map[*Segment]struct{}
 	scratch       []byte
-	// borrowed is set while the current group commit is using the store's emergency reserve of disk space.
-	borrowed bool
+	// borrowed is set while the current group commit is using the ballast.
+	// borrowedReserve is the same for the reserve file.
+	borrowed, borrowedReserve bool
 	// lastExhaustionLog is when a shortage of descriptors or memory was last logged.
 	lastExhaustionLog time.Time
 }

@@ -52,7 +52,7 @@ type Target struct {
 
 // storeFiles lists the entries of a data directory in the order in which they are moved into place. The
 // identity file is last, because a broker does not open a store without it.
-var storeFiles = []string{"MANIFEST", "BALLAST", "journal", "segments", "STORE"}
+var storeFiles = []string{"MANIFEST", "BALLAST", "RESERVE", "journal", "segments", "STORE"}
 
 // stagingDir is the subdirectory in which the store is built.
 const stagingDir = "restoring"
