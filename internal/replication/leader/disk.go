@@ -15,12 +15,13 @@ type Disk interface {
 	SegmentBytes() uint64
 }
 
-// diskState is what a Leader tracks about the open segment in case the disks fill up.
+// diskState is what a Leader tracks in case the disks fill up.
 type diskState struct {
-	// segmentBytes is a limit on the size of the segment, or 0.
+	// segmentBytes is a limit on the size of the open segment, or 0.
 	segmentBytes uint64
-	// mayStall is set once the segment has a batch that a full disk may reject while it accepts deletions.
+	// mayStall is set once the open segment has a batch that a full disk may reject while it accepts deletions.
 	mayStall bool
+	pass     spacePass
 }
 
 // limitSegment returns the size at which the open segment is rolled, given the size that the topic's settings ask for.

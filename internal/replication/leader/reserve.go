@@ -10,12 +10,8 @@ import (
 // This file decides which appends may use the reserve of a full disk (D6). Every batch passes admit, which assigns its
 // priority. The replicas then enforce that priority too, because the leader's view of their disks is slightly out of date.
 
-const (
-	// stallTimeout is how long an append waits for replicas with full disks before its segment is rolled.
-	stallTimeout = 500 * time.Millisecond
-	// MinDeadBytesWhenFull is the least garbage for which a range is compacted on a full disk.
-	MinDeadBytesWhenFull = 1 << 20
-)
+// stallTimeout is how long an append waits for replicas with full disks before its segment is rolled.
+const stallTimeout = 500 * time.Millisecond
 
 var errCompactionFirst = status.New(status.DiskFull,
 	"the disk is full, and compaction needs the rest of its reserve to free the keys deleted so far: retry in a moment")
@@ -41,6 +37,9 @@ func (r *Leader) admit(b []byte, p *pending) (batch.Priority, error) {
 		return priority, errCompactionFirst
 	}
 	r.disk.mayStall = r.disk.mayStall || priority < batch.Freeing
+	if !p.a.Internal && priority != batch.Essential {
+		r.disk.pass.written += uint64(len(b))
+	}
 	return priority, nil
 }
 
@@ -167,49 +166,9 @@ func (r *Leader) retryWithReserve(p *pending) bool {
 	return true
 }
 
-// nextCopyBytes returns the size of the live records that compaction must copy before it can delete the next segment.
-func (r *Leader) nextCopyBytes() int64 {
-	if r.keys == nil {
-		return 0
-	}
-	all := r.keys.Extents()
-	for i := range all {
-		if all[i].Keys > 0 {
-			return int64(all[i].Live)
-		}
-	}
-	return 0
-}
-
-// starvesCompaction reports whether a batch of tombstones would take the space with which compaction can free what has been
-// deleted so far. Without this check, deleting many keys at once could use up the reserve and leave no way to regain it.
-func (r *Leader) starvesCompaction(bytes int64) bool {
-	d := r.cfg.Disk
-	if d.PutPriority() > batch.Ordinary || !r.mustCompactForSpace() {
-		return false
-	}
-	need := r.nextCopyBytes()
-	return d.Check(batch.Compacting, need+need/4+bytes) != nil && d.Check(batch.Compacting, need) == nil
-}
-
-// mustCompactForSpace reports whether the disks are full and the range has enough garbage to make a difference. The usual rule,
-// that each copied byte must free another, does not apply then: no write succeeds until some space is freed.
-func (r *Leader) mustCompactForSpace() bool {
-	if r.cfg.Disk == nil || r.cfg.Disk.Check(batch.Ordinary, 0) == nil || r.keys == nil || !r.cfg.Env.Topic().Type.Compacts() {
-		return false
-	}
-	u := r.keys.Usage()
-	return u.Dead()-min(u.Dead(), u.emptied) >= r.deadBytesWhenFull(u.Live)
-}
-
-// deadBytesWhenFull returns the garbage for which a full disk makes it worthwhile to copy the given live bytes.
-func (r *Leader) deadBytesWhenFull(live uint64) uint64 {
-	return min(max(live/8, MinDeadBytesWhenFull), compactionThreshold(r.cfg.Env.Topic())) + r.snapshotAllowance()
-}
-
 // beginSegment resets the state for a new open segment.
 func (r *Leader) beginSegment() {
-	r.disk = diskState{}
+	r.disk.mayStall = false
 	if r.cfg.Disk != nil {
 		r.disk.segmentBytes = r.cfg.Disk.SegmentBytes()
 	}
