@@ -60,6 +60,8 @@ type Append struct {
 	returned bool
 	// retriedForSpace is set once the append has been retried after a full disk rejected it.
 	retriedForSpace bool
+	// shortened is set when splitByPriority has removed operations, so that the rest must be evaluated again.
+	shortened bool
 	// original is the append as the client sent it, if records with duplicate message IDs have since been
 	// removed from the batch. Otherwise it is nil.
 	original *Append

@@ -130,7 +130,7 @@ func (r *Leader) checkSpace(a *Append) error {
 
 // splitByPriority handles key operations whose batch was not admitted. The operations of several clients share a batch, so a
 // put must not make a delete fail. Only the leading operations of the same priority are completed: they are rejected with err
-// if that priority has no space, and otherwise tried on their own. KeyBatch then submits the others again. splitByPriority
+// if that priority has no space, and otherwise left for tryAppend to try on their own. KeyBatch then submits the others again. splitByPriority
 // returns false if all operations have the same priority.
 func (r *Leader) splitByPriority(a *Append, err error) bool {
 	n := GroupLen(a.Ops)
@@ -152,7 +152,8 @@ func (r *Leader) splitByPriority(a *Append, err error) bool {
 	if a.Ops, a.Records = a.Ops[:n], n; a.sequenced != nil {
 		a.sequenced.records = a.sequenced.records[:n]
 	}
-	return r.tryKeyOps(a, r.LogTime())
+	a.shortened = true
+	return true
 }
 
 // retryWithReserve retries an append that the store rejected, if it may use the reserve, and reports whether it did. The store

@@ -93,7 +93,12 @@ func (r *Leader) tryAppend(a *Append) bool {
 		return r.tryDelivery(a, at)
 	}
 	if len(a.Ops) > 0 {
-		return r.tryKeyOps(a, at)
+		handled := r.tryKeyOps(a, at)
+		if a.shortened {
+			a.shortened = false
+			handled = r.tryKeyOps(a, at)
+		}
+		return handled
 	}
 	answered := r.deduplicate(a, at)
 	if !answered {
