@@ -16,6 +16,7 @@ import (
 type transactor interface {
 	BindEffects(effects []outbox.Effect) error
 	CheckKeyMemory() error
+	CheckNewKeys(ctx context.Context, effects []outbox.Effect) error
 	Deliver(d *outbox.Delivery, done func(outbox.Receipt, error))
 	BatchWrites(f func())
 	SyncCatalog(ctx context.Context) error

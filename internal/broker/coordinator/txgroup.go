@@ -38,7 +38,7 @@ func (g *group) commitMember(ctx context.Context, req *quirev1.CommitRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	d, err := g.c.newDraft(req, encodeGroupInput(m.Member, m.Transactions, m.Cursor))
+	d, err := g.c.newDraft(ctx, req, encodeGroupInput(m.Member, m.Transactions, m.Cursor))
 	if err == nil {
 		err = d.seal(g.key, encodeGroupInput(m.Member, m.Transactions, share.Encode()))
 	}

@@ -62,24 +62,52 @@ func (b *lateMemoryBroker) CheckKeyMemory() error {
 	return b.Broker.CheckKeyMemory()
 }
 
-func TestFullKeyMemoryRejectsTransactionAndKeepsLeases(t *testing.T) {
+func TestFullKeyMemoryRejectsOnlyTransactionsThatAddKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, err := node.Open(node.Config{
-			Dir: "d", FS: vfs.NewMem(), MaintenanceInterval: 20 * time.Millisecond, KeyIndexBytes: 2000,
-			Store: storage.Config{JournalFileBytes: 256 << 10, BallastReserve: -1, MinFreeBytes: -1},
-		})
-		if err != nil {
+		d, _ := openWithKeyMemory(t, 8000)
+		defer d.close()
+		d.produce("t", "a1", "b1")
+		jobs := d.all()
+		d.wantOutcome(adding(1, jobs[0]), "committed")
+		for _, size := range []int{3950, 3951} {
+			d.Keys.WriteKey(leader.KeyWrite{Topic: "filler", Key: make([]byte, size)}, func(kv.KeyResult, error) {})
+		}
+		pass(time.Second)
+
+		newKey := adding(100, jobs[1])
+		newKey.Effects[0].Key = []byte("new")
+		d.wantOutcome(newKey, "limit_reached")
+		pass(10 * time.Second) // a committed effect would count as stuck by now
+		d.wantOutcome(adding(2, jobs[1]), "committed")
+		d.wantOutcome(withMessageID("a", adding(4)), "committed")
+		d.wantSum(7)
+	})
+}
+
+// openWithKeyMemory returns a session with the topics t, sums and filler, on a broker with the given key memory.
+func openWithKeyMemory(t *testing.T, bytes int64) (*txSession, *lateMemoryBroker) {
+	n, err := node.Open(node.Config{
+		Dir: "d", FS: vfs.NewMem(), MaintenanceInterval: 20 * time.Millisecond, KeyIndexBytes: bytes,
+		Store: storage.Config{JournalFileBytes: 256 << 10, BallastReserve: -1, MinFreeBytes: -1},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := &lateMemoryBroker{Broker: n}
+	d := &txSession{session: &session{t, n, coordinator.New(b, coordinator.Config{})}}
+	d.create("t")
+	for name, typ := range map[string]catalog.TopicType{"sums": catalog.Counter, "filler": catalog.Cache} {
+		if _, err := d.CreateTopic(t.Context(), name, typ, nil); err != nil {
 			t.Fatal(err)
 		}
-		b := &lateMemoryBroker{Broker: n}
-		d := &txSession{session: &session{t, n, coordinator.New(b, coordinator.Config{})}}
+	}
+	return d, b
+}
+
+func TestFullKeyMemoryRejectsTransactionAndKeepsLeases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, b := openWithKeyMemory(t, 2000)
 		defer d.close()
-		d.create("t")
-		for name, typ := range map[string]catalog.TopicType{"sums": catalog.Counter, "filler": catalog.Cache} {
-			if _, err := d.CreateTopic(t.Context(), name, typ, nil); err != nil {
-				t.Fatal(err)
-			}
-		}
 		d.produce("t", "a1", "b1", "c1")
 		jobs := d.all()
 		d.wantOutcome(adding(1, jobs[0]), "committed")

@@ -53,7 +53,7 @@ func refusalKey(id []byte, digest uint64) []byte {
 
 // commitMessage runs a transaction that has a message ID. This broker must lead the store.
 func (c *Coordinator) commitMessage(ctx context.Context, store *statestore.Store, m *quirev1.CommitRequest) (*quirev1.CommitResponse, error) {
-	d, id, err := c.draftMessage(m)
+	d, id, err := c.draftMessage(ctx, m)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (c *Coordinator) commitMessage(ctx context.Context, store *statestore.Store
 
 // draftMessage builds the outbox entry for a request with a message ID. id is the key of the mark that will record its
 // commit.
-func (c *Coordinator) draftMessage(m *quirev1.CommitRequest) (d *draft, id []byte, err error) {
+func (c *Coordinator) draftMessage(ctx context.Context, m *quirev1.CommitRequest) (d *draft, id []byte, err error) {
 	if n := len(m.MessageId); n > producers.MaxMessageIDBytes {
 		return nil, nil, status.New(status.InvalidArgument, "a message ID must have at most %d bytes, got %d", producers.MaxMessageIDBytes, n)
 	}
@@ -88,7 +88,7 @@ func (c *Coordinator) draftMessage(m *quirev1.CommitRequest) (d *draft, id []byt
 	if err != nil {
 		return nil, nil, err
 	}
-	if d, err = c.newDraft(m, m.MessageId); err != nil {
+	if d, err = c.newDraft(ctx, m, m.MessageId); err != nil {
 		return nil, nil, err
 	}
 	scope, hash := statestore.StatePrefix(statestore.MessageKind, topic), producers.KeyWriteID(m.MessageId, nil, 0)

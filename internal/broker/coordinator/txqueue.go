@@ -69,7 +69,7 @@ func (q *queue) commitJobs(ctx context.Context, m *quirev1.CommitRequest) (*quir
 	if err := checkReceipts(&quirev1.SettleRequest{Receipts: m.Receipts}); err != nil {
 		return nil, err
 	}
-	d, err := q.c.newDraft(m, []byte(strings.Join(m.Receipts, " ")))
+	d, err := q.c.newDraft(ctx, m, []byte(strings.Join(m.Receipts, " ")))
 	if err != nil {
 		return nil, err
 	}

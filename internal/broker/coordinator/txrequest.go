@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"encoding/binary"
 	"math"
@@ -32,7 +33,7 @@ type draft struct {
 
 // newDraft builds an outbox entry from a request's effects, and resolves their target topics. identity uniquely
 // identifies the transaction's input, such as its receipts, and is included in the digest.
-func (c *Coordinator) newDraft(m *quirev1.CommitRequest, identity []byte) (*draft, error) {
+func (c *Coordinator) newDraft(ctx context.Context, m *quirev1.CommitRequest, identity []byte) (*draft, error) {
 	d := &draft{entry: outbox.Entry{Input: identity, Effects: make([]outbox.Effect, len(m.Effects))}}
 	for i, e := range m.Effects {
 		if int(e.GetTarget()) >= len(m.Targets) {
@@ -54,8 +55,10 @@ func (c *Coordinator) newDraft(m *quirev1.CommitRequest, identity []byte) (*draf
 		// Effects on a deleted topic are dropped, so a stale catalog must not resolve the name to the old topic's ID.
 		if seen, bound := m.Targets[e.Target].Id, &d.entry.Effects[i].Topic; len(seen) > 0 && !bytes.Equal(seen, bound.ID[:]) {
 			d.invalid = status.New(status.Unavailable, "topic %q was deleted and created again while the request was in progress", bound.Name)
+			return d, nil
 		}
 	}
+	d.invalid = c.b.CheckNewKeys(ctx, d.entry.Effects)
 	return d, nil
 }
 

@@ -41,6 +41,8 @@ type Metrics struct {
 	ReclaimedBytes     prometheus.Counter
 	KeyIndexRecoveries *prometheus.CounterVec
 	KeyMemory          prometheus.Gauge
+	keyMemoryFill      prometheus.Gauge
+	EvictedKeys        prometheus.Counter
 
 	log *slog.Logger
 	// lastDiskFullLog is the Unix time at which a full disk was last logged.
@@ -100,12 +102,17 @@ func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
 			"Total bytes of segments freed in cache and counter topics, counting one replica."),
 		KeyIndexRecoveries: vec("quire_key_recalls_total",
 			"Total number of key index recoveries by new leaders, by source (memory or log).", "from"),
-		damage:    counter("quire_scrub_damage_total", "Total number of corruptions found by scrubbing."),
-		syncs:     map[storage.SyncKind]prometheus.Observer{},
-		KeyMemory: prometheus.NewGauge(prometheus.GaugeOpts{Name: "quire_key_index_bytes", Help: "Approximate memory used by key indexes, in bytes."}),
+		damage: counter("quire_scrub_damage_total", "Total number of corruptions found by scrubbing."),
+		syncs:  map[storage.SyncKind]prometheus.Observer{},
+		keyMemoryFill: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "quire_key_memory_fill_ratio",
+			Help: "The part of the key memory that eviction cannot free, including reservations for tenants. New keys are rejected at 1.",
+		}),
+		EvictedKeys: prometheus.NewCounter(prometheus.CounterOpts{Name: "quire_evicted_keys_total", Help: "Keys that caches with when-full=evict deleted to make room."}),
+		KeyMemory:   prometheus.NewGauge(prometheus.GaugeOpts{Name: "quire_key_index_bytes", Help: "Approximate memory used by key indexes, in bytes."}),
 	}
 	m.Stream.Delivered = m.Traffic.Fetched
-	r.MustRegister(m.KeyMemory, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	r.MustRegister(m.KeyMemory, m.keyMemoryFill, m.EvictedKeys, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "quire_build_info", Help: "Always 1. The labels identify the build of this broker.",
 		ConstLabels: prometheus.Labels{"version": buildinfo.Version(), "commit": buildinfo.Commit(), "goversion": runtime.Version()},
 	}, func() float64 { return 1 }))
@@ -212,10 +219,12 @@ func (m *Metrics) Limit(name string) {
 	}
 }
 
-// KeyIndexes records the size of the key indexes, and logs a warning each time that they reach their limit.
-func (m *Metrics) KeyIndexes(bytes, limit int64) {
+// KeyIndexes records the size of the key indexes and the part of their share that eviction cannot free. It logs a warning
+// each time that the share becomes full.
+func (m *Metrics) KeyIndexes(bytes, committed, limit int64) {
 	m.KeyMemory.Set(float64(bytes))
-	if full := bytes >= limit; !m.keysFull.Swap(full) && full {
+	m.keyMemoryFill.Set(float64(committed) / float64(limit))
+	if full := committed >= limit; !m.keysFull.Swap(full) && full {
 		m.log.Warn("key indexes have reached their share of the memory budget, rejecting new keys; raise memory or delete keys",
 			"bytes", bytes, "limit", limit)
 	}

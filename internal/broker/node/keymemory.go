@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
 const (
@@ -14,8 +15,12 @@ const (
 )
 
 func (b *Broker) addKeyMemory(u *quirev1.NodeUsage) {
+	memory := b.Topics.KeyMemory()
 	if b.Level() >= keyMemoryLevel {
-		u.KeyIndexBytes, u.KeyIndexLimitBytes = uint64(max(b.Topics.KeyIndexBytes(), 0)), uint64(b.cfg.Memory.KeyIndex)
+		u.KeyIndexBytes, u.KeyIndexLimitBytes = uint64(max(memory.Committed(), 0)), uint64(memory.Limit())
+	}
+	if b.Level() >= catalog.CacheSettingsLevel {
+		u.KeyIndexTenant = memory.LargestTenant()
 	}
 }
 
@@ -32,8 +37,12 @@ func (s *ClusterStatus) keyMemoryProblems() (all []*problem) {
 		}
 		p := &problem{
 			Kind: "key_memory_low", Node: u.Node, Summary: subject + " is running out of memory for keys",
-			Cause:  fmt.Sprintf("its key indexes use %d%% of their %d MiB", percent, u.KeyIndexLimitBytes>>20),
-			Remedy: "delete keys of caches and counters or give them a TTL, trim logs with a key index, or restart with a larger --memory",
+			Cause: fmt.Sprintf("its key indexes use %d%% of their %d MiB", percent, u.KeyIndexLimitBytes>>20),
+			Remedy: "delete keys of caches and counters or give them a TTL, set when-full=evict on a cache, " +
+				"trim logs with a key index, or restart with a larger --memory",
+		}
+		if u.KeyIndexTenant != "" {
+			p.Cause += ", counting what is reserved for each tenant; the tenant " + u.KeyIndexTenant + " uses most"
 		}
 		if percent >= 100 {
 			p.Kind, p.Critical, p.Summary = "key_memory_full", true, subject+" rejects new keys"

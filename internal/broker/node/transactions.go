@@ -25,8 +25,8 @@ type AskRelaysFunc func(ctx context.Context, pauseMs *uint32) ([]*peerpb.RelayRe
 // BindEffects validates the effects of a transaction; see topics.Manager.BindEffects.
 func (b *Broker) BindEffects(effects []outbox.Effect) error { return b.Topics.BindEffects(effects) }
 
-// CheckKeyMemory returns an error if this broker has no memory for new keys.
-func (b *Broker) CheckKeyMemory() error { return b.Topics.CheckKeyMemory() }
+// CheckKeyMemory returns an error if this broker has no memory for the entry of a transaction.
+func (b *Broker) CheckKeyMemory() error { return b.Topics.CheckTransactionMemory() }
 
 // Deliver applies effects of transactions to their topic; see topics.Manager.Deliver.
 func (b *Broker) Deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) {

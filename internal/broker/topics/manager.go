@@ -116,8 +116,8 @@ type Manager struct {
 	queueBudget *leader.Budget
 	// values supplies the current values of keys to operations that must read a value before they write.
 	values ValueStore
-	// keyMemory is the estimated size of all key indexes, in bytes.
-	keyMemory atomic.Int64
+	// keyMemory is the memory of all key indexes.
+	keyMemory *membudget.KeyShare
 
 	mu     sync.RWMutex
 	topics map[ident.TopicID]*Topic
@@ -155,6 +155,7 @@ func New(cfg Config) *Manager {
 		cfg: cfg, owner: cfg.Owner, store: cfg.Store, members: cfg.Members, clock: cfg.Clock, log: cfg.Log, metrics: cfg.Metrics,
 		queueBudget: leader.NewBudget(cfg.WaitingBytes), maps: logreader.NewCache(cfg.HistoryBytes),
 		topics: map[ident.TopicID]*Topic{}, names: map[string]*Topic{}, retired: make(chan struct{}, 1),
+		keyMemory:        membudget.NewKeyShare(cfg.KeyIndexBytes),
 		retrying:         newRangeSet(),
 		misplaced:        newRangeSet(),
 		changes:          pendingChanges{topics: map[ident.TopicID]struct{}{}, wake: make(chan struct{}, 1)},

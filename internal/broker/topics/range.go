@@ -3,13 +3,13 @@ package topics
 import (
 	"cmp"
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
@@ -53,7 +53,9 @@ type Range struct {
 	load          atomic.Pointer[Load]
 	followerIndex followerIndex
 	// keyMemory is the estimated size of the leader's key index at the last commit or maintenance.
-	keyMemory atomic.Int64
+	keyMemory int64
+	// keyAccount is charged with keyMemory and the size of the follower index.
+	keyAccount *membudget.KeyAccount
 	// chargedProducers is the deduplication state whose memory is charged to the broker's budget, or nil.
 	chargedProducers *producers.State
 	// keyQueues holds the range's queues of pending key operations. Package kv owns them, and this package only
@@ -62,9 +64,10 @@ type Range struct {
 	keyQueuesOnce sync.Once
 }
 
-func newRange(t *Topic, cr *catalog.Range) *Range {
+func newRange(t *Topic, info *catalog.Topic, cr *catalog.Range) *Range {
 	r := &Range{b: t.b, t: t, id: cr.ID, keyRange: cr.KeyRange}
-	r.followerIndex.totalMemory = &t.b.keyMemory
+	r.keyAccount = t.openKeyAccount(info.ReadByKey())
+	r.followerIndex.account = r.keyAccount
 	r.Leader = leader.New(leader.Config{
 		Range: cr.ID, KeyRange: cr.KeyRange, Self: t.b.owner, SingleNode: t.b.cluster == nil, Env: leaderEnv{r},
 		Maps: t.b.maps, Values: topicValues{t}, Disk: rangeDisk{r}, QueueBudget: t.b.queueBudget, SnapshotBytes: t.b.cfg.SnapshotBytes,
@@ -132,15 +135,6 @@ func (s leaderEnv) Alive(id ident.StoreID) bool { return s.r.b.members.MayLead(s
 func (s leaderEnv) Room(bytes int) error {
 	if err := s.r.b.store.CheckQueueSpace(bytes); err != nil && !s.r.HasLiveReplica() {
 		return err
-	}
-	return nil
-}
-
-// RoomForKeys returns limit_reached once the key indexes have reached their memory limit. The state of groups and
-// queues is exempt, so that a full cache does not stop them.
-func (s leaderEnv) RoomForKeys() error {
-	if b := s.r.b; b.keyMemoryFull() && !slices.Contains(b.cfg.StateTopics, s.r.t.name.Short()) {
-		return b.CheckKeyMemory()
 	}
 	return nil
 }
@@ -323,6 +317,7 @@ func (r *Range) end(err error) {
 	part := r.lock()
 	defer part.FlushAndUnlock()
 	r.End(err)
+	r.keyAccount.Close()
 }
 
 // close rejects queued and future appends. Appends that are already in the log complete when the store is

@@ -43,9 +43,6 @@ type maintenance struct {
 	// of ticks until the next one.
 	generation uint64
 	untilScan  int
-	// untilKeyCount is the number of ticks until the size of the key indexes is recomputed, or 0 if that is not
-	// needed.
-	untilKeyCount int
 }
 
 // maintenanceLoop periodically checks the clock for jumps and maintains the topics that need it.
@@ -81,21 +78,13 @@ func (m *maintenance) tick(now ident.Timestamp, clockOK bool) int {
 		for _, t := range all {
 			b.needsMaintenance.add(t)
 		}
-		m.generation, m.untilScan, m.untilKeyCount = generation, max(minScanTicks, len(all)/scannedPerTick), 1
+		m.generation, m.untilScan = generation, max(minScanTicks, len(all)/scannedPerTick)
 	}
+	b.maintainKeyMemory()
 	topics := b.needsMaintenance.drain()
 	for _, t := range topics {
-		// The index of a deleted or sealed range is dropped without being subtracted from the total.
-		if info := t.Info(); m.untilKeyCount == 0 && info.ReadByKey() && (t.Gone() || len(info.Ranges) > 1) {
-			m.untilKeyCount = minScanTicks
-		}
 		m.schedule(t, t.maintain(now, clockOK), now)
 	}
-	if m.untilKeyCount == 1 {
-		b.recomputeKeyMemory(b.AllTopics())
-	}
-	m.untilKeyCount = max(0, m.untilKeyCount-1)
-	b.metrics.KeyIndexes(b.keyMemory.Load(), b.cfg.KeyIndexBytes)
 	return len(topics)
 }
 

@@ -3,9 +3,9 @@ package topics
 import (
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/base/timeofday"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -16,12 +16,11 @@ import (
 // followerIndex is a key index built from the local replica while another store leads the range. It serves
 // stale reads, and shortens recovery if this store becomes the leader.
 type followerIndex struct {
-	// memory is the estimated size of the index, in bytes.
-	memory atomic.Int64
-	// totalMemory points to the broker's total for all key indexes.
-	totalMemory *atomic.Int64
+	account *membudget.KeyAccount
 
 	mu sync.Mutex
+	// charged is the size of the index as the account has it.
+	charged int64
 	// evictedBytes is the size that the index had when it was last dropped for lack of memory.
 	evictedBytes int64
 	leader.Follower
@@ -40,7 +39,7 @@ func (r *Range) FindStale(key []byte, version keyindex.Version) (f leader.Found,
 	if !ok && r.awaitsOpenSegment(x.Range) {
 		end, ok = x.Range.Open.Base, true
 	}
-	if !ok || !s.fits(r.b.cfg.KeyIndexBytes) || s.Follow(&x, end, r.b.maps) != nil {
+	if !ok || !s.fits(r.b.keyMemory) || s.Follow(&x, end, r.b.maps) != nil {
 		return f, false, false
 	}
 	keys := s.Keys(r.t.Info(), r.id)
@@ -74,7 +73,7 @@ func (r *Range) catchUpFollowerIndex() (done bool) {
 		return true
 	}
 	end, readable := r.followerCommit(cr)
-	if fits := !readable || s.fits(r.b.cfg.KeyIndexBytes); !fits || !(readable && s.Behind(cr, end)) && !s.NeedsTidy(r.t.Info()) {
+	if fits := !readable || s.fits(r.b.keyMemory); !fits || !(readable && s.Behind(cr, end)) && !s.NeedsTidy(r.t.Info()) {
 		s.unlock()
 		return fits
 	}
@@ -84,7 +83,7 @@ func (r *Range) catchUpFollowerIndex() (done bool) {
 			if readable {
 				_ = s.Follow(&x, end, r.b.maps) // retried on the next maintenance tick
 			}
-			s.Tidy(x.Topic, r.id, r.b.replicas.Now(), r.b.keyMemoryShort())
+			s.Tidy(x.Topic, r.id, r.b.replicas.Now(), r.b.keyMemory.Short())
 		}
 	}, s.unlock)
 	return false
@@ -94,8 +93,8 @@ func (r *Range) catchUpFollowerIndex() (done bool) {
 // indexes. A follower cannot reject keys, so a leader with a higher limit could make the index grow
 // indefinitely. fits therefore drops the index once the broker's total exceeds the limit by 25%. It is rebuilt
 // when an index of its last size fits again. The caller must hold s.mu.
-func (s *followerIndex) fits(limit int64) bool {
-	total := s.totalMemory.Load()
+func (s *followerIndex) fits(memory *membudget.KeyShare) bool {
+	total, limit := memory.Used(), memory.Limit()
 	if !s.Known() {
 		return total+s.evictedBytes < limit
 	}
@@ -109,8 +108,9 @@ func (s *followerIndex) fits(limit int64) bool {
 
 // unlock updates the memory accounting and releases s.mu.
 func (s *followerIndex) unlock() {
-	if n := s.Memory(); n != s.memory.Load() {
-		s.totalMemory.Add(n - s.memory.Swap(n))
+	if n := s.Memory(); n != s.charged {
+		s.account.Add(n - s.charged)
+		s.charged = n
 	}
 	s.mu.Unlock()
 }

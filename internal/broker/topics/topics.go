@@ -77,8 +77,9 @@ func (t *Topic) stateOf(info *catalog.Topic, before []*Range) *topicState {
 	for _, cr := range s.routes.Ranges() {
 		r := served[cr.ID]
 		if r == nil {
-			r = newRange(t, cr)
+			r = newRange(t, info, cr)
 		}
+		r.keyAccount.SetEvictable(info.Settings.Evict)
 		s.activeRanges = append(s.activeRanges, r)
 	}
 	return s

@@ -182,7 +182,7 @@ func (w *deliveryWriter) checkKeyMemory(key []byte, tombstone bool) error {
 	if w.r.keys == nil || key == nil {
 		return nil
 	}
-	if err := w.r.cfg.Env.RoomForKeys(); err != nil && w.r.keys.needsMemory(key, tombstone) {
+	if err := w.r.cfg.Env.RoomForEffects(); err != nil && w.r.keys.needsMemory(key, tombstone) {
 		return err
 	}
 	return nil

@@ -183,7 +183,7 @@ type keyMemoryEnv struct {
 	full error
 }
 
-func (e *keyMemoryEnv) RoomForKeys() error { return e.full }
+func (e *keyMemoryEnv) RoomForEffects() error { return e.full }
 
 func TestDeliveryResumesAfterKeyMemoryWasFull(t *testing.T) {
 	r, w := serve(t, catalog.Cache)

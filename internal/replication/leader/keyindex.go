@@ -24,6 +24,8 @@ type KeyIndex struct {
 	reader  batch.Reader
 	scratch draft
 	purges  purgeSchedule
+	// evictedUntil is the offset after the last tombstone of an eviction.
+	evictedUntil ident.Offset
 	// claims lists the keys that are reserved for the retries of failed atomic groups.
 	claims []keyClaim
 	// open is the segment that is currently being appended to.

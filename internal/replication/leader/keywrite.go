@@ -55,7 +55,13 @@ const (
 	// without an expiry counts as expiring last.
 	IfLater
 	IfEarlier
+	// DryRun is not a condition: the operation writes nothing, and fails only if the leader would reject it. It needs
+	// DryRunLevel.
+	DryRun
 )
+
+// DryRunLevel is the cluster feature level from which leaders understand DryRun.
+const DryRunLevel = 9
 
 // KeyWrite is an operation on one key of a cache, a counter or a log with a key index.
 type KeyWrite struct {

@@ -81,6 +81,12 @@ type Env interface {
 	Room(bytes int) error
 	// RoomForKeys returns an error if there is no memory for a new key.
 	RoomForKeys() error
+	// RoomForEffects is like RoomForKeys, for the effects of committed transactions, which have a margin.
+	RoomForEffects() error
+	// KeyPressure returns what the range must do to relieve the key memory.
+	KeyPressure() KeyPressure
+	// Evicted counts evicted keys in the metrics. It may be called without the lock.
+	Evicted(keys int)
 	// Outdated reports whether a segment was opened with a durability setting other than the topic's current
 	// one.
 	Outdated(ident.SegmentID) bool

@@ -65,6 +65,9 @@ func (w *fakeEnv) Now() ident.Timestamp          { return w.wallTime }
 func (w *fakeEnv) Elapsed() quorum.Instant       { return quorum.Instant(w.wallTime) * 1000 }
 func (w *fakeEnv) Alive(ident.StoreID) bool      { return true }
 func (w *fakeEnv) Room(int) error                { return nil }
+func (w *fakeEnv) RoomForEffects() error         { return nil }
+func (w *fakeEnv) KeyPressure() KeyPressure      { return KeyPressure{} }
+func (w *fakeEnv) Evicted(int)                   {}
 func (w *fakeEnv) RoomForKeys() error            { return nil }
 func (w *fakeEnv) Outdated(ident.SegmentID) bool { return false }
 func (w *fakeEnv) Level() int                    { return catalog.Level }

@@ -49,7 +49,7 @@ func (x *KeyIndex) hasPurgeableKeys(at ident.Timestamp) bool {
 // about the time between two calls.
 func (x *KeyIndex) planPurge(now quorum.Instant, at ident.Timestamp, urgent bool) PurgeState {
 	if !x.hasPurgeableKeys(at) {
-		x.purges = purgeSchedule{}
+		x.purges = purgeSchedule{lastHead: x.CommittedHead()}
 		return NoPurge
 	}
 	s, head := x.purges, x.CommittedHead()
@@ -67,6 +67,14 @@ func (x *KeyIndex) planPurge(now quorum.Instant, at ident.Timestamp, urgent bool
 	}
 	x.BeginPurge(before)
 	return PurgeNow
+}
+
+// purgeAhead continues the current pass for some leaves, or begins one without waiting for its schedule.
+func (x *KeyIndex) purgeAhead(leaves int) {
+	if !x.Purging() && x.hasPurgeableKeys(x.Clock()) {
+		x.BeginPurge(x.purges.lastHead)
+	}
+	x.Purge(leaves)
 }
 
 // PlanPurge decides when dead keys leave the index. The driver calls it periodically until it returns NoPurge, and

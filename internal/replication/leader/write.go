@@ -146,6 +146,9 @@ func (r *Leader) afterAppend(a *Append, at ident.Timestamp) {
 	// Check the deduplication window after storing the message IDs, so that a write which itself evicts older
 	// IDs gets the warning too.
 	r.pending[len(r.pending)-1].res.ShortWindow = r.shortWindow(a, at)
+	if r.keys != nil {
+		r.relieveKeyMemory(a)
+	}
 	if r.log.Tail().Bytes >= r.snapshot.bytes+r.rollBytes() {
 		r.RollSegment(Full)
 	}

@@ -145,6 +145,12 @@ func (r *Redis) SyncsStrings() (syncs, known bool) {
 	return err == nil && t.Settings.Values()["fsync"] == "always", err == nil
 }
 
+// EvictsStrings reports whether Redis strings are evicted when key memory is full.
+func (r *Redis) EvictsStrings() bool {
+	t, err := r.s.backend.Topic(r.Topics.Strings)
+	return err == nil && t.Settings.Evict
+}
+
 // RedisKey identifies where a Redis key is stored.
 type RedisKey struct {
 	// Strings and Streams are the topics that hold the key if it has that type. One of them may be empty, which means

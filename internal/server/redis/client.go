@@ -118,7 +118,7 @@ func clientCommand() func(*call) {
 }
 
 // acceptOnOff accepts and ignores the ON or OFF argument of the CLIENT subcommands that control eviction. The
-// server never evicts.
+// server evicts no clients, and reads never affect which keys it evicts.
 func acceptOnOff(k *call) {
 	if value := strings.ToLower(string(k.args[2])); value != "on" && value != "off" {
 		k.reply.fail(errSyntax)

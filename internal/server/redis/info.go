@@ -103,7 +103,15 @@ func (c *conn) memoryInfo(t *infoText) {
 		}
 		t.bytes("maxmemory", memoryLimit())
 	}
-	t.field("maxmemory_policy", "noeviction")
+	t.field("maxmemory_policy", c.evictionPolicy())
+}
+
+// evictionPolicy returns the name that Redis has for the setting when-full of the topic with the strings.
+func (c *conn) evictionPolicy() string {
+	if c.redis.EvictsStrings() {
+		return "allkeys-lrm" // least recently modified
+	}
+	return "noeviction"
 }
 
 // memoryLimit returns the memory limit of the Go runtime, or 0 if there is none.
@@ -144,7 +152,9 @@ func (c *conn) statsInfo(t *infoText) {
 	if c.seesProcess() {
 		t.field("rejected_connections", c.s.rejected.Load())
 	}
-	t.field("evicted_keys", 0)
+	if !c.redis.EvictsStrings() {
+		t.field("evicted_keys", 0) // evictions are counted only for the whole broker, in its metrics
+	}
 	t.field("keyspace_hits", n.hits)
 	t.field("keyspace_misses", n.misses)
 	t.field("total_error_replies", n.errors)

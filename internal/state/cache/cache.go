@@ -25,6 +25,7 @@ import (
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/record"
 )
 
 // State is the cache view of a range. The embedded Index tracks appends, commits, compaction, splits and
@@ -33,7 +34,7 @@ type State struct{ *keyindex.Index }
 
 // New returns the empty state of a range.
 func New(id ident.RangeID, keyRange keyspace.KeyRange) State {
-	return State{keyindex.New(id, keyRange, Semantics{})}
+	return State{keyindex.New(id, keyRange, evicting{})}
 }
 
 // Semantics implements keyindex.Semantics for caches.
@@ -58,6 +59,20 @@ func (Semantics) Next(before, next *keyindex.Entry, v *batch.View) keyindex.Entr
 		next.Size = 0
 	}
 	return *next
+}
+
+// evicting adds to Semantics that an evicted key leaves the index at once.
+type evicting struct{ Semantics }
+
+func (s evicting) Next(before, next *keyindex.Entry, v *batch.View) keyindex.Entry {
+	if v.Kind == batch.Tombstone && v.NumHeaders() > 0 {
+		for name := range v.Headers() {
+			if string(name) == record.EvictedHeader {
+				return keyindex.Entry{}
+			}
+		}
+	}
+	return s.Semantics.Next(before, next, v)
 }
 
 // Item describes the value of a key.

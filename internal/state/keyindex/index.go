@@ -25,6 +25,7 @@ type Index struct {
 	// lastExpiry is at least the latest expiry of any committed entry.
 	lastExpiry ident.Timestamp
 	purge      purge
+	eviction   eviction
 	tail       tail
 	// prefetched is the sequence number of the first uncommitted change whose index entry has not yet been
 	// prefetched into the CPU cache.
@@ -36,6 +37,9 @@ type Index struct {
 	// "sweep" field is the key at which Sweep resumes removing them.
 	unswept bool
 	sweep   []byte
+	// foreignBytes estimates the memory of the keys of another range that Sweep has yet to remove. The other range counts
+	// them, since it shares them.
+	foreignBytes int64
 	// part is the interval of keys that this index handles when several indexes replay one log in parallel; see
 	// Parts.
 	part keySpan
@@ -50,7 +54,7 @@ func New(id ident.RangeID, keyRange keyspace.KeyRange, r Semantics) *Index {
 }
 
 // Memory returns the approximate size of the committed entries, in bytes.
-func (x *Index) Memory() int64 { return x.table.Memory() }
+func (x *Index) Memory() int64 { return max(x.table.Memory()-x.foreignBytes, 0) }
 
 // Clock returns the log clock, which is the highest append time in the committed log. A child range starts with
 // its parents' clock.
@@ -126,7 +130,7 @@ func (x *Index) Replay(r *batch.Reader) error {
 			p := x.table.Set(v.Key, keyspace.PositionOf(v.Key))
 			x.before, x.next = x.loadEntry(p), x.newEntry(h, v)
 			record := x.next.pos()
-			x.apply(p, record, x.semantics.Next(&x.before, &x.next, v))
+			x.apply(v.Key, p, record, x.semantics.Next(&x.before, &x.next, v))
 		}
 	}
 	x.commitBatch(f)
@@ -145,7 +149,7 @@ func (x *Index) Commit(to ident.Offset, seen func(key string, e *Entry)) {
 				x.Prefetch(len(ahead)-i, func(n int) []byte { return ahead[i+n].key })
 				x.prefetched = first + min(i+PrefetchKeys, len(ahead))
 			}
-			x.apply(x.table.Set(c.key, c.at), c.record, c.entry)
+			x.apply(c.key, x.table.Set(c.key, c.at), c.record, c.entry)
 			if seen != nil {
 				seen(string(c.key), &c.entry)
 			}
@@ -210,7 +214,12 @@ const recordSize = 12
 
 // apply overwrites the table entry p with e, the key's new state after a committed record. If e does not point
 // to that record, the record is marked as garbage so that compaction skips it.
-func (x *Index) apply(p *Entry, record recordPos, e Entry) {
+func (x *Index) apply(key []byte, p *Entry, record recordPos, e Entry) {
+	if e.Version == (Version{}) {
+		x.markReplaced(record)
+		x.forget(key, p)
+		return
+	}
 	if e.pos() != record {
 		x.markReplaced(record)
 	}

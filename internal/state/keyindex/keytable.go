@@ -94,6 +94,7 @@ type Semantics interface {
 	// saves a lookup.
 	Replaces(v *batch.View) bool
 	// Next returns a key's entry after record v. It receives the previous entry, which is zero for a new key,
-	// and a new entry that is prefilled with the record's version, location and size.
+	// and a new entry that is prefilled with the record's version, location and size. The zero Entry removes the
+	// key from the index.
 	Next(before, next *Entry, v *batch.View) Entry
 }

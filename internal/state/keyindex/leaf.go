@@ -2,10 +2,11 @@ package keyindex
 
 import (
 	"bytes"
+	"math/bits"
 	"slices"
 )
 
-// maxLeaf is the maximum number of keys in a leaf.
+// maxLeaf is the maximum number of keys in a leaf. A uint64 must have a bit for each.
 const maxLeaf = 64
 
 // leaf is a leaf of the Table's tree. It holds the keys of one interval in insertion order, and sorts them only
@@ -55,6 +56,33 @@ func (l *leaf) add(tag byte, key []byte, e Entry) *Entry {
 	e.keyEnd = uint32(len(l.keys))
 	l.cells = append(reserve(l.cells, 1), e)
 	return &l.cells[len(l.cells)-1]
+}
+
+// remove deletes the entries whose bits are set in the mask, which must not be zero. It keeps the arrays unless they would
+// be mostly empty.
+func (l *leaf) remove(mask uint64) {
+	n := bits.TrailingZeros64(mask)
+	start := l.cells[n].keyEnd - uint32(len(l.key(n)))
+	end := start
+	for i := n; i < len(l.cells); i++ {
+		e := l.cells[i]
+		key := l.keys[start:e.keyEnd]
+		if start = e.keyEnd; mask&(1<<i) == 0 {
+			end += uint32(copy(l.keys[end:], key))
+			e.keyEnd = end
+			l.cells[n], l.tags[n] = e, l.tags[i]
+			n++
+		}
+	}
+	l.cells, l.keys = shrunk(l.cells[:n]), shrunk(l.keys[:end])
+}
+
+// shrunk returns s, or a copy with less spare capacity if s is at most half full.
+func shrunk[T any](s []T) []T {
+	if len(s) > cap(s)/2 {
+		return s
+	}
+	return append(make([]T, 0, len(s)+len(s)/4), s...)
 }
 
 // reserve ensures capacity for n more elements. It grows by a quarter, because doubling would waste too much

@@ -19,6 +19,8 @@ func (x *Index) Child(id ident.RangeID, keyRange keyspace.KeyRange) (*Index, err
 		id: id, keyRange: keyRange, semantics: x.semantics, table: x.table.Clone(), extents: x.sealed(), dropped: x.dropped,
 		clock: x.clock, lastExpiry: x.lastExpiry, tail: newTail(), unswept: true,
 	}
+	part := (float64(keyRange.Last-keyRange.First) + 1) / (float64(x.keyRange.Last-x.keyRange.First) + 1)
+	c.foreignBytes = x.table.Memory() - int64(part*float64(x.Memory()))
 	c.purge.inherit(&x.purge)
 	c.clearEmptied()
 	return c, nil
@@ -50,9 +52,11 @@ func (x *Index) Sweep(steps int) bool {
 				return true
 			}
 			x.account(e, -1)
+			x.foreignBytes = max(x.foreignBytes-int64(keyMemory+len(key)), 0)
 			return false
 		})
 		if !x.unswept {
+			x.foreignBytes = 0
 			x.dropGoneExtents()
 		}
 	}

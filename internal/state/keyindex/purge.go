@@ -76,6 +76,9 @@ func (x *Index) BeginPurge(before Version) {
 	p.running, p.next, p.before, p.nextExpiry = true, nil, before, 0
 }
 
+// Purging reports whether a pass is in progress.
+func (x *Index) Purging() bool { return x.purge.running }
+
 // Purge continues the pass for the given number of leaves, and reports whether work remains.
 func (x *Index) Purge(steps int) bool {
 	p := &x.purge

@@ -164,28 +164,59 @@ func (t *Table) From(key []byte) iter.Seq2[[]byte, *Entry] {
 // predecessor.
 func (t *Table) Sweep(key []byte, keep func([]byte, *Entry) bool) (next []byte, more bool) {
 	n, l := t.seek(key)
-	old := t.nodes[n].leaves[l]
 	if lows := t.nodes[n].bounds.lows; l+1 < len(lows) {
 		next, more = []byte(lows[l+1]), true
 	} else if n+1 < len(t.nodes) {
 		next, more = []byte(t.bounds.lows[n+1]), true
 	}
-	places := make([]int, 0, maxLeaf)
-	for i := range old.cells {
-		if keep(old.key(i), &old.cells[i]) {
-			places = append(places, i)
+	leaf, removed := t.nodes[n].leaves[l], uint64(0)
+	for i := range leaf.cells {
+		if !keep(leaf.key(i), &leaf.cells[i]) {
+			removed |= 1 << i
 		}
 	}
-	if len(places) < len(old.cells) {
-		t.len -= len(old.cells) - len(places)
-		t.bytes -= len(old.keys)
-		for _, i := range places {
-			t.bytes += len(old.key(i))
+	t.remove(n, l, removed)
+	return next, more
+}
+
+// Delete removes a key, given the entry that Set has just returned for it.
+func (t *Table) Delete(key []byte, e *Entry) {
+	n, l := t.seek(key)
+	cells := t.nodes[n].leaves[l].cells
+	for i := range cells {
+		if &cells[i] == e {
+			t.remove(n, l, 1<<i)
+			return
 		}
-		t.mutableNode(n).leaves[l] = old.subset(t.owner, places)
+	}
+}
+
+// remove deletes the entries of a leaf whose bits are set in the mask.
+func (t *Table) remove(n, l int, mask uint64) {
+	if mask != 0 {
+		leaf := t.mutableLeaf(n, l)
+		t.len, t.bytes = t.len-len(leaf.cells), t.bytes-len(leaf.keys)
+		leaf.remove(mask)
+		t.len, t.bytes = t.len+len(leaf.cells), t.bytes+len(leaf.keys)
 	}
 	t.join(n, l)
-	return next, more
+}
+
+// Sample iterates over evenly spaced entries: all of a small table, and otherwise between n and twice as many.
+func (t *Table) Sample(n int) iter.Seq[*Entry] {
+	return func(yield func(*Entry) bool) {
+		i, stride := 0, max(t.len/n, 1)
+		for _, nd := range t.nodes {
+			for _, leaf := range nd.leaves {
+				for ; i < len(leaf.cells); i += stride {
+					if !yield(&leaf.cells[i]) {
+						return
+					}
+				}
+				i -= len(leaf.cells)
+			}
+		}
+	}
 }
 
 // join merges a leaf into its predecessor in the node if both are small. It also removes a node that has become

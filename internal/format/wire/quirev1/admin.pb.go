@@ -145,11 +145,14 @@ type NodeUsage struct {
 	// Level 7: up to 32 topics with writes to ranges that the node leads. Those with a hot key come first, and
 	// then the busiest.
 	BusiestTopics []*TopicLoad `protobuf:"bytes,14,rep,name=busiest_topics,json=busiestTopics,proto3" json:"busiest_topics,omitempty"`
-	// Level 8: the size of the node's key indexes, and the size at which it rejects new keys.
+	// Level 8: the key memory that eviction cannot free, including what is reserved for tenants, and the size at which
+	// the node rejects new keys.
 	KeyIndexBytes      uint64 `protobuf:"varint,15,opt,name=key_index_bytes,json=keyIndexBytes,proto3" json:"key_index_bytes,omitempty"`
 	KeyIndexLimitBytes uint64 `protobuf:"varint,16,opt,name=key_index_limit_bytes,json=keyIndexLimitBytes,proto3" json:"key_index_limit_bytes,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Level 9: the tenant that uses most of that memory, if there are several.
+	KeyIndexTenant string `protobuf:"bytes,17,opt,name=key_index_tenant,json=keyIndexTenant,proto3" json:"key_index_tenant,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeUsage) Reset() {
@@ -292,6 +295,13 @@ func (x *NodeUsage) GetKeyIndexLimitBytes() uint64 {
 		return x.KeyIndexLimitBytes
 	}
 	return 0
+}
+
+func (x *NodeUsage) GetKeyIndexTenant() string {
+	if x != nil {
+		return x.KeyIndexTenant
+	}
+	return ""
 }
 
 // TopicLoad is the recent write load of a topic.
@@ -1307,7 +1317,7 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06remedy\x18\x05 \x01(\tR\x06remedy\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x14\n" +
-	"\x05topic\x18\a \x01(\tR\x05topic\"\xf6\x04\n" +
+	"\x05topic\x18\a \x01(\tR\x05topic\"\xa0\x05\n" +
 	"\tNodeUsage\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1d\n" +
 	"\n" +
@@ -1327,7 +1337,8 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x13bucket_damage_topic\x18\r \x01(\tR\x11bucketDamageTopic\x12:\n" +
 	"\x0ebusiest_topics\x18\x0e \x03(\v2\x13.quire.v1.TopicLoadR\rbusiestTopics\x12&\n" +
 	"\x0fkey_index_bytes\x18\x0f \x01(\x04R\rkeyIndexBytes\x121\n" +
-	"\x15key_index_limit_bytes\x18\x10 \x01(\x04R\x12keyIndexLimitBytes\"d\n" +
+	"\x15key_index_limit_bytes\x18\x10 \x01(\x04R\x12keyIndexLimitBytes\x12(\n" +
+	"\x10key_index_tenant\x18\x11 \x01(\tR\x0ekeyIndexTenant\"d\n" +
 	"\tTopicLoad\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12(\n" +
 	"\x10bytes_per_second\x18\x02 \x01(\x04R\x0ebytesPerSecond\x12\x17\n" +

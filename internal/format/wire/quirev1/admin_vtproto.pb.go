@@ -133,6 +133,15 @@ func (m *NodeUsage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.KeyIndexTenant) > 0 {
+		i -= len(m.KeyIndexTenant)
+		copy(dAtA[i:], m.KeyIndexTenant)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.KeyIndexTenant)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x8a
+	}
 	if m.KeyIndexLimitBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.KeyIndexLimitBytes))
 		i--
@@ -1234,6 +1243,10 @@ func (m *NodeUsage) SizeVT() (n int) {
 	if m.KeyIndexLimitBytes != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.KeyIndexLimitBytes))
 	}
+	l = len(m.KeyIndexTenant)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -2306,6 +2319,38 @@ func (m *NodeUsage) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 17:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KeyIndexTenant", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.KeyIndexTenant = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

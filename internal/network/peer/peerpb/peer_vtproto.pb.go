@@ -2226,6 +2226,16 @@ func (m *Renewal) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.KeyMemoryFull {
+		i--
+		if m.KeyMemoryFull {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x68
+	}
 	if m.ReserveBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ReserveBytes))
 		i--
@@ -3549,6 +3559,9 @@ func (m *Renewal) SizeVT() (n int) {
 	}
 	if m.ReserveBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.ReserveBytes))
+	}
+	if m.KeyMemoryFull {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -9952,6 +9965,26 @@ func (m *Renewal) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KeyMemoryFull", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.KeyMemoryFull = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
