@@ -77,6 +77,9 @@ func (r *Leader) planCompaction(t *catalog.Topic, holds Holds) (p Plan) {
 	if len(all) == 0 {
 		return p
 	}
+	if p, ok := r.planForSpace(holds); ok {
+		return p
+	}
 	least := compactionThreshold(t) + r.snapshotAllowance()
 	dead := now.Dead() - min(now.Dead(), now.emptied)
 	wasteful := dead >= least && dead > now.Live
