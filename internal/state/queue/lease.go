@@ -73,10 +73,10 @@ func (s *State) Postpone(now time.Duration, l Lease, delay time.Duration) {
 
 // activeLease returns l's record if the lease is still valid, and nil otherwise.
 func (s *State) activeLease(now time.Duration, l Lease) *record {
-	s.Expire(now)
 	if r := s.records[l.Place]; r != nil && IsRedriven(r.due) && r.due != l.Due {
 		return nil // the lease is from before the record's redrive, which started the attempts anew
 	}
+	s.Expire(now)
 	if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt && l.Since > 0 {
 		return r
 	}
