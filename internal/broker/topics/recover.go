@@ -29,8 +29,8 @@ func (r *Range) recover(epoch ident.Epoch) {
 				r.b.log.Error("failed to recover range, appends are blocked until its log is readable", "topic", r.t.name, "range", r.id, "err", err)
 			}
 			part := r.lock()
+			over := r.Recovered(epoch, known, err) // appends the queued batches, so the state must still be charged
 			charges.release()
-			over := r.Recovered(epoch, known, err)
 			part.FlushAndUnlock()
 			if over {
 				return

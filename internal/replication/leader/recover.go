@@ -81,7 +81,7 @@ func (x *Recovery) producersOf(cr *catalog.Range) (*producers.State, error) {
 		parents, last = append(parents, state), max(last, parent.LastTime)
 	}
 	if len(parents) == 0 || len(parents) < len(cr.Parents) {
-		return producers.New(cr.ID, cr.KeyRange), nil
+		return x.newProducers(cr), nil
 	}
 	state, err := childProducers(parents, cr.ID, cr.KeyRange, last, x.broken)
 	for _, parent := range parents {
@@ -91,6 +91,15 @@ func (x *Recovery) producersOf(cr *catalog.Range) (*producers.State, error) {
 		x.Charge(state)
 	}
 	return state, err
+}
+
+// newProducers returns an empty producer state for a range.
+func (x *Recovery) newProducers(cr *catalog.Range) *producers.State {
+	state := producers.New(cr.ID, cr.KeyRange)
+	if state.Policy = x.policy; x.Charge != nil {
+		x.Charge(state)
+	}
+	return state
 }
 
 // producersIn rebuilds the producer state by replaying a segment from its last complete snapshot. It returns
@@ -118,10 +127,7 @@ func (x *Recovery) producersIn(cr *catalog.Range, g *catalog.OpenSegment) (*prod
 
 // replayProducers returns the producer state that results from replaying the offsets [from, end) of a segment.
 func (x *Recovery) replayProducers(cr *catalog.Range, g *catalog.OpenSegment, from, end ident.Offset) (*producers.State, error) {
-	state := producers.New(cr.ID, cr.KeyRange)
-	if state.Policy = x.policy; x.Charge != nil {
-		x.Charge(state)
-	}
+	state := x.newProducers(cr)
 	for list, err := range x.Log.Read(cr, g, from, end) {
 		for i := 0; err == nil && i < len(list); i++ {
 			var h batch.Header
