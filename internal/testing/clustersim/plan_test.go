@@ -87,6 +87,8 @@ type plan struct {
 	latency, syncTime, segmentAge time.Duration
 	// These are broker settings. Zero selects the default.
 	snapshotBytes, cacheBytes int64
+	catalogLogBytes           int64
+	deduplicationBytes        int64
 	busyQueueRate             int
 	recoveryInterval          time.Duration
 	// preempt lets the brokers' goroutines overtake each other at locks.

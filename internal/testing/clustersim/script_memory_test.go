@@ -4,6 +4,7 @@ package clustersim
 
 import (
 	"testing"
+	"time"
 
 	"github.com/quirelog/quire/client"
 )
@@ -15,6 +16,6 @@ func TestDeletedTopicIsReleasedAfterSplit(t *testing.T) {
 		w.must(w.admin.Admin().SplitTopic(w.ctx, "t", nil))
 		released := w.trackTopics()
 		w.expectNoLeak()
-		w.within(cleanupTimeout, "topic-leak", released)
+		w.within(20*time.Second, "topic-leak", released) // before the periodic sweep of replicas
 	})
 }

@@ -176,6 +176,13 @@ type Counters struct {
 	BytesRead, BytesWritten int64
 }
 
+// ResetCounts forgets the statistics of all paths. They outlive their files, so a long test must reset them.
+func (f *FS) ResetCounts() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.counts = map[string]*Counters{}
+}
+
 // Count returns the statistics of the files opened under path.
 func (f *FS) Count(path string) Counters {
 	f.mu.Lock()
