@@ -11,8 +11,8 @@ import (
 // Broker is a standalone broker process that listens on ephemeral ports.
 type Broker struct {
 	*Process
-	// Addr is the client address. HTTP is the HTTP address, if that port is enabled.
-	Addr, HTTP string
+	// Addr is the client address. HTTP and Redis are the addresses of those ports, if they are enabled.
+	Addr, HTTP, Redis string
 	// Launched is when the process was started, and Recovery is how long it took to become ready.
 	Launched time.Time
 	Recovery time.Duration
@@ -37,6 +37,6 @@ func Launch(ctx context.Context, c Command, limit time.Duration) (*Broker, error
 		}
 		return nil, err
 	}
-	b.Recovery, b.Addr, b.HTTP = time.Since(b.Launched), facts["listen"], facts["http"]
+	b.Recovery, b.Addr, b.HTTP, b.Redis = time.Since(b.Launched), facts["listen"], facts["http"], facts["redis"]
 	return b, nil
 }
