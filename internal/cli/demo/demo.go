@@ -1,7 +1,7 @@
 // Package demo implements `quire demo`, a tour of Quire on real data that takes less than a minute.
 //
 // It starts a broker as a child process, loads the earthquakes of 2016 and reads them back. It then follows the
-// tail, uses a cache and counters, splits and merges a topic under load, consumes through a queue and a group,
+// tail, reads one cache in every way, uses counters, splits and merges a topic under load, consumes through a queue and a group,
 // and kills the broker twice: in the middle of a load, and while workers commit transactions. Every printed figure
 // is measured in that run, and the demo fails if a guarantee is violated.
 //

@@ -21,23 +21,22 @@ const (
 )
 
 // readByKey stores each seismic network's latest earthquake in a cache and counts earthquakes per magnitude
-// class, while a subscriber follows the cache's log.
+// class, while the same cache is read as a stream, by a consumer group and as a queue.
 func (r *run) readByKey(ctx context.Context) (s Step, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for topic, typ := range map[string]string{latestTopic: "cache", classesTopic: "counter"} {
-		if _, err := r.client.Admin().CreateTopic(ctx, topic, client.TopicConfig{Type: typ}); err != nil {
+	for topic, config := range map[string]client.TopicConfig{
+		latestTopic:  {Type: "cache", Settings: client.TopicSettings{}.CompactAfter(time.Hour)},
+		classesTopic: {Type: "counter"},
+	} {
+		if _, err := r.client.Admin().CreateTopic(ctx, topic, config); err != nil {
 			return s, err
 		}
 	}
-	sub, err := r.client.Subscribe(ctx, latestTopic, client.FromEnd())
+	awaitReadings, err := r.startReadings(ctx)
 	if err != nil {
 		return s, err
 	}
-	defer sub.Close()
-	followed := make(chan error, 1)
-	go func() { followed <- r.verifyAll(sub) }()
-
 	producer := r.client.NewProducer(latestTopic)
 	for _, rec := range r.quakes.records {
 		if err = producer.Send(ctx, rec, nil); err != nil {
@@ -60,32 +59,19 @@ func (r *run) readByKey(ctx context.Context) (s Step, err error) {
 		return s, err
 	}
 	took := time.Since(begin)
-	if err := <-followed; err != nil {
+	if err := awaitReadings(); err != nil {
 		return s, err
 	}
 	s = Step{Name: "keys", Title: "5  Read by key: the latest earthquake per network, and counts per magnitude"}
 	s.addLine("a cache received %s records and holds the latest for each of %d keys; median read latency %s",
 		count(len(r.quakes.records)), len(gets), formatDuration(quantile(gets, 0.5)))
 	s.addLine("%s counter adds in %s, each synced: %s", count(adds), formatDuration(took), classes)
-	s.addLine("a subscriber followed the cache meanwhile and received every change")
+	s.addLine("meanwhile the same cache was read as a stream, by a consumer group and as a queue: each got all %s changes, once",
+		count(len(r.quakes.records)))
 	s.Facts = map[string]any{
 		"keys": len(gets), "get_p50_us": micros(quantile(gets, 0.5)), "adds": adds, "adds_us": micros(took),
 	}
 	return s, nil
-}
-
-// verifyAll reads all earthquakes from sub and verifies each one.
-func (r *run) verifyAll(sub *client.Subscription) error {
-	seen := newVerifier(r.quakes)
-	for rec, err := range sub.All() {
-		if err == nil {
-			err = seen.check(rec)
-		}
-		if err != nil || seen.read == len(r.quakes.records) {
-			return err
-		}
-	}
-	return violation("the subscription ended after %d records", seen.read)
 }
 
 // checkLatest verifies each value in the cache and returns the latency of each get.
