@@ -115,8 +115,8 @@ func (c *Coordinator) sweep() error {
 	}
 	for _, k := range []kind{groupKind, queueKind} {
 		err := c.scanDirectory(c.ctx, []byte{byte(k)}, func(key []byte, entry storedValue) error {
-			if !c.b.Deleted(ident.TopicID(key[1:])) {
-				return nil
+			if gone, err := c.topicIsGone(key); !gone {
+				return err
 			}
 			parts := 0
 			if k == queueKind {
@@ -133,4 +133,20 @@ func (c *Coordinator) sweep() error {
 	}
 	c.swept = deletions
 	return nil
+}
+
+// topicIsGone reports whether the topic of a stored key was deleted, even if the catalog has dropped its tombstone.
+func (c *Coordinator) topicIsGone(key []byte) (bool, error) {
+	id := ident.TopicID(key[1:])
+	if c.b.Deleted(id) {
+		return true, nil
+	}
+	if _, exists := c.b.TopicName(id); exists {
+		return false, nil
+	}
+	if err := c.b.SyncCatalog(c.ctx); err != nil { // the topic may be new
+		return false, err
+	}
+	_, exists := c.b.TopicName(id)
+	return !exists, nil
 }

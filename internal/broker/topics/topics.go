@@ -306,7 +306,11 @@ func (b *Manager) DeleteTopic(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := b.Propose(ctx, catalog.DeleteTopic{Topic: t.id, Deleted: b.clock.Timestamp()}); err != nil {
+	cmd := catalog.DeleteTopic{Topic: t.id, Deleted: b.clock.Timestamp()}
+	if b.Level() >= catalog.TombstoneExpiryLevel {
+		cmd.TombstoneSeconds = uint32(catalog.TombstoneLifetime.Seconds())
+	}
+	if _, err := b.Propose(ctx, cmd); err != nil {
 		return err
 	}
 	b.markDeleted(t)

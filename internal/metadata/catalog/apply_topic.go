@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
@@ -227,6 +228,9 @@ func (c DeleteTopic) apply(s *State) (Result, error) {
 	s.retireObjects(objects)
 	s.remove(t)
 	s.retire(retired)
+	if c.TombstoneSeconds > 0 {
+		s.expireTombstones(c.Deleted, time.Duration(c.TombstoneSeconds)*time.Second)
+	}
 	s.addTombstone(Tombstone{ID: t.ID, Name: t.Name, Deleted: c.Deleted})
 	return Result{Retired: retired}, nil
 }

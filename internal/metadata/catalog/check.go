@@ -255,7 +255,7 @@ func (s *State) checkRetired(used *usedIDs) error {
 
 func (s *State) checkTombstones() error {
 	n := len(s.tombstones)
-	if n != len(s.tombstonesByID) || uint64(n) != min(s.deletions, MaxTombstones) {
+	if n != len(s.tombstonesByID) || uint64(n) > min(s.deletions, MaxTombstones) || n == 0 && s.deletions > 0 {
 		return fmt.Errorf("inconsistent tombstone count: %d listed, %d by ID, %d deletions, maximum %d",
 			n, len(s.tombstonesByID), s.deletions, MaxTombstones)
 	}

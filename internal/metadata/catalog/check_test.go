@@ -184,7 +184,7 @@ func TestCheckDetectsEachViolation(t *testing.T) {
 		"two nodes of a name":    func(s *State) { s.nodes[1].Lost = false },
 		"too many nodes":         func(s *State) { s.nodes = make([]*Node, MaxNodes+1) },
 		"deletion not counted":   func(s *State) { s.deletions = 0 },
-		"deletions without one":  func(s *State) { s.deletions = 2 },
+		"deletions without one":  func(s *State) { s.tombstones, s.tombstonesByID = nil, nil },
 		"tombstone index":        func(s *State) { delete(s.tombstonesByID, identity(2)) },
 		"tombstone and live": func(s *State) {
 			dead := Tombstone{identity(1), orders(s).Name, 1}

@@ -99,6 +99,10 @@ func minCommandVersion(c Command) uint32 {
 		}
 	case AlterTopic:
 		first = minSettingsVersion(c.Settings)
+	case DeleteTopic:
+		if c.TombstoneSeconds > 0 {
+			return 10
+		}
 	case Grant:
 		slots = len(c.Replicas)
 	case Roll:
@@ -176,7 +180,7 @@ func commandToPB(c Command) (*pb.Command, error) {
 		}}
 	case DeleteTopic:
 		m.Command = &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{
-			Topic: idBytes(c.Topic), DeletedUs: int64(c.Deleted),
+			Topic: idBytes(c.Topic), DeletedUs: int64(c.Deleted), TombstoneSeconds: c.TombstoneSeconds,
 		}}
 	case Grant:
 		m.Command = &pb.Command_Grant{Grant: &pb.Grant{
@@ -297,7 +301,7 @@ func commandFromPB(m *pb.Command) (Command, error) {
 		}
 	case *pb.Command_DeleteTopic:
 		m2 := m.DeleteTopic
-		c = DeleteTopic{Topic: d.id(m2.Topic), Deleted: ident.Timestamp(m2.DeletedUs)}
+		c = DeleteTopic{Topic: d.id(m2.Topic), Deleted: ident.Timestamp(m2.DeletedUs), TombstoneSeconds: m2.TombstoneSeconds}
 	case *pb.Command_Grant:
 		m2 := m.Grant
 		c = Grant{

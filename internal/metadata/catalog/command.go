@@ -78,6 +78,9 @@ type AlterTopic struct {
 type DeleteTopic struct {
 	Topic   ident.TopicID
 	Deleted ident.Timestamp
+	// TombstoneSeconds, if not zero, is the age from which the tombstones of earlier deletions are dropped. It requires
+	// TombstoneExpiryLevel.
+	TombstoneSeconds uint32
 }
 
 // Grant makes Owner the leader of a range under the next epoch, if the range's epoch, version and open segment

@@ -89,6 +89,9 @@ func (l *Loader) State() (*State, error) {
 	if err := l.state.Check(); err != nil {
 		return nil, status.New(status.DataCorrupt, "catalog snapshot: %w", err)
 	}
+	if l.version < 10 && l.state.hasExpiredTombstones() {
+		return nil, status.New(status.DataCorrupt, "catalog snapshot: version %d does not support expired tombstones", l.version)
+	}
 	return l.state, nil
 }
 

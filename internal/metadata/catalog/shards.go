@@ -165,7 +165,7 @@ func (c *Catalog) Deletions() (n uint64) {
 
 // HasDroppedTombstones reports whether some deleted topics are no longer remembered.
 func (c *Catalog) HasDroppedTombstones() bool {
-	return slices.ContainsFunc(c.visible, func(s *State) bool { return s.deletions > MaxTombstones })
+	return slices.ContainsFunc(c.visible, func(s *State) bool { return s.deletions > uint64(len(s.tombstones)) })
 }
 
 // NextSegment returns an ID greater than all allocated segment IDs.

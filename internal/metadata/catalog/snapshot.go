@@ -22,6 +22,9 @@ func (s *State) Snapshot() iter.Seq[[]byte] { return s.snapshot(s.minVersion()) 
 
 // minVersion returns the oldest format version that can represent the state, but at least releasedVersion.
 func (s *State) minVersion() uint32 {
+	if s.hasExpiredTombstones() {
+		return 10
+	}
 	version := uint32(releasedVersion)
 	if s.sharded() {
 		version = 7

@@ -193,19 +193,6 @@ func (s *State) retire(list []Retired) {
 	}
 }
 
-// addTombstone records a deleted topic and drops the oldest tombstones beyond MaxTombstones.
-func (s *State) addTombstone(t Tombstone) {
-	s.deletions++
-	s.tombstones = append(s.tombstones, t)
-	s.tombstonesByID[t.ID] = t
-	if over := len(s.tombstones) - MaxTombstones; over > 0 {
-		for _, old := range s.tombstones[:over] {
-			delete(s.tombstonesByID, old.ID)
-		}
-		s.tombstones = s.tombstones[over:]
-	}
-}
-
 // retiredInOrder returns all segment replicas that await deletion, sorted by segment and store ID.
 func (s *State) retiredInOrder() []Retired {
 	list := make([]Retired, 0, len(s.retired))

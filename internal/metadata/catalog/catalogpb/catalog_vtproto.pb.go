@@ -7,9 +7,10 @@ package catalogpb
 import (
 	binary "encoding/binary"
 	fmt "fmt"
+	io "io"
+
 	protohelpers "github.com/planetscale/vtprotobuf/protohelpers"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
-	io "io"
 )
 
 const (
@@ -85,6 +86,7 @@ func (m *Command_CreateTopic) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_AlterTopic) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -104,6 +106,7 @@ func (m *Command_AlterTopic) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_DeleteTopic) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -123,6 +126,7 @@ func (m *Command_DeleteTopic) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_Grant) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -142,6 +146,7 @@ func (m *Command_Grant) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_Roll) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -161,6 +166,7 @@ func (m *Command_Roll) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_Trim) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -180,6 +186,7 @@ func (m *Command_Trim) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_ConfirmRetired) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -199,6 +206,7 @@ func (m *Command_ConfirmRetired) MarshalToSizedBufferVT(dAtA []byte) (int, error
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_Split) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -218,6 +226,7 @@ func (m *Command_Split) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_Merge) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -237,6 +246,7 @@ func (m *Command_Merge) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_OpenSession) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -256,6 +266,7 @@ func (m *Command_OpenSession) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_FoundCluster) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -275,6 +286,7 @@ func (m *Command_FoundCluster) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_PutNode) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -294,6 +306,7 @@ func (m *Command_PutNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_AssignReplicas) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -313,6 +326,7 @@ func (m *Command_AssignReplicas) MarshalToSizedBufferVT(dAtA []byte) (int, error
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_RemoveNode) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -332,6 +346,7 @@ func (m *Command_RemoveNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_DrainNode) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -353,6 +368,7 @@ func (m *Command_DrainNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_Rebalance) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -374,6 +390,7 @@ func (m *Command_Rebalance) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_NoteWritten) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -395,6 +412,7 @@ func (m *Command_NoteWritten) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_PutAccess) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -416,6 +434,7 @@ func (m *Command_PutAccess) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_AddVnodes) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -437,6 +456,7 @@ func (m *Command_AddVnodes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_SplitVnode) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -458,6 +478,7 @@ func (m *Command_SplitVnode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_NoteLoss) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -479,6 +500,7 @@ func (m *Command_NoteLoss) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_RaiseFloors) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -500,6 +522,7 @@ func (m *Command_RaiseFloors) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_PutBucket) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -521,6 +544,7 @@ func (m *Command_PutBucket) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_BeginUpload) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -542,6 +566,7 @@ func (m *Command_BeginUpload) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_CommitUpload) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -563,6 +588,7 @@ func (m *Command_CommitUpload) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_ReleaseReplicas) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -584,6 +610,7 @@ func (m *Command_ReleaseReplicas) MarshalToSizedBufferVT(dAtA []byte) (int, erro
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_DateObjects) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -605,6 +632,7 @@ func (m *Command_DateObjects) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_ForgetObjects) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -626,6 +654,7 @@ func (m *Command_ForgetObjects) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_ForgetNode) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -647,6 +676,7 @@ func (m *Command_ForgetNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_PinLevel) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -668,6 +698,7 @@ func (m *Command_PinLevel) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *Command_SkipEpochs) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -689,6 +720,7 @@ func (m *Command_SkipEpochs) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *SnapshotChunk) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
@@ -800,6 +832,7 @@ func (m *SnapshotItem_Header) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *SnapshotItem_Namespace) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -819,6 +852,7 @@ func (m *SnapshotItem_Namespace) MarshalToSizedBufferVT(dAtA []byte) (int, error
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *SnapshotItem_Topic) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -838,6 +872,7 @@ func (m *SnapshotItem_Topic) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *SnapshotItem_Range) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -857,6 +892,7 @@ func (m *SnapshotItem_Range) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *SnapshotItem_Segment) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -876,6 +912,7 @@ func (m *SnapshotItem_Segment) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *SnapshotItem_Retired) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -895,6 +932,7 @@ func (m *SnapshotItem_Retired) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *SnapshotItem_Tombstone) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -914,6 +952,7 @@ func (m *SnapshotItem_Tombstone) MarshalToSizedBufferVT(dAtA []byte) (int, error
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *SnapshotItem_Footer) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -933,6 +972,7 @@ func (m *SnapshotItem_Footer) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *SnapshotItem_Node) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -952,6 +992,7 @@ func (m *SnapshotItem_Node) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *SnapshotItem_Access) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -971,6 +1012,7 @@ func (m *SnapshotItem_Access) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *SnapshotItem_RetiredObject) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -990,6 +1032,7 @@ func (m *SnapshotItem_RetiredObject) MarshalToSizedBufferVT(dAtA []byte) (int, e
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *SnapshotItem_Loss) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -1009,6 +1052,7 @@ func (m *SnapshotItem_Loss) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
+
 func (m *SnapshotHeader) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
@@ -1387,6 +1431,11 @@ func (m *DeleteTopic) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.TombstoneSeconds != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.TombstoneSeconds))
+		i--
+		dAtA[i] = 0x18
 	}
 	if m.DeletedUs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DeletedUs))
@@ -4516,6 +4565,7 @@ func (m *Command_CreateTopic) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_AlterTopic) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4528,6 +4578,7 @@ func (m *Command_AlterTopic) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_DeleteTopic) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4540,6 +4591,7 @@ func (m *Command_DeleteTopic) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_Grant) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4552,6 +4604,7 @@ func (m *Command_Grant) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_Roll) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4564,6 +4617,7 @@ func (m *Command_Roll) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_Trim) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4576,6 +4630,7 @@ func (m *Command_Trim) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_ConfirmRetired) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4588,6 +4643,7 @@ func (m *Command_ConfirmRetired) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_Split) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4600,6 +4656,7 @@ func (m *Command_Split) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_Merge) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4612,6 +4669,7 @@ func (m *Command_Merge) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_OpenSession) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4624,6 +4682,7 @@ func (m *Command_OpenSession) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_FoundCluster) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4636,6 +4695,7 @@ func (m *Command_FoundCluster) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_PutNode) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4648,6 +4708,7 @@ func (m *Command_PutNode) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_AssignReplicas) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4660,6 +4721,7 @@ func (m *Command_AssignReplicas) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_RemoveNode) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4672,6 +4734,7 @@ func (m *Command_RemoveNode) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_DrainNode) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4684,6 +4747,7 @@ func (m *Command_DrainNode) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_Rebalance) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4696,6 +4760,7 @@ func (m *Command_Rebalance) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_NoteWritten) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4708,6 +4773,7 @@ func (m *Command_NoteWritten) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_PutAccess) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4720,6 +4786,7 @@ func (m *Command_PutAccess) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_AddVnodes) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4732,6 +4799,7 @@ func (m *Command_AddVnodes) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_SplitVnode) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4744,6 +4812,7 @@ func (m *Command_SplitVnode) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_NoteLoss) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4756,6 +4825,7 @@ func (m *Command_NoteLoss) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_RaiseFloors) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4768,6 +4838,7 @@ func (m *Command_RaiseFloors) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_PutBucket) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4780,6 +4851,7 @@ func (m *Command_PutBucket) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_BeginUpload) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4792,6 +4864,7 @@ func (m *Command_BeginUpload) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_CommitUpload) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4804,6 +4877,7 @@ func (m *Command_CommitUpload) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_ReleaseReplicas) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4816,6 +4890,7 @@ func (m *Command_ReleaseReplicas) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_DateObjects) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4828,6 +4903,7 @@ func (m *Command_DateObjects) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_ForgetObjects) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4840,6 +4916,7 @@ func (m *Command_ForgetObjects) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_ForgetNode) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4852,6 +4929,7 @@ func (m *Command_ForgetNode) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_PinLevel) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4864,6 +4942,7 @@ func (m *Command_PinLevel) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *Command_SkipEpochs) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4876,6 +4955,7 @@ func (m *Command_SkipEpochs) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *SnapshotChunk) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4920,6 +5000,7 @@ func (m *SnapshotItem_Header) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *SnapshotItem_Namespace) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4932,6 +5013,7 @@ func (m *SnapshotItem_Namespace) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *SnapshotItem_Topic) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4944,6 +5026,7 @@ func (m *SnapshotItem_Topic) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *SnapshotItem_Range) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4956,6 +5039,7 @@ func (m *SnapshotItem_Range) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *SnapshotItem_Segment) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4968,6 +5052,7 @@ func (m *SnapshotItem_Segment) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *SnapshotItem_Retired) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4980,6 +5065,7 @@ func (m *SnapshotItem_Retired) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *SnapshotItem_Tombstone) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4992,6 +5078,7 @@ func (m *SnapshotItem_Tombstone) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *SnapshotItem_Footer) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5004,6 +5091,7 @@ func (m *SnapshotItem_Footer) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *SnapshotItem_Node) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5016,6 +5104,7 @@ func (m *SnapshotItem_Node) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *SnapshotItem_Access) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5028,6 +5117,7 @@ func (m *SnapshotItem_Access) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *SnapshotItem_RetiredObject) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5040,6 +5130,7 @@ func (m *SnapshotItem_RetiredObject) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *SnapshotItem_Loss) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5052,6 +5143,7 @@ func (m *SnapshotItem_Loss) SizeVT() (n int) {
 	}
 	return n
 }
+
 func (m *SnapshotHeader) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5211,6 +5303,9 @@ func (m *DeleteTopic) SizeVT() (n int) {
 	}
 	if m.DeletedUs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.DeletedUs))
+	}
+	if m.TombstoneSeconds != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.TombstoneSeconds))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7798,6 +7893,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *SnapshotChunk) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -7902,6 +7998,7 @@ func (m *SnapshotChunk) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *SnapshotItem) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -8445,6 +8542,7 @@ func (m *SnapshotItem) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *SnapshotHeader) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -8862,6 +8960,7 @@ func (m *SnapshotHeader) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *SnapshotFooter) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -8942,6 +9041,7 @@ func (m *SnapshotFooter) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *CreateTopic) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -9264,6 +9364,7 @@ func (m *CreateTopic) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *AlterTopic) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -9438,6 +9539,7 @@ func (m *AlterTopic) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *DeleteTopic) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -9520,6 +9622,25 @@ func (m *DeleteTopic) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 3:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field TombstoneSeconds", wireType)
+			}
+			m.TombstoneSeconds = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.TombstoneSeconds |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -9542,6 +9663,7 @@ func (m *DeleteTopic) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Grant) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -9807,6 +9929,7 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Roll) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -10036,6 +10159,7 @@ func (m *Roll) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Ending) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -10199,6 +10323,7 @@ func (m *Ending) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Split) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -10414,6 +10539,7 @@ func (m *Split) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Merge) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -10603,6 +10729,7 @@ func (m *Merge) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *OpenSession) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -10707,6 +10834,7 @@ func (m *OpenSession) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *FoundCluster) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -10792,6 +10920,7 @@ func (m *FoundCluster) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *PutNode) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -10947,6 +11076,7 @@ func (m *PutNode) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *RemoveNode) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11086,6 +11216,7 @@ func (m *RemoveNode) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11191,6 +11322,7 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Rebalance) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11261,6 +11393,7 @@ func (m *Rebalance) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *NoteWritten) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11346,6 +11479,7 @@ func (m *NoteWritten) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Written) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11450,6 +11584,7 @@ func (m *Written) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *PutAccess) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11605,6 +11740,7 @@ func (m *PutAccess) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Access) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11722,6 +11858,7 @@ func (m *Access) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *AddVnodes) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11849,6 +11986,7 @@ func (m *AddVnodes) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *SplitVnode) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11919,6 +12057,7 @@ func (m *SplitVnode) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *NoteLoss) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12044,6 +12183,7 @@ func (m *NoteLoss) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *ForgetNode) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12129,6 +12269,7 @@ func (m *ForgetNode) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *PinLevel) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12199,6 +12340,7 @@ func (m *PinLevel) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *SkipEpochs) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12318,6 +12460,7 @@ func (m *SkipEpochs) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Loss) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12491,6 +12634,7 @@ func (m *Loss) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *AssignReplicas) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12678,6 +12822,7 @@ func (m *AssignReplicas) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Trim) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12820,6 +12965,7 @@ func (m *Trim) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *RaiseFloors) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12939,6 +13085,7 @@ func (m *RaiseFloors) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *RangeFloor) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -13047,6 +13194,7 @@ func (m *RangeFloor) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *ConfirmRetired) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -13132,6 +13280,7 @@ func (m *ConfirmRetired) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Namespace) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -13247,6 +13396,7 @@ func (m *Namespace) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Node) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -13606,6 +13756,7 @@ func (m *Node) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Attribute) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -13721,6 +13872,7 @@ func (m *Attribute) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Name) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -13868,6 +14020,7 @@ func (m *Name) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Settings) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -14353,6 +14506,7 @@ func (m *Settings) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Owner) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -14472,6 +14626,7 @@ func (m *Owner) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Topic) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -14739,6 +14894,7 @@ func (m *Topic) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Range) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -15206,6 +15362,7 @@ func (m *Range) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *OpenSegment) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -15409,6 +15566,7 @@ func (m *OpenSegment) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *SealedSegment) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -15568,6 +15726,7 @@ func (m *SealedSegment) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Seal) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -15705,6 +15864,7 @@ func (m *Seal) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Retired) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -15843,6 +16003,7 @@ func (m *Retired) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Tombstone) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -15983,6 +16144,7 @@ func (m *Tombstone) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Bucket) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -16218,6 +16380,7 @@ func (m *Bucket) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *PutBucket) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -16339,6 +16502,7 @@ func (m *PutBucket) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *ObjectId) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -16477,6 +16641,7 @@ func (m *ObjectId) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *Object) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -16659,6 +16824,7 @@ func (m *Object) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *RetiredObject) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -16784,6 +16950,7 @@ func (m *RetiredObject) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *BeginUpload) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -16958,6 +17125,7 @@ func (m *BeginUpload) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *CommitUpload) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -17098,6 +17266,7 @@ func (m *CommitUpload) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *ReleaseReplicas) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -17257,6 +17426,7 @@ func (m *ReleaseReplicas) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *DateObjects) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -17380,6 +17550,7 @@ func (m *DateObjects) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
+
 func (m *ForgetObjects) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
