@@ -41,8 +41,8 @@ const (
 	// the log have to finish old segments after the live data in them has been copied and before they are
 	// deleted.
 	reclaimInterval = 5 * time.Second
-	// minReclaimBytes is the size below which a topic is left alone.
-	minReclaimBytes = 1 << 20
+	// A topic is left alone while it has fewer than minReclaimBytes, and fewer than minReclaimSegments in each range.
+	minReclaimBytes, minReclaimSegments = 1 << 20, 64
 	// minDeadShareWhenFull is the share of garbage from which a topic is rewritten on a full disk.
 	minDeadShareWhenFull = 0.2
 	// surveyError is the typical error of a survey's estimate of that share.
@@ -160,8 +160,13 @@ func maxSurveyTime(size uint64) time.Duration {
 	return base + time.Duration(size>>20)*perMiB
 }
 
+// hasManySegments reports whether a topic's files are worth reclaiming, however small they are.
+func hasManySegments(t *catalog.Topic) bool {
+	return slices.ContainsFunc(t.Ranges, func(r *catalog.Range) bool { return len(r.Segments) >= minReclaimSegments })
+}
+
 func (l *logState) surveyIsDue(size uint64) bool {
-	if size < minReclaimBytes || size == l.surveyedBytes && !l.changed.Load() {
+	if size < minReclaimBytes && !hasManySegments(l.topic.Info()) || size == l.surveyedBytes && !l.changed.Load() {
 		return false
 	}
 	if l.surveyed.IsZero() {

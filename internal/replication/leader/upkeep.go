@@ -86,10 +86,13 @@ func (r *Leader) planCompaction(t *catalog.Topic, holds Holds) (p Plan) {
 
 	released := r.released(all, holds)
 	openReleased := len(released) == len(all)
-	best := mostGarbage(released[:min(len(released), len(all)-1)])
+	sealed := released[:min(len(released), len(all)-1)]
+	best := mostGarbage(sealed)
 	worthwhile := best.dead > best.live && (wasteful && (openReleased || best.dead >= least) || best.live == 0 && best.dead >= least)
 	if worthwhile {
 		p.Through, p.Backlog = best.end, best.dead-min(best.dead, max(now.Live, least))
+	} else {
+		p.Through, worthwhile = r.fragmentsEnd(sealed)
 	}
 
 	open, earlyRoll := &all[len(all)-1], max(least, now.All/earlyRollShare)
