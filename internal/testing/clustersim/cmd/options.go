@@ -21,6 +21,7 @@ The exit status is 0 if all runs pass, 1 after a violation, panic or hang, and 2
   --from N            the first seed (default 1)
   --seeds M           the number of seeds (default 1)
   --scripts [REGEXP]  run the scripted tests under each seed, instead of random faults
+  --generations N     the length of the aging script (default 20)
   --replay            run everything twice, and fail if the two runs differ
   --trace             print faults, client errors and the brokers' logs
   --verbose           print the plan and the statistics of each run
@@ -56,6 +57,7 @@ type options struct {
 	timeout                          time.Duration
 	build, binary, overlay           string
 	buildOnly                        bool
+	generations                      int
 	reduction                        []string
 }
 
@@ -94,6 +96,7 @@ func (o *options) flagSet() *flag.FlagSet {
 	flags.BoolVar(&o.verbose, "verbose", false, "")
 	flags.BoolVar(&o.failFast, "fail-fast", false, "")
 	flags.IntVar(&o.jobs, "jobs", runtime.GOMAXPROCS(0), "")
+	flags.IntVar(&o.generations, "generations", 0, "")
 	flags.DurationVar(&o.timeout, "timeout", 5*time.Minute, "")
 	flags.StringVar(&o.build, "build", "", "")
 	flags.StringVar(&o.binary, "binary", "", "")
@@ -123,6 +126,8 @@ func (o *options) validate() error {
 		return fmt.Errorf("the last seed must fit in 64 bits, got --from %d --seeds %d", o.from, o.seeds)
 	case o.jobs < 1:
 		return fmt.Errorf("--jobs must be positive, got %d", o.jobs)
+	case o.generations != 0 && (o.generations < 10 || o.scripts == nil):
+		return fmt.Errorf("--generations needs --scripts and a number of at least 10, got %d", o.generations)
 	case o.timeout <= 0:
 		return fmt.Errorf("--timeout must be positive, got %v", o.timeout)
 	case o.binary != "" && (o.build != "" || o.overlay != ""):
@@ -138,6 +143,9 @@ func (o *options) replayCommand(j job) string {
 	words := []string{"tools/simulate", "--from", fmt.Sprint(j.seed), "--seeds", "1"}
 	if j.test != seedTest {
 		words = append(words, "--scripts", "^"+j.test+"$")
+	}
+	if o.generations != 0 {
+		words = append(words, "--generations", fmt.Sprint(o.generations), "--timeout", o.timeout.String())
 	}
 	if o.overlay != "" {
 		words = append(words, "--overlay", o.overlay)

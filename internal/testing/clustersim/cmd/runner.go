@@ -128,6 +128,9 @@ func (r *runner) execute(ctx context.Context, j job, trace bool) result {
 	ctx, cancel := context.WithTimeout(ctx, r.timeout)
 	defer cancel()
 	args := []string{"-test.run=^" + j.test + "$", fmt.Sprint("-seed=", j.seed), fmt.Sprint("-trace=", trace)}
+	if r.generations != 0 {
+		args = append(args, fmt.Sprint("-generations=", r.generations))
+	}
 	cmd := exec.CommandContext(ctx, r.program, append(args, r.reduction...)...)
 	cmd.Env = append(cmd.Environ(), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG=gcshrinkstackoff=1")
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) }
