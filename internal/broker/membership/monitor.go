@@ -40,8 +40,9 @@ type monitor struct {
 	// The remaining fields belong to the goroutine that calls tick. detector is nil unless this node leads.
 	detector                         *liveness.Detector
 	lastStep, lastSent, lastDegraded time.Time
-	// handled is the verdict at the last tick.
+	// handled is the verdict at the last tick, and leading whether this node led then.
 	handled liveness.Verdict
+	leading bool
 }
 
 // received is a value from a lease renewal.
@@ -108,6 +109,10 @@ func (m *monitor) forget(s ident.StoreID) {
 
 // tick runs one round of failure detection. It never waits for the disk or the network.
 func (m *monitor) tick(leading bool) {
+	if m.leading != leading {
+		m.leading = leading
+		m.c.Log.Info("leadership of the control plane changed", "leader_is_this_node", leading)
+	}
 	if leading {
 		m.decide()
 	} else {

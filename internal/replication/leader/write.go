@@ -2,6 +2,7 @@ package leader
 
 import (
 	"errors"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -16,7 +17,17 @@ func (r *Leader) Append(a Append) error {
 	if r.ended != nil {
 		return r.ended
 	}
+	if r.isStuckOutOfService(a.Began) {
+		r.complete(&a, Result{}, ErrNoLeader)
+		return nil
+	}
 	return r.submit(a)
+}
+
+// isStuckOutOfService reports whether this node is out of service and has committed nothing for a while. If its disk hangs,
+// it never learns of its successor, so each new append would time out with an unknown outcome.
+func (r *Leader) isStuckOutOfService(now quorum.Instant) bool {
+	return len(r.pending) > 0 && now >= r.pending[0].a.Began.Add(time.Second) && !r.cfg.Env.Alive(r.cfg.Self.Store)
 }
 
 // AppendForwarded submits an append that another node forwarded. It returns ErrNotLeader unless this process is
