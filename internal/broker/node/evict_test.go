@@ -84,6 +84,20 @@ func TestFullCacheEvictsLeastRecentlyWrittenKeys(t *testing.T) {
 	})
 }
 
+func TestEvictionSparesKeyWithUncommittedWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := open(t, vfs.NewMem(), roomFor(100))
+		createKeyed(t, b, "t", catalog.Cache)
+		putUntilFull(t, b, "t")
+		alterT(t, b, "when-full", "evict")
+		put(t, b, "t", scatteredKey(0), "newest") // starts the eviction, before it commits
+		tasks.Pause(t.Context(), 2*time.Second)
+		if oldest, second := value(t, b, "t", scatteredKey(0)), value(t, b, "t", scatteredKey(1)); oldest != "newest" || second != "-" {
+			t.Errorf("the rewritten key has %q and the next one %q, want only the latter evicted", oldest, second)
+		}
+	})
+}
+
 func TestIdleEvictingCacheGivesWayToOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, vfs.NewMem(), roomFor(320))
