@@ -392,9 +392,10 @@ func (s *Store) storeManifest(m *manifest) error {
 	return s.withBallast(func() error { return writeFile(s.fs, s.dir, manifestFile, b) })
 }
 
-// withBallast calls write. If the disk is full, it frees the store's reserved space and retries.
+// withBallast calls write. If the disk is full, it frees the store's reserved space and retries. It tries the
+// reserve file first, because concurrent appends can take some of the freed space.
 func (s *Store) withBallast(write func() error) error {
-	err := write()
+	err := s.withReserve(write)
 	if syserr.IsNoSpace(err) && !isSyncError(err) && s.ballast.release() {
 		err = write()
 		s.restoreBallast()

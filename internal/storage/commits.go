@@ -44,7 +44,7 @@ func (s *Store) SaveCommits(offsets Commits) error {
 	if maps.Equal(offsets, s.SavedCommits()) {
 		return nil
 	}
-	if err := writeFile(s.fs, s.dir, commitsFile, encodeCommits(offsets, s.id)); err != nil {
+	if err := s.withReserve(func() error { return writeFile(s.fs, s.dir, commitsFile, encodeCommits(offsets, s.id)) }); err != nil {
 		return err
 	}
 	s.commits.mu.Lock()

@@ -60,7 +60,7 @@ func (w *writer) borrowBallast() bool {
 
 // borrowReserve frees the reserve file for the current group commit, and reports whether it had any space.
 func (w *writer) borrowReserve() bool {
-	if !w.s.reserve.lend() {
+	if w.borrowedReserve || !w.s.reserve.lend() {
 		return false
 	}
 	w.borrowedReserve = true

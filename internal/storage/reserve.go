@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/base/syserr"
 )
 
-// reserveFile is a preallocated file that protects a part of the reserve from other programs; see spaceMonitor. A group commit
+// reserveFile is a preallocated file that protects a part of the reserve from other programs; see spaceMonitor. A write
 // that finds the disk full deletes it, and creates it again from the space that is left.
 //
 // It is separate from the ballast because a program that keeps writing can take some space each time. That must never be the
@@ -26,8 +26,8 @@ type reserveFile struct {
 	mu chanMutex // guards the fields below
 	// target is the size that the file should have, held is the space that it has, and peak is the most that it has had.
 	target, held, peak int64
-	// lent is set while a group commit uses the space.
-	lent bool
+	// loans is the number of writes that are using the space.
+	loans int
 }
 
 func newReserveFile(fs vfs.FS, path string, minFree int64, b *ballast) *reserveFile {
@@ -77,17 +77,17 @@ func (r *reserveFile) restore() error {
 func (r *reserveFile) lend() bool {
 	r.mu.lock()
 	defer r.mu.unlock()
-	if !r.remove() {
+	if r.loans == 0 && !r.remove() {
 		return false
 	}
-	r.lent = true
+	r.loans++
 	return true
 }
 
 // reclaim ends a loan.
 func (r *reserveFile) reclaim() error {
 	defer r.lock()()
-	r.lent = false
+	r.loans--
 	return r.fill()
 }
 
@@ -102,7 +102,7 @@ func (r *reserveFile) remove() bool {
 
 // fill grows the file toward its target. The caller must hold both locks.
 func (r *reserveFile) fill() error {
-	if r.lent || r.held >= r.target {
+	if r.loans > 0 || r.held >= r.target {
 		return nil
 	}
 	usage, err := r.fs.GetDiskUsage(r.fs.PathDir(r.path))
@@ -142,4 +142,14 @@ func (r *reserveFile) allocate(size int64) error {
 	}
 	r.peak = max(r.peak, min(r.held, r.target))
 	return errors.Join(err, f.Close())
+}
+
+// withReserve calls write. If the disk is full, it frees the reserve file and retries.
+func (s *Store) withReserve(write func() error) error {
+	err := write()
+	if syserr.IsNoSpace(err) && !isSyncError(err) && s.reserve != nil && s.reserve.lend() {
+		err = write()
+		s.logReserveError(s.reserve.reclaim())
+	}
+	return err
 }

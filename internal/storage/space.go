@@ -61,7 +61,7 @@ func (s *spaceMonitor) refresh() {
 		return
 	}
 	defer s.file.mu.unlock()
-	if s.ballast.lent || s.file.lent {
+	if s.ballast.lent || s.file.loans > 0 {
 		return
 	}
 	s.checked, s.free, s.reserve = time.Now(), unlimited, unlimited
@@ -171,7 +171,7 @@ func (s *Store) ReserveFor(p batch.Priority, bytes int64) int64 { return bytes +
 func (s *Store) SegmentBytes(compacted bool) uint64 {
 	free, _ := s.space.measure()
 	if compacted {
-		return uint64(max(s.space.min/4, free/128))
+		return uint64(max(s.space.min/8, free/128))
 	}
 	return uint64(max(s.space.min/4, free/8))
 }

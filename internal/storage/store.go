@@ -218,6 +218,8 @@ func (s *Store) open() error {
 	if _, err := s.ballast.resize(s.files.capacity()); err != nil {
 		s.cfg.Log.Warn("cannot reserve disk space", "err", err)
 	}
+	s.space.measure() // later measurements are skipped while space is being reserved
+	s.space.invalidate()
 	return nil
 }
 

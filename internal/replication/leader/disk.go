@@ -1,6 +1,9 @@
 package leader
 
-import "github.com/quirelog/quire/internal/format/batch"
+import (
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/replication/quorum"
+)
 
 // Disk is a Leader's view of the disks that store its range. None of its methods may block.
 type Disk interface {
@@ -21,7 +24,11 @@ type diskState struct {
 	segmentBytes uint64
 	// mayStall is set once the open segment has a batch that a full disk may reject while it accepts deletions.
 	mayStall bool
-	pass     spacePass
+	// urgentDead is the garbage that starts a compaction while deletes leave barely enough of the reserve for it, or else 0.
+	urgentDead uint64
+	// expectCopiesUntil is the time after which compaction counts as unable to proceed.
+	expectCopiesUntil quorum.Instant
+	pass              spacePass
 }
 
 // limitSegment returns the size at which the open segment is rolled, given the size that the topic's settings ask for.

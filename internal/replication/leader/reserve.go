@@ -10,8 +10,12 @@ import (
 // This file decides which appends may use the reserve of a full disk (D6). Every batch passes admit, which assigns its
 // priority. The replicas then enforce that priority too, because the leader's view of their disks is slightly out of date.
 
-// stallTimeout is how long an append waits for replicas with full disks before its segment is rolled.
-const stallTimeout = 500 * time.Millisecond
+const (
+	// stallTimeout is how long an append waits for replicas with full disks before its segment is rolled.
+	stallTimeout = 500 * time.Millisecond
+	// maxCompactionWait is how long a delete waits for compaction to regain the reserve.
+	maxCompactionWait = AppendTimeout * 4 / 5
+)
 
 var errCompactionFirst = status.New(status.DiskFull,
 	"the disk is full, and compaction needs the rest of its reserve to free the keys deleted so far: retry in a moment")
@@ -35,6 +39,9 @@ func (r *Leader) admit(b []byte, p *pending) (batch.Priority, error) {
 	}
 	if priority == batch.Freeing && !p.a.Internal && r.starvesCompaction(need) {
 		return priority, errCompactionFirst
+	}
+	if priority == batch.Compacting {
+		r.noteCopyFits()
 	}
 	r.disk.mayStall = r.disk.mayStall || priority < batch.Freeing
 	if !p.a.Internal && priority != batch.Essential {
@@ -126,6 +133,16 @@ func (r *Leader) checkSpace(a *Append) error {
 		return err
 	}
 	return nil
+}
+
+// awaitCompaction retries deletes that have to wait for compaction, and reports whether it did. A batch of records from a client
+// is rejected instead, because later ones could overtake it.
+func (r *Leader) awaitCompaction(a *Append) bool {
+	if len(a.Ops) == 0 && r.cfg.Disk.PutPriority() == batch.Ordinary || r.cfg.Env.Elapsed() >= a.Began.Add(maxCompactionWait) {
+		return false
+	}
+	r.reroute(&pending{a: *a})
+	return true
 }
 
 // splitByPriority handles key operations whose batch was not admitted. The operations of several clients share a batch, so a

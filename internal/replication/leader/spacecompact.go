@@ -1,6 +1,9 @@
 package leader
 
 import (
+	"cmp"
+	"time"
+
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
@@ -13,6 +16,8 @@ const (
 	MinDeadBytesWhenFull = 1 << 20
 	// copyOverhead is about how many bytes a copy adds to a record, for the original's location and time.
 	copyOverhead = 16
+	// trimDelay is the time within which a compacted segment's space normally returns. Until then the next copy may not fit.
+	trimDelay = 3 * time.Second
 )
 
 // spacePass describes the last compaction of the whole log on a full disk. The estimate of a log's garbage includes the overhead
@@ -32,21 +37,48 @@ func (r *Leader) nextCopyBytes() int64 {
 	all := r.keys.Extents()
 	for i := range all {
 		if e := &all[i]; e.Keys > 0 {
-			return int64(min(e.Live, e.Bytes) + copyOverhead*e.Keys)
+			return copyBytes(e)
 		}
 	}
 	return 0
 }
 
-// starvesCompaction reports whether a batch of tombstones would take the space with which compaction can free what has been
-// deleted so far. Without this check, deleting many keys at once could use up the reserve and leave no way to regain it.
+// copyBytes returns the size of a copy of a segment's live records.
+func copyBytes(e *keyindex.Extent) int64 { return int64(min(e.Live, e.Bytes) + copyOverhead*e.Keys) }
+
+// peakCopyBytes returns the most space that compacting the whole log needs at any moment.
+func (r *Leader) peakCopyBytes() (peak int64) {
+	all, used := r.keys.Extents(), int64(0)
+	for i := range all {
+		used += copyBytes(&all[i])
+		peak = max(peak, used)
+		used -= int64(all[i].Bytes)
+	}
+	return peak
+}
+
+// starvesCompaction reports whether a batch of tombstones must wait, because it would take the space with which compaction can
+// free what has been deleted so far. Otherwise deleting many keys at once could use up the reserve and leave no way to regain it.
+// If compaction cannot proceed anyway, only more deletes can help, so they do not wait.
 func (r *Leader) starvesCompaction(bytes int64) bool {
 	d := r.cfg.Disk
-	if !r.mustCompactForSpace() || d.PutPriority() == batch.Freeing {
+	if !r.isDiskFull() || r.keys == nil || !r.cfg.Env.Topic().Type.Compacts() || d.PutPriority() == batch.Freeing {
 		return false
 	}
-	need := r.nextCopyBytes()
-	return d.Check(batch.Compacting, need+need/8+bytes) != nil && d.Check(batch.Compacting, need) == nil
+	peak := r.peakCopyBytes()
+	if r.disk.urgentDead = 0; d.Check(batch.Compacting, peak+peak/4+bytes) == nil {
+		return false
+	}
+	r.disk.urgentDead = uint64(peak/8 + 1) // compact before half of the margin is gone
+	if d.Check(batch.Compacting, r.nextCopyBytes()) == nil {
+		r.noteCopyFits()
+	}
+	return r.mustCompactForSpace() && r.cfg.Env.Elapsed() < r.disk.expectCopiesUntil
+}
+
+// noteCopyFits records that compaction has the space for its next step.
+func (r *Leader) noteCopyFits() {
+	r.disk.expectCopiesUntil = r.cfg.Env.Elapsed().Add(trimDelay)
 }
 
 // isDiskFull reports whether the range rejects ordinary appends for lack of space.
@@ -78,5 +110,6 @@ func (r *Leader) isPassUnfinished() bool {
 
 // deadBytesWhenFull returns the garbage for which a full disk makes it worthwhile to copy the given live bytes.
 func (r *Leader) deadBytesWhenFull(live uint64) uint64 {
-	return min(max(live/8, MinDeadBytesWhenFull), compactionThreshold(r.cfg.Env.Topic())) + r.snapshotAllowance()
+	least := cmp.Or(r.disk.urgentDead, max(live/8, MinDeadBytesWhenFull))
+	return min(least, compactionThreshold(r.cfg.Env.Topic())) + r.snapshotAllowance()
 }

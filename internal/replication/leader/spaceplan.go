@@ -6,7 +6,7 @@ import "github.com/quirelog/quire/internal/state/keyindex"
 // slow readers, but respects compact-after and holds, which are promises.
 func (r *Leader) planForSpace(holds Holds) (Plan, bool) {
 	if !r.isDiskFull() {
-		r.disk.pass = spacePass{}
+		r.disk.pass, r.disk.urgentDead = spacePass{}, 0
 		return Plan{}, false
 	}
 	r.SkipGrace()

@@ -238,6 +238,8 @@ func (r *Leader) handleAppendError(a *Append, err error) bool {
 			return true
 		}
 		err = r.diskFullError()
+	case err == error(errCompactionFirst) && r.awaitCompaction(a):
+		return true
 	case status.CodeOf(err) == status.DiskFull && len(a.Ops) > 1:
 		if r.splitByPriority(a, err) {
 			return true
