@@ -53,12 +53,14 @@ func TestBusyTopicYieldsToSmallOnes(t *testing.T) {
 		var small []*table
 		for i := range 100 {
 			small = append(small, openTable(p, "a", fmt.Sprint(i)))
-			synctest.Wait()
-			small[i].growTo(4 << 10)
+		}
+		synctest.Wait()
+		for _, s := range small {
+			s.growTo(8 << 10)
 			busy.growTo(poolBytes)
 		}
 		for i, s := range small {
-			if s.bytes != 4<<10 {
+			if s.bytes != 8<<10 {
 				t.Fatalf("topic %d has %d bytes, and the busy one %d", i, s.bytes, busy.bytes)
 			}
 		}
