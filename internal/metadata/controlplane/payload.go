@@ -3,6 +3,7 @@ package controlplane
 import (
 	"encoding/binary"
 	"iter"
+	"maps"
 
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
@@ -35,7 +36,10 @@ func (t *tokens) add(k multiraft.Token) {
 	}
 	delete(t.seen, t.ring[t.next])
 	t.ring[t.next] = k
-	t.next = (t.next + 1) % maxTokens
+	if t.next = (t.next + 1) % maxTokens; t.next == 0 {
+		// A Go map keeps growing under deletions and insertions, even if its size is constant.
+		t.seen = maps.Collect(maps.All(t.seen))
+	}
 }
 
 // encode returns the start of a snapshot: the version and the tokens, oldest first.
