@@ -41,8 +41,8 @@ func (w *world) measureAge(peaks sizes) ageReport {
 		m.measureMemory(r.sizes) // first, because a scrape drops the series of deleted topics
 	}
 	r.heap = w.heapProfile()
-	for _, site := range fixedRings {
-		delete(r.heap, site)
+	for _, name := range fixedRings {
+		maps.DeleteFunc(r.heap, func(site string, _ int) bool { return strings.HasPrefix(site, name) }) // and its closures
 	}
 	r.sizes["heap"] = r.heap.total()
 	for _, n := range w.measureFootprint().goroutines {
