@@ -71,8 +71,8 @@ func run(ctx context.Context) error {
 	}
 	var next, written atomic.Int64
 	group, ctx := errgroup.WithContext(ctx)
-	for range connections {
-		group.Go(func() error { return write(ctx, broker.Redis, &next, &written) })
+	for i := range uint64(connections) {
+		group.Go(func() error { return write(ctx, broker.Redis, rand.NewPCG(i, 0), &next, &written) })
 	}
 	group.Go(func() error { return watch(ctx, broker.PID(), data, &written) })
 	return group.Wait()
@@ -89,7 +89,7 @@ func enableEviction(ctx context.Context, addr string) error {
 }
 
 // write sends pipelines of SET commands with random keys until all sessions are taken.
-func write(ctx context.Context, addr string, next, written *atomic.Int64) error {
+func write(ctx context.Context, addr string, random rand.Source, next, written *atomic.Int64) error {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func write(ctx context.Context, addr string, next, written *atomic.Int64) error 
 	for ctx.Err() == nil && next.Add(pipeline)-pipeline < *sessions {
 		commands = commands[:0]
 		for range pipeline {
-			commands = fmt.Appendf(commands, "*%d\r\n$3\r\nSET\r\n$40\r\nsession:%016x%016x\r\n%s", arguments, rand.Uint64(), rand.Uint64(), rest)
+			commands = fmt.Appendf(commands, "*%d\r\n$3\r\nSET\r\n$40\r\nsession:%016x%016x\r\n%s", arguments, random.Uint64(), random.Uint64(), rest)
 		}
 		if _, err := conn.Write(commands); err != nil {
 			return err
