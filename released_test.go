@@ -60,6 +60,31 @@ func checkFixture(ctx context.Context, t *testing.T, c *client.Client, dir strin
 	if behind, err := os.ReadFile(filepath.Join(dir, "trimmed")); err == nil { // only builds that can trim
 		checkTrimmedAndPaused(ctx, t, c, strings.TrimSpace(string(behind)))
 	}
+	if _, err := os.Stat(filepath.Join(dir, "readings")); err == nil { // only builds with queues on caches
+		checkReadings(ctx, t, c)
+	}
+}
+
+// checkReadings checks a cache with the settings of catalog format 10, its queue with one redriven and one unread job, and
+// a key that was put into a log and deleted.
+func checkReadings(ctx context.Context, t *testing.T, c *client.Client) {
+	t.Helper()
+	if d, err := c.Admin().DescribeTopic(ctx, "pages"); err != nil || d.Settings["when-full"] != "evict" || d.Settings["compact-after"] != "1h" {
+		t.Errorf("the cache is described as %+v, %v", d, err)
+	}
+	for redriven := map[string]bool{"first": true, "second": false}; len(redriven) > 0; {
+		jobs, err := c.Queue("pages", "indexer").Claim(ctx, 1, client.ClaimMaxWait(10*time.Second))
+		if err != nil || len(jobs) != 1 {
+			t.Fatalf("the jobs %v are missing: %v", redriven, err)
+		}
+		if want, ok := redriven[string(jobs[0].Value)]; !ok || jobs[0].Redriven != want {
+			t.Fatalf("unexpected job %+v", jobs[0])
+		}
+		delete(redriven, string(jobs[0].Value))
+	}
+	if _, found, err := c.Cache("accounts").Get(ctx, []byte("bob")); found || err != nil {
+		t.Errorf("a deleted key of a log is found: %t, %v", found, err)
+	}
 }
 
 // visit opens a broker for the duration of the callback.

@@ -80,6 +80,24 @@ write_transactions() {
 	q queue claim reminders sender --wait 3s
 }
 
+# write_readings leaves a redriven job and an unread one in a queue on a cache, and a deleted key in a log.
+write_readings() {
+	local receipt
+	{
+		q topic create pages --type cache --when-full evict --compact-after 1h
+		q cache put pages home first
+		q cache put pages home second
+		receipt=$(q queue claim pages indexer --json | grep -o '"receipt":"[^"]*"' | cut -d'"' -f4)
+		q queue reject pages indexer "$receipt"
+		until q queue dead list pages indexer | grep -q .; do sleep 0.1; done
+		q queue dead redrive pages indexer --all
+		q cache put accounts bob opened
+		q cache delete accounts bob
+	} >>"$dir/answers"
+	touch "$dir/readings"
+	files=(readings "${files[@]}")
+}
+
 # write_servers writes through HTTP and Redis. It prints the time, the cluster's pin and an offset in the stream chat.
 write_servers() {
 	local text=(-H 'Content-Type: text/plain') offset url
@@ -189,6 +207,7 @@ if [[ -n $store ]]; then
 	files=(bucket "${files[@]}")
 fi
 if [[ $(q queue --help) == *commit* ]]; then write_transactions >>"$dir/answers"; fi
+if [[ $(q topic create --help) == *--when-full* ]]; then write_readings; fi
 if [[ ${files[*]} == *servers ]]; then
 	write_servers >"$dir/servers"
 	backup=internal/cli/backup/testdata/released/$commit
