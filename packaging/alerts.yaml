@@ -245,7 +245,7 @@ groups:
           summary: "A vnode's snapshot has reached half of its size limit"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirevnodeistoolarge
       - alert: QuireKeyMemoryFillsUp
-        expr: quire_key_memory_fill_ratio >= 0.8
+        expr: quire_key_index_fill_ratio >= 0.8
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -105,7 +105,7 @@ func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
 		damage: counter("quire_scrub_damage_total", "Total number of corruptions found by scrubbing."),
 		syncs:  map[storage.SyncKind]prometheus.Observer{},
 		keyMemoryFill: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "quire_key_memory_fill_ratio",
+			Name: "quire_key_index_fill_ratio",
 			Help: "The part of the key memory that eviction cannot free, including reservations for tenants. New keys are rejected at 1.",
 		}),
 		EvictedKeys: prometheus.NewCounter(prometheus.CounterOpts{Name: "quire_evicted_keys_total", Help: "Keys that caches with when-full=evict deleted to make room."}),

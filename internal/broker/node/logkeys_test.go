@@ -188,7 +188,7 @@ func TestConditionalPutSeesAppendOfItsDelivery(t *testing.T) {
 	})
 }
 
-func TestLogKeyWritesRequireUpgradedCluster(t *testing.T) {
+func TestNewReadingsRequireUpgradedCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		full := map[string]string{} // no attribute is left for the feature level, so the nodes appear to be at level 1
 		for i := range catalog.MaxAttributes {
@@ -199,6 +199,15 @@ func TestLogKeyWritesRequireUpgradedCluster(t *testing.T) {
 		writeLogKey(t, b, "k", leader.KeyWrite{}, status.NotSupported)
 		if _, err := appendIf(b, "t", leader.Condition{IfAbsent: true}, keyed("k", "v")); err != nil || value(t, b, "t", "k") != "v" {
 			t.Errorf("appends and gets must work at every level: %v", err)
+		}
+		createKeyed(t, b, "c", catalog.Cache)
+		if _, err := b.QueueTopic("c"); status.CodeOf(err) != status.NotSupported {
+			t.Errorf("a queue on a cache: %v, want not_supported", err)
+		}
+		for name, value := range map[string]string{"when-full": "evict", "compact-after": "1h"} {
+			if _, err := b.Topics.AlterTopic(t.Context(), "c", map[string]string{name: value}); status.CodeOf(err) != status.NotSupported {
+				t.Errorf("setting %s: %v, want not_supported", name, err)
+			}
 		}
 	})
 }
