@@ -64,6 +64,8 @@ type Store struct {
 	segments     map[ident.SegmentID]*Segment
 	nextInstance uint64
 	lastCreated  CreationMark
+	// creating has a channel for each creation in progress, which is closed when it ends.
+	creating map[ident.SegmentID]chan struct{}
 
 	closeOnce      func() error
 	closeRequested chan struct{}
@@ -315,23 +317,48 @@ var ErrExists = errors.New("already exists")
 
 // Create creates a segment and returns once the creation is durable. It returns ErrExists if the ID is in use.
 func (s *Store) Create(m Meta) (*Segment, error) {
-	s.mu.Lock()
-	if _, ok := s.segments[m.ID]; ok {
-		s.mu.Unlock()
-		return nil, fmt.Errorf("create segment %v: %w", m.ID, ErrExists)
+	instance, err := s.beginCreate(m.ID)
+	if err != nil {
+		return nil, err
 	}
-	instance := s.nextInstance
-	s.nextInstance++
-	s.mu.Unlock()
+	defer s.endCreate(m.ID)
 	g := s.newSegment(instance, m, m.startTip(), false, 0)
 	g.index.whole = true
-	err := s.submitAndWait(func(done func(error)) error {
+	err = s.submitAndWait(func(done func(error)) error {
 		return s.submit(op{kind: opCreate, seg: g, done: done})
 	})
 	if err != nil {
 		return nil, err
 	}
 	return g, nil
+}
+
+// beginCreate reserves an ID until endCreate, and returns the segment's instance number. Replication and repair can create
+// the same segment at once, so it first waits for the outcome of any other creation with that ID.
+func (s *Store) beginCreate(id ident.SegmentID) (instance uint64, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for other := s.creating[id]; other != nil; other = s.creating[id] {
+		s.mu.Unlock()
+		<-other
+		s.mu.Lock()
+	}
+	if _, ok := s.segments[id]; ok {
+		return 0, fmt.Errorf("create segment %v: %w", id, ErrExists)
+	}
+	if s.creating == nil {
+		s.creating = map[ident.SegmentID]chan struct{}{}
+	}
+	s.creating[id] = make(chan struct{})
+	s.nextInstance++
+	return s.nextInstance - 1, nil
+}
+
+func (s *Store) endCreate(id ident.SegmentID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	close(s.creating[id])
+	delete(s.creating, id)
 }
 
 func (s *Store) newSegment(instance uint64, m Meta, t tip, sealed bool, lost uint64) *Segment {
