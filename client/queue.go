@@ -256,8 +256,8 @@ type QueueDescription struct {
 	// Full indicates that the queue has reached its limit of 10,000 open records. It redelivers those but
 	// delivers no new ones.
 	Full bool
-	// OverQuota is the number of records that stay in the queue because a storage quota leaves no space for their
-	// dead letters or scheduled copies. QuotaError names that quota.
+	// OverQuota is the number of records that stay in the queue because a storage quota, a full disk or full key
+	// memory leaves no space for their dead letters or scheduled copies. QuotaError names the cause.
 	OverQuota  uint64
 	QuotaError string
 	// Oldest is the write time of the oldest outstanding record, or zero if there is none.

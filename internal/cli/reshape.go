@@ -99,6 +99,11 @@ func (a *app) topicCompactCommand() *cobra.Command {
 				if out.Keys != nil {
 					text += fmt.Sprintf(": %d of %d bytes are dead", out.Keys.Dead, out.Bytes)
 				}
+				for _, name := range []string{"compact-after", "retention-hold-bytes"} {
+					if value := d.Settings[name]; value != "" && value != "0" {
+						text += fmt.Sprintf("\nthe changes that %s=%s keeps for readers stay; lower that setting to reclaim them too", name, value)
+					}
+				}
 				_, err = fmt.Fprintln(a.stdout, text)
 				return err
 			})

@@ -17,6 +17,8 @@ import (
 type KeyShare struct {
 	limit            int64
 	fixed, evictable atomic.Int64
+	// internal has the bytes of the broker's internal topics.
+	internal keyTenant
 	// These fields are results of the last Refresh. largest is the size of the largest account that may have to evict.
 	guarantee, reserved, largest atomic.Int64
 
@@ -53,9 +55,19 @@ func (s *KeyShare) Full() bool { return s.Committed() >= s.limit }
 // Short reports whether dead keys should be removed without delay.
 func (s *KeyShare) Short() bool { return s.Used() >= s.limit/2 }
 
-// AdmitsTransactions reports whether there is memory for the entries and the effects of transactions. They may exceed a
-// full share by an eighth, so that transactions on existing keys continue and committed ones finish.
-func (s *KeyShare) AdmitsTransactions() bool { return s.fixed.Load() < s.limit+s.limit/8 }
+// NearlyFull reports whether the share could become full before other nodes learn of it.
+func (s *KeyShare) NearlyFull() bool { return s.Committed() >= s.limit/4*3 }
+
+// AdmitsEffects reports whether there is memory for the effects of committed transactions, which may exceed a full share
+// by an eighth.
+func (s *KeyShare) AdmitsEffects() bool { return s.fixed.Load() < s.limit+s.limit/8 }
+
+// AdmitsTransactions reports whether there is memory for the entries and message IDs of transactions, so that those on
+// existing keys continue in a full share.
+func (s *KeyShare) AdmitsTransactions() bool { return s.AdmitsEffects() || s.withinInternalGuarantee() }
+
+// withinInternalGuarantee reports whether the internal topics have less than the sixteenth that no other keys can take from them.
+func (s *KeyShare) withinInternalGuarantee() bool { return s.internal.fixed.Load() < s.limit/16 }
 
 // Refresh recomputes the guarantees and reservations. Call it periodically, since they lag behind the accounts until then.
 func (s *KeyShare) Refresh() {
@@ -95,11 +107,10 @@ func (s *KeyShare) LargestTenant() string {
 
 // KeyAccount is the part of a KeyShare that the key indexes of one range use.
 type KeyAccount struct {
-	share    *KeyShare
-	tenant   *keyTenant
-	internal bool
-	bytes    atomic.Int64
-	evicts   atomic.Bool
+	share  *KeyShare
+	tenant *keyTenant
+	bytes  atomic.Int64
+	evicts atomic.Bool
 
 	mu     sync.Mutex // serializes changes
 	closed bool
@@ -108,7 +119,7 @@ type KeyAccount struct {
 // Open returns an empty account of fixed keys, which must be closed. The broker's internal topics have the tenant "".
 func (s *KeyShare) Open(tenant string) *KeyAccount {
 	if tenant == "" {
-		return &KeyAccount{share: s, tenant: new(keyTenant), internal: true}
+		return &KeyAccount{share: s, tenant: &s.internal}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -175,7 +186,7 @@ func (a *KeyAccount) Close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.evicting, a)
-	if a.tenant.accounts--; a.tenant.accounts == 0 {
+	if a.tenant.accounts--; a.tenant.accounts == 0 { // never for internal topics, which are not counted
 		delete(s.tenants, a.tenant.name)
 	}
 }
@@ -184,10 +195,11 @@ func (a *KeyAccount) Close() {
 // guarantee reserved, may exceed a full share by a sixteenth.
 func (a *KeyAccount) Admits() bool {
 	s := a.share
-	if !s.Full() || a.evicts.Load() {
+	internal := a.tenant == &s.internal
+	if !s.Full() || a.evicts.Load() || internal && s.withinInternalGuarantee() {
 		return true
 	}
-	return (a.internal || a.tenant.fixed.Load() < s.guarantee.Load()) && s.fixed.Load() < s.limit+s.limit/16
+	return (internal || a.tenant.fixed.Load() < s.guarantee.Load()) && s.fixed.Load() < s.limit+s.limit/16
 }
 
 // excess returns how many evictable bytes must go. Eviction starts at seven eighths of the share, which leaves room for

@@ -25,6 +25,16 @@ func TestSingleTenantUsesWholeKeyShare(t *testing.T) {
 	}
 }
 
+func TestInternalTopicsKeepTheirPartOfOverfullShare(t *testing.T) {
+	s := NewKeyShare(1600)
+	if s.Open("acme").Add(2000); s.AdmitsEffects() || !s.AdmitsTransactions() {
+		t.Error("an overfull share must admit transactions, but no new keys from them")
+	}
+	if n := fill(s, s.Open("")); n != 100 {
+		t.Errorf("internal topics got %d bytes, want 100", n)
+	}
+}
+
 func TestTenantCannotTakeGuaranteeOfAnother(t *testing.T) {
 	s := NewKeyShare(1600)
 	acme, beta := s.Open("acme"), s.Open("beta")

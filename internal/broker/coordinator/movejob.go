@@ -27,6 +27,8 @@ type moveJob struct {
 	// while a background goroutine checks whether they can proceed.
 	held     []keyindex.Place
 	retrying bool
+	// noSpace is the error of the last batch, if a full disk or full key memory rejected it.
+	noSpace error
 	// submitted counts the records given to the job. done counts the records that it has either moved or set
 	// aside because they cannot be stored yet.
 	submitted, done uint64
@@ -125,8 +127,11 @@ func (q *queue) moveAll(e *moveJob, places []keyindex.Place) (left []keyindex.Pl
 			n, err = e.moveBatch(places[:min(len(places), maxMoveRecords)], q.reserveFor(e))
 		}
 		q.mu.Lock()
-		if status.CodeOf(err) == status.Quota {
+		switch e.noSpace = nil; status.CodeOf(err) {
+		case status.Quota:
 			e.held, n, err = append(e.held, places...), len(places), nil
+		case status.DiskFull, status.LimitReached:
+			e.noSpace = err
 		}
 		places = places[n:]
 		e.done += uint64(n)

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -161,15 +162,16 @@ func (q *queue) finishHeldLetter(p keyindex.Place) {
 }
 
 // describeHeld reports the records that cannot be dead-lettered or copied to the schedule because a storage
-// quota is exhausted. It checks the quota itself, because the background jobs have not tried to move anything
+// quota, the disk or the key memory is exhausted. It checks the quota itself, because the background jobs have not tried to move anything
 // yet if the queue was just loaded.
 func (q *queue) describeHeld(out *quirev1.DescribeQueueResponse) {
 	q.mu.Lock()
 	dying, parking := q.state.Moving()
+	noSpace := []error{q.deadLetterJob.noSpace, q.scheduleJob.noSpace}
 	q.mu.Unlock()
 	for i, e := range []*moveJob{&q.deadLetterJob, &q.scheduleJob} {
 		if n := []int{dying, parking}[i]; n > 0 {
-			if err := q.reserveFor(e)(); err != nil {
+			if err := cmp.Or(q.reserveFor(e)(), noSpace[i]); err != nil {
 				out.OverQuota, out.QuotaError = out.OverQuota+uint64(n), messageOf(err)
 			}
 		}

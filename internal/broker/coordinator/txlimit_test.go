@@ -2,6 +2,7 @@ package coordinator_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -81,6 +82,29 @@ func TestFullKeyMemoryRejectsOnlyTransactionsThatAddKeys(t *testing.T) {
 		d.wantOutcome(adding(2, jobs[1]), "committed")
 		d.wantOutcome(withMessageID("a", adding(4)), "committed")
 		d.wantSum(7)
+	})
+}
+
+func TestQueueReportsDeadLetterThatWaitsForKeyMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, _ := openWithKeyMemory(t, 1000)
+		defer d.close()
+		d.produce("t", "a1")
+		jobs := d.all()
+		d.Keys.WriteKey(leader.KeyWrite{Topic: "filler", Key: make([]byte, 4000)}, func(kv.KeyResult, error) {})
+		pass(time.Second)
+		d.settle(reject, jobs...)
+		pass(time.Second)
+		if got := d.describe(); got.OverQuota != 1 || !strings.Contains(got.QuotaError, "memory for keys") {
+			t.Errorf("the queue is described as %v, want a record that waits for key memory", got)
+		}
+		if err := d.Topics.DeleteTopic(t.Context(), "filler"); err != nil {
+			t.Fatal(err)
+		}
+		pass(5 * time.Second)
+		if got := d.describe(); got.OverQuota != 0 || got.Dead != 1 {
+			t.Errorf("the queue is described as %v, want a dead letter", got)
+		}
 	})
 }
 

@@ -90,7 +90,7 @@ func (c *Cluster) dropForgotten(before, now []*catalog.Node) {
 			c.progress.drop(n.Store)
 			c.monitor.forget(n.Store)
 			c.Members.full.set(n.Store, false, 0)
-			c.Members.keysFull.set(n.Store, false)
+			c.Members.keyMemory.set(n.Store, false)
 			c.Members.SetLoad(n.Store, 0)
 		}
 	}

@@ -8,30 +8,32 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// fullKeyMemory is the set of stores whose nodes reject new keys. Each node reports its state in its lease renewals.
-type fullKeyMemory struct {
-	stores sync.Map
-	count  atomic.Int32
+// lowKeyMemory tracks which nodes reject new keys or soon may. Each node reports its state in its lease renewals.
+type lowKeyMemory struct {
+	local func() bool
+	peers sync.Map
+	count atomic.Int32 // of peers
 }
 
-func (f *fullKeyMemory) set(s ident.StoreID, full bool) {
-	if !full {
-		if _, was := f.stores.LoadAndDelete(s); was {
-			f.count.Add(-1)
+func (l *lowKeyMemory) set(peer ident.StoreID, low bool) {
+	if !low {
+		if _, was := l.peers.LoadAndDelete(peer); was {
+			l.count.Add(-1)
 		}
-	} else if _, was := f.stores.Swap(s, nil); !was {
-		f.count.Add(1)
+	} else if _, was := l.peers.Swap(peer, nil); !was {
+		l.count.Add(1)
 	}
 }
 
-// SetKeyMemoryFull records whether this node rejects new keys.
-func (m *Members) SetKeyMemoryFull(full bool) { m.keysFull.set(m.self, full) }
+func (l *lowKeyMemory) here() bool { return l.local != nil && l.local() }
 
-// SomeKeyMemoryFull reports whether any node last reported that it rejects new keys.
-func (m *Members) SomeKeyMemoryFull() bool { return m.keysFull.count.Load() > 0 }
+// ReportKeyMemory sets the function that reports whether this node is low on key memory. Call it before the node joins.
+func (m *Members) ReportKeyMemory(low func() bool) { m.keyMemory.local = low }
 
-// reportsKeyMemoryFull returns the value for this node's lease renewals.
-func (m *Members) reportsKeyMemoryFull() bool {
-	_, full := m.keysFull.stores.Load(m.self)
-	return full && m.Level() >= catalog.CacheSettingsLevel
+// SomeKeyMemoryLow reports whether this node is low on key memory, or another has last reported so.
+func (m *Members) SomeKeyMemoryLow() bool { return m.keyMemory.count.Load() > 0 || m.keyMemory.here() }
+
+// reportsKeyMemoryLow returns the value for this node's lease renewals.
+func (m *Members) reportsKeyMemoryLow() bool {
+	return m.keyMemory.here() && m.Level() >= catalog.CacheSettingsLevel
 }

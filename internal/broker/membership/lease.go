@@ -44,7 +44,7 @@ func (c *Cluster) renew() {
 			r := leases.Renewal(c.replicas.Now(), n.Store)
 			c.notify(n.Store, typeRenewal, &peerpb.Renewal{
 				Sent: int64(r.Sent), Dropped: exceptionsToPB(r.Dropped), ClockUs: int64(clock), ClusterTimeUs: int64(clusterTime), DiskFull: full,
-				ReserveBytes: reserve, Written: c.Store.Written(), Load: c.Members.Load(c.Owner.Store), KeyMemoryFull: c.Members.reportsKeyMemoryFull(),
+				ReserveBytes: reserve, Written: c.Store.Written(), Load: c.Members.Load(c.Owner.Store), KeyMemoryLow: c.Members.reportsKeyMemoryLow(),
 				DiskStalled: report.DiskStalled, FailedOutbound: outbound, FailedInbound: inbound, Excluded: faultToPB(verdict.Exclusion(n.Store)),
 			})
 		}
@@ -72,7 +72,7 @@ func (c *Cluster) lease(from peer.Remote, m *peer.Message) error {
 	c.Members.full.set(from.Store, r.DiskFull, r.ReserveBytes)
 	report := liveness.Report{DiskStalled: r.DiskStalled, Failed: linksFromPB(r.FailedOutbound, r.FailedInbound)}
 	c.monitor.record(from.Store, report, faultFromPB(r.Excluded))
-	c.Members.keysFull.set(from.Store, r.KeyMemoryFull)
+	c.Members.keyMemory.set(from.Store, r.KeyMemoryLow)
 	c.Members.SetLoad(from.Store, r.Load)
 	c.progress.observe(from.Store, from.Process, r.Written)
 	if r.ClockUs != 0 {

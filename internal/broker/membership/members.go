@@ -33,7 +33,7 @@ type Members struct {
 	// connections counts the connections to other nodes that have been established.
 	connections atomic.Uint64
 	full        fullDisks
-	keysFull    fullKeyMemory
+	keyMemory   lowKeyMemory
 	loads       loads
 	// level is the cluster's feature level, or 0 until it is read from the catalog.
 	level atomic.Int32

@@ -46,6 +46,9 @@ func (s *ClusterStatus) keyMemoryProblems() (all []*problem) {
 		}
 		if percent >= 100 {
 			p.Kind, p.Critical, p.Summary = "key_memory_full", true, subject+" rejects new keys"
+			if u.KeyIndexTenant != "" {
+				p.Summary += " of tenants that have used their guaranteed part"
+			}
 		}
 		all = append(all, p)
 	}

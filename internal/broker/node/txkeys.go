@@ -12,10 +12,10 @@ import (
 // CheckNewKeys returns limit_reached if one of the bound effects adds a key for which its leader has no memory. A committed
 // transaction cannot be undone, and an effect that waits for memory would block the later ones on existing keys.
 //
-// It contacts the leaders only while the key memory of some node is full. Effects that pass the check just before that use
-// the margin of membudget.KeyShare.AdmitsTransactions.
+// It contacts the leaders only while the key memory of some node is nearly full. Effects that pass the check just before it
+// is full use the margin of membudget.KeyShare.AdmitsEffects.
 func (b *Broker) CheckNewKeys(ctx context.Context, effects []outbox.Effect) error {
-	if !b.members.SomeKeyMemoryFull() && !b.Topics.KeyMemory().Full() || b.Level() < leader.DryRunLevel {
+	if !b.members.SomeKeyMemoryLow() || b.Level() < leader.DryRunLevel {
 		return nil
 	}
 	batches := b.dryRuns(effects)

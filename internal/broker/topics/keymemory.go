@@ -38,8 +38,8 @@ func (b *Manager) CheckTransactionMemory() error {
 }
 
 // errKeyMemory has no figures, because it is sent to tenants and created at a high rate.
-var errKeyMemory = status.New(status.LimitReached, "the broker's memory for keys is full: delete keys of caches and counters or give them a TTL, "+
-	"set when-full=evict on a cache, trim logs with a key index, or restart the broker with a larger --memory")
+var errKeyMemory = status.New(status.LimitReached, "the broker's memory for keys, or the tenant's part of it, is full: "+
+	"delete keys of caches and counters or give them a TTL, set when-full=evict on a cache, trim logs with a key index, or restart the broker with a larger --memory")
 
 func (b *Manager) keyMemoryError() error {
 	b.metrics.Limit("key_index_bytes")
@@ -57,10 +57,10 @@ func (s leaderEnv) RoomForKeys() error {
 
 // RoomForEffects is like RoomForKeys, for the effects of committed transactions.
 func (s leaderEnv) RoomForEffects() error {
-	if s.r.keyAccount.Admits() {
+	if s.r.keyAccount.Admits() || s.r.b.keyMemory.AdmitsEffects() {
 		return nil
 	}
-	return s.r.b.CheckTransactionMemory()
+	return s.r.b.keyMemoryError()
 }
 
 // KeyPressure returns what the range must do to relieve the key memory.
@@ -123,7 +123,6 @@ func (r *Range) purgeStep() bool {
 func (b *Manager) maintainKeyMemory() {
 	s := b.keyMemory
 	s.Refresh()
-	b.members.SetKeyMemoryFull(s.Full())
 	b.metrics.KeyIndexes(s.Used(), s.Committed(), s.Limit())
 	if !s.NeedsEviction() {
 		return

@@ -165,6 +165,7 @@ func New(cfg Config) *Manager {
 		needsMaintenance: topicSet{flag: func(t *Topic) *atomic.Bool { return &t.needsMaintenance }},
 	}
 	b.ctx, b.stop = context.WithCancel(context.Background())
+	b.members.ReportKeyMemory(b.keyMemory.NearlyFull)
 	return b
 }
 

@@ -113,7 +113,8 @@ func queueResult(args string, q QueueState) (r Result) {
 		r.Cause = StorageQuota
 		r.What = fmt.Sprintf("%d of %d pending records stay in the queue, because there is no space for their dead letters "+
 			"or scheduled copies: %s", q.OverQuota, q.Depth, q.QuotaError)
-		r.Do = "free storage or raise the quota, see `quire tenant list`; the records then move automatically"
+		r.Do = "free storage or raise the quota, see `quire tenant list`, or see `quire cluster status` for a full disk or key memory; " +
+			"the records then move automatically"
 	case q.Depth == 0 && q.Dead > 0:
 		r.Cause, r.What = AtEnd, fmt.Sprintf("no records are pending, and %d are dead letters", q.Dead)
 		r.Do = "see `quire queue dead list " + args + "`; redrive them to deliver them again"
@@ -137,7 +138,7 @@ func queueResult(args string, q QueueState) (r Result) {
 		r.Do = checkWorkers(args) + "; with order=key, records waiting for an earlier record of their key also count"
 	case q.GetSettings().GetValues()["order"] == "key" && q.InFlight > 0:
 		r.Cause = Held
-		r.What = fmt.Sprintf("%d records are claimed, and with order=key they block later records with the same keys", q.InFlight)
+		r.What = recordsAre(q.InFlight) + " claimed, and with order=key a claimed record blocks later records with its key"
 		r.Do = checkWorkers(args) + "; records with other keys can still be claimed"
 	default:
 		r.Cause, r.What = NothingWrong, recordsAre(ready)+" ready to be claimed"

@@ -11,12 +11,11 @@
 package catalogpb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -5377,74 +5376,71 @@ func file_quire_catalog_v1_catalog_proto_rawDescGZIP() []byte {
 	return file_quire_catalog_v1_catalog_proto_rawDescData
 }
 
-var (
-	file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-	file_quire_catalog_v1_catalog_proto_msgTypes  = make([]protoimpl.MessageInfo, 58)
-	file_quire_catalog_v1_catalog_proto_goTypes   = []any{
-		TopicType(0),            // 0: quire.catalog.v1.TopicType
-		Ack(0),                  // 1: quire.catalog.v1.Ack
-		Fsync(0),                // 2: quire.catalog.v1.Fsync
-		(*Command)(nil),         // 3: quire.catalog.v1.Command
-		(*SnapshotChunk)(nil),   // 4: quire.catalog.v1.SnapshotChunk
-		(*SnapshotItem)(nil),    // 5: quire.catalog.v1.SnapshotItem
-		(*SnapshotHeader)(nil),  // 6: quire.catalog.v1.SnapshotHeader
-		(*SnapshotFooter)(nil),  // 7: quire.catalog.v1.SnapshotFooter
-		(*CreateTopic)(nil),     // 8: quire.catalog.v1.CreateTopic
-		(*AlterTopic)(nil),      // 9: quire.catalog.v1.AlterTopic
-		(*DeleteTopic)(nil),     // 10: quire.catalog.v1.DeleteTopic
-		(*Grant)(nil),           // 11: quire.catalog.v1.Grant
-		(*Roll)(nil),            // 12: quire.catalog.v1.Roll
-		(*Ending)(nil),          // 13: quire.catalog.v1.Ending
-		(*Split)(nil),           // 14: quire.catalog.v1.Split
-		(*Merge)(nil),           // 15: quire.catalog.v1.Merge
-		(*OpenSession)(nil),     // 16: quire.catalog.v1.OpenSession
-		(*FoundCluster)(nil),    // 17: quire.catalog.v1.FoundCluster
-		(*PutNode)(nil),         // 18: quire.catalog.v1.PutNode
-		(*RemoveNode)(nil),      // 19: quire.catalog.v1.RemoveNode
-		(*DrainNode)(nil),       // 20: quire.catalog.v1.DrainNode
-		(*Rebalance)(nil),       // 21: quire.catalog.v1.Rebalance
-		(*NoteWritten)(nil),     // 22: quire.catalog.v1.NoteWritten
-		(*Written)(nil),         // 23: quire.catalog.v1.Written
-		(*PutAccess)(nil),       // 24: quire.catalog.v1.PutAccess
-		(*Access)(nil),          // 25: quire.catalog.v1.Access
-		(*AddVnodes)(nil),       // 26: quire.catalog.v1.AddVnodes
-		(*SplitVnode)(nil),      // 27: quire.catalog.v1.SplitVnode
-		(*NoteLoss)(nil),        // 28: quire.catalog.v1.NoteLoss
-		(*ForgetNode)(nil),      // 29: quire.catalog.v1.ForgetNode
-		(*PinLevel)(nil),        // 30: quire.catalog.v1.PinLevel
-		(*SkipEpochs)(nil),      // 31: quire.catalog.v1.SkipEpochs
-		(*Loss)(nil),            // 32: quire.catalog.v1.Loss
-		(*AssignReplicas)(nil),  // 33: quire.catalog.v1.AssignReplicas
-		(*Trim)(nil),            // 34: quire.catalog.v1.Trim
-		(*RaiseFloors)(nil),     // 35: quire.catalog.v1.RaiseFloors
-		(*RangeFloor)(nil),      // 36: quire.catalog.v1.RangeFloor
-		(*ConfirmRetired)(nil),  // 37: quire.catalog.v1.ConfirmRetired
-		(*Namespace)(nil),       // 38: quire.catalog.v1.Namespace
-		(*Node)(nil),            // 39: quire.catalog.v1.Node
-		(*Attribute)(nil),       // 40: quire.catalog.v1.Attribute
-		(*Name)(nil),            // 41: quire.catalog.v1.Name
-		(*Settings)(nil),        // 42: quire.catalog.v1.Settings
-		(*Owner)(nil),           // 43: quire.catalog.v1.Owner
-		(*Topic)(nil),           // 44: quire.catalog.v1.Topic
-		(*Range)(nil),           // 45: quire.catalog.v1.Range
-		(*OpenSegment)(nil),     // 46: quire.catalog.v1.OpenSegment
-		(*SealedSegment)(nil),   // 47: quire.catalog.v1.SealedSegment
-		(*Seal)(nil),            // 48: quire.catalog.v1.Seal
-		(*Retired)(nil),         // 49: quire.catalog.v1.Retired
-		(*Tombstone)(nil),       // 50: quire.catalog.v1.Tombstone
-		(*Bucket)(nil),          // 51: quire.catalog.v1.Bucket
-		(*PutBucket)(nil),       // 52: quire.catalog.v1.PutBucket
-		(*ObjectId)(nil),        // 53: quire.catalog.v1.ObjectId
-		(*Object)(nil),          // 54: quire.catalog.v1.Object
-		(*RetiredObject)(nil),   // 55: quire.catalog.v1.RetiredObject
-		(*BeginUpload)(nil),     // 56: quire.catalog.v1.BeginUpload
-		(*CommitUpload)(nil),    // 57: quire.catalog.v1.CommitUpload
-		(*ReleaseReplicas)(nil), // 58: quire.catalog.v1.ReleaseReplicas
-		(*DateObjects)(nil),     // 59: quire.catalog.v1.DateObjects
-		(*ForgetObjects)(nil),   // 60: quire.catalog.v1.ForgetObjects
-	}
-)
-
+var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_quire_catalog_v1_catalog_proto_goTypes = []any{
+	(TopicType)(0),          // 0: quire.catalog.v1.TopicType
+	(Ack)(0),                // 1: quire.catalog.v1.Ack
+	(Fsync)(0),              // 2: quire.catalog.v1.Fsync
+	(*Command)(nil),         // 3: quire.catalog.v1.Command
+	(*SnapshotChunk)(nil),   // 4: quire.catalog.v1.SnapshotChunk
+	(*SnapshotItem)(nil),    // 5: quire.catalog.v1.SnapshotItem
+	(*SnapshotHeader)(nil),  // 6: quire.catalog.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),  // 7: quire.catalog.v1.SnapshotFooter
+	(*CreateTopic)(nil),     // 8: quire.catalog.v1.CreateTopic
+	(*AlterTopic)(nil),      // 9: quire.catalog.v1.AlterTopic
+	(*DeleteTopic)(nil),     // 10: quire.catalog.v1.DeleteTopic
+	(*Grant)(nil),           // 11: quire.catalog.v1.Grant
+	(*Roll)(nil),            // 12: quire.catalog.v1.Roll
+	(*Ending)(nil),          // 13: quire.catalog.v1.Ending
+	(*Split)(nil),           // 14: quire.catalog.v1.Split
+	(*Merge)(nil),           // 15: quire.catalog.v1.Merge
+	(*OpenSession)(nil),     // 16: quire.catalog.v1.OpenSession
+	(*FoundCluster)(nil),    // 17: quire.catalog.v1.FoundCluster
+	(*PutNode)(nil),         // 18: quire.catalog.v1.PutNode
+	(*RemoveNode)(nil),      // 19: quire.catalog.v1.RemoveNode
+	(*DrainNode)(nil),       // 20: quire.catalog.v1.DrainNode
+	(*Rebalance)(nil),       // 21: quire.catalog.v1.Rebalance
+	(*NoteWritten)(nil),     // 22: quire.catalog.v1.NoteWritten
+	(*Written)(nil),         // 23: quire.catalog.v1.Written
+	(*PutAccess)(nil),       // 24: quire.catalog.v1.PutAccess
+	(*Access)(nil),          // 25: quire.catalog.v1.Access
+	(*AddVnodes)(nil),       // 26: quire.catalog.v1.AddVnodes
+	(*SplitVnode)(nil),      // 27: quire.catalog.v1.SplitVnode
+	(*NoteLoss)(nil),        // 28: quire.catalog.v1.NoteLoss
+	(*ForgetNode)(nil),      // 29: quire.catalog.v1.ForgetNode
+	(*PinLevel)(nil),        // 30: quire.catalog.v1.PinLevel
+	(*SkipEpochs)(nil),      // 31: quire.catalog.v1.SkipEpochs
+	(*Loss)(nil),            // 32: quire.catalog.v1.Loss
+	(*AssignReplicas)(nil),  // 33: quire.catalog.v1.AssignReplicas
+	(*Trim)(nil),            // 34: quire.catalog.v1.Trim
+	(*RaiseFloors)(nil),     // 35: quire.catalog.v1.RaiseFloors
+	(*RangeFloor)(nil),      // 36: quire.catalog.v1.RangeFloor
+	(*ConfirmRetired)(nil),  // 37: quire.catalog.v1.ConfirmRetired
+	(*Namespace)(nil),       // 38: quire.catalog.v1.Namespace
+	(*Node)(nil),            // 39: quire.catalog.v1.Node
+	(*Attribute)(nil),       // 40: quire.catalog.v1.Attribute
+	(*Name)(nil),            // 41: quire.catalog.v1.Name
+	(*Settings)(nil),        // 42: quire.catalog.v1.Settings
+	(*Owner)(nil),           // 43: quire.catalog.v1.Owner
+	(*Topic)(nil),           // 44: quire.catalog.v1.Topic
+	(*Range)(nil),           // 45: quire.catalog.v1.Range
+	(*OpenSegment)(nil),     // 46: quire.catalog.v1.OpenSegment
+	(*SealedSegment)(nil),   // 47: quire.catalog.v1.SealedSegment
+	(*Seal)(nil),            // 48: quire.catalog.v1.Seal
+	(*Retired)(nil),         // 49: quire.catalog.v1.Retired
+	(*Tombstone)(nil),       // 50: quire.catalog.v1.Tombstone
+	(*Bucket)(nil),          // 51: quire.catalog.v1.Bucket
+	(*PutBucket)(nil),       // 52: quire.catalog.v1.PutBucket
+	(*ObjectId)(nil),        // 53: quire.catalog.v1.ObjectId
+	(*Object)(nil),          // 54: quire.catalog.v1.Object
+	(*RetiredObject)(nil),   // 55: quire.catalog.v1.RetiredObject
+	(*BeginUpload)(nil),     // 56: quire.catalog.v1.BeginUpload
+	(*CommitUpload)(nil),    // 57: quire.catalog.v1.CommitUpload
+	(*ReleaseReplicas)(nil), // 58: quire.catalog.v1.ReleaseReplicas
+	(*DateObjects)(nil),     // 59: quire.catalog.v1.DateObjects
+	(*ForgetObjects)(nil),   // 60: quire.catalog.v1.ForgetObjects
+}
 var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	8,  // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
 	9,  // 1: quire.catalog.v1.Command.alter_topic:type_name -> quire.catalog.v1.AlterTopic

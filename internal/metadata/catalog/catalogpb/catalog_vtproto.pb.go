@@ -7,10 +7,9 @@ package catalogpb
 import (
 	binary "encoding/binary"
 	fmt "fmt"
-	io "io"
-
 	protohelpers "github.com/planetscale/vtprotobuf/protohelpers"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	io "io"
 )
 
 const (
@@ -86,7 +85,6 @@ func (m *Command_CreateTopic) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_AlterTopic) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -106,7 +104,6 @@ func (m *Command_AlterTopic) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_DeleteTopic) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -126,7 +123,6 @@ func (m *Command_DeleteTopic) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_Grant) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -146,7 +142,6 @@ func (m *Command_Grant) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_Roll) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -166,7 +161,6 @@ func (m *Command_Roll) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_Trim) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -186,7 +180,6 @@ func (m *Command_Trim) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_ConfirmRetired) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -206,7 +199,6 @@ func (m *Command_ConfirmRetired) MarshalToSizedBufferVT(dAtA []byte) (int, error
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_Split) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -226,7 +218,6 @@ func (m *Command_Split) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_Merge) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -246,7 +237,6 @@ func (m *Command_Merge) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_OpenSession) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -266,7 +256,6 @@ func (m *Command_OpenSession) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_FoundCluster) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -286,7 +275,6 @@ func (m *Command_FoundCluster) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_PutNode) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -306,7 +294,6 @@ func (m *Command_PutNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_AssignReplicas) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -326,7 +313,6 @@ func (m *Command_AssignReplicas) MarshalToSizedBufferVT(dAtA []byte) (int, error
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_RemoveNode) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -346,7 +332,6 @@ func (m *Command_RemoveNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_DrainNode) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -368,7 +353,6 @@ func (m *Command_DrainNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_Rebalance) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -390,7 +374,6 @@ func (m *Command_Rebalance) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_NoteWritten) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -412,7 +395,6 @@ func (m *Command_NoteWritten) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_PutAccess) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -434,7 +416,6 @@ func (m *Command_PutAccess) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_AddVnodes) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -456,7 +437,6 @@ func (m *Command_AddVnodes) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_SplitVnode) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -478,7 +458,6 @@ func (m *Command_SplitVnode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_NoteLoss) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -500,7 +479,6 @@ func (m *Command_NoteLoss) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_RaiseFloors) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -522,7 +500,6 @@ func (m *Command_RaiseFloors) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_PutBucket) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -544,7 +521,6 @@ func (m *Command_PutBucket) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_BeginUpload) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -566,7 +542,6 @@ func (m *Command_BeginUpload) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_CommitUpload) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -588,7 +563,6 @@ func (m *Command_CommitUpload) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_ReleaseReplicas) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -610,7 +584,6 @@ func (m *Command_ReleaseReplicas) MarshalToSizedBufferVT(dAtA []byte) (int, erro
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_DateObjects) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -632,7 +605,6 @@ func (m *Command_DateObjects) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_ForgetObjects) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -654,7 +626,6 @@ func (m *Command_ForgetObjects) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_ForgetNode) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -676,7 +647,6 @@ func (m *Command_ForgetNode) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_PinLevel) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -698,7 +668,6 @@ func (m *Command_PinLevel) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *Command_SkipEpochs) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -720,7 +689,6 @@ func (m *Command_SkipEpochs) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *SnapshotChunk) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
@@ -832,7 +800,6 @@ func (m *SnapshotItem_Header) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *SnapshotItem_Namespace) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -852,7 +819,6 @@ func (m *SnapshotItem_Namespace) MarshalToSizedBufferVT(dAtA []byte) (int, error
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *SnapshotItem_Topic) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -872,7 +838,6 @@ func (m *SnapshotItem_Topic) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *SnapshotItem_Range) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -892,7 +857,6 @@ func (m *SnapshotItem_Range) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *SnapshotItem_Segment) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -912,7 +876,6 @@ func (m *SnapshotItem_Segment) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *SnapshotItem_Retired) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -932,7 +895,6 @@ func (m *SnapshotItem_Retired) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *SnapshotItem_Tombstone) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -952,7 +914,6 @@ func (m *SnapshotItem_Tombstone) MarshalToSizedBufferVT(dAtA []byte) (int, error
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *SnapshotItem_Footer) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -972,7 +933,6 @@ func (m *SnapshotItem_Footer) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *SnapshotItem_Node) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -992,7 +952,6 @@ func (m *SnapshotItem_Node) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *SnapshotItem_Access) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -1012,7 +971,6 @@ func (m *SnapshotItem_Access) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *SnapshotItem_RetiredObject) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -1032,7 +990,6 @@ func (m *SnapshotItem_RetiredObject) MarshalToSizedBufferVT(dAtA []byte) (int, e
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *SnapshotItem_Loss) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
@@ -1052,7 +1009,6 @@ func (m *SnapshotItem_Loss) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	}
 	return len(dAtA) - i, nil
 }
-
 func (m *SnapshotHeader) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
@@ -4565,7 +4521,6 @@ func (m *Command_CreateTopic) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_AlterTopic) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4578,7 +4533,6 @@ func (m *Command_AlterTopic) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_DeleteTopic) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4591,7 +4545,6 @@ func (m *Command_DeleteTopic) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_Grant) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4604,7 +4557,6 @@ func (m *Command_Grant) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_Roll) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4617,7 +4569,6 @@ func (m *Command_Roll) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_Trim) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4630,7 +4581,6 @@ func (m *Command_Trim) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_ConfirmRetired) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4643,7 +4593,6 @@ func (m *Command_ConfirmRetired) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_Split) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4656,7 +4605,6 @@ func (m *Command_Split) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_Merge) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4669,7 +4617,6 @@ func (m *Command_Merge) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_OpenSession) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4682,7 +4629,6 @@ func (m *Command_OpenSession) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_FoundCluster) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4695,7 +4641,6 @@ func (m *Command_FoundCluster) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_PutNode) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4708,7 +4653,6 @@ func (m *Command_PutNode) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_AssignReplicas) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4721,7 +4665,6 @@ func (m *Command_AssignReplicas) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_RemoveNode) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4734,7 +4677,6 @@ func (m *Command_RemoveNode) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_DrainNode) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4747,7 +4689,6 @@ func (m *Command_DrainNode) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_Rebalance) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4760,7 +4701,6 @@ func (m *Command_Rebalance) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_NoteWritten) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4773,7 +4713,6 @@ func (m *Command_NoteWritten) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_PutAccess) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4786,7 +4725,6 @@ func (m *Command_PutAccess) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_AddVnodes) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4799,7 +4737,6 @@ func (m *Command_AddVnodes) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_SplitVnode) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4812,7 +4749,6 @@ func (m *Command_SplitVnode) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_NoteLoss) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4825,7 +4761,6 @@ func (m *Command_NoteLoss) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_RaiseFloors) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4838,7 +4773,6 @@ func (m *Command_RaiseFloors) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_PutBucket) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4851,7 +4785,6 @@ func (m *Command_PutBucket) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_BeginUpload) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4864,7 +4797,6 @@ func (m *Command_BeginUpload) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_CommitUpload) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4877,7 +4809,6 @@ func (m *Command_CommitUpload) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_ReleaseReplicas) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4890,7 +4821,6 @@ func (m *Command_ReleaseReplicas) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_DateObjects) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4903,7 +4833,6 @@ func (m *Command_DateObjects) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_ForgetObjects) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4916,7 +4845,6 @@ func (m *Command_ForgetObjects) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_ForgetNode) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4929,7 +4857,6 @@ func (m *Command_ForgetNode) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_PinLevel) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4942,7 +4869,6 @@ func (m *Command_PinLevel) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *Command_SkipEpochs) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -4955,7 +4881,6 @@ func (m *Command_SkipEpochs) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *SnapshotChunk) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5000,7 +4925,6 @@ func (m *SnapshotItem_Header) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *SnapshotItem_Namespace) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5013,7 +4937,6 @@ func (m *SnapshotItem_Namespace) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *SnapshotItem_Topic) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5026,7 +4949,6 @@ func (m *SnapshotItem_Topic) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *SnapshotItem_Range) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5039,7 +4961,6 @@ func (m *SnapshotItem_Range) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *SnapshotItem_Segment) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5052,7 +4973,6 @@ func (m *SnapshotItem_Segment) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *SnapshotItem_Retired) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5065,7 +4985,6 @@ func (m *SnapshotItem_Retired) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *SnapshotItem_Tombstone) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5078,7 +4997,6 @@ func (m *SnapshotItem_Tombstone) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *SnapshotItem_Footer) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5091,7 +5009,6 @@ func (m *SnapshotItem_Footer) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *SnapshotItem_Node) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5104,7 +5021,6 @@ func (m *SnapshotItem_Node) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *SnapshotItem_Access) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5117,7 +5033,6 @@ func (m *SnapshotItem_Access) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *SnapshotItem_RetiredObject) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5130,7 +5045,6 @@ func (m *SnapshotItem_RetiredObject) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *SnapshotItem_Loss) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -5143,7 +5057,6 @@ func (m *SnapshotItem_Loss) SizeVT() (n int) {
 	}
 	return n
 }
-
 func (m *SnapshotHeader) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -7893,7 +7806,6 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *SnapshotChunk) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -7998,7 +7910,6 @@ func (m *SnapshotChunk) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *SnapshotItem) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -8542,7 +8453,6 @@ func (m *SnapshotItem) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *SnapshotHeader) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -8960,7 +8870,6 @@ func (m *SnapshotHeader) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *SnapshotFooter) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -9041,7 +8950,6 @@ func (m *SnapshotFooter) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *CreateTopic) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -9364,7 +9272,6 @@ func (m *CreateTopic) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *AlterTopic) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -9539,7 +9446,6 @@ func (m *AlterTopic) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *DeleteTopic) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -9663,7 +9569,6 @@ func (m *DeleteTopic) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Grant) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -9929,7 +9834,6 @@ func (m *Grant) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Roll) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -10159,7 +10063,6 @@ func (m *Roll) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Ending) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -10323,7 +10226,6 @@ func (m *Ending) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Split) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -10539,7 +10441,6 @@ func (m *Split) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Merge) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -10729,7 +10630,6 @@ func (m *Merge) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *OpenSession) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -10834,7 +10734,6 @@ func (m *OpenSession) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *FoundCluster) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -10920,7 +10819,6 @@ func (m *FoundCluster) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *PutNode) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11076,7 +10974,6 @@ func (m *PutNode) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *RemoveNode) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11216,7 +11113,6 @@ func (m *RemoveNode) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11322,7 +11218,6 @@ func (m *DrainNode) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Rebalance) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11393,7 +11288,6 @@ func (m *Rebalance) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *NoteWritten) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11479,7 +11373,6 @@ func (m *NoteWritten) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Written) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11584,7 +11477,6 @@ func (m *Written) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *PutAccess) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11740,7 +11632,6 @@ func (m *PutAccess) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Access) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11858,7 +11749,6 @@ func (m *Access) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *AddVnodes) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -11986,7 +11876,6 @@ func (m *AddVnodes) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *SplitVnode) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12057,7 +11946,6 @@ func (m *SplitVnode) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *NoteLoss) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12183,7 +12071,6 @@ func (m *NoteLoss) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *ForgetNode) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12269,7 +12156,6 @@ func (m *ForgetNode) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *PinLevel) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12340,7 +12226,6 @@ func (m *PinLevel) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *SkipEpochs) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12460,7 +12345,6 @@ func (m *SkipEpochs) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Loss) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12634,7 +12518,6 @@ func (m *Loss) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *AssignReplicas) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12822,7 +12705,6 @@ func (m *AssignReplicas) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Trim) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -12965,7 +12847,6 @@ func (m *Trim) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *RaiseFloors) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -13085,7 +12966,6 @@ func (m *RaiseFloors) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *RangeFloor) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -13194,7 +13074,6 @@ func (m *RangeFloor) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *ConfirmRetired) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -13280,7 +13159,6 @@ func (m *ConfirmRetired) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Namespace) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -13396,7 +13274,6 @@ func (m *Namespace) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Node) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -13756,7 +13633,6 @@ func (m *Node) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Attribute) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -13872,7 +13748,6 @@ func (m *Attribute) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Name) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -14020,7 +13895,6 @@ func (m *Name) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Settings) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -14506,7 +14380,6 @@ func (m *Settings) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Owner) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -14626,7 +14499,6 @@ func (m *Owner) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Topic) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -14894,7 +14766,6 @@ func (m *Topic) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Range) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -15362,7 +15233,6 @@ func (m *Range) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *OpenSegment) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -15566,7 +15436,6 @@ func (m *OpenSegment) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *SealedSegment) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -15726,7 +15595,6 @@ func (m *SealedSegment) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Seal) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -15864,7 +15732,6 @@ func (m *Seal) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Retired) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -16003,7 +15870,6 @@ func (m *Retired) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Tombstone) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -16144,7 +16010,6 @@ func (m *Tombstone) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Bucket) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -16380,7 +16245,6 @@ func (m *Bucket) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *PutBucket) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -16502,7 +16366,6 @@ func (m *PutBucket) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *ObjectId) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -16641,7 +16504,6 @@ func (m *ObjectId) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *Object) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -16824,7 +16686,6 @@ func (m *Object) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *RetiredObject) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -16950,7 +16811,6 @@ func (m *RetiredObject) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *BeginUpload) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -17125,7 +16985,6 @@ func (m *BeginUpload) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *CommitUpload) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -17266,7 +17125,6 @@ func (m *CommitUpload) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *ReleaseReplicas) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -17426,7 +17284,6 @@ func (m *ReleaseReplicas) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *DateObjects) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
@@ -17550,7 +17407,6 @@ func (m *DateObjects) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-
 func (m *ForgetObjects) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0

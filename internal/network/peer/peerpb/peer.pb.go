@@ -2588,8 +2588,8 @@ type Renewal struct {
 	ClusterTimeUs int64 `protobuf:"varint,11,opt,name=cluster_time_us,json=clusterTimeUs,proto3" json:"cluster_time_us,omitempty"`
 	// Level 9: the bytes that are left in the sender's disk reserve, if disk_full is set.
 	ReserveBytes int64 `protobuf:"varint,12,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"`
-	// Level 9: the sender has no memory for new keys.
-	KeyMemoryFull bool `protobuf:"varint,13,opt,name=key_memory_full,json=keyMemoryFull,proto3" json:"key_memory_full,omitempty"`
+	// Level 9: the sender has no memory for new keys, or soon may not.
+	KeyMemoryLow  bool `protobuf:"varint,13,opt,name=key_memory_low,json=keyMemoryLow,proto3" json:"key_memory_low,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2708,9 +2708,9 @@ func (x *Renewal) GetReserveBytes() int64 {
 	return 0
 }
 
-func (x *Renewal) GetKeyMemoryFull() bool {
+func (x *Renewal) GetKeyMemoryLow() bool {
 	if x != nil {
-		return x.KeyMemoryFull
+		return x.KeyMemoryLow
 	}
 	return false
 }
@@ -3295,7 +3295,7 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12'\n" +
 	"\x0ffailed_outbound\x18\x03 \x03(\fR\x0efailedOutbound\x12%\n" +
-	"\x0efailed_inbound\x18\x04 \x03(\fR\rfailedInbound\"\xd5\x03\n" +
+	"\x0efailed_inbound\x18\x04 \x03(\fR\rfailedInbound\"\xd3\x03\n" +
 	"\aRenewal\x12\x12\n" +
 	"\x04sent\x18\x01 \x01(\x03R\x04sent\x122\n" +
 	"\adropped\x18\x02 \x03(\v2\x18.quire.peer.v1.ExceptionR\adropped\x12\x19\n" +
@@ -3309,8 +3309,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\bexcluded\x18\n" +
 	" \x01(\v2\x18.quire.peer.v1.NodeFaultR\bexcluded\x12&\n" +
 	"\x0fcluster_time_us\x18\v \x01(\x03R\rclusterTimeUs\x12#\n" +
-	"\rreserve_bytes\x18\f \x01(\x03R\freserveBytes\x12&\n" +
-	"\x0fkey_memory_full\x18\r \x01(\bR\rkeyMemoryFull\"M\n" +
+	"\rreserve_bytes\x18\f \x01(\x03R\freserveBytes\x12$\n" +
+	"\x0ekey_memory_low\x18\r \x01(\bR\fkeyMemoryLow\"M\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04sent\x18\x01 \x01(\x03R\x04sent\x120\n" +
 	"\x06except\x18\x02 \x03(\v2\x18.quire.peer.v1.ExceptionR\x06except\"7\n" +

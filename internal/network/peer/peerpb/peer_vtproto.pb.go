@@ -2226,9 +2226,9 @@ func (m *Renewal) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.KeyMemoryFull {
+	if m.KeyMemoryLow {
 		i--
-		if m.KeyMemoryFull {
+		if m.KeyMemoryLow {
 			dAtA[i] = 1
 		} else {
 			dAtA[i] = 0
@@ -3560,7 +3560,7 @@ func (m *Renewal) SizeVT() (n int) {
 	if m.ReserveBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.ReserveBytes))
 	}
-	if m.KeyMemoryFull {
+	if m.KeyMemoryLow {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -9967,7 +9967,7 @@ func (m *Renewal) UnmarshalVT(dAtA []byte) error {
 			}
 		case 13:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field KeyMemoryFull", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field KeyMemoryLow", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -9984,7 +9984,7 @@ func (m *Renewal) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
-			m.KeyMemoryFull = bool(v != 0)
+			m.KeyMemoryLow = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
