@@ -58,9 +58,28 @@ func (r *Leader) Recovery(t *catalog.Topic, log Segments, workers *Workers) Reco
 // state, so replaying the last non-empty segment is normally enough. Earlier segments are read only if a crash
 // left that snapshot incomplete. The parent ranges are read only if this range has no complete snapshot of its
 // own.
-func (x *Recovery) Producers() (*producers.State, error) { return x.producersOf(x.Range) }
+func (x *Recovery) Producers() (*producers.State, error) {
+	return x.producersOf(x.Range, splitStates{})
+}
 
-func (x *Recovery) producersOf(cr *catalog.Range) (*producers.State, error) {
+// splitStates holds the producer state of each split range between the visits from its two children. Without it, each
+// split and merge of an idle topic would double the work of a recovery.
+type splitStates map[ident.RangeID]*producers.State
+
+// producersOfParent is like producersOf, but rebuilds the state of a split range only once.
+func (x *Recovery) producersOfParent(cr *catalog.Range, splits splitStates) (*producers.State, error) {
+	if state := splits[cr.ID]; state != nil {
+		delete(splits, cr.ID)
+		return state, nil
+	}
+	state, err := x.producersOf(cr, splits)
+	if len(cr.Children) > 1 {
+		splits[cr.ID] = state
+	}
+	return state, err
+}
+
+func (x *Recovery) producersOf(cr *catalog.Range, splits splitStates) (*producers.State, error) {
 	for _, g := range slices.Backward(cr.All()) {
 		state, err := x.producersIn(cr, &g)
 		if state != nil || err != nil {
@@ -74,7 +93,7 @@ func (x *Recovery) producersOf(cr *catalog.Range) (*producers.State, error) {
 		if !ok || x.broken == ruleInherit {
 			break // the parent is no longer in the catalog, so its producers are lost
 		}
-		state, err := x.producersOf(parent)
+		state, err := x.producersOfParent(parent, splits)
 		if err != nil {
 			return nil, err
 		}
