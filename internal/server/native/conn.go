@@ -231,7 +231,13 @@ func (c *conn) fail(t wire.Type, id uint64, err error) {
 }
 
 // sendError queues an Error frame, which always fits within the frame limit.
+//
+// It sends nothing on an aborted connection. The abort has canceled the requests, and a client that received that error
+// before the socket closed would not retry.
 func (c *conn) sendError(id uint64, err error) {
+	if c.aborted.Err() != nil {
+		return
+	}
 	m := wire.ErrorMessage(err)
 	var refusal *api.Rejection
 	if errors.As(err, &refusal) {

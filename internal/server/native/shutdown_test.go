@@ -3,6 +3,7 @@ package native
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"testing"
@@ -108,6 +109,25 @@ func TestShutdownAbortsAfterDeadline(t *testing.T) {
 		late(leader.Result{}, nil)
 		if s.srv.produces.reserved != 0 {
 			t.Errorf("%d bytes are still reserved", s.srv.produces.reserved)
+		}
+	})
+}
+
+// The abort cancels the requests before it closes the socket, so their errors could still be written.
+func TestAbortedConnectionSendsNoError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		srv, err := New(serviceOf(&fakeBroker{}), Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		client, server := net.Pipe()
+		c := newConn(srv, server)
+		srv.abort()
+		c.sendError(2, context.Cause(c.aborted))
+		c.out.close()
+		go func() { c.write(); _ = server.Close() }()
+		if got, _ := io.ReadAll(client); len(got) > 0 {
+			t.Errorf("the client received %q", got)
 		}
 	})
 }
