@@ -10,6 +10,9 @@ import (
 // ExitTimeout limits a whole shutdown, including DrainTimeout.
 const ExitTimeout = 15 * time.Second
 
+// abortTimeout is how long a stopping daemon waits for the requests that it has aborted after DrainTimeout.
+const abortTimeout = time.Second
+
 // Run opens the broker and serves it until ctx is canceled or the store or a listener fails. It returns nil
 // only after a clean shutdown, when no acknowledged data needs recovery.
 //

@@ -173,6 +173,9 @@ func (d *daemon) wait(ctx context.Context) error {
 func (d *daemon) stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), DrainTimeout)
 	defer cancel()
+	// Some requests ignore their own cancellation and wait for a quorum until the broker stops.
+	overdue := time.AfterFunc(DrainTimeout+abortTimeout, d.broker.Topics.Stop)
+	defer overdue.Stop()
 	if d.http != nil {
 		d.http.PrepareShutdown()
 	}

@@ -5,6 +5,8 @@ package clustersim
 import (
 	"context"
 	"fmt"
+	"io"
+	"sync"
 	"testing"
 	"time"
 
@@ -40,6 +42,33 @@ func TestBrokerStopsDuringTransactionWithoutQuorum(t *testing.T) {
 		defer faults["hungdisk"](w, n3)()
 		go func() { _ = q.Commit(w.ctx, &tx, jobs[1].Receipt) }()
 		time.Sleep(100 * time.Millisecond)
+		faults["restart"](w, n1)()
+	})
+}
+
+// The Redis server's drain delays that of the native server, which thus accepts a request just before the deadline.
+func TestBrokerStopsWhileProducersOpenWithoutQuorum(t *testing.T) {
+	withAllServers(t, func(w *world, n1, n2 *machine) {
+		w.createAt(n1, "t", client.TopicLog)
+		defer faults["hungdisk"](w, n2)()
+		defer faults["hungdisk"](w, w.machines[2])()
+		stopping, stopped := context.WithCancel(w.ctx)
+		var requests sync.WaitGroup
+		defer requests.Wait()
+		defer stopped()
+		requests.Go(func() {
+			for i := 0; sleep(stopping, 300*time.Millisecond); i++ {
+				if c, err := (&endpoint{net: w.net, host: "client"}).dial(stopping, "tcp", n1.name+redisPort); err == nil {
+					w.clients = append(w.clients, c)
+					_, _ = io.WriteString(c, "SET k v\r\nGET k\r\nSET k v\r\nGET k\r\n")
+				}
+				requests.Go(func() {
+					p := w.admin.NewProducer("t", client.ProducerName(fmt.Sprint("p", i)))
+					_ = p.Send(stopping, record.Record{}, nil)
+					_ = p.Close(stopping)
+				})
+			}
+		})
 		faults["restart"](w, n1)()
 	})
 }
