@@ -60,7 +60,7 @@ func (s *KeyShare) NearlyFull() bool { return s.Committed() >= s.limit/4*3 }
 
 // AdmitsEffects reports whether there is memory for the effects of committed transactions, which may exceed a full share
 // by an eighth.
-func (s *KeyShare) AdmitsEffects() bool { return s.fixed.Load() < s.limit+s.limit/8 }
+func (s *KeyShare) AdmitsEffects() bool { return s.Committed() < s.limit+s.limit/8 }
 
 // AdmitsTransactions reports whether there is memory for the entries and message IDs of transactions, so that those on
 // existing keys continue in a full share.
@@ -195,11 +195,15 @@ func (a *KeyAccount) Close() {
 // guarantee reserved, may exceed a full share by a sixteenth.
 func (a *KeyAccount) Admits() bool {
 	s := a.share
-	internal := a.tenant == &s.internal
-	if !s.Full() || a.evicts.Load() || internal && s.withinInternalGuarantee() {
+	ceiling := s.limit + s.limit/16
+	switch {
+	case !s.Full(), a.evicts.Load():
 		return true
+	case a.tenant == &s.internal:
+		// One tenant's delayed jobs must not take what is reserved for the others.
+		return s.withinInternalGuarantee() || s.Committed() < ceiling
 	}
-	return (internal || a.tenant.fixed.Load() < s.guarantee.Load()) && s.fixed.Load() < s.limit+s.limit/16
+	return a.tenant.fixed.Load() < s.guarantee.Load() && s.fixed.Load() < ceiling
 }
 
 // excess returns how many evictable bytes must go. Eviction starts at seven eighths of the share, which leaves room for

@@ -35,6 +35,14 @@ func TestInternalTopicsKeepTheirPartOfOverfullShare(t *testing.T) {
 	}
 }
 
+func TestInternalTopicsCannotTakeGuaranteesOfTenants(t *testing.T) {
+	s := NewKeyShare(1600)
+	acme, beta := s.Open("acme"), s.Open("beta")
+	if internal, a, b := fill(s, s.Open("")), fill(s, acme), fill(s, beta); internal != 900 || a != 400 || b != 400 {
+		t.Errorf("internal topics got %d bytes and the tenants %d and %d, want 900 and 400 each", internal, a, b)
+	}
+}
+
 func TestTenantCannotTakeGuaranteeOfAnother(t *testing.T) {
 	s := NewKeyShare(1600)
 	acme, beta := s.Open("acme"), s.Open("beta")
