@@ -5,6 +5,7 @@ package clustersim
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -72,7 +73,7 @@ func (w *world) overdue(t time.Time) error {
 
 func (w *world) expectRecovery() {
 	w.eventually("stall", w.progressSince(time.Now()))
-	w.eventually("unhealthy", w.healthy)
+	w.awaitHealth()
 }
 
 // expectLiveness checks that no actor stalls and no leadership flaps, from the start of a fault until every actor has
@@ -156,4 +157,32 @@ func (w *world) expectTruthfulStatus() {
 			w.failf("silent-stall", "the status has had no problem for %v, but %v", time.Since(reported), err)
 		}
 	}
+}
+
+// awaitHealth waits until the cluster is healthy. An empty disk may have thousands of segments to copy, so the deadline
+// starts again for as long as that backlog shrinks.
+func (w *world) awaitHealth() {
+	for backlog, healthy := math.MaxInt, false; !healthy; {
+		began := time.Now()
+		w.eventually("unhealthy", func(ctx context.Context) error {
+			err := w.healthy(ctx)
+			if healthy = err == nil; !healthy && time.Since(began) >= eventualTimeout/2 {
+				if missing := w.missingSegments(ctx); missing > 0 && missing < backlog {
+					backlog = missing
+					return nil
+				}
+			}
+			return err
+		})
+	}
+}
+
+// missingSegments returns the number of segments that the nodes have yet to copy, or zero if that is unknown.
+func (w *world) missingSegments(ctx context.Context) (n int) {
+	if s, err := w.admin.Admin().ClusterStatus(ctx); err == nil {
+		for _, node := range s.Nodes {
+			n += node.Missing
+		}
+	}
+	return n
 }
