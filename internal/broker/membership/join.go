@@ -74,6 +74,9 @@ func (c *Cluster) Refused() <-chan error { return c.rejected }
 // onConnectError handles the failure of an outbound connection. It stops this node if a peer reports that its
 // data directory is outdated, or keeps reporting that it is in use.
 func (c *Cluster) onConnectError(err error) {
+	if errors.As(err, new(peerRejection)) {
+		return
+	}
 	switch status.CodeOf(err) {
 	case status.DataOutdated:
 		c.setRejected(err)

@@ -21,9 +21,26 @@ type writeProgress struct {
 // storeProgress records which process last used a store, and how many group commits the store had completed.
 type storeProgress struct {
 	process ident.Incarnation
-	written uint64
-	heard   time.Time // last contact with the process; zero once it has disconnected
+	// written is the highest known count, and observed the highest that this node has received from the store itself.
+	written, observed uint64
+	heard             time.Time // last contact with the process; zero once it has disconnected
+	// registered is the process that the catalog names.
+	registered ident.Incarnation
 }
+
+// leastFor returns the count that a process other than k.process must have reached. The catalog's count may come from
+// the registered process itself, and be newer than a delayed handshake.
+func (k *storeProgress) leastFor(process ident.Incarnation) uint64 {
+	if process == k.registered {
+		return k.observed
+	}
+	return k.written
+}
+
+// peerRejection is this node's reason for rejecting another. It says nothing about this node's own data directory.
+type peerRejection struct{ error }
+
+func (e peerRejection) Unwrap() error { return e.error }
 
 const (
 	// inUseTimeout is how long after the last contact a store is still considered in use by its process.
@@ -40,12 +57,12 @@ func (h *writeProgress) admit(r peer.Remote) error {
 	k := h.stores[r.Store]
 	switch {
 	case k == nil || k.process == r.Process:
-	case r.Written > 0 && r.Written < k.written:
-		return status.New(status.DataOutdated,
+	case r.Written > 0 && r.Written < k.leastFor(r.Process):
+		return peerRejection{status.New(status.DataOutdated,
 			"the data directory of node %s is outdated: the cluster last saw it at write position %d, but it is now at %d",
-			r.Name, k.written, r.Written)
+			r.Name, k.written, r.Written)}
 	case time.Since(k.heard) < inUseTimeout:
-		return status.New(status.DataLocked, "another process is using the data directory of node %s, or a copy of it", r.Name)
+		return peerRejection{status.New(status.DataLocked, "another process is using the data directory of node %s, or a copy of it", r.Name)}
 	}
 	h.note(r.Store, r.Process, r.Written)
 	return nil
@@ -73,6 +90,7 @@ func (h *writeProgress) note(store ident.StoreID, process ident.Incarnation, wri
 		h.stores[store] = k
 	}
 	k.process, k.written, k.heard = process, max(k.written, written), time.Now()
+	k.observed = max(k.observed, written)
 }
 
 // Written returns the last known number of group commits that a store has completed, or 0 if it is unknown.
@@ -111,9 +129,9 @@ func (h *writeProgress) mergeCatalog(nodes []*catalog.Node) {
 	defer h.mu.Unlock()
 	for _, n := range nodes {
 		if k := h.stores[n.Store]; k != nil {
-			k.written = max(k.written, n.Written)
+			k.written, k.registered = max(k.written, n.Written), n.Process
 		} else if n.Written > 0 && len(h.stores) < maxTrackedStores {
-			h.stores[n.Store] = &storeProgress{process: n.Process, written: n.Written}
+			h.stores[n.Store] = &storeProgress{process: n.Process, registered: n.Process, written: n.Written}
 		}
 	}
 }
@@ -123,12 +141,13 @@ func (h *writeProgress) mergeCatalog(nodes []*catalog.Node) {
 const noteAfter = 16
 
 // unrecorded returns the stores whose count of completed group commits is far enough ahead of the catalog's (by
-// more than noteAfter) to be recorded again.
+// more than noteAfter) to be recorded again. It skips a store whose process has not registered yet, because the count
+// would be attributed to the previous process.
 func (h *writeProgress) unrecorded(nodes []*catalog.Node) (list []catalog.Written) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, n := range nodes {
-		if k := h.stores[n.Store]; k != nil && !n.Lost && k.written > n.Written+noteAfter {
+		if k := h.stores[n.Store]; k != nil && !n.Lost && k.process == n.Process && k.written > n.Written+noteAfter {
 			list = append(list, catalog.Written{Store: n.Store, Rounds: k.written})
 		}
 	}
