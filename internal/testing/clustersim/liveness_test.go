@@ -162,18 +162,21 @@ func (w *world) expectTruthfulStatus() {
 // awaitHealth waits until the cluster is healthy. An empty disk may have thousands of segments to copy, so the deadline
 // starts again for as long as that backlog shrinks.
 func (w *world) awaitHealth() {
+	const timeout = eventualTimeout + time.Minute // the status shows a failed bucket request for two minutes
 	for backlog, healthy := math.MaxInt, false; !healthy; {
 		began := time.Now()
-		w.eventually("unhealthy", func(ctx context.Context) error {
+		if !w.within(timeout, "unhealthy", func(ctx context.Context) error {
 			err := w.healthy(ctx)
-			if healthy = err == nil; !healthy && time.Since(began) >= eventualTimeout/2 {
+			if healthy = err == nil; !healthy && time.Since(began) >= timeout/2 {
 				if missing := w.missingSegments(ctx); missing > 0 && missing < backlog {
 					backlog = missing
 					return nil
 				}
 			}
 			return err
-		})
+		}) {
+			w.abort()
+		}
 	}
 }
 

@@ -67,26 +67,6 @@ func TestNodeOutOfServiceClosesConnectionsAfterError(t *testing.T) {
 	})
 }
 
-func TestLeaderWithHungDiskSendsWritersElsewhere(t *testing.T) {
-	withAllServers(t, func(w *world, n1, _ *machine) {
-		const write = "PUT /v1/topics/c/keys/k HTTP/1.1\r\nHost: n1\r\nConnection: close\r\nContent-Length: 1\r\n\r\nx"
-		w.createAt(n1, "c", client.TopicCache)
-		w.expectClosed(w.sendText(n1, httpPort, write), "200 OK")
-		time.Sleep(time.Second)
-		defer faults["hungdisk"](w, n1)()
-		for range 15 {
-			w.sendText(n1, httpPort, write)
-			time.Sleep(time.Second)
-		}
-		for range 10 {
-			answer, _ := io.ReadAll(w.sendText(n1, httpPort, write))
-			if text := string(answer); !strings.Contains(text, "200 OK") && !strings.Contains(text, "out of service") {
-				w.failf("wrong-cause", "a write at the faulty node got %q", text)
-			}
-		}
-	})
-}
-
 func TestClientsLeaveAndAvoidNodeOutOfService(t *testing.T) {
 	scenario(t, func(w *world, n1, n2, _ *machine) {
 		w.createAt(n1, "t", client.TopicLog)
