@@ -35,9 +35,14 @@ const (
 type Summary struct {
 	// Name is the manifest's file name without its suffix.
 	Name string `json:"-"`
-	// Began and Ended bracket the final copy. Each topic is captured as it was at some moment between them.
+	// Began is the moment that the backup restores to, and Ended is when it was complete. Unless Cut is set, each topic
+	// is captured as it was at some moment between them.
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended"`
+	// Cut is set if all topics, except those in Stale, are captured as of one moment.
+	Cut bool `json:"cut,omitempty"`
+	// Stale lists the topics that were unavailable at that moment.
+	Stale []Stale `json:"stale,omitempty"`
 	// Cluster is the cluster's ID, or empty for a single-node broker. Stores lists the store IDs of its nodes.
 	Cluster string   `json:"cluster,omitempty"`
 	Stores  []string `json:"stores"`
@@ -59,6 +64,16 @@ type Summary struct {
 	// Pieces lists the objects that hold each copied segment. It is nil for a backup that was written to a directory.
 	Pieces map[ident.SegmentID][]piece `json:"pieces,omitzero"`
 }
+
+// Stale describes a topic that a backup has only in an older state.
+type Stale struct {
+	Topic string `json:"topic"`
+	// AsOf is the last moment at which the whole topic could be copied, or zero if no earlier backup has it.
+	AsOf time.Time `json:"as_of,omitzero"`
+}
+
+// Partial reports whether the backup lacks the recent records of some topics.
+func (a *Summary) Partial() bool { return len(a.Stale) > 0 }
 
 // Lost describes a segment of which only a prefix could be copied.
 type Lost struct {
