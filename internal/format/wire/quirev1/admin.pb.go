@@ -151,8 +151,10 @@ type NodeUsage struct {
 	KeyIndexLimitBytes uint64 `protobuf:"varint,16,opt,name=key_index_limit_bytes,json=keyIndexLimitBytes,proto3" json:"key_index_limit_bytes,omitempty"`
 	// Level 9: the tenant that uses most of that memory, if there are several.
 	KeyIndexTenant string `protobuf:"bytes,17,opt,name=key_index_tenant,json=keyIndexTenant,proto3" json:"key_index_tenant,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Level 9: the node's own view of the recovery manifests. Absent if it is not configured to write them.
+	Recovery      *RecoveryStatus `protobuf:"bytes,24,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeUsage) Reset() {
@@ -302,6 +304,13 @@ func (x *NodeUsage) GetKeyIndexTenant() string {
 		return x.KeyIndexTenant
 	}
 	return ""
+}
+
+func (x *NodeUsage) GetRecovery() *RecoveryStatus {
+	if x != nil {
+		return x.Recovery
+	}
+	return nil
 }
 
 // TopicLoad is the recent write load of a topic.
@@ -1208,8 +1217,10 @@ type BucketStatus struct {
 	BacklogSinceUs int64  `protobuf:"varint,8,opt,name=backlog_since_us,json=backlogSinceUs,proto3" json:"backlog_since_us,omitempty"`
 	// The objects that await deletion.
 	RetiredObjects uint64 `protobuf:"varint,9,opt,name=retired_objects,json=retiredObjects,proto3" json:"retired_objects,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Level 9. Absent if no node is configured to write recovery manifests.
+	Recovery      *RecoveryStatus `protobuf:"bytes,10,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BucketStatus) Reset() {
@@ -1305,6 +1316,128 @@ func (x *BucketStatus) GetRetiredObjects() uint64 {
 	return 0
 }
 
+func (x *BucketStatus) GetRecovery() *RecoveryStatus {
+	if x != nil {
+		return x.Recovery
+	}
+	return nil
+}
+
+// RecoveryStatus describes the recovery manifests in the cluster's bucket.
+type RecoveryStatus struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	IntervalUs int64                  `protobuf:"varint,1,opt,name=interval_us,json=intervalUs,proto3" json:"interval_us,omitempty"`
+	// The time up to which the last complete manifest has the cluster's data, or 0 if there is none.
+	CompleteUs int64 `protobuf:"varint,2,opt,name=complete_us,json=completeUs,proto3" json:"complete_us,omitempty"`
+	// The time since complete_us or, if that is 0, since the broker started.
+	AgeUs int64 `protobuf:"varint,3,opt,name=age_us,json=ageUs,proto3" json:"age_us,omitempty"`
+	// If the newest manifest is partial: the first 32 topics that it has only in an older state, and their number.
+	StaleTopics     []string `protobuf:"bytes,4,rep,name=stale_topics,json=staleTopics,proto3" json:"stale_topics,omitempty"`
+	StaleTopicCount uint32   `protobuf:"varint,5,opt,name=stale_topic_count,json=staleTopicCount,proto3" json:"stale_topic_count,omitempty"`
+	// The number of consecutive failures to write a manifest, and the last error.
+	Failures uint32 `protobuf:"varint,6,opt,name=failures,proto3" json:"failures,omitempty"`
+	Error    string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	// A copy of the cluster has used the bucket since this cluster last did, so this one writes no manifests.
+	Superseded bool `protobuf:"varint,8,opt,name=superseded,proto3" json:"superseded,omitempty"`
+	// Only in NodeUsage: the node writes the manifests.
+	Writer        bool `protobuf:"varint,9,opt,name=writer,proto3" json:"writer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecoveryStatus) Reset() {
+	*x = RecoveryStatus{}
+	mi := &file_quire_v1_admin_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecoveryStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecoveryStatus) ProtoMessage() {}
+
+func (x *RecoveryStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_admin_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecoveryStatus.ProtoReflect.Descriptor instead.
+func (*RecoveryStatus) Descriptor() ([]byte, []int) {
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *RecoveryStatus) GetIntervalUs() int64 {
+	if x != nil {
+		return x.IntervalUs
+	}
+	return 0
+}
+
+func (x *RecoveryStatus) GetCompleteUs() int64 {
+	if x != nil {
+		return x.CompleteUs
+	}
+	return 0
+}
+
+func (x *RecoveryStatus) GetAgeUs() int64 {
+	if x != nil {
+		return x.AgeUs
+	}
+	return 0
+}
+
+func (x *RecoveryStatus) GetStaleTopics() []string {
+	if x != nil {
+		return x.StaleTopics
+	}
+	return nil
+}
+
+func (x *RecoveryStatus) GetStaleTopicCount() uint32 {
+	if x != nil {
+		return x.StaleTopicCount
+	}
+	return 0
+}
+
+func (x *RecoveryStatus) GetFailures() uint32 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *RecoveryStatus) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *RecoveryStatus) GetSuperseded() bool {
+	if x != nil {
+		return x.Superseded
+	}
+	return false
+}
+
+func (x *RecoveryStatus) GetWriter() bool {
+	if x != nil {
+		return x.Writer
+	}
+	return false
+}
+
 var File_quire_v1_admin_proto protoreflect.FileDescriptor
 
 const file_quire_v1_admin_proto_rawDesc = "" +
@@ -1317,7 +1450,7 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06remedy\x18\x05 \x01(\tR\x06remedy\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x14\n" +
-	"\x05topic\x18\a \x01(\tR\x05topic\"\xa0\x05\n" +
+	"\x05topic\x18\a \x01(\tR\x05topic\"\xd6\x05\n" +
 	"\tNodeUsage\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1d\n" +
 	"\n" +
@@ -1338,7 +1471,8 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x0ebusiest_topics\x18\x0e \x03(\v2\x13.quire.v1.TopicLoadR\rbusiestTopics\x12&\n" +
 	"\x0fkey_index_bytes\x18\x0f \x01(\x04R\rkeyIndexBytes\x121\n" +
 	"\x15key_index_limit_bytes\x18\x10 \x01(\x04R\x12keyIndexLimitBytes\x12(\n" +
-	"\x10key_index_tenant\x18\x11 \x01(\tR\x0ekeyIndexTenant\"d\n" +
+	"\x10key_index_tenant\x18\x11 \x01(\tR\x0ekeyIndexTenant\x124\n" +
+	"\brecovery\x18\x18 \x01(\v2\x18.quire.v1.RecoveryStatusR\brecovery\"d\n" +
 	"\tTopicLoad\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12(\n" +
 	"\x10bytes_per_second\x18\x02 \x01(\x04R\x0ebytesPerSecond\x12\x17\n" +
@@ -1411,7 +1545,7 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"permission\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x18\n" +
 	"\aallowed\x18\x03 \x01(\bR\aallowed\x12\x14\n" +
-	"\x05needs\x18\x04 \x01(\tR\x05needs\"\xbf\x02\n" +
+	"\x05needs\x18\x04 \x01(\tR\x05needs\"\xf5\x02\n" +
 	"\fBucketStatus\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x18\n" +
 	"\ahealthy\x18\x02 \x01(\bR\ahealthy\x12\x16\n" +
@@ -1422,7 +1556,23 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x0ereleased_bytes\x18\x06 \x01(\x04R\rreleasedBytes\x12#\n" +
 	"\rbacklog_bytes\x18\a \x01(\x04R\fbacklogBytes\x12(\n" +
 	"\x10backlog_since_us\x18\b \x01(\x03R\x0ebacklogSinceUs\x12'\n" +
-	"\x0fretired_objects\x18\t \x01(\x04R\x0eretiredObjectsB@Z>github.com/quirelog/quire/internal/format/wire/quirev1;quirev1b\x06proto3"
+	"\x0fretired_objects\x18\t \x01(\x04R\x0eretiredObjects\x124\n" +
+	"\brecovery\x18\n" +
+	" \x01(\v2\x18.quire.v1.RecoveryStatusR\brecovery\"\xa2\x02\n" +
+	"\x0eRecoveryStatus\x12\x1f\n" +
+	"\vinterval_us\x18\x01 \x01(\x03R\n" +
+	"intervalUs\x12\x1f\n" +
+	"\vcomplete_us\x18\x02 \x01(\x03R\n" +
+	"completeUs\x12\x15\n" +
+	"\x06age_us\x18\x03 \x01(\x03R\x05ageUs\x12!\n" +
+	"\fstale_topics\x18\x04 \x03(\tR\vstaleTopics\x12*\n" +
+	"\x11stale_topic_count\x18\x05 \x01(\rR\x0fstaleTopicCount\x12\x1a\n" +
+	"\bfailures\x18\x06 \x01(\rR\bfailures\x12\x14\n" +
+	"\x05error\x18\a \x01(\tR\x05error\x12\x1e\n" +
+	"\n" +
+	"superseded\x18\b \x01(\bR\n" +
+	"superseded\x12\x16\n" +
+	"\x06writer\x18\t \x01(\bR\x06writerB@Z>github.com/quirelog/quire/internal/format/wire/quirev1;quirev1b\x06proto3"
 
 var (
 	file_quire_v1_admin_proto_rawDescOnce sync.Once
@@ -1436,7 +1586,7 @@ func file_quire_v1_admin_proto_rawDescGZIP() []byte {
 	return file_quire_v1_admin_proto_rawDescData
 }
 
-var file_quire_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_quire_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_quire_v1_admin_proto_goTypes = []any{
 	(*Problem)(nil),             // 0: quire.v1.Problem
 	(*NodeUsage)(nil),           // 1: quire.v1.NodeUsage
@@ -1453,20 +1603,23 @@ var file_quire_v1_admin_proto_goTypes = []any{
 	(*WhoamiResponse)(nil),      // 12: quire.v1.WhoamiResponse
 	(*PermissionCheck)(nil),     // 13: quire.v1.PermissionCheck
 	(*BucketStatus)(nil),        // 14: quire.v1.BucketStatus
-	nil,                         // 15: quire.v1.ListClientsResponse.UnreachableEntry
+	(*RecoveryStatus)(nil),      // 15: quire.v1.RecoveryStatus
+	nil,                         // 16: quire.v1.ListClientsResponse.UnreachableEntry
 }
 var file_quire_v1_admin_proto_depIdxs = []int32{
 	2,  // 0: quire.v1.NodeUsage.busiest_topics:type_name -> quire.v1.TopicLoad
-	5,  // 1: quire.v1.ListClientsResponse.clients:type_name -> quire.v1.ClientConnection
-	15, // 2: quire.v1.ListClientsResponse.unreachable:type_name -> quire.v1.ListClientsResponse.UnreachableEntry
-	10, // 3: quire.v1.AccessFileResponse.changes:type_name -> quire.v1.AccessChange
-	10, // 4: quire.v1.AccessFileResponse.unlisted:type_name -> quire.v1.AccessChange
-	13, // 5: quire.v1.WhoamiResponse.permissions:type_name -> quire.v1.PermissionCheck
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	15, // 1: quire.v1.NodeUsage.recovery:type_name -> quire.v1.RecoveryStatus
+	5,  // 2: quire.v1.ListClientsResponse.clients:type_name -> quire.v1.ClientConnection
+	16, // 3: quire.v1.ListClientsResponse.unreachable:type_name -> quire.v1.ListClientsResponse.UnreachableEntry
+	10, // 4: quire.v1.AccessFileResponse.changes:type_name -> quire.v1.AccessChange
+	10, // 5: quire.v1.AccessFileResponse.unlisted:type_name -> quire.v1.AccessChange
+	13, // 6: quire.v1.WhoamiResponse.permissions:type_name -> quire.v1.PermissionCheck
+	15, // 7: quire.v1.BucketStatus.recovery:type_name -> quire.v1.RecoveryStatus
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_admin_proto_init() }
@@ -1480,7 +1633,7 @@ func file_quire_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_admin_proto_rawDesc), len(file_quire_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

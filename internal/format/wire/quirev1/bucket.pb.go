@@ -89,7 +89,9 @@ type CheckBucketResponse struct {
 	// The other owners that have objects under the prefix and were not adopted.
 	Others []*BucketOwner `protobuf:"bytes,11,rep,name=others,proto3" json:"others,omitempty"`
 	// When the cluster's newest recovery manifest was stored, or 0.
-	ManifestUs    int64 `protobuf:"varint,12,opt,name=manifest_us,json=manifestUs,proto3" json:"manifest_us,omitempty"`
+	ManifestUs int64 `protobuf:"varint,12,opt,name=manifest_us,json=manifestUs,proto3" json:"manifest_us,omitempty"`
+	// Level 9: settings of the bucket that need attention, each with its remedy.
+	Warnings      []string `protobuf:"bytes,13,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -206,6 +208,13 @@ func (x *CheckBucketResponse) GetManifestUs() int64 {
 		return x.ManifestUs
 	}
 	return 0
+}
+
+func (x *CheckBucketResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type BucketFinding struct {
@@ -351,7 +360,7 @@ func (x *BucketOwner) GetInherited() uint64 {
 // AdoptBucketRequest makes the cluster responsible for deleting the objects of earlier owners.
 type AdoptBucketRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If empty: the owners of all objects that the catalog refers to.
+	// If empty: the clusters from which this one was restored, and the owners of all objects that the catalog refers to.
 	Owners []string `protobuf:"bytes,1,rep,name=owners,proto3" json:"owners,omitempty"`
 	// Adopt an owner even if its cluster wrote to the bucket in the last minutes.
 	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
@@ -453,7 +462,7 @@ const file_quire_v1_bucket_proto_rawDesc = "" +
 	"\n" +
 	"\x15quire/v1/bucket.proto\x12\bquire.v1\";\n" +
 	"\x12CheckBucketRequest\x12%\n" +
-	"\x0edelete_orphans\x18\x01 \x01(\bR\rdeleteOrphans\"\x8b\x03\n" +
+	"\x0edelete_orphans\x18\x01 \x01(\bR\rdeleteOrphans\"\xa7\x03\n" +
 	"\x13CheckBucketResponse\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x1c\n" +
@@ -468,7 +477,8 @@ const file_quire_v1_bucket_proto_rawDesc = "" +
 	" \x03(\v2\x17.quire.v1.BucketFindingR\bfindings\x12-\n" +
 	"\x06others\x18\v \x03(\v2\x15.quire.v1.BucketOwnerR\x06others\x12\x1f\n" +
 	"\vmanifest_us\x18\f \x01(\x03R\n" +
-	"manifestUs\"a\n" +
+	"manifestUs\x12\x1a\n" +
+	"\bwarnings\x18\r \x03(\tR\bwarnings\"a\n" +
 	"\rBucketFinding\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +

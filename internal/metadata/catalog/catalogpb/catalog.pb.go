@@ -4302,15 +4302,24 @@ func (x *Tombstone) GetDeletedUs() int64 {
 
 // Bucket records where the cluster stores its objects, and which of them it may delete.
 type Bucket struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Location      string                 `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
-	Owner         []byte                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
-	Adopted       [][]byte               `protobuf:"bytes,3,rep,name=adopted,proto3" json:"adopted,omitempty"`
-	Heartbeats    [][]byte               `protobuf:"bytes,4,rep,name=heartbeats,proto3" json:"heartbeats,omitempty"`
-	Contested     bool                   `protobuf:"varint,5,opt,name=contested,proto3" json:"contested,omitempty"`
-	Token         []byte                 `protobuf:"bytes,6,opt,name=token,proto3" json:"token,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Location   string                 `protobuf:"bytes,1,opt,name=location,proto3" json:"location,omitempty"`
+	Owner      []byte                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
+	Adopted    [][]byte               `protobuf:"bytes,3,rep,name=adopted,proto3" json:"adopted,omitempty"`
+	Heartbeats [][]byte               `protobuf:"bytes,4,rep,name=heartbeats,proto3" json:"heartbeats,omitempty"`
+	Contested  bool                   `protobuf:"varint,5,opt,name=contested,proto3" json:"contested,omitempty"`
+	Token      []byte                 `protobuf:"bytes,6,opt,name=token,proto3" json:"token,omitempty"`
+	// Level 9: the owner IDs of the clusters from which this one was restored.
+	Predecessors [][]byte `protobuf:"bytes,7,rep,name=predecessors,proto3" json:"predecessors,omitempty"`
+	// Level 9: the latest value of the fence object, which protects the recovery manifests.
+	FenceSequence uint64 `protobuf:"varint,8,opt,name=fence_sequence,json=fenceSequence,proto3" json:"fence_sequence,omitempty"`
+	FenceToken    []byte `protobuf:"bytes,9,opt,name=fence_token,json=fenceToken,proto3" json:"fence_token,omitempty"`
+	// Level 9: a copy of the cluster has moved the fence, so this cluster writes no recovery manifests.
+	Superseded bool `protobuf:"varint,10,opt,name=superseded,proto3" json:"superseded,omitempty"`
+	// Level 9: the time up to which the last complete recovery manifest has the cluster's data.
+	RecoveryPointUs int64 `protobuf:"varint,11,opt,name=recovery_point_us,json=recoveryPointUs,proto3" json:"recovery_point_us,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Bucket) Reset() {
@@ -4383,6 +4392,41 @@ func (x *Bucket) GetToken() []byte {
 		return x.Token
 	}
 	return nil
+}
+
+func (x *Bucket) GetPredecessors() [][]byte {
+	if x != nil {
+		return x.Predecessors
+	}
+	return nil
+}
+
+func (x *Bucket) GetFenceSequence() uint64 {
+	if x != nil {
+		return x.FenceSequence
+	}
+	return 0
+}
+
+func (x *Bucket) GetFenceToken() []byte {
+	if x != nil {
+		return x.FenceToken
+	}
+	return nil
+}
+
+func (x *Bucket) GetSuperseded() bool {
+	if x != nil {
+		return x.Superseded
+	}
+	return false
+}
+
+func (x *Bucket) GetRecoveryPointUs() int64 {
+	if x != nil {
+		return x.RecoveryPointUs
+	}
+	return 0
 }
 
 type PutBucket struct {
@@ -5297,7 +5341,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12*\n" +
 	"\x04name\x18\x02 \x01(\v2\x16.quire.catalog.v1.NameR\x04name\x12\x1d\n" +
 	"\n" +
-	"deleted_us\x18\x03 \x01(\x03R\tdeletedUs\"\xa8\x01\n" +
+	"deleted_us\x18\x03 \x01(\x03R\tdeletedUs\"\xe0\x02\n" +
 	"\x06Bucket\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\fR\x05owner\x12\x18\n" +
@@ -5306,7 +5350,16 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"heartbeats\x18\x04 \x03(\fR\n" +
 	"heartbeats\x12\x1c\n" +
 	"\tcontested\x18\x05 \x01(\bR\tcontested\x12\x14\n" +
-	"\x05token\x18\x06 \x01(\fR\x05token\"U\n" +
+	"\x05token\x18\x06 \x01(\fR\x05token\x12\"\n" +
+	"\fpredecessors\x18\a \x03(\fR\fpredecessors\x12%\n" +
+	"\x0efence_sequence\x18\b \x01(\x04R\rfenceSequence\x12\x1f\n" +
+	"\vfence_token\x18\t \x01(\fR\n" +
+	"fenceToken\x12\x1e\n" +
+	"\n" +
+	"superseded\x18\n" +
+	" \x01(\bR\n" +
+	"superseded\x12*\n" +
+	"\x11recovery_point_us\x18\v \x01(\x03R\x0frecoveryPointUs\"U\n" +
 	"\tPutBucket\x120\n" +
 	"\x06bucket\x18\x01 \x01(\v2\x18.quire.catalog.v1.BucketR\x06bucket\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\fR\x06before\"T\n" +
