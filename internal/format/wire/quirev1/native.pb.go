@@ -3033,6 +3033,12 @@ type BackupCatalogRequest struct {
 	// flag, the client is assumed to know only the first eight: the others are left out of the list of
 	// all topics, and are returned together with the eighth, "_quire.readers-7".
 	AllStateStores bool `protobuf:"varint,4,opt,name=all_state_stores,json=allStateStores,proto3" json:"all_state_stores,omitempty"`
+	// Take a consistent cut of the cluster, and return its first page. A cluster below level 9 ignores
+	// this flag, and responds without a cut_id.
+	Cut bool `protobuf:"varint,5,opt,name=cut,proto3" json:"cut,omitempty"`
+	// With `after`: return a later page of this cut. Fails with condition_failed if the broker does not
+	// have the cut.
+	CutId []byte `protobuf:"bytes,6,opt,name=cut_id,json=cutId,proto3" json:"cut_id,omitempty"`
 	// If set, read nothing, and reject new transactions for this long, at most a minute; 0 ends the
 	// pause. Requires level 7.
 	PauseTransactionsMs *uint32 `protobuf:"varint,14,opt,name=pause_transactions_ms,json=pauseTransactionsMs,proto3,oneof" json:"pause_transactions_ms,omitempty"`
@@ -3098,6 +3104,20 @@ func (x *BackupCatalogRequest) GetAllStateStores() bool {
 	return false
 }
 
+func (x *BackupCatalogRequest) GetCut() bool {
+	if x != nil {
+		return x.Cut
+	}
+	return false
+}
+
+func (x *BackupCatalogRequest) GetCutId() []byte {
+	if x != nil {
+		return x.CutId
+	}
+	return nil
+}
+
 func (x *BackupCatalogRequest) GetPauseTransactionsMs() uint32 {
 	if x != nil && x.PauseTransactionsMs != nil {
 		return *x.PauseTransactionsMs
@@ -3114,6 +3134,15 @@ type BackupCatalogResponse struct {
 	More string `protobuf:"bytes,2,opt,name=more,proto3" json:"more,omitempty"`
 	// The 16-byte ID of the responding broker's data directory.
 	Store []byte `protobuf:"bytes,3,opt,name=store,proto3" json:"store,omitempty"`
+	// Set if the page belongs to a cut, together with the time since the cut was taken.
+	CutId    []byte `protobuf:"bytes,4,opt,name=cut_id,json=cutId,proto3" json:"cut_id,omitempty"`
+	CutAgeUs int64  `protobuf:"varint,5,opt,name=cut_age_us,json=cutAgeUs,proto3" json:"cut_age_us,omitempty"`
+	// The cut's end for each open file of these topics. A file without an entry can no longer grow, or
+	// its topic is unavailable.
+	OpenFiles []uint64 `protobuf:"varint,6,rep,packed,name=open_files,json=openFiles,proto3" json:"open_files,omitempty"`
+	OpenEnds  []uint64 `protobuf:"varint,7,rep,packed,name=open_ends,json=openEnds,proto3" json:"open_ends,omitempty"`
+	// The 16-byte IDs of the topics that the cut does not cover, because a leader is unreachable.
+	UnavailableTopics [][]byte `protobuf:"bytes,8,rep,name=unavailable_topics,json=unavailableTopics,proto3" json:"unavailable_topics,omitempty"`
 	// The response to pause_transactions_ms: the number of transactions that are still being applied,
 	// and a value that is never empty and changes whenever a transaction may have started.
 	UnfinishedTransactions uint64 `protobuf:"varint,14,opt,name=unfinished_transactions,json=unfinishedTransactions,proto3" json:"unfinished_transactions,omitempty"`
@@ -3169,6 +3198,41 @@ func (x *BackupCatalogResponse) GetMore() string {
 func (x *BackupCatalogResponse) GetStore() []byte {
 	if x != nil {
 		return x.Store
+	}
+	return nil
+}
+
+func (x *BackupCatalogResponse) GetCutId() []byte {
+	if x != nil {
+		return x.CutId
+	}
+	return nil
+}
+
+func (x *BackupCatalogResponse) GetCutAgeUs() int64 {
+	if x != nil {
+		return x.CutAgeUs
+	}
+	return 0
+}
+
+func (x *BackupCatalogResponse) GetOpenFiles() []uint64 {
+	if x != nil {
+		return x.OpenFiles
+	}
+	return nil
+}
+
+func (x *BackupCatalogResponse) GetOpenEnds() []uint64 {
+	if x != nil {
+		return x.OpenEnds
+	}
+	return nil
+}
+
+func (x *BackupCatalogResponse) GetUnavailableTopics() [][]byte {
+	if x != nil {
+		return x.UnavailableTopics
 	}
 	return nil
 }
@@ -8000,18 +8064,27 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"created_us\x18\x02 \x01(\x03R\tcreatedUs\x12\x1d\n" +
 	"\n" +
 	"expires_us\x18\x03 \x01(\x03R\texpiresUs\x12\x17\n" +
-	"\aused_us\x18\x04 \x01(\x03R\x06usedUs\"\xdd\x01\n" +
+	"\aused_us\x18\x04 \x01(\x03R\x06usedUs\"\x86\x02\n" +
 	"\x14BackupCatalogRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x1c\n" +
 	"\tcompleted\x18\x03 \x01(\bR\tcompleted\x12(\n" +
-	"\x10all_state_stores\x18\x04 \x01(\bR\x0eallStateStores\x127\n" +
+	"\x10all_state_stores\x18\x04 \x01(\bR\x0eallStateStores\x12\x10\n" +
+	"\x03cut\x18\x05 \x01(\bR\x03cut\x12\x15\n" +
+	"\x06cut_id\x18\x06 \x01(\fR\x05cutId\x127\n" +
 	"\x15pause_transactions_ms\x18\x0e \x01(\rH\x00R\x13pauseTransactionsMs\x88\x01\x01B\x18\n" +
-	"\x16_pause_transactions_ms\"\xc5\x01\n" +
+	"\x16_pause_transactions_ms\"\xe5\x02\n" +
 	"\x15BackupCatalogResponse\x12\x16\n" +
 	"\x06chunks\x18\x01 \x03(\fR\x06chunks\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\tR\x04more\x12\x14\n" +
-	"\x05store\x18\x03 \x01(\fR\x05store\x127\n" +
+	"\x05store\x18\x03 \x01(\fR\x05store\x12\x15\n" +
+	"\x06cut_id\x18\x04 \x01(\fR\x05cutId\x12\x1c\n" +
+	"\n" +
+	"cut_age_us\x18\x05 \x01(\x03R\bcutAgeUs\x12\x1d\n" +
+	"\n" +
+	"open_files\x18\x06 \x03(\x04R\topenFiles\x12\x1b\n" +
+	"\topen_ends\x18\a \x03(\x04R\bopenEnds\x12-\n" +
+	"\x12unavailable_topics\x18\b \x03(\fR\x11unavailableTopics\x127\n" +
 	"\x17unfinished_transactions\x18\x0e \x01(\x04R\x16unfinishedTransactions\x121\n" +
 	"\x14transaction_activity\x18\x0f \x01(\fR\x13transactionActivity\"\xa3\x01\n" +
 	"\x14BackupRecordsRequest\x12\x14\n" +

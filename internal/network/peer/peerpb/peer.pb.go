@@ -3077,6 +3077,167 @@ func (x *WrittenTopics) GetTopics() [][]byte {
 	return nil
 }
 
+// HoldRequest makes a node hold back appends for a consistent cut, or ends that hold. It requires
+// feature level 9.
+type HoldRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Cut   []byte                 `protobuf:"bytes,1,opt,name=cut,proto3" json:"cut,omitempty"`
+	// The hold ends by itself after this time. 0 holds nothing.
+	LimitUs       int64 `protobuf:"varint,2,opt,name=limit_us,json=limitUs,proto3" json:"limit_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldRequest) Reset() {
+	*x = HoldRequest{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldRequest) ProtoMessage() {}
+
+func (x *HoldRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
+func (*HoldRequest) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *HoldRequest) GetCut() []byte {
+	if x != nil {
+		return x.Cut
+	}
+	return nil
+}
+
+func (x *HoldRequest) GetLimitUs() int64 {
+	if x != nil {
+		return x.LimitUs
+	}
+	return 0
+}
+
+type HoldResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Process       []byte                 `protobuf:"bytes,1,opt,name=process,proto3" json:"process,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldResponse) Reset() {
+	*x = HoldResponse{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldResponse) ProtoMessage() {}
+
+func (x *HoldResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
+func (*HoldResponse) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *HoldResponse) GetProcess() []byte {
+	if x != nil {
+		return x.Process
+	}
+	return nil
+}
+
+// ReleaseResponse has, for each range that the process has led, the last segment that it wrote and
+// the committed end in it. The three lists have the same length.
+type ReleaseResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ranges        []uint64               `protobuf:"varint,1,rep,packed,name=ranges,proto3" json:"ranges,omitempty"`
+	Segments      []uint64               `protobuf:"varint,2,rep,packed,name=segments,proto3" json:"segments,omitempty"`
+	Ends          []uint64               `protobuf:"varint,3,rep,packed,name=ends,proto3" json:"ends,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseResponse) Reset() {
+	*x = ReleaseResponse{}
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseResponse) ProtoMessage() {}
+
+func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_peer_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
+func (*ReleaseResponse) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_peer_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *ReleaseResponse) GetRanges() []uint64 {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
+func (x *ReleaseResponse) GetSegments() []uint64 {
+	if x != nil {
+		return x.Segments
+	}
+	return nil
+}
+
+func (x *ReleaseResponse) GetEnds() []uint64 {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
+}
+
 var File_quire_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_quire_peer_v1_peer_proto_rawDesc = "" +
@@ -3341,7 +3502,16 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x04dead\x18\x03 \x01(\x04R\x04dead\"C\n" +
 	"\rWrittenTopics\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x16\n" +
-	"\x06topics\x18\x02 \x03(\fR\x06topicsB?Z=github.com/quirelog/quire/internal/network/peer/peerpb;peerpbb\x06proto3"
+	"\x06topics\x18\x02 \x03(\fR\x06topics\":\n" +
+	"\vHoldRequest\x12\x10\n" +
+	"\x03cut\x18\x01 \x01(\fR\x03cut\x12\x19\n" +
+	"\blimit_us\x18\x02 \x01(\x03R\alimitUs\"(\n" +
+	"\fHoldResponse\x12\x18\n" +
+	"\aprocess\x18\x01 \x01(\fR\aprocess\"Y\n" +
+	"\x0fReleaseResponse\x12\x16\n" +
+	"\x06ranges\x18\x01 \x03(\x04R\x06ranges\x12\x1a\n" +
+	"\bsegments\x18\x02 \x03(\x04R\bsegments\x12\x12\n" +
+	"\x04ends\x18\x03 \x03(\x04R\x04endsB?Z=github.com/quirelog/quire/internal/network/peer/peerpb;peerpbb\x06proto3"
 
 var (
 	file_quire_peer_v1_peer_proto_rawDescOnce sync.Once
@@ -3356,7 +3526,7 @@ func file_quire_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_quire_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(ReshapeRequest_Change)(0),   // 0: quire.peer.v1.ReshapeRequest.Change
 	(QueuePartRequest_Kind)(0),   // 1: quire.peer.v1.QueuePartRequest.Kind
@@ -3399,14 +3569,17 @@ var file_quire_peer_v1_peer_proto_goTypes = []any{
 	(*QueuePartRequest)(nil),     // 38: quire.peer.v1.QueuePartRequest
 	(*QueuePartResponse)(nil),    // 39: quire.peer.v1.QueuePartResponse
 	(*WrittenTopics)(nil),        // 40: quire.peer.v1.WrittenTopics
-	nil,                          // 41: quire.peer.v1.Node.AttributesEntry
+	(*HoldRequest)(nil),          // 41: quire.peer.v1.HoldRequest
+	(*HoldResponse)(nil),         // 42: quire.peer.v1.HoldResponse
+	(*ReleaseResponse)(nil),      // 43: quire.peer.v1.ReleaseResponse
+	nil,                          // 44: quire.peer.v1.Node.AttributesEntry
 }
 var file_quire_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 0: quire.peer.v1.WriteKeysRequest.operations:type_name -> quire.peer.v1.WriteKeyRequest
 	9,  // 1: quire.peer.v1.WriteKeysResponse.outcomes:type_name -> quire.peer.v1.WriteKeyResponse
 	11, // 2: quire.peer.v1.ScanKeysResponse.items:type_name -> quire.peer.v1.KeyValue
 	0,  // 3: quire.peer.v1.ReshapeRequest.change:type_name -> quire.peer.v1.ReshapeRequest.Change
-	41, // 4: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
+	44, // 4: quire.peer.v1.Node.attributes:type_name -> quire.peer.v1.Node.AttributesEntry
 	28, // 5: quire.peer.v1.JoinRequest.node:type_name -> quire.peer.v1.Node
 	28, // 6: quire.peer.v1.JoinResponse.nodes:type_name -> quire.peer.v1.Node
 	28, // 7: quire.peer.v1.FoundingResponse.node:type_name -> quire.peer.v1.Node
@@ -3436,7 +3609,7 @@ func file_quire_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_peer_v1_peer_proto_rawDesc), len(file_quire_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   40,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
