@@ -1024,8 +1024,11 @@ type CreateTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Empty is "log".
-	Type          string         `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	Settings      *TopicSettings `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
+	Type     string         `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	Settings *TopicSettings `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
+	// The topic will receive the data of another cluster's topic, whose key versions it must not issue again.
+	// Ignored below feature level 9.
+	Restored      bool `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1079,6 +1082,13 @@ func (x *CreateTopicRequest) GetSettings() *TopicSettings {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *CreateTopicRequest) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
 }
 
 type CreateTopicResponse struct {
@@ -7877,11 +7887,12 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\bsettings\x18\x03 \x01(\v2\x17.quire.v1.TopicSettingsR\bsettings\x12\x1d\n" +
 	"\n" +
 	"created_us\x18\x04 \x01(\x03R\tcreatedUs\x12\x0e\n" +
-	"\x02id\x18\x05 \x01(\tR\x02id\"q\n" +
+	"\x02id\x18\x05 \x01(\tR\x02id\"\x8d\x01\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x123\n" +
-	"\bsettings\x18\x03 \x01(\v2\x17.quire.v1.TopicSettingsR\bsettings\"<\n" +
+	"\bsettings\x18\x03 \x01(\v2\x17.quire.v1.TopicSettingsR\bsettings\x12\x1a\n" +
+	"\brestored\x18\x04 \x01(\bR\brestored\"<\n" +
 	"\x13CreateTopicResponse\x12%\n" +
 	"\x05topic\x18\x01 \x01(\v2\x0f.quire.v1.TopicR\x05topic\"\x84\x01\n" +
 	"\x11ListTopicsRequest\x12\x1a\n" +

@@ -1262,7 +1262,9 @@ type CreateTopic struct {
 	OwnEpochs bool `protobuf:"varint,9,opt,name=own_epochs,json=ownEpochs,proto3" json:"own_epochs,omitempty"`
 	// Since version 7: the name may have any tenant and namespace. Otherwise only the defaults are
 	// allowed.
-	AnyNamespace  bool `protobuf:"varint,10,opt,name=any_namespace,json=anyNamespace,proto3" json:"any_namespace,omitempty"`
+	AnyNamespace bool `protobuf:"varint,10,opt,name=any_namespace,json=anyNamespace,proto3" json:"any_namespace,omitempty"`
+	// Since version 10: the amount that is added to the topic's first epoch.
+	SkippedEpochs uint64 `protobuf:"varint,11,opt,name=skipped_epochs,json=skippedEpochs,proto3" json:"skipped_epochs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1365,6 +1367,13 @@ func (x *CreateTopic) GetAnyNamespace() bool {
 		return x.AnyNamespace
 	}
 	return false
+}
+
+func (x *CreateTopic) GetSkippedEpochs() uint64 {
+	if x != nil {
+		return x.SkippedEpochs
+	}
+	return 0
 }
 
 type AlterTopic struct {
@@ -5087,7 +5096,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\fpinned_level\x18\r \x01(\rR\vpinnedLevel\">\n" +
 	"\x0eSnapshotFooter\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\x04R\x05items\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xfe\x02\n" +
+	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xa5\x03\n" +
 	"\vCreateTopic\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12*\n" +
 	"\x04name\x18\x02 \x01(\v2\x16.quire.catalog.v1.NameR\x04name\x12/\n" +
@@ -5101,7 +5110,8 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
 	"own_epochs\x18\t \x01(\bR\townEpochs\x12#\n" +
 	"\rany_namespace\x18\n" +
-	" \x01(\bR\fanyNamespace\"\x8a\x01\n" +
+	" \x01(\bR\fanyNamespace\x12%\n" +
+	"\x0eskipped_epochs\x18\v \x01(\x04R\rskippedEpochs\"\x8a\x01\n" +
 	"\n" +
 	"AlterTopic\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x18\n" +

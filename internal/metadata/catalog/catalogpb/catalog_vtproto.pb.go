@@ -1212,6 +1212,11 @@ func (m *CreateTopic) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.SkippedEpochs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SkippedEpochs))
+		i--
+		dAtA[i] = 0x58
+	}
 	if m.AnyNamespace {
 		i--
 		if m.AnyNamespace {
@@ -5210,6 +5215,9 @@ func (m *CreateTopic) SizeVT() (n int) {
 	}
 	if m.AnyNamespace {
 		n += 2
+	}
+	if m.SkippedEpochs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.SkippedEpochs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -9305,6 +9313,25 @@ func (m *CreateTopic) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.AnyNamespace = bool(v != 0)
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SkippedEpochs", wireType)
+			}
+			m.SkippedEpochs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SkippedEpochs |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
