@@ -45,6 +45,13 @@ type Bucket interface {
 	String() string
 }
 
+// Inspector is implemented by a Bucket that can read its own settings.
+type Inspector interface {
+	// Warnings describes the settings that waste space or lose objects, each with its remedy. Reading them takes
+	// permissions that nothing else needs, so a failure to read them is not an error.
+	Warnings(ctx context.Context) []string
+}
+
 // Object describes a stored object.
 type Object struct {
 	Key      string

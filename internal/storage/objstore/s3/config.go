@@ -22,8 +22,8 @@ import (
 type Config struct {
 	// URL is the location, as s3://BUCKET or s3://BUCKET/PREFIX.
 	URL string
-	// Endpoint is the store's URL. It defaults to the first of AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL and the profile's
-	// endpoint_url that is set, and otherwise to Amazon S3.
+	// Endpoint is the store's URL. It defaults to the first of AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, the endpoint for
+	// S3 in the profile's services section and the profile's endpoint_url that is set, and otherwise to Amazon S3.
 	Endpoint string
 	// Region defaults to the first of AWS_REGION, AWS_DEFAULT_REGION and the profile's region that is set, and
 	// otherwise to us-east-1.
@@ -84,17 +84,15 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Getenv == nil {
 		c.Getenv = func(string) string { return "" }
 	}
-	section := "profile " + c.profile()
-	if c.profile() == defaultProfile {
-		section = defaultProfile
+	shared, err := readSharedConfig(c.sharedFile("AWS_CONFIG_FILE", "config"), c.profile())
+	if err == nil && c.Endpoint == "" {
+		c.Endpoint, err = shared.endpoint(c.Getenv)
 	}
-	shared, err := readProfile(c.sharedFile("AWS_CONFIG_FILE", "config"), section)
-	if err != nil && !os.IsNotExist(err) && !os.IsPermission(err) {
-		return c, invalid("read the AWS configuration file: %w", err)
+	if err != nil {
+		return c, err
 	}
-	c.Region = cmp.Or(c.Region, c.Getenv("AWS_REGION"), c.Getenv("AWS_DEFAULT_REGION"), shared["region"], "us-east-1")
-	c.Endpoint = cmp.Or(c.Endpoint, c.Getenv("AWS_ENDPOINT_URL_S3"), c.Getenv("AWS_ENDPOINT_URL"), shared["endpoint_url"],
-		amazonEndpoint(c.Region))
+	c.Region = cmp.Or(c.Region, c.Getenv("AWS_REGION"), c.Getenv("AWS_DEFAULT_REGION"), shared.profile["region"], "us-east-1")
+	c.Endpoint = cmp.Or(c.Endpoint, amazonEndpoint(c.Region))
 	c.Timeout, c.PartBytes = cmp.Or(c.Timeout, 15*time.Second), cmp.Or(c.PartBytes, 16<<20)
 	if c.Transport == nil {
 		c.Transport, err = newTransport(c.Getenv("AWS_CA_BUNDLE"))
@@ -124,26 +122,6 @@ func (c *Config) sharedFile(variable, name string) string {
 		return filepath.Join(home, ".aws", name)
 	}
 	return ""
-}
-
-// readProfile returns the values in one section of an AWS configuration or credentials file. It skips lines that it
-// does not understand. A general INI parser would quote such a line, which may be a secret, in its error.
-func readProfile(path, section string) (map[string]string, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	values, inside := map[string]string{}, false
-	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
-		line = strings.TrimSpace(line)
-		if header, ok := strings.CutPrefix(line, "["); ok {
-			header, _, _ = strings.Cut(header, "]")
-			inside = strings.TrimSpace(header) == section
-		} else if name, value, ok := strings.Cut(line, "="); ok && inside {
-			values[strings.ToLower(strings.TrimSpace(name))] = strings.TrimSpace(value)
-		}
-	}
-	return values, nil
 }
 
 func parseEndpoint(text string) (*url.URL, error) {

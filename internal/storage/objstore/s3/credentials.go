@@ -74,7 +74,8 @@ func newKeys(id, secret, token string) credentials.Value {
 // fileProvider returns a provider for a profile of a credentials file, or an error if the file has no such keys now.
 func fileProvider(path, profile string) (*keyProvider, error) {
 	p := &keyProvider{load: func(*credentials.CredContext) (credentials.Value, error) {
-		values, err := readProfile(path, profile)
+		sections, err := readSections(path)
+		values := sections[profile]
 		keys := newKeys(values["aws_access_key_id"], values["aws_secret_access_key"], values["aws_session_token"])
 		if err == nil && (keys.AccessKeyID == "" || keys.SecretAccessKey == "") {
 			err = fmt.Errorf("%s needs a section [%s] with aws_access_key_id and aws_secret_access_key", path, profile)
