@@ -121,6 +121,9 @@ func Check(
 		report.ManifestUs = found.manifest.UnixMicro()
 	}
 	report.Others = slices.SortedFunc(maps.Values(found.others), func(a, b *quirev1.BucketOwner) int { return cmp.Compare(a.Owner, b.Owner) })
+	if settings, ok := bucket.(objstore.Inspector); ok {
+		report.Warnings = settings.Warnings(ctx)
+	}
 	found.reportMissing(report, before, after)
 	orphans := found.orphans(after)
 	for i, o := range orphans {
@@ -170,6 +173,7 @@ func (v *inventory) add(o objstore.Object, refs *References) {
 	switch {
 	case o.Key == tiering.HeartbeatKey(owner):
 		v.heartbeats[owner] = o.Modified
+	case o.Key == tiering.FenceKey(owner): // it stays, like the heartbeat, in case a copy of that cluster is started
 	case strings.HasPrefix(o.Key, tiering.HeirsPrefix(owner)):
 		v.heirs[owner] = append(v.heirs[owner], o.Key)
 	case !refs.bucket.Owns(owner):

@@ -2,20 +2,37 @@ package archive
 
 import (
 	"context"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/status"
 )
 
 // prune deletes the oldest backups beyond Config.Keep, and the segment files that no remaining backup
-// references. Manifests go first, so that an interruption leaves no backup without its data.
+// references. Manifests go first, so that an interruption leaves no backup without its data. The newest
+// complete backup stays, however many partial ones follow it.
 func (c *backupJob) prune(ctx context.Context) (removed int, err error) {
 	names, err := c.names(ctx)
 	// Pruning reads all remaining manifests, which is too expensive to do after every recovery manifest.
 	if err != nil || c.cfg.Keep == 0 || c.cfg.recovery && len(names) < 2*c.cfg.Keep {
 		return 0, err
 	}
+	if c.mayPrune != nil {
+		if ok, err := c.mayPrune(ctx); err != nil || !ok {
+			return 0, err
+		}
+	}
 	if n := len(names) - c.cfg.Keep; n > 0 {
-		for _, name := range names[:n] {
+		complete, err := c.newestComplete(ctx, names)
+		if err != nil {
+			return 0, err
+		}
+		old := slices.Clone(names[:n])
+		if names = names[n:]; complete >= 0 && complete < n {
+			names, old = append(names, old[complete]), slices.Delete(old, complete, complete+1)
+		}
+		for _, name := range old {
 			if err := c.remove(ctx, manifestDir, name+manifestSuffix); err != nil {
 				return removed, err
 			}
@@ -24,7 +41,6 @@ func (c *backupJob) prune(ctx context.Context) (removed int, err error) {
 		if err := c.files.sync(manifestDir); err != nil {
 			return removed, err
 		}
-		names = names[n:]
 	}
 	needed, err := c.neededFiles(ctx, names)
 	if err != nil {
@@ -43,6 +59,20 @@ func (c *backupJob) prune(ctx context.Context) (removed int, err error) {
 		return removed, err
 	}
 	return removed, c.files.sync(segmentDir)
+}
+
+// newestComplete returns the index of the last of the named backups that is readable and not partial, or -1.
+func (d *Repository) newestComplete(ctx context.Context, backups []string) (int, error) {
+	for i, name := range slices.Backward(backups) {
+		a, _, err := d.load(ctx, name)
+		if err == nil && !a.Partial() {
+			return i, nil
+		}
+		if err != nil && status.CodeOf(err) != status.DataCorrupt {
+			return 0, err
+		}
+	}
+	return -1, nil
 }
 
 // neededFiles returns the names of the files in segmentDir that the named backups reference. Backups share files.

@@ -21,6 +21,8 @@ type Repository struct {
 	files medium
 	// Waiting, if not nil, is called when the repository starts to wait for another process's lock.
 	Waiting func()
+	// mayPrune, if not nil, is Guard.MayPrune.
+	mayPrune func(context.Context) (bool, error)
 }
 
 // String returns the repository's path or URL.

@@ -8,8 +8,10 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/broker/tier"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/status"
 )
 
@@ -19,6 +21,12 @@ const putBucketAttempts = 10
 // CheckBucket finds the objects that are missing from the bucket, and the orphans that nothing refers to.
 func (b *Broker) CheckBucket(ctx context.Context, q *quirev1.CheckBucketRequest) (*quirev1.CheckBucketResponse, error) {
 	return archive.Check(ctx, b.cfg.Bucket, b.bucketReferences, q.DeleteOrphans)
+}
+
+// bucketRecord returns the local catalog's record of the bucket.
+func (b *Broker) bucketRecord() (record catalog.Bucket) {
+	b.control.ViewRoot(func(s *catalog.State) { record = s.Bucket() })
+	return record
 }
 
 // bucketReferences syncs the catalog and returns the bucket objects that it refers to. It fails unless this broker is
@@ -32,6 +40,13 @@ func (b *Broker) bucketReferences(ctx context.Context) (*archive.References, err
 	}
 	if err := b.control.Barrier(ctx); err != nil {
 		return nil, err
+	}
+	// An outdated copy of a cluster would take its original's newer objects for orphans. Checking the fence marks such a
+	// copy as contested, even if it has only just started.
+	if record := b.bucketRecord(); !record.Owner.IsZero() && record.Location == b.cfg.Bucket.String() {
+		if err := b.tier.Fence(record.Owner).Check(ctx); err != nil && !errors.Is(err, tier.ErrSuperseded) {
+			return nil, explainFenceError(err)
+		}
 	}
 	var record catalog.Bucket
 	var topics []*catalog.Topic
@@ -48,10 +63,15 @@ func (b *Broker) bucketReferences(ctx context.Context) (*archive.References, err
 	case record.Location != b.cfg.Bucket.String():
 		return nil, status.New(status.InvalidArgument, "this broker has the bucket %v, but the cluster uses %s", b.cfg.Bucket, record.Location)
 	}
-	if err := b.tier.ConfirmBucket(ctx); err != nil {
-		return nil, status.NewPermanent(status.Unavailable, "%v", err)
-	}
 	return archive.NewReferences(record, topics, retired), nil
+}
+
+// explainFenceError gives a status code to an error from reading the fence.
+func explainFenceError(err error) error {
+	if errors.Is(err, objstore.ErrDenied) {
+		return status.New(status.NotPermitted, "%w", err)
+	}
+	return status.NewPermanent(status.Unavailable, "%w", err)
 }
 
 // AdoptBucket makes the cluster responsible for deleting the objects that were written under earlier owner IDs. If a
@@ -74,6 +94,7 @@ func (b *Broker) AdoptBucket(ctx context.Context, q *quirev1.AdoptBucketRequest)
 		if next.Adopted, next.Token = slices.Concat(record.Adopted, owners), ident.NewIncarnation(); len(owners) == 0 {
 			return answer, nil
 		}
+		next.Predecessors = slices.DeleteFunc(slices.Clone(record.Predecessors), next.Owns)
 		if len(next.Adopted) > catalog.MaxAdopted {
 			return nil, status.New(status.LimitReached, "a cluster can adopt the bucket objects of at most %d earlier owners", catalog.MaxAdopted)
 		}
@@ -94,7 +115,9 @@ func (b *Broker) ownersToAdopt(ctx context.Context, refs *archive.References, q 
 		return nil, status.New(status.ConditionFailed, "a copy of this cluster uses the same objects: stop the copy for good, then pass --force")
 	}
 	if len(q.Owners) == 0 {
-		owners = refs.Inherited()
+		if owners, err = b.earlierOwners(ctx, refs); err != nil {
+			return nil, err
+		}
 	}
 	for _, text := range q.Owners {
 		owner, err := archive.ParseOwner(text)
@@ -116,6 +139,26 @@ func (b *Broker) ownersToAdopt(ctx context.Context, refs *archive.References, q 
 		case ago < archive.ActiveWithin:
 			return nil, status.New(status.ConditionFailed, "the cluster of owner %v was running %v ago and may still need its objects: "+
 				"stop it for good and wait %v, or pass --force", owner, max(ago, 0).Round(time.Second), archive.ActiveWithin)
+		}
+	}
+	return owners, nil
+}
+
+// earlierOwners returns the owners whose objects the cluster refers to, and those from which it was restored if they
+// have written to this bucket. A cluster that resolves a contest gets only the former: it must force the adoption, which
+// would skip the check that its predecessors have stopped.
+func (b *Broker) earlierOwners(ctx context.Context, refs *archive.References) ([]ident.Incarnation, error) {
+	owners, record := refs.Inherited(), refs.Bucket()
+	for _, owner := range record.Predecessors {
+		if record.Contested || record.Owns(owner) || slices.Contains(owners, owner) {
+			continue
+		}
+		active, err := archive.LastActive(ctx, b.cfg.Bucket, owner)
+		if err != nil {
+			return nil, err
+		}
+		if !active.IsZero() {
+			owners = append(owners, owner)
 		}
 	}
 	return owners, nil

@@ -41,18 +41,20 @@ func (b *Broker) bucketStatus(totals bucketTotals, nodes []*quirev1.NodeUsage) (
 		return s
 	}
 	s.bucketProblems = append(nodeBucketProblems(nodes, location, sum.ReleasedBytes > 0), bucketDamageProblems(nodes)...)
+	recovery := bestRecoveryView(nodes)
 	if record.Contested {
 		s.bucketProblems = append(s.bucketProblems, &problem{
 			Kind: "bucket_contested", Summary: "another cluster uses this cluster's objects in " + location,
-			Cause:  "the heartbeat object has a value that this cluster did not write, so segments are no longer released or deleted",
-			Remedy: "stop the cluster that was started from a copy of this one, then see `quire bucket adopt --help`",
+			Cause:  "the bucket has a heartbeat or fence that this cluster did not write, so segments are no longer released, and nothing is deleted",
+			Remedy: "stop one of the two clusters for good, then run `quire bucket adopt --force` on the other",
 		})
 	}
+	s.bucketProblems = append(s.bucketProblems, recoveryProblems(recovery)...)
 	s.Bucket = &quirev1.BucketStatus{
 		Location: location, Healthy: len(s.bucketProblems) == 0, Topics: uint32(sum.Topics),
 		LocalBytes: sum.LocalBytes, BucketBytes: sum.BucketBytes, ReleasedBytes: sum.ReleasedBytes,
 		BacklogBytes: sum.BacklogBytes, BacklogSinceUs: int64(sum.BacklogSince),
-		RetiredObjects: uint64(retired),
+		RetiredObjects: uint64(retired), Recovery: recovery.GetRecovery(),
 	}
 	for _, n := range nodes {
 		if n.BucketHeir != "" {
@@ -97,10 +99,14 @@ func nodeBucketProblems(nodes []*quirev1.NodeUsage, location string, critical bo
 		})
 	}
 	if failed != nil {
+		resuming := "uploads and reads"
+		if failed.Recovery != nil {
+			resuming = "uploads, reads and recovery manifests"
+		}
 		all = append(all, &problem{
 			Kind: "bucket_failing", Critical: critical, Node: failed.Node,
 			Summary: "requests to the bucket fail on " + strings.Join(failing, ", "), Cause: failed.BucketError,
-			Remedy: "check the store, the credentials and their permissions; uploads and reads then resume automatically",
+			Remedy: "check the store, the credentials and their permissions; " + resuming + " then resume automatically",
 		})
 	}
 	return all
@@ -111,6 +117,7 @@ func (b *Broker) addBucketUsage(u *quirev1.NodeUsage) {
 	if b.tier == nil {
 		return
 	}
+	u.Recovery = b.recoveryStatus()
 	h := b.tier.Health()
 	if u.Bucket = h.Location; h.Failure != nil {
 		u.BucketError = strings.ToValidUTF8(h.Failure.Error(), "?")

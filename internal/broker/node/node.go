@@ -186,7 +186,8 @@ type Broker struct {
 	// repairer restores missing and damaged segments. It is nil on a single-node broker.
 	repairer *repair.Repairer
 	// tier is nil unless the broker has a bucket.
-	tier *tier.Tier
+	tier     *tier.Tier
+	recovery recoveryReport
 
 	// coordinator is nil until SetCoordinator is called.
 	coordinator atomic.Pointer[CoordinatorHooks]

@@ -108,10 +108,14 @@ func skipStateStoreEpochs(ctx context.Context, plane *controlplane.Control) erro
 // the cluster must not delete any existing object.
 func renewOwner(ctx context.Context, plane *controlplane.Control) (old string, err error) {
 	var record catalog.Bucket
-	if plane.ViewRoot(func(s *catalog.State) { record = s.Bucket() }); record.Owner.IsZero() {
+	level := 0
+	if plane.ViewRoot(func(s *catalog.State) { record, level = s.Bucket(), s.Level() }); record.Owner.IsZero() {
 		return "", nil
 	}
 	next := catalog.Bucket{Location: record.Location, Token: ident.NewIncarnation()}
+	if level >= catalog.FenceLevel {
+		next.Predecessors = record.Lineage()
+	}
 	_, err = plane.Propose(ctx, catalog.PutBucket{Bucket: next, Before: record.Token})
 	return record.Owner.String(), err
 }

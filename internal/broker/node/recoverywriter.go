@@ -5,11 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
-	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/broker/tier"
 )
 
 const (
@@ -18,64 +17,156 @@ const (
 	// fullManifestIntervals is the number of intervals after which a manifest is written even if nothing has changed,
 	// and asks every range for its end. It replaces objects that were deleted from the bucket.
 	fullManifestIntervals = 60
+	// firstManifestRetry is the pause after a failed or partial manifest. It doubles each time, up to the interval.
+	firstManifestRetry = 5 * time.Second
+	// maxFenceInterval is the longest pause between two moves of the fence. A copy of the disks that is older than that
+	// cannot take the fence from its running original, however rare the manifests are.
+	maxFenceInterval = time.Minute
 )
 
 // RecoveryManifests keeps a recent recovery manifest in the bucket. It implements archive.Source for the broker's own
 // cluster.
 type RecoveryManifests struct {
-	b                *Broker
-	changes          changeTracker
-	failures         int
-	failing, written prometheus.Gauge
+	b       *Broker
+	changes changeTracker
+	term    writerTerm
+}
+
+// writerTerm is the state of a broker for as long as it writes the manifests of one owner ID.
+type writerTerm struct {
+	owner ident.Incarnation
+	fence *tier.Fence
+	// rounds counts the attempts to write a manifest, and incomplete those since the last complete manifest.
+	rounds, incomplete    int
+	manifestDue, fenceDue time.Time
+	// moved is set if the current round has moved the fence for a new manifest.
+	moved bool
+	// contested is the catalog's flag as of the last round.
+	contested bool
 }
 
 // NewRecoveryManifests returns the broker's writer of recovery manifests, and registers its metrics.
 func (b *Broker) NewRecoveryManifests() *RecoveryManifests {
-	w := &RecoveryManifests{
-		b: b, changes: changeTracker{control: b.control, writes: b.Topics.NewWriteWatcher()},
-		failing: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "quire_recovery_manifest_failures",
-			Help: "Consecutive failures to write a recovery manifest to the bucket; 0 on brokers that do not lead the control plane.",
-		}),
-		written: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "quire_last_recovery_manifest_timestamp_seconds",
-			Help: "Time up to which the last recovery manifest that this broker wrote has the cluster's data, in seconds since the Unix epoch, or 0.",
-		}),
-	}
-	b.cfg.Registry.MustRegister(w.failing, w.written)
-	return w
+	b.registerRecoveryMetrics()
+	return &RecoveryManifests{b: b, changes: changeTracker{control: b.control, writes: b.Topics.NewWriteWatcher()}}
 }
 
 // Run writes a manifest in every interval in which the cluster has changed, until ctx ends. Every broker runs it, and the
 // leader of the control plane does the work. It returns at once if the broker has no bucket or interval is 0.
 func (w *RecoveryManifests) Run(ctx context.Context, interval time.Duration) {
-	rounds := 0
-	for w.b.cfg.Bucket != nil && interval > 0 && ctx.Err() == nil {
-		owner, ok := w.owner()
-		if !ok {
-			w.failures, rounds = 0, 0
-			w.failing.Set(0)
+	if w.b.cfg.Bucket == nil || interval <= 0 {
+		return
+	}
+	w.b.recovery.reset(interval, false)
+	defer w.b.recovery.reset(0, false)
+	for ctx.Err() == nil {
+		pause := min(interval, writerPollInterval)
+		if owner := w.owner(); owner != w.term.owner {
+			w.term = writerTerm{owner: owner, fence: w.b.tier.Fence(owner)}
 			w.changes.reset()
-			tasks.Pause(ctx, min(interval, writerPollInterval))
-			continue
+			w.b.recovery.reset(interval, !owner.IsZero())
 		}
-		if rounds++; rounds%fullManifestIntervals == 0 {
-			w.changes.reset()
+		if !w.term.owner.IsZero() {
+			w.step(ctx, interval)
+			pause = min(pause, time.Until(w.term.manifestDue))
 		}
-		started := time.Now()
-		w.write(ctx, owner)
-		// A cluster that needs longer than the interval must not spend all its time on manifests.
-		tasks.Pause(ctx, max(interval-time.Since(started), interval/4))
+		tasks.Pause(ctx, pause)
 	}
 }
 
-// owner returns the cluster's owner ID, and reports whether this broker must write the manifests. No broker writes them
-// while a copy of the cluster uses the same ID, because each cluster would prune the other's data.
-func (w *RecoveryManifests) owner() (ident.Incarnation, bool) {
-	var record catalog.Bucket
-	w.b.control.ViewRoot(func(s *catalog.State) { record = s.Bucket() })
-	usable := !record.Owner.IsZero() && !record.Contested && record.Location == w.b.cfg.Bucket.String()
-	return record.Owner, usable && w.b.control.Root().Leading()
+// owner returns the cluster's owner ID if this broker must write the manifests, and otherwise zero.
+func (w *RecoveryManifests) owner() ident.Incarnation {
+	if record := w.b.bucketRecord(); record.Location == w.b.cfg.Bucket.String() && w.b.control.Root().Leading() {
+		return record.Owner
+	}
+	return ident.Incarnation{}
+}
+
+// step writes a manifest or moves the fence, if either is due.
+func (w *RecoveryManifests) step(ctx context.Context, interval time.Duration) {
+	t, started := &w.term, time.Now()
+	switch {
+	case !started.Before(t.manifestDue):
+		if w.write(ctx) {
+			t.incomplete = 0
+		} else {
+			interval = min(interval, firstManifestRetry<<min(t.incomplete, 16))
+			t.incomplete++
+		}
+		// A cluster that needs longer than the interval must not spend all its time on manifests.
+		t.manifestDue = time.Now().Add(max(interval-time.Since(started), interval/4))
+	case !started.Before(t.fenceDue):
+		if err := t.fence.Move(ctx); err != nil {
+			w.b.log.Debug("failed to move the fence of the recovery manifests", "err", err)
+		}
+	default:
+		return
+	}
+	t.fenceDue = time.Now().Add(maxFenceInterval)
+}
+
+// write runs one round, and reports the result in the status, the metrics and the log. It returns true if the bucket
+// now has a complete and current manifest.
+func (w *RecoveryManifests) write(ctx context.Context) bool {
+	upTo, stale, err := w.round(ctx)
+	if !upTo.IsZero() && w.term.moved {
+		w.b.recovery.setStale(stale)
+	}
+	complete := !upTo.IsZero() && !w.b.recovery.partial()
+	if complete {
+		// Other nodes compare the time with theirs, so it must not depend on this node's clock.
+		at := w.b.Now() - ident.Timestamp(w.b.cfg.Clock().Sub(upTo).Microseconds())
+		w.b.recovery.setComplete(at)
+		err = errors.Join(err, w.term.fence.SetRecoveryPoint(ctx, at))
+	}
+	switch {
+	case ctx.Err() != nil, errors.Is(err, errNotWriter), errors.Is(err, tier.ErrOwnerChanged):
+	case err != nil:
+		w.b.log.Warn("failed to write a recovery manifest", "failures", w.b.recovery.setError(err), "err", err)
+	default:
+		if w.b.recovery.setError(nil); len(stale) > 0 {
+			w.b.log.Warn("wrote a partial recovery manifest", "stale_topics", len(stale), "first", stale[0].Topic)
+		}
+	}
+	return complete
+}
+
+// round calls update, unless the cluster is superseded. It moves the fence even if the last manifest is still current.
+func (w *RecoveryManifests) round(ctx context.Context) (upTo time.Time, stale []archive.Stale, err error) {
+	t, contested := &w.term, w.b.bucketRecord().Contested
+	// A copy that runs an older release ignores the fence, and may have written a manifest before it noticed this
+	// cluster. That manifest must not remain the newest.
+	if t.rounds++; t.rounds%fullManifestIntervals == 0 || contested != t.contested {
+		w.changes.reset()
+	}
+	t.moved, t.contested = false, contested
+	if err := t.fence.Check(ctx); err != nil {
+		return time.Time{}, nil, err
+	}
+	if upTo, stale, err = w.update(ctx, t.owner); err == nil && !t.moved {
+		if err := t.fence.Move(ctx); err != nil {
+			return time.Time{}, nil, err
+		}
+	}
+	return upTo, stale, err
+}
+
+// repository returns the recovery manifests of owner, guarded by the fence.
+func (w *RecoveryManifests) repository(owner ident.Incarnation) *archive.Recovery {
+	return archive.RecoveryOf(w.b.cfg.Bucket, owner).Guarded(archive.Guard{
+		BeforeManifest: func(ctx context.Context) error {
+			if err := w.term.fence.Move(ctx); err != nil {
+				return err
+			}
+			w.term.moved = true
+			return w.checkWriter(ctx, owner)
+		},
+		// While two clusters use the owner ID, only an operator knows which one's manifests matter.
+		MayPrune: func(ctx context.Context) (bool, error) {
+			err := w.term.fence.Check(ctx)
+			return !w.b.bucketRecord().Contested, err
+		},
+	})
 }
 
 var errNotWriter = errors.New("this broker no longer writes the recovery manifests")
@@ -87,25 +178,8 @@ func (w *RecoveryManifests) checkWriter(ctx context.Context, owner ident.Incarna
 	if err := w.b.control.Root().Barrier(ctx); err != nil {
 		return err
 	}
-	if now, ok := w.owner(); !ok || now != owner {
+	if w.owner() != owner {
 		return errNotWriter
 	}
 	return nil
-}
-
-// write calls update, and reports the result in the metrics and the log.
-func (w *RecoveryManifests) write(ctx context.Context, owner ident.Incarnation) {
-	upTo, _, err := w.update(ctx, owner)
-	if !upTo.IsZero() {
-		w.written.Set(float64(upTo.UnixMicro()) / 1e6)
-	}
-	switch {
-	case ctx.Err() != nil, errors.Is(err, errNotWriter):
-	case err != nil:
-		w.failures++
-		w.b.log.Warn("failed to write a recovery manifest", "failures", w.failures, "err", err)
-	default:
-		w.failures = 0
-	}
-	w.failing.Set(float64(w.failures))
 }

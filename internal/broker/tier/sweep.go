@@ -13,7 +13,6 @@ import (
 	"github.com/quirelog/quire/internal/base/timeofday"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/tiering"
-	"github.com/quirelog/quire/internal/storage/objstore"
 )
 
 const (
@@ -124,15 +123,14 @@ func (s *sweeper) writeHeartbeat(ctx context.Context, owner, value ident.Incarna
 // heartbeat replaces the heartbeat object, and returns its previous contents.
 func (s *sweeper) heartbeat(ctx context.Context) (string, error) {
 	owner := s.record().Owner
-	var buffer [64]byte
-	n, err := s.bucket.ReadAt(ctx, tiering.HeartbeatKey(owner), buffer[:], 0)
-	if err != nil && !errors.Is(err, objstore.ErrNotFound) {
+	found, err := s.readShort(ctx, tiering.HeartbeatKey(owner))
+	if err != nil {
 		return "", err
 	}
 	if err := await(ctx, s.control.Root().Barrier); err != nil {
 		return "", err
 	}
-	e, found := s.env(), string(buffer[:n])
+	e := s.env()
 	if e.Bucket.Owner != owner {
 		return "", catalog.ErrConflict
 	}

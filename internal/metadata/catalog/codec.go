@@ -117,7 +117,9 @@ func minCommandVersion(c Command) uint32 {
 		first = 3
 	case FoundCluster, PutNode:
 		first = 4
-	case PutBucket, BeginUpload, CommitUpload, ReleaseReplicas, DateObjects, ForgetObjects:
+	case PutBucket:
+		return c.Bucket.minVersion()
+	case BeginUpload, CommitUpload, ReleaseReplicas, DateObjects, ForgetObjects:
 		return 9
 	case RaiseFloors:
 		return 8

@@ -216,7 +216,7 @@ func (l *Loader) addHeader(h *pb.SnapshotHeader) error {
 	l.state.nextSegment = ident.SegmentID(h.NextSegment)
 	l.state.deletions = h.Deletions
 	l.state.vnode, l.state.depth, l.state.table = Vnode(h.Vnode), int(h.Depth), numbers[Vnode](h.Table)
-	if l.version < 4 && len(h.Cluster) > 0 || l.version < 7 && l.state.sharded() || l.version < 9 && h.Bucket != nil {
+	if l.version < 4 && len(h.Cluster) > 0 || l.version < 7 && l.state.sharded() || l.version < l.state.bucket.minVersion() {
 		return errUnknownFields
 	}
 	return nil

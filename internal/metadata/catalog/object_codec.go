@@ -13,7 +13,8 @@ func bucketToPB(b *Bucket) *pb.Bucket {
 	}
 	return &pb.Bucket{
 		Location: b.Location, Owner: idBytes(b.Owner), Adopted: storesToPB(b.Adopted), Heartbeats: storesToPB(b.Heartbeats),
-		Contested: b.Contested, Token: idBytes(b.Token),
+		Contested: b.Contested, Token: idBytes(b.Token), Predecessors: storesToPB(b.Predecessors),
+		FenceSequence: b.Fence.Sequence, FenceToken: idBytes(b.Fence.Token), Superseded: b.Superseded, RecoveryPointUs: int64(b.RecoveryPoint),
 	}
 }
 
@@ -21,6 +22,8 @@ func (d *decoder) bucket(m *pb.Bucket) Bucket {
 	return Bucket{
 		Location: m.GetLocation(), Owner: d.id(m.GetOwner()), Adopted: d.stores(m.GetAdopted()),
 		Heartbeats: d.stores(m.GetHeartbeats()), Contested: m.GetContested(), Token: d.id(m.GetToken()),
+		Fence: Fence{m.GetFenceSequence(), d.id(m.GetFenceToken())}, Superseded: m.GetSuperseded(),
+		RecoveryPoint: ident.Timestamp(m.GetRecoveryPointUs()), Predecessors: d.stores(m.GetPredecessors()),
 	}
 }
 

@@ -22,7 +22,7 @@ func (s *State) Snapshot() iter.Seq[[]byte] { return s.snapshot(s.minVersion()) 
 
 // minVersion returns the oldest format version that can represent the state, but at least releasedVersion.
 func (s *State) minVersion() uint32 {
-	if s.hasExpiredTombstones() {
+	if s.hasExpiredTombstones() || s.bucket.minVersion() == 10 {
 		return 10
 	}
 	version := uint32(releasedVersion)

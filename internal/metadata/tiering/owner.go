@@ -39,6 +39,7 @@ func (e *Env) Claim(inUse bool, owner, heartbeat, token ident.Incarnation) (cata
 		return catalog.PutBucket{}, false
 	}
 	next := catalog.Bucket{Location: e.Location, Owner: owner, Heartbeats: []ident.Incarnation{heartbeat}, Token: token}
+	next.Predecessors = b.Predecessors
 	if !moved {
 		next.Adopted = b.Adopted
 	}
@@ -56,9 +57,14 @@ func (e *Env) Heartbeat(found string, random, token ident.Incarnation) (write id
 	if n > 0 && found != next.Heartbeats[n-1].String() && (!foreign || next.Contested) && e.broken != ruleKeepHeartbeat {
 		return next.Heartbeats[n-1], nil
 	}
-	next.Heartbeats = append(slices.Clone(next.Heartbeats[max(0, n+1-catalog.MaxHeartbeats):]), random)
+	next.Heartbeats = appendHeartbeat(next.Heartbeats, random)
 	next.Contested, next.Token = next.Contested || foreign && e.broken != ruleHeartbeat, token
 	return random, catalog.PutBucket{Bucket: next, Before: e.Bucket.Token}
+}
+
+// appendHeartbeat returns a new list that ends with value, and drops the oldest value if the list is full.
+func appendHeartbeat(list []ident.Incarnation, value ident.Incarnation) []ident.Incarnation {
+	return append(slices.Clone(list[max(0, len(list)+1-catalog.MaxHeartbeats):]), value)
 }
 
 func (e *Env) knows(heartbeat string) bool {
