@@ -32,6 +32,8 @@ type BucketReport struct {
 	Others []BucketOwner
 	// Manifest is when the cluster's newest recovery manifest was stored. It is zero if there is none.
 	Manifest time.Time
+	// Warnings describes the bucket's settings that waste space or lose objects, each with its remedy.
+	Warnings []string
 }
 
 // BucketFinding is a missing or orphaned object.
@@ -73,7 +75,7 @@ func (a *Admin) CheckBucket(ctx context.Context, options BucketCheck) (BucketRep
 	}
 	r := BucketReport{
 		Location: m.Location, Owner: m.Owner, Contested: m.Contested, Objects: m.Objects, Bytes: m.Bytes,
-		Missing: m.Missing, Orphans: m.Orphans, OrphanBytes: m.OrphanBytes, Deleted: m.Deleted,
+		Missing: m.Missing, Orphans: m.Orphans, OrphanBytes: m.OrphanBytes, Deleted: m.Deleted, Warnings: m.Warnings,
 	}
 	for _, f := range m.Findings {
 		r.Findings = append(r.Findings, BucketFinding{f.Kind, f.Key, f.Topic, f.Local})
@@ -89,8 +91,8 @@ func (a *Admin) CheckBucket(ctx context.Context, options BucketCheck) (BucketRep
 
 // BucketAdoption holds the options of [Admin.AdoptBucket].
 type BucketAdoption struct {
-	// Owners lists the owner IDs whose objects to adopt. The default is every other owner whose objects this cluster
-	// refers to.
+	// Owners lists the owner IDs whose objects to adopt. The default is the cluster from which this one was
+	// restored, and every other owner whose objects it refers to.
 	Owners []string
 	// Force adopts an owner even if its cluster was running in the last three minutes.
 	Force bool

@@ -144,6 +144,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }} cannot write its recovery manifest to the bucket"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirerecoverymanifestisfailing
+      - alert: QuireRecoveryPointIsOld
+        expr: min by (job) (quire_recovery_point_age_seconds and quire_recovery_interval_seconds > 0) > 3 * max by (job) (quire_recovery_interval_seconds) + 600
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The last complete recovery manifest of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirerecoverypointisold
       - alert: QuireTenantNearsQuota
         expr: max by (job, tenant) (quire_tenant_storage_bytes / quire_tenant_storage_quota_bytes) > 0.9
         for: 5m

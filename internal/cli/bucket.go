@@ -34,8 +34,8 @@ func (a *app) bucketCheckCommand() *cobra.Command {
 		Short: "Find missing and orphaned objects",
 		Long: "Make a broker list the cluster's bucket and compare it with the catalog. It reports the\n" +
 			"objects that are missing or have the wrong size, orphans that nothing refers to, and the\n" +
-			"objects of other clusters. It does not read the objects. The exit status is 1 if an\n" +
-			"object is missing.",
+			"objects of other clusters. It warns if versioning keeps the bucket from shrinking. It\n" +
+			"does not read the objects. The exit status is 1 if an object is missing.",
 		Example: "  quire bucket check\n  quire bucket check --delete-orphans",
 		Args:    cobra.NoArgs,
 	}
@@ -83,6 +83,7 @@ type bucketReportOut struct {
 	Findings    []bucketFindingOut `json:"findings"`
 	Others      []bucketOwnerOut   `json:"other_owners"`
 	Manifest    time.Time          `json:"recovery_manifest,omitzero"`
+	Warnings    []string           `json:"warnings,omitempty"`
 }
 
 type bucketFindingOut struct {
@@ -104,7 +105,7 @@ func (a *app) printBucketReport(r *client.BucketReport) error {
 		r.Location, r.Owner, r.Contested, r.Objects, r.Bytes, r.Missing, r.Orphans, r.OrphanBytes, r.Deleted,
 		[]bucketFindingOut{},
 		[]bucketOwnerOut{},
-		r.Manifest,
+		r.Manifest, r.Warnings,
 	}
 	var text strings.Builder
 	for _, f := range r.Findings {
@@ -125,6 +126,9 @@ func (a *app) printBucketReport(r *client.BucketReport) error {
 	if unnamed := r.Missing + r.Orphans - uint64(len(r.Findings)); unnamed > 0 {
 		fmt.Fprintf(a.stderr, "%d more missing or orphaned objects are counted but not listed\n", unnamed)
 	}
+	for _, warning := range r.Warnings {
+		fmt.Fprintln(&text, "WARNING: "+printable(warning))
+	}
 	if r.Contested {
 		fmt.Fprintln(a.stderr, "a copy of this cluster uses the same objects; stop the copy, then run `quire bucket adopt --force`")
 	}
@@ -144,8 +148,11 @@ func (a *app) bucketAdoptCommand() *cobra.Command {
 		Short: "Let a recovered cluster delete the objects of its original",
 		Long: "A recovered cluster reads the objects of its original, but never deletes them, because\n" +
 			"the original might still run. Once the original is gone for good, this command lets\n" +
-			"retention delete them. Without arguments it adopts the owners of all objects that the\n" +
-			"cluster refers to; `quire bucket check` lists all owners.",
+			"retention delete them. Without arguments it adopts the cluster from which this one was\n" +
+			"restored, and the owners of all objects that it refers to; `quire bucket check` lists all\n" +
+			"owners.\n\n" +
+			"With --force, it also lets a cluster continue whose disks were rolled back or copied. The\n" +
+			"cluster gets a new owner ID, and writes recovery manifests under that.",
 		Example: "  quire bucket adopt",
 		Args:    cobra.ArbitraryArgs,
 	}
@@ -168,6 +175,7 @@ func (a *app) bucketAdoptCommand() *cobra.Command {
 				}{append([]string{}, adopted...)})
 			case len(adopted) == 0:
 				_, err = fmt.Fprintln(a.stdout, "nothing to adopt")
+				fmt.Fprintln(a.stderr, "`quire bucket check` lists the other owners, and `quire bucket adopt OWNER` adopts one")
 			}
 			for _, owner := range adopted {
 				_, printed := fmt.Fprintln(a.stdout, "adopted", owner)

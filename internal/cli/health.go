@@ -242,6 +242,7 @@ func summary(s *client.ClusterStatus) summaryOut {
 		out.Bucket = &jsonl.BucketStatus{
 			Location: b.Location, Healthy: b.Healthy, Topics: b.Topics, LocalBytes: b.LocalBytes, BucketBytes: b.BucketBytes,
 			ReleasedBytes: b.ReleasedBytes, BacklogBytes: b.BacklogBytes, RetiredObjects: b.RetiredObjects,
+			Recovery: recoveryOut(b.Recovery),
 		}
 		if !b.BacklogSince.IsZero() {
 			out.Bucket.BacklogSince = jsonTime(b.BacklogSince)
@@ -369,6 +370,7 @@ func (a *app) printBucketStatus(b *client.BucketStatus) {
 	fmt.Fprintf(a.stdout, "bucket: %s %s; tiered topics (%d) have %s in it, %s sealed on the nodes and %s waiting for upload\n",
 		printable(cmp.Or(b.Location, "none")), health, b.Topics,
 		sizeText(int64(b.BucketBytes)), sizeText(int64(b.LocalBytes)), sizeText(int64(b.BacklogBytes)))
+	a.printRecoveryStatus(b.Recovery)
 }
 
 // printProblems prints the cause and the remedy of each problem, except for the warnings that printHealth has printed.

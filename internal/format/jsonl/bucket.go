@@ -11,6 +11,22 @@ type BucketStatus struct {
 	BacklogBytes   uint64 `json:"backlog_bytes"`
 	BacklogSince   string `json:"backlog_since,omitempty"`
 	RetiredObjects uint64 `json:"retired_objects"`
+	// Recovery is absent if the cluster writes no recovery manifests.
+	Recovery *RecoveryStatus `json:"recovery,omitempty"`
+}
+
+// RecoveryStatus is the JSON form of the state of the cluster's recovery manifests.
+type RecoveryStatus struct {
+	IntervalMs int64 `json:"interval_ms"`
+	// Complete is the time up to which the last complete manifest has the cluster's data. It and AgeMs are absent if
+	// there is no such manifest.
+	Complete        string   `json:"complete,omitempty"`
+	AgeMs           *int64   `json:"age_ms,omitempty"`
+	StaleTopicCount int      `json:"stale_topic_count"`
+	StaleTopics     []string `json:"stale_topics,omitempty"`
+	Failures        int      `json:"failures"`
+	Error           string   `json:"error,omitempty"`
+	Superseded      bool     `json:"superseded"`
 }
 
 // Tiering is the JSON form of where a topic's data is stored. A segment can be both local and in the bucket.

@@ -54,6 +54,15 @@ func (q *request) describeCluster() error {
 			ReleasedBytes: b.ReleasedBytes, BacklogBytes: b.BacklogBytes,
 			BacklogSince: jsonl.Micros(b.BacklogSinceUs), RetiredObjects: b.RetiredObjects,
 		}
+		if r := b.Recovery; r != nil {
+			out.Bucket.Recovery = &jsonl.RecoveryStatus{
+				IntervalMs: r.IntervalUs / 1000, StaleTopicCount: int(r.StaleTopicCount), StaleTopics: r.StaleTopics,
+				Failures: int(r.Failures), Error: r.Error, Superseded: r.Superseded,
+			}
+			if r.CompleteUs != 0 {
+				out.Bucket.Recovery.Complete, out.Bucket.Recovery.AgeMs = jsonl.Micros(r.CompleteUs), new(r.AgeUs/1000)
+			}
+		}
 	}
 	if s.Busiest != nil {
 		out.Busiest = make([]topicLoad, len(s.Busiest))

@@ -58,6 +58,13 @@ var ruleCases = []ruleCase{
 		`quire_bucket_healthy{}`: "0", `quire_upload_backlog_age_seconds{}`: "7300+60", `quire_upload_backlog_bytes{}`: "100+1",
 		`quire_recovery_manifest_failures{}`: "1+1",
 	}, "QuireBucketIsFailing QuireUploadsFallBehind QuireRecoveryManifestIsFailing"},
+	{"old recovery point", 20, map[string]string{
+		`quire_recovery_point_age_seconds{}`: "30+60", `quire_recovery_interval_seconds{}`: "60",
+	}, "QuireRecoveryPointIsOld"},
+	{"hourly recovery manifests", 60, map[string]string{
+		`quire_recovery_point_age_seconds{}`: "30+60", `quire_recovery_interval_seconds{}`: "3600",
+	}, ""},
+	{"no recovery manifests", 20, map[string]string{`quire_recovery_point_age_seconds{}`: "0", `quire_recovery_interval_seconds{}`: "0"}, ""},
 	{"tampered bucket", 2, map[string]string{
 		`quire_bucket_contested{}`: "1", `quire_bucket_damaged_objects_total{}`: "0+1",
 	}, "QuireBucketIsContested QuireObjectIsDamaged"},

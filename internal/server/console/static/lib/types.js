@@ -28,7 +28,8 @@
  * }} Cluster
  * @typedef {{topic: string, bytes_per_second: Int, hot_key?: boolean, stale?: boolean}} TopicLoad
  * @typedef {{local_bytes: Int, bucket_bytes: Int, backlog_bytes: Int}} Tiering
- * @typedef {Tiering & {location: string, healthy: boolean, topics: number, backlog_since?: string}} Bucket
+ * @typedef {Tiering & {location: string, healthy: boolean, topics: number, backlog_since?: string, recovery?: Recovery}} Bucket
+ * @typedef {{age_ms?: number, stale_topic_count: number, failures: number, superseded: boolean}} Recovery
  *
  * @typedef {{
  *   id: Int, first_position: string, last_position: string, epoch: Int, records: Int, bytes: Int,

@@ -1,4 +1,4 @@
-import { clock, plural, rate, relative, size } from '../lib/format.js';
+import { clock, duration, plural, rate, relative, size } from '../lib/format.js';
 import { usePoll } from '../lib/poll.js';
 import { firstTopics, surveyHotKeys, surveyReaders, surveySize } from '../lib/problems.js';
 import { useRoute, withParams } from '../lib/router.js';
@@ -103,7 +103,18 @@ const bucketFacts = (bucket) => html`
 		<${Stat} label="On the nodes" value=${size(bucket.local_bytes)} note="sealed segments" />
 		<${Stat} label="Waiting for upload" value=${size(bucket.backlog_bytes)}
 			note=${bucket.backlog_since ? `the oldest is from ${relative(bucket.backlog_since)}` : 'nothing is waiting'} />
+		${bucket.recovery && recoveryStat(bucket.recovery)}
 	</div>`;
+
+/** @param {NonNullable<Bucket['recovery']>} recovery */
+function recoveryStat({ age_ms: age, stale_topic_count: stale, failures, superseded }) {
+	let trouble = '';
+	if (superseded) trouble = 'this cluster writes no more';
+	else if (failures) trouble = 'newer manifests are failing';
+	else if (stale) trouble = `the newest has ${plural(stale, 'stale topic')}`;
+	return html`<${Stat} label="Recovery point" value=${age === undefined ? 'None yet' : `${duration(age / 1000)} old`}
+		tone=${trouble ? 'warning' : ''} note=${trouble || 'the last complete manifest'} />`;
+}
 
 /**
  * Lists the problems that are known to be current. It reports health only if every source has just confirmed it.
