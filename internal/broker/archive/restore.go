@@ -240,6 +240,7 @@ func (r *restoreJob) writeCatalog(store *storage.Store, heir ident.Incarnation) 
 			return err
 		}
 	}
+	state.NotePredecessors(r.state)
 	if err := putAccess(state, r.access); err != nil {
 		return err
 	}

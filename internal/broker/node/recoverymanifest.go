@@ -34,7 +34,7 @@ func (w *RecoveryManifests) update(ctx context.Context, owner ident.Incarnation)
 	}
 	stillWriter := func(ctx context.Context) error { return w.checkWriter(ctx, owner) }
 	w.changes.changed = false
-	done, err := archive.RecoveryOf(w.b.cfg.Bucket, owner).Write(ctx, w, w.b.cfg.Clock, stillWriter)
+	done, err := w.repository(owner).Write(ctx, w, w.b.cfg.Clock, stillWriter)
 	if err != nil {
 		w.changes.changed = true
 	} else {

@@ -34,6 +34,7 @@ func (s *State) Excerpt(topics []*Topic) *State {
 	e := *s
 	e.byID, e.byName, e.rangeTopics = map[ident.TopicID]*Topic{}, map[Name]*Topic{}, map[ident.RangeID]ident.TopicID{}
 	e.access, e.accessToken = nil, ident.Incarnation{}
+	e.bucket = s.bucket.exported()
 	e.ordered, e.retired = nil, map[retiredCopy]ident.TopicID{}
 	e.retiredObjects = map[ObjectID]RetiredObject{}
 	e.tombstones, e.tombstonesByID = slices.Clone(s.tombstones), maps.Clone(s.tombstonesByID)
