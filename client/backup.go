@@ -27,10 +27,19 @@ const maxBackupChunk = 1 << 20
 // BackupCatalog returns the metadata of one topic or, if topic is empty, of the topics whose names sort after
 // the given name. Like [Admin.BackupRecords], it is intended for `quire backup`.
 func (a *Admin) BackupCatalog(ctx context.Context, topic, after string) (BackupCatalog, error) {
+	resp, err := a.backupCatalog(ctx, &quirev1.BackupCatalogRequest{Topic: topic, After: after, AllStateStores: true})
+	if err != nil {
+		return BackupCatalog{}, err
+	}
+	return BackupCatalog{resp.Chunks, resp.More, resp.Store}, nil
+}
+
+// backupCatalog sends a request for a page of the catalog, and decompresses the response.
+func (a *Admin) backupCatalog(ctx context.Context, req *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error) {
 	var resp quirev1.BackupCatalogResponse
 	_, err := a.c.do(ctx, call{
 		typ:     wire.TypeBackupCatalogRequest,
-		req:     &quirev1.BackupCatalogRequest{Topic: topic, After: after, AllStateStores: true},
+		req:     req,
 		want:    wire.TypeBackupCatalogResponse,
 		resp:    &resp,
 		level:   2,
@@ -38,19 +47,19 @@ func (a *Admin) BackupCatalog(ctx context.Context, topic, after string) (BackupC
 		op:      "reading topic metadata for a backup",
 	})
 	if err != nil {
-		return BackupCatalog{}, err
+		return nil, err
 	}
 	unpacker, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxBackupChunk))
 	if err != nil {
-		return BackupCatalog{}, err
+		return nil, err
 	}
 	defer unpacker.Close()
 	for i := range resp.Chunks {
 		if resp.Chunks[i], err = unpacker.DecodeAll(resp.Chunks[i], nil); err != nil {
-			return BackupCatalog{}, status.New(status.ProtocolViolation, "decompress topic metadata from the broker: %w", err)
+			return nil, status.New(status.ProtocolViolation, "decompress topic metadata from the broker: %w", err)
 		}
 	}
-	return BackupCatalog{resp.Chunks, resp.More, resp.Store}, nil
+	return &resp, nil
 }
 
 // RecordBackup tells the brokers that a backup has just been completed. They export the time as the metric

@@ -5,26 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
-
-// copyTopics copies all topics in state, except for the excluded ones.
-func (c *backupJob) copyTopics(ctx context.Context, state *catalog.State, without []string) error {
-	for _, t := range slices.Collect(state.After(catalog.Name{})) {
-		if slices.Contains(without, t.Name.Short()) {
-			continue
-		}
-		if err := c.copyTopic(ctx, state, t.Name); err != nil {
-			return fmt.Errorf("topic %s: %w", t.Name.Short(), err)
-		}
-	}
-	return nil
-}
 
 // errSegmentGone means that compaction or retention removed a segment before it could be copied.
 var errSegmentGone = errors.New("compaction or retention removed a segment before it could be copied")
@@ -32,34 +19,14 @@ var errSegmentGone = errors.New("compaction or retention removed a segment befor
 // maxCopyAttempts limits how often the copy of a topic is restarted because segments were removed.
 const maxCopyAttempts = 20
 
-// copyTopic copies a topic, restarting from a fresh catalog if a needed segment disappears. A topic that has
-// been deleted in the meantime is skipped.
-func (c *backupJob) copyTopic(ctx context.Context, state *catalog.State, name catalog.Name) error {
-	for range maxCopyAttempts {
-		t, ok := state.Lookup(name)
-		if !ok {
-			return nil
-		}
-		done, err := c.done, error(nil)
-		for _, r := range t.Ranges {
-			if err = c.copyRange(ctx, state, t, r); err != nil {
-				break
-			}
-		}
-		if err == nil {
-			t, _ = state.Topic(t.ID)
-			c.topics = append(c.topics, t)
-			return nil
-		}
-		if !errors.Is(err, errSegmentGone) {
-			return err
-		}
-		c.done = done
-		if state, _, err = c.from.Catalog(ctx, name.Short()); err != nil {
+// copyRanges copies all ranges of a topic.
+func (c *backupJob) copyRanges(ctx context.Context, state *catalog.State, t *catalog.Topic) error {
+	for _, r := range t.Ranges {
+		if err := c.copyRange(ctx, state, t, r); err != nil {
 			return err
 		}
 	}
-	return status.New(status.Overloaded, "retention or compaction deletes segments faster than the backup copies them: raise --rate")
+	return nil
 }
 
 // copyRange copies a range's segments, newest first. If retention removes the oldest ones meanwhile, the backup
@@ -87,8 +54,7 @@ func (c *backupJob) copyRange(ctx context.Context, state *catalog.State, t *cata
 }
 
 // copySegment ensures that a segment is in the repository, and returns the end offset, checksum and
-// totals of the copy. The parameter "sealed" is nil for a segment that is still being written, which is copied
-// up to its commit offset.
+// totals of the copy. The parameter "sealed" is nil for a segment that is still being written; see endOf.
 func (c *backupJob) copySegment(
 	ctx context.Context, t *catalog.Topic, r *catalog.Range, open *catalog.OpenSegment, sealed *catalog.SealedSegment,
 ) (catalog.Seal, error) {
@@ -109,17 +75,9 @@ func (c *backupJob) copySegment(
 		}
 		q.End = sealed.End
 	} else {
-		ask := q
-		ask.From = math.MaxUint64 // request only the commit offset, without data
-		answer, err := c.from.Records(ctx, ask)
-		if err != nil {
-			return catalog.Seal{}, err
-		}
-		if answer.Gone {
-			return catalog.Seal{}, errSegmentGone
-		}
-		if q.End = answer.End; q.End <= q.From {
-			return catalog.EmptySeal(*open), nil
+		var err error
+		if q.End, err = c.endOf(ctx, q); err != nil || q.End <= q.From {
+			return catalog.EmptySeal(*open), err
 		}
 	}
 	w, err := c.fetch(ctx, open, q)
@@ -145,8 +103,27 @@ func (c *backupJob) copySegment(
 	return seal, nil
 }
 
-// AsksOnlyForEnd reports whether the span is a request for the commit offset of an open segment, without data.
-func (q Span) AsksOnlyForEnd() bool { return q.From == math.MaxUint64 }
+// endOf returns the offset up to which an open segment is copied: its end in the cut, or else its commit offset.
+func (c *backupJob) endOf(ctx context.Context, q Span) (ident.Offset, error) {
+	if end, ok := c.cutEnds[q.Segment]; ok {
+		return end, nil
+	}
+	q.From = math.MaxUint64 // request only the commit offset, without data
+	answer, err := c.records(ctx, q)
+	if err == nil && answer.Gone {
+		err = errSegmentGone
+	}
+	return answer.End, err
+}
+
+// records reads from the cluster. Its errors are of type sourceError.
+func (c *backupJob) records(ctx context.Context, q Span) (logreader.RawChunk, error) {
+	answer, err := c.from.Records(ctx, q)
+	if err != nil {
+		err = sourceError{err}
+	}
+	return answer, err
+}
 
 // refersTo reports whether segment g need not be copied, because the job writes a recovery manifest, which can refer to
 // the segment's tiered object in the cluster's bucket.
@@ -165,7 +142,7 @@ func (c *backupJob) rolledBackError(id ident.SegmentID) error {
 // compareLastBatch returns errChain unless the cluster has a batch of the segment that ends at the given position.
 func (c *backupJob) compareLastBatch(ctx context.Context, q Span, end position) error {
 	q.From, q.End = end.offset-1, end.offset
-	answer, err := c.from.Records(ctx, q)
+	answer, err := c.records(ctx, q)
 	if err != nil || answer.Gone || answer.Lost {
 		return err // the caller's next request gets the same response
 	}
@@ -199,7 +176,7 @@ func (c *backupJob) fetch(ctx context.Context, open *catalog.OpenSegment, q Span
 	lost := false
 	for w.end < q.End && !lost {
 		q.From = w.end
-		answer, err := c.from.Records(ctx, q)
+		answer, err := c.records(ctx, q)
 		switch {
 		case err != nil:
 			return w, err

@@ -11,8 +11,8 @@ import (
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/cut"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
@@ -22,6 +22,8 @@ type Source interface {
 	// Catalog returns a current excerpt of the catalog with one topic, or with all topics if topic is empty. The caller
 	// may modify it. Catalog also returns the ID of the responding broker's store.
 	Catalog(ctx context.Context, topic string) (state *catalog.State, store []byte, err error)
+	// Cut takes a consistent cut. It returns nil if the cluster is too old for that.
+	Cut(ctx context.Context) (*cut.Cut, error)
 	// Records returns the first batches of a span.
 	Records(ctx context.Context, q Span) (logreader.RawChunk, error)
 	// Access returns the access configuration, or nil if the broker cannot export it.
@@ -39,7 +41,7 @@ type Config struct {
 	Without []string
 	// Reread verifies the segment files that are already stored, and copies damaged ones again.
 	Reread bool
-	// PauseTransactions, if not nil, is used to stop transactions during the second pass.
+	// PauseTransactions, if not nil, is used to stop transactions in a cluster that cannot take cuts.
 	PauseTransactions PauseFunc
 	// Clock returns the current time. Default time.Now.
 	Clock func() time.Time
@@ -54,11 +56,6 @@ type Config struct {
 
 // reservedBytes is the disk space that a backup or restore leaves free.
 const reservedBytes = 64 << 20
-
-// ledgers lists the internal topics that hold the state of groups and queues, the scheduled records and the
-// dead letters. They are copied in this order and before the other topics. A record that moves out of one of
-// them during the backup is therefore found in a topic that is copied later.
-var ledgers = append(statestore.StateTopics(), "_quire.delayed", "_quire.dead")
 
 // Created is the result of Create.
 type Created struct {
@@ -104,6 +101,9 @@ type backupJob struct {
 	// manifest or because this job copied it.
 	have   map[ident.SegmentID]catalog.Seal
 	topics []*catalog.Topic
+	stale  []Stale
+	// cutEnds holds the ends of the open segments in the cut that is being copied.
+	cutEnds map[ident.SegmentID]ident.Offset
 	// ends holds, for each segment that is still open, the end offset and checksum of the part that was copied.
 	ends map[ident.SegmentID]catalog.Seal
 	// lost holds the segments whose tail no broker has.
@@ -130,69 +130,15 @@ func (c *backupJob) run(ctx context.Context) (Created, error) {
 	if err := c.to.prepare(ctx, state); err != nil {
 		return Created{}, err
 	}
-	// The first pass copies the bulk of the data and may take hours. The second pass copies only the changes since, and
-	// defines the backup's contents. A recovery manifest skips the first pass, because the bulk was copied for the
-	// previous manifest.
-	if !c.cfg.recovery {
-		if err := c.copyTopics(ctx, state, c.cfg.Without); err != nil {
-			return Created{}, err
-		}
+	base, err := c.copyCut(ctx)
+	isCut := !errors.Is(err, errNoCuts)
+	if !isCut {
+		base, err = c.copyWithoutCut(ctx, state)
 	}
-	if err := c.cfg.PauseTransactions.around(ctx, c.secondPass); err != nil {
+	if err != nil {
 		return Created{}, err
 	}
-	return c.finish(ctx)
-}
-
-func (c *backupJob) secondPass(ctx context.Context) error {
-	c.began, c.cfg.Progress, c.topics = c.cfg.Clock(), nil, nil
-	if err := c.copyLedgers(ctx); err != nil {
-		return err
-	}
-	// Fetch the catalog after copying the state of groups and queues, so that no stored cursor is ahead of its
-	// topic.
-	state, _, err := c.from.Catalog(ctx, "")
-	if err != nil {
-		return err
-	}
-	return c.copyTopics(ctx, state, slices.Concat(ledgers, c.cfg.Without))
-}
-
-// copyLedgers copies the internal topics in ledgers, in order. It fetches each topic's catalog entry only after the
-// previous topic has been copied.
-func (c *backupJob) copyLedgers(ctx context.Context) error {
-	var existing *catalog.State
-	for _, text := range ledgers {
-		name, err := catalog.ParseInternalName(text)
-		if err != nil {
-			return err
-		}
-		hostsStates := existing != nil && slices.Contains(statestore.StateTopics(), text)
-		if hostsStates {
-			if _, ok := existing.Lookup(name); !ok {
-				continue
-			}
-		}
-		state, _, err := c.from.Catalog(ctx, text)
-		if err == nil {
-			err = c.copyTopics(ctx, state, nil)
-		}
-		// Most state stores do not exist, so fetch the full catalog once to skip them. Every store that the copy of
-		// store 0 (the directory) points to was created before that copy, and so is in this catalog.
-		if err == nil && existing == nil {
-			existing, _, err = c.from.Catalog(ctx, "")
-		}
-		if err != nil {
-			return err
-		}
-		// The copy of store 0 (the directory) may point to this store for a group or queue that has since moved. The
-		// store keeps the old state only for LeftoverLifetime, so a later copy could miss it.
-		if hostsStates && c.cfg.Clock().Sub(c.began) >= statestore.LeftoverLifetime {
-			return status.New(status.Overloaded, "copying the groups and queues took more than %.0f minutes, so the backup "+
-				"could lack some that moved between nodes: run it again, or raise --rate", statestore.LeftoverLifetime.Minutes())
-		}
-	}
-	return nil
+	return c.finish(ctx, base, Summary{Cut: isCut, Stale: c.stale, Stores: storesOf(base, store)})
 }
 
 // resolveWithout returns the short names of the topics to leave out. A name that matches nothing is an error, because
@@ -227,12 +173,9 @@ func (c *backupJob) segmentsToCopy(state *catalog.State) iter.Seq[segmentRef] {
 	}
 }
 
-// finish writes the manifest and prunes old backups.
-func (c *backupJob) finish(ctx context.Context) (Created, error) {
-	base, store, err := c.from.Catalog(ctx, ledgers[0])
-	if err != nil {
-		return Created{}, err
-	}
+// finish completes the summary, writes the manifest and prunes old backups. The manifest's catalog is base with the topics
+// that were copied.
+func (c *backupJob) finish(ctx context.Context, base *catalog.State, a Summary) (_ Created, err error) {
 	state := base.Excerpt(c.topics)
 	for _, t := range c.topics {
 		for _, r := range t.Ranges {
@@ -247,7 +190,7 @@ func (c *backupJob) finish(ctx context.Context) (Created, error) {
 	if err := state.Check(); err != nil {
 		return Created{}, err
 	}
-	a := Summary{Began: c.began.UTC(), Ended: c.cfg.Clock().UTC(), Stores: storesOf(state, store), Without: c.cfg.Without}
+	a.Began, a.Ended, a.Without = c.began.UTC(), c.cfg.Clock().UTC(), c.cfg.Without
 	if id := state.Cluster(); !id.IsZero() {
 		a.Cluster = id.String()
 	}

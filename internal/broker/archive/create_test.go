@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/cut"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -56,3 +57,5 @@ func TestBackupFailsIfMovedStatesMayHaveBeenDeleted(t *testing.T) {
 		}
 	}
 }
+
+func (*slowSource) Cut(context.Context) (*cut.Cut, error) { return nil, nil }

@@ -70,6 +70,8 @@ type Stale struct {
 	Topic string `json:"topic"`
 	// AsOf is the last moment at which the whole topic could be copied, or zero if no earlier backup has it.
 	AsOf time.Time `json:"as_of,omitzero"`
+	// Reason is the error that kept the topic from being copied.
+	Reason string `json:"reason,omitempty"`
 }
 
 // Partial reports whether the backup lacks the recent records of some topics.

@@ -9,9 +9,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A backup copies the state of groups and queues before the topics. If a transaction commits in between, the backup has
-// its effects but not the acknowledgement of its input, which is then delivered again after a restore. Pausing
-// transactions during the backup's second pass prevents that (T16).
+// Without a cut, a backup copies the state of groups and queues before the topics. If a transaction commits in between, the
+// backup has its effects but not the acknowledgement of its input, which is then delivered again after a restore. Pausing
+// transactions during the backup's second pass prevents that.
 
 // PauseFunc pauses a cluster's transactions for the duration d, or resumes them if d is 0. It returns the number of
 // unfinished transactions, and an activity token that changes whenever a transaction may have started.

@@ -43,6 +43,7 @@ type Metrics struct {
 	KeyMemory          prometheus.Gauge
 	keyMemoryFill      prometheus.Gauge
 	EvictedKeys        prometheus.Counter
+	CutHold            prometheus.Histogram
 
 	log *slog.Logger
 	// lastDiskFullLog is the Unix time at which a full disk was last logged.
@@ -71,9 +72,11 @@ func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
 		return c
 	}
 	m := &Metrics{
-		registry:       r,
-		log:            log,
-		Produce:        histogram("quire_produce_seconds", "Latency of produce requests in seconds.", seconds),
+		registry: r,
+		log:      log,
+		Produce:  histogram("quire_produce_seconds", "Latency of produce requests in seconds.", seconds),
+		CutHold: histogram("quire_cut_hold_seconds",
+			"Time for which this broker held back writes for the consistent cut of a backup or recovery manifest, in seconds.", seconds),
 		ProduceRecords: counter("quire_produce_records_total", "Total number of produced records acknowledged."),
 		ProduceBytes:   counter("quire_produce_bytes_total", "Total bytes of produced batches acknowledged."),
 		ProduceErrors: counter("quire_produce_errors_total",

@@ -2,11 +2,13 @@ package node
 
 import (
 	"context"
+	"iter"
 	"slices"
 
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/cut"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -36,6 +38,9 @@ func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequ
 			return nil, err
 		}
 	}
+	if q.Cut && b.Level() >= cut.Level {
+		return b.backupCut(ctx, q.CutId, name)
+	}
 	if err := b.control.Barrier(ctx); err != nil {
 		return nil, err
 	}
@@ -50,35 +55,46 @@ func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequ
 				}
 			}
 		} else {
-			size := 0
-			for t := range s.After(name) {
-				if !q.AllStateStores && t.Name.IsInternal() && slices.Contains(laterStateStores(), t.Name.Short()) {
-					continue
-				}
-				if size >= backupBytes {
-					answer.More = topics[len(topics)-1].Name.Short()
-					break
-				}
-				topics = append(topics, t)
-				for _, r := range t.Ranges {
-					size += (len(r.Segments) + 2) * catalogBytesPerSegment
-				}
-			}
+			topics, answer.More = catalogPage(s.After(name))
+			topics = slices.DeleteFunc(topics, func(t *catalog.Topic) bool {
+				return !q.AllStateStores && t.Name.IsInternal() && slices.Contains(laterStateStores(), t.Name.Short())
+			})
 		}
 		excerpt = s.Excerpt(topics)
 	})
-	// Compress, because a topic must fit into one response and may have hundreds of thousands of segments.
+	answer.Chunks, err = packCatalog(excerpt)
+	return answer, err
+}
+
+// catalogPage returns the first topics, as many as fit into one response. If there are more, it also returns the last one's name.
+func catalogPage(all iter.Seq[*catalog.Topic]) (topics []*catalog.Topic, more string) {
+	size := 0
+	for t := range all {
+		if size >= backupBytes {
+			return topics, topics[len(topics)-1].Name.Short()
+		}
+		topics = append(topics, t)
+		for _, r := range t.Ranges {
+			size += (len(r.Segments) + 2) * catalogBytesPerSegment
+		}
+	}
+	return topics, ""
+}
+
+// packCatalog encodes and compresses a catalog. A topic must fit into one response, and may have hundreds of thousands of
+// segments.
+func packCatalog(state *catalog.State) (chunks [][]byte, err error) {
 	packer, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		return nil, err
 	}
-	for chunk := range excerpt.Snapshot() {
-		answer.Chunks = append(answer.Chunks, packer.EncodeAll(chunk, nil))
+	for chunk := range state.Snapshot() {
+		chunks = append(chunks, packer.EncodeAll(chunk, nil))
 	}
-	return answer, nil
+	return chunks, nil
 }
 
-// A backup must copy the state stores after the directory, and before the delayed records, the dead letters and the
+// Without a cut, a backup must copy the state stores after the directory, and before the delayed records, the dead letters and the
 // ordinary topics. Otherwise a restored group or queue could skip records. The client of release 7867cce requests the
 // first knownStateStores stores by name, copies every topic of each response, and finally copies the remaining topics
 // in the order of their names. It therefore gets the later stores with the last one that it knows, and not in the list.

@@ -2,7 +2,6 @@ package node_test
 
 import (
 	"context"
-	"math"
 	"slices"
 	"sync"
 	"testing"
@@ -90,48 +89,25 @@ func TestRecoveryManifestsFollowChanges(t *testing.T) {
 	})
 }
 
-func TestRecoveryManifestAsksOnlyWrittenTopicsForTheirEnds(t *testing.T) {
+func TestWriteWatcherMissesNoWrite(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		first := c.nodes[0].Broker
 		create(t, first, "t", map[string]string{"replicas": "3"})
-		produceAll(t, first, "t", []string{"a"})
-		var sources []*node.RecoveryManifests
-		for _, m := range c.nodes {
-			sources = append(sources, m.NewRecoveryManifests())
-		}
-		// end returns the end of the topic as a manifest would find it, and whether it was known without asking the leader.
-		end := func(w *node.RecoveryManifests) (ident.Offset, bool) {
-			t.Helper()
-			state, _, err := w.Catalog(t.Context(), "t")
-			if err != nil {
-				t.Fatal(err)
+		// Only one of the three nodes leads the range, and each in turn watches.
+		for i, m := range c.nodes {
+			watcher := m.Topics.NewWriteWatcher()
+			idle := func() bool {
+				written, complete := watcher.Poll(t.Context())
+				return complete && len(written) == 0
 			}
-			info, _ := state.Topic(topicT(t, first).ID())
-			q := archive.Span{Topic: info.ID, Range: info.Ranges[0].ID, Segment: info.Ranges[0].Open.ID, From: math.MaxUint64}
-			_, idle := w.KnownEnd(q)
-			res, err := w.Records(t.Context(), q)
-			if err != nil {
-				t.Fatal(err)
+			eventually(t, "the cluster is known to be idle", idle)
+			if produceAll(t, first, "t", []string{"a"}); idle() {
+				t.Errorf("node %d missed a write", i)
 			}
-			return res.End, idle
-		}
-		// Only one of the three nodes leads the range, and each in turn writes the manifests.
-		for i, w := range sources {
-			before, _ := end(w)
-			eventually(t, "the topic is known to be idle", func() bool {
-				_, idle := end(w)
-				return idle
-			})
+			eventually(t, "the cluster is known to be idle", idle)
 			produceAll(t, first, "t", []string{"b"})
-			after, idle := end(w)
-			if after <= before || idle {
-				t.Errorf("node %d: the end moved from %d to %d after a write, and idle is %t", i, before, after, idle)
-			}
-			// Another node takes the report of this write.
-			produceAll(t, first, "t", []string{"c"})
-			end(sources[(i+1)%len(sources)])
-			if last, _ := end(w); last <= after {
-				t.Errorf("node %d: the end stayed at %d after a write", i, last)
+			if c.nodes[(i+1)%len(c.nodes)].Topics.NewWriteWatcher().Poll(t.Context()); idle() {
+				t.Errorf("node %d missed a write whose report another node has taken", i)
 			}
 		}
 		if err := c.nodes[2].Close(); err != nil {

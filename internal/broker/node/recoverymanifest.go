@@ -8,6 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/broker/cut"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -33,11 +34,9 @@ func (w *RecoveryManifests) update(ctx context.Context, owner ident.Incarnation)
 		return began, nil, nil
 	}
 	stillWriter := func(ctx context.Context) error { return w.checkWriter(ctx, owner) }
-	w.changes.changed = false
 	done, err := w.repository(owner).Write(ctx, w, w.b.cfg.Clock, stillWriter)
-	if err != nil {
-		w.changes.changed = true
-	} else {
+	w.changes.changed = err != nil || done.Partial()
+	if err == nil {
 		w.b.log.Debug("wrote a recovery manifest", "name", done.Name, "copied_bytes", done.Copied)
 	}
 	return done.Began, done.Stale, err
@@ -56,9 +55,6 @@ func (w *RecoveryManifests) Catalog(ctx context.Context, topic string) (state *c
 	if err := w.b.control.Barrier(ctx); err != nil {
 		return nil, nil, err
 	}
-	// The topics of this excerpt are copied next. Their ends must be no older than anything that was copied before, or a
-	// group's position could be ahead of its topic.
-	w.changes.poll(ctx)
 	w.b.control.View(func(c *catalog.Catalog) {
 		var topics []*catalog.Topic
 		if topic == "" {
@@ -71,18 +67,18 @@ func (w *RecoveryManifests) Catalog(ctx context.Context, topic string) (state *c
 	return state, w.b.owner.Store[:], nil
 }
 
-// KnownEnd returns the committed end of an open segment if q asks only for that, and the topic has not changed since the
-// end was last read.
-func (w *RecoveryManifests) KnownEnd(q archive.Span) (ident.Offset, bool) {
-	end, known := w.changes.ends[q.Topic][q.Segment]
-	return end, known && q.AsksOnlyForEnd()
+// Cut implements archive.Source.
+func (w *RecoveryManifests) Cut(ctx context.Context) (*cut.Cut, error) {
+	if w.b.Level() < cut.Level {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+	defer cancel()
+	return w.b.Topics.Cuts().Take(ctx)
 }
 
 // Records implements archive.Source.
 func (w *RecoveryManifests) Records(ctx context.Context, q archive.Span) (logreader.RawChunk, error) {
-	if end, known := w.KnownEnd(q); known {
-		return logreader.RawChunk{End: end}, nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
 	defer cancel()
 	answer, err := w.b.BackupRecords(ctx, &quirev1.BackupRecordsRequest{
@@ -90,9 +86,6 @@ func (w *RecoveryManifests) Records(ctx context.Context, q archive.Span) (logrea
 	})
 	if err != nil {
 		return logreader.RawChunk{}, err
-	}
-	if q.AsksOnlyForEnd() && !answer.Gone {
-		w.changes.setEnd(q.Topic, q.Segment, ident.Offset(answer.End))
 	}
 	return logreader.RawChunk{Gone: answer.Gone, End: ident.Offset(answer.End), Batches: answer.Batches, Lost: answer.Lost}, nil
 }

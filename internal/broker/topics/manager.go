@@ -51,6 +51,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/cut"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/metrics"
@@ -133,6 +134,9 @@ type Manager struct {
 	written, needsMaintenance topicSet
 	// writeReports is the state of takeWritten.
 	writeReports writeReports
+	// cuts takes consistent cuts, and cutHolds holds this broker's appends for them.
+	cuts     *cut.Taker
+	cutHolds *cutHolds
 	// maps caches, for logs with a key index, the per-segment filters that tell which batches may contain a
 	// key.
 	maps *logreader.Cache
@@ -165,6 +169,7 @@ func New(cfg Config) *Manager {
 		needsMaintenance: topicSet{flag: func(t *Topic) *atomic.Bool { return &t.needsMaintenance }},
 	}
 	b.ctx, b.stop = context.WithCancel(context.Background())
+	b.cuts, b.cutHolds = cut.NewTaker(cutCluster{host{b}}), newCutHolds(b)
 	b.members.ReportKeyMemory(b.keyMemory.NearlyFull)
 	return b
 }

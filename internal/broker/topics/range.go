@@ -70,7 +70,8 @@ func newRange(t *Topic, info *catalog.Topic, cr *catalog.Range) *Range {
 	r.followerIndex.account = r.keyAccount
 	r.Leader = leader.New(leader.Config{
 		Range: cr.ID, KeyRange: cr.KeyRange, Self: t.b.owner, SingleNode: t.b.cluster == nil, Env: leaderEnv{r},
-		Maps: t.b.maps, Values: topicValues{t}, Disk: rangeDisk{r}, QueueBudget: t.b.queueBudget, SnapshotBytes: t.b.cfg.SnapshotBytes,
+		Maps: t.b.maps, Values: topicValues{t}, Disk: rangeDisk{r}, Gate: rangeGate{r},
+		QueueBudget: t.b.queueBudget, SnapshotBytes: t.b.cfg.SnapshotBytes,
 	})
 	return r
 }

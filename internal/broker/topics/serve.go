@@ -67,6 +67,10 @@ func (b *Manager) handleBlockingRequest(ctx context.Context, m *peer.Message) (w
 		return decodeAndHandle(m, &peerpb.ReachRequest{}, func(q *peerpb.ReachRequest) (wire.Message, error) { return b.handleRefresh(ctx, q) })
 	case membership.TypeWritten:
 		return b.takeWritten(), nil, nil
+	case membership.TypeHold:
+		return decodeAndHandle(m, &peerpb.HoldRequest{}, func(q *peerpb.HoldRequest) (wire.Message, error) { return b.cutHolds.handleHold(q), nil })
+	case membership.TypeRelease:
+		return decodeAndHandle(m, &peerpb.HoldRequest{}, func(q *peerpb.HoldRequest) (wire.Message, error) { return b.cutHolds.handleRelease(q) })
 	case membership.TypeRead:
 		return b.handleRead(m)
 	case membership.TypeSeek:

@@ -118,10 +118,11 @@ type Config struct {
 	Self       catalog.Owner
 	SingleNode bool
 	Env        Env
-	// Maps, Values and Disk may be nil.
+	// Maps, Values, Disk and Gate may be nil.
 	Maps   SegmentMaps
 	Values Values
 	Disk   Disk
+	Gate   Gate
 	// QueueBudget limits the bytes of queued appends. All ranges of the process share it.
 	QueueBudget *Budget
 	// SnapshotBytes is the number of bytes appended between two snapshots of the producer state. A large
@@ -142,6 +143,10 @@ type Leader struct {
 	// open is set while new appends go straight to the log. Otherwise they are queued.
 	open  bool
 	queue []Append
+	// held is set while appends are queued because the Gate was closed.
+	held bool
+	// lastCommit is the result of LastCommit.
+	lastCommit Position
 	// pending holds the uncommitted appends, and the responses that must wait for them to commit. When this
 	// process loses leadership, these entries move to the orphaned field until their outcome is known.
 	pending, orphaned pendingQueue

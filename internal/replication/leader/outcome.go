@@ -21,6 +21,7 @@ func (r *Leader) OnAppendResult(res quorum.Result) {
 	}
 	switch res.Outcome {
 	case quorum.Committed:
+		r.lastCommit.End = max(r.lastCommit.End, p.end)
 		if r.keys != nil && current {
 			r.keys.Commit(p.end, nil)
 			if p.cache {

@@ -24,6 +24,8 @@ type pending struct {
 	// if the append has no result yet, because the records that it needs must first be read from disk; see
 	// Work.Load.
 	cache, load bool
+	// needsQuorum keeps a topic with ack=primary from completing the entry early.
+	needsQuorum bool
 	// read holds the existing values that the key operations have read, if the topic acknowledges writes before
 	// they commit. A retry after a rollback reuses them. If it had to wait for the disk, later writes of the
 	// same client would overtake it.
@@ -127,7 +129,7 @@ func (r *Leader) ackLocallyDurable() {
 			return
 		}
 		// A delivery always waits for a quorum, because the outbox entry is deleted once the delivery is acknowledged.
-		if p.a.Done != nil && !p.a.acked && !p.load && p.a.Delivery == nil {
+		if p.a.Done != nil && !p.a.acked && !p.load && !p.needsQuorum && p.a.Delivery == nil {
 			early := *p
 			// The append may still be retried after this early acknowledgement. The pending entry therefore
 			// keeps the pooled memory, and needs its own copy of the key operations.

@@ -28,6 +28,9 @@ func (r *Leader) OnStateChange(s quorum.State, why quorum.StepDownReason) {
 // and otherwise requests a recovery first.
 func (r *Leader) startServing() {
 	r.first = 0
+	if open, committed, ok := r.log.Committed(); ok {
+		r.lastCommit = Position{open.ID, committed.End}
+	}
 	r.beginSegment()
 	if r.inherited != 0 && r.inherited != r.log.Epoch() && !r.breaks(ruleParentOwner) {
 		r.producers, r.keys = nil, nil
@@ -80,9 +83,9 @@ func (r *Leader) resume() {
 	r.CheckDurability()
 }
 
-// submitQueued appends the queued appends in order, if the range is open.
+// submitQueued appends the queued appends in order, if the range and the gate are open.
 func (r *Leader) submitQueued() {
-	if !r.open {
+	if !r.open || len(r.queue) > 0 && !r.passesGate() {
 		return
 	}
 	for _, a := range r.drainQueue() {

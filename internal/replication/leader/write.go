@@ -53,6 +53,10 @@ func (r *Leader) submit(a Append) error {
 	if err := r.checkKeyMemory(&a); err != nil {
 		return err
 	}
+	if r.open && !r.passesGate() {
+		r.hold(a)
+		return nil
+	}
 	if r.open && r.tryAppend(&a) {
 		return nil
 	}

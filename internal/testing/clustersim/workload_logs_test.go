@@ -169,8 +169,11 @@ func backupWorkload(w *world) {
 	restored := w.modelOf("restored")
 	create := func(ctx context.Context) error {
 		before := l.acked
-		_, err := repository.Create(ctx, source, archive.Config{Keep: 2})
-		if w.logf("backup: %v", err); err == nil {
+		done, err := repository.Create(ctx, source, archive.Config{Keep: 2})
+		if w.logf("backup: stale %v, error %v", done.Stale, err); err == nil && done.Partial() {
+			restored.acked = nil
+			return fmt.Errorf("the backup is partial: %+v", done.Stale)
+		} else if err == nil {
 			restored.acked = before
 		}
 		return err
