@@ -11,8 +11,8 @@ import (
 )
 
 // PauseTransactions makes the cluster reject new transactions with [status.Overloaded] for the duration d, at most a
-// minute. Call it again to extend the pause, or with 0 to end it. It is intended for `quire backup`, and requires the
-// backup or admin role.
+// minute. Call it again to extend the pause, or with 0 to end it. `quire backup` uses it for clusters that
+// cannot take a [BackupCut]. It requires the backup or admin role.
 //
 // It returns the number of transactions that are still being applied, and an opaque activity token. A failover can end
 // a pause early. If two calls return the same token, no transaction has started between them.
