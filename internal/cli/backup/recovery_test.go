@@ -264,7 +264,7 @@ func TestAdoptResolvesContestedOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, bucket := newTiered(t)
 		old := c.checkBucket(false).Owner
-		bucket.Set(old+"/heartbeat", []byte("written by a copy of the disks"))
+		bucket.Set(old+"/fence", []byte("written by a copy of the disks"))
 		<-time.After(2 * time.Minute)
 		manifests := len(bucket.Keys("recovery/"))
 		c.produce(1)
@@ -280,6 +280,39 @@ func TestAdoptResolvesContestedOwner(t *testing.T) {
 		<-time.After(2 * time.Minute)
 		if report := c.checkBucket(false); report.Contested || report.Owner == old || report.Manifest.IsZero() || len(report.Others) > 0 {
 			t.Errorf("after the adoption: %+v", report)
+		}
+	})
+}
+
+func TestAdoptFindsOriginalWithoutTieredData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bucket := faultbucket.New()
+		neighbour := newInMemory(t, bucket)
+		<-time.After(2 * time.Second)
+		unrelated := neighbour.checkBucket(false).Owner
+		neighbour.close()
+		original := newInMemory(t, bucket)
+		original.produce(3)
+		<-time.After(2 * time.Minute)
+		old := original.checkBucket(false).Owner
+		heir, _ := recoverFrom(t, bucket, false)
+		<-time.After(5 * time.Second)
+		if _, err := heir.Admin().AdoptBucket(t.Context(), client.BucketAdoption{}); status.CodeOf(err) != status.ConditionFailed {
+			t.Fatalf("adopting the objects of a running cluster: %v", err)
+		}
+		original.close()
+		<-time.After(archive.ActiveWithin)
+		for _, want := range [][]string{{old}, nil} {
+			if got, err := heir.Admin().AdoptBucket(t.Context(), client.BucketAdoption{}); err != nil || !slices.Equal(got, want) {
+				t.Fatalf("adopted %v, %v; want %v", got, err, want)
+			}
+		}
+		report := heir.checkBucket(true)
+		if left := slices.Concat(bucket.Keys("recovery/"+old), bucket.Keys(old+"/pieces/")); len(left) > 0 {
+			t.Errorf("the original's copy of the data remains: %q", left)
+		}
+		if len(report.Others) != 1 || report.Others[0].Owner != unrelated {
+			t.Errorf("the other owners are %+v, want only %s", report.Others, unrelated)
 		}
 	})
 }

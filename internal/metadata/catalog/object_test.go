@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"errors"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -103,6 +104,24 @@ func TestTrimAndDeleteRetireObjects(t *testing.T) {
 		if n := s.CountRetiredObjects(); n != 0 {
 			t.Errorf("%d retired objects remain", n)
 		}
+	}
+}
+
+func TestFenceNeedsVersion10AndStaysOutOfExcerpts(t *testing.T) {
+	s, b := New(), exampleBucket()
+	b.Fence, b.Superseded, b.RecoveryPoint, b.Predecessors = Fence{7, identity(0xb5)}, true, 9, []ident.Incarnation{identity(0xb6)}
+	if _, err := marshalCommand(PutBucket{Bucket: b}, 9); err == nil {
+		t.Error("a version 9 command has a fence")
+	}
+	apply(t, s, PutBucket{Bucket: b})
+	if loaded, err := load(snapshot(s)); err != nil || !reflect.DeepEqual(loaded.Bucket(), b) {
+		t.Errorf("the snapshot does not restore %+v: %v", b, err)
+	}
+	if _, err := load(slices.Collect(s.snapshot(9))); err == nil {
+		t.Error("version 9 snapshot with a fence was accepted")
+	}
+	if v := s.Excerpt(nil).minVersion(); v != 9 {
+		t.Errorf("an excerpt has version %d, which older releases cannot read", v)
 	}
 }
 
