@@ -345,6 +345,7 @@ func (s *Store) writeManifest(r checkpointRequest) error {
 	err := s.writeManifestLocked(r)
 	if err == nil {
 		s.lastCheckpoint = r
+		s.wipes.checkpointed.Store(r.through)
 	}
 	return err
 }

@@ -191,6 +191,9 @@ func (w *writer) rotate() error {
 	closing, giveUp := w.s.closeRequested, (<-chan time.Time)(nil)
 	for {
 		if next := w.files.acquire(w.generation + 1); next != nil {
+			if w.cur != nil {
+				w.cur.end = w.pos
+			}
 			w.generation++
 			w.cur, w.pos, w.firstSeq, w.spareRequested = next, 0, w.seq, false
 			return nil

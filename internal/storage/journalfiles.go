@@ -15,6 +15,8 @@ type journalFile struct {
 	// generation identifies the current use of the file, and is higher each time the file is reused. It is 0
 	// while the file is free.
 	generation uint64
+	// end is the position at which the writer left the file. It is guarded by writer.roundMu.
+	end int64
 }
 
 // journalFiles is the pool of journal files. The writer takes a free file when it rotates, and a checkpoint

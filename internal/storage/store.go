@@ -36,6 +36,7 @@ type Store struct {
 	// slowRounds is the number of fast group commits that must complete before SyncsQuickly returns true again.
 	slowRounds atomic.Int32
 	commits    savedCommits
+	wipes      wipeState
 
 	queue   queue
 	handles *handleCache
@@ -105,6 +106,7 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 		closeRequested: make(chan struct{}), writerEnded: make(chan struct{}), failed: make(chan struct{}),
 	}
 	s.remover = newRemover(s)
+	s.wipes.init()
 	s.files = newJournalFiles(fsys, dir, &cfg, s.remover)
 	s.handles = newHandleCache(s, cfg.OpenFiles, cfg.FileLimit)
 	s.ballast = newBallast(fsys, s.path(ballastFile), cfg.MinFreeBytes, cfg.BallastReserve)
@@ -460,6 +462,7 @@ func (s *Store) removeSegment(g *Segment) {
 	g.removed.Store(true)
 	s.handles.drop(g)
 	s.tail.drop(g)
+	s.wipes.deletions.Add(1)
 	s.remover.removeLocked(g.path, g.path+".idx")
 }
 
