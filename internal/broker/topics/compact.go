@@ -43,6 +43,7 @@ type compaction struct {
 	// rescueFailingSince is when the attempts to copy the open jobs of queues began to fail, and lastRescue is the time of
 	// the last failure. Only the job uses them, without the lock.
 	rescueFailingSince, lastRescue time.Time
+	erasure                        rangeErasure
 }
 
 // maintainKeys starts the background work that a range with a key index needs: removing obsolete keys from the

@@ -51,6 +51,33 @@ func (t *Topic) SealSegments(ctx context.Context) (*catalog.Topic, error) {
 // remaining records of each key are always its newest. Unless before is zero, it also keeps the segments that have a
 // record with that version or a later one.
 func (t *Topic) TrimSealed(ctx context.Context, cut *catalog.Topic, before keyindex.Version) (complete bool, err error) {
+	free, complete, err := t.freeSealed(cut, before)
+	if err != nil {
+		return false, err
+	}
+	for _, x := range free {
+		trimmed, err := t.trimAfterParents(ctx, x)
+		if err != nil {
+			return false, err
+		}
+		complete = complete && trimmed
+	}
+	for _, r := range t.ActiveRanges() {
+		if len(free) > 0 && r.IsLedLocally() {
+			r.ForgetTrimmed()
+		}
+	}
+	return complete, nil
+}
+
+// ReadersHold reports whether TrimSealed would keep some segments for groups or queues.
+func (t *Topic) ReadersHold(cut *catalog.Topic) (bool, error) {
+	_, all, err := t.freeSealed(cut, keyindex.Version{})
+	return !all, err
+}
+
+// freeSealed returns the segments that TrimSealed may delete, and reports whether groups and queues need no others.
+func (t *Topic) freeSealed(cut *catalog.Topic, before keyindex.Version) (free []planner.Expiry, all bool, err error) {
 	t.Refresh()
 	info := t.Info()
 	var gone, over []planner.Expiry
@@ -70,24 +97,8 @@ func (t *Topic) TrimSealed(ctx context.Context, cut *catalog.Topic, before keyin
 	if hold := info.Settings.RetentionHoldBytes; hold > 0 {
 		over = planner.Expired(info, catalog.Settings{RetentionBytes: hold}, t.bytes(info), nil)
 	}
-	free, err := t.applyRetentionHolds(info, gone, over)
-	if err != nil {
-		return false, err
-	}
-	complete = slices.Equal(free, gone)
-	for _, x := range free {
-		trimmed, err := t.trimAfterParents(ctx, x)
-		if err != nil {
-			return false, err
-		}
-		complete = complete && trimmed
-	}
-	for _, r := range t.ActiveRanges() {
-		if len(free) > 0 && r.IsLedLocally() {
-			r.ForgetTrimmed()
-		}
-	}
-	return complete, nil
+	free, err = t.applyRetentionHolds(info, gone, over)
+	return free, slices.Equal(free, gone), err
 }
 
 func (t *Topic) trimAfterParents(ctx context.Context, x planner.Expiry) (bool, error) {

@@ -30,6 +30,9 @@ type Extent struct {
 	Live, Keys uint64
 	// Expiring is the part of Live and Keys that has an expiry.
 	Expiring Expiring
+	// Obsolete is the earliest log time at which one of the segment's records was deleted or overwritten, or expires.
+	// It is zero if there is none.
+	Obsolete ident.Timestamp
 	// Emptied is set once compaction has copied all of the segment's live records, and a committed control
 	// record in this range's own log states so. See Index.EmptiedRecord.
 	Emptied bool

@@ -130,7 +130,7 @@ func (x *Index) Replay(r *batch.Reader) error {
 			p := x.table.Set(v.Key, keyspace.PositionOf(v.Key))
 			x.before, x.next = x.loadEntry(p), x.newEntry(h, v)
 			record := x.next.pos()
-			x.apply(v.Key, p, record, x.semantics.Next(&x.before, &x.next, v))
+			x.apply(v.Key, p, record, x.semantics.Next(&x.before, &x.next, v), f.clock)
 		}
 	}
 	x.commitBatch(f)
@@ -149,7 +149,7 @@ func (x *Index) Commit(to ident.Offset, seen func(key string, e *Entry)) {
 				x.Prefetch(len(ahead)-i, func(n int) []byte { return ahead[i+n].key })
 				x.prefetched = first + min(i+PrefetchKeys, len(ahead))
 			}
-			x.apply(c.key, x.table.Set(c.key, c.at), c.record, c.entry)
+			x.apply(c.key, x.table.Set(c.key, c.at), c.record, c.entry, f.clock)
 			if seen != nil {
 				seen(string(c.key), &c.entry)
 			}
@@ -212,9 +212,10 @@ func (x *Index) newEntry(h *batch.Header, v *batch.View) Entry {
 // recordSize is the approximate size of a stored record, excluding its key and value.
 const recordSize = 12
 
-// apply overwrites the table entry p with e, the key's new state after a committed record. If e does not point
-// to that record, the record is marked as garbage so that compaction skips it.
-func (x *Index) apply(key []byte, p *Entry, record recordPos, e Entry) {
+// apply overwrites the table entry p with e, the key's new state after a record committed at the given log time. If e
+// does not point to that record, the record is marked as garbage so that compaction skips it.
+func (x *Index) apply(key []byte, p *Entry, record recordPos, e Entry, at ident.Timestamp) {
+	x.noteObsolete(p, &e, record, at)
 	if e.Version == (Version{}) {
 		x.markReplaced(record)
 		x.forget(key, p)

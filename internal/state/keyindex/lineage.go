@@ -106,6 +106,7 @@ func (x *Index) mergeExtents(extents []Extent) (numbers []uint32) {
 			e.Live, e.Keys, e.Expiring = 0, 0, Expiring{}
 			x.extents = append(x.extents, e)
 		}
+		x.extents[n].noteObsolete(e.Obsolete)
 		numbers = append(numbers, uint32(n))
 	}
 	return numbers

@@ -40,6 +40,7 @@ func Join(parts []*Index) {
 			x.extents[i].Live += p.extents[i].Live
 			x.extents[i].Keys += p.extents[i].Keys
 			x.extents[i].Expiring.merge(p.extents[i].Expiring)
+			x.extents[i].noteObsolete(p.extents[i].Obsolete)
 		}
 	}
 	x.part = keySpan{}
