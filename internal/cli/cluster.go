@@ -20,7 +20,8 @@ func (a *app) clusterCommand() *cobra.Command {
 		GroupID: groupBroker,
 	}
 	cmd.AddCommand(a.clusterDevCommand(), a.clusterStatusCommand(), a.clusterNodesCommand(), a.clusterClientsCommand(),
-		a.clusterDrainCommand(), a.clusterRemoveCommand(), a.clusterRebalanceCommand(), a.clusterRecoverCommand(), a.clusterVnodesCommand())
+		a.clusterDrainCommand(), a.clusterRemoveCommand(), a.clusterRebalanceCommand(), a.clusterRecoverCommand(), a.clusterVnodesCommand(),
+		a.clusterEraseCommand())
 	return cmd
 }
 

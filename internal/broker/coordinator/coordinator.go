@@ -100,6 +100,8 @@ type Coordinator struct {
 	// swept is how many topics had been deleted when the groups and queues of deleted topics were last cleaned
 	// up.
 	swept uint64
+	// sweeping holds a token while a goroutine runs sweep. It guards swept.
+	sweeping chan struct{}
 	// moving is non-nil while this broker hands its groups and queues over to other brokers. It reports whether
 	// the handover includes the state store with a given number. No state is loaded from such a store in the
 	// meantime.
@@ -142,6 +144,7 @@ func New(b Broker, cfg Config) *Coordinator {
 	c := &Coordinator{
 		cfg: cfg, b: b, log: b.Log(), sessions: map[sessionID]session{}, routes: map[string]*route{},
 		readerCounts: map[string]readerCount{}, waiting: map[waitKey]int{}, hints: map[string]*storeHint{},
+		sweeping: make(chan struct{}, 1),
 	}
 	c.ahead.limit, c.ahead.perQueue = cfg.ReadAheadBytes, cfg.ReadAheadBytes/8
 	c.metrics = newMetrics(b.Registry(), c)

@@ -49,7 +49,7 @@ func (c *Coordinator) maintainTopics() {
 		c.forgetHints()
 		c.forgetRoutes()
 		c.forgetCounts()
-		if err := c.sweep(); err != nil && c.ctx.Err() == nil {
+		if err := c.sweepExclusively(c.ctx); err != nil && c.ctx.Err() == nil {
 			c.log.Warn("failed to remove groups and queues of deleted topics", "err", err)
 		}
 		if err := c.mergeGroupSplits(sparse); err != nil && c.ctx.Err() == nil {

@@ -45,6 +45,7 @@ const (
 	TypeCloseClient // requires feature level 6
 	TypeDeliver     // requires feature level 7
 	TypeWritten     // requires feature level 7
+	TypeErase       // requires feature level 9
 )
 
 // Request types for nodes that are not in a cluster.

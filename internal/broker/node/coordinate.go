@@ -144,7 +144,7 @@ func (q peerHandler) Down(s ident.StoreID) { q.b.forwarded.cancelFrom(s, nil) }
 // Request routes a request from another broker to the repairer, the coordinator, package kv or package topics.
 func (q peerHandler) Request(from peer.Remote, m peer.Message, answer func(peer.Message, error)) {
 	b := q.b
-	if b.handleInspection(&m, answer) {
+	if b.handleInspection(&m, answer) || b.handleEraseStep(&m, answer) {
 		return
 	}
 	if m.Type == membership.TypeMissing {

@@ -178,6 +178,12 @@ const (
 	TypeAdoptBucketResponse Type = 143
 )
 
+// Frame types of erase.proto. They require feature level 9.
+const (
+	TypeEraseRequest  Type = 150
+	TypeEraseResponse Type = 151
+)
+
 // messages maps each frame type to a constructor for its message.
 var messages = map[Type]func() Message{
 	TypeHelloRequest:              func() Message { return new(quirev1.HelloRequest) },
@@ -294,6 +300,9 @@ var messages = map[Type]func() Message{
 	TypeCheckBucketResponse: func() Message { return new(quirev1.CheckBucketResponse) },
 	TypeAdoptBucketRequest:  func() Message { return new(quirev1.AdoptBucketRequest) },
 	TypeAdoptBucketResponse: func() Message { return new(quirev1.AdoptBucketResponse) },
+
+	TypeEraseRequest:  func() Message { return new(quirev1.EraseRequest) },
+	TypeEraseResponse: func() Message { return new(quirev1.EraseResponse) },
 }
 
 // New returns an empty message of type t, or nil if t is unknown.

@@ -21,6 +21,7 @@ import (
 
 	"github.com/quirelog/quire/internal/auth/quota"
 	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/erasure"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -76,6 +77,7 @@ func startBroker(t *testing.T) *testBroker {
 	})
 	t.Cleanup(b.guard.Close)
 	cfg := api.Config{Backend: api.NodeBackend(n, c), Guard: b.guard}
+	cfg.Eraser = erasure.Start(erasure.Config{Node: n, Sweep: c.SweepDeleted, Streams: cfg.Backend})
 	b.admin, err = api.New(cfg).Login(tlsconf.Credentials{})
 	check(t, err)
 	cfg.Authenticate = func(claim tlsconf.Credentials) (*authz.Session, error) {

@@ -122,6 +122,7 @@ func operations() []operation {
 		{name: "check bucket", needs: api.MayAdminister, frame: wire.TypeCheckBucketRequest, message: &quirev1.CheckBucketRequest{}},
 		{name: "delete orphans", needs: api.MayAdminister, audit: "delete orphaned objects", frame: wire.TypeCheckBucketRequest, message: &quirev1.CheckBucketRequest{DeleteOrphans: true}},
 		{name: "adopt bucket", needs: api.MayAdminister, audit: "adopt objects", frame: wire.TypeAdoptBucketRequest, message: &quirev1.AdoptBucketRequest{}},
+		{name: "erase", needs: api.MayAdminister, audit: "erase deleted data", frame: wire.TypeEraseRequest, message: &quirev1.EraseRequest{WaitMs: 1}, route: "POST /v1/cluster/erase?wait=1ms"},
 	}
 }
 

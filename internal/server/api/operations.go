@@ -109,7 +109,7 @@ var Operations = []*Operation{
 		run:    func(ctx context.Context, b Backend, c Command) error { return b.DrainNode(ctx, c.Target, false) },
 	},
 	Rebalance, GrowVnodes, SplitVnode, BackUpCatalog, BackUpRecords,
-	CheckBucket, DeleteOrphans, AdoptBucket,
+	CheckBucket, DeleteOrphans, AdoptBucket, Erase,
 }
 
 // These entries of Operations are named so that servers can refer to them. Each returns a result, or takes

@@ -59,8 +59,12 @@ func (s *Service) NewRedisStore(ctx context.Context, cfg RedisConfig) *RedisStor
 	for _, p := range cfg.Prefixes {
 		streams.Topics = append(streams.Topics, p.Topic)
 	}
+	store := redisstreams.New(ctx, streams)
+	if s.cfg.Eraser != nil {
+		s.cfg.Eraser.UseStreams(store)
+	}
 	return &RedisStore{
-		backend: s.cfg.Backend, prefixes: cfg.Prefixes, streams: redisstreams.New(ctx, streams),
+		backend: s.cfg.Backend, prefixes: cfg.Prefixes, streams: store,
 		lanes: lanes{byKey: map[laneKey]laneRef{}}, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/quirelog/quire/internal/broker/erasure"
 	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/authz"
@@ -20,6 +21,8 @@ type Config struct {
 	Authenticate func(tlsconf.Credentials) (*authz.Session, error)
 	// Cluster reaches the other nodes. Without it, the broker reports itself as standalone.
 	Cluster Cluster
+	// Eraser erases deleted data. Without one, Admin.Erase is not supported.
+	Eraser *erasure.Eraser
 	// HTTPAddress is the address at which clients reach this broker's HTTP server, if it has one.
 	HTTPAddress string
 }

@@ -52,6 +52,8 @@ type Config struct {
 	RedisPrefixes []redis.Prefix
 	// RecoveryInterval is how often the cluster writes a recovery manifest to Node.Bucket. Zero disables the manifests.
 	RecoveryInterval time.Duration
+	// EraseDeadline is the time within which deleted data leaves the disks. Only tests change it. Default 24 h.
+	EraseDeadline time.Duration
 	// Cluster configures membership in a cluster. It is nil for a single-node broker.
 	Cluster *ClusterConfig
 	// By default, all clients must use TLS and authenticate if any client address is not a loopback address.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/erasure"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/api"
@@ -44,6 +45,9 @@ func (d *daemon) serve() (err error) {
 	d.coordinator.SetQuotas(d.guard)
 	known := authenticator{d.guard, d.broker, &d.catalogSynced}
 	service := api.Config{Backend: api.NodeBackend(d.broker, d.coordinator), Guard: d.guard, Cluster: d.broker}
+	service.Eraser = erasure.Start(erasure.Config{
+		Node: d.broker, Sweep: d.coordinator.SweepDeleted, Streams: service.Backend, Deadline: d.cfg.EraseDeadline,
+	})
 	service.HTTPAddress = d.advertisedAddr(d.httpListener, d.cfg.HTTP)
 	if d.authRequired {
 		service.Authenticate = known.login

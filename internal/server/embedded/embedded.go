@@ -9,6 +9,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/erasure"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/native"
@@ -33,7 +34,9 @@ func Open(cfg node.Config) (*Broker, error) {
 	}
 	m := cfg.Memory
 	c := coordinator.New(n, coordinator.Config{ReadAheadBytes: m.ReadAhead})
-	server, err := native.New(api.New(api.Config{Backend: api.NodeBackend(n, c)}), native.Config{
+	backend := api.NodeBackend(n, c)
+	eraser := erasure.Start(erasure.Config{Node: n, Sweep: c.SweepDeleted, Streams: backend})
+	server, err := native.New(api.New(api.Config{Backend: backend, Eraser: eraser}), native.Config{
 		Log: cfg.Log, MaxConnections: int(min(m.Connections/membudget.ConnectionBytes, 10_000)),
 		ProduceBytesInAll: m.NativeRequests, ProduceBytes: membudget.PerConnection(m.NativeRequests),
 		QueuedBytesInAll: m.NativeResponses, QueuedBytes: membudget.PerConnection(m.NativeResponses),

@@ -274,6 +274,7 @@ func adminRoutes() (all []route) {
 		api.Rebalance:       {serve: (*request).rebalance, query: []param{{name: "stop", description: "stop rebalancing"}}},
 		api.GrowVnodes:      {serve: (*request).growVnodes, query: []param{{name: "to", description: "target number of vnodes"}}},
 		api.SplitVnode:      {serve: (*request).splitVnode},
+		api.Erase:           eraseRoute,
 	}
 	maps.Copy(custom, browseRoutes())
 	maps.Copy(custom, resetRoutes())

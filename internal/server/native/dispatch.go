@@ -123,6 +123,8 @@ func dispatchAdmin(ctx context.Context, s *api.Session, t wire.Type, m wire.Mess
 		return admin.CheckBucket(ctx, m)
 	case *quirev1.AdoptBucketRequest:
 		return admin.AdoptBucket(ctx, m)
+	case *quirev1.EraseRequest:
+		return admin.Erase(ctx, m)
 	}
 	op, command, err := api.DecodeCommand(t, m)
 	if err != nil {

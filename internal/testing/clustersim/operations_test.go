@@ -26,6 +26,10 @@ var operations = map[string]func(ctx context.Context, w *world, a *client.Admin,
 		_, err := a.TrimTopic(ctx, "short", pick(client.FromEnd(), client.FromTime(time.Now().Add(-2*time.Second))))
 		return err
 	},
+	"erase": func(ctx context.Context, _ *world, a *client.Admin, _ string) error {
+		_, err := a.Erase(ctx, client.EraseOptions{})
+		return err
+	},
 	"replicas": func(ctx context.Context, w *world, a *client.Admin, t string) error {
 		_, err := a.AlterTopic(ctx, t, map[string]string{"replicas": fmt.Sprint(pick(3, len(w.machines)))})
 		return err

@@ -1,0 +1,147 @@
+// Package erasure removes deleted data from the disks of all nodes, within a deadline and on request.
+//
+// A deletion makes data unreadable, but leaves its bytes in three places, which an erasure clears in order:
+//
+//  1. Sweep: the state stores hold copies of a deleted topic's records, such as dead letters. Their keys are deleted.
+//  2. Compact: the logs of caches, counters and Redis streams hold deleted and overwritten values. So do the state stores, which
+//     are caches. The live data is copied, and the old segments are dropped from the catalog.
+//  3. Wipe: each node deletes the files of dropped segments, and zeroes the copies in its journal.
+//
+// No progress is stored. When a record became obsolete follows from the log, so every leader knows it, and a new process assumes
+// that a sweep and a wipe are due. Restarts and failovers therefore cannot postpone an erasure.
+//
+// For the deadline, each node takes the steps on its own timer. For a request, one node has all nodes finish each step before the
+// next begins.
+package erasure
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/redisstreams"
+)
+
+// Level is the cluster feature level that an erasure on request requires. The deadline applies at every level.
+const Level = 9
+
+// Config configures an Eraser. Only Deadline is optional.
+type Config struct {
+	Node *node.Broker
+	// Sweep deletes what the state stores hold for deleted topics, and reports whether this node is the one to do that.
+	Sweep func(context.Context) (swept bool, err error)
+	// Streams reads and writes the logs of Redis streams.
+	Streams redisstreams.Broker
+	// Deadline is the time within which deleted data leaves the disks. Default 24 h.
+	Deadline time.Duration
+}
+
+// The timers are fractions of the deadline. With the default, data waits at most an hour for a sweep, 16 hours until it is
+// due, and an hour for a wipe, which leaves about six hours for compaction. Waiting that long limits how often a large cache is copied.
+
+// checkInterval is the time from the start to the first check for due data, and between two checks: 5 minutes.
+func (c *Config) checkInterval() time.Duration { return c.Deadline / 288 }
+
+// wipeInterval is the time between two sweeps or wipes: an hour.
+func (c *Config) wipeInterval() time.Duration { return c.Deadline / 24 }
+
+// dueAge is how long a record may be obsolete before it is compacted away: 16 hours.
+func (c *Config) dueAge() time.Duration { return c.Deadline / 3 * 2 }
+
+// Eraser erases the deleted data of one node, and serves the requests to do so on all nodes. It is safe for concurrent use.
+type Eraser struct {
+	cfg  Config
+	node *node.Broker
+	// ctx is done when the node is closed.
+	ctx     context.Context
+	topics  candidates
+	streams streamEraser
+
+	mu   sync.Mutex
+	wipe *wipeJob // the latest one that was requested
+}
+
+// Start returns an eraser that works until the node is closed.
+func Start(cfg Config) *Eraser {
+	cfg.Deadline = cmp.Or(cfg.Deadline, 24*time.Hour)
+	e := &Eraser{cfg: cfg, node: cfg.Node, ctx: cfg.Node.Topics.Context()}
+	e.streams.node, e.streams.broker = cfg.Node, cfg.Streams
+	e.node.SetEraseHandler(e.step)
+	e.node.Topics.Spawn(e.sweepLoop)
+	e.node.Topics.Spawn(e.compactLoop)
+	e.node.Topics.Spawn(e.wipeLoop)
+	return e
+}
+
+// UseStreams makes the eraser share the Redis server's cache of streams, so that no stream is in memory twice.
+func (e *Eraser) UseStreams(s *redisstreams.Store) { e.streams.use(s) }
+
+// pause sleeps, and reports whether the node is still open.
+func (e *Eraser) pause(d time.Duration) bool {
+	tasks.Pause(e.ctx, d)
+	return e.ctx.Err() == nil
+}
+
+// workPollInterval is how often compactLoop starts more work while some is in progress.
+const workPollInterval = time.Second
+
+// compactLoop compacts the ranges that this node leads once their obsolete records are due.
+func (e *Eraser) compactLoop() {
+	for next := time.Now().Add(e.cfg.checkInterval()); e.pause(time.Until(next)); {
+		next = time.Now().Add(e.cfg.checkInterval())
+		cutoff := e.node.Now().Add(-e.cfg.dueAge())
+		p := e.compact(cutoff)
+		for p.working > 0 && time.Now().Before(next) && e.pause(workPollInterval) {
+			p = e.compact(cutoff)
+		}
+		e.warn("failed to compact deleted records away; retrying", p.failure)
+	}
+}
+
+// sweepLoop sweeps the state stores after topics were deleted or trimmed. A sweep stays due until this node has done it,
+// because the duty can pass to it from a node that has not.
+func (e *Eraser) sweepLoop() {
+	// A queue can store a copy just after its topic was swept, so each deletion is followed by two sweeps.
+	const sweepsPerDeletion = 2
+	for due, wait := 0, e.cfg.checkInterval(); e.pause(wait); {
+		if wait = e.cfg.checkInterval(); e.topics.takeRemovals(e.node) {
+			due = sweepsPerDeletion
+		}
+		if due == 0 {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(e.ctx, jobTimeout)
+		swept, err := e.cfg.Sweep(ctx)
+		if cancel(); swept {
+			due, wait = due-1, e.cfg.wipeInterval()
+		}
+		e.warn("failed to delete the copies of deleted records; retrying", err)
+	}
+}
+
+// wipeLoop wipes the store, which does nothing unless segments were deleted.
+func (e *Eraser) wipeLoop() {
+	for wait := e.cfg.checkInterval(); e.pause(wait); {
+		ctx, cancel := context.WithTimeout(e.ctx, jobTimeout)
+		err := e.node.WipeStore(ctx)
+		if cancel(); err == nil {
+			wait = e.cfg.wipeInterval()
+		} else {
+			wait = e.cfg.checkInterval()
+		}
+		e.warn("failed to wipe deleted records from the data directory; retrying", err)
+	}
+}
+
+// jobTimeout limits a sweep or a wipe. The next attempt continues where it stopped.
+const jobTimeout = 10 * time.Minute
+
+// warn logs err, unless it is nil or the node is closing.
+func (e *Eraser) warn(message string, err error) {
+	if err != nil && e.ctx.Err() == nil {
+		e.node.Log().Warn(message, "err", err)
+	}
+}
