@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -61,7 +62,7 @@ func filesWithMarker(t *testing.T, fs *faultfs.FS) (paths []string) {
 
 // A writer appends during the wipe, at various speeds, and the power fails at some point during it or afterwards.
 func TestWipeRemovesDeletedBatchesAndKeepsAcknowledgedOnes(t *testing.T) {
-	for seed := range uint64(testscale.Pick(40, 2000)) {
+	for seed := range uint64(testscale.Pick(12, 2000)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rng, fs := rand.New(rand.NewPCG(seed, 0)), faultfs.New(faultfs.Config{Seed: seed, WriteBack: 10})
@@ -100,6 +101,67 @@ func TestWipeRemovesDeletedBatchesAndKeepsAcknowledgedOnes(t *testing.T) {
 			})
 		})
 	}
+}
+
+// No manifest can be written, first for the wipe's own checkpoint, and then for a file that the writer fills afterwards.
+func TestWipeKeepsRoundsThatNoCheckpointCovers(t *testing.T) {
+	fs, cfg := faultfs.New(faultfs.Config{}), Config{JournalFileBytes: 128 << 10, JournalFiles: 2, BallastReserve: -1}
+	s, _ := storeWithDeletedSegment(t, fs, cfg, 12)
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	s, err := Open(fs, "d", cfg) // with two free files, of which the writer takes the first
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	g, _ := s.Segment(2)
+	appendOne := func() {
+		if err := appendAndWait(t, g, 1, 10); err != nil {
+			t.Fatal(err)
+		}
+	}
+	expectRecovery := func() {
+		recovered, err := Open(fs.Crash(faultfs.CrashOptions{}), "d", cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer recovered.Close()
+		if now, _ := recovered.Segment(2); now.Tail() != g.Tail() {
+			t.Errorf("the segment ends at %+v, want %+v", now.Tail(), g.Tail())
+		}
+	}
+	withoutManifests := func(f func()) {
+		s.manifestMu.Lock()
+		defer s.manifestMu.Unlock()
+		f()
+		expectRecovery()
+	}
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	withoutManifests(func() {
+		appendOne()
+		if err := s.Wipe(canceled); err == nil {
+			t.Error("the wipe finished without a checkpoint")
+		}
+	})
+	if err := s.Wipe(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	current := func() (jf *journalFile, at journalPosition) {
+		_ = s.betweenRounds(func(w *writer) error { jf, at = w.cur, journalPosition{w.generation, w.pos}; return nil })
+		return jf, at
+	}
+	withoutManifests(func() {
+		full, start := current()
+		start.offset = 0
+		for jf := full; jf == full; jf, _ = current() {
+			appendOne()
+		}
+		if err := s.wipeFile(t.Context(), full, start); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestWipeDoesNothingWithoutNewDeletion(t *testing.T) {

@@ -64,7 +64,7 @@ func (r *Range) Erase(cutoff ident.Timestamp, start bool) (ErasureState, error) 
 		if e.ended, e.err, e.heldThrough = time.Now(), err, 0; held {
 			e.heldThrough = cutoff
 		}
-		if errors.Is(err, leader.ErrInterrupted) || errors.Is(err, leader.ErrMoved) || errors.Is(err, leader.ErrNotLeader) {
+		if errors.Is(err, leader.ErrInterrupted) || errors.Is(err, leader.ErrMoved) {
 			e.err = nil
 		}
 		return e.err
@@ -156,8 +156,11 @@ func (r *Range) wake(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, leader.AppendTimeout, leader.ErrNoLeader)
 	defer cancel()
 	part, err := r.lockServing(ctx)
-	if err == nil {
+	switch {
+	case err == nil:
 		part.FlushAndUnlock()
+	case !r.RemoteLeader().IsZero():
+		return leader.ErrInterrupted
 	}
 	return err
 }
