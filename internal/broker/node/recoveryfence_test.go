@@ -51,9 +51,9 @@ func (b *recoverableBroker) add(records int) {
 		values := numbers(len(b.want), len(b.want)+1)
 		produceAll(b.t, b.Broker, "t", values)
 		b.want = append(b.want, values...)
-		time.Sleep(manifestInterval)
+		<-time.After(manifestInterval)
 	}
-	time.Sleep(3 * manifestInterval / 2)
+	<-time.After(3 * manifestInterval / 2)
 }
 
 // copyDisk returns a broker on a snapshot of the disk, without starting it.

@@ -23,11 +23,11 @@ func TestPartialManifestsAreReportedAndKeepLastCompleteOne(t *testing.T) {
 		for _, m := range c.nodes[:2] {
 			defer runManifests(t, m.NewRecoveryManifests(), manifestInterval)()
 		}
-		time.Sleep(3 * manifestInterval)
+		<-time.After(3 * manifestInterval)
 		stopped := time.Now()
 		_ = down.Close()
 		// Wait for pruning, which removes the oldest manifests first.
-		for most, now := 0, 0; now >= most; time.Sleep(manifestInterval) {
+		for most, now := 0, 0; now >= most; <-time.After(manifestInterval) {
 			if most, now = now, len(bucket.Keys("recovery/")); time.Since(stopped) > 10*time.Minute {
 				t.Fatalf("%d manifests, and none was pruned", now)
 			}
