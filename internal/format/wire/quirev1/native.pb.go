@@ -2469,6 +2469,8 @@ type AccessRequest struct {
 	Quota map[string]uint64 `protobuf:"bytes,12,rep,name=quota,proto3" json:"quota,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Level 5: the identity administers its tenant.
 	TenantAdmin bool `protobuf:"varint,13,opt,name=tenant_admin,json=tenantAdmin,proto3" json:"tenant_admin,omitempty"`
+	// Level 9: fail instead of changing an identity or role that already exists.
+	IfAbsent bool `protobuf:"varint,16,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`
 	// The 32-byte key with which brokers encrypt the secrets in an export.
 	BackupKey     []byte `protobuf:"bytes,20,opt,name=backup_key,json=backupKey,proto3" json:"backup_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2592,6 +2594,13 @@ func (x *AccessRequest) GetQuota() map[string]uint64 {
 func (x *AccessRequest) GetTenantAdmin() bool {
 	if x != nil {
 		return x.TenantAdmin
+	}
+	return false
+}
+
+func (x *AccessRequest) GetIfAbsent() bool {
+	if x != nil {
+		return x.IfAbsent
 	}
 	return false
 }
@@ -6337,9 +6346,74 @@ func (x *DescribeQueueRequest) GetQueue() string {
 	return ""
 }
 
+// QueueRates are the recent results of a queue's deliveries, in records per second.
+type QueueRates struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Acked float64                `protobuf:"fixed64,1,opt,name=acked,proto3" json:"acked,omitempty"`
+	// Deliveries that were nacked or rejected, or whose lease expired.
+	Failed float64 `protobuf:"fixed64,2,opt,name=failed,proto3" json:"failed,omitempty"`
+	// The time over which the rates were measured: a minute, or less if the queue was loaded more recently.
+	WindowMs      uint32 `protobuf:"varint,3,opt,name=window_ms,json=windowMs,proto3" json:"window_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueRates) Reset() {
+	*x = QueueRates{}
+	mi := &file_quire_v1_native_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueRates) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueRates) ProtoMessage() {}
+
+func (x *QueueRates) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueRates.ProtoReflect.Descriptor instead.
+func (*QueueRates) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *QueueRates) GetAcked() float64 {
+	if x != nil {
+		return x.Acked
+	}
+	return 0
+}
+
+func (x *QueueRates) GetFailed() float64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *QueueRates) GetWindowMs() uint32 {
+	if x != nil {
+		return x.WindowMs
+	}
+	return 0
+}
+
 type DescribeQueueResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Settings *QueueSettings         `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
+	// Level 9. Absent if a shard of the queue does not report its rates.
+	Rates *QueueRates `protobuf:"bytes,30,opt,name=rates,proto3" json:"rates,omitempty"`
 	// Unacknowledged records: the total, those leased to consumers, and those that are delayed.
 	Depth    uint64 `protobuf:"varint,2,opt,name=depth,proto3" json:"depth,omitempty"`
 	InFlight uint64 `protobuf:"varint,3,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
@@ -6368,7 +6442,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6380,7 +6454,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6393,12 +6467,19 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *DescribeQueueResponse) GetSettings() *QueueSettings {
 	if x != nil {
 		return x.Settings
+	}
+	return nil
+}
+
+func (x *DescribeQueueResponse) GetRates() *QueueRates {
+	if x != nil {
+		return x.Rates
 	}
 	return nil
 }
@@ -6507,7 +6588,7 @@ type StuckTransactions struct {
 
 func (x *StuckTransactions) Reset() {
 	*x = StuckTransactions{}
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6519,7 +6600,7 @@ func (x *StuckTransactions) String() string {
 func (*StuckTransactions) ProtoMessage() {}
 
 func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6532,7 +6613,7 @@ func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckTransactions.ProtoReflect.Descriptor instead.
 func (*StuckTransactions) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *StuckTransactions) GetTopic() string {
@@ -6569,7 +6650,7 @@ type QueueConsumer struct {
 
 func (x *QueueConsumer) Reset() {
 	*x = QueueConsumer{}
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6581,7 +6662,7 @@ func (x *QueueConsumer) String() string {
 func (*QueueConsumer) ProtoMessage() {}
 
 func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6594,7 +6675,7 @@ func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
 func (*QueueConsumer) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *QueueConsumer) GetName() string {
@@ -6630,7 +6711,7 @@ type AlterQueueRequest struct {
 
 func (x *AlterQueueRequest) Reset() {
 	*x = AlterQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6642,7 +6723,7 @@ func (x *AlterQueueRequest) String() string {
 func (*AlterQueueRequest) ProtoMessage() {}
 
 func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6655,7 +6736,7 @@ func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueRequest.ProtoReflect.Descriptor instead.
 func (*AlterQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *AlterQueueRequest) GetTopic() string {
@@ -6688,7 +6769,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6700,7 +6781,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6713,7 +6794,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -6738,7 +6819,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6750,7 +6831,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6763,7 +6844,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -6808,7 +6889,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6820,7 +6901,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6833,7 +6914,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -6876,7 +6957,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6888,7 +6969,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6901,7 +6982,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -6933,7 +7014,7 @@ type SettleDeadLettersRequest struct {
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6945,7 +7026,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6958,7 +7039,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -6999,7 +7080,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7011,7 +7092,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7024,7 +7105,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -7068,7 +7149,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7080,7 +7161,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7093,7 +7174,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -7211,7 +7292,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7223,7 +7304,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7236,7 +7317,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -7273,7 +7354,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7285,7 +7366,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7298,7 +7379,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -7332,7 +7413,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7344,7 +7425,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7357,7 +7438,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -7384,7 +7465,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7396,7 +7477,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7409,7 +7490,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -7441,7 +7522,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7453,7 +7534,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7466,7 +7547,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -7518,7 +7599,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7530,7 +7611,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7543,7 +7624,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -7580,7 +7661,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7592,7 +7673,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7605,7 +7686,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -7648,7 +7729,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7660,7 +7741,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7673,7 +7754,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -7706,7 +7787,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7718,7 +7799,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7731,7 +7812,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -7754,7 +7835,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7766,7 +7847,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7779,7 +7860,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -7811,7 +7892,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7823,7 +7904,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7836,7 +7917,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -7991,7 +8072,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x0ePLAN_REBALANCE\x10\x02\x12\x14\n" +
 	"\x10PLAN_GROW_VNODES\x10\x03\x12\x14\n" +
 	"\x10PLAN_SPLIT_VNODE\x10\x04\"\x0e\n" +
-	"\fPlanResponse\"\xbe\x06\n" +
+	"\fPlanResponse\"\xdb\x06\n" +
 	"\rAccessRequest\x126\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1e.quire.v1.AccessRequest.ActionR\x06action\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -8006,7 +8087,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	" \x01(\bR\bexternal\x12\x16\n" +
 	"\x06tenant\x18\v \x01(\tR\x06tenant\x128\n" +
 	"\x05quota\x18\f \x03(\v2\".quire.v1.AccessRequest.QuotaEntryR\x05quota\x12!\n" +
-	"\ftenant_admin\x18\r \x01(\bR\vtenantAdmin\x12\x1d\n" +
+	"\ftenant_admin\x18\r \x01(\bR\vtenantAdmin\x12\x1b\n" +
+	"\tif_absent\x18\x10 \x01(\bR\bifAbsent\x12\x1d\n" +
 	"\n" +
 	"backup_key\x18\x14 \x01(\fR\tbackupKey\x1a8\n" +
 	"\n" +
@@ -8365,9 +8447,15 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
 	"\x14DescribeQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
-	"\x05queue\x18\x02 \x01(\tR\x05queue\"\xd2\x03\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\"W\n" +
+	"\n" +
+	"QueueRates\x12\x14\n" +
+	"\x05acked\x18\x01 \x01(\x01R\x05acked\x12\x16\n" +
+	"\x06failed\x18\x02 \x01(\x01R\x06failed\x12\x1b\n" +
+	"\twindow_ms\x18\x03 \x01(\rR\bwindowMs\"\xfe\x03\n" +
 	"\x15DescribeQueueResponse\x123\n" +
-	"\bsettings\x18\x01 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\x12\x14\n" +
+	"\bsettings\x18\x01 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\x12*\n" +
+	"\x05rates\x18\x1e \x01(\v2\x14.quire.v1.QueueRatesR\x05rates\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\x04R\x05depth\x12\x1b\n" +
 	"\tin_flight\x18\x03 \x01(\x04R\binFlight\x12\x18\n" +
 	"\adelayed\x18\x04 \x01(\x04R\adelayed\x12\x12\n" +
@@ -8509,7 +8597,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 108)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -8597,41 +8685,42 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*SettleResponse)(nil),            // 83: quire.v1.SettleResponse
 	(*QueueSettings)(nil),             // 84: quire.v1.QueueSettings
 	(*DescribeQueueRequest)(nil),      // 85: quire.v1.DescribeQueueRequest
-	(*DescribeQueueResponse)(nil),     // 86: quire.v1.DescribeQueueResponse
-	(*StuckTransactions)(nil),         // 87: quire.v1.StuckTransactions
-	(*QueueConsumer)(nil),             // 88: quire.v1.QueueConsumer
-	(*AlterQueueRequest)(nil),         // 89: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 90: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 91: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 92: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 93: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 94: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 95: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 96: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 97: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 98: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 99: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 100: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 101: quire.v1.DescribeGroupResponse
-	(*Lag)(nil),                       // 102: quire.v1.Lag
-	(*GroupMember)(nil),               // 103: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 104: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 105: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 106: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 107: quire.v1.DeleteReaderResponse
-	nil,                               // 108: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 109: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 110: quire.v1.Tenant.QuotaEntry
-	nil,                               // 111: quire.v1.Identity.QuotaEntry
-	nil,                               // 112: quire.v1.Node.AttributesEntry
-	nil,                               // 113: quire.v1.QueueSettings.ValuesEntry
-	(*Problem)(nil),                   // 114: quire.v1.Problem
-	(*NodeUsage)(nil),                 // 115: quire.v1.NodeUsage
-	(*BucketStatus)(nil),              // 116: quire.v1.BucketStatus
+	(*QueueRates)(nil),                // 86: quire.v1.QueueRates
+	(*DescribeQueueResponse)(nil),     // 87: quire.v1.DescribeQueueResponse
+	(*StuckTransactions)(nil),         // 88: quire.v1.StuckTransactions
+	(*QueueConsumer)(nil),             // 89: quire.v1.QueueConsumer
+	(*AlterQueueRequest)(nil),         // 90: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 91: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 92: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 93: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 94: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 95: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 96: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 97: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 98: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 99: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 100: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 101: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 102: quire.v1.DescribeGroupResponse
+	(*Lag)(nil),                       // 103: quire.v1.Lag
+	(*GroupMember)(nil),               // 104: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 105: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 106: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 107: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 108: quire.v1.DeleteReaderResponse
+	nil,                               // 109: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 110: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 111: quire.v1.Tenant.QuotaEntry
+	nil,                               // 112: quire.v1.Identity.QuotaEntry
+	nil,                               // 113: quire.v1.Node.AttributesEntry
+	nil,                               // 114: quire.v1.QueueSettings.ValuesEntry
+	(*Problem)(nil),                   // 115: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 116: quire.v1.NodeUsage
+	(*BucketStatus)(nil),              // 117: quire.v1.BucketStatus
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	9,   // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
-	108, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	109, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	13,  // 2: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	13,  // 3: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
 	14,  // 4: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
@@ -8644,20 +8733,20 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	14,  // 11: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	3,   // 12: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	4,   // 13: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	109, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	110, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
 	43,  // 15: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
 	42,  // 16: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
 	44,  // 17: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	110, // 18: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	111, // 18: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
 	45,  // 19: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	111, // 20: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	112, // 20: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
 	53,  // 21: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
 	54,  // 22: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
 	52,  // 23: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	114, // 24: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
-	115, // 25: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	116, // 26: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
-	112, // 27: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	115, // 24: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	116, // 25: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	117, // 26: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
+	113, // 27: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
 	78,  // 28: quire.v1.Filter.headers:type_name -> quire.v1.Header
 	61,  // 29: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
 	62,  // 30: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
@@ -8675,25 +8764,26 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	78,  // 42: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
 	79,  // 43: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
 	6,   // 44: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	113, // 45: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	114, // 45: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
 	84,  // 46: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	88,  // 47: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	87,  // 48: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
-	84,  // 49: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	84,  // 50: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	79,  // 51: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	91,  // 52: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	61,  // 53: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	102, // 54: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	103, // 55: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	87,  // 56: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
-	102, // 57: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	61,  // 58: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	59,  // [59:59] is the sub-list for method output_type
-	59,  // [59:59] is the sub-list for method input_type
-	59,  // [59:59] is the sub-list for extension type_name
-	59,  // [59:59] is the sub-list for extension extendee
-	0,   // [0:59] is the sub-list for field type_name
+	86,  // 47: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
+	89,  // 48: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	88,  // 49: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
+	84,  // 50: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	84,  // 51: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	79,  // 52: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	92,  // 53: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	61,  // 54: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	103, // 55: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	104, // 56: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	88,  // 57: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
+	103, // 58: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	61,  // 59: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	60,  // [60:60] is the sub-list for method output_type
+	60,  // [60:60] is the sub-list for method input_type
+	60,  // [60:60] is the sub-list for extension type_name
+	60,  // [60:60] is the sub-list for extension extendee
+	0,   // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -8724,7 +8814,7 @@ func file_quire_v1_native_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   107,
+			NumMessages:   108,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -468,7 +468,11 @@ type ListReaderLagRequest struct {
 	// The `next` of the previous page; empty starts at the first.
 	After string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
 	// The maximum number of entries, up to 1,000; 0 means 100.
-	Limit         uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Level 9: list only those whose name or topic contains this text, without regard to case.
+	Search string `protobuf:"bytes,10,opt,name=search,proto3" json:"search,omitempty"`
+	// Level 9: leave out the figures, which makes the request cheap.
+	NamesOnly     bool `protobuf:"varint,11,opt,name=names_only,json=namesOnly,proto3" json:"names_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -536,6 +540,20 @@ func (x *ListReaderLagRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *ListReaderLagRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *ListReaderLagRequest) GetNamesOnly() bool {
+	if x != nil {
+		return x.NamesOnly
+	}
+	return false
 }
 
 type ListReaderLagResponse struct {
@@ -1253,7 +1271,7 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"\x05start\x18\x04 \x01(\v2\x0f.quire.v1.StartR\x05start\x12\x14\n" +
 	"\x05purge\x18\x05 \x01(\bR\x05purge\"E\n" +
 	"\x14PreviewResetResponse\x12-\n" +
-	"\x06effect\x18\x01 \x01(\v2\x15.quire.v1.ResetEffectR\x06effect\"\x9a\x01\n" +
+	"\x06effect\x18\x01 \x01(\v2\x15.quire.v1.ResetEffectR\x06effect\"\xd1\x01\n" +
 	"\x14ListReaderLagRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1f\n" +
 	"\vomit_groups\x18\x02 \x01(\bR\n" +
@@ -1261,7 +1279,11 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"\vomit_queues\x18\x03 \x01(\bR\n" +
 	"omitQueues\x12\x14\n" +
 	"\x05after\x18\x04 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\rR\x05limit\"Z\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x16\n" +
+	"\x06search\x18\n" +
+	" \x01(\tR\x06search\x12\x1d\n" +
+	"\n" +
+	"names_only\x18\v \x01(\bR\tnamesOnly\"Z\n" +
 	"\x15ListReaderLagResponse\x12-\n" +
 	"\areaders\x18\x01 \x03(\v2\x13.quire.v1.ReaderLagR\areaders\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\tR\x04next\"\xcd\x01\n" +

@@ -33,7 +33,11 @@ type ReadBackwardRequest struct {
 	Before *Start  `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`
 	Filter *Filter `protobuf:"bytes,4,opt,name=filter,proto3" json:"filter,omitempty"`
 	// The default (0) is 100, and the upper limit is 10,000.
-	MaxRecords    uint32 `protobuf:"varint,5,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
+	MaxRecords uint32 `protobuf:"varint,5,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
+	// Level 9: select only records whose value contains these bytes, at most 1,024.
+	ValueContains []byte `protobuf:"bytes,6,opt,name=value_contains,json=valueContains,proto3" json:"value_contains,omitempty"`
+	// Level 9: compare value_contains without regard to case.
+	IgnoreCase    bool `protobuf:"varint,7,opt,name=ignore_case,json=ignoreCase,proto3" json:"ignore_case,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -103,6 +107,20 @@ func (x *ReadBackwardRequest) GetMaxRecords() uint32 {
 	return 0
 }
 
+func (x *ReadBackwardRequest) GetValueContains() []byte {
+	if x != nil {
+		return x.ValueContains
+	}
+	return nil
+}
+
+func (x *ReadBackwardRequest) GetIgnoreCase() bool {
+	if x != nil {
+		return x.IgnoreCase
+	}
+	return false
+}
+
 type ReadBackwardResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Items []*PageItem            `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
@@ -113,10 +131,13 @@ type ReadBackwardResponse struct {
 	// No records are left between the lower bound and `cursor`.
 	AtStart bool `protobuf:"varint,4,opt,name=at_start,json=atStart,proto3" json:"at_start,omitempty"`
 	// The number of records between the lower bound and `cursor`, regardless of the filter.
-	Remaining     uint64 `protobuf:"varint,5,opt,name=remaining,proto3" json:"remaining,omitempty"`
-	ScannedBytes  uint64 `protobuf:"varint,6,opt,name=scanned_bytes,json=scannedBytes,proto3" json:"scanned_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Remaining    uint64 `protobuf:"varint,5,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	ScannedBytes uint64 `protobuf:"varint,6,opt,name=scanned_bytes,json=scannedBytes,proto3" json:"scanned_bytes,omitempty"`
+	// Level 9: the number of records examined for this page, and the append time of the last of them, or 0.
+	ScannedRecords uint64 `protobuf:"varint,7,opt,name=scanned_records,json=scannedRecords,proto3" json:"scanned_records,omitempty"`
+	ScannedToUs    int64  `protobuf:"varint,8,opt,name=scanned_to_us,json=scannedToUs,proto3" json:"scanned_to_us,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ReadBackwardResponse) Reset() {
@@ -187,6 +208,20 @@ func (x *ReadBackwardResponse) GetRemaining() uint64 {
 func (x *ReadBackwardResponse) GetScannedBytes() uint64 {
 	if x != nil {
 		return x.ScannedBytes
+	}
+	return 0
+}
+
+func (x *ReadBackwardResponse) GetScannedRecords() uint64 {
+	if x != nil {
+		return x.ScannedRecords
+	}
+	return 0
+}
+
+func (x *ReadBackwardResponse) GetScannedToUs() int64 {
+	if x != nil {
+		return x.ScannedToUs
 	}
 	return 0
 }
@@ -797,21 +832,26 @@ var File_quire_v1_records_proto protoreflect.FileDescriptor
 
 const file_quire_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"\x16quire/v1/records.proto\x12\bquire.v1\x1a\x15quire/v1/native.proto\"\xc4\x01\n" +
+	"\x16quire/v1/records.proto\x12\bquire.v1\x1a\x15quire/v1/native.proto\"\x8c\x02\n" +
 	"\x13ReadBackwardRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12#\n" +
 	"\x04from\x18\x02 \x01(\v2\x0f.quire.v1.StartR\x04from\x12'\n" +
 	"\x06before\x18\x03 \x01(\v2\x0f.quire.v1.StartR\x06before\x12(\n" +
 	"\x06filter\x18\x04 \x01(\v2\x10.quire.v1.FilterR\x06filter\x12\x1f\n" +
 	"\vmax_records\x18\x05 \x01(\rR\n" +
-	"maxRecords\"\xc8\x01\n" +
+	"maxRecords\x12%\n" +
+	"\x0evalue_contains\x18\x06 \x01(\fR\rvalueContains\x12\x1f\n" +
+	"\vignore_case\x18\a \x01(\bR\n" +
+	"ignoreCase\"\x95\x02\n" +
 	"\x14ReadBackwardResponse\x12(\n" +
 	"\x05items\x18\x01 \x03(\v2\x12.quire.v1.PageItemR\x05items\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\tR\x03end\x12\x19\n" +
 	"\bat_start\x18\x04 \x01(\bR\aatStart\x12\x1c\n" +
 	"\tremaining\x18\x05 \x01(\x04R\tremaining\x12#\n" +
-	"\rscanned_bytes\x18\x06 \x01(\x04R\fscannedBytes\"[\n" +
+	"\rscanned_bytes\x18\x06 \x01(\x04R\fscannedBytes\x12'\n" +
+	"\x0fscanned_records\x18\a \x01(\x04R\x0escannedRecords\x12\"\n" +
+	"\rscanned_to_us\x18\b \x01(\x03R\vscannedToUs\"[\n" +
 	"\bPageItem\x12.\n" +
 	"\x06record\x18\x01 \x01(\v2\x16.quire.v1.StoredRecordR\x06record\x12\x1f\n" +
 	"\x03gap\x18\x02 \x01(\v2\r.quire.v1.GapR\x03gap\"\xd3\x02\n" +

@@ -48,6 +48,23 @@ func (m *ReadBackwardRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.IgnoreCase {
+		i--
+		if m.IgnoreCase {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x38
+	}
+	if len(m.ValueContains) > 0 {
+		i -= len(m.ValueContains)
+		copy(dAtA[i:], m.ValueContains)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ValueContains)))
+		i--
+		dAtA[i] = 0x32
+	}
 	if m.MaxRecords != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MaxRecords))
 		i--
@@ -122,6 +139,16 @@ func (m *ReadBackwardResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.ScannedToUs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ScannedToUs))
+		i--
+		dAtA[i] = 0x40
+	}
+	if m.ScannedRecords != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ScannedRecords))
+		i--
+		dAtA[i] = 0x38
 	}
 	if m.ScannedBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ScannedBytes))
@@ -749,6 +776,13 @@ func (m *ReadBackwardRequest) SizeVT() (n int) {
 	if m.MaxRecords != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.MaxRecords))
 	}
+	l = len(m.ValueContains)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.IgnoreCase {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -781,6 +815,12 @@ func (m *ReadBackwardResponse) SizeVT() (n int) {
 	}
 	if m.ScannedBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.ScannedBytes))
+	}
+	if m.ScannedRecords != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.ScannedRecords))
+	}
+	if m.ScannedToUs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.ScannedToUs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1191,6 +1231,60 @@ func (m *ReadBackwardRequest) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 6:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ValueContains", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ValueContains = append(m.ValueContains[:0], dAtA[iNdEx:postIndex]...)
+			if m.ValueContains == nil {
+				m.ValueContains = []byte{}
+			}
+			iNdEx = postIndex
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field IgnoreCase", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.IgnoreCase = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -1394,6 +1488,44 @@ func (m *ReadBackwardResponse) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.ScannedBytes |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ScannedRecords", wireType)
+			}
+			m.ScannedRecords = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ScannedRecords |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ScannedToUs", wireType)
+			}
+			m.ScannedToUs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ScannedToUs |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
