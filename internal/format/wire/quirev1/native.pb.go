@@ -4636,13 +4636,15 @@ func (*Filter_Key) isFilter_By() {}
 func (*Filter_KeyPrefix) isFilter_By() {}
 
 type FetchRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Start         *Start                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
-	Filter        *Filter                `protobuf:"bytes,3,opt,name=filter,proto3" json:"filter,omitempty"`
-	MaxRecords    uint32                 `protobuf:"varint,4,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
-	MaxBytes      uint32                 `protobuf:"varint,5,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
-	WaitMs        uint32                 `protobuf:"varint,6,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Topic      string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Start      *Start                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
+	Filter     *Filter                `protobuf:"bytes,3,opt,name=filter,proto3" json:"filter,omitempty"`
+	MaxRecords uint32                 `protobuf:"varint,4,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
+	MaxBytes   uint32                 `protobuf:"varint,5,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	WaitMs     uint32                 `protobuf:"varint,6,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// The reader is a member of a consumer group, so the records that a queue has redriven are left out.
+	ForGroup      bool `protobuf:"varint,10,opt,name=for_group,json=forGroup,proto3" json:"for_group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4717,6 +4719,13 @@ func (x *FetchRequest) GetWaitMs() uint32 {
 		return x.WaitMs
 	}
 	return 0
+}
+
+func (x *FetchRequest) GetForGroup() bool {
+	if x != nil {
+		return x.ForGroup
+	}
+	return false
 }
 
 // Delivery is the response to a fetch, and is also pushed to subscriptions. The concatenated
@@ -4938,7 +4947,9 @@ type SubscribeRequest struct {
 	Overflow     Overflow               `protobuf:"varint,4,opt,name=overflow,proto3,enum=quire.v1.Overflow" json:"overflow,omitempty"`
 	QueueRecords uint32                 `protobuf:"varint,5,opt,name=queue_records,json=queueRecords,proto3" json:"queue_records,omitempty"`
 	// The initial credit.
-	Credit        *Credit `protobuf:"bytes,6,opt,name=credit,proto3" json:"credit,omitempty"`
+	Credit *Credit `protobuf:"bytes,6,opt,name=credit,proto3" json:"credit,omitempty"`
+	// As in FetchRequest.
+	ForGroup      bool `protobuf:"varint,10,opt,name=for_group,json=forGroup,proto3" json:"for_group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5013,6 +5024,13 @@ func (x *SubscribeRequest) GetCredit() *Credit {
 		return x.Credit
 	}
 	return nil
+}
+
+func (x *SubscribeRequest) GetForGroup() bool {
+	if x != nil {
+		return x.ForGroup
+	}
+	return false
 }
 
 // Credit allows the broker to push more data to a subscription. Credits accumulate.
@@ -6435,7 +6453,11 @@ type DescribeQueueResponse struct {
 	// The consumers that hold a lease or have claimed in the last 30 s, sorted by name; at most 1,000.
 	Consumers []*QueueConsumer `protobuf:"bytes,13,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	// Set if transactions of this queue are waiting for a topic.
-	Stuck         *StuckTransactions `protobuf:"bytes,14,opt,name=stuck,proto3" json:"stuck,omitempty"`
+	Stuck *StuckTransactions `protobuf:"bytes,14,opt,name=stuck,proto3" json:"stuck,omitempty"`
+	// Set if retention is about to delete pending records.
+	Retention *RetentionRisk `protobuf:"bytes,20,opt,name=retention,proto3" json:"retention,omitempty"`
+	// The record that has been leased the longest, among those whose lease was extended.
+	LongestLease  *ExtendedLease `protobuf:"bytes,21,opt,name=longest_lease,json=longestLease,proto3" json:"longest_lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6575,6 +6597,145 @@ func (x *DescribeQueueResponse) GetStuck() *StuckTransactions {
 	return nil
 }
 
+func (x *DescribeQueueResponse) GetRetention() *RetentionRisk {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
+}
+
+func (x *DescribeQueueResponse) GetLongestLease() *ExtendedLease {
+	if x != nil {
+		return x.LongestLease
+	}
+	return nil
+}
+
+// RetentionRisk says how close retention is to the oldest record that a group or queue has not finished.
+type RetentionRisk struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic's setting that will delete the record, and its value as text.
+	Setting string `protobuf:"bytes,1,opt,name=setting,proto3" json:"setting,omitempty"`
+	Limit   string `protobuf:"bytes,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	// How much of that limit the reader's backlog has used. It can exceed 100.
+	Percent       uint32 `protobuf:"varint,3,opt,name=percent,proto3" json:"percent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetentionRisk) Reset() {
+	*x = RetentionRisk{}
+	mi := &file_quire_v1_native_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetentionRisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetentionRisk) ProtoMessage() {}
+
+func (x *RetentionRisk) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetentionRisk.ProtoReflect.Descriptor instead.
+func (*RetentionRisk) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *RetentionRisk) GetSetting() string {
+	if x != nil {
+		return x.Setting
+	}
+	return ""
+}
+
+func (x *RetentionRisk) GetLimit() string {
+	if x != nil {
+		return x.Limit
+	}
+	return ""
+}
+
+func (x *RetentionRisk) GetPercent() uint32 {
+	if x != nil {
+		return x.Percent
+	}
+	return 0
+}
+
+// ExtendedLease describes a lease that its consumer keeps extending.
+type ExtendedLease struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Consumer string                 `protobuf:"bytes,1,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	// The time since the claim, and the number of extensions in that time.
+	HeldMs        uint64 `protobuf:"varint,2,opt,name=held_ms,json=heldMs,proto3" json:"held_ms,omitempty"`
+	Extensions    uint32 `protobuf:"varint,3,opt,name=extensions,proto3" json:"extensions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExtendedLease) Reset() {
+	*x = ExtendedLease{}
+	mi := &file_quire_v1_native_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExtendedLease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExtendedLease) ProtoMessage() {}
+
+func (x *ExtendedLease) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExtendedLease.ProtoReflect.Descriptor instead.
+func (*ExtendedLease) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *ExtendedLease) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+func (x *ExtendedLease) GetHeldMs() uint64 {
+	if x != nil {
+		return x.HeldMs
+	}
+	return 0
+}
+
+func (x *ExtendedLease) GetExtensions() uint32 {
+	if x != nil {
+		return x.Extensions
+	}
+	return 0
+}
+
 // StuckTransactions describes the topic that a reader's transactions have waited for the longest.
 type StuckTransactions struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -6588,7 +6749,7 @@ type StuckTransactions struct {
 
 func (x *StuckTransactions) Reset() {
 	*x = StuckTransactions{}
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6600,7 +6761,7 @@ func (x *StuckTransactions) String() string {
 func (*StuckTransactions) ProtoMessage() {}
 
 func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6613,7 +6774,7 @@ func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckTransactions.ProtoReflect.Descriptor instead.
 func (*StuckTransactions) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *StuckTransactions) GetTopic() string {
@@ -6650,7 +6811,7 @@ type QueueConsumer struct {
 
 func (x *QueueConsumer) Reset() {
 	*x = QueueConsumer{}
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6662,7 +6823,7 @@ func (x *QueueConsumer) String() string {
 func (*QueueConsumer) ProtoMessage() {}
 
 func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6675,7 +6836,7 @@ func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
 func (*QueueConsumer) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *QueueConsumer) GetName() string {
@@ -6701,17 +6862,19 @@ func (x *QueueConsumer) GetLastClaimUs() int64 {
 
 // AlterQueueRequest changes the settings that it names.
 type AlterQueueRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	Settings      *QueueSettings         `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Topic    string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Queue    string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	Settings *QueueSettings         `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
+	// Level 9: set the queue's count of missed records to zero.
+	ClearMissed   bool `protobuf:"varint,10,opt,name=clear_missed,json=clearMissed,proto3" json:"clear_missed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AlterQueueRequest) Reset() {
 	*x = AlterQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6723,7 +6886,7 @@ func (x *AlterQueueRequest) String() string {
 func (*AlterQueueRequest) ProtoMessage() {}
 
 func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6736,7 +6899,7 @@ func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueRequest.ProtoReflect.Descriptor instead.
 func (*AlterQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *AlterQueueRequest) GetTopic() string {
@@ -6760,6 +6923,13 @@ func (x *AlterQueueRequest) GetSettings() *QueueSettings {
 	return nil
 }
 
+func (x *AlterQueueRequest) GetClearMissed() bool {
+	if x != nil {
+		return x.ClearMissed
+	}
+	return false
+}
+
 type AlterQueueResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Settings      *QueueSettings         `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
@@ -6769,7 +6939,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6781,7 +6951,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6794,7 +6964,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -6819,7 +6989,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6831,7 +7001,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6844,7 +7014,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -6889,7 +7059,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6901,7 +7071,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6914,7 +7084,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -6957,7 +7127,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6969,7 +7139,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6982,7 +7152,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -7006,15 +7176,17 @@ type SettleDeadLettersRequest struct {
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	// At most 1,000.
 	Ids []string `protobuf:"bytes,3,rep,name=ids,proto3" json:"ids,omitempty"`
-	// Append each dead letter to the topic again, once, instead of discarding it.
-	Redrive       bool `protobuf:"varint,4,opt,name=redrive,proto3" json:"redrive,omitempty"`
+	// Deliver each dead letter to this queue again, once, instead of discarding it.
+	Redrive bool `protobuf:"varint,4,opt,name=redrive,proto3" json:"redrive,omitempty"`
+	// With redrive: also deliver it to the topic's other queues and groups, as every redrive does below level 9.
+	AllReaders    bool `protobuf:"varint,5,opt,name=all_readers,json=allReaders,proto3" json:"all_readers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7026,7 +7198,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7039,7 +7211,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -7070,6 +7242,13 @@ func (x *SettleDeadLettersRequest) GetRedrive() bool {
 	return false
 }
 
+func (x *SettleDeadLettersRequest) GetAllReaders() bool {
+	if x != nil {
+		return x.AllReaders
+	}
+	return false
+}
+
 type SettleDeadLettersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The zero-based indexes of the IDs that were not found.
@@ -7080,7 +7259,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7092,7 +7271,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7105,7 +7284,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -7149,7 +7328,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7161,7 +7340,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7174,7 +7353,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -7292,7 +7471,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7304,7 +7483,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7317,7 +7496,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -7354,7 +7533,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7366,7 +7545,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7379,7 +7558,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -7413,7 +7592,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7425,7 +7604,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7438,7 +7617,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -7465,7 +7644,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7477,7 +7656,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7490,7 +7669,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -7515,14 +7694,18 @@ type DescribeGroupResponse struct {
 	Members []*GroupMember `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
 	Paused  bool           `protobuf:"varint,4,opt,name=paused,proto3" json:"paused,omitempty"`
 	// Set if transactions of this group are waiting for a topic.
-	Stuck         *StuckTransactions `protobuf:"bytes,5,opt,name=stuck,proto3" json:"stuck,omitempty"`
+	Stuck *StuckTransactions `protobuf:"bytes,5,opt,name=stuck,proto3" json:"stuck,omitempty"`
+	// Set if retention is about to delete records that the group has not committed.
+	Retention *RetentionRisk `protobuf:"bytes,10,opt,name=retention,proto3" json:"retention,omitempty"`
+	// Records after the group's position that retention has deleted.
+	Missed        uint64 `protobuf:"varint,11,opt,name=missed,proto3" json:"missed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7534,7 +7717,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7547,7 +7730,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -7585,6 +7768,20 @@ func (x *DescribeGroupResponse) GetStuck() *StuckTransactions {
 	return nil
 }
 
+func (x *DescribeGroupResponse) GetRetention() *RetentionRisk {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
+}
+
+func (x *DescribeGroupResponse) GetMissed() uint64 {
+	if x != nil {
+		return x.Missed
+	}
+	return 0
+}
+
 // Lag is how far a reader is behind the end.
 type Lag struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -7599,7 +7796,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7611,7 +7808,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7624,7 +7821,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -7661,7 +7858,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7673,7 +7870,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7686,7 +7883,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -7729,7 +7926,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7741,7 +7938,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7754,7 +7951,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -7787,7 +7984,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7799,7 +7996,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7812,7 +8009,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -7835,7 +8032,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7847,7 +8044,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7860,7 +8057,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -7892,7 +8089,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7904,7 +8101,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7917,7 +8114,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -8294,7 +8491,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\n" +
 	"key_prefix\x18\x02 \x01(\fH\x00R\tkeyPrefix\x12*\n" +
 	"\aheaders\x18\x03 \x03(\v2\x10.quire.v1.HeaderR\aheadersB\x04\n" +
-	"\x02by\"\xcc\x01\n" +
+	"\x02by\"\xe9\x01\n" +
 	"\fFetchRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12%\n" +
 	"\x05start\x18\x02 \x01(\v2\x0f.quire.v1.StartR\x05start\x12(\n" +
@@ -8302,7 +8499,9 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\vmax_records\x18\x04 \x01(\rR\n" +
 	"maxRecords\x12\x1b\n" +
 	"\tmax_bytes\x18\x05 \x01(\rR\bmaxBytes\x12\x17\n" +
-	"\await_ms\x18\x06 \x01(\rR\x06waitMs\"\x99\x01\n" +
+	"\await_ms\x18\x06 \x01(\rR\x06waitMs\x12\x1b\n" +
+	"\tfor_group\x18\n" +
+	" \x01(\bR\bforGroup\"\x99\x01\n" +
 	"\bDelivery\x12'\n" +
 	"\x06slices\x18\x01 \x03(\v2\x0f.quire.v1.SliceR\x06slices\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x16\n" +
@@ -8317,14 +8516,16 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03Gap\x12+\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x13.quire.v1.GapReasonR\x06reason\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12\x14\n" +
-	"\x05known\x18\x03 \x01(\bR\x05known\"\xf8\x01\n" +
+	"\x05known\x18\x03 \x01(\bR\x05known\"\x95\x02\n" +
 	"\x10SubscribeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12%\n" +
 	"\x05start\x18\x02 \x01(\v2\x0f.quire.v1.StartR\x05start\x12(\n" +
 	"\x06filter\x18\x03 \x01(\v2\x10.quire.v1.FilterR\x06filter\x12.\n" +
 	"\boverflow\x18\x04 \x01(\x0e2\x12.quire.v1.OverflowR\boverflow\x12#\n" +
 	"\rqueue_records\x18\x05 \x01(\rR\fqueueRecords\x12(\n" +
-	"\x06credit\x18\x06 \x01(\v2\x10.quire.v1.CreditR\x06credit\"8\n" +
+	"\x06credit\x18\x06 \x01(\v2\x10.quire.v1.CreditR\x06credit\x12\x1b\n" +
+	"\tfor_group\x18\n" +
+	" \x01(\bR\bforGroup\"8\n" +
 	"\x06Credit\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\b\n" +
@@ -8452,7 +8653,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"QueueRates\x12\x14\n" +
 	"\x05acked\x18\x01 \x01(\x01R\x05acked\x12\x16\n" +
 	"\x06failed\x18\x02 \x01(\x01R\x06failed\x12\x1b\n" +
-	"\twindow_ms\x18\x03 \x01(\rR\bwindowMs\"\xfe\x03\n" +
+	"\twindow_ms\x18\x03 \x01(\rR\bwindowMs\"\xf3\x04\n" +
 	"\x15DescribeQueueResponse\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\x12*\n" +
 	"\x05rates\x18\x1e \x01(\v2\x14.quire.v1.QueueRatesR\x05rates\x12\x14\n" +
@@ -8471,7 +8672,19 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"quotaError\x12\x16\n" +
 	"\x06paused\x18\f \x01(\bR\x06paused\x125\n" +
 	"\tconsumers\x18\r \x03(\v2\x17.quire.v1.QueueConsumerR\tconsumers\x121\n" +
-	"\x05stuck\x18\x0e \x01(\v2\x1b.quire.v1.StuckTransactionsR\x05stuck\"\\\n" +
+	"\x05stuck\x18\x0e \x01(\v2\x1b.quire.v1.StuckTransactionsR\x05stuck\x125\n" +
+	"\tretention\x18\x14 \x01(\v2\x17.quire.v1.RetentionRiskR\tretention\x12<\n" +
+	"\rlongest_lease\x18\x15 \x01(\v2\x17.quire.v1.ExtendedLeaseR\flongestLease\"Y\n" +
+	"\rRetentionRisk\x12\x18\n" +
+	"\asetting\x18\x01 \x01(\tR\asetting\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\tR\x05limit\x12\x18\n" +
+	"\apercent\x18\x03 \x01(\rR\apercent\"d\n" +
+	"\rExtendedLease\x12\x1a\n" +
+	"\bconsumer\x18\x01 \x01(\tR\bconsumer\x12\x17\n" +
+	"\aheld_ms\x18\x02 \x01(\x04R\x06heldMs\x12\x1e\n" +
+	"\n" +
+	"extensions\x18\x03 \x01(\rR\n" +
+	"extensions\"\\\n" +
 	"\x11StuckTransactions\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1b\n" +
 	"\twaited_ms\x18\x02 \x01(\x04R\bwaitedMs\x12\x14\n" +
@@ -8479,11 +8692,13 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\rQueueConsumer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tin_flight\x18\x02 \x01(\x04R\binFlight\x12\"\n" +
-	"\rlast_claim_us\x18\x03 \x01(\x03R\vlastClaimUs\"t\n" +
+	"\rlast_claim_us\x18\x03 \x01(\x03R\vlastClaimUs\"\x97\x01\n" +
 	"\x11AlterQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x123\n" +
-	"\bsettings\x18\x03 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\"I\n" +
+	"\bsettings\x18\x03 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\x12!\n" +
+	"\fclear_missed\x18\n" +
+	" \x01(\bR\vclearMissed\"I\n" +
 	"\x12AlterQueueResponse\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\"|\n" +
 	"\n" +
@@ -8499,12 +8714,14 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x05limit\x18\x04 \x01(\rR\x05limit\"]\n" +
 	"\x17ListDeadLettersResponse\x12.\n" +
 	"\aletters\x18\x01 \x03(\v2\x14.quire.v1.DeadLetterR\aletters\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\tR\x04next\"r\n" +
+	"\x04next\x18\x02 \x01(\tR\x04next\"\x93\x01\n" +
 	"\x18SettleDeadLettersRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
 	"\x03ids\x18\x03 \x03(\tR\x03ids\x12\x18\n" +
-	"\aredrive\x18\x04 \x01(\bR\aredrive\"5\n" +
+	"\aredrive\x18\x04 \x01(\bR\aredrive\x12\x1f\n" +
+	"\vall_readers\x18\x05 \x01(\bR\n" +
+	"allReaders\"5\n" +
 	"\x19SettleDeadLettersResponse\x12\x18\n" +
 	"\aunknown\x18\x01 \x03(\rR\aunknown\"\xfb\x02\n" +
 	"\x10SyncGroupRequest\x12\x14\n" +
@@ -8539,13 +8756,16 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x04more\x18\x02 \x01(\bR\x04more\"B\n" +
 	"\x14DescribeGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"\xcc\x01\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\x9b\x02\n" +
 	"\x15DescribeGroupResponse\x12\x16\n" +
 	"\x06cursor\x18\x01 \x01(\tR\x06cursor\x12\x1f\n" +
 	"\x03lag\x18\x02 \x01(\v2\r.quire.v1.LagR\x03lag\x12/\n" +
 	"\amembers\x18\x03 \x03(\v2\x15.quire.v1.GroupMemberR\amembers\x12\x16\n" +
 	"\x06paused\x18\x04 \x01(\bR\x06paused\x121\n" +
-	"\x05stuck\x18\x05 \x01(\v2\x1b.quire.v1.StuckTransactionsR\x05stuck\"Z\n" +
+	"\x05stuck\x18\x05 \x01(\v2\x1b.quire.v1.StuckTransactionsR\x05stuck\x125\n" +
+	"\tretention\x18\n" +
+	" \x01(\v2\x17.quire.v1.RetentionRiskR\tretention\x12\x16\n" +
+	"\x06missed\x18\v \x01(\x04R\x06missed\"Z\n" +
 	"\x03Lag\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x1b\n" +
 	"\toldest_us\x18\x02 \x01(\x03R\boldestUs\x12\x1c\n" +
@@ -8597,7 +8817,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 108)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -8687,40 +8907,42 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*DescribeQueueRequest)(nil),      // 85: quire.v1.DescribeQueueRequest
 	(*QueueRates)(nil),                // 86: quire.v1.QueueRates
 	(*DescribeQueueResponse)(nil),     // 87: quire.v1.DescribeQueueResponse
-	(*StuckTransactions)(nil),         // 88: quire.v1.StuckTransactions
-	(*QueueConsumer)(nil),             // 89: quire.v1.QueueConsumer
-	(*AlterQueueRequest)(nil),         // 90: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 91: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 92: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 93: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 94: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 95: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 96: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 97: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 98: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 99: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 100: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 101: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 102: quire.v1.DescribeGroupResponse
-	(*Lag)(nil),                       // 103: quire.v1.Lag
-	(*GroupMember)(nil),               // 104: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 105: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 106: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 107: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 108: quire.v1.DeleteReaderResponse
-	nil,                               // 109: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 110: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 111: quire.v1.Tenant.QuotaEntry
-	nil,                               // 112: quire.v1.Identity.QuotaEntry
-	nil,                               // 113: quire.v1.Node.AttributesEntry
-	nil,                               // 114: quire.v1.QueueSettings.ValuesEntry
-	(*Problem)(nil),                   // 115: quire.v1.Problem
-	(*NodeUsage)(nil),                 // 116: quire.v1.NodeUsage
-	(*BucketStatus)(nil),              // 117: quire.v1.BucketStatus
+	(*RetentionRisk)(nil),             // 88: quire.v1.RetentionRisk
+	(*ExtendedLease)(nil),             // 89: quire.v1.ExtendedLease
+	(*StuckTransactions)(nil),         // 90: quire.v1.StuckTransactions
+	(*QueueConsumer)(nil),             // 91: quire.v1.QueueConsumer
+	(*AlterQueueRequest)(nil),         // 92: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 93: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 94: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 95: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 96: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 97: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 98: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 99: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 100: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 101: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 102: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 103: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 104: quire.v1.DescribeGroupResponse
+	(*Lag)(nil),                       // 105: quire.v1.Lag
+	(*GroupMember)(nil),               // 106: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 107: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 108: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 109: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 110: quire.v1.DeleteReaderResponse
+	nil,                               // 111: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 112: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 113: quire.v1.Tenant.QuotaEntry
+	nil,                               // 114: quire.v1.Identity.QuotaEntry
+	nil,                               // 115: quire.v1.Node.AttributesEntry
+	nil,                               // 116: quire.v1.QueueSettings.ValuesEntry
+	(*Problem)(nil),                   // 117: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 118: quire.v1.NodeUsage
+	(*BucketStatus)(nil),              // 119: quire.v1.BucketStatus
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	9,   // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
-	109, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	111, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	13,  // 2: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	13,  // 3: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
 	14,  // 4: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
@@ -8733,20 +8955,20 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	14,  // 11: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	3,   // 12: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	4,   // 13: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	110, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	112, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
 	43,  // 15: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
 	42,  // 16: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
 	44,  // 17: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	111, // 18: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	113, // 18: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
 	45,  // 19: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	112, // 20: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	114, // 20: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
 	53,  // 21: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
 	54,  // 22: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
 	52,  // 23: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	115, // 24: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
-	116, // 25: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	117, // 26: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
-	113, // 27: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	117, // 24: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	118, // 25: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	119, // 26: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
+	115, // 27: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
 	78,  // 28: quire.v1.Filter.headers:type_name -> quire.v1.Header
 	61,  // 29: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
 	62,  // 30: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
@@ -8764,26 +8986,29 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	78,  // 42: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
 	79,  // 43: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
 	6,   // 44: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	114, // 45: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	116, // 45: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
 	84,  // 46: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
 	86,  // 47: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
-	89,  // 48: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	88,  // 49: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
-	84,  // 50: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	84,  // 51: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	79,  // 52: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	92,  // 53: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	61,  // 54: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	103, // 55: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	104, // 56: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	88,  // 57: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
-	103, // 58: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	61,  // 59: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	60,  // [60:60] is the sub-list for method output_type
-	60,  // [60:60] is the sub-list for method input_type
-	60,  // [60:60] is the sub-list for extension type_name
-	60,  // [60:60] is the sub-list for extension extendee
-	0,   // [0:60] is the sub-list for field type_name
+	91,  // 48: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	90,  // 49: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
+	88,  // 50: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
+	89,  // 51: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
+	84,  // 52: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	84,  // 53: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	79,  // 54: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	94,  // 55: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	61,  // 56: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	105, // 57: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	106, // 58: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	90,  // 59: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
+	88,  // 60: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
+	105, // 61: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	61,  // 62: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	63,  // [63:63] is the sub-list for method output_type
+	63,  // [63:63] is the sub-list for method input_type
+	63,  // [63:63] is the sub-list for extension type_name
+	63,  // [63:63] is the sub-list for extension extendee
+	0,   // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -8814,7 +9039,7 @@ func file_quire_v1_native_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   108,
+			NumMessages:   110,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -622,7 +622,10 @@ type ReaderLag struct {
 	Members uint32 `protobuf:"varint,6,opt,name=members,proto3" json:"members,omitempty"`
 	Dead    uint64 `protobuf:"varint,7,opt,name=dead,proto3" json:"dead,omitempty"`
 	// Why the figures are missing, if they are.
-	Error         string `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
+	// As in DescribeQueueResponse and DescribeGroupResponse.
+	Missed        uint64         `protobuf:"varint,20,opt,name=missed,proto3" json:"missed,omitempty"`
+	Retention     *RetentionRisk `protobuf:"bytes,21,opt,name=retention,proto3" json:"retention,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -711,6 +714,20 @@ func (x *ReaderLag) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *ReaderLag) GetMissed() uint64 {
+	if x != nil {
+		return x.Missed
+	}
+	return 0
+}
+
+func (x *ReaderLag) GetRetention() *RetentionRisk {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
 }
 
 // PeekQueueRequest lists leased or delayed records without claiming them.
@@ -1106,10 +1123,12 @@ type SettleDeadByReasonRequest struct {
 	// The exact reason, which may be empty. It is ignored if all is set.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	All    bool   `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"`
-	// Append each dead letter to the topic again, once, instead of discarding it.
+	// Deliver each dead letter to this queue again, once, instead of discarding it.
 	Redrive bool `protobuf:"varint,5,opt,name=redrive,proto3" json:"redrive,omitempty"`
 	// The `next` of the previous page; empty starts at the first.
-	After         string `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`
+	After string `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`
+	// As in SettleDeadLettersRequest.
+	AllReaders    bool `protobuf:"varint,7,opt,name=all_readers,json=allReaders,proto3" json:"all_readers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1184,6 +1203,13 @@ func (x *SettleDeadByReasonRequest) GetAfter() string {
 		return x.After
 	}
 	return ""
+}
+
+func (x *SettleDeadByReasonRequest) GetAllReaders() bool {
+	if x != nil {
+		return x.AllReaders
+	}
+	return false
 }
 
 type SettleDeadByReasonResponse struct {
@@ -1286,7 +1312,7 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"names_only\x18\v \x01(\bR\tnamesOnly\"Z\n" +
 	"\x15ListReaderLagResponse\x12-\n" +
 	"\areaders\x18\x01 \x03(\v2\x13.quire.v1.ReaderLagR\areaders\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\tR\x04next\"\xcd\x01\n" +
+	"\x04next\x18\x02 \x01(\tR\x04next\"\x9c\x02\n" +
 	"\tReaderLag\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -1295,7 +1321,9 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"\x06paused\x18\x05 \x01(\bR\x06paused\x12\x18\n" +
 	"\amembers\x18\x06 \x01(\rR\amembers\x12\x12\n" +
 	"\x04dead\x18\a \x01(\x04R\x04dead\x12\x14\n" +
-	"\x05error\x18\b \x01(\tR\x05error\"\x84\x01\n" +
+	"\x05error\x18\b \x01(\tR\x05error\x12\x16\n" +
+	"\x06missed\x18\x14 \x01(\x04R\x06missed\x125\n" +
+	"\tretention\x18\x15 \x01(\v2\x17.quire.v1.RetentionRiskR\tretention\"\x84\x01\n" +
 	"\x10PeekQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x18\n" +
@@ -1322,14 +1350,16 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12 \n" +
 	"\flast_died_us\x18\x03 \x01(\x03R\n" +
-	"lastDiedUs\"\xa1\x01\n" +
+	"lastDiedUs\"\xc2\x01\n" +
 	"\x19SettleDeadByReasonRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x10\n" +
 	"\x03all\x18\x04 \x01(\bR\x03all\x12\x18\n" +
 	"\aredrive\x18\x05 \x01(\bR\aredrive\x12\x14\n" +
-	"\x05after\x18\x06 \x01(\tR\x05after\"J\n" +
+	"\x05after\x18\x06 \x01(\tR\x05after\x12\x1f\n" +
+	"\vall_readers\x18\a \x01(\bR\n" +
+	"allReaders\"J\n" +
 	"\x1aSettleDeadByReasonResponse\x12\x18\n" +
 	"\asettled\x18\x01 \x01(\x04R\asettled\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\tR\x04nextB@Z>github.com/quirelog/quire/internal/format/wire/quirev1;quirev1b\x06proto3"
@@ -1368,7 +1398,8 @@ var file_quire_v1_readers_proto_goTypes = []any{
 	(*SettleDeadByReasonResponse)(nil), // 17: quire.v1.SettleDeadByReasonResponse
 	(*Start)(nil),                      // 18: quire.v1.Start
 	(*Lag)(nil),                        // 19: quire.v1.Lag
-	(*QueueRecord)(nil),                // 20: quire.v1.QueueRecord
+	(*RetentionRisk)(nil),              // 20: quire.v1.RetentionRisk
+	(*QueueRecord)(nil),                // 21: quire.v1.QueueRecord
 }
 var file_quire_v1_readers_proto_depIdxs = []int32{
 	18, // 0: quire.v1.ResetQueueRequest.start:type_name -> quire.v1.Start
@@ -1377,14 +1408,15 @@ var file_quire_v1_readers_proto_depIdxs = []int32{
 	4,  // 3: quire.v1.PreviewResetResponse.effect:type_name -> quire.v1.ResetEffect
 	9,  // 4: quire.v1.ListReaderLagResponse.readers:type_name -> quire.v1.ReaderLag
 	19, // 5: quire.v1.ReaderLag.lag:type_name -> quire.v1.Lag
-	12, // 6: quire.v1.PeekQueueResponse.records:type_name -> quire.v1.PeekedRecord
-	20, // 7: quire.v1.PeekedRecord.record:type_name -> quire.v1.QueueRecord
-	15, // 8: quire.v1.CountDeadReasonsResponse.reasons:type_name -> quire.v1.DeadReason
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	20, // 6: quire.v1.ReaderLag.retention:type_name -> quire.v1.RetentionRisk
+	12, // 7: quire.v1.PeekQueueResponse.records:type_name -> quire.v1.PeekedRecord
+	21, // 8: quire.v1.PeekedRecord.record:type_name -> quire.v1.QueueRecord
+	15, // 9: quire.v1.CountDeadReasonsResponse.reasons:type_name -> quire.v1.DeadReason
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_readers_proto_init() }

@@ -92,6 +92,8 @@ const (
 	QueuePartRequest_KIND_COUNT_DEAD QueuePartRequest_Kind = 5
 	// Durably record that the records in dead_letters have left the queue.
 	QueuePartRequest_KIND_RELEASE_DEAD QueuePartRequest_Kind = 6
+	// Level 9: durably set the count of missed records to zero.
+	QueuePartRequest_KIND_CLEAR_MISSED QueuePartRequest_Kind = 7
 )
 
 // Enum value maps for QueuePartRequest_Kind.
@@ -104,6 +106,7 @@ var (
 		4: "KIND_CHECK_EMPTY",
 		5: "KIND_COUNT_DEAD",
 		6: "KIND_RELEASE_DEAD",
+		7: "KIND_CLEAR_MISSED",
 	}
 	QueuePartRequest_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":  0,
@@ -113,6 +116,7 @@ var (
 		"KIND_CHECK_EMPTY":  4,
 		"KIND_COUNT_DEAD":   5,
 		"KIND_RELEASE_DEAD": 6,
+		"KIND_CLEAR_MISSED": 7,
 	}
 )
 
@@ -3482,12 +3486,12 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x04type\x18\x01 \x01(\rR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\x12\x12\n" +
 	"\x04part\x18\x03 \x01(\rR\x04part\x12\x14\n" +
-	"\x05parts\x18\x04 \x01(\rR\x05parts\"\xaf\x02\n" +
+	"\x05parts\x18\x04 \x01(\rR\x05parts\"\xc6\x02\n" +
 	"\x10QueuePartRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x128\n" +
 	"\x04kind\x18\x03 \x01(\x0e2$.quire.peer.v1.QueuePartRequest.KindR\x04kind\x12!\n" +
-	"\fdead_letters\x18\x04 \x03(\tR\vdeadLetters\"\x91\x01\n" +
+	"\fdead_letters\x18\x04 \x03(\tR\vdeadLetters\"\xa8\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_WAIT\x10\x01\x12\x0f\n" +
@@ -3495,7 +3499,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\rKIND_DESCRIBE\x10\x03\x12\x14\n" +
 	"\x10KIND_CHECK_EMPTY\x10\x04\x12\x13\n" +
 	"\x0fKIND_COUNT_DEAD\x10\x05\x12\x15\n" +
-	"\x11KIND_RELEASE_DEAD\x10\x06\"a\n" +
+	"\x11KIND_RELEASE_DEAD\x10\x06\x12\x15\n" +
+	"\x11KIND_CLEAR_MISSED\x10\a\"a\n" +
 	"\x11QueuePartResponse\x12 \n" +
 	"\vdescription\x18\x01 \x01(\fR\vdescription\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +
