@@ -416,6 +416,8 @@ const (
 	SettleRequest_VERDICT_REJECT SettleRequest_Verdict = 3
 	// Extend the lease.
 	SettleRequest_VERDICT_EXTEND SettleRequest_Verdict = 4
+	// Since level 9: redeliver the record at once, without counting this delivery as an attempt.
+	SettleRequest_VERDICT_RELEASE SettleRequest_Verdict = 5
 )
 
 // Enum value maps for SettleRequest_Verdict.
@@ -426,6 +428,7 @@ var (
 		2: "VERDICT_NACK",
 		3: "VERDICT_REJECT",
 		4: "VERDICT_EXTEND",
+		5: "VERDICT_RELEASE",
 	}
 	SettleRequest_Verdict_value = map[string]int32{
 		"VERDICT_UNSPECIFIED": 0,
@@ -433,6 +436,7 @@ var (
 		"VERDICT_NACK":        2,
 		"VERDICT_REJECT":      3,
 		"VERDICT_EXTEND":      4,
+		"VERDICT_RELEASE":     5,
 	}
 )
 
@@ -8624,7 +8628,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\faccept_fewer\x18\b \x01(\bR\vacceptFewer\"c\n" +
 	"\rClaimResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.quire.v1.QueueRecordR\arecords\x12!\n" +
-	"\fneeded_bytes\x18\x02 \x01(\rR\vneededBytes\"\xcf\x02\n" +
+	"\fneeded_bytes\x18\x02 \x01(\rR\vneededBytes\"\xe5\x02\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x129\n" +
@@ -8632,13 +8636,14 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\breceipts\x18\x04 \x03(\tR\breceipts\x12\x19\n" +
 	"\bdelay_ms\x18\x05 \x01(\x04R\adelayMs\x12\x19\n" +
 	"\blease_ms\x18\x06 \x01(\x04R\aleaseMs\x12\x16\n" +
-	"\x06reason\x18\a \x01(\tR\x06reason\"m\n" +
+	"\x06reason\x18\a \x01(\tR\x06reason\"\x82\x01\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vVERDICT_ACK\x10\x01\x12\x10\n" +
 	"\fVERDICT_NACK\x10\x02\x12\x12\n" +
 	"\x0eVERDICT_REJECT\x10\x03\x12\x12\n" +
-	"\x0eVERDICT_EXTEND\x10\x04\"*\n" +
+	"\x0eVERDICT_EXTEND\x10\x04\x12\x13\n" +
+	"\x0fVERDICT_RELEASE\x10\x05\"*\n" +
 	"\x0eSettleResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x03(\rR\arefused\"\x87\x01\n" +
 	"\rQueueSettings\x12;\n" +
