@@ -88,6 +88,8 @@ type settleRequest struct {
 	Nack   []string `json:"nack,omitempty"`
 	Reject []string `json:"reject,omitempty"`
 	Extend []string `json:"extend,omitempty"`
+	// Release returns records to the queue without using an attempt.
+	Release []string `json:"release,omitempty"`
 	// Delay postpones the redelivery of the records in Nack. Lease is the new lease duration of those in
 	// Extend. Reason is recorded for Nack and Reject.
 	Delay  string `json:"delay,omitempty"`
@@ -131,6 +133,7 @@ func (q *request) settle() error {
 		{quirev1.SettleRequest_VERDICT_NACK, s.Nack},
 		{quirev1.SettleRequest_VERDICT_REJECT, s.Reject},
 		{quirev1.SettleRequest_VERDICT_EXTEND, s.Extend},
+		{quirev1.SettleRequest_VERDICT_RELEASE, s.Release},
 	} {
 		if len(part.receipts) == 0 {
 			continue
@@ -162,7 +165,7 @@ func (q *request) settle() error {
 			extra: map[string]any{"refused": refused, "settled": n},
 		}
 	case n == 0:
-		return invalid("request body has no receipts: list them in ack, nack, reject or extend")
+		return invalid("request body has no receipts: list them in ack, nack, reject, release or extend")
 	}
 	return q.writeJSON(settleResponse{Settled: n})
 }

@@ -179,7 +179,7 @@ func queueRoutes() []route {
 		},
 		{
 			method: http.MethodPost, path: queuePath + "/settle", access: reads, serve: (*request).settle, requestBodies: []any{settleRequest{}}, responseBodies: []any{settleResponse{}},
-			summary: "Ack, nack, reject or extend claimed records by receipt",
+			summary: "Ack, nack, reject, release or extend claimed records by receipt",
 		},
 		{method: http.MethodGet, path: topicPath + "/queues", access: reads, serve: (*request).queues, responseBodies: []any{lineOf}, summary: "List the queues of a topic"},
 		{method: http.MethodGet, path: queuePath, access: reads, serve: (*request).describeQueue, responseBodies: []any{queueInfo{}}, summary: "Describe a queue"},

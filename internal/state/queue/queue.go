@@ -8,12 +8,13 @@
 // # Leases
 //
 // The caller reads the log and passes the records to Ingest. Claim moves ready records to the leased phase,
-// increments their attempt counts and sets a deadline. A lease ends in one of three ways:
+// increments their attempt counts and sets a deadline. A lease ends in one of four ways:
 //
 //   - Ack removes the record.
 //   - Nack, or expiry of the deadline, makes the record ready again after
 //     any delay or backoff. After the last attempt it becomes dying instead.
 //   - Reject makes the record dying at once.
+//   - Release makes the record ready and does not count the attempt.
 //
 // A dying record stays open until the caller has stored its dead letter and calls MarkDeadLettered. A lease is
 // identified by the record's location and attempt number, so a late ack from an expired lease cannot affect the
@@ -29,8 +30,8 @@
 //
 // # Invariants
 //
-// A record has at most one lease, an attempt number is issued only once, and a settled record is never
-// delivered again (I11). Only an operator's reset starts a record's attempts anew; see Control.
+// A record has at most one lease, an attempt number is issued again only after a release, and a settled record
+// is never delivered again (I11). Only an operator's reset starts a record's attempts anew; see Control.
 //
 // The package is a deterministic state machine without I/O. Times are durations since an arbitrary origin that
 // is fixed for the life of a State.
@@ -98,9 +99,11 @@ type record struct {
 	until time.Duration // expiry of the lease or delay, or 0
 	// due is the delivery time of a record with a long delay, which is being moved to the store of delayed
 	// records or was read from it.
-	due      ident.Timestamp
-	attempts uint32
-	phase    phase
+	due ident.Timestamp
+	// releasedAt is when a consumer last released the record, or 0. Leases granted until then have ended.
+	releasedAt time.Duration
+	attempts   uint32
+	phase      phase
 	// slotNamed is true if the receipt of the current lease is known to contain the first byte of the key's
 	// hash. That byte routes an ack to the right shard if the queue is sharded during the lease.
 	slotNamed bool
