@@ -24,6 +24,65 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type RotationRequest_Step int32
+
+const (
+	// Only report the state.
+	RotationRequest_STEP_UNSPECIFIED   RotationRequest_Step = 0
+	RotationRequest_STEP_RETIRE_SECRET RotationRequest_Step = 1
+	RotationRequest_STEP_START_CA      RotationRequest_Step = 2
+	RotationRequest_STEP_SWITCH_CA     RotationRequest_Step = 3
+	RotationRequest_STEP_FINISH_CA     RotationRequest_Step = 4
+	RotationRequest_STEP_UNDO_CA       RotationRequest_Step = 5
+)
+
+// Enum value maps for RotationRequest_Step.
+var (
+	RotationRequest_Step_name = map[int32]string{
+		0: "STEP_UNSPECIFIED",
+		1: "STEP_RETIRE_SECRET",
+		2: "STEP_START_CA",
+		3: "STEP_SWITCH_CA",
+		4: "STEP_FINISH_CA",
+		5: "STEP_UNDO_CA",
+	}
+	RotationRequest_Step_value = map[string]int32{
+		"STEP_UNSPECIFIED":   0,
+		"STEP_RETIRE_SECRET": 1,
+		"STEP_START_CA":      2,
+		"STEP_SWITCH_CA":     3,
+		"STEP_FINISH_CA":     4,
+		"STEP_UNDO_CA":       5,
+	}
+)
+
+func (x RotationRequest_Step) Enum() *RotationRequest_Step {
+	p := new(RotationRequest_Step)
+	*p = x
+	return p
+}
+
+func (x RotationRequest_Step) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RotationRequest_Step) Descriptor() protoreflect.EnumDescriptor {
+	return file_quire_v1_admin_proto_enumTypes[0].Descriptor()
+}
+
+func (RotationRequest_Step) Type() protoreflect.EnumType {
+	return &file_quire_v1_admin_proto_enumTypes[0]
+}
+
+func (x RotationRequest_Step) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RotationRequest_Step.Descriptor instead.
+func (RotationRequest_Step) EnumDescriptor() ([]byte, []int) {
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{3, 0}
+}
+
 // Problem is a condition of the cluster that needs attention.
 type Problem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -152,7 +211,9 @@ type NodeUsage struct {
 	// Level 9: the tenant that uses most of that memory, if there are several.
 	KeyIndexTenant string `protobuf:"bytes,17,opt,name=key_index_tenant,json=keyIndexTenant,proto3" json:"key_index_tenant,omitempty"`
 	// Level 9: the node's own view of the recovery manifests. Absent if it is not configured to write them.
-	Recovery      *RecoveryStatus `protobuf:"bytes,24,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	Recovery *RecoveryStatus `protobuf:"bytes,24,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	// Level 9, and only between brokers.
+	Credentials   *NodeCredentials `protobuf:"bytes,40,opt,name=credentials,proto3" json:"credentials,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -313,6 +374,280 @@ func (x *NodeUsage) GetRecovery() *RecoveryStatus {
 	return nil
 }
 
+func (x *NodeUsage) GetCredentials() *NodeCredentials {
+	if x != nil {
+		return x.Credentials
+	}
+	return nil
+}
+
+// NodeCredentials describes the cluster secrets and certificate authorities that a node uses.
+type NodeCredentials struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The fingerprints of the secrets that the node accepts, oldest first, and of those in its two files.
+	Accepted       []string `protobuf:"bytes,1,rep,name=accepted,proto3" json:"accepted,omitempty"`
+	SecretFile     string   `protobuf:"bytes,2,opt,name=secret_file,json=secretFile,proto3" json:"secret_file,omitempty"`
+	NextSecretFile string   `protobuf:"bytes,3,opt,name=next_secret_file,json=nextSecretFile,proto3" json:"next_secret_file,omitempty"`
+	// Why the node cannot use one of these files.
+	SecretError string `protobuf:"bytes,4,opt,name=secret_error,json=secretError,proto3" json:"secret_error,omitempty"`
+	// The connections to other nodes whose other end has not proven the newest secret.
+	Unproven uint32 `protobuf:"varint,5,opt,name=unproven,proto3" json:"unproven,omitempty"`
+	// The fingerprint of the certificate authorities and their stage.
+	Authorities string `protobuf:"bytes,6,opt,name=authorities,proto3" json:"authorities,omitempty"`
+	// The client connections that depend on the authority that is being replaced, and descriptions of a few.
+	OldClients        uint32   `protobuf:"varint,7,opt,name=old_clients,json=oldClients,proto3" json:"old_clients,omitempty"`
+	OldClientExamples []string `protobuf:"bytes,8,rep,name=old_client_examples,json=oldClientExamples,proto3" json:"old_client_examples,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *NodeCredentials) Reset() {
+	*x = NodeCredentials{}
+	mi := &file_quire_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeCredentials) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeCredentials) ProtoMessage() {}
+
+func (x *NodeCredentials) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeCredentials.ProtoReflect.Descriptor instead.
+func (*NodeCredentials) Descriptor() ([]byte, []int) {
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *NodeCredentials) GetAccepted() []string {
+	if x != nil {
+		return x.Accepted
+	}
+	return nil
+}
+
+func (x *NodeCredentials) GetSecretFile() string {
+	if x != nil {
+		return x.SecretFile
+	}
+	return ""
+}
+
+func (x *NodeCredentials) GetNextSecretFile() string {
+	if x != nil {
+		return x.NextSecretFile
+	}
+	return ""
+}
+
+func (x *NodeCredentials) GetSecretError() string {
+	if x != nil {
+		return x.SecretError
+	}
+	return ""
+}
+
+func (x *NodeCredentials) GetUnproven() uint32 {
+	if x != nil {
+		return x.Unproven
+	}
+	return 0
+}
+
+func (x *NodeCredentials) GetAuthorities() string {
+	if x != nil {
+		return x.Authorities
+	}
+	return ""
+}
+
+func (x *NodeCredentials) GetOldClients() uint32 {
+	if x != nil {
+		return x.OldClients
+	}
+	return 0
+}
+
+func (x *NodeCredentials) GetOldClientExamples() []string {
+	if x != nil {
+		return x.OldClientExamples
+	}
+	return nil
+}
+
+// RotationRequest is a step in replacing the cluster secret or the certificate authority. It requires level 9.
+type RotationRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Step  RotationRequest_Step   `protobuf:"varint,1,opt,name=step,proto3,enum=quire.v1.RotationRequest_Step" json:"step,omitempty"`
+	// Proceed although nodes are down, or clients depend on the old authority.
+	Force bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
+	// For STEP_START_CA: the new authority's certificate and key in PEM format. Empty generates one.
+	Keypair       []byte `protobuf:"bytes,3,opt,name=keypair,proto3" json:"keypair,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotationRequest) Reset() {
+	*x = RotationRequest{}
+	mi := &file_quire_v1_admin_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotationRequest) ProtoMessage() {}
+
+func (x *RotationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_admin_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotationRequest.ProtoReflect.Descriptor instead.
+func (*RotationRequest) Descriptor() ([]byte, []int) {
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RotationRequest) GetStep() RotationRequest_Step {
+	if x != nil {
+		return x.Step
+	}
+	return RotationRequest_STEP_UNSPECIFIED
+}
+
+func (x *RotationRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *RotationRequest) GetKeypair() []byte {
+	if x != nil {
+		return x.Keypair
+	}
+	return nil
+}
+
+// RotationStatus is the state of the cluster secret and of the certificate authority.
+type RotationStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// stable, distributing, ready or retired.
+	SecretStage string `protobuf:"bytes,1,opt,name=secret_stage,json=secretStage,proto3" json:"secret_stage,omitempty"`
+	// What the operator does next; empty if the stage is stable.
+	SecretAdvice string `protobuf:"bytes,2,opt,name=secret_advice,json=secretAdvice,proto3" json:"secret_advice,omitempty"`
+	// stable, started or switched.
+	CaStage  string `protobuf:"bytes,3,opt,name=ca_stage,json=caStage,proto3" json:"ca_stage,omitempty"`
+	CaAdvice string `protobuf:"bytes,4,opt,name=ca_advice,json=caAdvice,proto3" json:"ca_advice,omitempty"`
+	// The pin of the authority and, while it is being replaced, of its successor.
+	Pin     string `protobuf:"bytes,5,opt,name=pin,proto3" json:"pin,omitempty"`
+	NextPin string `protobuf:"bytes,6,opt,name=next_pin,json=nextPin,proto3" json:"next_pin,omitempty"`
+	// Their certificates in PEM format.
+	Certificates  []byte `protobuf:"bytes,7,opt,name=certificates,proto3" json:"certificates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotationStatus) Reset() {
+	*x = RotationStatus{}
+	mi := &file_quire_v1_admin_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotationStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotationStatus) ProtoMessage() {}
+
+func (x *RotationStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_admin_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotationStatus.ProtoReflect.Descriptor instead.
+func (*RotationStatus) Descriptor() ([]byte, []int) {
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *RotationStatus) GetSecretStage() string {
+	if x != nil {
+		return x.SecretStage
+	}
+	return ""
+}
+
+func (x *RotationStatus) GetSecretAdvice() string {
+	if x != nil {
+		return x.SecretAdvice
+	}
+	return ""
+}
+
+func (x *RotationStatus) GetCaStage() string {
+	if x != nil {
+		return x.CaStage
+	}
+	return ""
+}
+
+func (x *RotationStatus) GetCaAdvice() string {
+	if x != nil {
+		return x.CaAdvice
+	}
+	return ""
+}
+
+func (x *RotationStatus) GetPin() string {
+	if x != nil {
+		return x.Pin
+	}
+	return ""
+}
+
+func (x *RotationStatus) GetNextPin() string {
+	if x != nil {
+		return x.NextPin
+	}
+	return ""
+}
+
+func (x *RotationStatus) GetCertificates() []byte {
+	if x != nil {
+		return x.Certificates
+	}
+	return nil
+}
+
 // TopicLoad is the recent write load of a topic.
 type TopicLoad struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -326,7 +661,7 @@ type TopicLoad struct {
 
 func (x *TopicLoad) Reset() {
 	*x = TopicLoad{}
-	mi := &file_quire_v1_admin_proto_msgTypes[2]
+	mi := &file_quire_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -338,7 +673,7 @@ func (x *TopicLoad) String() string {
 func (*TopicLoad) ProtoMessage() {}
 
 func (x *TopicLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[2]
+	mi := &file_quire_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -351,7 +686,7 @@ func (x *TopicLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicLoad.ProtoReflect.Descriptor instead.
 func (*TopicLoad) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TopicLoad) GetTopic() string {
@@ -392,7 +727,7 @@ type ListClientsRequest struct {
 
 func (x *ListClientsRequest) Reset() {
 	*x = ListClientsRequest{}
-	mi := &file_quire_v1_admin_proto_msgTypes[3]
+	mi := &file_quire_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -404,7 +739,7 @@ func (x *ListClientsRequest) String() string {
 func (*ListClientsRequest) ProtoMessage() {}
 
 func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[3]
+	mi := &file_quire_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -417,7 +752,7 @@ func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsRequest.ProtoReflect.Descriptor instead.
 func (*ListClientsRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListClientsRequest) GetAfter() string {
@@ -468,7 +803,7 @@ type ListClientsResponse struct {
 
 func (x *ListClientsResponse) Reset() {
 	*x = ListClientsResponse{}
-	mi := &file_quire_v1_admin_proto_msgTypes[4]
+	mi := &file_quire_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -480,7 +815,7 @@ func (x *ListClientsResponse) String() string {
 func (*ListClientsResponse) ProtoMessage() {}
 
 func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[4]
+	mi := &file_quire_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -493,7 +828,7 @@ func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsResponse.ProtoReflect.Descriptor instead.
 func (*ListClientsResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListClientsResponse) GetClients() []*ClientConnection {
@@ -544,7 +879,7 @@ type ClientConnection struct {
 
 func (x *ClientConnection) Reset() {
 	*x = ClientConnection{}
-	mi := &file_quire_v1_admin_proto_msgTypes[5]
+	mi := &file_quire_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -556,7 +891,7 @@ func (x *ClientConnection) String() string {
 func (*ClientConnection) ProtoMessage() {}
 
 func (x *ClientConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[5]
+	mi := &file_quire_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -569,7 +904,7 @@ func (x *ClientConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientConnection.ProtoReflect.Descriptor instead.
 func (*ClientConnection) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClientConnection) GetId() string {
@@ -673,7 +1008,7 @@ type CloseClientRequest struct {
 
 func (x *CloseClientRequest) Reset() {
 	*x = CloseClientRequest{}
-	mi := &file_quire_v1_admin_proto_msgTypes[6]
+	mi := &file_quire_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -685,7 +1020,7 @@ func (x *CloseClientRequest) String() string {
 func (*CloseClientRequest) ProtoMessage() {}
 
 func (x *CloseClientRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[6]
+	mi := &file_quire_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -698,7 +1033,7 @@ func (x *CloseClientRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseClientRequest.ProtoReflect.Descriptor instead.
 func (*CloseClientRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CloseClientRequest) GetId() string {
@@ -716,7 +1051,7 @@ type CloseClientResponse struct {
 
 func (x *CloseClientResponse) Reset() {
 	*x = CloseClientResponse{}
-	mi := &file_quire_v1_admin_proto_msgTypes[7]
+	mi := &file_quire_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -728,7 +1063,7 @@ func (x *CloseClientResponse) String() string {
 func (*CloseClientResponse) ProtoMessage() {}
 
 func (x *CloseClientResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[7]
+	mi := &file_quire_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -741,7 +1076,7 @@ func (x *CloseClientResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseClientResponse.ProtoReflect.Descriptor instead.
 func (*CloseClientResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 // AccessFileRequest exports the tenants, shares, roles and identities as YAML, or applies such a
@@ -761,7 +1096,7 @@ type AccessFileRequest struct {
 
 func (x *AccessFileRequest) Reset() {
 	*x = AccessFileRequest{}
-	mi := &file_quire_v1_admin_proto_msgTypes[8]
+	mi := &file_quire_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -773,7 +1108,7 @@ func (x *AccessFileRequest) String() string {
 func (*AccessFileRequest) ProtoMessage() {}
 
 func (x *AccessFileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[8]
+	mi := &file_quire_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -786,7 +1121,7 @@ func (x *AccessFileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessFileRequest.ProtoReflect.Descriptor instead.
 func (*AccessFileRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AccessFileRequest) GetApply() bool {
@@ -832,7 +1167,7 @@ type AccessFileResponse struct {
 
 func (x *AccessFileResponse) Reset() {
 	*x = AccessFileResponse{}
-	mi := &file_quire_v1_admin_proto_msgTypes[9]
+	mi := &file_quire_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +1179,7 @@ func (x *AccessFileResponse) String() string {
 func (*AccessFileResponse) ProtoMessage() {}
 
 func (x *AccessFileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[9]
+	mi := &file_quire_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +1192,7 @@ func (x *AccessFileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessFileResponse.ProtoReflect.Descriptor instead.
 func (*AccessFileResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AccessFileResponse) GetFile() []byte {
@@ -904,7 +1239,7 @@ type AccessChange struct {
 
 func (x *AccessChange) Reset() {
 	*x = AccessChange{}
-	mi := &file_quire_v1_admin_proto_msgTypes[10]
+	mi := &file_quire_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -916,7 +1251,7 @@ func (x *AccessChange) String() string {
 func (*AccessChange) ProtoMessage() {}
 
 func (x *AccessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[10]
+	mi := &file_quire_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -929,7 +1264,7 @@ func (x *AccessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessChange.ProtoReflect.Descriptor instead.
 func (*AccessChange) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AccessChange) GetAction() string {
@@ -971,7 +1306,7 @@ type WhoamiRequest struct {
 
 func (x *WhoamiRequest) Reset() {
 	*x = WhoamiRequest{}
-	mi := &file_quire_v1_admin_proto_msgTypes[11]
+	mi := &file_quire_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +1318,7 @@ func (x *WhoamiRequest) String() string {
 func (*WhoamiRequest) ProtoMessage() {}
 
 func (x *WhoamiRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[11]
+	mi := &file_quire_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -996,7 +1331,7 @@ func (x *WhoamiRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoamiRequest.ProtoReflect.Descriptor instead.
 func (*WhoamiRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WhoamiRequest) GetTopics() []string {
@@ -1030,7 +1365,7 @@ type WhoamiResponse struct {
 
 func (x *WhoamiResponse) Reset() {
 	*x = WhoamiResponse{}
-	mi := &file_quire_v1_admin_proto_msgTypes[12]
+	mi := &file_quire_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1377,7 @@ func (x *WhoamiResponse) String() string {
 func (*WhoamiResponse) ProtoMessage() {}
 
 func (x *WhoamiResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[12]
+	mi := &file_quire_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1390,7 @@ func (x *WhoamiResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoamiResponse.ProtoReflect.Descriptor instead.
 func (*WhoamiResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WhoamiResponse) GetName() string {
@@ -1143,7 +1478,7 @@ type PermissionCheck struct {
 
 func (x *PermissionCheck) Reset() {
 	*x = PermissionCheck{}
-	mi := &file_quire_v1_admin_proto_msgTypes[13]
+	mi := &file_quire_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1155,7 +1490,7 @@ func (x *PermissionCheck) String() string {
 func (*PermissionCheck) ProtoMessage() {}
 
 func (x *PermissionCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[13]
+	mi := &file_quire_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1168,7 +1503,7 @@ func (x *PermissionCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionCheck.ProtoReflect.Descriptor instead.
 func (*PermissionCheck) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PermissionCheck) GetPermission() string {
@@ -1225,7 +1560,7 @@ type BucketStatus struct {
 
 func (x *BucketStatus) Reset() {
 	*x = BucketStatus{}
-	mi := &file_quire_v1_admin_proto_msgTypes[14]
+	mi := &file_quire_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1237,7 +1572,7 @@ func (x *BucketStatus) String() string {
 func (*BucketStatus) ProtoMessage() {}
 
 func (x *BucketStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[14]
+	mi := &file_quire_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1250,7 +1585,7 @@ func (x *BucketStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketStatus.ProtoReflect.Descriptor instead.
 func (*BucketStatus) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BucketStatus) GetLocation() string {
@@ -1347,7 +1682,7 @@ type RecoveryStatus struct {
 
 func (x *RecoveryStatus) Reset() {
 	*x = RecoveryStatus{}
-	mi := &file_quire_v1_admin_proto_msgTypes[15]
+	mi := &file_quire_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1359,7 +1694,7 @@ func (x *RecoveryStatus) String() string {
 func (*RecoveryStatus) ProtoMessage() {}
 
 func (x *RecoveryStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_admin_proto_msgTypes[15]
+	mi := &file_quire_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1372,7 +1707,7 @@ func (x *RecoveryStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveryStatus.ProtoReflect.Descriptor instead.
 func (*RecoveryStatus) Descriptor() ([]byte, []int) {
-	return file_quire_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_quire_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RecoveryStatus) GetIntervalUs() int64 {
@@ -1450,7 +1785,7 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06remedy\x18\x05 \x01(\tR\x06remedy\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x14\n" +
-	"\x05topic\x18\a \x01(\tR\x05topic\"\xd6\x05\n" +
+	"\x05topic\x18\a \x01(\tR\x05topic\"\x93\x06\n" +
 	"\tNodeUsage\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1d\n" +
 	"\n" +
@@ -1472,7 +1807,38 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x0fkey_index_bytes\x18\x0f \x01(\x04R\rkeyIndexBytes\x121\n" +
 	"\x15key_index_limit_bytes\x18\x10 \x01(\x04R\x12keyIndexLimitBytes\x12(\n" +
 	"\x10key_index_tenant\x18\x11 \x01(\tR\x0ekeyIndexTenant\x124\n" +
-	"\brecovery\x18\x18 \x01(\v2\x18.quire.v1.RecoveryStatusR\brecovery\"d\n" +
+	"\brecovery\x18\x18 \x01(\v2\x18.quire.v1.RecoveryStatusR\brecovery\x12;\n" +
+	"\vcredentials\x18( \x01(\v2\x19.quire.v1.NodeCredentialsR\vcredentials\"\xaa\x02\n" +
+	"\x0fNodeCredentials\x12\x1a\n" +
+	"\baccepted\x18\x01 \x03(\tR\baccepted\x12\x1f\n" +
+	"\vsecret_file\x18\x02 \x01(\tR\n" +
+	"secretFile\x12(\n" +
+	"\x10next_secret_file\x18\x03 \x01(\tR\x0enextSecretFile\x12!\n" +
+	"\fsecret_error\x18\x04 \x01(\tR\vsecretError\x12\x1a\n" +
+	"\bunproven\x18\x05 \x01(\rR\bunproven\x12 \n" +
+	"\vauthorities\x18\x06 \x01(\tR\vauthorities\x12\x1f\n" +
+	"\vold_clients\x18\a \x01(\rR\n" +
+	"oldClients\x12.\n" +
+	"\x13old_client_examples\x18\b \x03(\tR\x11oldClientExamples\"\xf9\x01\n" +
+	"\x0fRotationRequest\x122\n" +
+	"\x04step\x18\x01 \x01(\x0e2\x1e.quire.v1.RotationRequest.StepR\x04step\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\x12\x18\n" +
+	"\akeypair\x18\x03 \x01(\fR\akeypair\"\x81\x01\n" +
+	"\x04Step\x12\x14\n" +
+	"\x10STEP_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12STEP_RETIRE_SECRET\x10\x01\x12\x11\n" +
+	"\rSTEP_START_CA\x10\x02\x12\x12\n" +
+	"\x0eSTEP_SWITCH_CA\x10\x03\x12\x12\n" +
+	"\x0eSTEP_FINISH_CA\x10\x04\x12\x10\n" +
+	"\fSTEP_UNDO_CA\x10\x05\"\xe1\x01\n" +
+	"\x0eRotationStatus\x12!\n" +
+	"\fsecret_stage\x18\x01 \x01(\tR\vsecretStage\x12#\n" +
+	"\rsecret_advice\x18\x02 \x01(\tR\fsecretAdvice\x12\x19\n" +
+	"\bca_stage\x18\x03 \x01(\tR\acaStage\x12\x1b\n" +
+	"\tca_advice\x18\x04 \x01(\tR\bcaAdvice\x12\x10\n" +
+	"\x03pin\x18\x05 \x01(\tR\x03pin\x12\x19\n" +
+	"\bnext_pin\x18\x06 \x01(\tR\anextPin\x12\"\n" +
+	"\fcertificates\x18\a \x01(\fR\fcertificates\"d\n" +
 	"\tTopicLoad\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12(\n" +
 	"\x10bytes_per_second\x18\x02 \x01(\x04R\x0ebytesPerSecond\x12\x17\n" +
@@ -1586,40 +1952,47 @@ func file_quire_v1_admin_proto_rawDescGZIP() []byte {
 	return file_quire_v1_admin_proto_rawDescData
 }
 
-var file_quire_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_quire_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_quire_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_quire_v1_admin_proto_goTypes = []any{
-	(*Problem)(nil),             // 0: quire.v1.Problem
-	(*NodeUsage)(nil),           // 1: quire.v1.NodeUsage
-	(*TopicLoad)(nil),           // 2: quire.v1.TopicLoad
-	(*ListClientsRequest)(nil),  // 3: quire.v1.ListClientsRequest
-	(*ListClientsResponse)(nil), // 4: quire.v1.ListClientsResponse
-	(*ClientConnection)(nil),    // 5: quire.v1.ClientConnection
-	(*CloseClientRequest)(nil),  // 6: quire.v1.CloseClientRequest
-	(*CloseClientResponse)(nil), // 7: quire.v1.CloseClientResponse
-	(*AccessFileRequest)(nil),   // 8: quire.v1.AccessFileRequest
-	(*AccessFileResponse)(nil),  // 9: quire.v1.AccessFileResponse
-	(*AccessChange)(nil),        // 10: quire.v1.AccessChange
-	(*WhoamiRequest)(nil),       // 11: quire.v1.WhoamiRequest
-	(*WhoamiResponse)(nil),      // 12: quire.v1.WhoamiResponse
-	(*PermissionCheck)(nil),     // 13: quire.v1.PermissionCheck
-	(*BucketStatus)(nil),        // 14: quire.v1.BucketStatus
-	(*RecoveryStatus)(nil),      // 15: quire.v1.RecoveryStatus
-	nil,                         // 16: quire.v1.ListClientsResponse.UnreachableEntry
+	(RotationRequest_Step)(0),   // 0: quire.v1.RotationRequest.Step
+	(*Problem)(nil),             // 1: quire.v1.Problem
+	(*NodeUsage)(nil),           // 2: quire.v1.NodeUsage
+	(*NodeCredentials)(nil),     // 3: quire.v1.NodeCredentials
+	(*RotationRequest)(nil),     // 4: quire.v1.RotationRequest
+	(*RotationStatus)(nil),      // 5: quire.v1.RotationStatus
+	(*TopicLoad)(nil),           // 6: quire.v1.TopicLoad
+	(*ListClientsRequest)(nil),  // 7: quire.v1.ListClientsRequest
+	(*ListClientsResponse)(nil), // 8: quire.v1.ListClientsResponse
+	(*ClientConnection)(nil),    // 9: quire.v1.ClientConnection
+	(*CloseClientRequest)(nil),  // 10: quire.v1.CloseClientRequest
+	(*CloseClientResponse)(nil), // 11: quire.v1.CloseClientResponse
+	(*AccessFileRequest)(nil),   // 12: quire.v1.AccessFileRequest
+	(*AccessFileResponse)(nil),  // 13: quire.v1.AccessFileResponse
+	(*AccessChange)(nil),        // 14: quire.v1.AccessChange
+	(*WhoamiRequest)(nil),       // 15: quire.v1.WhoamiRequest
+	(*WhoamiResponse)(nil),      // 16: quire.v1.WhoamiResponse
+	(*PermissionCheck)(nil),     // 17: quire.v1.PermissionCheck
+	(*BucketStatus)(nil),        // 18: quire.v1.BucketStatus
+	(*RecoveryStatus)(nil),      // 19: quire.v1.RecoveryStatus
+	nil,                         // 20: quire.v1.ListClientsResponse.UnreachableEntry
 }
 var file_quire_v1_admin_proto_depIdxs = []int32{
-	2,  // 0: quire.v1.NodeUsage.busiest_topics:type_name -> quire.v1.TopicLoad
-	15, // 1: quire.v1.NodeUsage.recovery:type_name -> quire.v1.RecoveryStatus
-	5,  // 2: quire.v1.ListClientsResponse.clients:type_name -> quire.v1.ClientConnection
-	16, // 3: quire.v1.ListClientsResponse.unreachable:type_name -> quire.v1.ListClientsResponse.UnreachableEntry
-	10, // 4: quire.v1.AccessFileResponse.changes:type_name -> quire.v1.AccessChange
-	10, // 5: quire.v1.AccessFileResponse.unlisted:type_name -> quire.v1.AccessChange
-	13, // 6: quire.v1.WhoamiResponse.permissions:type_name -> quire.v1.PermissionCheck
-	15, // 7: quire.v1.BucketStatus.recovery:type_name -> quire.v1.RecoveryStatus
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	6,  // 0: quire.v1.NodeUsage.busiest_topics:type_name -> quire.v1.TopicLoad
+	19, // 1: quire.v1.NodeUsage.recovery:type_name -> quire.v1.RecoveryStatus
+	3,  // 2: quire.v1.NodeUsage.credentials:type_name -> quire.v1.NodeCredentials
+	0,  // 3: quire.v1.RotationRequest.step:type_name -> quire.v1.RotationRequest.Step
+	9,  // 4: quire.v1.ListClientsResponse.clients:type_name -> quire.v1.ClientConnection
+	20, // 5: quire.v1.ListClientsResponse.unreachable:type_name -> quire.v1.ListClientsResponse.UnreachableEntry
+	14, // 6: quire.v1.AccessFileResponse.changes:type_name -> quire.v1.AccessChange
+	14, // 7: quire.v1.AccessFileResponse.unlisted:type_name -> quire.v1.AccessChange
+	17, // 8: quire.v1.WhoamiResponse.permissions:type_name -> quire.v1.PermissionCheck
+	19, // 9: quire.v1.BucketStatus.recovery:type_name -> quire.v1.RecoveryStatus
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_admin_proto_init() }
@@ -1632,13 +2005,14 @@ func file_quire_v1_admin_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_admin_proto_rawDesc), len(file_quire_v1_admin_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   17,
+			NumEnums:      1,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_quire_v1_admin_proto_goTypes,
 		DependencyIndexes: file_quire_v1_admin_proto_depIdxs,
+		EnumInfos:         file_quire_v1_admin_proto_enumTypes,
 		MessageInfos:      file_quire_v1_admin_proto_msgTypes,
 	}.Build()
 	File_quire_v1_admin_proto = out.File

@@ -281,6 +281,8 @@ const (
 	AccessRequest_ACTION_EXPORT AccessRequest_Action = 20
 	// Store `backup_key`, or remove the stored key if it is empty. Needs feature level 4.
 	AccessRequest_ACTION_SET_BACKUP_KEY AccessRequest_Action = 21
+	// Level 9: perform `rotation`.
+	AccessRequest_ACTION_ROTATE AccessRequest_Action = 30
 )
 
 // Enum value maps for AccessRequest_Action.
@@ -301,6 +303,7 @@ var (
 		12: "ACTION_LIST_SHARES",
 		20: "ACTION_EXPORT",
 		21: "ACTION_SET_BACKUP_KEY",
+		30: "ACTION_ROTATE",
 	}
 	AccessRequest_Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":      0,
@@ -318,6 +321,7 @@ var (
 		"ACTION_LIST_SHARES":      12,
 		"ACTION_EXPORT":           20,
 		"ACTION_SET_BACKUP_KEY":   21,
+		"ACTION_ROTATE":           30,
 	}
 )
 
@@ -2476,7 +2480,8 @@ type AccessRequest struct {
 	// Level 9: fail instead of changing an identity or role that already exists.
 	IfAbsent bool `protobuf:"varint,16,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`
 	// The 32-byte key with which brokers encrypt the secrets in an export.
-	BackupKey     []byte `protobuf:"bytes,20,opt,name=backup_key,json=backupKey,proto3" json:"backup_key,omitempty"`
+	BackupKey     []byte           `protobuf:"bytes,20,opt,name=backup_key,json=backupKey,proto3" json:"backup_key,omitempty"`
+	Rotation      *RotationRequest `protobuf:"bytes,30,opt,name=rotation,proto3" json:"rotation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2616,6 +2621,13 @@ func (x *AccessRequest) GetBackupKey() []byte {
 	return nil
 }
 
+func (x *AccessRequest) GetRotation() *RotationRequest {
+	if x != nil {
+		return x.Rotation
+	}
+	return nil
+}
+
 type AccessResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// NAME.TOKEN of a new token. It is returned only once.
@@ -2632,7 +2644,8 @@ type AccessResponse struct {
 	// One page of an export, as described in internal/broker/archive/FORMAT.md.
 	Export []byte `protobuf:"bytes,20,opt,name=export,proto3" json:"export,omitempty"`
 	// The `name` that requests the next page; empty after the last page.
-	Next          string `protobuf:"bytes,21,opt,name=next,proto3" json:"next,omitempty"`
+	Next          string          `protobuf:"bytes,21,opt,name=next,proto3" json:"next,omitempty"`
+	Rotation      *RotationStatus `protobuf:"bytes,30,opt,name=rotation,proto3" json:"rotation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2735,6 +2748,13 @@ func (x *AccessResponse) GetNext() string {
 		return x.Next
 	}
 	return ""
+}
+
+func (x *AccessResponse) GetRotation() *RotationStatus {
+	if x != nil {
+		return x.Rotation
+	}
+	return nil
 }
 
 // Tenant has topics and identities that no other tenant sees.
@@ -8273,7 +8293,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x0ePLAN_REBALANCE\x10\x02\x12\x14\n" +
 	"\x10PLAN_GROW_VNODES\x10\x03\x12\x14\n" +
 	"\x10PLAN_SPLIT_VNODE\x10\x04\"\x0e\n" +
-	"\fPlanResponse\"\xdb\x06\n" +
+	"\fPlanResponse\"\xa5\a\n" +
 	"\rAccessRequest\x126\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1e.quire.v1.AccessRequest.ActionR\x06action\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -8291,11 +8311,12 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\ftenant_admin\x18\r \x01(\bR\vtenantAdmin\x12\x1b\n" +
 	"\tif_absent\x18\x10 \x01(\bR\bifAbsent\x12\x1d\n" +
 	"\n" +
-	"backup_key\x18\x14 \x01(\fR\tbackupKey\x1a8\n" +
+	"backup_key\x18\x14 \x01(\fR\tbackupKey\x125\n" +
+	"\brotation\x18\x1e \x01(\v2\x19.quire.v1.RotationRequestR\brotation\x1a8\n" +
 	"\n" +
 	"QuotaEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xd7\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xea\x02\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CREATE\x10\x01\x12\x11\n" +
@@ -8312,7 +8333,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x0eACTION_UNSHARE\x10\v\x12\x16\n" +
 	"\x12ACTION_LIST_SHARES\x10\f\x12\x11\n" +
 	"\rACTION_EXPORT\x10\x14\x12\x19\n" +
-	"\x15ACTION_SET_BACKUP_KEY\x10\x15\"\xaf\x02\n" +
+	"\x15ACTION_SET_BACKUP_KEY\x10\x15\x12\x11\n" +
+	"\rACTION_ROTATE\x10\x1e\"\xe5\x02\n" +
 	"\x0eAccessResponse\x12\x14\n" +
 	"\x05login\x18\x01 \x01(\tR\x05login\x12\x10\n" +
 	"\x03pin\x18\x02 \x01(\tR\x03pin\x122\n" +
@@ -8325,7 +8347,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\atenants\x18\a \x03(\v2\x10.quire.v1.TenantR\atenants\x12'\n" +
 	"\x06shares\x18\b \x03(\v2\x0f.quire.v1.ShareR\x06shares\x12\x16\n" +
 	"\x06export\x18\x14 \x01(\fR\x06export\x12\x12\n" +
-	"\x04next\x18\x15 \x01(\tR\x04next\"\xc4\x01\n" +
+	"\x04next\x18\x15 \x01(\tR\x04next\x124\n" +
+	"\brotation\x18\x1e \x01(\v2\x18.quire.v1.RotationStatusR\brotation\"\xc4\x01\n" +
 	"\x06Tenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
 	"\x05quota\x18\x02 \x03(\v2\x1b.quire.v1.Tenant.QuotaEntryR\x05quota\x12\x16\n" +
@@ -8941,9 +8964,11 @@ var file_quire_v1_native_proto_goTypes = []any{
 	nil,                               // 114: quire.v1.Identity.QuotaEntry
 	nil,                               // 115: quire.v1.Node.AttributesEntry
 	nil,                               // 116: quire.v1.QueueSettings.ValuesEntry
-	(*Problem)(nil),                   // 117: quire.v1.Problem
-	(*NodeUsage)(nil),                 // 118: quire.v1.NodeUsage
-	(*BucketStatus)(nil),              // 119: quire.v1.BucketStatus
+	(*RotationRequest)(nil),           // 117: quire.v1.RotationRequest
+	(*RotationStatus)(nil),            // 118: quire.v1.RotationStatus
+	(*Problem)(nil),                   // 119: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 120: quire.v1.NodeUsage
+	(*BucketStatus)(nil),              // 121: quire.v1.BucketStatus
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	9,   // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
@@ -8961,59 +8986,61 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	3,   // 12: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	4,   // 13: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
 	112, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
-	43,  // 15: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
-	42,  // 16: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
-	44,  // 17: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	113, // 18: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
-	45,  // 19: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	114, // 20: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
-	53,  // 21: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
-	54,  // 22: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
-	52,  // 23: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	117, // 24: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
-	118, // 25: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	119, // 26: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
-	115, // 27: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
-	78,  // 28: quire.v1.Filter.headers:type_name -> quire.v1.Header
-	61,  // 29: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
-	62,  // 30: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
-	65,  // 31: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
-	66,  // 32: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
-	0,   // 33: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
-	61,  // 34: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
-	62,  // 35: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
-	1,   // 36: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
-	68,  // 37: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
-	5,   // 38: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
-	71,  // 39: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
-	2,   // 40: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
-	77,  // 41: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
-	78,  // 42: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
-	79,  // 43: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
-	6,   // 44: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	116, // 45: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
-	84,  // 46: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	86,  // 47: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
-	91,  // 48: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	90,  // 49: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
-	88,  // 50: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
-	89,  // 51: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
-	84,  // 52: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	84,  // 53: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	79,  // 54: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	94,  // 55: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	61,  // 56: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	105, // 57: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	106, // 58: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	90,  // 59: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
-	88,  // 60: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
-	105, // 61: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	61,  // 62: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	63,  // [63:63] is the sub-list for method output_type
-	63,  // [63:63] is the sub-list for method input_type
-	63,  // [63:63] is the sub-list for extension type_name
-	63,  // [63:63] is the sub-list for extension extendee
-	0,   // [0:63] is the sub-list for field type_name
+	117, // 15: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
+	43,  // 16: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
+	42,  // 17: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
+	44,  // 18: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
+	118, // 19: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
+	113, // 20: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	45,  // 21: quire.v1.Identity.tokens:type_name -> quire.v1.Token
+	114, // 22: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	53,  // 23: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
+	54,  // 24: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
+	52,  // 25: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
+	119, // 26: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	120, // 27: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	121, // 28: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
+	115, // 29: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	78,  // 30: quire.v1.Filter.headers:type_name -> quire.v1.Header
+	61,  // 31: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
+	62,  // 32: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
+	65,  // 33: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
+	66,  // 34: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
+	0,   // 35: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
+	61,  // 36: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
+	62,  // 37: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
+	1,   // 38: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
+	68,  // 39: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
+	5,   // 40: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
+	71,  // 41: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
+	2,   // 42: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
+	77,  // 43: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
+	78,  // 44: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
+	79,  // 45: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
+	6,   // 46: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
+	116, // 47: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	84,  // 48: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	86,  // 49: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
+	91,  // 50: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	90,  // 51: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
+	88,  // 52: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
+	89,  // 53: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
+	84,  // 54: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	84,  // 55: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	79,  // 56: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	94,  // 57: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	61,  // 58: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	105, // 59: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	106, // 60: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	90,  // 61: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
+	88,  // 62: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
+	105, // 63: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	61,  // 64: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	65,  // [65:65] is the sub-list for method output_type
+	65,  // [65:65] is the sub-list for method input_type
+	65,  // [65:65] is the sub-list for extension type_name
+	65,  // [65:65] is the sub-list for extension extendee
+	0,   // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
