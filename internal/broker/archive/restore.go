@@ -43,7 +43,7 @@ type Target struct {
 	// depend on the original's objects.
 	Download bool
 	// Only, if not nil, is called for each topic and returns the topic to restore, possibly modified, or nil to
-	// omit it.
+	// omit it. Such a copy is only for reading: it would issue the original's cursors and versions again.
 	Only func(*catalog.Topic) *catalog.Topic
 
 	// inherit is the bucket from which the new cluster will read tiered segments. If it is nil, they are downloaded.
@@ -61,7 +61,7 @@ const stagingDir = "restoring"
 type Restored struct {
 	Summary
 	// Later lists the settings that were relaxed and that the operator must set again: those that a single node
-	// cannot satisfy, and retention that would delete records as soon as the cluster starts.
+	// without a bucket cannot satisfy, and retention that would delete records as soon as the cluster starts.
 	Later []Setting
 	// AccessRestored is how much of the access configuration the new cluster has.
 	AccessRestored Coverage
@@ -99,7 +99,11 @@ func (d *Repository) Restore(ctx context.Context, to Target) (Restored, error) {
 	if to.Clock == nil {
 		to.Clock = time.Now
 	}
-	later, err := relaxSettings(state, ident.TimestampOf(to.Clock()))
+	now := ident.TimestampOf(to.Clock())
+	later, err := relaxSettings(state, now, a.Bucket != "")
+	if err == nil && to.Only == nil {
+		err = state.SkipIssuedIDs(catalog.Restore{Taken: ident.TimestampOf(a.Began), Now: now, Random: ident.NewIncarnation()})
+	}
 	if err != nil {
 		return Restored{Summary: a}, err
 	}
@@ -108,9 +112,10 @@ func (d *Repository) Restore(ctx context.Context, to Target) (Restored, error) {
 	return Restored{a, later, coverage, r.tieredBytes, r.damaged}, WrapOSError("restore to "+to.Path, err)
 }
 
-// relaxSettings removes from state the topic settings that a single node cannot satisfy, and retention limits
-// that would delete records immediately. It returns the removed settings.
-func relaxSettings(state *catalog.State, now ident.Timestamp) (later []Setting, err error) {
+// relaxSettings removes from state the topic settings that a single node cannot satisfy, retention limits
+// that would delete records immediately, and the local limits unless the new cluster is known to have a bucket. It
+// returns the removed settings.
+func relaxSettings(state *catalog.State, now ident.Timestamp, hasBucket bool) (later []Setting, err error) {
 	for _, t := range slices.Collect(state.After(catalog.Name{})) {
 		s, own := t.Settings, t.Settings.Values()
 		without := func(name string) {
@@ -129,6 +134,14 @@ func relaxSettings(state *catalog.State, now ident.Timestamp) (later []Setting, 
 		if expired(t, now) {
 			s.RetentionAge = 0
 			without("retention-age")
+		}
+		if !hasBucket && s.LocalAge != 0 {
+			s.LocalAge = 0
+			without("local-age")
+		}
+		if !hasBucket && s.LocalBytes != 0 {
+			s.LocalBytes = 0
+			without("local-bytes")
 		}
 		if s == t.Settings {
 			continue
@@ -232,7 +245,6 @@ func (r *restoreJob) markInherited(ctx context.Context, heir ident.Incarnation) 
 func (r *restoreJob) writeCatalog(store *storage.Store, heir ident.Incarnation) error {
 	owner := catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
 	state := r.state.MovedWith(owner, func(id ident.SegmentID) bool { return r.inBucket[id] })
-	state.SkipSessions(ident.TimestampOf(r.to.Clock()))
 	if len(r.inBucket) > 0 {
 		// The location may differ from the manifest's, if the bucket is a replica of the original's.
 		record := catalog.Bucket{Location: r.to.inherit.String(), Owner: heir, Token: ident.NewIncarnation()}

@@ -25,10 +25,10 @@ func (l *Log) resolve(ctx context.Context, s Start) (cursors.Cursor, *Gap, error
 		if err := l.topic.SyncWatermarks(ctx); err != nil {
 			return cursors.Cursor{}, nil, err
 		}
-		return l.end(), nil, nil
+		return l.anchorAtRestore(l.end()), nil, nil
 	case StartTime:
 		c, err := l.resolveTime(ctx, s.Time)
-		return c, nil, err
+		return l.anchorAtRestore(c), nil, err
 	case StartVersion:
 		return l.resolveVersion(ctx, s.Position, s.Version)
 	case StartCursor:
@@ -248,13 +248,15 @@ func (l *Log) validateCursor(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
 	c.Entries = slices.Clone(c.Entries)
 	state := l.topic.State()
 	if state.Graph.Behind(c) {
-		return c, nil, status.New(status.CursorInvalid,
-			"the cursor refers to a position that never existed in topic %q", l.name.Short())
+		return c, nil, l.neverExisted()
 	}
 	var gap *Gap
 	for i := range c.Entries {
 		e := &c.Entries[i]
 		cr, ok := state.Info.Range(e.Place.Range)
+		if !ok && isForeignRange(state.Info, e) {
+			return c, nil, l.neverExisted()
+		}
 		if !ok {
 			continue // no longer in the catalog; the read reports the gap
 		}
@@ -267,12 +269,16 @@ func (l *Log) validateCursor(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
 	return c, gap, nil
 }
 
+func (l *Log) neverExisted() error {
+	return status.New(status.CursorInvalid, "the cursor refers to a position that never existed in topic %q", l.name.Short())
+}
+
 // validatePlace rejects a cursor position that the range never had. If the position was among unsynced records
 // that a crash lost, it moves the position back to the last offset that survived from that leader epoch, and
 // returns the gap.
 func (l *Log) validatePlace(cr *catalog.Range, e *cursors.Entry) (*Gap, error) {
 	if both, ok := e.KeyRange.Intersect(cr.KeyRange); !ok || both != e.KeyRange {
-		return nil, status.New(status.CursorInvalid, "the cursor refers to a position that never existed in topic %q", l.name.Short())
+		return nil, l.neverExisted()
 	}
 	end := l.Committed(cr)
 	at := e.Place
@@ -282,6 +288,10 @@ func (l *Log) validatePlace(cr *catalog.Range, e *cursors.Entry) (*Gap, error) {
 		sealed = sealedBelow(cr, at)
 	case at.Epoch > end.Epoch || at.Offset > end.Offset:
 		return nil, status.New(status.CursorInvalid, "the cursor is beyond the end of topic %q", l.name.Short())
+	}
+	if hasForeignEpoch(cr, at) {
+		l.setOffset(cr, &e.Place, sealed)
+		return &Gap{Reason: GapLost}, nil
 	}
 	if sealed >= at.Offset {
 		return nil, nil

@@ -16,12 +16,25 @@ import (
 // CreateTopic extends topics.Manager.CreateTopic to fail with tenant_not_found if the topic's tenant does not
 // exist.
 func (b *Broker) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error) {
-	if n, err := catalog.ParseName(name); err == nil && !n.InDefault() {
-		if err := b.checkTenant(ctx, n.Tenant); err != nil {
-			return topics.TopicInfo{}, err
-		}
+	if err := b.checkTenantOf(ctx, name); err != nil {
+		return topics.TopicInfo{}, err
 	}
 	return b.Topics.CreateTopic(ctx, name, typ, settings)
+}
+
+// CreateRestoredTopic extends topics.Manager.CreateRestoredTopic as CreateTopic does.
+func (b *Broker) CreateRestoredTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error) {
+	if err := b.checkTenantOf(ctx, name); err != nil {
+		return topics.TopicInfo{}, err
+	}
+	return b.Topics.CreateRestoredTopic(ctx, name, typ, settings)
+}
+
+func (b *Broker) checkTenantOf(ctx context.Context, topic string) error {
+	if n, err := catalog.ParseName(topic); err == nil && !n.InDefault() {
+		return b.checkTenant(ctx, n.Tenant)
+	}
+	return nil
 }
 
 func (b *Broker) checkTenant(ctx context.Context, tenant string) error {

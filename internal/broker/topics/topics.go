@@ -135,8 +135,26 @@ func (b *Manager) CreateTopic(ctx context.Context, name string, typ catalog.Topi
 	return b.Create(ctx, n, typ, settings)
 }
 
+// CreateRestoredTopic is like CreateTopic for a topic that will receive the data of a backup. Its epochs start after a
+// random jump, so that it does not issue the key versions of its original or of another restore.
+func (b *Manager) CreateRestoredTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
+	n, err := catalog.ParseName(name)
+	if err != nil {
+		return TopicInfo{}, err
+	}
+	var jump ident.Epoch
+	if b.Level() >= catalog.RestoredTopicLevel {
+		jump = catalog.EpochJump(ident.NewIncarnation())
+	}
+	return b.create(ctx, n, typ, settings, jump)
+}
+
 // Create is like CreateTopic for a parsed name, and can also create internal topics.
 func (b *Manager) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
+	return b.create(ctx, n, typ, settings, 0)
+}
+
+func (b *Manager) create(ctx context.Context, n catalog.Name, typ catalog.TopicType, settings map[string]string, jump ident.Epoch) (TopicInfo, error) {
 	parsed, err := catalog.ParseSettings(settings)
 	if err != nil {
 		return TopicInfo{}, err
@@ -146,7 +164,7 @@ func (b *Manager) Create(ctx context.Context, n catalog.Name, typ catalog.TopicT
 	}
 	cmd := catalog.CreateTopic{
 		ID: ident.NewIncarnation(), Name: n, Type: typ, Settings: parsed, Created: b.clock.Timestamp(), Owner: b.owner,
-		OwnEpochs: b.Level() >= 2, AnyNamespace: !n.InDefault() && b.Level() >= 3,
+		OwnEpochs: b.Level() >= 2, SkippedEpochs: jump, AnyNamespace: !n.InDefault() && b.Level() >= 3,
 	}
 	nodes, key := b.Nodes(), binary.LittleEndian.Uint64(cmd.ID[:])
 	cmd.Owner = b.members.FirstOwner(nodes, b.owner, key)

@@ -63,6 +63,7 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 	if c.OwnEpochs {
 		epoch = firstEpoch(s.nextRange)
 	}
+	epoch += c.SkippedEpochs
 	r := &Range{
 		ID: s.nextRange, KeyRange: keyspace.Full(), Epoch: epoch, Owner: c.Owner, Version: 1,
 		Open: &OpenSegment{ID: s.nextSegment, Epoch: epoch, Replicas: slots},
@@ -91,6 +92,8 @@ func (c CreateTopic) check() error {
 		return fmt.Errorf("%w: create %s: missing topic ID", ErrMalformed, c.Name)
 	case c.Owner.Store.IsZero() || c.Owner.Process.IsZero():
 		return fmt.Errorf("%w: create %s: missing owner", ErrMalformed, c.Name)
+	case c.SkippedEpochs >= MinRestoreEpochs+randomEpochs:
+		return fmt.Errorf("%w: create %s: cannot skip %d epochs", ErrMalformed, c.Name, c.SkippedEpochs)
 	case !c.Type.Valid():
 		return fmt.Errorf("%w: create %s: invalid topic type %d", ErrMalformed, c.Name, c.Type)
 	}

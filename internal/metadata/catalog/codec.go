@@ -91,6 +91,9 @@ func minCommandVersion(c Command) uint32 {
 	first, slots := uint32(1), 0
 	switch c := c.(type) {
 	case CreateTopic:
+		if c.SkippedEpochs > 0 {
+			return 10
+		}
 		if c.AnyNamespace {
 			return max(7, minSettingsVersion(c.Settings))
 		}
@@ -171,7 +174,7 @@ func commandToPB(c Command) (*pb.Command, error) {
 		m.Command = &pb.Command_CreateTopic{CreateTopic: &pb.CreateTopic{
 			Id: idBytes(c.ID), Name: nameToPB(c.Name), Type: pb.TopicType(c.Type), Settings: settingsToPB(c.Settings),
 			CreatedUs: int64(c.Created), Owner: ownerToPB(c.Owner), Deletions: c.Deletions, Replicas: storesToPB(c.Replicas),
-			OwnEpochs: c.OwnEpochs, AnyNamespace: c.AnyNamespace,
+			OwnEpochs: c.OwnEpochs, AnyNamespace: c.AnyNamespace, SkippedEpochs: uint64(c.SkippedEpochs),
 		}}
 	case AlterTopic:
 		if err := c.Settings.Check(); err != nil {
@@ -295,6 +298,7 @@ func commandFromPB(m *pb.Command) (Command, error) {
 			ID: d.id(m2.Id), Name: nameFromPB(m2.Name), Type: TopicType(m2.Type), Settings: settingsFromPB(m2.Settings),
 			Created: ident.Timestamp(m2.CreatedUs), Owner: d.owner(m2.Owner), Deletions: m2.Deletions,
 			Replicas: d.stores(m2.Replicas), OwnEpochs: m2.OwnEpochs, AnyNamespace: m2.AnyNamespace,
+			SkippedEpochs: ident.Epoch(m2.SkippedEpochs),
 		}
 	case *pb.Command_AlterTopic:
 		m2 := m.AlterTopic

@@ -60,6 +60,8 @@ type CreateTopic struct {
 	// OwnEpochs makes the topic use epochs that no other topic, live or deleted, has used, so that a key
 	// version from another topic is not valid in this one. Otherwise epochs start at 1.
 	OwnEpochs bool
+	// SkippedEpochs is added to the first epoch of a topic that is restored from a backup; see EpochJump.
+	SkippedEpochs ident.Epoch
 	// AnyNamespace allows a tenant and namespace other than the defaults. The catalog does not track tenants,
 	// so the proposer must check that the tenant exists.
 	AnyNamespace bool

@@ -84,14 +84,9 @@ func (s *State) TrimThrough(topic ident.TopicID, in ident.RangeID, through ident
 	return err
 }
 
-// movedRanges is the number of range IDs that are skipped when topics are restored into a new cluster (see
-// Moved). The source cluster keeps allocating range IDs and epochs, and the cursors and key versions that it
-// issues must not match different data in the new cluster.
-const movedRanges = 1 << 24
-
 // Moved returns the catalog for restoring this state's topics into a new cluster, with all segments on the
-// given owner's store. Topics, ranges and segments keep their IDs, and active ranges continue at an epoch that
-// the source cluster will not reach. All open segments must be empty, which the End method ensures.
+// given owner's store. Topics, ranges and segments keep their IDs and epochs; see SkipIssuedIDs.
+// All open segments must be empty, which the End method ensures.
 func (s *State) Moved(owner Owner) *State {
 	return s.MovedWith(owner, func(ident.SegmentID) bool { return false })
 }
@@ -119,7 +114,6 @@ func (s *State) MovedWith(owner Owner, inBucket func(ident.SegmentID) bool) *Sta
 				}
 			}
 			if r.Open != nil {
-				r.Epoch += ident.Epoch(firstEpoch(movedRanges) - 1)
 				open := *r.Open
 				open.Epoch, open.Replicas = r.Epoch, slots
 				r.Open = &open
@@ -131,23 +125,5 @@ func (s *State) MovedWith(owner Owner, inBucket func(ident.SegmentID) bool) *Sta
 	m := s.Excerpt(topics)
 	m.cluster, m.nodes = ident.Incarnation{}, nil
 	m.bucket = bucket
-	m.nextRange += movedRanges
 	return m
-}
-
-// skippedSessions is the least number of producer sessions that SkipSessions skips.
-const skippedSessions = 1 << 20
-
-// SkipSessions raises the session counters of a catalog made by Moved above all numbers that producers may hold. If a
-// number were issued twice, the second producer's records would be acknowledged as duplicates of the first one's.
-//
-// A constant skip passes the sessions that the source cluster opened after the backup, but not those of an earlier
-// restore of the same backup. Each counter therefore first advances to its topic's age in microseconds, which grows
-// faster than a topic opens sessions.
-func (s *State) SkipSessions(now ident.Timestamp) {
-	for _, t := range slices.Clone(s.ordered) {
-		next := *t
-		next.Sessions = max(t.Sessions, uint64(max(now-t.Created, 0))) + skippedSessions
-		s.put(&next)
-	}
 }

@@ -41,6 +41,9 @@ func TestExcerptMovesToAnotherStore(t *testing.T) {
 		}
 	}
 	moved := e.Moved(Owner{Store: identity(0x77), Process: identity(0x78)})
+	if err := moved.SkipIssuedIDs(Restore{}); err != nil {
+		t.Fatal(err)
+	}
 	for _, state := range []*State{e, moved} {
 		if err := state.Check(); err != nil {
 			t.Fatal(err)

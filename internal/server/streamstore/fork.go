@@ -59,13 +59,15 @@ func (st Store) fork(ctx context.Context, s *Stream, c *durablestream.Config, bo
 
 // inherited returns the first n bytes, or JSON messages, of the source stream's first append after the given
 // offset. A fork that starts in the middle of an append stores its own copy of this prefix.
+//
+// It reads that append even if n is 0, to reject an offset that was issued after the backup of a restored cluster.
 func (st Store) inherited(ctx context.Context, source *Stream, at durablestream.Offset, n int64) ([][]byte, error) {
-	if n == 0 {
+	if n == 0 && at == (durablestream.Offset{}) {
 		return nil, nil
 	}
 	r := &Reader{store: st, Stream: source, Position: at}
 	data, err := r.Next(ctx, 1) // exactly one append
-	if err != nil {
+	if err != nil || n == 0 {
 		return nil, err
 	}
 	if !durablestream.IsJSON(source.ContentType) {

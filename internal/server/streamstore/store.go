@@ -146,7 +146,7 @@ func (st Store) update(
 
 // write writes c on the condition that the stream is unchanged, and updates s on success.
 func (st Store) write(ctx context.Context, s *Stream, c *change) error {
-	if end := s.End(); end.Epoch >= durablestream.MaxNumber || end.Offset >= durablestream.MaxNumber {
+	if end := s.End(); end.Epoch >= durablestream.MaxEpoch || end.Offset >= durablestream.MaxNumber {
 		return status.NewPermanent(status.LimitReached, "the stream has reached its maximum offset: create a new stream")
 	}
 	version, err := st.writeState(ctx, s.Name, s.version, c.data, c.next)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -13,24 +14,38 @@ import (
 // start of the stream. The text form sorts in record order.
 type Offset keyindex.Version
 
-// digits is the width of each of the two numbers in an Offset's text form.
-const digits = 16
+const (
+	// digits is the width of each of the two numbers in an Offset's text form.
+	digits = 16
+	// An epoch of at least wideEpoch, which only a long line of restores reaches, is written with widePrefix and
+	// wideDigits. The prefix sorts after all digits.
+	wideEpoch  = 1e16
+	widePrefix = "x"
+	wideDigits = 20
+)
 
-// MaxNumber is the exclusive upper limit of the numbers that fit into an Offset's text form.
-const MaxNumber = 1e16
+const (
+	// MaxNumber is the exclusive upper limit of the record offsets that fit into an Offset's text form.
+	MaxNumber = 1e16
+	// MaxEpoch is the exclusive upper limit of an Offset's epoch. A fork can add to it without overflow.
+	MaxEpoch = 1 << 63
+)
 
-func (o Offset) String() string { return fmt.Sprintf("%0*d_%0*d", digits, o.Epoch, digits, o.Offset) }
+func (o Offset) String() string {
+	if o.Epoch >= wideEpoch {
+		return fmt.Sprintf("%s%0*d_%0*d", widePrefix, wideDigits, o.Epoch, digits, o.Offset)
+	}
+	return fmt.Sprintf("%0*d_%0*d", digits, o.Epoch, digits, o.Offset)
+}
 
 // ParseOffset parses the output of String. It rejects every other spelling.
 func ParseOffset(s string) (o Offset, ok bool) {
-	if len(s) != 2*digits+1 || s[digits] != '_' {
+	first, second, _ := strings.Cut(strings.TrimPrefix(s, widePrefix), "_")
+	epoch, err := strconv.ParseUint(first, 10, 64)
+	if err != nil || len(second) != digits {
 		return o, false
 	}
-	epoch, err := strconv.ParseUint(s[:digits], 10, 64)
-	if err != nil {
-		return o, false
-	}
-	offset, err := strconv.ParseUint(s[digits+1:], 10, 64)
+	offset, err := strconv.ParseUint(second, 10, 64)
 	o = Offset{Epoch: ident.Epoch(epoch), Offset: ident.Offset(offset)}
 	return o, err == nil && o.String() == s
 }

@@ -142,7 +142,7 @@ func TestForkContinuesSource(t *testing.T) {
 func TestOffsetTextPreservesOrder(t *testing.T) {
 	number := rapid.Uint64Range(0, MaxNumber-1)
 	offset := rapid.Custom(func(t *rapid.T) Offset {
-		return Offset{ident.Epoch(number.Draw(t, "epoch")), ident.Offset(number.Draw(t, "offset"))}
+		return Offset{ident.Epoch(rapid.Uint64().Draw(t, "epoch")), ident.Offset(number.Draw(t, "offset"))}
 	})
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := offset.Draw(t, "a"), offset.Draw(t, "b")
