@@ -96,6 +96,25 @@ func appendKeyRanges(b []byte, version byte, keyRanges []keyspace.KeyRange) []by
 
 // Load decodes a state written by Append or AppendCompact.
 func Load(b []byte, now time.Duration) (*State, error) {
+	s, err := load(b, now)
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// LoadOrRepair is like Load, but also accepts a state whose cursor is intact and whose members cannot be decoded. It
+// then returns a group without members, and reports the repair. The cursor has a checksum of its own.
+func LoadOrRepair(b []byte, now time.Duration) (s *State, repaired bool, err error) {
+	if s, err = load(b, now); s == nil || err == nil {
+		return s, false, err
+	}
+	s.members, s.parts = nil, 0
+	return s, true, nil
+}
+
+// load decodes a state. If the error is after the cursor, it also returns what it has decoded.
+func load(b []byte, now time.Duration) (*State, error) {
 	last, b := loadTransactions(b)
 	b, paused := bytes.CutPrefix(b, []byte{pausedVersion})
 	b, binaryCursor := bytes.CutPrefix(b, []byte{binaryCursorVersion})
@@ -129,7 +148,7 @@ func Load(b []byte, now time.Duration) (*State, error) {
 		s.parts = int(min(in.Uvarint(), cursors.MaxEntries))
 	}
 	if in.Bad || len(in.Rest) > 0 || s.parts&(s.parts-1) != 0 {
-		return nil, fmt.Errorf("%w: the member list or the number of shares per range is truncated, invalid or followed by extra bytes", ErrCorrupt)
+		return s, fmt.Errorf("%w: the member list or the number of shares per range is truncated, invalid or followed by extra bytes", ErrCorrupt)
 	}
 	return s, nil
 }

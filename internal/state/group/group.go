@@ -378,6 +378,14 @@ func (s *State) Expire(now time.Duration) bool {
 	return true
 }
 
+// EndSessions makes the next call of Expire remove all members, each as soon as it is not reserved. This is part of the
+// stored state, so it also holds at the next coordinator.
+func (s *State) EndSessions() {
+	for _, m := range s.members {
+		m.Session = 0
+	}
+}
+
 // NextDeadline returns the earliest time at which a session expires, if the group has members.
 func (s *State) NextDeadline() (at time.Duration, any bool) {
 	for _, m := range s.members {

@@ -152,23 +152,37 @@ func (r *record) append(b []byte, now time.Duration, day ident.Timestamp) []byte
 
 // Load decodes a state written by Store, HandOver or Shard.
 func Load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
+	d, err := newDecoder(b, now, day)
+	if err != nil {
+		return nil, err
+	}
+	return d.decode()
+}
+
+// decoder decodes a stored state.
+type decoder struct {
+	in             varint.Scanner
+	now            time.Duration
+	day            ident.Timestamp
+	version, flags byte
+	// state has the fields of the header, and count is the number of records that the header announces.
+	state *State
+	count uint64
+	// records holds the records decoded so far, with their remaining delay in the field until. next is the location that
+	// follows the last one.
+	records []record
+	next    keyindex.Place
+}
+
+// newDecoder decodes everything that precedes the list of records.
+func newDecoder(b []byte, now time.Duration, day ident.Timestamp) (*decoder, error) {
 	control, _, _ := loadControl(b) // a malformed header is reported by loadLayout below
 	layout, b, ok := loadLayout(b)
 	if !ok {
 		return nil, fmt.Errorf("%w: cannot decode the layout of the queue's shards", ErrCorrupt)
 	}
-	s, err := load(b, now, day)
-	if err == nil {
-		s.Layout, s.Control = layout, control
-	}
-	return s, err
-}
-
-// load decodes a state, excluding the header of a sharded queue.
-func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 	in := varint.Scanner{Rest: b}
-	head := in.Take(2)
-	day = max(day, ident.Timestamp(in.Uvarint())) // a slow wall clock must not lengthen delays
+	head, storedAt := in.Take(2), ident.Timestamp(in.Uvarint())
 	attempts := in.Uvarint()
 	missed, scheduled, dead := in.Uvarint(), in.Uvarint(), in.Uvarint()
 	token := in.Take(in.Uvarint())
@@ -181,64 +195,32 @@ func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	s := New(Settings{MaxAttempts: uint32(attempts), Ordered: head[1]&isOrdered != 0}, at)
-	s.Missed, s.Scheduled, s.Dead = missed, scheduled, dead
+	s.Missed, s.Scheduled, s.Dead, s.StoredAt, s.hasOrigins = missed, scheduled, dead, storedAt, head[1]&hasOrigins != 0
 	s.findLagging()
-	list := make([]record, 0, min(n, Window))
-	var next keyindex.Place
-	var late []time.Duration
-	for uint64(len(list)) < n && !in.Bad {
-		r := record{place: keyindex.Place{
-			Range: ident.RangeID(in.Difference(uint64(next.Range))), Offset: ident.Offset(in.Difference(uint64(next.Offset))),
-		}}
-		bits, more, delay := in.Uvarint(), uint64(0), time.Duration(0)
-		r.attempts = uint32(bits >> recordBits)
-		if bits&isRun != 0 {
-			more = min(in.Uvarint(), n)
-		}
-		if bits&isScheduled != 0 {
-			r.due = ident.Timestamp(in.Uvarint())
-		}
-		if bits&isDelayed != 0 {
-			delay = time.Duration(max(ident.Timestamp(in.Uvarint())-day, 0)) * time.Microsecond
-		}
-		switch {
-		case bits&isDying != 0:
-			r.phase = dying
-		case bits&isParking != 0:
-			r.phase = parking
-		}
-		for range more + 1 {
-			list, late = append(list, r), append(late, delay)
-			r.place.Offset++
-		}
-		next = r.place
+	s.Layout, s.Control = layout, control
+	return &decoder{
+		in: in, now: now, version: head[0], flags: head[1], state: s, count: n, records: make([]record, 0, min(n, Window)),
+		day: max(day, storedAt), // a slow wall clock must not lengthen delays
+	}, nil
+}
+
+// decode decodes the list of records and the fields after it.
+func (d *decoder) decode() (*State, error) {
+	s, in := d.state, &d.in
+	for uint64(len(d.records)) < d.count && !in.Bad {
+		d.readEntry(d.count)
 	}
-	for i := range list {
-		r := &list[i]
-		if s.Ordered {
-			if key := in.Take(8); key != nil {
-				r.key = binary.LittleEndian.Uint64(key)
-			}
-		}
-		if in.Bad || s.records[r.place] != nil {
-			break
-		}
-		s.add(r, now, late[i])
+	if d.readKeys(); !in.Bad {
+		d.addRecords()
 	}
-	s.hasOrigins = head[1]&hasOrigins != 0
-	for r := s.first; r != nil && s.hasOrigins; r = r.next {
-		if origin := in.Take(8); origin != nil {
-			r.origin = Origin(binary.LittleEndian.Uint64(origin))
-		}
-	}
-	if in.Bad || uint64(len(s.records)) != n {
+	if in.Bad || uint64(len(d.records)) != d.count || len(s.records) != len(d.records) {
 		return nil, fmt.Errorf("%w: the list of unacknowledged records is truncated or has a duplicate", ErrCorrupt)
 	}
-	if head[0] >= version2 {
-		s.loadV2(&in, now)
+	if d.version >= version2 {
+		s.loadV2(in, d.now)
 	}
-	if head[1]&hasLeases != 0 {
-		s.loadLeases(&in, now)
+	if d.flags&hasLeases != 0 {
+		s.loadLeases(in, d.now)
 	}
 	if in.Bad {
 		return nil, fmt.Errorf("%w: the fields after the list of records, which format version 2 added, are truncated or invalid", ErrCorrupt)
@@ -247,4 +229,59 @@ func load(b []byte, now time.Duration, day ident.Timestamp) (*State, error) {
 		return nil, fmt.Errorf("%w: %d trailing bytes", ErrCorrupt, len(in.Rest))
 	}
 	return s, nil
+}
+
+// readEntry decodes the next entry of the list, which is one record or a run of them. A run is cut off after maxRun
+// further records.
+func (d *decoder) readEntry(maxRun uint64) {
+	in := &d.in
+	r := record{place: keyindex.Place{
+		Range: ident.RangeID(in.Difference(uint64(d.next.Range))), Offset: ident.Offset(in.Difference(uint64(d.next.Offset))),
+	}}
+	bits, more := in.Uvarint(), uint64(0)
+	r.attempts = uint32(bits >> recordBits)
+	if bits&isRun != 0 {
+		more = min(in.Uvarint(), maxRun)
+	}
+	if bits&isScheduled != 0 {
+		r.due = ident.Timestamp(in.Uvarint())
+	}
+	if bits&isDelayed != 0 {
+		r.until = time.Duration(max(ident.Timestamp(in.Uvarint())-d.day, 0)) * time.Microsecond
+	}
+	switch {
+	case bits&isDying != 0:
+		r.phase = dying
+	case bits&isParking != 0:
+		r.phase = parking
+	}
+	for range more + 1 {
+		d.records = append(d.records, r)
+		r.place.Offset++
+	}
+	d.next = r.place
+}
+
+// readKeys decodes the key hashes and the origins of the records, if the queue stores them.
+func (d *decoder) readKeys() {
+	for i := 0; i < len(d.records) && d.state.Ordered; i++ {
+		if key := d.in.Take(8); key != nil {
+			d.records[i].key = binary.LittleEndian.Uint64(key)
+		}
+	}
+	for i := 0; i < len(d.records) && d.state.hasOrigins; i++ {
+		if origin := d.in.Take(8); origin != nil {
+			d.records[i].origin = Origin(binary.LittleEndian.Uint64(origin))
+		}
+	}
+}
+
+// addRecords adds the decoded records to the state.
+func (d *decoder) addRecords() {
+	for i := range d.records {
+		r := &d.records[i]
+		delay := r.until
+		r.until = 0
+		d.state.add(r, d.now, delay)
+	}
 }

@@ -174,6 +174,8 @@ type State struct {
 	// Scheduled counts the records that are in the store of delayed records and not in memory. Dead counts dead
 	// letters.
 	Missed, Scheduled, Dead uint64
+	// StoredAt is the wall-clock time at which a loaded state was encoded.
+	StoredAt ident.Timestamp
 }
 
 // New returns an empty queue that starts reading at the given cursor.
@@ -261,8 +263,10 @@ func (s *State) Ingest(now time.Duration, read FetchResult) {
 	lag, left := map[uint64]cursors.Place{}, 0
 	for i := range read.Records {
 		t := &read.Records[i]
-		if s.Generation > 0 && s.Has(t.Place) {
-			continue // a reset rewound the cursor, and this record is still waiting to be dead-lettered
+		if s.Has(t.Place) {
+			// Either a reset rewound the cursor and the record is still waiting to be dead-lettered, or a restored
+			// backup has the record in the schedule although the cursor is before it.
+			continue
 		}
 		if s.deferRecord(t, lag) {
 			left++
@@ -352,8 +356,11 @@ func (s *State) Due(p keyindex.Place) ident.Timestamp {
 }
 
 // add inserts a record into the queue's in-memory state, and files it according to its delivery state, such as
-// ready or delayed.
+// ready or delayed. It ignores a record that the queue already holds, because the encoding cannot represent it twice.
 func (s *State) add(r *record, now, delay time.Duration) {
+	if s.Has(r.place) {
+		return
+	}
 	s.lastSeq++
 	s.hasOrigins = s.hasOrigins || r.origin != 0
 	r.seq, r.prev = s.lastSeq, s.last

@@ -61,11 +61,16 @@ func (s *State) reasonsToStore() (reasons []string, of []int) {
 	return reasons, of
 }
 
-// loadV2 decodes the fields written by appendV2.
-func (s *State) loadV2(in *varint.Scanner, now time.Duration) {
+// loadBackoffAndBacklog decodes the first two fields written by appendV2.
+func (s *State) loadBackoffAndBacklog(in *varint.Scanner) {
 	s.Backoff = time.Duration(min(in.Uvarint(), uint64(MaxBackoff/time.Millisecond))) * time.Millisecond
 	left := in.Uvarint()
 	s.deferred, s.deferredInexact = left&^deferredInexactBit, left&deferredInexactBit != 0
+}
+
+// loadV2 decodes the fields written by appendV2.
+func (s *State) loadV2(in *varint.Scanner, now time.Duration) {
+	s.loadBackoffAndBacklog(in)
 	reasons := make([]string, min(in.Uvarint(), maxStoredReasonBytes))
 	for i := range reasons {
 		reasons[i] = string(in.Take(in.Uvarint()))
