@@ -112,10 +112,11 @@ type backupOut struct {
 	// lists the parts of the access configuration that the backup does not contain.
 	KeyID   string   `json:"key_id,omitempty"`
 	Missing []string `json:"missing,omitempty"`
+	pointOut
 }
 
 func backupJSON(b *archive.Summary) backupOut {
-	return backupOut{b.Name, b.Began, b.Ended, b.Topics, b.Segments, b.Records, b.Bytes, b.Access.KeyID(), missingAccess(b.Coverage())}
+	return backupOut{b.Name, b.Began, b.Ended, b.Topics, b.Segments, b.Records, b.Bytes, b.Access.KeyID(), missingAccess(b.Coverage()), pointJSON(b)}
 }
 
 func (a *app) backupCreate(ctx context.Context, dir *backup.Dir, cfg archive.Config, pause bool) error {
@@ -133,11 +134,21 @@ func (a *app) backupCreate(ctx context.Context, dir *backup.Dir, cfg archive.Con
 	if err != nil {
 		return explainBackup(dir, err)
 	}
-	a.recordBackup(ctx, c)
+	if !done.Partial() {
+		a.recordBackup(ctx, c)
+	}
 	a.warnBackupCoverage(&done.Summary)
+	a.warnPartial(&done.Summary, "backup")
 	for _, l := range done.Lost {
 		fmt.Fprintf(a.stderr, "topic %s: the cluster has lost %d records, which are also missing from the backup\n", l.Topic, l.Records)
 	}
+	if err := a.printCreated(&done); err != nil || !done.Partial() {
+		return err
+	}
+	return explainBackup(dir, status.New(status.Unavailable, "backup %s was written, but is %s", done.Name, describeState(&done.Summary)))
+}
+
+func (a *app) printCreated(done *archive.Created) error {
 	if a.json {
 		return a.printJSON(struct {
 			backupOut
@@ -145,8 +156,8 @@ func (a *app) backupCreate(ctx context.Context, dir *backup.Dir, cfg archive.Con
 			Removed int    `json:"removed"`
 		}{backupJSON(&done.Summary), done.Copied, done.Removed})
 	}
-	_, err = fmt.Fprintf(a.stdout, "backup %s: topics=%d records=%d bytes=%d copied=%d removed=%d\n",
-		done.Name, done.Topics, done.Records, done.Bytes, done.Copied, done.Removed)
+	_, err := fmt.Fprintf(a.stdout, "backup %s: topics=%d records=%d bytes=%d copied=%d removed=%d%s\n",
+		done.Name, done.Topics, done.Records, done.Bytes, done.Copied, done.Removed, partialSuffix(&done.Summary))
 	return err
 }
 
@@ -227,10 +238,10 @@ func (a *app) backupListCommand() *cobra.Command {
 					return err
 				}
 			}
-			rows = append(rows, []string{b.Name, fmt.Sprint(b.Topics), fmt.Sprint(b.Records), fmt.Sprint(b.Bytes)})
+			rows = append(rows, []string{b.Name, fmt.Sprint(b.Topics), fmt.Sprint(b.Records), fmt.Sprint(b.Bytes), describeState(b)})
 		}
 		if !a.json {
-			err = a.table("BACKUP TOPICS RECORDS BYTES", rows)
+			err = a.pointTable("BACKUP TOPICS RECORDS BYTES", rows)
 		}
 		if err == nil && len(bad) > 0 {
 			err = explainBackup(dir, bad[0])
@@ -370,7 +381,11 @@ func parseRate(text string) (int64, error) {
 }
 
 func (a *app) backupRestore(ctx context.Context, dir *backup.Dir, to archive.Target) error {
-	to.FS = vfs.Default
+	point, err := a.choosePoint(ctx, dir.Repository, to.Backup, backupPoints)
+	if err != nil {
+		return explainBackup(dir, err)
+	}
+	to.FS, to.Backup = vfs.Default, point.Name
 	meter := a.newByteMeter("restore", &to.Progress)
 	b, err := dir.Restore(ctx, to)
 	meter.End()
@@ -391,7 +406,8 @@ func (a *app) printRestored(b *archive.Restored, path string) error {
 		out.Missing = missingAccess(b.AccessRestored)
 		return a.printJSON(out)
 	}
-	_, err := fmt.Fprintf(a.stdout, "restored %s to %s: topics=%d records=%d bytes=%d\n", b.Name, path, b.Topics, b.Records, b.Bytes)
+	_, err := fmt.Fprintf(a.stdout, "restored %s to %s: topics=%d records=%d bytes=%d as-of=%s%s\n",
+		b.Name, path, b.Topics, b.Records, b.Bytes, formatMoment(b.Began), partialSuffix(&b.Summary))
 	return err
 }
 
@@ -414,7 +430,11 @@ func (a *app) backupTopics(ctx context.Context, dir *backup.Dir, into backup.Top
 		return err
 	}
 	defer c.Close()
-	into.Client = c
+	point, err := a.choosePoint(ctx, dir.Repository, into.Backup, backupPoints)
+	if err != nil {
+		return explainBackup(dir, err)
+	}
+	into.Client, into.Backup = c, point.Name
 	meter := a.newByteMeter("restore", &into.Progress)
 	done, err := dir.RestoreTopics(ctx, into)
 	if meter.End(); err != nil {
@@ -431,14 +451,24 @@ func (a *app) backupTopics(ctx context.Context, dir *backup.Dir, into backup.Top
 		for _, name := range t.IncompleteStreams {
 			fmt.Fprintf(a.stderr, "topic %s: stream %q is incomplete: the backup lacks some of its records, for example after retention\n", t.As, name)
 		}
+		asOf, stale := topicAsOf(&point, t.Topic)
+		if t.There {
+			asOf, stale = time.Time{}, false
+		}
 		if a.json {
 			err = errors.Join(err, a.printJSON(struct {
-				Topic   string `json:"topic"`
-				As      string `json:"as"`
-				There   bool   `json:"there"`
-				Records uint64 `json:"records"`
-			}{t.Topic, t.As, t.There, t.Records}))
+				Topic   string    `json:"topic"`
+				As      string    `json:"as"`
+				There   bool      `json:"there"`
+				Records uint64    `json:"records"`
+				Backup  string    `json:"backup"`
+				AsOf    time.Time `json:"as_of,omitzero"`
+				Stale   bool      `json:"stale,omitempty"`
+			}{t.Topic, t.As, t.There, t.Records, point.Name, asOf, stale}))
 			continue
+		}
+		if !asOf.IsZero() {
+			fmt.Fprintf(a.stderr, "topic %s is restored as of %s, from backup %s\n", t.As, formatMoment(asOf), point.Name)
 		}
 		line := fmt.Sprintf("restored %s as %s: records=%d", t.Topic, t.As, t.Records)
 		if t.There {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -87,16 +88,15 @@ func (a *app) bucketRecover(ctx context.Context, flags *pflag.FlagSet, o *recove
 		return err
 	}
 	if o.list {
-		return a.printRecoverable(clusters)
+		return a.printRecoverable(ctx, bucket, clusters)
 	}
 	chosen, err := chooseRecoverable(bucket, clusters, o)
 	if err != nil {
 		return err
 	}
 	o.target.FS, o.target.Path = vfs.Default, cfg.data
-	meter := a.newByteMeter("recover", &o.target.Progress)
-	done, err := archive.RecoveryOf(bucket, chosen.Owner).Restore(ctx, o.target)
-	if meter.End(); status.CodeOf(err) == status.DataCorrupt {
+	done, err := a.restoreManifest(ctx, archive.RecoveryOf(bucket, chosen.Owner), o.target)
+	if status.CodeOf(err) == status.DataCorrupt {
 		return withHint(err, "--list shows the other manifests, and --manifest NAME recovers from one of them")
 	} else if err != nil {
 		return err
@@ -108,6 +108,18 @@ func (a *app) bucketRecover(ctx context.Context, flags *pflag.FlagSet, o *recove
 		fmt.Fprintf(a.stderr, "%d bytes stay in the bucket; once the old cluster is gone for good, run `quire bucket adopt`\n", done.TieredBytes)
 	}
 	return a.printRestored(&done, cfg.data)
+}
+
+func (a *app) restoreManifest(ctx context.Context, from *archive.Recovery, to archive.Target) (archive.Restored, error) {
+	point, err := a.choosePoint(ctx, from.Repository, to.Backup, recoveryPoints)
+	if err != nil {
+		return archive.Restored{}, err
+	}
+	to.Backup = point.Name
+	meter := a.newByteMeter("recover", &to.Progress)
+	done, err := from.Restore(ctx, to)
+	meter.End()
+	return done, err
 }
 
 // chooseRecoverable returns the cluster to recover. If several clusters have written to the bucket, it requires
@@ -133,23 +145,42 @@ func chooseRecoverable(bucket objstore.Bucket, clusters []archive.Recoverable, o
 	return archive.Recoverable{}, withHint(err, "--list shows the owners and their manifests")
 }
 
-func (a *app) printRecoverable(clusters []archive.Recoverable) error {
+// recoverableOut is the JSON form of a cluster's recovery manifests. The keys are stable.
+type recoverableOut struct {
+	Owner     string    `json:"owner"`
+	Stored    time.Time `json:"stored"`
+	Manifests []string  `json:"manifests"`
+	// pointOut describes the newest manifest, unless that is damaged.
+	*pointOut
+	NewestComplete string `json:"newest_complete,omitempty"`
+}
+
+func (a *app) printRecoverable(ctx context.Context, bucket objstore.Bucket, clusters []archive.Recoverable) error {
 	var rows [][]string
 	for _, c := range clusters {
-		rows = append(rows, []string{c.Owner.String(), fmt.Sprint(len(c.Manifests)), c.Manifests[0], c.Manifests[len(c.Manifests)-1]})
+		list, _, err := archive.RecoveryOf(bucket, c.Owner).List(ctx)
+		if err != nil {
+			return err
+		}
+		out := recoverableOut{Owner: c.Owner.String(), Stored: c.Stored.UTC(), Manifests: c.Manifests, NewestComplete: newestComplete(list)}
+		newest, state := c.Manifests[len(c.Manifests)-1], "unreadable"
+		if i := slices.IndexFunc(list, func(m archive.Summary) bool { return m.Name == newest }); i >= 0 {
+			point := pointJSON(&list[i])
+			out.pointOut, state = &point, describeState(&list[i])
+		}
+		if out.NewestComplete != newest {
+			state += "; newest complete: " + cmp.Or(out.NewestComplete, "none")
+		}
+		rows = append(rows, []string{out.Owner, fmt.Sprint(len(c.Manifests)), c.Manifests[0], newest, state})
 		if !a.json {
 			continue
 		}
-		if err := a.printJSON(struct {
-			Owner     string    `json:"owner"`
-			Stored    time.Time `json:"stored"`
-			Manifests []string  `json:"manifests"`
-		}{c.Owner.String(), c.Stored.UTC(), c.Manifests}); err != nil {
+		if err := a.printJSON(out); err != nil {
 			return err
 		}
 	}
 	if a.json {
 		return nil
 	}
-	return a.table("OWNER MANIFESTS OLDEST NEWEST", rows)
+	return a.pointTable("OWNER MANIFESTS OLDEST NEWEST", rows)
 }
