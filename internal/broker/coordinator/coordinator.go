@@ -432,7 +432,7 @@ func (c *Coordinator) handleForwarded(ctx context.Context, part rq.Part, m wire.
 func (c *Coordinator) serve(ctx context.Context, s *requestTarget, m wire.Message) (wire.Message, error) {
 	d, err := c.session(ctx, s)
 	if err != nil {
-		return nil, err
+		return c.serveUnloaded(ctx, s, m, err)
 	}
 	h := d.base()
 	if move, ok := m.(*peerpb.MoveReaderRequest); ok {

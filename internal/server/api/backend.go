@@ -65,6 +65,7 @@ type coordinatorBackend interface {
 
 type adminBackend interface {
 	CreateTopic(ctx context.Context, name string, typ TopicType, settings map[string]string) (TopicInfo, error)
+	CreateRestoredTopic(ctx context.Context, name string, typ TopicType, settings map[string]string) (TopicInfo, error)
 	ListTopics(ctx context.Context, internal bool, after string, limit int) (list []TopicInfo, more bool, err error)
 	ListTopicsOf(ctx context.Context, tenant string, from catalog.Name, limit int, shown func(catalog.Name) bool) ([]TopicInfo, bool, error)
 	DescribeTopic(ctx context.Context, name string) (TopicDescription, error)
