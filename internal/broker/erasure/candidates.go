@@ -42,7 +42,7 @@ func (c *candidates) takeRemovals(n *node.Broker) bool {
 func (c *candidates) update(n *node.Broker) {
 	delta := n.Topics.ChangesSince(c.version)
 	if c.version = delta.Version; delta.All {
-		c.topics, c.removals = map[ident.TopicID]*catalog.Topic{}, n.Deletions() > 0
+		c.topics, c.removals = map[ident.TopicID]*catalog.Topic{}, true // a restored catalog may not remember its deletions
 	}
 	for _, id := range delta.Deleted {
 		delete(c.topics, id)

@@ -181,7 +181,7 @@ func TestNothingIsWrittenWithoutDeletions(t *testing.T) {
 		}
 		want := epochs()
 		c.restart(c.nodes...)
-		<-time.After(hour)
+		<-time.After(2 * hour)
 		fs := c.nodes[0].fs
 		fs.ResetCounts()
 		<-time.After(deadline)
@@ -194,7 +194,7 @@ func TestNothingIsWrittenWithoutDeletions(t *testing.T) {
 	})
 }
 
-func TestBusyCacheIsCopiedAtMostTwiceADay(t *testing.T) {
+func TestBusyCacheIsCopiedOnceInItsFirstDay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, withDeadline)
 		c.create("cache", client.TopicCache, "segment-age="+hour.String())
