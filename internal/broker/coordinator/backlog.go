@@ -145,7 +145,7 @@ func (b *backlogSource) scan(ctx context.Context, k kind, byTopic map[ident.Topi
 func (c *Coordinator) loadReader(ctx context.Context, key, state []byte) (r storedReader, err error) {
 	if kind(key[0]) == groupKind {
 		var g *rg.State
-		if g, err = rg.Load(state, 0); err == nil {
+		if g, err = c.inspectGroup(key, state); err == nil {
 			r.at, r.paused, r.members = g.Cursor(), g.Paused(), len(g.Members())
 		}
 		return r, err

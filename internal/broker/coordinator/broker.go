@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -67,6 +68,7 @@ type sources interface {
 	QueueTopic(name string) (ident.TopicID, error)
 	KeyedTopic(name string) (keyed, compacted bool, err error)
 	Ranges(topic string) (int, error)
+	KeyRangeOf(topic string, id ident.RangeID) (keyspace.KeyRange, bool)
 	MergeTopic(ctx context.Context, topic string) error
 	Deletions() uint64
 	Deleted(topic ident.TopicID) bool

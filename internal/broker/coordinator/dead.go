@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"context"
-	"encoding/base64"
 	"encoding/binary"
 	"slices"
 
@@ -28,19 +27,6 @@ func (q *queue) deadKey(p keyindex.Place) []byte { return appendPlace(queuePrefi
 // appendPlace appends a record location to a key. placeOf decodes it.
 func appendPlace(key []byte, p keyindex.Place) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(key, uint64(p.Range)), uint64(p.Offset))
-}
-
-// letterID returns the user-visible ID of the dead letter at key.
-func letterID(key []byte) string {
-	return "d" + base64.RawURLEncoding.EncodeToString(key[len(key)-placeSize:])
-}
-
-func (q *queue) letterKey(id string) ([]byte, bool) {
-	if id == "" || id[0] != 'd' {
-		return nil, false
-	}
-	place, err := base64.RawURLEncoding.DecodeString(id[1:])
-	return append(queuePrefix(q.key), place...), err == nil && len(place) == placeSize
 }
 
 // startDeadLettering passes the records that were newly marked for dead-lettering to the background job that
@@ -169,7 +155,7 @@ func (q *queue) listDead(ctx context.Context, m *quirev1.ListDeadLettersRequest)
 		}
 	}
 	if list.after != nil {
-		out.Next = letterID(list.after)
+		out.Next = letterPosition(list.after)
 	} else if m.After == "" {
 		q.setDeadCount(uint64(len(out.Letters)) - elsewhere)
 	}
@@ -198,7 +184,7 @@ func (q *queue) decodeLetter(ctx context.Context, dead *statestore.Store, stored
 	if there, err := loadOverflow(ctx, dead, stored.Key, stored.Value, letter.Record); !there || err != nil {
 		return nil, err
 	}
-	letter.Id, letter.Record.Id = letterID(stored.Key), q.recordID(placeOf(stored.Key), letter.Record)
+	letter.Id, letter.Record.Id = q.letterID(stored), q.recordID(placeOf(stored.Key), letter.Record)
 	return letter, nil
 }
 
@@ -297,10 +283,10 @@ func (q *queue) settleLetters(ctx context.Context, dead *statestore.Store, ids [
 	for i, id := range ids {
 		var l *storedLetter
 		if key, ok := q.letterKey(id); ok && !seen[string(key)] {
-			seen[string(key)] = true
-			if l, err = q.loadLetter(ctx, dead, key, redrive); err != nil {
+			if l, err = q.loadLetter(ctx, dead, id, key, redrive); err != nil {
 				return nil, err
 			}
+			seen[string(key)] = l != nil
 		}
 		if l == nil {
 			unknown = append(unknown, uint32(i))
@@ -318,15 +304,14 @@ func (q *queue) settleLetters(ctx context.Context, dead *statestore.Store, ids [
 	return unknown, q.settleBatch(ctx, dead, letters, redrive)
 }
 
-// loadLetter returns the dead letter at key, with its record if decode is set, or nil if there is none.
-func (q *queue) loadLetter(ctx context.Context, dead *statestore.Store, key []byte, decode bool) (*storedLetter, error) {
+// loadLetter returns the dead letter at key, with its record if decode is set, or nil if there is none with that ID.
+func (q *queue) loadLetter(ctx context.Context, dead *statestore.Store, id string, key []byte, decode bool) (*storedLetter, error) {
 	v, err := dead.Get(ctx, key)
-	if err != nil || !v.Found {
+	if v.Key = key; err != nil || !v.Found || q.letterID(&v) != id {
 		return nil, err
 	}
 	l := &storedLetter{key: key, version: v.Version, overflowed: hasOverflow(v.Value)}
 	if decode {
-		v.Key = key
 		if l.letter, err = q.decodeLetter(ctx, dead, &v); l.letter == nil || err != nil {
 			return nil, err
 		}

@@ -46,8 +46,11 @@ func (g *group) now() time.Duration { return g.clock.now() }
 func (g *group) restore(ctx context.Context, stored []byte) (err error) {
 	g.clock = newSessionClock(g.c.cfg.MaintenanceEvery)
 	if stored != nil {
-		if g.state, err = rg.Load(stored, g.now()); err != nil {
-			return err
+		if g.state, g.repaired, err = rg.LoadOrRepair(stored, g.now()); err != nil {
+			return g.c.explainCorrupt(g.key, err)
+		}
+		if g.repaired {
+			g.c.log.Warn("repaired the corrupt state of a group: its position is intact, and its members must rejoin", "topic", g.topic, "group", g.name)
 		}
 		g.state.WholeRanges = !g.canShareRanges()
 		// An older version may have stored a state in which the group's members wait for each other forever.
@@ -60,6 +63,25 @@ func (g *group) restore(ctx context.Context, stored []byte) (err error) {
 	at, err := g.c.b.Resolve(ctx, g.topic, g.start)
 	g.state = rg.New(at)
 	g.state.WholeRanges = !g.canShareRanges()
+	return err
+}
+
+// reconcile fences the members of a restored group. They may hold generations and key ranges that the original cluster
+// assigned after the backup.
+//
+// It also moves the cursor back if a partial backup lacks records that the group has committed. Commits of the new records
+// at those offsets would otherwise count as stale.
+func (g *group) reconcile(ctx context.Context) error {
+	g.state.EndSessions()
+	stored := g.state.Cursor().Encode()
+	valid, err := g.c.b.Resolve(ctx, g.topic, logreader.Start{Kind: logreader.StartCursor, Cursor: stored})
+	switch {
+	case status.CodeOf(err) == status.CursorInvalid:
+		return nil // the members' reads report it, and a reset must remain possible
+	case err == nil && valid.Encode() != stored:
+		g.c.log.Warn("the backup lacks records that a group had committed", "topic", g.topic, "group", g.name)
+		g.state.Advance(valid)
+	}
 	return err
 }
 

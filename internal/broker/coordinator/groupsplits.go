@@ -7,7 +7,6 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/broker/kv"
-	rg "github.com/quirelog/quire/internal/state/group"
 )
 
 // groupSplitKind is the key prefix of the state store entries that count a topic's automatic splits for consumer
@@ -25,8 +24,8 @@ func (c *Coordinator) rangesFor(topic ident.TopicID) (n int, err error) {
 	if c.b.Level() >= partsLevel {
 		return 1, nil
 	}
-	err = c.eachState(c.ctx, groupKind, topic, func(state []byte) error {
-		g, err := rg.Load(state, 0)
+	err = c.scanStates(c.ctx, prefixOf(groupKind, topic), func(key, state []byte) error {
+		g, err := c.inspectGroup(key, state)
 		if err == nil {
 			n = max(n, len(g.Members()))
 		}

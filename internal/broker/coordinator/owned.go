@@ -44,6 +44,10 @@ type ownedState struct {
 	// arrived is true if the store had no state when this broker took over: the group or queue is new, or has just
 	// moved there.
 	arrived bool
+	// takeoverEpoch is this broker's leader epoch for the key's range when it loaded the state.
+	takeoverEpoch ident.Epoch
+	// restored is true if the loaded state comes from a backup, and repaired if it was corrupt.
+	restored, repaired bool
 
 	// mu guards the fields below and the state of the embedding session.
 	mu sync.Mutex
@@ -83,6 +87,8 @@ type session interface {
 	base() *ownedState
 	// restore initializes the state from its stored encoding, or creates a new state if that is nil.
 	restore(ctx context.Context, stored []byte) error
+	// reconcile adjusts a state that was restored from a backup or repaired, before it is first written.
+	reconcile(ctx context.Context) error
 	// encode appends the state to b, and onDurable is called once that encoding is durable. Both are called
 	// with the lock held.
 	encode(b []byte) []byte
@@ -135,7 +141,7 @@ func (h *ownedState) open() {
 	ctx, cancel := context.WithTimeout(h.c.ctx, coordinatorTimeout)
 	defer cancel()
 	stored, entry, err := h.load(ctx)
-	if err == nil && h.store.LeaderEpoch(h.key) == 0 {
+	if err == nil && h.takeoverEpoch == 0 {
 		// Only the leader of the range that stores the state may coordinate the group or queue; see
 		// confirmOwnership.
 		err = errNotCoordinator
@@ -149,6 +155,12 @@ func (h *ownedState) open() {
 	if err == nil {
 		err = h.session.restore(ctx, stored)
 	}
+	if err == nil && (h.restored || h.repaired) {
+		// This takes time in proportion to the delayed jobs and dead letters, so a timeout could fail it for ever.
+		err = h.session.reconcile(h.c.ctx)
+		ctx, cancel = context.WithTimeout(h.c.ctx, coordinatorTimeout)
+		defer cancel()
+	}
 	h.mu.Lock()
 	if err != nil {
 		h.openErr = err
@@ -160,7 +172,7 @@ func (h *ownedState) open() {
 	// Start from a random serial number, so that two brokers that loaded the same state write different values and
 	// each can recognize its own write.
 	h.serial = randomSerial()
-	if _, _, handed := rq.HandoverInfo(stored, 0); handed && h.kind == queueKind {
+	if _, _, handed := rq.HandoverInfo(stored, 0); handed && h.kind == queueKind && !h.restored && !h.repaired {
 		h.handedOver = stored
 	}
 	done := h.save()
@@ -234,6 +246,10 @@ func (h *ownedState) load(ctx context.Context) (state []byte, pointer storedValu
 		if l.arrived() {
 			h.term, h.placement, h.delta.stored = l.hosted.Term, l.hosted.Placement, l.hosted.Base
 		}
+	}
+	h.takeoverEpoch = h.store.LeaderEpoch(h.key)
+	if h.restored = h.predatesRestore(l.entry.version); l.entry.Role == statestore.Pointer && l.arrived() {
+		h.restored = h.predatesRestore(l.hosted.version)
 	}
 	return l.state(), pointer, nil
 }

@@ -25,7 +25,7 @@ func (c *Coordinator) storedPart(ctx context.Context, key []byte, number int) ([
 
 // storedParts loads the states of all shards of a queue, given the stored state of the first shard.
 func (c *Coordinator) storedParts(ctx context.Context, key, stored []byte) ([]*rq.State, error) {
-	first, err := rq.Load(stored, 0, 0)
+	first, err := c.inspectQueue(key, stored)
 	if err == nil {
 		err = first.ApplyReset(first)
 	}
@@ -40,7 +40,7 @@ func (c *Coordinator) storedParts(ctx context.Context, key, stored []byte) ([]*r
 		if stored = first.PartState(number, stored); stored == nil {
 			continue // the queue is being deleted
 		}
-		part, err := rq.Load(stored, 0, 0)
+		part, err := c.inspectQueue(key, stored)
 		if err == nil {
 			err = part.ApplyReset(first)
 		}
@@ -62,7 +62,7 @@ func (q *queue) firstPart(ctx context.Context) (*rq.State, error) {
 	if l := rq.LayoutOf(stored); l.Of != q.part.Of || l.Deleting {
 		return nil, errNoPart
 	}
-	return rq.Load(stored, 0, 0)
+	return q.c.inspectQueue(q.key, stored)
 }
 
 // partState loads what a queue shard other than the first needs to start. It returns the first shard's state,

@@ -108,10 +108,7 @@ func (q *queue) restore(ctx context.Context, stored []byte) (err error) {
 		}
 	}
 	if stored != nil {
-		if seal, clock, handed := rq.HandoverInfo(stored, q.c.b.Now()); handed {
-			q.nonce, q.began = seal, time.Now().Add(-clock)
-		}
-		if q.state, err = rq.Load(stored, q.now(), q.c.b.Now()); err != nil {
+		if err := q.loadState(stored); err != nil {
 			return err
 		}
 		q.nextDue = 1 // scan the schedule on the first claim
@@ -124,6 +121,25 @@ func (q *queue) restore(ctx context.Context, stored []byte) (err error) {
 	at, err := q.c.b.Resolve(ctx, q.topic, logreader.Start{})
 	q.state = rq.New(rq.Settings{MaxAttempts: rq.DefaultAttempts}, at)
 	return err
+}
+
+// loadState decodes a stored state, and continues the leases that were handed over with it.
+func (q *queue) loadState(stored []byte) (err error) {
+	nonce, clock, handed := rq.HandoverInfo(stored, q.c.b.Now())
+	if handed {
+		q.began = time.Now().Add(-clock)
+	}
+	if q.state, q.repaired, err = rq.LoadOrRepair(stored, q.now(), q.c.b.Now()); err != nil {
+		return q.c.explainCorrupt(q.key, err)
+	}
+	if q.repaired {
+		q.c.log.Warn("repaired the corrupt state of a queue, which listed some jobs twice", "topic", q.topic, "queue", q.name, "part", q.part.Number)
+	}
+	// The original of a restored cluster has issued further receipts with the same nonce.
+	if handed && !q.restored && !q.repaired {
+		q.nonce = nonce
+	}
+	return nil
 }
 
 func (q *queue) encode(b []byte) []byte {

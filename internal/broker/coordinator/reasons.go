@@ -41,13 +41,13 @@ func (q *queue) scanLetters(ctx context.Context, after string, visit func([]*qui
 			if decodeStored(items[i].Value, letters[i]) != nil {
 				letters[i] = &quirev1.DeadLetter{}
 			}
-			letters[i].Id = letterID(items[i].Key)
+			letters[i].Id = q.letterID(&items[i])
 		}
 		if err := visit(letters); err != nil || !more {
 			return "", err
 		}
 		if time.Since(began) >= deadScanTime {
-			return letterID(list.after), nil
+			return letterPosition(list.after), nil
 		}
 	}
 }

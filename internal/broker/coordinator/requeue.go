@@ -83,7 +83,7 @@ func (q *queue) requeue(ctx context.Context, dead *statestore.Store, letters []*
 	for i, l := range letters {
 		switch err := outcomes[firstOp[i]].Err; {
 		case status.CodeOf(err) == status.ConditionFailed:
-			failed = status.New(status.Unavailable, "dead letter %s changed during its redrive", letterID(l.key))
+			failed = status.New(status.Unavailable, "dead letter %s changed during its redrive", l.letter.Id)
 		case err != nil:
 			failed = err
 		default:

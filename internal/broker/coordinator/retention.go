@@ -6,7 +6,6 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/format/cursors"
-	rg "github.com/quirelog/quire/internal/state/group"
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
@@ -14,8 +13,8 @@ import (
 // unacknowledged records, so that retention can keep the data that they need. It uses the stored states, which
 // may hold back more than is necessary.
 func (c *Coordinator) retentionHolds(ctx context.Context, topic ident.TopicID) (behind []cursors.Cursor, open []keyindex.Place, err error) {
-	err = c.eachState(ctx, groupKind, topic, func(state []byte) error {
-		g, err := rg.Load(state, 0)
+	err = c.scanStates(ctx, prefixOf(groupKind, topic), func(key, state []byte) error {
+		g, err := c.inspectGroup(key, state)
 		if err == nil {
 			behind = append(behind, g.Cursor())
 		}
@@ -32,11 +31,6 @@ func (c *Coordinator) retentionHolds(ctx context.Context, topic ident.TopicID) (
 		return err
 	})
 	return behind, open, err
-}
-
-// eachState calls f with the stored state of each group or each queue of a topic.
-func (c *Coordinator) eachState(ctx context.Context, k kind, topic ident.TopicID, f func(state []byte) error) error {
-	return c.scanStates(ctx, prefixOf(k, topic), func(_, state []byte) error { return f(state) })
 }
 
 // scanStates calls f with the key and the stored state of each group or queue whose key has the given prefix.
