@@ -70,7 +70,7 @@ func (q *queue) readRecords(ctx context.Context, places []keyindex.Place, most i
 	q.mu.Unlock()
 	out := make([]*quirev1.QueueRecord, 0, len(places))
 	// The sizes are unknown, so start with a small batch and double it.
-	for few := 1; len(out) < len(places) && (len(out) == 0 || most > 0); few *= 2 {
+	for few := 1; len(out) < len(places) && (len(out) == 0 || most > 0); few = min(2*few, len(places)) {
 		from := len(out)
 		to := from
 		for to < min(from+few, len(places)) && scheduled[to] == nil {
