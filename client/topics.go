@@ -121,10 +121,21 @@ func (d *TopicDescription) Bytes() (n uint64) {
 
 // CreateTopic creates a topic. If the connection fails during the call, the outcome may be unknown.
 func (a *Admin) CreateTopic(ctx context.Context, name string, cfg TopicConfig) (Topic, error) {
+	return a.createTopic(ctx, name, cfg, false)
+}
+
+// CreateRestoredTopic is like [Admin.CreateTopic] for a topic that will receive a copy of another cluster's topic. The
+// new topic does not issue the key versions that its original has issued. A cluster below feature level 9 creates an
+// ordinary topic.
+func (a *Admin) CreateRestoredTopic(ctx context.Context, name string, cfg TopicConfig) (Topic, error) {
+	return a.createTopic(ctx, name, cfg, true)
+}
+
+func (a *Admin) createTopic(ctx context.Context, name string, cfg TopicConfig, restored bool) (Topic, error) {
 	var resp quirev1.CreateTopicResponse
 	_, err := a.c.do(ctx, call{
 		typ:  wire.TypeCreateTopicRequest,
-		req:  &quirev1.CreateTopicRequest{Name: name, Type: cfg.Type, Settings: settings(cfg.Settings)},
+		req:  &quirev1.CreateTopicRequest{Name: name, Type: cfg.Type, Settings: settings(cfg.Settings), Restored: restored},
 		want: wire.TypeCreateTopicResponse,
 		resp: &resp,
 		op:   "creating topic " + name,

@@ -214,7 +214,7 @@ func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (c
 		delete(settings, name)
 	}
 	for {
-		made, err := r.to.Client.Admin().CreateTopic(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings})
+		made, err := r.to.Client.Admin().CreateRestoredTopic(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings})
 		if status.CodeOf(err) == status.TopicExists {
 			made, err = r.adoptEmpty(ctx, t, c.As, settings, err)
 		}

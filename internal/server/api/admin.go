@@ -43,11 +43,21 @@ func (a Admin) Run(ctx context.Context, op *Operation, c Command) error {
 }
 
 // CreateTopic creates a topic within the client's quota.
-func (a Admin) CreateTopic(ctx context.Context, name string, typ TopicType, settings map[string]string) (t TopicInfo, err error) {
+func (a Admin) CreateTopic(ctx context.Context, name string, typ TopicType, settings map[string]string) (TopicInfo, error) {
+	return a.createTopic(ctx, name, func(name string) (TopicInfo, error) { return a.s.backend.CreateTopic(ctx, name, typ, settings) })
+}
+
+// CreateRestoredTopic is like CreateTopic for a topic that will receive the data of a backup.
+func (a Admin) CreateRestoredTopic(ctx context.Context, name string, typ TopicType, settings map[string]string) (TopicInfo, error) {
+	return a.createTopic(ctx, name, func(name string) (TopicInfo, error) { return a.s.backend.CreateRestoredTopic(ctx, name, typ, settings) })
+}
+
+// createTopic checks the permission and the quota, and calls create with the topic's resolved name.
+func (a Admin) createTopic(ctx context.Context, name string, create func(name string) (TopicInfo, error)) (t TopicInfo, err error) {
 	s := a.s
 	err = s.perform(CreateTopic, &name, func() error {
 		err := s.meter.CreateTopic(ctx, func() (err error) {
-			t, err = s.backend.CreateTopic(ctx, name, typ, settings)
+			t, err = create(name)
 			return err
 		})
 		if status.CodeOf(err) == status.Quota {

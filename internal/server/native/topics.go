@@ -61,7 +61,11 @@ func createTopic(ctx context.Context, b api.Admin, m *quirev1.CreateTopicRequest
 	if err != nil {
 		return nil, err
 	}
-	t, err := b.CreateTopic(ctx, m.Name, typ, m.GetSettings().GetValues())
+	create := b.CreateTopic
+	if m.Restored {
+		create = b.CreateRestoredTopic
+	}
+	t, err := create(ctx, m.Name, typ, m.GetSettings().GetValues())
 	return &quirev1.CreateTopicResponse{Topic: topicInfo(&t)}, err
 }
 
