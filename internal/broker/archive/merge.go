@@ -53,6 +53,8 @@ type rangeReader struct {
 	batch batch.Reader
 	next  func() ([]byte, error, bool)
 	stop  func()
+	// redriven is set if restated batches hold the copies of redrives, and not those of compaction.
+	redriven bool
 }
 
 // open starts reading range r, unless it is already being read or one of the ranges that it was split or merged
@@ -66,7 +68,7 @@ func (m *merge) open(r *catalog.Range) error {
 	if waits || begun || m.ended[r.ID] {
 		return nil
 	}
-	l := &rangeReader{in: r}
+	l := &rangeReader{in: r, redriven: !m.topic.ReadByKey()}
 	l.next, l.stop = iter.Pull2(m.batches(r))
 	more, err := l.advance()
 	if err != nil {
@@ -126,7 +128,8 @@ func (l *rangeReader) advance() (bool, error) {
 		if err := l.batch.Reset(b); err != nil {
 			return false, err
 		}
-		if h, floor := l.batch.Header(), l.in.Floor.Offset; h.Kind == batch.Data && h.End() > floor {
+		h, floor := l.batch.Header(), l.in.Floor.Offset
+		if (h.Kind == batch.Data || h.Kind == batch.Restated && l.redriven) && h.End() > floor {
 			l.batch.Skip(int(floor - min(floor, h.Base)))
 			return true, nil
 		}

@@ -245,6 +245,7 @@ func (q *queue) fetchOnce(wait time.Duration) (more bool, err error) {
 	}
 	request := logreader.FetchRequest{
 		Topic: q.topic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: at.Encode()}, Wait: wait,
+		Filter: logreader.Filter{OmitRedriven: true},
 	}
 	request.MaxRecords, request.MaxBytes = q.fetchLimits()
 	if wait > 0 {

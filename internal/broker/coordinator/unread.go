@@ -44,6 +44,7 @@ func (c *Coordinator) unread(ctx context.Context, topic string, from cursors.Cur
 func (c *Coordinator) countFrom(ctx context.Context, topic string, at cursors.Cursor, sum *logreader.Lag) (cursors.Cursor, error) {
 	d, err := c.b.Fetch(ctx, logreader.FetchRequest{
 		Topic: topic, Start: logreader.Start{Kind: logreader.StartCursor, Cursor: at.Encode()}, MaxRecords: maxPageKeys, MaxBytes: maxCountBytes,
+		Filter: logreader.Filter{OmitRedriven: true},
 	})
 	if err != nil {
 		return at, err

@@ -17,6 +17,9 @@ type Filter struct {
 	Prefix []byte
 	// Headers selects the records that have each of these headers, with exactly this value.
 	Headers []record.Header
+	// OmitRedriven leaves out the copies that redrives have appended. Groups and queues set it, because they have
+	// received the originals.
+	OmitRedriven bool
 
 	// until, if not nil, selects only the records before this boundary. Fetch derives it from FetchRequest.End.
 	until boundary

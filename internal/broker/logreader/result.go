@@ -22,7 +22,7 @@ func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (b
 			if ok, err := s.applyControlBatch(raw, p); !ok || err != nil {
 				return true, err
 			}
-		case h.Kind == batch.Restated && len(s.next.Gaps) == 0:
+		case h.Kind == batch.Restated && len(s.next.Gaps) == 0 && !s.redriven:
 		case h.Kind == batch.Data && p.Whole && s.match == nil && h.Base >= p.cr.Floor.Offset && !shouldCopy(&h, min(n, b.records-s.records)):
 			if s.records > 0 && s.bytes+len(raw) > maxResponseBytes {
 				return true, nil
@@ -84,7 +84,7 @@ func (s *readResult) copyMatching(raw []byte, h *batch.Header, skip, n int, p *r
 	picked, gaps := s.pickBuffers(p), keyindex.Gaps(s.next.Gaps)
 	room := batch.Budget{Records: records, Bytes: maxResponseBytes - s.bytes}
 	passed, err = batch.Pick(raw, skip, n, room, picked, func(v *batch.View) int {
-		if s.match != nil && !s.match(v) || !gaps.Visible(h, v) {
+		if s.match != nil && !s.match(v) || !s.redriven && !gaps.Visible(h, v) {
 			return -1
 		}
 		return s.entryOf(p, v.Key, v.Offset)

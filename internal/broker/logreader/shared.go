@@ -50,7 +50,7 @@ type offsetKey struct {
 	at ident.Offset
 }
 
-// sharedBatch is a cached batch. Unpacked is nil unless the batch holds user records.
+// sharedBatch is a cached batch. Unpacked is nil unless the batch holds user records or redriven ones.
 type sharedBatch struct {
 	in     rangeKey
 	header batch.Header
@@ -184,7 +184,7 @@ func (l *Log) readShared(s *readResult, p *rangePart, b readLimits) (some, done 
 	h := &next.header
 	skip, n := s.span(h, p)
 	passed := n
-	if next.Unpacked != nil {
+	if next.Unpacked != nil && (h.Kind == batch.Data || s.redriven) {
 		picked := s.pickBuffers(p)
 		passed = next.Pick(skip, n, batch.Budget{Records: b.records - s.records, Bytes: maxResponseBytes - s.bytes}, picked, func(at ident.Position) int {
 			return s.entryAt(p, at)
@@ -211,7 +211,7 @@ func (l *Log) unpack(cr *catalog.Range, at ident.Offset) ([]*sharedBatch, error)
 			return nil, err
 		}
 		b := &sharedBatch{in: rangeKey{l.id, cr.ID}, header: h}
-		if h.Kind == batch.Data {
+		if l.inStream(&h) {
 			b.Unpacked, err = batch.Unpack(raw, func(v *batch.View) ident.Position { return cursors.Position(cr.KeyRange, v.Key, v.Offset) })
 			if err != nil {
 				return nil, err

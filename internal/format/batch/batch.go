@@ -62,7 +62,8 @@ const (
 	Data Kind = iota
 	// Control batches hold the broker's internal records, which readers never see.
 	Control
-	// Restated batches hold copies of older records, rewritten by compaction.
+	// Restated batches hold copies of older records. In a cache or counter, compaction has rewritten them. In a log,
+	// a queue has redriven them, and only stream readers receive them. Copies never count as user records.
 	Restated
 )
 

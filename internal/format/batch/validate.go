@@ -13,6 +13,8 @@ import (
 
 // Limits holds the options for [Validate].
 type Limits struct {
+	// Kind is the kind that the batch must have. Only the broker may append another kind than Data.
+	Kind Kind
 	// MaxValue is the maximum size of a value. Zero means record.MaxValue.
 	MaxValue int
 	// Keyed requires every record to have a key.
@@ -36,7 +38,7 @@ func Validate(b []byte, lim Limits) (Header, error) {
 	if err != nil {
 		return Header{}, err
 	}
-	if h.Kind != Data || h.Sparse {
+	if h.Kind != lim.Kind || h.Sparse {
 		return Header{}, fmt.Errorf("%w: producers may write only non-sparse data batches", ErrKind)
 	}
 	if lim.MaxValue <= 0 {

@@ -24,8 +24,27 @@ var emptySpan = keyspace.KeyRange{First: 1}
 // it. The split argument must be true if the topic has several ranges. The Append is returned even with an
 // error, and the caller must still complete it.
 func Accept(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done func(Result, error)) (Append, error) {
+	return accept(t, split, b, batch.Data, began, done)
+}
+
+// AcceptTrusted is like Accept for a batch that comes from a broker, never from a client. In a log that is not read by
+// key, it also accepts the copies that a redrive appends.
+func AcceptTrusted(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done func(Result, error)) (Append, error) {
+	if kindOf(b) == batch.Restated && !t.ReadByKey() {
+		return accept(t, split, b, batch.Restated, began, done)
+	}
+	return Accept(t, split, b, began, done)
+}
+
+// kindOf returns the kind of a batch. A batch with a corrupt header fails its validation whatever the result is.
+func kindOf(b []byte) batch.Kind {
+	h, _ := batch.ParseHeader(b)
+	return h.Kind
+}
+
+func accept(t *catalog.Topic, split bool, b []byte, kind batch.Kind, began quorum.Instant, done func(Result, error)) (Append, error) {
 	a := Append{Batch: b, Began: began, Done: done, Span: emptySpan, Located: split}
-	limits := batch.Limits{MaxValue: int(t.Settings.MaxValueBytes), Keyed: t.Type == catalog.Cache, Each: a.noteRecord}
+	limits := batch.Limits{Kind: kind, MaxValue: int(t.Settings.MaxValueBytes), Keyed: t.Type == catalog.Cache, Each: a.noteRecord}
 	if split {
 		limits.Span = &a.Span
 	}

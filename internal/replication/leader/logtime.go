@@ -72,7 +72,7 @@ func (r *Leader) batchInLogTime(b []byte) ([]byte, error) {
 	if err := in.Reset(b); err != nil {
 		return nil, err
 	}
-	opts := batch.Options{Compression: in.Header().Compression}
+	opts := batch.Options{Kind: in.Header().Kind, Compression: in.Header().Compression}
 	if fields, ok := in.Producer(); ok {
 		opts.Producer = &fields
 	}

@@ -77,7 +77,7 @@ func (a *Append) without(indices []int) (*Append, error) {
 		return nil, err
 	}
 	whole := *a
-	rest, opts := *a, batch.Options{Compression: in.Header().Compression}
+	rest, opts := *a, batch.Options{Kind: in.Header().Kind, Compression: in.Header().Compression}
 	rest.original, rest.Records, rest.messages = &whole, 0, nil
 	if a.sequenced != nil {
 		rest.sequenced = &sequenced{fields: a.sequenced.fields}

@@ -150,7 +150,7 @@ func (x *Recovery) replayProducers(cr *catalog.Range, g *catalog.OpenSegment, fr
 	for list, err := range x.Log.Read(cr, g, from, end) {
 		for i := 0; err == nil && i < len(list); i++ {
 			var h batch.Header
-			if h, err = batch.ParseHeader(list[i]); err == nil && h.Kind != batch.Restated {
+			if h, err = batch.ParseHeader(list[i]); err == nil && (h.Kind != batch.Restated || !x.Topic.ReadByKey()) {
 				err = state.Replay(list[i])
 			}
 		}

@@ -82,7 +82,7 @@ func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 		// The topic had one range when the batch was validated, so its keys were not hashed. It has been split
 		// since. Validate the batch again to find the key range that it covers.
 		a.Records, a.messages = 0, a.messages[:0]
-		limits := batch.Limits{MaxValue: int(s.topic.Settings.MaxValueBytes), Span: &a.Span, Each: a.noteRecord}
+		limits := batch.Limits{Kind: kindOf(a.Batch), MaxValue: int(s.topic.Settings.MaxValueBytes), Span: &a.Span, Each: a.noteRecord}
 		if _, err := batch.Validate(a.Batch, limits); err != nil {
 			return nil, InvalidBatch(err)
 		}
@@ -140,7 +140,7 @@ func (s *Routes) splitBatch(a *Append) ([]Part, error) {
 	if err := r.Reset(a.Batch); err != nil {
 		return nil, InvalidBatch(err)
 	}
-	options := batch.Options{Compression: r.Header().Compression}
+	options := batch.Options{Kind: r.Header().Kind, Compression: r.Header().Compression}
 	var targets []*target
 	known := map[int]*target{}
 	find := func(at ident.Position) *target {

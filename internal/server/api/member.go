@@ -317,7 +317,7 @@ func (m *Member) Read(ctx context.Context, fetch FetchFunc, most int, until time
 			changed, err = m.keepAlive(ctx, wait)
 		} else {
 			start := Start{Kind: StartCursor, Cursor: m.cursor}
-			d, release, err = fetch(ctx, FetchRequest{Topic: m.topic, Start: start, MaxRecords: most}, wait)
+			d, release, err = fetch(ctx, FetchRequest{Topic: m.topic, Start: start, Filter: Filter{OmitRedriven: true}, MaxRecords: most}, wait)
 			if err != nil {
 				return d, nil, err
 			}

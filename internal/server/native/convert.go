@@ -33,11 +33,18 @@ func filterOf(m *quirev1.Filter) (f api.Filter) {
 	return f
 }
 
+// readerFilterOf returns the filter of a fetch or a subscription.
+func readerFilterOf(m *quirev1.Filter, forGroup bool) api.Filter {
+	f := filterOf(m)
+	f.OmitRedriven = forGroup
+	return f
+}
+
 func fetchRequest(m *quirev1.FetchRequest) api.FetchRequest {
 	return api.FetchRequest{
 		Topic:      m.Topic,
 		Start:      api.StartOf(m.Start),
-		Filter:     filterOf(m.Filter),
+		Filter:     readerFilterOf(m.Filter, m.ForGroup),
 		MaxRecords: bounded(m.MaxRecords),
 		MaxBytes:   bounded(m.MaxBytes),
 		Wait:       min(time.Duration(m.WaitMs)*time.Millisecond, api.MaxWait),
@@ -48,7 +55,7 @@ func subscribeRequest(m *quirev1.SubscribeRequest) (api.SubscribeRequest, error)
 	req := api.SubscribeRequest{
 		Topic:        m.Topic,
 		Start:        api.StartOf(m.Start),
-		Filter:       filterOf(m.Filter),
+		Filter:       readerFilterOf(m.Filter, m.ForGroup),
 		QueueRecords: bounded(m.QueueRecords),
 	}
 	switch m.Overflow {

@@ -11,13 +11,15 @@ import (
 // Checkpoint, CloseRecord and FenceRecord, and ignores the rest. Batches must be passed whole, once each and in
 // log order, from the start of a segment or snapshot. An error wraps ErrCorrupt, ErrLog or an error of package
 // batch, and leaves the state unusable.
+//
+// The copies that a redrive appends have message IDs, and count as data. The caller must omit those of compaction.
 func (s *State) Replay(stored []byte) error {
 	var r batch.Reader
 	if err := r.Reset(stored); err != nil {
 		return fmt.Errorf("replay producer state: %w", err)
 	}
 	h := r.Header()
-	if h.Kind == batch.Data {
+	if h.Kind != batch.Control {
 		s.loading = nil // a data batch means that any unfinished snapshot of message IDs was abandoned
 	}
 	var err error
@@ -26,7 +28,7 @@ func (s *State) Replay(stored []byte) error {
 		err = s.replayControl(&r)
 	case h.Kind == batch.Data && has:
 		err = s.replayData(&r, &p)
-	case h.Kind == batch.Data && s.pending == nil:
+	case s.pending == nil:
 		var messages []Message
 		messages, err = readMessages(&r)
 		s.Remember(messages, h.Epoch, h.Base, h.AppendTime)
