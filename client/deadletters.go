@@ -59,27 +59,27 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 	}
 }
 
-// Redrive has dead letters delivered again. In a cache, a counter or a log with a key index, they return to this queue
-// alone, with [Job.Redriven] set, and the topic does not change.
+// Redrive returns dead letters to this queue, once each, with their [Job.ID] and with [Job.Redriven] set. The topic's other
+// queues and groups do not receive them again, unless you use [Queue.AllReaders] or the cluster is below feature level 9.
+// In a log without a key index, stream readers see a copy, which they can recognize with [record.Record.OriginalID].
 //
-// In any other log, Redrive appends each of the given dead letters to its topic again, once. The new records are visible to all
-// readers of the topic, which can identify them with [record.Record.OriginalID]. If some IDs are unknown,
-// Redrive processes the others and returns [status.DeadLetterNotFound].
+// If some IDs are unknown, Redrive processes the others and returns [status.DeadLetterNotFound].
 func (q *Queue) Redrive(ctx context.Context, ids ...string) error {
-	return q.settleDead(ctx, true, ids)
+	return q.settleDead(ctx, &quirev1.SettleDeadLettersRequest{Ids: ids, Redrive: true})
 }
 
 // Discard deletes the given dead letters. It returns the same errors as [Queue.Redrive].
 func (q *Queue) Discard(ctx context.Context, ids ...string) error {
-	return q.settleDead(ctx, false, ids)
+	return q.settleDead(ctx, &quirev1.SettleDeadLettersRequest{Ids: ids})
 }
 
-func (q *Queue) settleDead(ctx context.Context, redrive bool, ids []string) error {
+func (q *Queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequest) error {
+	m.Topic, m.Queue = q.topic, q.name
+	ids := m.Ids
 	var res quirev1.SettleDeadLettersResponse
 	request := call{
 		typ: wire.TypeSettleDeadLettersRequest, want: wire.TypeSettleDeadLettersResponse, resp: &res, retries: settleTries,
-		req: &quirev1.SettleDeadLettersRequest{Topic: q.topic, Queue: q.name, Ids: ids, Redrive: redrive},
-		op:  "redriving or discarding dead letters of queue " + q.name + " of " + q.topic,
+		req: m, op: "redriving or discarding dead letters of queue " + q.name + " of " + q.topic,
 	}
 	_, err := q.c.doWithRetries(ctx, &request)
 	if request.ambiguous {
@@ -89,7 +89,7 @@ func (q *Queue) settleDead(ctx context.Context, redrive bool, ids []string) erro
 		return err
 	}
 	done := "redriven"
-	if !redrive {
+	if !m.Redrive {
 		done = "discarded"
 	}
 	none := counted(len(res.Unknown), "dead letter was not found", "dead letters were not found")

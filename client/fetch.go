@@ -95,6 +95,7 @@ func fetchCall(topic string, from From, cfg fetchConfig, resp *quirev1.Delivery)
 			MaxRecords: uint32(cfg.maxRecords),
 			MaxBytes:   uint32(cfg.maxBytes),
 			WaitMs:     uint32((cfg.wait + time.Millisecond - 1) / time.Millisecond),
+			ForGroup:   cfg.forGroup,
 		},
 		want:     wire.TypeDelivery,
 		resp:     resp,

@@ -40,6 +40,8 @@ type fetchConfig struct {
 	maxRecords int
 	maxBytes   int
 	wait       time.Duration
+	// forGroup is set for a member of a consumer group, which does not receive the records that a queue has redriven.
+	forGroup bool
 }
 
 func (cfg *fetchConfig) check() error {
