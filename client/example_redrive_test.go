@@ -1,7 +1,6 @@
 package client_test
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log"
@@ -10,7 +9,7 @@ import (
 	"github.com/quirelog/quire/client"
 )
 
-// All readers of a topic see a redriven record again. They recognize it by its original ID.
+// A redriven job returns to its own queue. The other queues of the topic receive it only once.
 func ExampleQueue_Redrive() {
 	ctx := context.Background()
 	c, stop := open(ctx, "orders", order("ann", "1 book"))
@@ -30,15 +29,14 @@ func ExampleQueue_Redrive() {
 		check(mail.Redrive(ctx, letter.ID))
 	}
 
-	jobs, err = c.Queue("orders", "billing").Claim(ctx, 10, client.ClaimMaxWait(time.Minute))
-	check(err)
-	billed := map[string]bool{}
-	for _, job := range jobs {
-		id := cmp.Or(job.OriginalID(), job.ID)
-		fmt.Printf("%s: billed before: %v\n", job.Value, billed[id])
-		billed[id] = true
+	for _, name := range []string{"mail", "billing"} {
+		jobs, err = c.Queue("orders", name).Claim(ctx, 10, client.ClaimMaxWait(time.Minute))
+		check(err)
+		for _, job := range jobs {
+			fmt.Printf("%s: %s, redriven: %v\n", name, job.Value, job.Redriven)
+		}
 	}
 	// Output:
-	// 1 book: billed before: false
-	// 1 book: billed before: true
+	// mail: 1 book, redriven: true
+	// billing: 1 book, redriven: false
 }

@@ -111,7 +111,7 @@ func (m *Member) poll(ctx context.Context, n int, until time.Time) ([]record.Rec
 	if !m.cfg.blocking {
 		wait = min(max(time.Until(until), 0), pollWait)
 	}
-	return m.fetch(m.pollContext(ctx, until), changed, fetchConfig{wait: wait, maxRecords: n, maxBytes: readStep})
+	return m.fetch(m.pollContext(ctx, until), changed, fetchConfig{wait: wait, maxRecords: n, maxBytes: readStep, forGroup: true})
 }
 
 // pollContext returns a context whose requests wait for a broker until the poll's deadline, if it has one.

@@ -1,7 +1,8 @@
 package record
 
-// A redrive appends a dead letter to its topic again, where all readers see it. The new record has a record ID and
-// a message ID of its own. These headers name the record that was first appended, however often it is redriven.
+// A redrive returns a dead letter to its queue, and appends a copy that stream readers see. The copy has a record ID and
+// a message ID of its own. These headers name the record that was first appended, however often it is redriven. They
+// only inform: the broker does not read them to decide who receives a record.
 const (
 	// OriginalIDHeader holds the ID under which groups, queues and other readers saw the original record.
 	OriginalIDHeader = "quire-original-id"

@@ -25,10 +25,7 @@ func (a *app) queueDeadCommand() *cobra.Command {
 	for _, sub := range []*cobra.Command{
 		a.deadListCommand(),
 		a.deadReasonsCommand(),
-		a.deadLetterActionCommand(deadAction{
-			name: "redrive", short: "Have dead letters delivered again, once each",
-			byID: (*client.Queue).Redrive, byReason: (*client.Queue).RedriveByReason, all: (*client.Queue).RedriveAll,
-		}),
+		a.redriveCommand(),
 		a.deadLetterActionCommand(deadAction{
 			name: "discard", short: "Delete dead letters", destructive: true,
 			byID: (*client.Queue).Discard, byReason: (*client.Queue).DiscardByReason, all: (*client.Queue).DiscardAll,

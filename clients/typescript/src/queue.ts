@@ -129,14 +129,17 @@ export class Queue implements AsyncIterable<Job> {
 		}
 	}
 
-	/** Delivers dead letters again. */
-	async redrive(ids: string[], { signal }: CallOptions = {}): Promise<void> {
-		await this.#settleDeadLetters('redrive', ids, signal);
+	/**
+	 * Returns dead letters to this queue. With `allReaders`, they are appended as new records instead, so the topic's other
+	 * queues and groups process them again too.
+	 */
+	async redrive(ids: string[], { signal, allReaders = false }: CallOptions & { allReaders?: boolean } = {}): Promise<void> {
+		await this.#settleDeadLetters('redrive', allReaders ? { ids, all_readers: true } : { ids }, signal);
 	}
 
 	/** Deletes dead letters. */
 	async discard(ids: string[], { signal }: CallOptions = {}): Promise<void> {
-		await this.#settleDeadLetters('discard', ids, signal);
+		await this.#settleDeadLetters('discard', { ids }, signal);
 	}
 
 	/** The broker recognizes a repeated verdict, so the request can be retried. */
@@ -144,9 +147,9 @@ export class Queue implements AsyncIterable<Job> {
 		await this.#connection.send({ method: 'POST', path: `${this.#path}/settle`, body: JSON.stringify(verdicts), write: 'idempotent', ...limits });
 	};
 
-	async #settleDeadLetters(action: string, ids: string[], signal: AbortSignal | undefined): Promise<void> {
-		if (ids.length > 0) {
-			await this.#connection.send({ method: 'POST', path: `${this.#path}/dead/${action}`, body: JSON.stringify({ ids }), write: 'once', signal });
+	async #settleDeadLetters(action: string, body: { ids: string[]; all_readers?: true }, signal: AbortSignal | undefined): Promise<void> {
+		if (body.ids.length > 0) {
+			await this.#connection.send({ method: 'POST', path: `${this.#path}/dead/${action}`, body: JSON.stringify(body), write: 'once', signal });
 		}
 	}
 

@@ -229,7 +229,7 @@ func (q *queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 	case <-ctx.Done():
 		return nil, canceled(ctx)
 	}
-	unknown, err := q.settleLetters(ctx, dead, m.Ids, m.Redrive)
+	unknown, err := q.settleLetters(ctx, dead, m)
 	if err != nil {
 		return nil, err
 	}
@@ -273,17 +273,17 @@ type storedLetter struct {
 
 // settleLetters redrives or discards dead letters in batches of about maxMoveBytes. It returns the indexes of
 // the IDs that match no dead letter.
-func (q *queue) settleLetters(ctx context.Context, dead *statestore.Store, ids []string, redrive bool) (unknown []uint32, err error) {
+func (q *queue) settleLetters(ctx context.Context, dead *statestore.Store, m *quirev1.SettleDeadLettersRequest) (unknown []uint32, err error) {
 	markers, err := q.loadMarkers(ctx, dead)
 	if err != nil {
 		return nil, err
 	}
 	var letters []*storedLetter
 	size, seen := 0, map[string]bool{}
-	for i, id := range ids {
+	for i, id := range m.Ids {
 		var l *storedLetter
 		if key, ok := q.letterKey(id); ok && !seen[string(key)] {
-			if l, err = q.loadLetter(ctx, dead, id, key, redrive); err != nil {
+			if l, err = q.loadLetter(ctx, dead, id, key, m.Redrive); err != nil {
 				return nil, err
 			}
 			seen[string(key)] = l != nil
@@ -293,7 +293,7 @@ func (q *queue) settleLetters(ctx context.Context, dead *statestore.Store, ids [
 			continue
 		}
 		if size += l.size; size > maxMoveBytes {
-			if err := q.settleBatch(ctx, dead, letters, redrive); err != nil {
+			if err := q.settleBatch(ctx, dead, letters, m); err != nil {
 				return nil, err
 			}
 			letters, size = nil, l.size
@@ -301,7 +301,7 @@ func (q *queue) settleLetters(ctx context.Context, dead *statestore.Store, ids [
 		l.marker = markers[string(q.markerKey(l.key))]
 		letters = append(letters, l)
 	}
-	return unknown, q.settleBatch(ctx, dead, letters, redrive)
+	return unknown, q.settleBatch(ctx, dead, letters, m)
 }
 
 // loadLetter returns the dead letter at key, with its record if decode is set, or nil if there is none with that ID.
@@ -321,23 +321,17 @@ func (q *queue) loadLetter(ctx context.Context, dead *statestore.Store, id strin
 }
 
 // settleBatch deletes dead letters, after appending or requeueing their records if redrive is set.
-func (q *queue) settleBatch(ctx context.Context, dead *statestore.Store, letters []*storedLetter, redrive bool) error {
-	if redrive && q.requeues() {
-		return q.requeue(ctx, dead, letters)
-	}
-	if redrive {
-		if err := q.redrive(ctx, dead, letters); err != nil {
+func (q *queue) settleBatch(ctx context.Context, dead *statestore.Store, letters []*storedLetter, m *quirev1.SettleDeadLettersRequest) (err error) {
+	if m.Redrive {
+		if letters, err = q.redrive(ctx, dead, letters, m.AllReaders); err != nil || len(letters) == 0 {
 			return err
 		}
 	}
-	var values, letterKeys, markers [][]byte
+	var values, letterKeys [][]byte
 	for _, l := range letters {
 		letterKeys = append(letterKeys, l.key)
 		if l.overflowed {
 			values = append(values, overflowKey(l.key))
-		}
-		if l.marker != "" {
-			markers = append(markers, q.markerKey(l.key))
 		}
 	}
 	if err := dead.Delete(ctx, values...); err != nil {
@@ -350,10 +344,6 @@ func (q *queue) settleBatch(ctx context.Context, dead *statestore.Store, letters
 	q.state.DeadSettled(uint64(len(letters)))
 	q.unsaved = true
 	q.mu.Unlock()
-	// Delete the markers that record redrive attempts only after their dead letters, because a retry needs them
-	// to avoid duplicates. A leftover marker is harmless and is deleted with the queue.
-	if err := dead.Delete(ctx, markers...); err != nil {
-		q.c.log.Warn("failed to delete redrive markers", "topic", q.topic, "queue", q.name, "err", err)
-	}
+	q.deleteMarkers(ctx, dead, letters)
 	return nil
 }

@@ -181,6 +181,7 @@ func TestDelaysAndDeadLettersSurviveEachFault(t *testing.T) {
 			redrive.Ids = append(redrive.Ids, letter.Id)
 		}
 		r.send(wire.TypeSettleDeadLettersRequest, redrive)
+		clear(w.settled) // redriven jobs keep their IDs
 		w.ackAll("poison", "bad")
 		r.finish()
 		if letters := r.dead(); len(letters) > 0 || len(r.redrive(redrive)) != 2 {

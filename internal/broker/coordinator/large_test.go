@@ -141,9 +141,11 @@ func TestLargestRecordsCanBeDeadLetteredAndDelayed(t *testing.T) {
 		if res := ask[*quirev1.SettleDeadLettersResponse](d, wire.TypeSettleDeadLettersRequest, redrive); len(res.Unknown) > 0 {
 			t.Error("redrive of the large dead letter failed")
 		}
-		if again := d.await(1); len(again) != 1 || !whole(again[0]) {
-			t.Errorf("%d records are redriven", len(again))
+		again := d.await(1)
+		if len(again) != 1 || !whole(again[0]) {
+			t.Fatalf("%d records are redriven", len(again))
 		}
+		d.settle(ack, again...)
 		for _, name := range []string{"_quire.dead", "_quire.delayed"} {
 			keys, err := d.StateStore(t.Context(), name)
 			if err != nil {

@@ -91,7 +91,7 @@ func (q *queue) settleByReason(ctx context.Context, m *quirev1.SettleDeadByReaso
 		return nil, errPageToken(m.After)
 	}
 	next, err := q.scanLetters(ctx, after, func(letters []*quirev1.DeadLetter) error {
-		some := &quirev1.SettleDeadLettersRequest{Redrive: m.Redrive}
+		some := &quirev1.SettleDeadLettersRequest{Redrive: m.Redrive, AllReaders: m.AllReaders}
 		for _, l := range letters {
 			// A dead letter that cannot be decoded can be discarded, but not redriven.
 			damaged := l.Record == nil

@@ -19,8 +19,14 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A redrive appends a dead letter's record to the topic and then deletes the dead letter. If it is interrupted in
-// between, the retry must not append the record again. Two mechanisms prevent that:
+// A redrive returns a dead letter to its own queue; see requeue. In a log without a key index, it first appends a copy
+// that only stream readers receive. The copy names no queue, so it needs no rule for queues that are reset, created
+// later, or deleted and created again: they all read the original, once.
+//
+// A redrive for all readers appends an ordinary record instead, and then deletes the dead letter. So does every redrive
+// while the cluster has nodes that would misread the copy.
+//
+// If a redrive is interrupted after the append, the retry must not append the record again. Two mechanisms prevent that:
 //
 //   - The record has a message ID derived from the dead letter, so the topic drops a retry within its duplicate
 //     window. This covers a first attempt that is still in flight.
@@ -39,6 +45,9 @@ const (
 	// attempt. That attempt saved the topic's end just before it appended, so a record that is not found within
 	// this distance was almost certainly never appended.
 	maxSearchBytes = 256 << 20
+	// copySuffix ends the message ID of a copy for stream readers, so that the topic does not drop a later redrive
+	// for all readers as its duplicate.
+	copySuffix = ".copy"
 )
 
 // markerPrefix returns the key prefix of the markers that record the queue's redrive attempts. It shares the
@@ -69,17 +78,68 @@ func (q *queue) loadMarkers(ctx context.Context, dead *statestore.Store) (map[st
 	return markers, nil
 }
 
-// redrive appends the records of the given dead letters to the topic again. It skips those that an earlier,
-// interrupted attempt has already appended.
-func (q *queue) redrive(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {
+// redrive has dead letters delivered again. It returns those that it has appended for all readers, which the caller
+// must delete.
+func (q *queue) redrive(ctx context.Context, dead *statestore.Store, letters []*storedLetter, allReaders bool) ([]*storedLetter, error) {
+	if allReaders && q.compacted {
+		return nil, status.New(status.WrongTopicType, "cannot redrive to all readers of topic %q, because that would overwrite a newer "+
+			"value or add a delta twice: redrive to this queue alone", q.topic)
+	}
 	appended, err := q.findRedriven(ctx, letters)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	b := batch.NewBuilder(batch.Options{})
+	if allReaders || !q.requeues() {
+		return letters, q.appendAgain(ctx, dead, letters, batch.Data, appended)
+	}
+	// An interrupted redrive for all readers has reached this queue too, so it only remains to delete the dead letter.
+	var delivered, own []*storedLetter
+	for _, l := range letters {
+		if appended[q.redriveID(l.letter, batch.Data)] {
+			delivered = append(delivered, l)
+		} else {
+			own = append(own, l)
+		}
+	}
+	if !q.keyed {
+		if err := q.appendAgain(ctx, dead, own, batch.Restated, appended); err != nil {
+			return nil, err
+		}
+		for _, l := range own {
+			setRedriveHeaders(l.letter.Record, q.redriveID(l.letter, batch.Restated))
+		}
+	}
+	if err := q.requeue(ctx, dead, own); err != nil {
+		return nil, err
+	}
+	q.deleteMarkers(ctx, dead, own)
+	return delivered, nil
+}
+
+// deleteMarkers deletes the markers of dead letters that no longer exist. Until then, a retry needs them to avoid
+// duplicates. A leftover marker is harmless and is deleted with the queue.
+func (q *queue) deleteMarkers(ctx context.Context, dead *statestore.Store, letters []*storedLetter) {
+	var markers [][]byte
+	for _, l := range letters {
+		if l.marker != "" {
+			markers = append(markers, q.markerKey(l.key))
+		}
+	}
+	if err := dead.Delete(ctx, markers...); err != nil {
+		q.c.log.Warn("failed to delete redrive markers", "topic", q.topic, "queue", q.name, "err", err)
+	}
+}
+
+// appendAgain appends the records of dead letters to the topic, in a batch of the given kind. It skips those whose
+// message IDs are in appended.
+func (q *queue) appendAgain(
+	ctx context.Context, dead *statestore.Store, letters []*storedLetter, kind batch.Kind, appended map[string]bool,
+) error {
+	b := batch.NewBuilder(batch.Options{Kind: kind})
 	var pending []*storedLetter
 	for _, l := range letters {
-		if appended[q.redriveID(l.letter)] {
+		id := q.redriveID(l.letter, kind)
+		if appended[id] {
 			continue
 		}
 		r := l.letter.Record
@@ -88,7 +148,7 @@ func (q *queue) redrive(ctx context.Context, dead *statestore.Store, letters []*
 			again.Kind = batch.Tombstone
 		}
 		var complete bool
-		if again.Headers, complete = redriveHeaders(r, q.redriveID(l.letter)); !complete {
+		if again.Headers, complete = redriveHeaders(r, id); !complete {
 			q.c.log.Warn("a redriven record has too many headers to keep its original IDs", "topic", q.topic, "queue", q.name, "record", r.Id)
 		}
 		if err := b.Add(&again); err != nil {
@@ -106,7 +166,8 @@ func (q *queue) redrive(ctx context.Context, dead *statestore.Store, letters []*
 		return err
 	}
 	done := make(chan error, 1)
-	q.c.b.Produce(topics.ProduceRequest{Topic: q.topic, Batch: b.Finish()}, func(_ leader.Result, err error) { done <- err })
+	req := topics.ProduceRequest{Topic: q.topic, Batch: b.Finish(), Redriven: kind == batch.Restated}
+	q.c.b.Produce(req, func(_ leader.Result, err error) { done <- err })
 	select {
 	case err := <-done:
 		return err
@@ -140,7 +201,7 @@ func (q *queue) writeMarkers(ctx context.Context, dead *statestore.Store, letter
 // findRedriven searches the topic for records of the given dead letters that an interrupted redrive has already
 // appended, and returns their message IDs.
 func (q *queue) findRedriven(ctx context.Context, letters []*storedLetter) (map[string]bool, error) {
-	wanted := map[string]map[string]bool{} // the message IDs to look for, by the cursor at which to start
+	wanted := map[string]map[string]bool{} // the IDs of the redrives to look for, by the cursor at which to start
 	for _, l := range letters {
 		if l.marker == "" {
 			continue
@@ -148,7 +209,7 @@ func (q *queue) findRedriven(ctx context.Context, letters []*storedLetter) (map[
 		if wanted[l.marker] == nil {
 			wanted[l.marker] = map[string]bool{}
 		}
-		wanted[l.marker][q.redriveID(l.letter)] = true
+		wanted[l.marker][q.redriveID(l.letter, batch.Data)] = true
 	}
 	found := map[string]bool{}
 	for _, cursor := range slices.Sorted(maps.Keys(wanted)) {
@@ -159,13 +220,13 @@ func (q *queue) findRedriven(ctx context.Context, letters []*storedLetter) (map[
 	return found, nil
 }
 
-// searchMessages reads the topic from a cursor and looks for the message IDs in the wanted set. It moves each
-// one that occurs to the found set.
+// searchMessages reads the topic from a cursor and looks for the message IDs in the wanted set, with or without
+// copySuffix. It adds each one that occurs to the found set.
 func (q *queue) searchMessages(ctx context.Context, cursor string, wanted, found map[string]bool) error {
 	var r batch.Reader
 	for searched := 0; len(wanted) > 0; {
 		if searched > maxSearchBytes {
-			q.c.log.Warn("records of an interrupted redrive not found, appending them again",
+			q.c.log.Warn("stopped searching for the records of an interrupted redrive, and appending those that were not found",
 				"topic", q.topic, "queue", q.name, "records", len(wanted), "searched_bytes", searched)
 			return nil
 		}
@@ -178,8 +239,8 @@ func (q *queue) searchMessages(ctx context.Context, cursor string, wanted, found
 		}
 		err = d.Each(&r, func(v *batch.View, _ int) error {
 			for key, value := range v.Headers() {
-				if string(key) == record.MessageIDHeader && wanted[string(value)] {
-					delete(wanted, string(value))
+				if string(key) == record.MessageIDHeader && wanted[strings.TrimSuffix(string(value), copySuffix)] {
+					delete(wanted, string(value)) // a copy may still be followed by a redrive for all readers
 					found[string(value)] = true
 				}
 			}
@@ -202,9 +263,22 @@ func (q *queue) searchMessages(ctx context.Context, cursor string, wanted, found
 
 // redriveID returns the message ID with which a dead letter is redriven. It includes the queue and the time of
 // dead-lettering, because the same record can be dead-lettered in several queues, and again in a queue that was
-// deleted and re-created.
-func (q *queue) redriveID(letter *quirev1.DeadLetter) string {
-	return "redrive-" + letter.Record.Id + "-" + strconv.FormatUint(uint64(q.tag), 36) + "-" + strconv.FormatInt(letter.DiedUs, 36)
+// deleted and re-created. kind is that of the batch.
+func (q *queue) redriveID(letter *quirev1.DeadLetter, kind batch.Kind) string {
+	id := "redrive-" + letter.Record.Id + "-" + strconv.FormatUint(uint64(q.tag), 36) + "-" + strconv.FormatInt(letter.DiedUs, 36)
+	if kind == batch.Restated {
+		id += copySuffix
+	}
+	return id
+}
+
+// setRedriveHeaders gives a job the headers of its copy in the log.
+func setRedriveHeaders(r *quirev1.QueueRecord, messageID string) {
+	headers, _ := redriveHeaders(r, messageID)
+	r.Headers = nil
+	for _, h := range headers {
+		r.Headers = append(r.Headers, &quirev1.Header{Key: h.Key, Value: h.Value})
+	}
 }
 
 // redriveHeaders returns the headers for a redriven record. They are the record's own headers, with its message

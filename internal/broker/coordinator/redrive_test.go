@@ -2,6 +2,7 @@ package coordinator_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -69,6 +71,98 @@ func header(r *quirev1.QueueRecord, name string) string {
 	return strings.Join(all, ",")
 }
 
+// wantStream checks that a stream reader receives the given values, in any order.
+func (d *session) wantStream(want ...string) {
+	d.t.Helper()
+	var got []string
+	for req := (logreader.FetchRequest{Topic: "t"}); ; {
+		page, err := d.Fetch(d.t.Context(), req)
+		if err == nil {
+			err = page.Each(new(batch.Reader), func(v *batch.View, _ int) error { got = append(got, string(v.Value)); return nil })
+		}
+		if err != nil {
+			d.t.Fatal(err)
+		}
+		if req.Start = (logreader.Start{Kind: logreader.StartCursor, Cursor: page.Cursor}); page.AtEnd {
+			break
+		}
+	}
+	if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+		d.t.Errorf("the stream has %q, want %q", got, want)
+	}
+}
+
+// wantOtherQueue claims and acknowledges all jobs of a second queue, and checks their number and that its depth agrees.
+func (d *session) wantOtherQueue(want int) {
+	d.t.Helper()
+	ask[*quirev1.AlterQueueResponse](d, wire.TypeAlterQueueRequest, &quirev1.AlterQueueRequest{Topic: "t", Queue: "other"})
+	depth := ask[*quirev1.DescribeQueueResponse](d, wire.TypeDescribeQueueRequest, &quirev1.DescribeQueueRequest{Topic: "t", Queue: "other"}).Depth
+	jobs := ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: "other", Max: 1000}).Records
+	if len(jobs) != want || depth != uint64(want) {
+		d.t.Errorf("the other queue has depth %d and the jobs %q, want %d", depth, values(jobs), want)
+	}
+	for _, job := range jobs {
+		m := &quirev1.SettleRequest{Topic: "t", Queue: "other", Verdict: ack, Receipts: []string{job.Receipt}}
+		ask[*quirev1.SettleResponse](d, wire.TypeSettleRequest, m)
+	}
+}
+
+func TestRedriveOfShardedQueueReachesEachPartOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := openCut(t)
+		d.set("order", "key")
+		jobs := oneEach('a', "")
+		d.produce("t", jobs...)
+		d.redrive(d.reject(d.wantAll(jobs...)...))
+		synctest.Wait()
+		if depth := d.describe().Depth; depth != 3 {
+			t.Errorf("the depth is %d after the redrive, want 3", depth)
+		}
+		d.settle(ack, d.wantAll(jobs...)...)
+		if depth := d.describe().Depth; depth != 0 {
+			t.Errorf("the depth is %d at the end", depth)
+		}
+	})
+}
+
+// The retry of an interrupted redrive may select other readers than the first attempt did.
+func TestRedriveRetryForOtherReadersDeliversOnce(t *testing.T) {
+	for _, firstToAll := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			d, b := openFaulty(t, vfs.NewMem())
+			d.create("t")
+			d.produce("t", "a1")
+			d.wantOtherQueue(1)
+			m := d.reject(d.await(1)...)
+			m.AllReaders = firstToAll
+			b.loseResponse.Store(true)
+			if _, err := d.Handle(t.Context(), wire.TypeSettleDeadLettersRequest, m); status.CodeOf(err) != status.Unknown {
+				t.Fatalf("interrupted redrive: %v", err)
+			}
+			b.loseResponse.Store(false)
+			m.AllReaders = !firstToAll
+			d.redrive(m)
+			d.settle(ack, d.wantAll("a1")...)
+			d.wantAll()
+			d.wantOtherQueue(1)
+			d.awaitEmpty("_quire.dead")
+		})
+	}
+}
+
+// An older node would hide the copy from stream readers, and would not find the job.
+func TestRedriveReachesAllReadersBeforeLevel9(t *testing.T) {
+	withCluster(t, func(_ *testing.T, c *cluster) {
+		c.level.Store(8)
+		c.redrive(c.reject(c.lease("a")))
+		c.wantOtherQueue(2)
+		c.level.Store(9)
+		c.redrive(c.reject(c.wantAll("a")...))
+		c.wantOtherQueue(0)
+		c.wantAll("a")
+	})
+}
+
 func TestRedriveKeepsOriginalIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, key := range [][]byte{nil, []byte("ann")} {
@@ -118,10 +212,11 @@ func TestRedriveAfterQueueIsRecreated(t *testing.T) {
 		d.redrive(d.reject(d.await(1)...))
 		ask[*quirev1.DeleteReaderResponse](d, wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: "t", Queue: "q"})
 
-		both := d.await(2)
-		d.want(both, "a1/1", "a1/1")
-		d.redrive(d.reject(both[0]))
+		original := d.await(2)
+		d.want(original, "a1/1")
+		d.redrive(d.reject(original...))
 		d.want(d.claim(10, 0), "a1/1")
+		d.wantStream("a1", "a1", "a1")
 	})
 }
 
@@ -148,7 +243,8 @@ func TestInterruptedRedriveAppendsOnce(t *testing.T) {
 					if unknown := d.redrive(m); len(unknown) > 0 {
 						t.Errorf("dead letters %v are gone before their redrive finished", unknown)
 					}
-					d.want(d.claim(10, 0), "a1/1", "a2/1")
+					d.settle(ack, d.wantAll("a1", "a2")...)
+					d.wantStream("a1", "a1", "a2", "a2")
 					d.awaitEmpty("_quire.dead")
 				})
 			})

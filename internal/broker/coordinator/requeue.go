@@ -13,8 +13,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// In a topic that is read by key, appending a dead letter's record again would overwrite a newer value or add a delta
-// twice. A redrive therefore leaves such a topic alone, and returns the record to its own queue.
+// If a redrive appended a dead letter's record as a new one, the topic's other queues and groups would process it again. In a
+// topic that is read by key, it would also overwrite a newer value or add a delta twice. It therefore returns the record to
+// its own queue.
 //
 // One atomic write replaces the dead letter with a redriven record, which the queue loads, delivers and deletes like a
 // delayed record that is due; see rq.RedrivenDue. It stays in the store of dead letters instead of moving to the
@@ -46,7 +47,7 @@ func storeOfDue(due ident.Timestamp) string {
 }
 
 // requeues reports whether a redrive returns records to the queue instead of appending them to the topic.
-func (q *queue) requeues() bool { return q.keyed && q.c.b.Level() >= keyedQueueLevel }
+func (q *queue) requeues() bool { return q.c.b.Level() >= keyedQueueLevel }
 
 // requeue replaces dead letters with redriven records.
 func (q *queue) requeue(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {

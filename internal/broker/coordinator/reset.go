@@ -186,7 +186,7 @@ func (q *queue) startSweep() {
 	q.sweeping = true
 	q.c.tasks.Go(func() {
 		err := q.sweepRecords(scheduleTopic, queuePrefix(q.key), q.schedulePrefix())
-		if err == nil && q.requeues() {
+		if err == nil && q.requeues() && q.c.b.HasStateStore(deadTopic) {
 			err = q.sweepRecords(deadTopic, append(queuePrefix(q.key), redrivenKind), q.redrivenPrefix())
 		}
 		if isPermanent(err) && q.c.ctx.Err() == nil {

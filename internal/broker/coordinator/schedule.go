@@ -191,7 +191,7 @@ func (q *queue) scanSchedule(from ident.Timestamp) error {
 	known := q.state.Scheduled
 	q.mu.Unlock()
 	var seen scheduleScan
-	if rq.IsRedriven(from) && q.requeues() {
+	if rq.IsRedriven(from) && q.requeues() && q.c.b.HasStateStore(deadTopic) {
 		if _, err := q.scanDue(deadTopic, q.redrivenPrefix(), from, &seen); err != nil || seen.over {
 			return err
 		}

@@ -113,7 +113,7 @@ func (l *Log) readBackward(ctx context.Context, req *BackwardRequest) (Page, err
 	for _, in := range r.ranges {
 		r.page.Remaining += in.at.Users() - min(in.at.Users(), in.low.Users())
 	}
-	r.page.Cursor, r.page.AtStart = r.cursor.Encode(), r.page.Remaining == 0
+	r.page.Cursor, r.page.AtStart = r.cursor.Encode(), r.page.Remaining == 0 && (!r.redriven || len(r.ranges) == 0)
 	if r.page.AtStart {
 		r.addGap(l.removedBetween(from, before, req.From.Kind == StartBeginning))
 	}
@@ -147,6 +147,8 @@ type backwardRead struct {
 	loaded int
 	reader batch.Reader
 	views  []batch.View
+	// redriven is set once the read has met a redrive's copy. More may follow, which Remaining does not count.
+	redriven bool
 }
 
 // backwardRange is the state of a backward read in one range. The records still to be read lie between the
@@ -310,11 +312,12 @@ func (r *backwardRead) readBatch(in *backwardRange) error {
 	placeOf := func(at ident.Offset) cursors.Place {
 		return cursors.Place{Range: in.cr.ID, Epoch: h.Epoch, Offset: at, Hidden: h.Hidden(at)}
 	}
+	r.redriven = r.redriven || h.Kind == batch.Restated && r.l.inStream(h)
 	first := max(h.Base, in.low.Offset)
 	r.page.Scanned += max(len(raw), int(h.RawSize))
 	r.views = r.views[:0]
 	r.reader.Skip(int(first - h.Base))
-	for h.Kind == batch.Data && r.reader.Next() && r.reader.Record().Offset < in.at.Offset {
+	for r.l.inStream(h) && r.reader.Next() && r.reader.Record().Offset < in.at.Offset {
 		if v := r.reader.Record(); r.filter.matches(v) {
 			r.views = append(r.views, *v)
 		}

@@ -26,7 +26,11 @@ func (b *Manager) Produce(req ProduceRequest, done func(leader.Result, error)) {
 		done(leader.Result{}, err)
 		return
 	}
-	a, err := t.Accept(req.Batch, done)
+	accept := t.Accept
+	if req.Redriven {
+		accept = t.acceptTrusted
+	}
+	a, err := accept(req.Batch, done)
 	if err == nil {
 		err = a.SetCondition(t.Info(), req.If)
 	}
@@ -81,6 +85,12 @@ func (t *Topic) Accept(raw []byte, done func(leader.Result, error)) (leader.Appe
 		err = t.b.RequireFeatureLevel(2, "setting a message ID")
 	}
 	return a, err
+}
+
+// acceptTrusted is like Accept for a batch that a broker has built, or has accepted and forwarded.
+func (t *Topic) acceptTrusted(raw []byte, done func(leader.Result, error)) (leader.Append, error) {
+	state := t.state.Load()
+	return leader.AcceptTrusted(state.Info, len(state.activeRanges) > 1, raw, t.b.replicas.Now(), done)
 }
 
 // Append routes an append to the ranges that own its keys, splitting it if necessary. Batches without keys are

@@ -184,7 +184,7 @@ func (b *Manager) handleProduce(m *peer.Message, answer func(peer.Message, error
 	var a leader.Append
 	if len(q.FenceProducer) > 0 {
 		a = leader.Fence(batch.ProducerID(membership.StoreOf(q.FenceProducer)), q.FenceSession, r.catalogRange().KeyRange, b.replicas.Now(), done)
-	} else if a, err = r.t.Accept(m.Payload, done); err == nil {
+	} else if a, err = r.t.acceptTrusted(m.Payload, done); err == nil {
 		a.UploadKey, a.Priority = string(q.UploadKey), batch.Priority(min(q.Priority, uint32(batch.Freeing)))
 		err = a.SetCondition(r.t.Info(), leader.Condition{IfAbsent: q.IfAbsent, IfVersion: q.IfVersion})
 	}

@@ -54,7 +54,9 @@ func (q *request) settleByReason(l *deadLetterIDs, redrive bool) error {
 	}
 	out := settleResponse{Cursor: l.From}
 	for began, more := time.Now(), true; more; more = out.Cursor != "" && time.Since(began) < deadScanTimeout {
-		req := &quirev1.SettleDeadByReasonRequest{Topic: q.topic, Queue: q.pathValue("queue"), All: l.All, Redrive: redrive, After: out.Cursor}
+		req := &quirev1.SettleDeadByReasonRequest{
+			Topic: q.topic, Queue: q.pathValue("queue"), All: l.All, Redrive: redrive, AllReaders: l.AllReaders, After: out.Cursor,
+		}
 		if l.Reason != nil {
 			req.Reason = *l.Reason
 		}

@@ -306,6 +306,8 @@ type deadLetterIDs struct {
 	All    bool     `json:"all,omitempty"`
 	// From is the cursor of the previous response to a request with Reason or All.
 	From string `json:"from,omitempty"`
+	// AllReaders makes a redrive reach the topic's other queues and groups too.
+	AllReaders bool `json:"all_readers,omitempty"`
 }
 
 func (q *request) redrive() error { return q.settleLetters(true) }
@@ -318,11 +320,14 @@ func (q *request) settleLetters(redrive bool) error {
 	if err := q.decodeJSON(&l); err != nil {
 		return err
 	}
+	if l.AllReaders && !redrive {
+		return invalid(`"all_readers" applies only to a redrive`)
+	}
 	if l.All || l.Reason != nil {
 		return q.settleByReason(&l, redrive)
 	}
 	res, err := q.session.Queues().SettleDeadLetters(q.Context(), &quirev1.SettleDeadLettersRequest{
-		Topic: q.topic, Queue: q.pathValue("queue"), Ids: l.IDs, Redrive: redrive,
+		Topic: q.topic, Queue: q.pathValue("queue"), Ids: l.IDs, Redrive: redrive, AllReaders: l.AllReaders,
 	})
 	if err != nil {
 		return err
