@@ -87,6 +87,9 @@ func (s *State) activeLease(now time.Duration, l Lease) *record {
 // the original result for as long as the ack history remembers it.
 func (s *State) Ack(now time.Duration, l Lease) AckResult {
 	r, answer := s.endLease(now, l, acked)
+	if r != nil {
+		s.outcomes.at(now).acked++
+	}
 	switch {
 	case r == nil:
 	case s.Ordered:
@@ -112,6 +115,7 @@ func (s *State) Nack(now time.Duration, l Lease, delay time.Duration, reason str
 func (s *State) Reject(now time.Duration, l Lease, reason string) AckResult {
 	r, answer := s.endLease(now, l, rejected)
 	if r != nil {
+		s.outcomes.at(now).failed++
 		s.markDead(r, reason)
 	}
 	return answer
@@ -140,6 +144,7 @@ func (s *State) stopTimer(r *record) {
 // requeue makes r available again after a failed attempt, or marks it for dead-lettering if it has no attempts
 // left.
 func (s *State) requeue(r *record, now, delay time.Duration, reason string) {
+	s.outcomes.at(now).failed++
 	if s.MaxAttempts > 0 && r.attempts >= s.MaxAttempts {
 		s.markDead(r, reason)
 		return

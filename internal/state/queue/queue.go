@@ -167,6 +167,7 @@ type State struct {
 
 	leased, reserved int
 	acks             ackHistory
+	outcomes         outcomeHistory
 	// ackedUnwritten holds the records of an ordered queue that were acked since the state was last encoded,
 	// and ackedWriting those in the write in flight. Both block their keys until the ack is durable.
 	ackedUnwritten, ackedWriting []*record

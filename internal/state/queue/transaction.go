@@ -94,6 +94,7 @@ func (s *State) CommitReserved(now time.Duration, digest uint64, places []keyind
 	s.acks.remember(now, Lease{Receipt: digest}, acked)
 	for _, p := range places {
 		if s.isReserved(p) {
+			s.outcomes.at(now).acked++
 			s.Forget(p)
 		}
 	}
@@ -109,6 +110,7 @@ func (s *State) RefuseReserved(now time.Duration, digest uint64, places []keyind
 		}
 		r := s.records[p]
 		s.reserved--
+		s.outcomes.at(now).failed++
 		if s.MaxAttempts > 0 && r.attempts >= max(s.MaxAttempts, MaxConflicts) {
 			s.markDead(r, ConditionFailed)
 			continue
