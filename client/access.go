@@ -61,9 +61,19 @@ type GrantResult struct {
 // argument is the token's lifetime; 0 means that it never expires. If any of who.Allow, who.Roles and
 // who.TenantAdmin is set, those three fields replace the current permissions.
 func (a *Admin) Grant(ctx context.Context, who Access, life time.Duration) (GrantResult, error) {
+	return a.grant(ctx, who, life, false)
+}
+
+// CreateAccess is like [Admin.Grant], but fails with [status.ConditionFailed] if the identity or role exists.
+func (a *Admin) CreateAccess(ctx context.Context, who Access, life time.Duration) (GrantResult, error) {
+	return a.grant(ctx, who, life, true)
+}
+
+func (a *Admin) grant(ctx context.Context, who Access, life time.Duration, ifAbsent bool) (GrantResult, error) {
 	m, err := a.access(ctx, &quirev1.AccessRequest{
 		Action: quirev1.AccessRequest_ACTION_CREATE, Name: who.Name, Role: who.Role, Allow: who.Allow, Roles: who.Roles, External: who.External,
 		ExpiresS: uint64(max(life, 0) / time.Second), Tenant: who.Tenant, Quota: who.Quota, TenantAdmin: who.TenantAdmin,
+		IfAbsent: ifAbsent,
 	}, "creating "+who.Name)
 	if err != nil || who.Role || who.External {
 		return GrantResult{AuthRequired: m.GetAsked()}, err
@@ -144,6 +154,9 @@ func (a *Admin) access(ctx context.Context, req *quirev1.AccessRequest, doing st
 	}
 	if req.TenantAdmin {
 		level = 5
+	}
+	if req.IfAbsent { // an older broker would ignore it, and replace the permissions
+		level = 9
 	}
 	_, err := a.c.do(ctx, call{
 		typ: wire.TypeAccessRequest, req: req, want: wire.TypeAccessResponse, resp: resp, level: level, op: doing,

@@ -56,11 +56,16 @@ func (a *app) accessCreateCommand() *cobra.Command {
 		"tenant of a new identity; its short topic names are resolved within this tenant")
 	flags.BoolVar(&who.TenantAdmin, "tenant-admin", false,
 		"grant all permissions on the tenant's topics, and let the identity manage the tenant's identities and shares")
+	ifAbsent := flags.Bool("if-absent", false, "fail if the identity exists, instead of changing it")
 	durationVar(flags, &expires, "expires", 0, "lifetime of the token, such as 90d; 0 means that it never expires")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		who.Name = args[0]
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			grant, err := c.Admin().Grant(ctx, who, expires)
+			create := c.Admin().Grant
+			if *ifAbsent {
+				create = c.Admin().CreateAccess
+			}
+			grant, err := create(ctx, who, expires)
 			if err != nil {
 				return err
 			}
