@@ -3,8 +3,8 @@ import { get, post } from '../lib/api.js';
 import { count, plural, relative } from '../lib/format.js';
 import { usePoll } from '../lib/poll.js';
 import { command } from '../lib/shell.js';
-import { html } from '../lib/view.js';
-import { Action, Form } from '../ui/action.js';
+import { html, useState } from '../lib/view.js';
+import { Action, Field, Form } from '../ui/action.js';
 import { Bar, Card } from '../ui/page.js';
 import { Loaded } from '../ui/states.js';
 import { table } from '../ui/table.js';
@@ -16,6 +16,8 @@ import { readerRoute } from './readeractions.js';
  * @import {Job, Permission} from '../lib/types.js'
  * @import {Name} from './readeractions.js'
  * @typedef {{reasons: {reason: string, count: Int, last_died: string}[], other: Int, cursor?: string}} Reasons
+ * @typedef {(verb: string, allReaders?: boolean) => string} Line
+ * @typedef {(verb: string, done: string, allReaders?: boolean) => Promise<string>} Settle
  * @typedef {{ids?: string[], reason?: string, all?: boolean}} Selection
  */
 
@@ -51,28 +53,25 @@ export function DeadLetters({ reader, total, permission }) {
 /** @param {{reader: Name, permission: Permission, selection: Selection, what: string, suffix: string}} props */
 function SettleActions({ reader, permission, selection, what, suffix }) {
 	const { ids = [], reason, all } = selection;
-	const line = (/** @type {string} */ verb) => command(`queue dead ${verb}`, [reader.topic, reader.name, ...ids], { reason, all });
-	/** @param {string} verb @param {string} done */
-	async function settle(verb, done) {
+	/** @type {Line} */
+	const line = (verb, allReaders) => command(`queue dead ${verb}`, [reader.topic, reader.name, ...ids], { reason, all, 'all-readers': allReaders });
+	/** @type {Settle} */
+	const settle = async (verb, done, allReaders) => {
 		let settled = 0n;
 		let from;
 		do {
-			const result = await post(`${readerRoute(reader)}/dead/${verb}`, { json: { ...selection, from } });
+			const result = await post(`${readerRoute(reader)}/dead/${verb}`, { json: { ...selection, from, all_readers: allReaders || undefined } });
 			settled += BigInt(result.settled);
 			from = result.cursor;
 		} while (from);
 		if (ids.length > 0) closeJob();
 		return `${done} ${plural(settled, 'dead letter')}`;
-	}
+	};
 	const quoted = reason && html`<p>Reason: <bdi>${reason}</bdi></p>`;
 	return html`
 		<div class="actions">
 			<${Action} label="Redrive${suffix}" title="Redrive ${what}" permission=${permission}>
-				<${Form} submit="Redrive" command=${line('redrive')} run=${() => settle('redrive', 'Redrove')}>
-					${quoted}
-					<p>Each record is appended to ${reader.topic} again, once. All readers of the topic receive it, not only this queue.</p>
-					<p>In a cache, a counter or a log with a key index, the record returns to this queue alone, and the topic does not change.</p>
-				<//>
+				<${RedriveForm} topic=${reader.topic} line=${line} settle=${settle}>${quoted}<//>
 			<//>
 			<${Action} label="Discard${suffix}" title="Discard ${what}" kind="danger" permission=${permission}>
 				<${Form} submit="Discard" command=${line('discard')} run=${() => settle('discard', 'Discarded')}
@@ -81,4 +80,23 @@ function SettleActions({ reader, permission, selection, what, suffix }) {
 				<//>
 			<//>
 		</div>`;
+}
+
+/**
+ * The form holds the choice of readers, so that each dialog starts with this queue alone.
+ * @param {{topic: string, line: Line, settle: Settle, children?: import('../lib/view.js').Content}} props
+ */
+function RedriveForm({ topic, line, settle, children }) {
+	const [readers, setReaders] = useState('queue');
+	const toAll = readers === 'all';
+	const help = toAll
+		? `Each record is appended to ${topic} as a new one. A cache or counter does not allow this.`
+		: 'Each job returns to this queue, once. Other queues and groups do not receive it again, unless a node runs an older release.';
+	return html`
+		<${Form} submit="Redrive" command=${line('redrive', toAll)} run=${() => settle('redrive', 'Redrove', toAll)}
+			loses=${toAll && `Every queue and group of ${topic} processes these records again, and commits its transactions again.`}>
+			${children}
+			<${Field} label="Deliver to" value=${readers} set=${setReaders} help=${help}
+				options=${[['queue', 'This queue only'], ['all', 'All readers of the topic']]} />
+		<//>`;
 }
