@@ -5,7 +5,6 @@
 package accessfile
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/server/yamlfile"
 	"github.com/quirelog/quire/status"
 )
 
@@ -104,15 +104,7 @@ func (e *Entry) Explain(err error) error {
 	case err == nil:
 		return nil
 	case e.Line == 0:
-		return status.New(status.CodeOf(err), "cannot delete %s %s, which the file does not list: %s", e.Kind, e.Name, messageOf(err))
+		return status.New(status.CodeOf(err), "cannot delete %s %s, which the file does not list: %s", e.Kind, e.Name, yamlfile.Message(err))
 	}
-	return status.New(status.CodeOf(err), "line %d: %s %s: %s", e.Line, e.Kind, acl.Redact(e.Name), messageOf(err))
-}
-
-// messageOf returns the text of err without its code, and without any token that was pasted into the file.
-func messageOf(err error) string {
-	if coded := (*status.Error)(nil); errors.As(err, &coded) {
-		return acl.Redact(coded.Message)
-	}
-	return acl.Redact(err.Error())
+	return status.New(status.CodeOf(err), "line %d: %s %s: %s", e.Line, e.Kind, acl.Redact(e.Name), yamlfile.Message(err))
 }

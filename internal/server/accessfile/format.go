@@ -1,13 +1,13 @@
 package accessfile
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/server/yamlfile"
 )
 
 const header = "# Tenants, roles and identities for `quire access apply`. Tokens are not part of this file.\n"
@@ -15,64 +15,50 @@ const header = "# Tenants, roles and identities for `quire access apply`. Tokens
 // Format returns the file for the given entries. It does not depend on their order, or on the order of their lists.
 func Format(entries []Entry) ([]byte, error) {
 	entries = slices.SortedFunc(slices.Values(entries), func(a, b Entry) int { return cmp.Compare(a.Name, b.Name) })
-	root := newMapping()
+	root := yamlfile.NewMapping()
 	for _, s := range sections {
-		members := newMapping()
+		members := yamlfile.NewMapping()
 		for i := range entries {
 			if e := &entries[i]; e.Kind == s.kind {
-				put(members, e.Name, e.node())
+				yamlfile.Put(members, e.Name, e.node())
 			}
 		}
-		put(root, s.key, members)
+		yamlfile.Put(root, s.key, members)
 	}
-	out := bytes.NewBufferString(header)
-	encoder := yaml.NewEncoder(out)
-	encoder.SetIndent(2)
-	err := cmp.Or(encoder.Encode(root), encoder.Close())
-	return out.Bytes(), err
+	return yamlfile.Encode(header, root)
 }
 
 func (e *Entry) node() *yaml.Node {
-	m := newMapping()
+	m := yamlfile.NewMapping()
 	if e.Tenant != "" {
-		put(m, "tenant", text(e.Tenant))
+		yamlfile.Put(m, "tenant", yamlfile.Text(e.Tenant))
 	}
 	if e.TenantAdmin {
-		put(m, "tenant-admin", literal("true"))
+		yamlfile.Put(m, "tenant-admin", yamlfile.Literal("true"))
 	}
 	if e.External {
-		put(m, "external", literal("true"))
+		yamlfile.Put(m, "external", yamlfile.Literal("true"))
 	}
-	putList(m, "roles", sortedSet(e.Roles), text)
-	putList(m, "allow", sortedSet(e.rules()), text)
+	putList(m, "roles", sortedSet(e.Roles), yamlfile.Text)
+	putList(m, "allow", sortedSet(e.rules()), yamlfile.Text)
 	if limits := e.Quota.Values(); len(limits) > 0 {
-		quota := newMapping()
+		quota := yamlfile.NewMapping()
 		for _, name := range sortedKeys(limits) {
-			put(quota, name, literal(formatLimit(name, limits[name])))
+			yamlfile.Put(quota, name, yamlfile.Literal(formatLimit(name, limits[name])))
 		}
-		put(m, "quota", quota)
+		yamlfile.Put(m, "quota", quota)
 	}
 	shares := slices.SortedFunc(slices.Values(e.Shares), func(a, b acl.TopicShare) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Reader, b.Reader))
 	})
 	putList(m, "shares", shares, func(s acl.TopicShare) *yaml.Node {
-		share := newMapping()
-		put(share, "topic", text(s.Topic))
-		put(share, "reader", text(s.Reader))
+		share := yamlfile.NewMapping()
+		yamlfile.Put(share, "topic", yamlfile.Text(s.Topic))
+		yamlfile.Put(share, "reader", yamlfile.Text(s.Reader))
 		return share
 	})
 	return m
 }
-
-func newMapping() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode} }
-
-// text returns the YAML node for a string. The string is quoted if YAML would otherwise read it as another
-// type, such as a number.
-func text(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s} }
-
-func literal(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Value: s} }
-
-func put(m *yaml.Node, key string, value *yaml.Node) { m.Content = append(m.Content, text(key), value) }
 
 // putList adds a list to m unless it is empty.
 func putList[T any](m *yaml.Node, key string, items []T, node func(T) *yaml.Node) {
@@ -81,6 +67,6 @@ func putList[T any](m *yaml.Node, key string, items []T, node func(T) *yaml.Node
 		list.Content = append(list.Content, node(item))
 	}
 	if len(items) > 0 {
-		put(m, key, list)
+		yamlfile.Put(m, key, list)
 	}
 }
