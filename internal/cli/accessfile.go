@@ -3,8 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -13,7 +11,6 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/format/jsonl"
 	"github.com/quirelog/quire/internal/server/accessfile"
-	"github.com/quirelog/quire/status"
 )
 
 func (a *app) accessExportCommand() *cobra.Command {
@@ -57,7 +54,7 @@ func (a *app) accessApplyCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&opts.Prune, "prune", false, "delete the tenants, roles and identities that the file does not list")
 	yes := yesFlag(cmd)
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		file, err := a.readAccessFile(args[0])
+		file, err := a.readYAMLFile(args[0], "access file", "quire access export >access.yaml", accessfile.MaxBytes)
 		if err != nil {
 			return err
 		}
@@ -75,35 +72,12 @@ func (a *app) accessApplyCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) readAccessFile(path string) ([]byte, error) {
-	in := a.stdin
-	if path != "-" {
-		f, err := os.Open(path)
-		if err != nil {
-			return nil, withHint(usage("cannot read the access file: %w", err), "create one with `quire access export >access.yaml`")
-		}
-		defer f.Close()
-		in = f
-	}
-	file, err := io.ReadAll(io.LimitReader(in, accessfile.MaxBytes+1))
-	if err != nil {
-		return nil, usage("cannot read the access file: %w", err)
-	}
-	if len(file) > accessfile.MaxBytes {
-		return nil, usage("an access file must be at most %d bytes: split it", accessfile.MaxBytes)
-	}
-	return file, nil
-}
-
 func (a *app) applyAccess(ctx context.Context, file []byte, opts client.ApplyOptions) (plan client.AccessPlan, err error) {
 	err = a.withClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
 		plan, err = c.Admin().ApplyAccess(ctx, file, opts)
 		return err
 	})
-	if code := status.CodeOf(err); code == status.InvalidArgument || code == status.ConditionFailed {
-		err = withHint(err, "correct the file and apply it again; --dry-run checks it without changing anything")
-	}
-	return plan, err
+	return plan, hintAtFile(err)
 }
 
 // confirmAccessPlan does a dry run of an access file and asks the user to confirm if applying it would remove
@@ -139,14 +113,7 @@ func (a *app) printAccessPlan(plan *client.AccessPlan, applied bool) error {
 	if a.json {
 		return a.printJSON(jsonl.AccessPlan{Changes: changesOut(plan.Changes), Unlisted: changesOut(plan.Unlisted), Plan: plan.ID, Applied: applied})
 	}
-	summary := "applied"
-	switch {
-	case len(plan.Changes) == 0:
-		summary = "no changes"
-	case !applied:
-		summary = "dry run: nothing was changed"
-	}
-	if _, err := fmt.Fprintln(a.stdout, formatAccessChanges(plan.Changes)+summary); err != nil {
+	if _, err := fmt.Fprintln(a.stdout, formatAccessChanges(plan.Changes)+planSummary(len(plan.Changes), applied)); err != nil {
 		return err
 	}
 	needsToken := func(c client.AccessChange) bool {

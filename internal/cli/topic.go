@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -53,7 +55,7 @@ const maxInitialRanges = 256
 
 func (a *app) topicCreateCommand() *cobra.Command {
 	var topicType string
-	var keyIndex bool
+	var keyIndex, ifNotExists bool
 	var ranges int
 	cmd := &cobra.Command{
 		Use:   "create NAME",
@@ -61,7 +63,8 @@ func (a *app) topicCreateCommand() *cobra.Command {
 		Example: "  quire topic create orders\n" +
 			"  quire topic create events --retention-age 168h --segment-bytes 67108864\n" +
 			"  quire topic create accounts --key-index\n" +
-			"  quire topic create clicks --ranges 8",
+			"  quire topic create clicks --ranges 8\n" +
+			"  quire topic create orders --if-not-exists",
 		Args: cobra.ExactArgs(1),
 	}
 	flags := cmd.Flags()
@@ -70,6 +73,7 @@ func (a *app) topicCreateCommand() *cobra.Command {
 	flags.BoolVar(&keyIndex, "key-index", false, "index a log by key, for the cache commands, produce --if-version and fast reads of one key")
 	flags.IntVar(&ranges, "ranges", 1,
 		"initial number of ranges, which are not merged automatically; brokers split ranges further as load grows")
+	flags.BoolVar(&ifNotExists, "if-not-exists", false, "succeed if a topic with this name and type exists, and leave its settings unchanged")
 	// The flags come from the settings table, so that none can be missing. The broker validates the values.
 	settings := slices.DeleteFunc(catalog.SettingsTable(), func(s catalog.Setting) bool { return s.Name == "key-index" })
 	for _, s := range settings {
@@ -89,19 +93,57 @@ func (a *app) topicCreateCommand() *cobra.Command {
 			return usage("--ranges must be between 1 and %d, got %d", maxInitialRanges, ranges)
 		}
 		return a.run(func(ctx context.Context, args []string) error {
-			return a.runTopicRequest(ctx, "created", func(ctx context.Context, c *client.Client) (client.Topic, error) {
-				t, err := c.Admin().CreateTopic(ctx, args[0], cfg)
-				for n := 1; n < ranges && err == nil; n++ {
-					// Each call splits the widest range, which keeps the ranges similar in width.
-					if err = c.Admin().SplitTopic(ctx, args[0], nil); err != nil {
-						err = fmt.Errorf("the topic was created with only %d ranges; add more with `quire topic split`: %w", n, err)
-					}
+			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+				t, err := createTopic(ctx, c, args[0], cfg, ranges)
+				switch {
+				case ifNotExists && status.CodeOf(err) == status.TopicExists:
+					return a.acceptExistingTopic(ctx, c, args[0], cfg)
+				case err != nil:
+					return err
 				}
-				return t, explainReplicas(err, cfg.Settings)
+				return a.printTopic("created", t)
 			})
 		})(cmd, args)
 	}
 	return cmd
+}
+
+func createTopic(ctx context.Context, c *client.Client, name string, cfg client.TopicConfig, ranges int) (client.Topic, error) {
+	t, err := c.Admin().CreateTopic(ctx, name, cfg)
+	for n := 1; n < ranges && err == nil; n++ {
+		// Each call splits the widest range, which keeps the ranges similar in width.
+		if err = c.Admin().SplitTopic(ctx, name, nil); err != nil {
+			err = fmt.Errorf("the topic was created with only %s; add more with `quire topic split`: %w", plural(n, "range"), err)
+		}
+	}
+	return t, explainReplicas(err, cfg.Settings)
+}
+
+// acceptExistingTopic implements --if-not-exists. It fails if the topic differs from cfg in a way that cannot be
+// changed, and warns about other differences.
+func (a *app) acceptExistingTopic(ctx context.Context, c *client.Client, name string, cfg client.TopicConfig) error {
+	d, err := c.Admin().DescribeTopic(ctx, name)
+	if err != nil {
+		return err
+	}
+	const hint = "use another name: the type and key-index of a topic cannot be changed"
+	if d.Type != cmp.Or(cfg.Type, client.TopicLog) {
+		return withHint(status.New(status.TopicExists, "topic %s already exists, but with the type %s", d.Name, d.Type), hint)
+	}
+	if cfg.Settings["key-index"] == "true" && d.Settings["key-index"] != "true" {
+		return withHint(status.New(status.TopicExists, "topic %s already exists, but without key-index", d.Name), hint)
+	}
+	requested, err := catalog.ParseSettings(cfg.Settings)
+	if err != nil {
+		return err
+	}
+	differing := requested.Values()
+	maps.DeleteFunc(differing, func(name, value string) bool { return cfg.Settings[name] == "" || d.Settings[name] == value })
+	if len(differing) > 0 {
+		fmt.Fprintf(a.stderr, "quire: warning: the existing topic has other settings; to change them, run `quire topic set %s %s`\n",
+			d.Name, formatSettings(differing))
+	}
+	return a.printTopic("found", d.Topic)
 }
 
 func (a *app) topicSetCommand() *cobra.Command {
@@ -116,9 +158,12 @@ func (a *app) topicSetCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.runTopicRequest(ctx, "changed", func(ctx context.Context, c *client.Client) (client.Topic, error) {
+			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 				t, err := c.Admin().AlterTopic(ctx, args[0], changes)
-				return t, explainReplicas(err, changes)
+				if err != nil {
+					return explainReplicas(err, changes)
+				}
+				return a.printTopic("changed", t)
 			})
 		}),
 	}
@@ -149,21 +194,13 @@ func parseSettings(args []string) (map[string]string, error) {
 	return changes, nil
 }
 
-// runTopicRequest runs a request that returns a topic, and prints the topic.
-func (a *app) runTopicRequest(
-	ctx context.Context, done string, request func(context.Context, *client.Client) (client.Topic, error),
-) error {
-	return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-		t, err := request(ctx, c)
-		if err != nil {
-			return err
-		}
-		if a.json {
-			return a.printJSON(topicJSON(t))
-		}
-		_, err = fmt.Fprintf(a.stdout, "%s %s (%s)\n", done, t.Name, t.Type)
-		return err
-	})
+// printTopic prints the result of a request that returns a topic. done is a verb such as "created".
+func (a *app) printTopic(done string, t client.Topic) error {
+	if a.json {
+		return a.printJSON(topicJSON(t))
+	}
+	_, err := fmt.Fprintf(a.stdout, "%s %s (%s)\n", done, t.Name, t.Type)
+	return err
 }
 
 func (a *app) topicDeleteCommand() *cobra.Command {
