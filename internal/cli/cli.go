@@ -53,7 +53,7 @@ func Main(
 	root.SetOut(a.stdout)
 	root.SetErr(stderr)
 	cmd, err := root.ExecuteContextC(ctx)
-	return a.exit(cmd, err)
+	return a.exit(cmd, args, err)
 }
 
 // root builds the command tree.

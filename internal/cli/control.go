@@ -65,7 +65,7 @@ func (a *app) pauseCommand(k readerKind, pause bool, long string) *cobra.Command
 			if a.json {
 				return a.printJSON(map[string]any{"paused": pause})
 			}
-			_, err := fmt.Fprintln(a.stdout, done, printable(args[1]))
+			_, err := fmt.Fprintln(a.stdout, done, printable(a.either(k.describe(args), args[1])))
 			return err
 		})
 	})
@@ -136,14 +136,14 @@ func describeEffect(reader string, e client.ResetEffect) string {
 		about = "about "
 	}
 	if e.Created {
-		return fmt.Sprintf("There is no %s. This creates it, and it skips %s%d records.", reader, about, e.Skipped)
+		return fmt.Sprintf("There is no %s. This creates it, and it skips %s%s.", reader, about, plural(e.Skipped, "record"))
 	}
-	text := fmt.Sprintf("This makes %s skip %s%d outstanding records", reader, about, e.Skipped)
+	text := fmt.Sprintf("This makes %s skip %s%s", reader, about, plural(e.Skipped, "outstanding record"))
 	if e.Repeated > 0 {
-		text += fmt.Sprintf(" and repeat %s%d finished ones", about, e.Repeated)
+		text += fmt.Sprintf(" and repeat %s%s", about, plural(e.Repeated, "finished record"))
 	}
 	if e.Leased > 0 {
-		text += fmt.Sprintf(", and ends %d leases", e.Leased)
+		text += ", and ends " + plural(e.Leased, "lease")
 	}
 	return text + "."
 }
@@ -231,8 +231,11 @@ func (a *app) deleteReaderCommand(k readerKind, short string) *cobra.Command {
 			}
 		}
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-			if err := k.handle(c, args).Delete(ctx); err != nil || !a.json {
+			if err := k.handle(c, args).Delete(ctx); err != nil {
 				return err
+			}
+			if a.note("deleted %s", k.describe(args)); !a.json {
+				return nil
 			}
 			return a.printJSON(map[string]any{"deleted": args[1]})
 		})
@@ -246,13 +249,13 @@ func (k readerKind) lossOnDelete(ctx context.Context, c *client.Client, args []s
 	if k == groupKind {
 		var info client.GroupDescription
 		if info, err = c.Group(args[0], args[1]).Describe(ctx); err == nil {
-			return fmt.Sprintf("its position, which is %d records before the end", info.Lag.Records), nil
+			return fmt.Sprintf("its position, which is %s before the end", plural(info.Lag.Records, "record")), nil
 		}
 		loss = "its position"
 	} else {
 		var info client.QueueDescription
 		if info, err = c.Queue(args[0], args[1]).Describe(ctx); err == nil {
-			return fmt.Sprintf("its position, %d outstanding records and %d dead letters", info.Depth, info.Dead), nil
+			return fmt.Sprintf("its position, %s and %s", plural(info.Depth, "outstanding record"), plural(info.Dead, "dead letter")), nil
 		}
 		loss = "its position, outstanding records and dead letters"
 	}

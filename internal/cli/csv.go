@@ -107,7 +107,7 @@ func (s *csvSource) text(i int) []byte {
 func (s *csvSource) checkFieldCount() error {
 	have, want := len(s.rec.ends), len(s.names)
 	if last := s.columns.last(); last >= have {
-		return malformed(s.rec.line, "the record has only %d fields, but field %d is required", have, last+1)
+		return malformed(s.rec.line, "the record has only %s, but field %d is required", plural(have, "field"), last+1)
 	}
 	if have == want || want == 0 || have > want && s.rec.countNonBlank(want) == 0 {
 		return nil
@@ -118,7 +118,7 @@ func (s *csvSource) checkFieldCount() error {
 		bad.hint = "quote fields that contain the delimiter, or set --delimiter"
 		return bad
 	}
-	s.warn(fieldCountMismatch, "line %d has %d fields, but the header on line %d has %d", s.rec.line, have, s.headerLine, want)
+	s.warn(fieldCountMismatch, "line %d has %s, but the header on line %d has %d", s.rec.line, plural(have, "field"), s.headerLine, want)
 	return nil
 }
 

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -38,27 +39,36 @@ func (a *app) queueDeadCommand() *cobra.Command {
 
 func (a *app) deadListCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "list TOPIC QUEUE",
-		Short:   "List dead letters, each as its ID, a tab and its value",
+		Use:   "list TOPIC QUEUE",
+		Short: "List dead letters with their reasons",
+		Long: "List dead letters, each as its ID, a tab and its value. On a terminal, a second line shows\n" +
+			"the attempts and the reason. In a script, get those with --json.",
 		Example: "  quire queue dead list mails sender --json",
 		Args:    cobra.ExactArgs(2),
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
 			out := bufio.NewWriter(a.stdout)
+			empty := true
 			for letter, err := range q.DeadLetters(ctx) {
-				if err == nil {
+				if empty = false; err == nil {
 					err = a.printLetter(out, &letter)
 				}
 				if err != nil {
 					return err
 				}
 			}
+			if empty {
+				a.note("%s has no dead letters", queueKind.describe(args))
+			}
 			return out.Flush()
 		})
 	})
 	return cmd
 }
+
+// noReason stands for an empty reason on a terminal.
+const noReason = "(no reason given)"
 
 func (a *app) printLetter(out *bufio.Writer, l *client.DeadLetter) error {
 	var line []byte
@@ -68,6 +78,9 @@ func (a *app) printLetter(out *bufio.Writer, l *client.DeadLetter) error {
 		})
 	} else {
 		line = a.appendPair(nil, []byte(l.ID), jobText(&l.Record, l.Counter))
+	}
+	if a.terminal && !a.json {
+		line = fmt.Appendf(line, "\n    failed at %s after %s: %s", a.moment(l.Died), plural(l.Attempts, "attempt"), printable(cmp.Or(l.Reason, noReason)))
 	}
 	_, err := out.Write(append(line, '\n'))
 	return err
@@ -89,7 +102,7 @@ func (a *app) deadReasonsCommand() *cobra.Command {
 			objects, rows := []map[string]any{}, [][]string{}
 			for _, r := range reasons {
 				objects = append(objects, map[string]any{"reason": r.Reason, "count": r.Count, "last_died": jsonTime(r.LastDied)})
-				rows = append(rows, []string{number(r.Count), jsonTime(r.LastDied), r.Reason})
+				rows = append(rows, []string{number(r.Count), a.moment(r.LastDied), cmp.Or(r.Reason, a.either(noReason, ""))})
 			}
 			if a.json {
 				return a.printJSON(map[string]any{"reasons": objects, "other": other})
@@ -158,28 +171,37 @@ func (a *app) deadLetterActionCommand(action deadAction) *cobra.Command {
 			if a.json {
 				return a.printJSON(map[string]any{"letters": n})
 			}
-			_, err = fmt.Fprintln(a.stdout, n)
+			_, err = fmt.Fprintln(a.stdout, a.either(printable(action.summary(n, args)), number(n)))
 			return err
 		})
 	})
 	return cmd
 }
 
+// summary returns a sentence about the n dead letters that the action has handled.
+func (action *deadAction) summary(n uint64, args []string) string {
+	done := "redrove"
+	if action.destructive {
+		done = "discarded"
+	}
+	return fmt.Sprintf("%s %s of %s", done, plural(n, "dead letter"), queueKind.describe(args))
+}
+
 // describe returns text for the user that states how many dead letters are selected.
 func (s deadSelection) describe(ctx context.Context, q *client.Queue) (string, error) {
 	switch {
 	case len(s.ids) > 0:
-		return fmt.Sprintf("%d dead letters", len(s.ids)), nil
+		return plural(len(s.ids), "dead letter"), nil
 	case s.reason == nil:
 		info, err := q.Describe(ctx)
-		return fmt.Sprintf("all %d dead letters", info.Dead), err
+		return plural(info.Dead, "dead letter"), err
 	}
 	reasons, other, err := q.DeadReasons(ctx)
-	count := fmt.Sprint("at most ", other)
+	count := "at most " + plural(other, "dead letter")
 	if i := slices.IndexFunc(reasons, func(r client.DeadReason) bool { return r.Reason == *s.reason }); i >= 0 {
-		count = fmt.Sprint(reasons[i].Count)
+		count = plural(reasons[i].Count, "dead letter")
 	}
-	return fmt.Sprintf("%s dead letters with the reason %q", count, *s.reason), err
+	return fmt.Sprintf("%s with the reason %q", count, *s.reason), err
 }
 
 // apply redrives or discards the selected dead letters, and returns their number.

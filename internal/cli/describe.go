@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,7 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/cli/topicfile"
 	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/diagnosis"
 )
 
@@ -90,9 +93,8 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 			"is the part of the keyspace that a range covers. START and END are offsets. NODES shows\n" +
 			"the leader of a range, and the replicas of a segment. A segment of a tiered topic is\n" +
 			"uploaded once the bucket has a verified copy, and released once the nodes have none.\n\n" +
-			"EPOCH identifies a leadership term and increases when a range gets a new leader. It is\n" +
-			"not a count of failovers: a topic's first epoch is derived from a range ID, so a new\n" +
-			"topic can start at a large number such as 327681.",
+			"A pipe, a file and --json also get each EPOCH, which identifies a leadership term. It\n" +
+			"increases when a range gets a new leader, but starts at an arbitrary, large number.",
 		Example: "  quire topic describe orders",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
@@ -145,34 +147,31 @@ func (a *app) printDescription(d descriptionOut, from *client.TopicDescription) 
 		if d.Type != "log" {
 			return ""
 		}
-		return number(n) + " records"
+		return a.count(n, "record")
 	}
-	heading := []string{fmt.Sprintf("%s (%s)", d.Name, d.Type), records(d.Records), number(d.Bytes) + " bytes", "created " + d.Created, "id " + d.ID}
+	heading := []string{fmt.Sprintf("%s (%s)", d.Name, d.Type), records(d.Records), a.size(d.Bytes), "created " + a.moment(from.Created), "id " + d.ID}
 	heading = slices.DeleteFunc(heading, func(s string) bool { return s == "" })
 	fmt.Fprintln(a.stdout, strings.Join(heading, ", "))
 	if d.Keys != nil {
-		fmt.Fprintf(a.stdout, "%d bytes live, %d dead, %d of them reclaimable by compaction\n", d.Keys.Live, d.Keys.Dead, d.Keys.Reclaimable)
+		fmt.Fprintf(a.stdout, "%s live, %s dead, %s of them reclaimable by compaction\n",
+			a.size(d.Keys.Live), a.sizeCell(d.Keys.Dead), a.sizeCell(d.Keys.Reclaimable))
 	}
 	if t := d.Tiering; t != nil {
-		fmt.Fprintf(a.stdout, "%d bytes on the nodes, %d in the bucket, %d waiting for upload\n", t.LocalBytes, t.BucketBytes, t.BacklogBytes)
+		fmt.Fprintf(a.stdout, "%s on the nodes, %s in the bucket, %s waiting for upload\n",
+			a.size(t.LocalBytes), a.sizeCell(t.BucketBytes), a.sizeCell(t.BacklogBytes))
 		if t.BucketError != "" {
 			fmt.Fprintf(a.stdout, "the bucket is failing: %s; see `quire cluster status`\n", t.BucketError)
 		}
 	}
 	fmt.Fprintln(a.stdout)
-	var rows [][]string
-	for key, value := range from.Settings {
-		rows = append(rows, []string{key, value})
-	}
-	slices.SortFunc(rows, func(x, y []string) int { return strings.Compare(x[0], y[0]) })
-	if err := a.table("SETTING VALUE", rows); err != nil {
+	if err := a.printTopicSettings(from.Settings); err != nil {
 		return err
 	}
 	fmt.Fprintln(a.stdout)
 	if last := &from.Ranges[len(from.Ranges)-1]; len(d.Ranges) > 1 || last.Rate > 0 {
 		fmt.Fprintf(a.stdout, "keyspace, oldest ranges first (= marks active ranges):\n%s\n", drawRanges(from.Ranges))
 	}
-	rows = rows[:0]
+	var rows [][]string
 	for _, r := range d.Ranges {
 		leader := ""
 		if r.Leader != "" {
@@ -180,7 +179,7 @@ func (a *app) printDescription(d descriptionOut, from *client.TopicDescription) 
 		}
 		rows = append(rows, []string{
 			"r" + number(r.ID), r.First + "-" + r.Last, number(r.Epoch), number(r.Start), number(r.End),
-			number(r.Bytes), records(r.Records), leader,
+			a.sizeCell(r.Bytes), records(r.Records), leader,
 		})
 		for _, s := range r.Segments {
 			state := "open"
@@ -193,11 +192,30 @@ func (a *app) printDescription(d descriptionOut, from *client.TopicDescription) 
 				state = "sealed"
 			}
 			rows = append(rows, []string{
-				"  s" + number(s.ID), "", number(s.Epoch), number(s.Start), number(s.End), number(s.Bytes), state, strings.Join(s.Nodes, ","),
+				"  s" + number(s.ID), "", number(s.Epoch), number(s.Start), number(s.End), a.sizeCell(s.Bytes), state, strings.Join(s.Nodes, ","),
 			})
 		}
 	}
-	return a.table("RANGE POSITIONS EPOCH START END BYTES STATE NODES", rows)
+	if !a.terminal {
+		return a.table("RANGE POSITIONS EPOCH START END BYTES STATE NODES", rows)
+	}
+	const epochColumn = 2 // an epoch looks like a count of failovers, but starts at an arbitrary number
+	for i := range rows {
+		rows[i] = slices.Delete(rows[i], epochColumn, epochColumn+1)
+	}
+	return a.table("RANGE POSITIONS START END SIZE STATE NODES", rows)
+}
+
+// printTopicSettings prints the settings by name. On a terminal, sizes have units.
+func (a *app) printTopicSettings(values map[string]string) error {
+	if parsed, err := catalog.ParseSettings(values); err == nil && a.terminal {
+		values = topicfile.SettingValues(parsed)
+	}
+	var rows [][]string
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		rows = append(rows, []string{name, values[name]})
+	}
+	return a.table("SETTING VALUE", rows)
 }
 
 func number(n uint64) string { return strconv.FormatUint(n, 10) }

@@ -48,15 +48,14 @@ func withCode(err error) error {
 }
 
 // exit prints the error returned by cmd, if any, and returns the exit status.
-func (a *app) exit(cmd *cobra.Command, err error) int {
+func (a *app) exit(cmd *cobra.Command, args []string, err error) int {
 	if err == nil || isPipe(err) {
 		return 0
 	}
 	var coded *status.Error
 	if !errors.As(err, &coded) {
 		// An unknown command or flag, or the wrong number of arguments.
-		err = withHint(status.New(status.UsageError, "%s", firstLine(err.Error())),
-			"see `%s --help`", cmd.CommandPath())
+		err = withHint(status.New(status.UsageError, "%s", firstLine(err.Error())), "%s", usageHint(cmd, args, err))
 	}
 	return a.printError(err)
 }

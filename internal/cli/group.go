@@ -41,8 +41,9 @@ func (a *app) readersCommand(what string, list func(*client.Admin, context.Conte
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+			empty := true
 			for name, err := range list(c.Admin(), ctx, args[0]) {
-				if err != nil {
+				if empty = false; err != nil {
 					return err
 				}
 				if a.json {
@@ -53,6 +54,9 @@ func (a *app) readersCommand(what string, list func(*client.Admin, context.Conte
 				if err != nil {
 					return err
 				}
+			}
+			if empty {
+				a.note("topic %s has no %s", args[0], what)
 			}
 			return nil
 		})
@@ -80,9 +84,12 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 			for _, m := range info.Members {
 				rows = append(rows, append([]string{memberName(&m), fmt.Sprint(m.Parts)}, lagCells(m.Lag)...))
 			}
-			rows = append(rows, append([]string{"all", ""}, lagCells(info.Lag)...))
+			rows = append(rows, append([]string{a.either("(whole group)", "all"), ""}, lagCells(info.Lag)...))
 			if err = a.table("MEMBER PARTS LAG SECONDS", rows); err == nil && info.Paused {
-				_, err = fmt.Fprintln(a.stdout, "paused")
+				_, err = fmt.Fprintln(a.stdout, a.either("the group is paused", "paused"))
+			}
+			if len(info.Members) == 0 {
+				a.note("the group has no members")
 			}
 			return err
 		})

@@ -288,17 +288,16 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	}
 	a.printBucketStatus(s.Bucket)
 	if s.Cluster == "" {
-		_, err := fmt.Fprintf(a.stdout, "this broker is standalone: %d topics, internal ones included, each with one replica\n", s.Topics)
+		_, err := fmt.Fprintln(a.stdout, "this broker is standalone: "+a.either("each topic has one replica",
+			fmt.Sprintf("%d topics, internal ones included, each with one replica", s.Topics)))
 		return err
 	}
-	fmt.Fprintf(a.stdout, "nodes: %d of %d are alive%s\n", out.Nodes-len(out.Dead), out.Nodes, prefixedList("; missing: ", out.Dead))
+	fmt.Fprintf(a.stdout, "nodes: %d of %d %s%s\n", out.Nodes-len(out.Dead), out.Nodes, a.either("alive", "are alive"), prefixedList("; missing: ", out.Dead))
+	voters := fmt.Sprintf("%d of %s %s", out.Voters, a.count(uint64(out.VotersWanted), "voter"), a.either("alive", "are alive"))
 	if s.Led {
-		fmt.Fprintf(a.stdout, "control plane: %s leads, %d of %d voters are alive%s\n",
-			out.Leader, out.Voters, out.VotersWanted, unfilledVoters(s))
+		fmt.Fprintf(a.stdout, "control plane: %s leads, %s%s\n", out.Leader, voters, unfilledVoters(s))
 	} else {
-		fmt.Fprintf(a.stdout, "control plane: no leader, %d of %d voters are alive; topics cannot be created or "+
-			"changed without a majority\n",
-			out.Voters, out.VotersWanted)
+		fmt.Fprintf(a.stdout, "control plane: no leader, %s; topics cannot be created or changed without a majority\n", voters)
 	}
 	if s.Led && len(out.Leaderless) > 0 {
 		fmt.Fprintf(a.stdout,
@@ -310,7 +309,7 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	}
 	a.printPlans(s)
 	if s.UnhealthyTopics == 0 {
-		_, err := fmt.Fprintf(a.stdout, "topics: all %d, internal ones included, have their copies\n", s.Topics)
+		_, err := fmt.Fprintln(a.stdout, "topics: "+a.either(healthyTopics(s.Topics), fmt.Sprintf("all %d, internal ones included, have their copies", s.Topics)))
 		return err
 	}
 	blocked := ""
@@ -339,6 +338,15 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 		_, err = fmt.Fprintf(a.stdout, "and %d more; --json lists the worst %d\n", more, len(s.Unhealthy))
 	}
 	return err
+}
+
+// healthyTopics describes n topics that have all their replicas. It omits n, which includes internal topics and so differs
+// from what `quire topic list` shows.
+func healthyTopics(n int) string {
+	if n == 0 {
+		return "none yet"
+	}
+	return "all are fully replicated"
 }
 
 // unfilledVoters returns a note for the status line if fewer nodes vote than should, and otherwise "". Without it, the

@@ -175,7 +175,7 @@ func (a *app) printVersion(version string) error {
 	if a.json {
 		return a.printJSON(map[string]any{"version": version})
 	}
-	_, err := fmt.Fprintln(a.stdout, version)
+	_, err := fmt.Fprintln(a.stdout, a.either("version "+version, version))
 	return err
 }
 

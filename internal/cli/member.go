@@ -45,7 +45,7 @@ func (a *app) consumeGroup(ctx context.Context, topic string, f consumeFlags) er
 	err = p.printMember(reading, c, m, &f, a.timeout, func() (uint64, error) {
 		info, err := c.Group(topic, f.group).Describe(reading)
 		if err == nil && info.Paused { // no record can be read, so do not wait for any
-			_, err = fmt.Fprintf(a.stderr, "the group is paused with %d records remaining: see `quire group resume`\n", info.Lag.Records)
+			_, err = fmt.Fprintf(a.stderr, "the group is paused with %s remaining: see `quire group resume`\n", plural(info.Lag.Records, "record"))
 			return 0, err
 		}
 		return info.Lag.Records, err
@@ -97,7 +97,7 @@ func (p *printer) printMember(
 					return err
 				}
 			} else if idle > otherMembersTimeout {
-				_, err = fmt.Fprintf(p.stderr, "%d remaining records are assigned to other members of the group\n", left)
+				_, err = fmt.Fprintf(p.stderr, "%s assigned to other members of the group\n", pluralIs(left, "remaining record"))
 				return err
 			}
 			continue
@@ -114,7 +114,7 @@ func (p *printer) printMember(
 		if f.follow && status.CodeOf(err) == status.MemberFenced {
 			// The commit failed because this member was fenced. Only warn: the records will be redelivered, and
 			// the member rejoins on the next poll.
-			_, err = fmt.Fprintf(p.stderr, "quire: the last %d records will be redelivered: %s\n", len(recs), oneLine(err.Error()))
+			_, err = fmt.Fprintf(p.stderr, "quire: the last %s will be redelivered: %s\n", plural(len(recs), "record"), oneLine(err.Error()))
 		}
 		if err != nil {
 			return err

@@ -12,6 +12,9 @@ import (
 	"github.com/quirelog/quire/internal/format/jsonl"
 )
 
+// peekColumns is the format of the columns before the value on a terminal.
+const peekColumns = "%-20s  %-24s  %-8v  "
+
 func (a *app) queuePeekCommand() *cobra.Command {
 	cmd := queueKind.command("peek", "List leased or delayed records without claiming them",
 		"Each line has the end of the lease or delay, the consumer, the number of attempts and the\n"+
@@ -27,13 +30,20 @@ func (a *app) queuePeekCommand() *cobra.Command {
 		}
 		return a.withPagedClient(ctx, func(c *client.Client) error {
 			out := bufio.NewWriter(a.stdout)
+			empty := true
 			for job, err := range list(c.Queue(args[0], args[1]), ctx) {
-				if err == nil {
+				if err == nil && empty && a.terminal && !a.json {
+					_, err = fmt.Fprintf(out, peekColumns+"VALUE\n", "UNTIL", "CONSUMER", "ATTEMPTS")
+				}
+				if empty = false; err == nil {
 					_, err = out.Write(append(a.peekedLine(&job), '\n'))
 				}
 				if err != nil {
 					return err
 				}
+			}
+			if empty {
+				a.note("%s has no %s records", queueKind.describe(args), *state)
 			}
 			return out.Flush()
 		})
@@ -47,6 +57,6 @@ func (a *app) peekedLine(job *client.PeekedJob) []byte {
 			ID: job.ID, Attempt: job.Attempts, Until: job.Until, Consumer: job.Consumer, Record: &job.Record, Counter: job.Counter != nil,
 		})
 	}
-	line := fmt.Appendf(nil, "%s\t%s\t%d\t", jsonTime(job.Until), printable(cmp.Or(job.Consumer, "-")), job.Attempts)
+	line := fmt.Appendf(nil, a.either(peekColumns, "%s\t%s\t%d\t"), a.moment(job.Until), printable(cmp.Or(job.Consumer, "-")), job.Attempts)
 	return a.appendData(line, jobText(&job.Record, job.Counter))
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/vbauerster/mpb/v8/decor"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/base/tasks"
@@ -246,20 +245,4 @@ func (a *app) printPlans(s *client.ClusterStatus) {
 				n.Name, plural(n.Missing, "sealed segment"), sizeText(n.MissingBytes), n.Name)
 		}
 	}
-}
-
-// plural formats a count with a noun that has a regular plural.
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
-// sizeText formats a byte count with a binary unit.
-func sizeText(n int64) string {
-	if n < 1024 {
-		return fmt.Sprintf("%d B", n)
-	}
-	return fmt.Sprintf("% .1f", decor.SizeB1024(n))
 }

@@ -253,7 +253,11 @@ func (p *produceRun) reportFailures(w io.Writer, err error) error {
 	}
 	var coded *status.Error
 	if r.unacked() > 0 && errors.As(withCode(err), &coded) {
-		err = status.New(coded.Code, "%d of %d records were not acknowledged: %s", r.unacked(), r.sent, coded.Message)
+		were := "were"
+		if r.sent == 1 {
+			were = "was"
+		}
+		err = status.New(coded.Code, "%d of %s %s not acknowledged: %s", r.unacked(), plural(r.sent, "record"), were, coded.Message)
 	}
 	return failed(err)
 }
@@ -271,7 +275,7 @@ func (r *result) printFailures(w io.Writer) {
 		more -= f.records
 	}
 	if more > 0 {
-		fmt.Fprintf(w, "quire: and %d more records\n", more)
+		fmt.Fprintf(w, "quire: and %s\n", plural(more, "more record"))
 	}
 	if r.stoppedEarly {
 		fmt.Fprintf(w, "quire: nothing after line %d was sent\n", r.last)

@@ -74,6 +74,9 @@ func (a *app) queueClaimCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if len(jobs) == 0 {
+				a.note("no record is available; `quire why` explains the cause")
+			}
 			out := bufio.NewWriter(a.stdout)
 			for i := range jobs {
 				if err := a.printJob(out, &jobs[i]); err != nil {
@@ -129,6 +132,7 @@ func (a *app) receiptCommand(
 			if len(refused.Receipts) > 0 {
 				return &refused
 			}
+			a.note("%s: done for %s", name, plural(len(args)-2, "record"))
 			return nil
 		})
 	})

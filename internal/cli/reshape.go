@@ -97,7 +97,7 @@ func (a *app) topicCompactCommand() *cobra.Command {
 				}
 				text := "compacting " + args[0]
 				if out.Keys != nil {
-					text += fmt.Sprintf(": %d of %d bytes are dead", out.Keys.Dead, out.Bytes)
+					text += fmt.Sprintf(": %s of %s are dead", a.sizeCell(out.Keys.Dead), a.size(out.Bytes))
 				}
 				for _, name := range []string{"compact-after", "retention-hold-bytes"} {
 					if value := d.Settings[name]; value != "" && value != "0" {
@@ -127,7 +127,7 @@ func (a *app) reshape(
 		if a.json {
 			return a.printJSON(map[string]any{done: name, "ranges": n})
 		}
-		_, err = fmt.Fprintf(a.stdout, "%s %s: %d ranges take records\n", done, name, n)
+		_, err = fmt.Fprintf(a.stdout, "%s %s: %s\n", done, name, a.either("it now has "+plural(n, "active range"), fmt.Sprint(n, " ranges take records")))
 		return err
 	})
 }

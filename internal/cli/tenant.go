@@ -127,7 +127,7 @@ func (a *app) tenantListCommand() *cobra.Command {
 			list, err := client.Collect(c.Admin().Tenants(ctx))
 			var rows [][]string
 			for _, t := range list {
-				rows = append(rows, []string{t.Name, fmt.Sprint(t.Topics), fmt.Sprint(t.StoredBytes), formatQuota(t.Quota)})
+				rows = append(rows, []string{t.Name, fmt.Sprint(t.Topics), a.sizeCell(t.StoredBytes), formatQuota(t.Quota)})
 				if a.json && err == nil {
 					err = a.printJSON(tenantOut(t))
 				}

@@ -28,7 +28,11 @@ func (a *app) table(heading string, rows [][]string) error {
 		}
 		fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
-	return w.Flush()
+	err := w.Flush()
+	if len(rows) == 0 {
+		a.note("(none)")
+	}
+	return err
 }
 
 // jsonTime formats a time for JSON output and tables.

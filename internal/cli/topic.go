@@ -240,11 +240,11 @@ func (a *app) confirmTopicDeletion(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	contents := number(d.Records()) + " records"
+	contents := plural(d.Records(), "record")
 	if d.Type != client.TopicLog {
 		contents = "keys"
 	}
-	return a.confirm(ctx, false, "This deletes topic %s with its %s (%d bytes), its groups and its queues.", name, contents, d.Bytes())
+	return a.confirm(ctx, false, "This deletes topic %s with its %s (%s), its groups and its queues.", name, contents, sizeText(int64(d.Bytes())))
 }
 
 func (a *app) topicListCommand() *cobra.Command {
@@ -269,7 +269,7 @@ func (a *app) topicListCommand() *cobra.Command {
 				}
 				rows = append(rows, []string{
 					t.Name, t.Type, t.Settings["replicas"], t.Settings["ack"], t.Settings["fsync"],
-					jsonTime(t.Created),
+					a.moment(t.Created),
 				})
 			}
 			if a.json {

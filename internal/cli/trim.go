@@ -47,7 +47,7 @@ func (a *app) topicTrimCommand() *cobra.Command {
 			at = client.FromCursor(trim.Before) // keep the records that arrive while the user decides
 		}
 		if !*dryRun {
-			if err := a.confirm(ctx, *yes, "This permanently removes %d records from topic %s.", trim.Records, args[0]); err != nil {
+			if err := a.confirm(ctx, *yes, "This permanently removes %s from topic %s.", plural(trim.Records, "record"), args[0]); err != nil {
 				return err
 			}
 			if err := request((*client.Admin).TrimTopic); err != nil {
@@ -67,10 +67,10 @@ func (a *app) printTrim(topic string, t client.Trim, dryRun bool) error {
 		fmt.Fprintf(a.stderr, "quire: these nodes did not confirm the trim, and may serve the records until they have caught up: %s\n",
 			printable(strings.Join(t.Unconfirmed, ", ")))
 	}
-	format := "removed %d records from %s, which frees %d bytes\n"
+	format := "removed %s from %s, which frees %s\n"
 	if dryRun {
-		format = "would remove %d records from %s, and free %d bytes\n"
+		format = "would remove %s from %s, and free %s\n"
 	}
-	_, err := fmt.Fprintf(a.stdout, format, t.Records, topic, t.Bytes)
+	_, err := fmt.Fprintf(a.stdout, format, a.count(t.Records, "record"), topic, a.size(t.Bytes))
 	return err
 }

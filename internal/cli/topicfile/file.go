@@ -56,8 +56,8 @@ func settingNames() (names []string) {
 	return names
 }
 
-// settingValues returns all settings as a person would write them, with units on sizes.
-func settingValues(s catalog.Settings) map[string]string {
+// SettingValues returns all settings as a person would write them, with units on sizes.
+func SettingValues(s catalog.Settings) map[string]string {
 	values := s.Values()
 	for name, value := range values {
 		if n, err := strconv.ParseUint(value, 10, 64); err == nil && (strings.HasSuffix(name, "-bytes") || name == "split-rate") {
@@ -84,7 +84,7 @@ func topicDifferences(before, after catalog.Settings) []Difference {
 	if before == after {
 		return nil
 	}
-	return differences(settingNames(), settingValues(before), settingValues(after))
+	return differences(settingNames(), SettingValues(before), SettingValues(after))
 }
 
 func queueDifferences(before, after queue.Settings) []Difference {

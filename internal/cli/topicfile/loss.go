@@ -10,7 +10,7 @@ func losses(typ catalog.TopicType, old, next catalog.Settings) (list []string) {
 			list = append(list, loss)
 		}
 	}
-	values := settingValues(next)
+	values := SettingValues(next)
 	retains := next.RetentionAge > 0 || next.RetentionBytes > 0
 	add(tightens(old.RetentionAge, next.RetentionAge), "deletes the records that are older than "+values["retention-age"])
 	add(tightens(old.RetentionBytes, next.RetentionBytes), "deletes the oldest records beyond "+values["retention-bytes"])
