@@ -31,6 +31,14 @@ func (th *Thread) tableArg(args []Value, i int) *Table {
 	return t
 }
 
+func (th *Thread) functionArg(args []Value, i int) *Function {
+	f, ok := nth(args, i).(*Function)
+	if !ok {
+		th.failArgumentType(args, i, "function")
+	}
+	return f
+}
+
 func (th *Thread) stringArg(args []Value, i int) string {
 	s, ok := ToString(nth(args, i))
 	if !ok {

@@ -70,8 +70,9 @@ func baseAssert(th *Thread, args []Value) []Value {
 }
 
 func baseError(th *Thread, args []Value) []Value {
-	if message, ok := ToString(first(args)); ok && th.optionalInt(args, 1, 1) > 0 {
-		th.Fail("%s", message)
+	level := th.optionalInt(args, 1, 1)
+	if message, ok := ToString(first(args)); ok && level > 0 {
+		th.failAt(th.callerLine(level), message)
 	}
 	th.Raise(first(args))
 	return nil
@@ -105,7 +106,7 @@ func baseXpcall(th *Thread, args []Value) (results []Value) {
 }
 
 func baseSelect(th *Thread, args []Value) []Value {
-	if first(args) == "#" {
+	if s, _ := first(args).(string); strings.HasPrefix(s, "#") {
 		return one(float64(len(args) - 1))
 	}
 	i := th.intArg(args, 0)
@@ -119,7 +120,13 @@ func baseSelect(th *Thread, args []Value) []Value {
 }
 
 func baseGetmetatable(th *Thread, args []Value) []Value {
-	t, ok := th.anyArg(args, 0).(*Table)
+	if _, ok := th.anyArg(args, 0).(string); ok {
+		meta := th.NewTable() // a copy, because the real one would be shared with other scripts
+		th.Set(meta, "__index", th.Globals.Get("string"))
+		meta.frozen = true
+		return one(meta)
+	}
+	t, ok := args[0].(*Table)
 	if !ok || t.meta == nil {
 		return one(nil)
 	}
@@ -155,10 +162,7 @@ func baseTonumber(th *Thread, args []Value) []Value {
 	}
 	text := th.stringArg(args, 0)
 	th.Charge(len(text))
-	if text = strings.ToLower(strings.Trim(text, whitespace)); base == 16 {
-		text = strings.TrimPrefix(text, "0x")
-	}
-	if n, err := strconv.ParseUint(text, base, 64); err == nil {
+	if n, ok := parseUnsigned(text, base); ok {
 		return one(float64(n))
 	}
 	return one(nil)

@@ -35,13 +35,14 @@ func Compile(source string) (fn *Function, err error) {
 			err = fmt.Errorf("internal error in the Lua compiler: %v", e)
 		}
 	}()
+	source = normalize(source)
 	checkNesting(source)
 	chunk, err := parse.Parse(strings.NewReader(source), ChunkName)
 	if e, ok := errors.AsType[*parse.Error](err); ok {
 		if e.Pos.Line == parse.EOF {
 			return nil, syntaxError{strings.Count(source, "\n") + 1, e.Message + " near '<eof>'"}
 		}
-		return nil, syntaxError{e.Pos.Line, fmt.Sprintf("%s near '%.80s'", e.Message, e.Token)}
+		return nil, syntaxError{e.Pos.Line, fmt.Sprintf("%s near '%.80s'", e.Message, spelling(e.Token))}
 	} else if err != nil {
 		return nil, err
 	}
@@ -87,6 +88,10 @@ func (e syntaxError) Error() string { return fmt.Sprintf("%s:%d: %s", ChunkName,
 type prototype struct {
 	params   []*local
 	variadic bool
+	// arg is the implicit local variable of a variadic function. It holds the extra arguments as a table, unless the
+	// function uses "...".
+	arg      *local
+	usesDots bool
 	slots    int
 	// frameBytes is the estimated stack memory of one call.
 	frameBytes int
@@ -101,6 +106,8 @@ type local struct {
 	name     string
 	slot     int
 	captured bool
+	// used is set if the code refers to the variable.
+	used bool
 }
 
 // capture is the source of a closure's upvalue: a local variable of the enclosing function if local is not nil, and
@@ -138,6 +145,15 @@ func (fn *Function) run(th *Thread, args []Value) []Value {
 	}
 	if p.variadic && len(args) > len(p.params) {
 		f.varargs = args[len(p.params):]
+	}
+	if p.arg != nil && p.arg.used {
+		var arg Value
+		if !p.usesDots {
+			t := th.NewTable(slices.Clone(f.varargs)...)
+			th.Set(t, "n", float64(len(f.varargs)))
+			arg = t
+		}
+		f.declare(p.arg, arg)
 	}
 	p.body(f)
 	return f.results
@@ -184,6 +200,9 @@ func (c *compiler) function(e *ast.FunctionExpr, isMethod bool) *prototype {
 	for _, name := range e.ParList.Names {
 		p.params = append(p.params, inner.declare(name))
 	}
+	if isChunk := c.proto == nil; p.variadic && !isChunk {
+		p.arg = inner.declare("arg")
+	}
 	p.body = inner.block(e.Stmts)
 	p.frameBytes += slotBytes * p.slots
 	return p
@@ -204,6 +223,7 @@ func (c *compiler) declare(name string) *local {
 func (c *compiler) resolve(name string) (l *local, upvalue int) {
 	for _, l := range slices.Backward(c.locals) {
 		if l.name == name {
+			l.used = true
 			return l, -1
 		}
 	}

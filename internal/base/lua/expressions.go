@@ -25,7 +25,7 @@ func (c *compiler) expression(e ast.Expr) expression {
 	case *ast.FalseExpr:
 		return constant(false)
 	case *ast.StringExpr:
-		return constant(e.Value)
+		return constant(spelling(e.Value))
 	case *ast.NumberExpr:
 		n, ok := parseNumber(e.Value)
 		if !ok {
@@ -39,7 +39,7 @@ func (c *compiler) expression(e ast.Expr) expression {
 		c.steps += 2
 		return func(f *frame) Value { return f.th.index(object(f), key(f), name) }
 	case *ast.FuncCallExpr:
-		call := c.call(e)
+		call := c.call(e, false)
 		return func(f *frame) Value { return first(call(f)) }
 	case *ast.Comma3Expr:
 		c.checkVariadic()
@@ -67,6 +67,9 @@ func (c *compiler) operation(e ast.Expr) expression {
 	case *ast.ArithmeticOpExpr:
 		op, left, right := arithmeticOf(e.Operator), c.expression(e.Lhs), c.expression(e.Rhs)
 		nameA, nameB := c.describe(e.Lhs), c.describe(e.Rhs)
+		if e.Operator == "^" {
+			c.steps += elementarySteps
+		}
 		return func(f *frame) Value {
 			a, b := left(f), right(f)
 			if x, ok := a.(float64); ok {
@@ -123,6 +126,7 @@ func (c *compiler) variable(name string) expression {
 	case upvalue >= 0:
 		return func(f *frame) Value { return *f.upvalues[upvalue] }
 	}
+	name = spelling(name)
 	key := Value(name)
 	c.steps += 2
 	return func(f *frame) Value {
@@ -143,14 +147,14 @@ func (c *compiler) describe(e ast.Expr) string {
 	case *ast.IdentExpr:
 		switch l, upvalue := c.resolve(e.Value); {
 		case l != nil:
-			return "local '" + e.Value + "'"
+			return "local '" + spelling(e.Value) + "'"
 		case upvalue >= 0:
-			return "upvalue '" + e.Value + "'"
+			return "upvalue '" + spelling(e.Value) + "'"
 		}
-		return "global '" + e.Value + "'"
+		return "global '" + spelling(e.Value) + "'"
 	case *ast.AttrGetExpr:
 		if key, ok := e.Key.(*ast.StringExpr); ok {
-			return "field '" + key.Value + "'"
+			return "field '" + spelling(key.Value) + "'"
 		}
 		return "field '?'"
 	}
@@ -161,6 +165,7 @@ func (c *compiler) checkVariadic() {
 	if !c.proto.variadic {
 		c.fail("cannot use '...' outside a vararg function")
 	}
+	c.proto.usesDots = true
 }
 
 // expansion compiles a function call or "...", which expands to all of its values when it is last in a list. It returns
@@ -168,7 +173,7 @@ func (c *compiler) checkVariadic() {
 func (c *compiler) expansion(e ast.Expr) expressionList {
 	if call, ok := e.(*ast.FuncCallExpr); ok && !call.AdjustRet {
 		defer c.descend(e, 0)()
-		return c.call(call)
+		return c.call(call, false)
 	}
 	if dots, ok := e.(*ast.Comma3Expr); ok && !dots.AdjustRet {
 		c.checkVariadic()
@@ -207,11 +212,16 @@ func (c *compiler) list(list []ast.Expr) expressionList {
 	}
 }
 
-func (c *compiler) call(e *ast.FuncCallExpr) expressionList {
+// call compiles a function call. A tail call of a Lua function only evaluates to its arguments, and leaves the function
+// in Thread.tailCallee.
+func (c *compiler) call(e *ast.FuncCallExpr, isTail bool) expressionList {
 	line := c.line
 	invoke := func(th *Thread, callee Value, args []Value, name string) []Value {
 		th.line = line
-		if _, ok := callee.(*Function); !ok && metamethod(callee, "__call") == nil {
+		if fn, ok := callee.(*Function); ok && isTail && fn.proto != nil {
+			th.tailCallee = fn
+			return args
+		} else if !ok && metamethod(callee, "__call") == nil {
 			th.failType("call", callee, name)
 		}
 		results := th.Call(callee, args...)
@@ -223,7 +233,7 @@ func (c *compiler) call(e *ast.FuncCallExpr) expressionList {
 		return func(f *frame) []Value { return invoke(f.th, callee(f), args(f), name) }
 	}
 	receiver, args, receiverName := c.expression(e.Receiver), c.list(e.Args), c.describe(e.Receiver)
-	method, name := Value(e.Method), "method '"+e.Method+"'"
+	method, name := Value(spelling(e.Method)), "method '"+spelling(e.Method)+"'"
 	return func(f *frame) []Value {
 		self := receiver(f)
 		return invoke(f.th, f.th.index(self, method, receiverName), append([]Value{self}, args(f)...), name)

@@ -164,9 +164,13 @@ func (d *jsonDecoder) value(depth int) Value {
 	case d.accept("null"):
 		return Null{}
 	}
-	end := len(d.text) - len(strings.TrimLeft(d.text[d.at:], "+-.0123456789eE"))
+	// Like cjson, accept every number that strtod does, such as NaN, Infinity and 0x1F, unless it starts with a point.
+	end := d.at
+	for end < len(d.text) && (isWordByte(d.text[end]) || strings.IndexByte("+-.", d.text[end]) >= 0) {
+		end++
+	}
 	n, ok := parseNumber(d.text[d.at:end])
-	if !ok {
+	if !ok || d.text[d.at] == '.' {
 		d.fail("value")
 	}
 	d.at = end

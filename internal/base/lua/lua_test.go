@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The results of scripts are compared with those of Redis in internal/server/redis/testdata/eval.txt.
+// The results of scripts are compared with those of Redis in internal/server/redis/testdata: eval.txt and lua.txt.
 
 var testLimits = Limits{Steps: 300_000, Bytes: 1 << 20}
 
@@ -24,8 +24,9 @@ func run(globals *Table, source string, args ...Value) (results []Value, err err
 const large = "local s = ('x'):rep(100000) "
 
 var runaways = map[string]error{
-	"while true do end":  ErrSteps,
-	"repeat until false": ErrSteps,
+	"while true do end":                                                      ErrSteps,
+	"repeat until false":                                                     ErrSteps,
+	"local function f() return f() end f()":                                  ErrSteps,
 	"for i = 1, 2, 0 do end for i = 1, math.huge do end":                     ErrSteps,
 	"while true do pcall(function() while true do end end) end":              ErrSteps,
 	"xpcall(error, function() while true do end end)":                        ErrSteps,
@@ -95,7 +96,7 @@ func TestScriptCannotLeaveSandboxOrChangeLibraries(t *testing.T) {
 	}
 	for _, source := range []string{
 		"x = 1", "_G.x = 1", "rawset(_G, 'x', 1)", "math.pi = 3", "table.insert(string, 1)", "table.remove(math)", "table.sort(bit)",
-		"setmetatable(cjson, {})", "setmetatable({}, {__newindex = _G}).x = 1",
+		"getmetatable('').__index = {}", "setmetatable(cjson, {})", "setmetatable({}, {__newindex = _G}).x = 1",
 	} {
 		if _, err := run(globals, source); err == nil || !strings.Contains(err.Error(), "readonly table") {
 			t.Errorf("%s: got %v", source, err)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"math/bits"
-	"math/rand/v2"
 	"strings"
 )
 
@@ -12,11 +11,14 @@ func mathLibrary() *Table {
 	functions := map[string]Native{
 		"random": mathRandom,
 		"randomseed": func(th *Thread, args []Value) []Value {
-			th.Seed, th.random = uint64(ToInteger(th.numberArg(args, 0))), nil
+			th.Seed = uint64(ToInteger(th.numberArg(args, 0)))<<16 | 0x330e // as srand48 does
 			return nil
 		},
 		"modf": func(th *Thread, args []Value) []Value {
 			whole, fraction := math.Modf(th.numberArg(args, 0))
+			if math.IsInf(whole, 0) {
+				fraction = math.Copysign(0, whole)
+			}
 			return []Value{whole, fraction}
 		},
 		"frexp": func(th *Thread, args []Value) []Value {
@@ -28,24 +30,38 @@ func mathLibrary() *Table {
 		},
 	}
 	for name, f := range map[string]func(float64) float64{
-		"abs": math.Abs, "ceil": math.Ceil, "floor": math.Floor, "sqrt": math.Sqrt, "exp": math.Exp, "log": math.Log,
-		"log10": math.Log10, "sin": math.Sin, "cos": math.Cos, "tan": math.Tan, "asin": math.Asin, "acos": math.Acos,
-		"atan": math.Atan, "sinh": math.Sinh, "cosh": math.Cosh, "tanh": math.Tanh,
+		"abs": math.Abs, "ceil": math.Ceil, "floor": math.Floor, "sqrt": math.Sqrt,
+		"sinh": math.Sinh, "cosh": math.Cosh, "tanh": math.Tanh,
 		"deg": func(x float64) float64 { return x / (math.Pi / 180) }, "rad": func(x float64) float64 { return x * (math.Pi / 180) },
 	} {
 		functions[name] = func(th *Thread, args []Value) []Value { return one(f(th.numberArg(args, 0))) }
 	}
-	for name, f := range map[string]func(a, b float64) float64{"pow": math.Pow, "fmod": math.Mod, "mod": math.Mod, "atan2": math.Atan2} {
+	for name, f := range map[string]func(float64) float64{
+		"exp": exp, "log": log, "log10": log10, "sin": sin, "cos": cos, "tan": tan, "asin": asin, "acos": acos, "atan": atan,
+	} {
+		functions[name] = func(th *Thread, args []Value) []Value {
+			th.Charge(elementarySteps)
+			return one(f(th.numberArg(args, 0)))
+		}
+	}
+	fmod := func(a, b float64) float64 { return special(math.Mod(a, b), a, b) }
+	for name, f := range map[string]func(a, b float64) float64{"pow": pow, "fmod": fmod, "mod": fmod, "atan2": atan2} {
 		functions[name] = func(th *Thread, args []Value) []Value {
 			th.Charge(100) // math.Mod takes a step for each bit of the quotient
 			return one(f(th.numberArg(args, 0), th.numberArg(args, 1)))
 		}
 	}
-	for name, f := range map[string]func(a, b float64) float64{"min": math.Min, "max": math.Max} {
+	// Unlike math.Min and math.Max, these ignore a NaN that is not the first argument.
+	for name, beats := range map[string]func(a, b float64) bool{
+		"min": func(a, b float64) bool { return a < b },
+		"max": func(a, b float64) bool { return a > b },
+	} {
 		functions[name] = func(th *Thread, args []Value) []Value {
 			n := th.numberArg(args, 0)
 			for i := range args {
-				n = f(n, th.numberArg(args, i))
+				if next := th.numberArg(args, i); beats(next, n) {
+					n = next
+				}
 			}
 			return one(n)
 		}
@@ -53,11 +69,10 @@ func mathLibrary() *Table {
 	return Library(functions, map[string]Value{"pi": math.Pi, "huge": math.Inf(1)})
 }
 
+// mathRandom uses the generator lrand48 of POSIX, so that a seed gives the same numbers as in Redis.
 func mathRandom(th *Thread, args []Value) []Value {
-	if th.random == nil {
-		th.random = rand.NewPCG(th.Seed, 0)
-	}
-	r, low := float64(th.random.Uint64()>>11)/(1<<53), 1
+	th.Seed = (th.Seed*0x5deece66d + 0xb) & (1<<48 - 1)
+	r, low := float64(th.Seed>>17%math.MaxInt32)/math.MaxInt32, 1
 	switch len(args) {
 	case 0:
 		return one(r)
@@ -74,9 +89,11 @@ func mathRandom(th *Thread, args []Value) []Value {
 	return one(math.Floor(r*float64(high-low+1)) + float64(low))
 }
 
-// bitsArg returns an argument modulo 2^32.
+// bitsArg returns an argument, rounded to an integer, modulo 2^32. Beyond 2^51 the result is not the remainder, but
+// it is the same as in Redis, on which hash functions such as FNV depend: adding the constant moves the integer to the
+// low bits of the float.
 func (th *Thread) bitsArg(args []Value, i int) uint32 {
-	return uint32(ToInteger(math.RoundToEven(th.numberArg(args, i))))
+	return uint32(math.Float64bits(th.numberArg(args, i) + (1<<52 + 1<<51)))
 }
 
 // bitLibrary returns the "bit" library of bitwise operations, whose results are signed 32-bit integers.
@@ -87,7 +104,10 @@ func bitLibrary() *Table {
 		"bnot":  func(th *Thread, args []Value) []Value { return signed(^th.bitsArg(args, 0)) },
 		"bswap": func(th *Thread, args []Value) []Value { return signed(bits.ReverseBytes32(th.bitsArg(args, 0))) },
 		"tohex": func(th *Thread, args []Value) []Value {
-			text, digits := fmt.Sprintf("%08x", th.bitsArg(args, 0)), th.optionalInt(args, 1, 8)
+			text, digits := fmt.Sprintf("%08x", th.bitsArg(args, 0)), 8
+			if len(args) > 1 {
+				digits = int(max(int32(th.bitsArg(args, 1)), -8))
+			}
 			if digits < 0 {
 				text, digits = strings.ToUpper(text), -digits
 			}

@@ -38,7 +38,9 @@ func (th *Thread) index(object, key Value, name string) Value {
 			}
 			t, _ = th.Globals.Get("string").(*Table)
 		}
-		if v := t.Get(key); v != nil || t.meta == nil {
+		if v := t.Get(key); v == nil && t == th.Globals {
+			return th.Inputs.Get(key)
+		} else if v != nil || t.meta == nil {
 			return v
 		}
 		th.Charge(4)
@@ -97,7 +99,7 @@ func arithmeticOf(operator string) arithmetic {
 		// The conversion prevents a fused multiply-add, which would round differently on some processors.
 		return arithmetic{"__mod", func(a, b float64) float64 { return a - float64(math.Floor(a/b)*b) }}
 	case "^":
-		return arithmetic{"__pow", math.Pow}
+		return arithmetic{"__pow", pow}
 	}
 	return arithmetic{"__unm", func(a, _ float64) float64 { return -a }}
 }

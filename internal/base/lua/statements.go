@@ -84,7 +84,7 @@ func (c *compiler) statement(s ast.Stmt) statement {
 			return otherwise(f)
 		}
 	case *ast.ReturnStmt:
-		results := c.list(s.Exprs)
+		results := c.results(s.Exprs)
 		return func(f *frame) flow {
 			f.results = results(f)
 			return returned
@@ -96,6 +96,17 @@ func (c *compiler) statement(s ast.Stmt) statement {
 		return func(*frame) flow { return breakLoop }
 	}
 	return c.loop(s)
+}
+
+// results compiles the expressions of a return statement.
+func (c *compiler) results(list []ast.Expr) expressionList {
+	if len(list) == 1 {
+		if call, ok := list[0].(*ast.FuncCallExpr); ok && !call.AdjustRet {
+			defer c.descend(call, 0)()
+			return c.call(call, true)
+		}
+	}
+	return c.list(list)
 }
 
 func (c *compiler) loop(s ast.Stmt) statement {
@@ -151,7 +162,9 @@ func (c *compiler) numericFor(s *ast.NumberForStmt) statement {
 	start, limit, step := bound(s.Init, "initial value"), bound(s.Limit, "limit"), bound(s.Step, "step")
 	variable, body := c.declare(s.Name), c.statements(s.Stmts)
 	return func(f *frame) flow {
-		for i, last, by := start(f), limit(f), step(f); by > 0 && i <= last || by <= 0 && i >= last; i += by {
+		i, last, by := start(f), limit(f), step(f)
+		// Lua steps back once before the loop, which can round a fractional start.
+		for i = i - by + by; by > 0 && i <= last || by <= 0 && i >= last; i += by {
 			f.th.Charge(2)
 			f.declare(variable, i)
 			if how := body(f); how != proceed {

@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 )
 
 func stringLibrary() *Table {
 	return Library(map[string]Native{
-		"byte": stringByte, "char": stringChar, "rep": stringRep, "format": stringFormat, "gmatch": stringGmatch, "gsub": stringGsub,
+		"byte": stringByte, "char": stringChar, "rep": stringRep, "format": stringFormat,
+		"gmatch": stringGmatch, "gfind": stringGmatch, "gsub": stringGsub,
 		"find":    func(th *Thread, args []Value) []Value { return th.search(args, true) },
 		"match":   func(th *Thread, args []Value) []Value { return th.search(args, false) },
 		"len":     func(th *Thread, args []Value) []Value { return one(float64(len(th.stringArg(args, 0)))) },
@@ -143,12 +145,41 @@ func (th *Thread) parseConversion(s string) (c conversion, rest string) {
 	return c, s[1:]
 }
 
-// sprintf formats v with the conversion's flags, width and precision, and the given verb of package fmt.
-func (c conversion) sprintf(verb byte, v any) string {
-	if c.precision < 0 {
-		return fmt.Sprintf("%"+c.flags+"*"+string(verb), c.width, v)
+// sign returns the sign that precedes a number.
+func (c conversion) sign(negative bool) string {
+	switch {
+	case negative:
+		return "-"
+	case strings.Contains(c.flags, "+"):
+		return "+"
+	case strings.Contains(c.flags, " "):
+		return " "
 	}
-	return fmt.Sprintf("%"+c.flags+"*.*"+string(verb), c.width, c.precision, v)
+	return ""
+}
+
+// integer formats a sign and a magnitude as printf in C does. Package fmt treats several flags differently.
+func (c conversion) integer(prefix string, n uint64) string {
+	digits, alternate := "", strings.Contains(c.flags, "#")
+	switch {
+	case n == 0 && c.precision == 0:
+	case c.verb == 'o':
+		digits = strconv.FormatUint(n, 8)
+	case c.verb == 'x' || c.verb == 'X':
+		if digits = fmt.Sprintf("%"+string(c.verb), n); alternate && n != 0 {
+			prefix = "0" + string(c.verb)
+		}
+	default:
+		digits = strconv.FormatUint(n, 10)
+	}
+	length := c.precision
+	if length < 0 && strings.Contains(c.flags, "0") && !strings.Contains(c.flags, "-") {
+		length = c.width - len(prefix)
+	}
+	if digits = strings.Repeat("0", max(length-len(digits), 0)) + digits; alternate && c.verb == 'o' && !strings.HasPrefix(digits, "0") {
+		digits = "0" + digits
+	}
+	return c.pad(prefix + digits)
 }
 
 // pad pads s with spaces. Package fmt would count characters instead of bytes.
@@ -163,22 +194,29 @@ func (c conversion) pad(s string) string {
 func (th *Thread) convert(c conversion, args []Value, i int) string {
 	switch c.verb {
 	case 'd', 'i':
-		return c.sprintf('d', ToInteger(th.numberArg(args, i)))
-	case 'u':
-		return c.sprintf('d', uint64(ToInteger(th.numberArg(args, i))))
-	case 'o', 'x', 'X':
-		return c.sprintf(c.verb, uint64(ToInteger(th.numberArg(args, i))))
+		n := ToInteger(th.numberArg(args, i))
+		magnitude := uint64(n)
+		if n < 0 {
+			magnitude = -magnitude
+		}
+		return c.integer(c.sign(n < 0), magnitude)
+	case 'u', 'o', 'x', 'X':
+		return c.integer("", toUnsigned(th.numberArg(args, i)))
 	case 'c':
 		return c.pad(string([]byte{byte(th.intArg(args, i))}))
 	case 'e', 'E', 'f', 'g', 'G':
 		n := th.numberArg(args, i)
 		if th.Charge(10 * max(c.precision, 0)); math.IsInf(n, 0) || math.IsNaN(n) {
-			return c.pad(FormatNumber(n, 14))
+			text := FormatNumber(math.Abs(n), 14)
+			if c.verb == 'E' || c.verb == 'G' {
+				text = strings.ToUpper(text)
+			}
+			return c.pad(c.sign(math.Signbit(n)) + text)
 		}
 		if c.precision < 0 {
 			c.precision = 6
 		}
-		return c.sprintf(c.verb, n)
+		return fmt.Sprintf("%"+c.flags+"*.*"+string(c.verb), c.width, c.precision, n)
 	case 's':
 		s := th.stringArg(args, i)
 		if c.precision >= 0 {

@@ -1,13 +1,15 @@
 package lua
 
-import (
-	"slices"
-	"sort"
-)
+import "slices"
 
 func tableLibrary() *Table {
 	return Library(map[string]Native{
 		"concat": tableConcat, "insert": tableInsert, "remove": tableRemove, "sort": tableSort, "maxn": tableMaxn,
+		"foreach": tableForeach, "foreachi": tableForeachi,
+		"setn": func(th *Thread, _ []Value) []Value {
+			th.Fail("'setn' is obsolete")
+			return nil
+		},
 		"getn": func(th *Thread, args []Value) []Value { return one(float64(th.tableArg(args, 0).Len())) },
 	}, nil)
 }
@@ -71,23 +73,110 @@ func tableMaxn(th *Thread, args []Value) []Value {
 	return one(highest)
 }
 
+func tableForeach(th *Thread, args []Value) []Value {
+	t, f := th.tableArg(args, 0), th.functionArg(args, 1)
+	for key, value := th.Next(t, nil); key != nil; key, value = th.Next(t, key) {
+		if result := first(th.Call(f, key, value)); result != nil {
+			return one(result)
+		}
+	}
+	return nil
+}
+
+func tableForeachi(th *Thread, args []Value) []Value {
+	t, f := th.tableArg(args, 0), th.functionArg(args, 1)
+	for i := range t.Len() {
+		if result := first(th.Call(f, float64(i+1), t.At(i+1))); result != nil {
+			return one(result)
+		}
+	}
+	return nil
+}
+
 // tableSort sorts a copy of the array, because the comparison function may modify the table.
 func tableSort(th *Thread, args []Value) []Value {
-	t, compare := th.tableArg(args, 0), nth(args, 1)
+	t, s := th.tableArg(args, 0), sorter{th: th}
+	if nth(args, 1) != nil {
+		s.compare = th.functionArg(args, 1)
+	}
 	th.checkWritable(t)
 	th.Allocate(slotBytes * t.Len())
-	values := slices.Clone(t.array)
+	s.values = slices.Clone(t.array)
 	const sortFrameBytes = 16 << 10
 	th.enter(sortFrameBytes)
-	sort.Slice(values, func(i, j int) bool {
-		if th.Charge(4); compare != nil {
-			return isTrue(first(th.Call(compare, values[i], values[j])))
-		}
-		return th.less(values[i], values[j], false)
-	})
+	s.sort(0, len(s.values)-1)
 	th.stackBytes -= sortFrameBytes
-	for i, v := range values {
+	for i, v := range s.values {
 		th.Set(t, float64(i+1), v)
 	}
 	return nil
+}
+
+// sorter is a quicksort with the median of three as its pivot. It makes the same exchanges as Lua 5.1, so elements that
+// compare equal end up in the same order as in Redis. The limit on steps bounds its quadratic worst case.
+type sorter struct {
+	th      *Thread
+	values  []Value
+	compare *Function
+}
+
+func (s *sorter) less(i, j int) bool {
+	if min(i, j) < 0 || max(i, j) >= len(s.values) {
+		s.th.Fail("invalid order function for sorting")
+	}
+	if s.th.Charge(4); s.compare != nil {
+		return isTrue(first(s.th.Call(s.compare, s.values[i], s.values[j])))
+	}
+	return s.th.less(s.values[i], s.values[j], false)
+}
+
+func (s *sorter) swap(i, j int) { s.values[i], s.values[j] = s.values[j], s.values[i] }
+
+// order exchanges two elements if they are out of order, and reports whether it did.
+func (s *sorter) order(i, j int) bool {
+	wrong := s.less(j, i)
+	if wrong {
+		s.swap(i, j)
+	}
+	return wrong
+}
+
+// sort sorts the elements from low to high, inclusive. It recurses only into the smaller part.
+func (s *sorter) sort(low, high int) {
+	for low < high {
+		middle := (low + high) / 2
+		if s.order(low, high); high-low > 1 && !s.order(low, middle) {
+			s.order(middle, high)
+		}
+		if high-low <= 2 {
+			return
+		}
+		if p := s.partition(low, middle, high); p-low < high-p {
+			s.sort(low, p-1)
+			low = p + 1
+		} else {
+			s.sort(p+1, high)
+			high = p - 1
+		}
+	}
+}
+
+// partition moves the middle element to its final position, which it returns, with no greater element before it and no
+// smaller one after it.
+func (s *sorter) partition(low, middle, high int) int {
+	pivot := high - 1
+	s.swap(middle, pivot)
+	for i, j := low+1, pivot-1; ; i, j = i+1, j-1 {
+		for s.less(i, pivot) {
+			i++
+		}
+		for s.less(pivot, j) {
+			j--
+		}
+		if j < i {
+			s.swap(pivot, i)
+			return i
+		}
+		s.swap(i, j)
+	}
 }

@@ -6,13 +6,12 @@
 //
 // A script has no access to files, the network, the process or the clock, and cannot load code. The libraries and
 // globals are read-only, so all threads share them, and nothing that one script does is visible to another. Given the
-// same input and seed, a script does the same on every run. Coroutines and proper tail calls are not implemented.
+// same input and seed, a script does the same on every run. Coroutines are not implemented.
 package lua
 
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 )
 
 // Limits are the resources that one run of a script may use.
@@ -69,7 +68,7 @@ type Thread struct {
 	Globals *Table
 	Inputs  Table
 	Limits  Limits
-	// Seed is the initial seed of math.random.
+	// Seed is the state of math.random.
 	Seed uint64
 
 	steps, bytes                 int64
@@ -77,7 +76,12 @@ type Thread struct {
 	stackBytes, line, objects    int
 	// native is the native function that was called last, for error messages.
 	native *Function
-	random *rand.PCG
+	// callers has an element for each active call: the line from which it was made, or 0 if a native function or a tail
+	// call made it. inLua reports whether the innermost call is of a Lua function.
+	callers []int
+	inLua   bool
+	// tailCallee is the function that continues a call that has just returned, if any.
+	tailCallee *Function
 }
 
 // Run calls f, which may use the thread. It returns an *Error if the script raised one. Any other error means that
@@ -105,9 +109,20 @@ func (th *Thread) Abort(err error) { panic(abort{err}) }
 // Raise raises a Lua error with the given value.
 func (th *Thread) Raise(v Value) { panic(&Error{v, th.line}) }
 
-// Fail raises a Lua error whose message starts with the current line.
+// Fail raises a Lua error whose message starts with the current line or, in a native function, the line of its call.
 func (th *Thread) Fail(format string, args ...any) {
-	message := th.where() + fmt.Sprintf(format, args...)
+	line := th.line
+	if !th.inLua && len(th.callers) > 0 {
+		line = th.callerLine(1)
+	}
+	th.failAt(line, fmt.Sprintf(format, args...))
+}
+
+// failAt raises a Lua error whose message starts with a line, unless that is 0.
+func (th *Thread) failAt(line int, message string) {
+	if line > 0 {
+		message = fmt.Sprintf("%s:%d: %s", ChunkName, line, message)
+	}
 	th.Charge(raiseSteps)
 	th.Allocate(len(message))
 	th.Raise(message)
@@ -116,7 +131,13 @@ func (th *Thread) Fail(format string, args ...any) {
 // raiseSteps is the cost of raising and catching an error.
 const raiseSteps = 200
 
-func (th *Thread) where() string { return fmt.Sprintf("%s:%d: ", ChunkName, th.line) }
+// callerLine returns the line of the active call at a level, where 1 is the innermost, or 0 if there is none.
+func (th *Thread) callerLine(level int) int {
+	if level > len(th.callers) {
+		return 0
+	}
+	return th.callers[len(th.callers)-level]
+}
 
 // Charge counts steps against Limits.Steps, and aborts the script if the limit is exceeded.
 func (th *Thread) Charge(steps int) {
@@ -172,20 +193,35 @@ func (th *Thread) Call(callee Value, args ...Value) []Value {
 		}
 		args = append([]Value{callee}, args...)
 	}
+	line, inLua := 0, th.inLua
+	if inLua {
+		line = th.line
+	}
+	th.callers = append(th.callers, line)
+	results := th.activate(fn, args)
+	for th.tailCallee != nil {
+		fn, th.tailCallee, th.callers[len(th.callers)-1] = th.tailCallee, nil, 0
+		results = th.activate(fn, results)
+	}
+	th.callers, th.inLua = th.callers[:len(th.callers)-1], inLua
+	th.Charge(len(results))
+	return results
+}
+
+// activate runs a function in a new stack frame.
+func (th *Thread) activate(fn *Function, args []Value) (results []Value) {
 	th.Charge(callSteps + len(args))
 	size := nativeFrameBytes + slotBytes*len(args)
-	var results []Value
-	if fn.native != nil {
-		th.enter(size)
-		th.native = fn
-		results = fn.native(th, args)
-	} else {
+	if th.inLua = fn.native == nil; th.inLua {
 		size += fn.proto.frameBytes
 		th.enter(size)
 		results = fn.run(th, args)
+	} else {
+		th.enter(size)
+		th.native = fn
+		results = fn.native(th, args)
 	}
 	th.stackBytes -= size
-	th.Charge(len(results))
 	return results
 }
 
@@ -197,7 +233,7 @@ const (
 // protect calls f and returns the Lua error that it raises, if any. Any other panic is returned as an Error whose value
 // is an escaped, so that Try can panic again.
 func (th *Thread) protect(f func()) (err *Error) {
-	stackBytes := th.stackBytes
+	stackBytes, calls, inLua := th.stackBytes, len(th.callers), th.inLua
 	defer func() {
 		if e := recover(); e != nil {
 			var ok bool
@@ -206,7 +242,7 @@ func (th *Thread) protect(f func()) (err *Error) {
 				// a deep stack.
 				err = &Error{Value: escaped{e}}
 			}
-			th.stackBytes = stackBytes
+			th.stackBytes, th.callers, th.inLua = stackBytes, th.callers[:calls], inLua
 		}
 	}()
 	f()

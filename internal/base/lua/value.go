@@ -94,11 +94,36 @@ func parseNumber(s string) (float64, bool) {
 	if strings.Contains(s, "_") {
 		return 0, false
 	}
+	switch { // package strconv accepts no sign before nan
+	case strings.EqualFold(s, "-nan"):
+		return invalid, true
+	case strings.EqualFold(s, "+nan"):
+		return math.NaN(), true
+	}
 	if strings.ContainsAny(s, "xX") && !strings.ContainsAny(s, "pP") {
 		s += "p0"
 	}
 	n, err := strconv.ParseFloat(s, 64)
 	return n, err == nil || errors.Is(err, strconv.ErrRange)
+}
+
+// parseUnsigned parses an integer like strtoul in C: a negative one wraps around, and a large one saturates.
+func parseUnsigned(s string, base int) (uint64, bool) {
+	s, negative := strings.CutPrefix(strings.ToLower(strings.Trim(s, whitespace)), "-")
+	if !negative {
+		s = strings.TrimPrefix(s, "+")
+	}
+	if base == 16 {
+		s = strings.TrimPrefix(s, "0x")
+	}
+	n, err := strconv.ParseUint(s, base, 64)
+	if err != nil {
+		return n, errors.Is(err, strconv.ErrRange)
+	}
+	if negative {
+		n = -n
+	}
+	return n, true
 }
 
 // toNumber converts a number or a numeric string to a number.
@@ -119,4 +144,12 @@ func ToInteger(n float64) int64 {
 		return int64(n)
 	}
 	return math.MinInt64
+}
+
+// toUnsigned truncates n like the conversion to unsigned long in C on amd64.
+func toUnsigned(n float64) uint64 {
+	if n >= 1<<63 {
+		return uint64(ToInteger(n-(1<<63))) ^ 1<<63
+	}
+	return uint64(ToInteger(n))
 }
