@@ -5,12 +5,11 @@ import (
 	"crypto/sha1"
 	"encoding/hex"
 	"strings"
-	"sync"
 
 	"github.com/quirelog/quire/internal/base/lua"
 )
 
-// This file implements EVAL, EVALSHA and SCRIPT, and the cache of compiled scripts. scriptrun.go runs a script.
+// This file implements EVAL, EVALSHA and SCRIPT. scriptrun.go runs a script.
 
 func scriptCommands() []command {
 	evalCommand := func(name string, does action) command {
@@ -50,62 +49,6 @@ type script struct {
 	size int
 }
 
-const (
-	// maxScriptBytes limits the text of a tenant's cached scripts. Each counts as its length plus scriptOverhead.
-	maxScriptBytes = 2 << 20
-	scriptOverhead = 128
-)
-
-// scriptCache holds a tenant's compiled scripts on this broker. When it is full, it evicts the oldest script added by
-// EVAL or, if there is none, the oldest added by SCRIPT LOAD. Clients load a script again when they get NOSCRIPT.
-type scriptCache struct {
-	mu    sync.RWMutex
-	bySHA map[string]*script
-	// evaluated lists the scripts added by EVAL, and loaded the scripts added by SCRIPT LOAD, both oldest first.
-	evaluated, loaded []*script
-	bytes             int
-}
-
-func (c *scriptCache) find(sha []byte) *script {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	if s := c.bySHA[string(sha)]; s != nil || len(sha) != 2*sha1.Size {
-		return s
-	}
-	return c.bySHA[string(bytes.ToLower(sha))]
-}
-
-func (c *scriptCache) add(s *script, loaded bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.bySHA[s.sha] != nil {
-		return
-	}
-	for c.bytes += s.size; c.bytes > maxScriptBytes; {
-		list := &c.evaluated
-		if len(*list) == 0 {
-			list = &c.loaded
-		}
-		oldest := (*list)[0]
-		(*list)[0], *list, c.bytes = nil, (*list)[1:], c.bytes-oldest.size
-		delete(c.bySHA, oldest.sha)
-	}
-	if c.bySHA == nil {
-		c.bySHA = map[string]*script{}
-	}
-	if c.bySHA[s.sha] = s; loaded {
-		c.loaded = append(c.loaded, s)
-	} else {
-		c.evaluated = append(c.evaluated, s)
-	}
-}
-
-func (c *scriptCache) flush() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.bySHA, c.evaluated, c.loaded, c.bytes = nil, nil, nil, 0
-}
-
 func sha1Hex(text []byte) []byte {
 	sum := sha1.Sum(text)
 	return hex.AppendEncode(make([]byte, 0, 2*sha1.Size), sum[:])
@@ -116,6 +59,9 @@ func sha1Hex(text []byte) []byte {
 func (k *call) compileScript(text []byte, loaded bool) *script {
 	sha := sha1Hex(text)
 	if s := k.findScript(sha); s != nil {
+		if loaded {
+			k.addScript(s, true)
+		}
 		return s
 	}
 	s := &script{sha: string(sha), size: len(text) + scriptOverhead}

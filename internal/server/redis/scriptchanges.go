@@ -14,12 +14,7 @@ func (c *scriptChanges) applyTo(cache *scriptCache) {
 	if c.flushed {
 		cache.flush()
 	}
-	for _, s := range c.added.loaded {
-		cache.add(s, true)
-	}
-	for _, s := range c.added.evaluated {
-		cache.add(s, false)
-	}
+	c.added.copyTo(cache)
 }
 
 // scriptChanges returns the uncommitted script changes of the command's MULTI/EXEC block. It returns nil outside such a
