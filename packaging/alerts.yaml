@@ -158,6 +158,13 @@ groups:
         annotations:
           summary: "Tenant {{ $labels.tenant }} uses {{ $value | humanizePercentage }} of its storage quota"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quiretenantnearsquota
+      - alert: QuireErasureIsDelayed
+        expr: quire_erasure_delayed == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} may keep deleted data on disk for more than a day"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quireerasureisdelayed
       - alert: QuireBackupIsOld
         expr: time() - max by (job) (quire_last_backup_timestamp_seconds > 0) > 26 * 3600
         for: 5m

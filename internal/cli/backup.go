@@ -94,7 +94,7 @@ func (a *app) backupCreateCommand() *cobra.Command {
 	flags.IntVar(&cfg.Keep, "keep", 0, "number of backups to keep, including this one; 0 keeps all")
 	flags.StringSliceVar(&cfg.Without, "without", nil, "topics to exclude, such as unavailable ones; each must exist")
 	flags.BoolVar(&pause, "pause-transactions", false,
-		"make transactions wait while the latest changes are copied, so that none is applied twice after a restore")
+		"no longer needed; below feature level 9, make transactions wait while the latest changes are copied")
 	flags.BoolVar(&cfg.Reread, "reread", false, "verify the files already in the backup and copy damaged ones again")
 	return cmd
 }

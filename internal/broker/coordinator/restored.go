@@ -40,17 +40,19 @@ const maxConcurrentDeletions = 64
 type reconciliation struct {
 	*queue
 	// died holds the jobs whose dead letters are newer than the queue's state.
-	died       map[keyindex.Place]bool
+	died map[keyindex.Place]bool
+	// lostFrom holds the offsets from which a partial backup lacks records that the queue has read.
+	lostFrom   map[ident.RangeID]ident.Offset
 	deletions  errgroup.Group
 	duplicates int
 }
 
 // reconcile runs while no other goroutine uses the queue's state.
 func (q *queue) reconcile(ctx context.Context) error {
-	if err := q.forgetLostRecords(ctx); err != nil {
+	r := &reconciliation{queue: q, died: map[keyindex.Place]bool{}, lostFrom: map[ident.RangeID]ident.Offset{}}
+	if err := r.forgetLostRecords(ctx); err != nil {
 		return err
 	}
-	r := &reconciliation{queue: q, died: map[keyindex.Place]bool{}}
 	r.deletions.SetLimit(maxConcurrentDeletions)
 	err := r.scan(ctx, deadTopic, letterPrefix(q.key), r.letterIsRedundant)
 	if err == nil {
@@ -67,9 +69,9 @@ func (q *queue) reconcile(ctx context.Context) error {
 
 // forgetLostRecords drops the open records that a partial backup lacks, because new records will get their offsets. The
 // queue counts them as missed when its next read reports the gap.
-func (q *queue) forgetLostRecords(ctx context.Context) error {
-	stored := q.state.Cursor()
-	valid, err := q.c.b.Resolve(ctx, q.topic, logreader.Start{Kind: logreader.StartCursor, Cursor: stored.Encode()})
+func (r *reconciliation) forgetLostRecords(ctx context.Context) error {
+	stored := r.state.Cursor()
+	valid, err := r.c.b.Resolve(ctx, r.topic, logreader.Start{Kind: logreader.StartCursor, Cursor: stored.Encode()})
 	if status.CodeOf(err) == status.CursorInvalid {
 		return nil // claims report it, and a reset must remain possible
 	}
@@ -77,16 +79,21 @@ func (q *queue) forgetLostRecords(ctx context.Context) error {
 		return err
 	}
 	for i, e := range valid.Entries {
-		if e.Place.Offset == stored.Entries[i].Place.Offset {
-			continue
+		if e.Place.Offset < stored.Entries[i].Place.Offset {
+			r.lostFrom[e.Place.Range] = e.Place.Offset
 		}
-		for _, p := range q.state.LogLocations() {
-			if p.Range == e.Place.Range && p.Offset >= e.Place.Offset {
-				q.state.Forget(p)
-			}
+	}
+	for _, p := range r.state.LogLocations() {
+		if r.isLost(p) {
+			r.state.Forget(p)
 		}
 	}
 	return nil
+}
+
+func (r *reconciliation) isLost(p keyindex.Place) bool {
+	from, ok := r.lostFrom[p.Range]
+	return ok && p.Offset >= from
 }
 
 // scan deletes the restored entries with a prefix in the named store for which isRedundant returns true.
@@ -149,6 +156,9 @@ func (r *reconciliation) scheduledIsRedundant(ctx context.Context, v *kv.KeyValu
 	switch {
 	case len(v.Key) != len(r.schedulePrefix())+dueSize+placeSize:
 		return false, nil // it belongs to a later generation of the queue
+	case r.isLost(p):
+		r.state.Forget(p)
+		return true, nil
 	case r.died[p]:
 		return decodeStored(v.Value, record) == nil && r.state.OwnsScheduled(record.Attempt, hashOf(record.Key, p)), nil
 	case r.state.Has(p):

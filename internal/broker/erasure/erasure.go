@@ -51,6 +51,9 @@ func (c *Config) wipeInterval() time.Duration { return c.Deadline / 24 }
 // dueAge is how long a record may be obsolete before it is compacted away: 16 hours.
 func (c *Config) dueAge() time.Duration { return c.Deadline / 3 * 2 }
 
+// lateAge is the age of an obsolete record from which the node reports a delay: 20 hours.
+func (c *Config) lateAge() time.Duration { return c.Deadline / 6 * 5 }
+
 // Eraser erases the deleted data of one node, and serves the requests to do so on all nodes. It is safe for concurrent use.
 type Eraser struct {
 	cfg  Config
@@ -59,6 +62,7 @@ type Eraser struct {
 	ctx     context.Context
 	topics  candidates
 	streams streamEraser
+	delays  delays
 
 	mu   sync.Mutex
 	wipe *wipeJob // the latest one that was requested
@@ -69,7 +73,8 @@ func Start(cfg Config) *Eraser {
 	cfg.Deadline = cmp.Or(cfg.Deadline, 24*time.Hour)
 	e := &Eraser{cfg: cfg, node: cfg.Node, ctx: cfg.Node.Topics.Context()}
 	e.streams.node, e.streams.broker = cfg.Node, cfg.Streams
-	e.node.SetEraseHandler(e.step)
+	e.node.SetEraser(node.Eraser{Step: e.step, Delay: e.delays.reason})
+	e.node.Registry().MustRegister(e.delays.gauge())
 	e.node.Topics.Spawn(e.sweepLoop)
 	e.node.Topics.Spawn(e.compactLoop)
 	e.node.Topics.Spawn(e.wipeLoop)
@@ -98,6 +103,10 @@ func (e *Eraser) compactLoop() {
 			p = e.compact(cutoff)
 		}
 		e.warn("failed to compact deleted records away; retrying", p.failure)
+		if p.pending() != "" {
+			p = e.compact(e.node.Now().Add(-e.cfg.lateAge()))
+		}
+		e.delays.set(compacting, p.pending())
 	}
 }
 
@@ -118,6 +127,7 @@ func (e *Eraser) sweepLoop() {
 		if cancel(); swept {
 			due, wait = due-1, e.cfg.wipeInterval()
 		}
+		e.delays.attempted(sweeping, err)
 		e.warn("failed to delete the copies of deleted records; retrying", err)
 	}
 }
@@ -132,6 +142,7 @@ func (e *Eraser) wipeLoop() {
 		} else {
 			wait = e.cfg.checkInterval()
 		}
+		e.delays.attempted(wiping, err)
 		e.warn("failed to wipe deleted records from the data directory; retrying", err)
 	}
 }

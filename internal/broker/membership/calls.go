@@ -46,6 +46,8 @@ const (
 	TypeDeliver     // requires feature level 7
 	TypeWritten     // requires feature level 7
 	TypeErase       // requires feature level 9
+	TypeHold        // requires feature level 9
+	TypeRelease     // requires feature level 9
 )
 
 // Request types for nodes that are not in a cluster.

@@ -17,11 +17,40 @@ import (
 
 // This file has the methods that package erasure uses.
 
-// EraseHandler advances a step of an erasure on this node. It returns the response and its payload.
-type EraseHandler func(context.Context, *quirev1.EraseStepRequest) (*quirev1.EraseStepResponse, []byte, error)
+// Eraser is this node's part of package erasure.
+type Eraser struct {
+	// Step advances a step of an erasure. It returns the response and its payload.
+	Step func(context.Context, *quirev1.EraseStepRequest) (*quirev1.EraseStepResponse, []byte, error)
+	// Delay returns why the node may miss the deadline for erasing deleted data, or "".
+	Delay func() string
+}
 
-// SetEraseHandler installs the handler for the steps that other nodes request. Until then, they fail.
-func (b *Broker) SetEraseHandler(h EraseHandler) { b.eraser.Store(h) }
+// SetEraser installs the eraser. Until then, the steps that other nodes request fail.
+func (b *Broker) SetEraser(e Eraser) { b.eraser.Store(e) }
+
+func (b *Broker) addErasureDelay(u *quirev1.NodeUsage) {
+	if e, ok := b.eraser.Load().(Eraser); ok {
+		u.ErasureDelay = e.Delay()
+	}
+}
+
+// erasureProblems returns a problem for each node that is behind with erasing deleted data.
+func (s *ClusterStatus) erasureProblems() (all []*problem) {
+	for _, u := range s.Usage {
+		if u.ErasureDelay == "" {
+			continue
+		}
+		subject := "the broker"
+		if u.Node != "" {
+			subject = "node " + u.Node
+		}
+		all = append(all, &problem{
+			Kind: "erasure_delayed", Node: u.Node, Summary: subject + " may keep deleted data on disk for more than a day", Cause: u.ErasureDelay,
+			Remedy: "fix that cause, and free disk space if it is low; `quire cluster erase` then shows the progress",
+		})
+	}
+	return all
+}
 
 // handleEraseStep handles a request from another node for a step of an erasure. It returns false for any other request.
 func (b *Broker) handleEraseStep(m *peer.Message, answer func(peer.Message, error)) bool {
@@ -38,18 +67,18 @@ func (b *Broker) handleEraseStep(m *peer.Message, answer func(peer.Message, erro
 	return true
 }
 
-// EraseStepOn passes a request to the EraseHandler of a node, which may be this one.
+// EraseStepOn passes a request to the Eraser of a node, which may be this one.
 func (b *Broker) EraseStepOn(ctx context.Context, store ident.StoreID, q *quirev1.EraseStepRequest) (*quirev1.EraseStepResponse, []byte, error) {
 	if store != b.owner.Store {
 		res := new(quirev1.EraseStepResponse)
 		payload, err := b.cluster.Call(ctx, store, peer.Bulk, membership.TypeErase, q, res)
 		return res, payload, err
 	}
-	h, _ := b.eraser.Load().(EraseHandler)
-	if h == nil {
+	e, ok := b.eraser.Load().(Eraser)
+	if !ok {
 		return nil, nil, status.New(status.Unavailable, "the node is still starting")
 	}
-	return h(ctx, q)
+	return e.Step(ctx, q)
 }
 
 // Member is a node that has not been removed from the cluster. Name is empty on a single-node broker.

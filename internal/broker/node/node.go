@@ -193,7 +193,7 @@ type Broker struct {
 	coordinator atomic.Pointer[CoordinatorHooks]
 	forwarded   forwardedRequests
 	clients     atomic.Value // the ClientHandler that SetClientHandler installs
-	eraser      atomic.Value // the EraseHandler that SetEraseHandler installs
+	eraser      atomic.Value // the Eraser that SetEraser installs
 	started     time.Time    // when the traffic counters began
 	sizes       vnodeSizes
 	summaries   struct{ status, metrics replicationSummary }

@@ -23,6 +23,7 @@ func (b *Broker) usage() *quirev1.NodeUsage {
 	b.addBucketDamage(u)
 	b.addBusiestTopics(u)
 	b.addKeyMemory(u)
+	b.addErasureDelay(u)
 	return u
 }
 

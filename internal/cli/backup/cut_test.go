@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/archive"
@@ -107,6 +108,44 @@ func TestBackupFollowsRecordsOutOfDeletedTopic(t *testing.T) {
 		})
 		if old, moved := count(t, there, "orders"), count(t, there, "archive"); old != -1 || moved != 1 {
 			t.Errorf("the backup has %d records in the deleted topic and %d in the new one", old, moved)
+		}
+	})
+}
+
+// A delayed job is in the schedule, but not in the older copy of its topic. A new record then gets its offset.
+func TestDelayedJobOfStaleTopicHidesNoNewJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newInMemory(t, nil)
+		c.produce(1)
+		dir := c.backUp()
+		for range 3 {
+			_, err := c.Produce(t.Context(), "orders", record.Record{Value: []byte("old"), NotBefore: time.Now().Add(time.Hour)})
+			must(t, err)
+		}
+		jobs, err := c.Queue("orders", "q").Claim(t.Context(), 10)
+		must(t, err)
+		must(t, jobs[0].Ack(t.Context()))
+		<-time.After(time.Minute)
+		d, err := c.Admin().DescribeTopic(t.Context(), "orders")
+		must(t, err)
+		_, err = dir.Create(t.Context(), &changing{Admin: c.Admin(), topic: d.ID, fail: status.New(status.Unavailable, "down")}, archive.Config{})
+		must(t, err)
+
+		there := startRestored(t, dir)
+		<-time.After(2 * time.Hour)
+		there.n = 100
+		there.produce(6)
+		var delivered []string
+		for range 3 {
+			jobs, err := there.Queue("orders", "q").Claim(t.Context(), 20, client.ClaimMaxWait(time.Second))
+			must(t, err)
+			for _, job := range jobs {
+				delivered = append(delivered, string(job.Value[:3]))
+				must(t, job.Ack(t.Context()))
+			}
+		}
+		if q, err := there.Queue("orders", "q").Describe(t.Context()); fmt.Sprint(delivered) != "[100 101 102 103 104 105]" || err != nil || q.Depth != 0 {
+			t.Errorf("delivered %v, want each new job once; the queue: %+v, %v", delivered, q, err)
 		}
 	})
 }

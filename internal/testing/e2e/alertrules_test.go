@@ -61,6 +61,7 @@ var ruleCases = []ruleCase{
 	{"old recovery point", 20, map[string]string{
 		`quire_recovery_point_age_seconds{}`: "30+60", `quire_recovery_interval_seconds{}`: "60",
 	}, "QuireRecoveryPointIsOld"},
+	{"delayed erasure", 20, map[string]string{`quire_erasure_delayed{}`: "1"}, "QuireErasureIsDelayed"},
 	{"hourly recovery manifests", 60, map[string]string{
 		`quire_recovery_point_age_seconds{}`: "30+60", `quire_recovery_interval_seconds{}`: "3600",
 	}, ""},

@@ -274,3 +274,32 @@ func TestErasureOverHTTPContinuesOnAnotherNode(t *testing.T) {
 		}
 	})
 }
+
+func TestStatusReportsDelayedErasure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		// At this rate, copying the cache's other values takes longer than the deadline.
+		c := newCluster(t, 1, func(cfg *daemon.Config) {
+			withDeadline(cfg)
+			cfg.Node.CompactRate = int64(4 << 20 * time.Second / deadline)
+		})
+		delayed := func() bool {
+			s, err := c.Admin().ClusterStatus(t.Context())
+			must(t, err)
+			return slices.ContainsFunc(s.Problems, func(p client.Problem) bool { return p.Kind == "erasure_delayed" })
+		}
+		c.create("cache", client.TopicCache)
+		for i := range 12 {
+			c.put("cache", string(rune('a'+i)), strings.Repeat("x", 500<<10))
+		}
+		c.put("cache", "l", "new")
+		if <-time.After(19 * hour); delayed() {
+			t.Error("the status reports a delay five hours before the deadline")
+		}
+		if <-time.After(2 * hour); !delayed() {
+			t.Error("the status reports no delay three hours before the deadline")
+		}
+		if <-time.After(2 * deadline); delayed() {
+			t.Error("the status still reports a delay after the erasure")
+		}
+	})
+}

@@ -212,6 +212,8 @@ type NodeUsage struct {
 	KeyIndexTenant string `protobuf:"bytes,17,opt,name=key_index_tenant,json=keyIndexTenant,proto3" json:"key_index_tenant,omitempty"`
 	// Level 9: the node's own view of the recovery manifests. Absent if it is not configured to write them.
 	Recovery *RecoveryStatus `protobuf:"bytes,24,opt,name=recovery,proto3" json:"recovery,omitempty"`
+	// Level 9: why the node may miss the deadline for erasing deleted data, if it may.
+	ErasureDelay string `protobuf:"bytes,25,opt,name=erasure_delay,json=erasureDelay,proto3" json:"erasure_delay,omitempty"`
 	// Level 9, and only between brokers.
 	Credentials   *NodeCredentials `protobuf:"bytes,40,opt,name=credentials,proto3" json:"credentials,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -372,6 +374,13 @@ func (x *NodeUsage) GetRecovery() *RecoveryStatus {
 		return x.Recovery
 	}
 	return nil
+}
+
+func (x *NodeUsage) GetErasureDelay() string {
+	if x != nil {
+		return x.ErasureDelay
+	}
+	return ""
 }
 
 func (x *NodeUsage) GetCredentials() *NodeCredentials {
@@ -1785,7 +1794,7 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06remedy\x18\x05 \x01(\tR\x06remedy\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x14\n" +
-	"\x05topic\x18\a \x01(\tR\x05topic\"\x93\x06\n" +
+	"\x05topic\x18\a \x01(\tR\x05topic\"\xb8\x06\n" +
 	"\tNodeUsage\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1d\n" +
 	"\n" +
@@ -1807,7 +1816,8 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x0fkey_index_bytes\x18\x0f \x01(\x04R\rkeyIndexBytes\x121\n" +
 	"\x15key_index_limit_bytes\x18\x10 \x01(\x04R\x12keyIndexLimitBytes\x12(\n" +
 	"\x10key_index_tenant\x18\x11 \x01(\tR\x0ekeyIndexTenant\x124\n" +
-	"\brecovery\x18\x18 \x01(\v2\x18.quire.v1.RecoveryStatusR\brecovery\x12;\n" +
+	"\brecovery\x18\x18 \x01(\v2\x18.quire.v1.RecoveryStatusR\brecovery\x12#\n" +
+	"\rerasure_delay\x18\x19 \x01(\tR\ferasureDelay\x12;\n" +
 	"\vcredentials\x18( \x01(\v2\x19.quire.v1.NodeCredentialsR\vcredentials\"\xaa\x02\n" +
 	"\x0fNodeCredentials\x12\x1a\n" +
 	"\baccepted\x18\x01 \x03(\tR\baccepted\x12\x1f\n" +
