@@ -17,7 +17,9 @@ const controlLevel = 6
 // prepareControl validates an operator's request before it is sent to the coordinator. This must happen first
 // because a reset creates the group or queue if it is missing, and an invalid request must not create anything.
 func (c *Coordinator) prepareControl(ctx context.Context, s *requestTarget, m wire.Message) error {
-	switch m.(type) {
+	switch m := m.(type) {
+	case *quirev1.SettleRequest:
+		return checkVerdict(m.Verdict, c.b.Level())
 	case *quirev1.ResetGroupRequest:
 		return c.checkCreation(ctx, s)
 	case *quirev1.PauseRequest, *quirev1.ResetQueueRequest, *quirev1.PreviewResetRequest, *quirev1.PeekQueueRequest,

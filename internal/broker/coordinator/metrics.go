@@ -66,6 +66,7 @@ func (m *metrics) count(v quirev1.SettleRequest_Verdict, taken, refused int) {
 	event := map[quirev1.SettleRequest_Verdict]string{
 		quirev1.SettleRequest_VERDICT_ACK: "acked", quirev1.SettleRequest_VERDICT_NACK: "nacked",
 		quirev1.SettleRequest_VERDICT_REJECT: "rejected", quirev1.SettleRequest_VERDICT_EXTEND: "extended",
+		quirev1.SettleRequest_VERDICT_RELEASE: "released",
 	}[v]
 	m.records.WithLabelValues(event).Add(float64(taken))
 	m.records.WithLabelValues("refused").Add(float64(refused))

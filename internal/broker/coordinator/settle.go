@@ -9,7 +9,19 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// settle acks, nacks, rejects or extends leases. Except for an extension, it responds only once the change is
+// releaseLevel is the feature level from which all brokers can release a lease.
+const releaseLevel = 9
+
+// checkVerdict rejects a verdict that the coordinator of the queue may be too old to know.
+func checkVerdict(v quirev1.SettleRequest_Verdict, level int) error {
+	if v == quirev1.SettleRequest_VERDICT_RELEASE && level < releaseLevel {
+		return status.New(status.NotSupported, "releasing a job requires feature level %d, but the cluster has level %d: "+
+			"nack the job, or finish the upgrade", releaseLevel, level)
+	}
+	return nil
+}
+
+// settle acks, nacks, rejects, releases or extends leases. Except for an extension, it responds only once the change is
 // durable (Q3).
 func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.SettleResponse, error) {
 	if err := checkReceipts(m); err != nil {
@@ -140,6 +152,8 @@ func (q *queue) settleFunc(m *quirev1.SettleRequest) (func(time.Duration, rq.Lea
 		return func(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Nack(now, l, delay, reason) }, nil
 	case quirev1.SettleRequest_VERDICT_REJECT:
 		return func(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Reject(now, l, reason) }, nil
+	case quirev1.SettleRequest_VERDICT_RELEASE:
+		return func(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Release(now, l) }, nil
 	case quirev1.SettleRequest_VERDICT_EXTEND:
 		lease, err := leaseDuration(m.LeaseMs)
 		return func(now time.Duration, l rq.Lease) rq.AckResult {
@@ -149,7 +163,7 @@ func (q *queue) settleFunc(m *quirev1.SettleRequest) (func(time.Duration, rq.Lea
 			return rq.AckIgnored
 		}, err
 	}
-	return nil, status.New(status.InvalidArgument, "the request must specify ack, nack, reject or extend")
+	return nil, status.New(status.InvalidArgument, "the request must specify ack, nack, reject, release or extend")
 }
 
 func (q *queue) ack(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Ack(now, l) }

@@ -6,11 +6,12 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
-// ackKind is the way in which a consumer ended a lease: ack, nack or reject.
+// ackKind is the way in which a consumer ended a lease: release, ack, nack or reject.
 type ackKind uint8
 
 const (
-	acked ackKind = iota + 1
+	released ackKind = iota
+	acked
 	nacked
 	rejected
 )

@@ -45,9 +45,18 @@ func (s *State) ClaimFor(holder ConsumerID, now time.Duration, n int, lease time
 		r.phase, r.until = leased, now+lease
 		s.timed.push(r)
 		s.leased++
-		out = append(out, Lease{Place: r.place, Attempt: r.attempts, Since: now, Due: r.due, Slot: s.slot(r)})
+		out = append(out, Lease{Place: r.place, Attempt: r.attempts, Since: r.leaseStart(now), Due: r.due, Slot: s.slot(r)})
 	}
 	return out
+}
+
+// leaseStart returns the Since of a lease that is granted now. The lease after a release repeats the attempt number, so
+// only its start distinguishes the two, and a receipt holds that time in whole milliseconds.
+func (r *record) leaseStart(now time.Duration) time.Duration {
+	if r.releasedAt == 0 {
+		return now
+	}
+	return max(now, r.releasedAt+time.Millisecond)
 }
 
 // Undo cancels leases that never reached a consumer. They do not count as attempts.
@@ -77,7 +86,7 @@ func (s *State) activeLease(now time.Duration, l Lease) *record {
 		return nil // the lease is from before the record's redrive, which started the attempts anew
 	}
 	s.Expire(now)
-	if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt && l.Since > 0 {
+	if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt && l.Since > r.releasedAt {
 		return r
 	}
 	return nil
@@ -117,6 +126,22 @@ func (s *State) Reject(now time.Duration, l Lease, reason string) AckResult {
 	if r != nil {
 		s.outcomes.at(now).failed++
 		s.markDead(r, reason)
+	}
+	return answer
+}
+
+// Release returns a leased record to the queue at once, and does not count the lease as an attempt.
+func (s *State) Release(now time.Duration, l Lease) AckResult {
+	// Check for a retry first. A coordinator that took over the leases does not know releasedAt, and would end the
+	// record's next lease.
+	if s.acks.contains(l, released) {
+		return AckApplied
+	}
+	r, answer := s.endLease(now, l, released)
+	if r != nil {
+		r.attempts--
+		r.releasedAt = max(now, l.Since)
+		s.makeAvailable(r)
 	}
 	return answer
 }
