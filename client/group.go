@@ -27,6 +27,7 @@ type Member struct {
 	c            *Client
 	topic, group string
 	cfg          memberConfig
+	worker       *worker // nil unless Group.Process drives the member
 
 	// alive is canceled when the member or its client is closed. wg tracks the heartbeat goroutine and any
 	// running poll or commit.
@@ -80,10 +81,12 @@ type memberConfig struct {
 	from     From
 	blocking bool // polls block until there are records
 	wait     time.Duration
+	worker   workerConfig
 
 	// The callbacks are stored as pointers because a func field would make the struct incomparable with ==.
-	onFenced *func(Fenced)
-	onGap    *func(Gap)
+	onFenced  *func(Fenced)
+	onGap     *func(Gap)
+	onFailure *func(context.Context, GroupRecord, error) error
 }
 
 // defaultSession matches the broker's default session timeout.
@@ -93,7 +96,7 @@ const defaultSession = 10 * time.Second
 type MemberOption func(*memberConfig)
 
 // MemberName sets the name that `quire group describe` shows for the member. It must be at most 249 bytes of
-// UTF-8, without control characters.
+// UTF-8, without control characters. The default is the host name and the process ID.
 func MemberName(name string) MemberOption { return func(cfg *memberConfig) { cfg.name = name } }
 
 // MemberSessionTimeout sets the session timeout: the time without a heartbeat after which the member's keys are
@@ -132,7 +135,8 @@ func (g *Group) Join(ctx context.Context, opts ...MemberOption) (*Member, error)
 func (m *Member) join(ctx context.Context) error {
 	id := rand.Uint64() | 1
 	res, err := m.sync(ctx, &quirev1.SyncGroupRequest{
-		Member: id, Join: true, Name: m.cfg.name, SessionMs: uint32(millis(m.cfg.session)), Start: startOf(m.cfg.from),
+		Member: id, Join: true, Name: cmp.Or(m.cfg.name, defaultConsumer()),
+		SessionMs: uint32(millis(m.cfg.session)), Start: startOf(m.cfg.from),
 	})
 	if err != nil {
 		return err
@@ -252,6 +256,9 @@ func (m *Member) Close() error {
 	}
 	ctx, cancel := context.WithTimeout(withLongRunning(m.c.ctx, 0), closeTimeout)
 	defer cancel()
+	if m.worker != nil {
+		defer context.AfterFunc(m.worker.lastRequests, cancel)()
+	}
 	farewell := &quirev1.SyncGroupRequest{Member: m.id, Turn: m.generation, HeardTurn: m.generation, Leave: true}
 	if m.done != m.committed && !m.tx.empty() {
 		if err := m.sendTx(ctx); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/record"
@@ -30,14 +31,46 @@ func OnGap(f func(Gap)) MemberOption {
 	}
 }
 
+// OnFailure makes [Group.Process] call f when its handler fails, panics or times out, instead of returning the error. The
+// record's effects have been discarded by then. If f returns nil, the record is skipped, and effects that f has added to
+// rec.Tx, such as an append to a topic of dead letters, commit with it. If f returns an error, Process returns that.
+func OnFailure(f func(ctx context.Context, rec GroupRecord, err error) error) MemberOption {
+	return func(cfg *memberConfig) {
+		if cfg.onFailure = nil; f != nil {
+			cfg.onFailure = &f
+		}
+	}
+}
+
+// MemberTimeout limits how long [Group.Process] lets its handler work on one record. It is like [ProcessTimeout]: the
+// record then fails with [ErrHandlerTimeout]. The default, 0, means no limit.
+func MemberTimeout(d time.Duration) MemberOption {
+	return func(cfg *memberConfig) { cfg.worker.timeout = d }
+}
+
+// MemberShutdownTimeout limits how long [Group.Process] waits for the running handler once its context is done. It then
+// cancels the handler's context, commits the earlier records, and returns within three more seconds. The default, 0,
+// means no limit.
+func MemberShutdownTimeout(d time.Duration) MemberOption {
+	return func(cfg *memberConfig) { cfg.worker.shutdownTimeout = d }
+}
+
+// MemberOnWait is like [ProcessOnWait], for [Group.Process].
+func MemberOnWait(f func(error)) MemberOption {
+	return func(cfg *memberConfig) { cfg.worker.setOnWait(f) }
+}
+
 // Process joins the group and calls handle for each record assigned to this member, until ctx is done. It handles
 // one record at a time, in order for each key. For parallelism, call Process from several goroutines or programs:
 // each call is a member with its own share of the keys.
 //
 // A record is committed only after handle has returned nil for it. If handle returns an error, Process commits the
-// earlier records, leaves the group and returns that error. The group then delivers the failed record again. Retry
-// temporary failures inside handle, and return nil to skip a record. A panic or [runtime.Goexit] in handle counts
-// as an error, whose text has the panic's value and source line.
+// earlier records, leaves the group and returns that error. The group then delivers the failed record again. Use
+// [OnFailure] to continue instead. A panic or [runtime.Goexit] in handle counts as an error, whose text has the
+// panic's value and source line.
+//
+// After a failure that is not the record's fault, such as a quota, a full disk or an outage, Process pauses and repeats
+// the step that failed: the commit, or the call of handle. See [ErrRetryLater].
 //
 // Delivery is at least once. Process commits after each batch, which takes about a second at most unless a single
 // record takes longer. Records handled since then are redelivered if the program crashes or the member is fenced.
@@ -46,9 +79,9 @@ func OnGap(f func(Gap)) MemberOption {
 // early when its transaction is full, and a record whose effects have a condition is committed alone; handle may then
 // be called again for that record. If the broker rejects a transaction, Process returns the error.
 //
-// The session stays alive however long handle takes. The handler's context is canceled only if the client is
-// closed or the membership is lost, in which case another member may have the record. After a lost membership,
-// Process ignores the handler's error, calls [OnFenced] and rejoins.
+// The session stays alive however long handle takes. The handler's context is canceled by [MemberTimeout] and
+// [MemberShutdownTimeout], and if the client is closed or the membership is lost, in which case another member may
+// have the record. After a lost membership, Process ignores the handler's error, calls [OnFenced] and rejoins.
 //
 // Process waits through outages. When ctx is done, it waits for the running handler, commits the handled records,
 // leaves the group and returns nil, or an error if that commit fails. It also returns an error if the group or
@@ -57,6 +90,15 @@ func OnGap(f func(Gap)) MemberOption {
 func (g *Group) Process(
 	ctx context.Context, handle func(context.Context, GroupRecord) error, opts ...MemberOption,
 ) (err error) {
+	var cfg memberConfig
+	for _, o := range opts {
+		o(&cfg)
+	}
+	w, err := newWorker(ctx, cfg.worker, 1)
+	if err != nil {
+		return err
+	}
+	defer w.close()
 	opts = append(slices.Clip(opts), func(cfg *memberConfig) { cfg.blocking = true })
 	m, err := g.Join(withLongRunning(ctx, 0), opts...)
 	for pauseToRetry(ctx, err) {
@@ -65,6 +107,7 @@ func (g *Group) Process(
 	if err != nil {
 		return unlessDone(ctx, err)
 	}
+	m.worker = w
 	defer func() {
 		// Report an error from Close only if it left processed records uncommitted.
 		if closeErr := m.Close(); closeErr != nil && m.done != m.committed {
@@ -129,12 +172,11 @@ func (m *Member) process(ctx context.Context, handle func(context.Context, Group
 func (m *Member) handleBatchGuarded(
 	ctx context.Context, recs []record.Record, handle func(context.Context, GroupRecord) error,
 ) (handled int, err error) {
-	started, before, aborted := 0, m.tx.mark(), make(chan error)
+	before, aborted := m.tx.mark(), make(chan error)
 	go guardHandler(func() error {
-		handled, err = m.handleBatch(ctx, recs, func(ctx context.Context, rec GroupRecord) error {
-			handled, before = started, m.tx.mark()
-			started++
-			return handle(ctx, rec)
+		handled, err = m.handleBatch(ctx, len(recs), func(held context.Context, i int) error {
+			handled, before = i, m.tx.mark()
+			return m.handleRecord(held, GroupRecord{recs[i], m.RecordID(i), &m.tx}, i == 0, handle)
 		})
 		return nil
 	}, func(cause error) { aborted <- cause })
@@ -145,25 +187,23 @@ func (m *Member) handleBatchGuarded(
 	return handled, err
 }
 
-// handleBatch calls handle for the records of a poll and returns how many succeeded. It stops early, without an
-// error, if ctx is done or the member may have lost its keys. The next poll finds out what happened.
-func (m *Member) handleBatch(
-	ctx context.Context, recs []record.Record, handle func(context.Context, GroupRecord) error,
-) (handled int, err error) {
+// handleBatch calls handle for each of the n records of a poll and returns how many succeeded. It stops early, without
+// an error, if ctx is done or the member may have lost its keys. The next poll finds out what happened.
+func (m *Member) handleBatch(ctx context.Context, n int, handle func(held context.Context, i int) error) (handled int, err error) {
 	held, release := m.whileMember(context.WithoutCancel(ctx))
 	defer release()
 	waiting := withLongRunning(ctx, 0)
-	for i := range recs {
+	for i := range n {
 		if ctx.Err() != nil || held.Err() != nil || m.checkMembership(waiting) != nil {
 			return i, nil
 		}
+		if err := m.worker.checkAbandoned(); err != nil {
+			return i, err
+		}
 		before := m.tx.mark()
-		if err := handle(held, GroupRecord{recs[i], m.RecordID(i), &m.tx}); err != nil {
-			// Tx.Get fails once the transaction is full. That is not a failure of the handler: the record is handled
-			// again in the next batch.
-			full := i > 0 && m.tx.Err() != nil && errors.Is(err, m.tx.Err())
-			if m.tx.rollBack(before); full {
-				err = nil
+		if err := handle(held, i); err != nil {
+			if m.tx.rollBack(before); errors.Is(err, errTxFull) || errors.Is(err, errWorkerStopped) {
+				return i, nil
 			}
 			return i, unlessDone(held, err)
 		}
@@ -175,7 +215,7 @@ func (m *Member) handleBatch(
 			return i, err
 		}
 	}
-	return len(recs), nil
+	return n, nil
 }
 
 // whileMember returns a context that is canceled when the membership ends or the member is closed.

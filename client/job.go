@@ -34,6 +34,14 @@ func (j Job) Reject(ctx context.Context, reason string) error {
 	return j.queue.RejectWithReason(ctx, reason, j.Receipt)
 }
 
+// Release returns the job to the queue without using an attempt. See [Queue.Release].
+func (j Job) Release(ctx context.Context) error {
+	if j.queue == nil {
+		return unclaimedJobError()
+	}
+	return j.queue.Release(ctx, j.Receipt)
+}
+
 // Extend resets the job's lease to expire after the given duration. See [Queue.Extend].
 func (j Job) Extend(ctx context.Context, lease time.Duration) error {
 	if j.queue == nil {

@@ -96,6 +96,11 @@ func (l *link) lastError() error {
 	return l.failure
 }
 
+// noConnectionError marks the error of a context that was done while no broker was reachable.
+type noConnectionError struct{ error }
+
+func (e *noConnectionError) Unwrap() error { return e.error }
+
 // get returns a connection, dialing if necessary. It waits until ctx is done, the operation's reconnect timeout
 // expires, or a dial fails permanently.
 func (l *link) get(ctx context.Context, p *retryState) (*conn, error) {
@@ -112,7 +117,7 @@ func (l *link) get(ctx context.Context, p *retryState) (*conn, error) {
 		select {
 		case <-r.done:
 		case <-ctx.Done():
-			return nil, contextError(ctx, "waiting for a connection")
+			return nil, &noConnectionError{contextError(ctx, "waiting for a connection")}
 		case <-l.ctx.Done():
 			return nil, closedError("client")
 		case <-timer.c:

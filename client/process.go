@@ -18,6 +18,23 @@ var ErrReject = errors.New("record rejected")
 // maximum is [MaxClaim]. [Queue.Claim] ignores this option.
 func ProcessWorkers(n int) ClaimOption { return func(c *claim) { c.workers = n } }
 
+// ProcessTimeout limits how long [Queue.Process] lets its handler work on one job. When the time is up, the handler's
+// context is canceled and the attempt fails with [ErrHandlerTimeout], whatever the handler returns. A handler that has
+// not returned a second later is abandoned, and its worker takes the next job. The default, 0, means no limit.
+func ProcessTimeout(d time.Duration) ClaimOption { return func(c *claim) { c.worker.timeout = d } }
+
+// ProcessShutdownTimeout limits how long [Queue.Process] waits for running handlers once its context is done. It then
+// cancels their contexts, returns their jobs to the queue without using an attempt, and returns within three more
+// seconds. The default, 0, means no limit.
+func ProcessShutdownTimeout(d time.Duration) ClaimOption {
+	return func(c *claim) { c.worker.shutdownTimeout = d }
+}
+
+// ProcessOnWait makes [Queue.Process] call f each time that it pauses because of an error that is not the job's fault;
+// see [ErrRetryLater]. Several workers may call f concurrently. By default, Process logs a warning with [log/slog], at
+// most every 30 seconds.
+func ProcessOnWait(f func(error)) ClaimOption { return func(c *claim) { c.worker.setOnWait(f) } }
+
 const (
 	defaultLease = 30 * time.Second
 	// firstBackoff is the redelivery delay after a handler's first failure. It doubles with each attempt, up to
@@ -41,13 +58,16 @@ const (
 // redeliveries. If the transaction's condition fails, the record is redelivered. If the transaction is invalid or too
 // large, that counts as an error of handle.
 //
-// Process extends the leases while handlers run. A handler's context is canceled only if its lease is lost, in
-// which case another consumer may have the record.
+// Process extends the leases while handlers run. A handler's context is canceled by [ProcessTimeout] and
+// [ProcessShutdownTimeout], and if its lease is lost, in which case another consumer may have the record.
 //
-// Process waits through outages. When ctx is done, it stops claiming records, waits for the running handlers
-// and returns nil. It returns an error if claiming fails permanently, for example because the topic was
-// deleted, or if a transaction names a topic that is missing, forbidden or of the wrong type, or the broker does
-// not support transactions.
+// A failure that is not the job's fault, such as a quota, a full disk or an outage, uses no attempt. The worker keeps
+// the job, pauses, and repeats the step that failed: the commit, or the call of handle. See [ErrRetryLater].
+//
+// When ctx is done, Process stops claiming records, releases the jobs that are pausing, waits for the running handlers
+// and returns nil. It returns an error if claiming fails permanently, for example because the topic was deleted, if a
+// transaction names a topic that is missing, forbidden or of the wrong type, if the broker does not support
+// transactions, or if too many abandoned handlers are still running.
 func (q *Queue) Process(ctx context.Context, handle func(context.Context, Job) error, opts ...ClaimOption) error {
 	cfg := claim{lease: defaultLease, wait: processWait, workers: 1}
 	for _, o := range opts {
@@ -56,33 +76,48 @@ func (q *Queue) Process(ctx context.Context, handle func(context.Context, Job) e
 	if cfg.workers < 1 || cfg.workers > MaxClaim {
 		return invalid("number of workers must be between 1 and %d, got %d", MaxClaim, cfg.workers)
 	}
-	p := processor{q: q, lease: cfg.lease, running: map[string]context.CancelFunc{}, free: make(chan struct{}, cfg.workers)}
 	claiming, abort := context.WithCancel(ctx)
 	defer abort()
-	p.abort = abort
-	stop := make(chan struct{})
+	w, err := newWorker(claiming, cfg.worker, cfg.workers)
+	if err != nil {
+		return err
+	}
+	defer w.close()
+	p := processor{
+		q: q, worker: w, lease: cfg.lease, abort: abort, running: map[string]context.CancelFunc{}, free: make(chan struct{}, cfg.workers),
+	}
+	extending, stopExtending := context.WithCancel(context.Background())
 	var extender sync.WaitGroup
-	extender.Go(func() { p.extend(stop) })
-	err := p.claim(claiming, handle, &cfg)
+	extender.Go(func() { p.extend(extending) })
+	err = p.claim(claiming, handle, &cfg)
+	abort()
 	p.handlers.Wait()
-	close(stop)
+	stopExtending()
 	extender.Wait()
-	return cmp.Or(err, p.setupErr)
+	return cmp.Or(err, p.failure)
 }
 
 // processor holds the state of one Process call.
 type processor struct {
-	q     *Queue
-	lease time.Duration
-	free  chan struct{} // semaphore with one token per busy worker
+	q      *Queue
+	worker *worker
+	lease  time.Duration
+	free   chan struct{} // semaphore with one token per busy worker
 
 	handlers sync.WaitGroup
 	mu       sync.Mutex
 	running  map[string]context.CancelFunc // keyed by receipt
-	// setupErr is the first commit error that every other job would also get (see isSetupError). abort is then called
-	// to stop claiming jobs.
-	setupErr error
-	abort    context.CancelFunc
+	// failure is the first error that every other job would also get. abort is then called to stop claiming jobs.
+	failure error
+	abort   context.CancelFunc
+}
+
+// fail makes Process stop and return err.
+func (p *processor) fail(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.failure = cmp.Or(p.failure, err)
+	p.abort()
 }
 
 // claim claims records for idle workers until ctx is done.
@@ -102,17 +137,10 @@ func (p *processor) claim(ctx context.Context, handle func(context.Context, Job)
 		for range n - len(jobs) {
 			<-p.free
 		}
-		for i := range jobs {
-			// Allocate the job and its Tx together, so that the Tx costs no extra allocation if the handler adds no
-			// effects.
-			w := &struct {
-				job Job
-				tx  Tx
-			}{job: jobs[i]}
-			w.job.Tx = &w.tx
+		for _, job := range jobs {
 			p.handlers.Go(func() {
 				defer func() { <-p.free }()
-				p.handle(ctx, handle, w.job)
+				p.handle(ctx, handle, job)
 			})
 		}
 		switch {
@@ -136,55 +164,83 @@ func (p *processor) handle(ctx context.Context, handle func(context.Context, Job
 		delete(p.running, job.Receipt)
 		p.mu.Unlock()
 	}()
-	guardHandler(func() error { return handle(held, job) }, func(err error) {
-		// The lease is extended until the result is reported, even through an outage. Once ctx is done, try again
-		// as a single call. If that fails too, the record is redelivered when its lease expires.
-		if p.settle(withLongRunning(ctx, 0), job, err) != nil && ctx.Err() != nil {
-			_ = p.settle(context.WithoutCancel(ctx), job, err)
+	var err error
+	for pauses := 0; ; pauses++ {
+		call := job // an abandoned handler keeps its copy
+		call.Tx = new(Tx)
+		err = p.worker.call(held, func(ctx context.Context) error { return handle(ctx, call) })
+		if job.Tx = call.Tx; !isWaitError(err) {
+			break
 		}
-	})
+		if !p.worker.pause(held, err, pauses) {
+			err = errWorkerStopped
+			break
+		}
+	}
+	// The lease is extended until the result is reported, even through an outage. Once ctx is done, try again
+	// as a single call. If that fails too, the record is redelivered when its lease expires.
+	if p.settle(withLongRunning(ctx, 0), held, job, err) != nil && ctx.Err() != nil {
+		_ = p.settle(p.worker.lastRequests, held, job, err)
+	}
+	if err := p.worker.checkAbandoned(); err != nil {
+		p.fail(err)
+	}
 }
 
-// settle acks, rejects or nacks the job according to the handler's error.
-func (p *processor) settle(ctx context.Context, job Job, err error) error {
+// settle acks, releases, rejects or nacks the job according to the handler's error. held is done if the lease is lost.
+func (p *processor) settle(ctx, held context.Context, job Job, err error) error {
 	switch {
 	case err == nil && job.Tx.empty():
 		return p.q.Ack(ctx, job.Receipt)
 	case err == nil:
-		return p.commit(ctx, job)
+		return p.commit(ctx, held, job)
+	case errors.Is(err, errWorkerStopped):
+		return p.release(ctx, job)
 	case errors.Is(err, ErrReject):
 		return p.q.RejectWithReason(ctx, err.Error(), job.Receipt)
 	}
 	return p.q.NackWithReason(ctx, err.Error(), min(firstBackoff<<min(job.Attempt-1, 10), lastBackoff), job.Receipt)
 }
 
-// commit commits the job's transaction. If that fails and the job still has its lease, it nacks the job with the error
-// as the reason. The nack is safe even if the transaction's outcome is unknown: if the transaction did commit, the
-// queue rejects the nack.
-func (p *processor) commit(ctx context.Context, job Job) error {
-	err := p.q.Commit(ctx, job.Tx, job.Receipt)
-	if code := status.CodeOf(err); err == nil || code == status.ConditionFailed || code == status.StaleReceipt {
-		return nil
+// release returns an unfinished job to the queue. With a broker that is too old to release it, that uses an attempt.
+func (p *processor) release(ctx context.Context, job Job) error {
+	err := p.q.Release(ctx, job.Receipt)
+	if code := status.CodeOf(err); code == status.NotSupported || code == status.InvalidArgument {
+		return p.q.NackWithReason(ctx, errWorkerStopped.Error(), 0, job.Receipt)
 	}
-	if ctx.Err() != nil {
-		return err
+	return err
+}
+
+// commit commits the job's transaction, and retries for as long as the failure is not the job's fault. After any other
+// failure it nacks the job with the error as the reason. A nack or release is safe even if the transaction's outcome is
+// unknown: if the transaction did commit, the queue rejects them.
+func (p *processor) commit(ctx, held context.Context, job Job) error {
+	for pauses := 0; ; pauses++ {
+		err := p.q.Commit(asSingleCall(ctx), job.Tx, job.Receipt)
+		switch code := status.CodeOf(err); {
+		case err == nil, code == status.ConditionFailed, code == status.StaleReceipt:
+			return nil
+		case ctx.Err() != nil:
+			return err
+		case isSetupError(err):
+			nackErr := p.settle(ctx, held, job, err)
+			p.fail(err)
+			return nackErr
+		case !isWaitError(err):
+			return p.settle(ctx, held, job, err)
+		case !p.worker.pause(held, err, pauses):
+			return p.release(ctx, job)
+		}
 	}
-	if isSetupError(err) {
-		p.mu.Lock()
-		p.setupErr = cmp.Or(p.setupErr, err)
-		p.mu.Unlock()
-		defer p.abort()
-	}
-	return p.settle(ctx, job, err)
 }
 
 // extend periodically extends the leases of running handlers.
-func (p *processor) extend(stop <-chan struct{}) {
+func (p *processor) extend(extending context.Context) {
 	tick := time.NewTicker(max(p.lease/3, time.Millisecond))
 	defer tick.Stop()
 	for {
 		select {
-		case <-stop:
+		case <-extending.Done():
 			return
 		case <-tick.C:
 		}
@@ -197,7 +253,7 @@ func (p *processor) extend(stop <-chan struct{}) {
 		if len(receipts) == 0 {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), p.lease/2)
+		ctx, cancel := context.WithTimeout(extending, p.lease/2)
 		err := p.q.Extend(ctx, p.lease, receipts...)
 		cancel()
 		var refused *RefusedError

@@ -66,6 +66,7 @@ type claim struct {
 	lease, wait time.Duration
 	workers     int
 	consumer    string
+	worker      workerConfig
 }
 
 // ClaimConsumer sets the name under which [Queue.Describe] lists the consumer, of up to 249 bytes. The default is the
@@ -74,7 +75,7 @@ func ClaimConsumer(name string) ClaimOption {
 	return func(c *claim) { c.consumer = name }
 }
 
-// defaultConsumer returns the consumer name of this process.
+// defaultConsumer returns the name under which queues and groups list this process.
 var defaultConsumer = sync.OnceValue(func() string {
 	host, _ := os.Hostname() // without it, the process ID alone is the name
 	return fmt.Sprintf("%.60s:%d", strings.ToValidUTF8(host, ""), os.Getpid())
@@ -211,6 +212,16 @@ func (q *Queue) RejectWithReason(ctx context.Context, reason string, receipts ..
 	})
 }
 
+// Release returns records to the queue at once, without using an attempt. Use it for records that the consumer cannot
+// finish through no fault of theirs, for example because it is stopping. It returns the same errors as [Queue.Ack], or
+// [status.NotSupported] before feature level 9.
+func (q *Queue) Release(ctx context.Context, receipts ...string) error {
+	return q.settle(ctx, &quirev1.SettleRequest{Verdict: quirev1.SettleRequest_VERDICT_RELEASE, Receipts: receipts})
+}
+
+// releaseLevel is the feature level from which a broker knows the release verdict.
+const releaseLevel = 9
+
 // Extend resets the leases to expire after the given duration, which has the same limits as [ClaimLease]. It returns
 // the same errors as [Queue.Ack].
 func (q *Queue) Extend(ctx context.Context, lease time.Duration, receipts ...string) error {
@@ -226,11 +237,15 @@ const settleTries = 10
 func (q *Queue) settle(ctx context.Context, m *quirev1.SettleRequest) error {
 	m.Topic, m.Queue = q.topic, q.name
 	var res quirev1.SettleResponse
-	_, err := q.c.do(ctx, call{
+	settle := call{
 		typ: wire.TypeSettleRequest, req: m, want: wire.TypeSettleResponse, resp: &res,
 		retries: settleTries, // the broker deduplicates recently acknowledged receipts
 		op:      "settling records of queue " + q.name + " of " + q.topic,
-	})
+	}
+	if m.Verdict == quirev1.SettleRequest_VERDICT_RELEASE {
+		settle.level, settle.feature = releaseLevel, "releasing jobs"
+	}
+	_, err := q.c.do(ctx, settle)
 	if err != nil || len(res.Refused) == 0 {
 		return err
 	}

@@ -27,7 +27,13 @@ func (m *Member) commitTx(ctx context.Context) error {
 			"use Client.Commit for a transaction without an input")
 	}
 	m.done = m.at.Encode()
+	if m.worker != nil {
+		ctx = asSingleCall(ctx)
+	}
 	err := m.withFarewell(ctx, m.sendTx)
+	for pauses := 0; m.worker != nil && isWaitError(err) && m.worker.pause(ctx, err, pauses); pauses++ {
+		err = m.withFarewell(ctx, m.sendTx)
+	}
 	switch code := status.CodeOf(err); {
 	case err == nil:
 		return nil

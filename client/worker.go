@@ -1,0 +1,218 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/status"
+)
+
+// ErrRetryLater can be returned or wrapped by a handler of [Queue.Process] or [Group.Process] to report a failure that
+// is not the record's fault, such as an outage of a database. The worker keeps the record, pauses for up to 5 seconds and
+// calls the handler again. That uses no attempt, and has no limit.
+//
+// The errors of a [Client] that mean a quota, overload, an outage, a full disk or full key memory have the same effect.
+var ErrRetryLater = errors.New("retry later")
+
+// ErrHandlerTimeout is wrapped by the error of a handler that has exceeded [ProcessTimeout] or [MemberTimeout], and by the
+// [context.Cause] of its context.
+var ErrHandlerTimeout = errors.New("the handler timed out")
+
+// errWorkerStopped is the result for a record that the worker did not finish, through no fault of the record.
+var errWorkerStopped = errors.New("the worker stopped")
+
+const (
+	// cancelGrace is how long a canceled handler may take to return before it is abandoned.
+	cancelGrace = time.Second
+	// lastRequestTimeout is how long a worker may take after that to return its records to the broker.
+	lastRequestTimeout = 2 * time.Second
+	// spareAbandoned is the number of abandoned handlers that may be running, in addition to one for each concurrent call.
+	spareAbandoned = 100
+
+	firstWaitPause  = 250 * time.Millisecond
+	maxWaitPause    = 5 * time.Second
+	waitLogInterval = 30 * time.Second
+)
+
+// workerConfig holds the options that Queue.Process and Group.Process have in common.
+type workerConfig struct {
+	timeout, shutdownTimeout time.Duration
+	onWait                   *func(error) // a pointer keeps the struct comparable
+}
+
+func (cfg *workerConfig) setOnWait(f func(error)) {
+	if cfg.onWait = nil; f != nil {
+		cfg.onWait = &f
+	}
+}
+
+func (cfg *workerConfig) hasTimeouts() bool { return cfg.timeout > 0 || cfg.shutdownTimeout > 0 }
+
+// worker runs the handlers of one Process call within their time limits, and pauses after failures that are not a record's
+// fault. It is safe for concurrent use.
+type worker struct {
+	cfg workerConfig
+	// A worker stops in three steps. Once stopping is done, it takes no more records. Once handling is done, it cancels
+	// the running handlers. Once lastRequests is done, it stops waiting for the broker. Without a shutdown timeout, only
+	// the first step happens.
+	stopping, handling, lastRequests context.Context
+	// close releases the worker's goroutine.
+	close func()
+
+	abandoned    atomic.Int64 // handlers that were given up and are still running
+	maxAbandoned int64
+	loggedAt     atomic.Int64 // in Unix nanoseconds
+}
+
+// newWorker returns a worker that starts to stop when ctx is done. The caller must call its close function.
+func newWorker(ctx context.Context, cfg workerConfig, concurrency int) (*worker, error) {
+	if cfg.timeout < 0 {
+		return nil, invalid("handler timeout must not be negative, got %v", cfg.timeout)
+	}
+	if cfg.shutdownTimeout < 0 {
+		return nil, invalid("shutdown timeout must not be negative, got %v", cfg.shutdownTimeout)
+	}
+	lastRequests, cancelRequests := context.WithCancel(context.WithoutCancel(ctx))
+	handling, cancelHandlers := context.WithCancel(lastRequests)
+	var shutdown sync.WaitGroup
+	if cfg.shutdownTimeout > 0 {
+		shutdown.Go(func() {
+			select {
+			case <-ctx.Done():
+			case <-lastRequests.Done():
+			}
+			tasks.Pause(lastRequests, cfg.shutdownTimeout)
+			cancelHandlers()
+			tasks.Pause(lastRequests, cancelGrace+lastRequestTimeout)
+			cancelRequests()
+		})
+	}
+	return &worker{
+		cfg: cfg, stopping: ctx, handling: handling, lastRequests: lastRequests, maxAbandoned: int64(spareAbandoned + concurrency),
+		close: func() { cancelHandlers(); cancelRequests(); shutdown.Wait() },
+	}, nil
+}
+
+// call runs a handler on its own goroutine, with a context derived from held, and returns its error. If the handler's
+// time is up first, call returns ErrHandlerTimeout or errWorkerStopped, and the handler may still be running. A nil from
+// such a handler is ignored, because it may only mean that the handler noticed the cancellation.
+func (w *worker) call(held context.Context, handle func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(held)
+	defer cancel(nil)
+	var timedOut error
+	expiry, began := deadlineIn(w.cfg.timeout), time.Now()
+	defer expiry.stop()
+	if w.cfg.timeout > 0 {
+		timedOut = status.NewPermanent(status.Timeout, "%w after %v", ErrHandlerTimeout, w.cfg.timeout)
+		var release context.CancelFunc
+		ctx, release = context.WithDeadlineCause(ctx, began.Add(w.cfg.timeout), timedOut)
+		defer release()
+	}
+	result := make(chan error, 1)
+	go guardHandler(func() error { return handle(ctx) }, func(err error) { result <- err })
+
+	var err error
+	select {
+	case err = <-result:
+		if timedOut == nil || time.Since(began) < w.cfg.timeout {
+			return err
+		}
+	case <-expiry.c:
+		err = w.awaitCanceled(result)
+	case <-w.handling.Done():
+		cancel(errWorkerStopped)
+		_ = w.awaitCanceled(result)
+		return errWorkerStopped
+	}
+	if _, fromClient := errors.AsType[*status.Error](err); fromClient && isWaitError(err) {
+		return err // the handler spent its time waiting for the cluster
+	}
+	return timedOut
+}
+
+// awaitCanceled returns the result of a canceled handler, or abandons the handler after cancelGrace and returns nil.
+func (w *worker) awaitCanceled(result <-chan error) error {
+	grace := deadlineIn(cancelGrace)
+	defer grace.stop()
+	select {
+	case err := <-result:
+		return err
+	case <-grace.c:
+	}
+	w.abandoned.Add(1)
+	go func() {
+		<-result
+		w.abandoned.Add(-1)
+	}()
+	return nil
+}
+
+// checkAbandoned returns an error if the worker must stop. Only a restart frees the resources of handlers that never return.
+func (w *worker) checkAbandoned() error {
+	if n := w.abandoned.Load(); n > w.maxAbandoned {
+		return status.NewPermanent(status.LimitReached,
+			"%d handlers have timed out and are still running: restart the program, and make the handler return when its context is done", n)
+	}
+	return nil
+}
+
+// asSingleCall undoes withLongRunning. A worker retries its commits itself, so that the program learns of each wait.
+func asSingleCall(ctx context.Context) context.Context {
+	return context.WithValue(ctx, longRunningKey{}, nil)
+}
+
+// pause reports a wait error and sleeps before the next try. earlier is the number of earlier pauses for the same step. It
+// returns false if the worker is stopping or held is done.
+func (w *worker) pause(held context.Context, cause error, earlier int) bool {
+	if w.stopping.Err() != nil || held.Err() != nil {
+		return false
+	}
+	w.reportWait(cause)
+	d := min(firstWaitPause<<min(earlier, 10), maxWaitPause)
+	timer := deadlineIn(max(d-rand.N(d/2), min(status.RetryAfterOf(cause), maxWaitPause)))
+	defer timer.stop()
+	select {
+	case <-timer.c:
+		return true
+	case <-w.stopping.Done():
+	case <-held.Done():
+	}
+	return false
+}
+
+func (w *worker) reportWait(cause error) {
+	if w.cfg.onWait != nil {
+		(*w.cfg.onWait)(cause)
+		return
+	}
+	now, last := time.Now().UnixNano(), w.loggedAt.Load()
+	if time.Duration(now-last) >= waitLogInterval && w.loggedAt.CompareAndSwap(last, now) {
+		slog.Warn("quire: the worker is waiting and will try again", "error", cause)
+	}
+}
+
+// isWaitError reports whether err is a failure that is not the record's fault, so that the worker should wait.
+func isWaitError(err error) bool {
+	if err == nil || errors.Is(err, ErrReject) {
+		return false
+	}
+	if errors.Is(err, ErrRetryLater) {
+		return true
+	}
+	switch status.CodeOf(err) {
+	case status.Timeout:
+		// The handler's own deadline is no sign of an outage: it may have been waiting for a record that never comes.
+		_, disconnected := errors.AsType[*noConnectionError](err)
+		return disconnected || !status.IsPermanent(err) && !errors.Is(err, context.DeadlineExceeded)
+	case status.Quota, status.Overloaded, status.Unavailable, status.NoQuorum, status.Unknown, status.DiskFull,
+		status.LimitReached, status.RangeMoved, status.StoreFailed:
+		return !status.IsPermanent(err)
+	}
+	return false
+}
