@@ -1,4 +1,5 @@
 import { type Bytes, encodeValue, fromWire, toArray, toText } from './bytes.js';
+import { checkArgument, checkOptions } from './check.js';
 import type { Connection } from './connection.js';
 import { hasCode } from './errors.js';
 import { type ExpiryOptions, expiryQuery, type GetOptions, KeyRequests, type WriteOptions } from './keys.js';
@@ -41,6 +42,7 @@ export class Cache {
 	 * `tx`, it observes that transaction's own writes, whose version is empty.
 	 */
 	async get(key: Bytes, options: GetOptions & { version?: string; tx?: Transaction } = {}): Promise<CacheItem | undefined> {
+		checkOptions(options, { version: 'string', tx: 'transaction' });
 		const own = options.version === undefined ? options.tx?.ownWrite(this.#topic, key) : undefined;
 		if (own !== undefined) {
 			const { value } = own;
@@ -68,6 +70,7 @@ export class Cache {
 
 	/** Resets a key to expire after `ttl`, or never for `0`, and returns its version. Throws `key_not_found` without a value. */
 	async touch(key: Bytes, ttl: string, options: CallOptions & Pick<Condition, 'ifVersion'> = {}): Promise<string> {
+		checkArgument('ttl', ttl, 'duration');
 		return this.#keys.write(key, { method: 'POST', action: '/touch', query: { ttl } }, options, parseVersion);
 	}
 

@@ -1,3 +1,4 @@
+import { checkOptions } from './check.js';
 import { type Problem, problemError, QuireError } from './errors.js';
 import { Exchange, type Transport } from './exchange.js';
 import type { Reply, Request } from './request.js';
@@ -28,12 +29,21 @@ interface Attempts {
 	started: number;
 }
 
+/** A call that is being retried. */
+interface RetriedCall {
+	/** By `performance.now`. */
+	started: number;
+	ended: Promise<void>;
+}
+
 /** Connection sends requests to one of several brokers, retries them, and moves to the next broker after a failure. */
 export class Connection {
 	readonly #config: Config;
 	#current = 0;
 	/** Until a broker has responded, the addresses may be wrong, so even long-running loops stop after retryTimeout. */
 	#reached = false;
+	/** The single calls that have failed at least once and are still being retried. */
+	readonly #retried = new Set<RetriedCall>();
 
 	constructor(config: Config) {
 		this.#config = config;
@@ -48,6 +58,15 @@ export class Connection {
 		return this.#config.tracing;
 	}
 
+	get reconnectTimeout(): number {
+		return this.#config.reconnectTimeout;
+	}
+
+	/** Returns a promise for the end of each single call that started at or after `since` and is being retried. */
+	retriedCalls(since: number): Promise<void>[] {
+		return [...this.#retried].filter(({ started }) => started >= since).map(({ ended }) => ended);
+	}
+
 	/** Sends a request whose response body is not needed. */
 	async send(request: Request): Promise<Reply> {
 		return this.call(request, (reply) => reply);
@@ -60,20 +79,28 @@ export class Connection {
 	 */
 	async call<T>(request: Request | (() => Request), parse: (reply: Reply) => T): Promise<T> {
 		const build = typeof request === 'function' ? request : () => request;
+		const started = performance.now();
 		let attempt = build();
-		for (const attempts = this.#start(attempt); ; attempt = build()) {
-			throwIfCanceled(attempt, attempts.state);
-			const broker = this.#current;
-			let reply: Reply, result: T;
-			try {
-				reply = await this.#fetch(broker, attempt);
-				result = parseReply(reply, parse);
-			} catch (error) {
-				await this.#waitOrThrow(error, broker, attempt, attempts);
-				continue;
+		checkOptions(attempt, { signal: 'signal' });
+		let endRetries: (() => void) | undefined;
+		try {
+			for (const attempts = this.#start(attempt); ; attempt = build()) {
+				throwIfCanceled(attempt, attempts.state);
+				const broker = this.#current;
+				let reply: Reply, result: T;
+				try {
+					reply = await this.#fetch(broker, attempt);
+					result = parseReply(reply, parse);
+				} catch (error) {
+					endRetries ??= attempt.longRunning ? undefined : this.#noteRetries(started);
+					await this.#waitOrThrow(error, broker, attempt, attempts);
+					continue;
+				}
+				this.#reportDuplicateWindow(attempt, reply);
+				return result;
 			}
-			this.#reportDuplicateWindow(attempt, reply);
-			return result;
+		} finally {
+			endRetries?.();
 		}
 	}
 
@@ -100,6 +127,17 @@ export class Connection {
 				exchange.close();
 			}
 		}
+	}
+
+	/** Lists a call as being retried, until the returned function is called. */
+	#noteRetries(started: number): () => void {
+		let end!: () => void;
+		const call = { started, ended: new Promise<void>((resolve) => (end = resolve)) };
+		this.#retried.add(call);
+		return () => {
+			this.#retried.delete(call);
+			end();
+		};
 	}
 
 	#start(request: Request): Attempts {

@@ -1,6 +1,7 @@
 import { type Bytes, fromWire } from './bytes.js';
+import { checkArgument, deltaText } from './check.js';
 import type { Connection } from './connection.js';
-import { invalidArgument, QuireError } from './errors.js';
+import { QuireError } from './errors.js';
 import { type ExpiryOptions, expiryQuery, type GetOptions, KeyRequests, type WriteOptions } from './keys.js';
 import { type Line, optionalDate, required } from './ndjson.js';
 import type { CallOptions } from './request.js';
@@ -27,10 +28,7 @@ export class Counter {
 
 	/** Adds a whole number, which may be negative, and returns the new sum. A retried add is counted once. */
 	async add(key: Bytes, delta: number | bigint = 1, options: AddOptions = {}): Promise<bigint> {
-		if (typeof delta === 'number' && !Number.isInteger(delta)) {
-			throw invalidArgument(`delta must be a whole number, got ${delta}`);
-		}
-		const query = { delta: BigInt(delta).toString(), ...expiryQuery(options) };
+		const query = { delta: deltaText(delta), ...expiryQuery(options) };
 		// The line break shows that no digits were cut off.
 		return this.#keys.write(key, { method: 'POST', action: '/add', query }, options, (reply) => BigInt(required(/^-?\d+\n$/.exec(reply.text)?.[0])));
 	}
@@ -47,6 +45,7 @@ export class Counter {
 
 	/** Resets a key to expire after `ttl`, or never for `0`. */
 	async touch(key: Bytes, ttl: string, options: CallOptions = {}): Promise<void> {
+		checkArgument('ttl', ttl, 'duration');
 		await this.#keys.write(key, { method: 'POST', action: '/touch', query: { ttl } }, options, () => undefined);
 	}
 

@@ -52,6 +52,27 @@ export class RejectError extends Error {
 	override readonly name = 'RejectError';
 }
 
+/**
+ * Throw this from the handler of `process` after a failure that is not the record's fault, such as an outage of a database.
+ * The worker keeps the record, pauses for up to 5 seconds and calls the handler again. That uses no attempt, and has no limit.
+ */
+export class RetryLaterError extends Error {
+	override readonly name = 'RetryLaterError';
+}
+
+/** Returns the text of anything that a handler can throw. It does not throw itself. */
+export function describeError(error: unknown): string {
+	try {
+		const { message, name } = Object(error) as Partial<Record<string, unknown>>;
+		if (typeof message === 'string') {
+			return message === '' && typeof name === 'string' ? name : message;
+		}
+		return typeof error === 'object' ? JSON.stringify(error) : (error as string | number).toString();
+	} catch {
+		return 'the handler threw a value that is not an Error';
+	}
+}
+
 /** Reports whether an error is a QuireError with one of the codes. */
 export function hasCode(error: unknown, ...codes: string[]): error is QuireError {
 	return error instanceof QuireError && codes.includes(error.code);

@@ -1,6 +1,8 @@
 import { BatchLimit } from './batchlimit.js';
+import { checkArgument, checkOptions } from './check.js';
 import type { Connection } from './connection.js';
 import { hasCode } from './errors.js';
+import { type GroupProcessOptions, processRecord, type RecordHandler } from './groupprocess.js';
 import { Member } from './member.js';
 import type { Line } from './ndjson.js';
 import { type Gap, QuireRecord, reportGap } from './records.js';
@@ -8,14 +10,33 @@ import type { CallOptions } from './request.js';
 import { anchorStart } from './start.js';
 import { milliseconds } from './time.js';
 import { Transaction } from './transaction.js';
+import { Worker } from './worker.js';
+import { defaultWorkerName } from './workername.js';
 
 /** A record that a group delivered. */
 export class GroupRecord extends QuireRecord {
+	readonly #signal: AbortSignal;
+	readonly #line: Line;
 	readonly #tx: Transaction;
 
-	constructor(line: Line, tx: Transaction) {
+	constructor(line: Line, tx: Transaction, signal = new AbortController().signal) {
 		super(line);
+		this.#signal = signal;
+		this.#line = line;
 		this.#tx = tx;
+	}
+
+	/**
+	 * Aborts when a heartbeat finds that the member was fenced. Another member may have the record by then. In `process`, it
+	 * also aborts after `timeout` or `shutdownTimeout`.
+	 */
+	get signal(): AbortSignal {
+		return this.#signal;
+	}
+
+	/** @internal Returns the same record with a branch of the transaction, for one call of a handler. */
+	forHandler(canceled: AbortSignal): GroupRecord {
+		return new GroupRecord(this.#line, this.#tx.branch(), canceled);
 	}
 
 	/** Collects effects that are committed with the record's batch, all or nothing. The batch's records share it. */
@@ -26,7 +47,7 @@ export class GroupRecord extends QuireRecord {
 
 /** How a member takes part in a group. */
 export interface GroupOptions {
-	/** The member's name in `quire group describe`. */
+	/** The name under which the console and `quire group describe` list the member. Default: the host name and the process ID. */
 	member?: string;
 	/** Where the group starts if it does not exist yet: `start`, `end`, a time or a cursor. Default: `start`. */
 	from?: string | Date;
@@ -34,7 +55,7 @@ export interface GroupOptions {
 	max?: number;
 	/** How long the group waits for a silent member before it reassigns the member's keys. Default: `30s`. */
 	session?: string;
-	/** Ends the loop, which throws the signal's reason. */
+	/** Ends the loop, which throws the signal's reason, or makes `process` return. */
 	signal?: AbortSignal;
 	/** Called when records were deleted before they were read. Default: a warning on the console. */
 	onGap?: (gap: Gap) => void;
@@ -65,20 +86,54 @@ export interface GroupInfo extends Lag {
 export class Group implements AsyncIterable<GroupRecord> {
 	readonly #connection: Connection;
 	readonly #path: string;
+	readonly #topic: string;
 	readonly #options: GroupOptions;
 
-	constructor(connection: Connection, path: string, options: GroupOptions) {
+	constructor(connection: Connection, path: string, options: GroupOptions, topic = '') {
+		checkOptions(options, {
+			member: 'string', from: 'position', max: 'count', session: 'duration', signal: 'signal', onGap: 'function', onFenced: 'function',
+		});
 		this.#connection = connection;
 		this.#path = path;
+		this.#topic = topic;
 		this.#options = options;
 	}
 
 	async *[Symbol.asyncIterator](): AsyncGenerator<GroupRecord> {
-		const { member: name, from, max = 100, session = '30s', signal } = this.#options;
-		const start = from === undefined ? () => undefined : anchorStart(from);
-		const config = { name, start, limit: new BatchLimit(max), session: milliseconds('session', session), signal };
-		for (;;) {
-			yield* this.#consume(new Member(this.#connection, this.#path, config));
+		const { signal } = this.#options;
+		const worker = new Worker(this.#connection, signal ? { signal } : {});
+		try {
+			yield* this.#records(worker, signal);
+		} finally {
+			worker.close();
+		}
+	}
+
+	/**
+	 * Joins the group and runs a handler on one record at a time, until the signal aborts. If the handler throws or times out
+	 * and `onError` is not set, the member leaves without committing its batch, and the promise rejects with that error. After
+	 * a failure that is not the record's fault, such as a quota, the member keeps its batch and tries again.
+	 */
+	async process(handler: RecordHandler, options: GroupProcessOptions = {}): Promise<void> {
+		checkArgument('the handler', handler, 'function');
+		checkOptions(options, { onError: 'function' });
+		const signal = options.signal ?? this.#options.signal;
+		const { tracing } = this.#connection;
+		const traced: RecordHandler = tracing === undefined ? handler : (record) => tracing.process(this.#topic, record, () => handler(record));
+		const worker = new Worker(this.#connection, signal ? { ...options, signal } : options);
+		try {
+			for await (const record of this.#records(worker, signal)) {
+				worker.checkAbandoned();
+				if (!(await processRecord(worker, record, traced, options))) {
+					break;
+				}
+			}
+		} catch (error) {
+			if (!signal?.aborted || (error !== signal.reason && !worker.lastRequests.aborted)) {
+				throw error;
+			}
+		} finally {
+			worker.close();
 		}
 	}
 
@@ -89,6 +144,7 @@ export class Group implements AsyncIterable<GroupRecord> {
 
 	/** Moves the group to `start`, `end`, a time or a cursor. */
 	async reset(to: string | Date, { signal }: CallOptions = {}): Promise<void> {
+		checkArgument('the position', to, 'position');
 		await this.#connection.send({ method: 'POST', path: `${this.#path}/reset`, body: JSON.stringify({ to }), write: 'once', signal });
 	}
 
@@ -97,9 +153,25 @@ export class Group implements AsyncIterable<GroupRecord> {
 		await this.#connection.send({ method: 'DELETE', path: this.#path, write: 'once', signal });
 	}
 
+	/** Yields the records of one membership after another. */
+	async *#records(worker: Worker, signal: AbortSignal | undefined): AsyncGenerator<GroupRecord> {
+		const { member, from, max, session } = this.#options;
+		const config = {
+			name: member ?? defaultWorkerName(),
+			start: from ? anchorStart(from) : () => undefined,
+			limit: new BatchLimit(max ?? 100),
+			session: milliseconds('session', session ?? '30s'),
+			signal,
+			worker,
+		};
+		for (;;) {
+			yield* this.#consume(new Member(this.#connection, this.#path, config), signal);
+		}
+	}
+
 	/** Yields records until the member is fenced or the loop ends, and then leaves the group. */
-	async *#consume(member: Member): AsyncGenerator<GroupRecord> {
-		const { signal, onGap, onFenced } = this.#options;
+	async *#consume(member: Member, signal: AbortSignal | undefined): AsyncGenerator<GroupRecord> {
+		const { onGap, onFenced } = this.#options;
 		let uncommitted: QuireRecord[] = [];
 		let batchFinished = true;
 		let stopHeartbeats: (() => void) | undefined;
@@ -115,7 +187,7 @@ export class Group implements AsyncIterable<GroupRecord> {
 					} else if (line.type === 'gap') {
 						reportGap(line, onGap);
 					} else if (line.type === 'record') {
-						const record = new GroupRecord(line, tx);
+						const record = new GroupRecord(line, tx, member.lost);
 						uncommitted.push(record);
 						yield record;
 					}

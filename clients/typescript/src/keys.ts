@@ -1,4 +1,5 @@
 import { type Bytes, requireBytes } from './bytes.js';
+import { checkOptions } from './check.js';
 import type { Connection } from './connection.js';
 import { listAll } from './listing.js';
 import { type Line, parseLine } from './ndjson.js';
@@ -54,7 +55,9 @@ export class KeyRequests {
 	}
 
 	/** Reads a key as JSON. Versions are always taken from bodies, because compressing proxies rewrite or remove ETags. */
-	async get(key: Bytes, { consistency, signal }: GetOptions, version?: string): Promise<Line> {
+	async get(key: Bytes, options: GetOptions, version?: string): Promise<Line> {
+		checkOptions(options, { consistency: 'string' });
+		const { consistency, signal } = options;
 		const path = withQuery(this.#path, { ...keyQuery(key), json: 'true', read: consistency, version });
 		return this.#connection.call({ path, signal }, (reply) => parseLine(reply.text));
 	}
@@ -83,7 +86,13 @@ export class KeyRequests {
 	}
 }
 
+/** Checks the types of expiry options. */
+export function checkExpiry(options: ExpiryOptions): void {
+	checkOptions(options, { ttl: 'duration', keepTtl: 'flag' });
+}
+
 /** Returns the query parameters for expiry options. */
-export function expiryQuery({ ttl, keepTtl }: ExpiryOptions): Query {
-	return { ttl, 'keep-ttl': keepTtl ? 'true' : undefined };
+export function expiryQuery(options: ExpiryOptions): Query {
+	checkExpiry(options);
+	return { ttl: options.ttl, 'keep-ttl': options.keepTtl ? 'true' : undefined };
 }

@@ -1,6 +1,7 @@
 import { hasCode } from './errors.js';
-import type { Request } from './request.js';
+import type { RequestLimits } from './request.js';
 import { milliseconds, repeat } from './time.js';
+import { isWaitError } from './worker.js';
 
 /** What to do with claimed jobs, each named by its receipt. */
 export interface Verdicts {
@@ -8,6 +9,8 @@ export interface Verdicts {
 	nack?: string[];
 	reject?: string[];
 	extend?: string[];
+	/** Returns jobs to the queue without using an attempt. It needs feature level 9. */
+	release?: string[];
 	/** For `nack`: how long to wait before the next delivery. */
 	delay?: string | undefined;
 	/** For `extend`: the new duration of the leases. */
@@ -17,7 +20,7 @@ export interface Verdicts {
 }
 
 /** Sends verdicts to the job's queue. */
-export type Settle = (verdicts: Verdicts, limits: Pick<Request, 'signal' | 'timeout'>) => Promise<void>;
+export type Settle = (verdicts: Verdicts, limits: RequestLimits) => Promise<void>;
 
 /** The duration of a lease, in milliseconds, unless the queue's options set another. */
 export const defaultLease = 30_000;
@@ -50,17 +53,31 @@ export class Lease {
 	}
 
 	/** Sends the final verdict. Extensions continue until the broker has responded, because that may take retries. */
-	async settle(verdicts: Verdicts): Promise<void> {
-		await this.settleWith(() => this.#send(verdicts, {}));
-	}
-
-	/** Like settle, for a verdict that has a request of its own. */
-	async settleWith(send: () => Promise<void>): Promise<void> {
+	async settle(verdicts: Verdicts, limits: RequestLimits = {}): Promise<void> {
 		this.settled = true;
 		try {
-			await send();
+			await this.#send(verdicts, limits);
 		} finally {
 			this.stopExtending();
+		}
+	}
+
+	/**
+	 * Sends an ack, or calls `commit` in its place. If that fails through no fault of the job, a lease that a loop extends stays
+	 * unsettled, so that the loop can try again.
+	 */
+	async acknowledge(limits: RequestLimits, commit?: () => Promise<void>): Promise<void> {
+		const settledBefore = this.settled;
+		this.settled = true;
+		try {
+			await (commit ? commit() : this.#send({ ack: [this.receipt] }, limits));
+		} catch (error) {
+			this.settled = settledBefore || !this.extending || !isWaitError(error);
+			throw error;
+		} finally {
+			if (this.settled) {
+				this.stopExtending();
+			}
 		}
 	}
 
@@ -87,7 +104,7 @@ export class Lease {
 		this.#stopExtending = undefined;
 	}
 
-	async #sendExtension(duration: number, limits: Pick<Request, 'signal' | 'timeout'>): Promise<void> {
+	async #sendExtension(duration: number, limits: RequestLimits): Promise<void> {
 		try {
 			await this.#send({ extend: [this.receipt], lease: `${duration}ms` }, limits);
 		} catch (error) {

@@ -5,11 +5,12 @@ import { type Line, parseRecordPage, required } from './ndjson.js';
 import { pollWait, type Request } from './request.js';
 import { repeat } from './time.js';
 import { sendCommit, type Transaction } from './transaction.js';
+import type { Worker } from './worker.js';
 import { randomId } from './write.js';
 
 /** The settings of a membership. */
 export interface MemberConfig {
-	name: string | undefined;
+	name: string;
 	/** Returns where the group starts if it does not exist yet. */
 	start: () => string | undefined;
 	/** Outlives the membership, so that the next one asks for a batch that fits. */
@@ -17,6 +18,7 @@ export interface MemberConfig {
 	/** In milliseconds. */
 	session: number;
 	signal: AbortSignal | undefined;
+	worker: Worker;
 }
 
 /** Leaving only saves the other members the wait for the session to expire, so it does not delay shutdown for long. */
@@ -28,6 +30,7 @@ const heartbeatsPerSession = 3;
 export class Member {
 	/** Whether the group has reassigned this member's keys. */
 	fenced = false;
+	readonly #lost = new AbortController();
 	readonly #connection: Connection;
 	readonly #path: string;
 	readonly #config: MemberConfig;
@@ -41,6 +44,11 @@ export class Member {
 		this.#config = config;
 	}
 
+	/** Aborts when a heartbeat finds that the member was fenced. */
+	get lost(): AbortSignal {
+		return this.#lost.signal;
+	}
+
 	/** Commits the current batch and returns the next one. The first call joins the group. */
 	async next(): Promise<Line[]> {
 		const page = await this.#connection.call(this.#token === undefined ? this.#joinRequest() : this.#pollRequest(), parseRecordPage);
@@ -50,15 +58,17 @@ export class Member {
 	}
 
 	/**
-	 * Commits the current batch of `records` records with a transaction's effects. If they can succeed when they are delivered
-	 * again, a failure only sets `fenced`. After any failure, the caller must leave without committing.
+	 * Commits the current batch of `records` records with a transaction's effects, and waits through failures that are not
+	 * their fault. If they can succeed when they are delivered again, a failure only sets `fenced`. After any failure,
+	 * the caller must leave without committing.
 	 */
 	async commit(tx: Transaction, records: number): Promise<void> {
-		const { limit } = this.#config;
+		const { limit, worker } = this.#config;
 		try {
 			// A mixed member commits batches without effects through `next`, which saves a request and works with older brokers.
 			const body = { done: this.#token, mixed: true, effects: tx };
-			const { cursor } = await sendCommit(this.#connection, { path: `${this.#path}/commit` }, body);
+			const request = { path: `${this.#path}/commit`, signal: worker.lastRequests, callerWaits: true };
+			const { cursor } = await worker.persist(() => sendCommit(this.#connection, request, body), this.lost);
 			this.#token = required(cursor);
 			limit.grow();
 		} catch (error) {
@@ -78,7 +88,10 @@ export class Member {
 				await this.#connection.send({ ...this.#post('heartbeat', { done: this.#token }), signal, timeout: interval });
 			} catch (error) {
 				// Other errors need no handling: if the session expires because of them, the next commit reports it.
-				this.fenced ||= hasCode(error, 'member_fenced');
+				if (hasCode(error, 'member_fenced')) {
+					this.fenced = true;
+					this.#lost.abort(error);
+				}
 			}
 		});
 	}
@@ -100,7 +113,7 @@ export class Member {
 	}
 
 	async #tryLeave(body: object): Promise<unknown> {
-		return this.#connection.send({ ...this.#post('leave', body), timeout: leaveTimeout }).then(
+		return this.#connection.send({ ...this.#post('leave', body), signal: this.#config.worker.lastRequests, timeout: leaveTimeout }).then(
 			() => undefined,
 			(error: unknown) => error,
 		);

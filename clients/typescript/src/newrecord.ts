@@ -1,4 +1,5 @@
 import { type Bytes, encodeValue, requireBytes, toArray, toWire } from './bytes.js';
+import { checkOptions } from './check.js';
 import { invalidArgument } from './errors.js';
 import { keyQuery, type Query } from './paths.js';
 import { milliseconds } from './time.js';
@@ -18,6 +19,11 @@ export interface NewRecord {
 	delay?: string | Date;
 }
 
+/** Checks the types of a record's optional fields. */
+export function checkRecord(record: NewRecord): void {
+	checkOptions(record, { headers: 'object', time: 'time', delay: 'delay' }, 'the record');
+}
+
 /** Encodes a record as one line of an upload, including the line break. */
 export function encodeLine(record: NewRecord): string {
 	return `${JSON.stringify(recordFields(record))}\n`;
@@ -25,13 +31,14 @@ export function encodeLine(record: NewRecord): string {
 
 /** Returns the JSON fields of a record. */
 export function recordFields(record: NewRecord): object {
+	checkRecord(record);
 	const { key = null, time, delay, messageId } = record;
 	const headers = headerEntries(record);
 	if (messageId !== undefined) {
 		checkId('messageId', messageId);
 		headers.push([messageIdHeader, messageId]); // Replaces an earlier entry with this name.
 	}
-	const notBefore = typeof delay === 'string' ? new Date(Date.now() + milliseconds('delay', delay)) : delay;
+	const notBefore = typeof delay === 'object' || delay === undefined ? delay : new Date(Date.now() + milliseconds('delay', delay));
 	return {
 		key: key === null ? undefined : toWire(requireBytes('a key', key)),
 		value: toWire(encodeValue(record.value)),
@@ -43,6 +50,7 @@ export function recordFields(record: NewRecord): object {
 
 /** Encodes a record for the route that appends a single value, which takes everything but the value in the query. */
 export function encodeSingle(record: NewRecord): { query: Query; body: Bytes; messageId: string | undefined } {
+	checkRecord(record);
 	const { key = null, time, delay } = record;
 	const headers = headerEntries(record);
 	const idInHeaders = headers.find(([name]) => name === messageIdHeader)?.[1];
@@ -50,7 +58,7 @@ export function encodeSingle(record: NewRecord): { query: Query; body: Bytes; me
 		...(key === null ? {} : keyQuery(key)),
 		header: headers.filter(([name]) => name !== messageIdHeader).map(headerParameter),
 		time: time?.toISOString(),
-		delay: delay instanceof Date ? `${Math.max(delay.getTime() - Date.now(), 0)}ms` : delay,
+		delay: delay && typeof delay === 'object' ? `${Math.max(Number(delay) - Date.now(), 0)}ms` : delay,
 	};
 	const messageId = record.messageId ?? idInHeaders;
 	if (messageId !== undefined) {

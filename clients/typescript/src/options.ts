@@ -1,4 +1,5 @@
 import { parseAddresses } from './addresses.js';
+import { checkArgument, checkOptions, show } from './check.js';
 import type { Config } from './connection.js';
 import { invalidArgument, type QuireError } from './errors.js';
 import { fetchWithPin } from './pin.js';
@@ -34,18 +35,22 @@ export interface Options {
 
 /** Validates the addresses and options, and applies the defaults. */
 export function resolveOptions(addresses: string | string[], options: Options): Config {
+	if (typeof addresses !== 'string') {
+		checkArgument('addresses that are not one string', addresses, 'strings');
+	}
+	checkOptions(options, { onRetry: 'function', onShortDuplicateWindow: 'function', fetch: 'function', tracing: 'object' });
 	const { patience, httpPort = 4680, requestTimeout = 20_000 } = options;
 	const { retryTimeout = patience ?? 60_000, reconnectTimeout = patience ?? Infinity } = options;
-	for (const [name, value] of Object.entries({ retryTimeout, reconnectTimeout })) {
+	for (const [name, value] of Object.entries({ patience: patience ?? 0, retryTimeout, reconnectTimeout })) {
 		if (!(value >= 0)) {
-			throw invalidArgument(`${name} must be a number of milliseconds that is not negative, got ${value}`);
+			throw invalidArgument(`${name} must be a number of milliseconds that is not negative, got ${show(value)}`);
 		}
 	}
 	if (!(requestTimeout > 0)) {
-		throw invalidArgument(`requestTimeout must be a positive number of milliseconds, got ${requestTimeout}`);
+		throw invalidArgument(`requestTimeout must be a positive number of milliseconds, got ${show(requestTimeout)}`);
 	}
 	if (!Number.isInteger(httpPort) || httpPort < 1 || httpPort > 65_535) {
-		throw invalidArgument(`httpPort must be between 1 and 65535, got ${httpPort}`);
+		throw invalidArgument(`httpPort must be between 1 and 65535, got ${show(httpPort)}`);
 	}
 	const { urls, token, pin } = parseAddresses(addresses, options.token !== undefined, httpPort);
 	return {

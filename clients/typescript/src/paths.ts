@@ -1,4 +1,5 @@
 import { byteString, type Bytes, requireBytes, toArray } from './bytes.js';
+import { checkArgument } from './check.js';
 import { QuireError } from './errors.js';
 
 /** Query parameters. An undefined value is omitted, and a list repeats the parameter. */
@@ -11,6 +12,7 @@ export function topicPath(name: string): string {
 
 /** Escapes a name for a path. URL parsers remove `.` and `..`, which would send the request to another resource. */
 export function pathSegment(name: string): string {
+	checkArgument('the name of a topic, group or queue', name, 'name');
 	if (name === '' || name === '.' || name === '..') {
 		throw new QuireError('invalid_name', `a name must not be empty, "." or "..", got ${JSON.stringify(name)}`);
 	}

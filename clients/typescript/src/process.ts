@@ -1,18 +1,21 @@
-import { onAbort } from './abort.js';
-import { hasCode, invalidArgument, QuireError, RejectError } from './errors.js';
+import { checkArgument, checkOptions, show } from './check.js';
+import type { Connection } from './connection.js';
+import { describeError, hasCode, invalidArgument, QuireError, RejectError } from './errors.js';
 import type { Job } from './job.js';
 import { isSetupError } from './transaction.js';
+import { isWaitError, type Outcome, Worker, type WorkerOptions } from './worker.js';
 
 /** Works on one job. Returning acknowledges the job, throwing retries it, and throwing a RejectError dead-letters it. */
 export type JobHandler = (job: Job) => unknown;
 
 /** How `Queue.process` runs its handler. */
-export interface ProcessOptions {
+export interface ProcessOptions extends WorkerOptions {
 	/** How many jobs are worked on at the same time, from 1 to 1000. Default: 1. */
 	concurrency?: number;
-	/** Stops claiming jobs. `process` returns when the running handlers have finished. Default: the queue's signal. */
-	signal?: AbortSignal;
-	/** Called when a handler throws or a job cannot be settled. If it throws, `process` fails. Default: a warning on the console. */
+	/**
+	 * Called when a handler throws or times out, or a job cannot be settled. If it throws, `process` fails. Default: a
+	 * warning on the console.
+	 */
 	onError?: (error: unknown, job: Job) => void;
 }
 
@@ -24,107 +27,143 @@ const firstRetryDelay = 1000;
 const maxRetryDelay = 60_000;
 const maxReasonLength = 250;
 
-/** Runs a handler on jobs until the signal aborts. It claims a job only when a handler can start on it at once. */
-export async function processJobs(claim: Claim, handler: JobHandler, options: ProcessOptions): Promise<void> {
-	const { concurrency = 1, signal, onError = warnJobFailed } = options;
+/** Checks the types of the arguments of `Queue.process`. */
+export function checkProcessArguments(handler: JobHandler, options: ProcessOptions): void {
+	checkArgument('the handler', handler, 'function');
+	checkOptions(options, { onError: 'function' });
+	const { concurrency = 1 } = options;
 	if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > maxConcurrency) {
-		throw invalidArgument(`concurrency must be a whole number between 1 and ${maxConcurrency}, got ${concurrency}`);
+		throw invalidArgument(`concurrency must be a whole number between 1 and ${maxConcurrency}, got ${show(concurrency)}`);
 	}
-	const stopped = new AbortController();
+}
+
+/** Runs a handler on jobs until the signal aborts. It claims a job only when a handler can start on it at once. */
+export async function processJobs(connection: Connection, claim: Claim, handler: JobHandler, options: ProcessOptions): Promise<void> {
+	const { concurrency = 1 } = options;
+	const worker = new Worker(connection, options, concurrency);
 	const failures: unknown[] = [];
-	const stop = () => {
-		stopped.abort();
-	};
 	const fail = (error: unknown) => {
 		failures.push(error);
-		stop();
+		worker.stop();
 	};
 	const running = new Set<Promise<void>>();
 	let wake: (() => void) | undefined;
-	const unsubscribe = onAbort(signal, stop);
-	while (!stopped.signal.aborted) {
+	while (!worker.stopping.aborted) {
 		if (running.size >= concurrency) {
 			await new Promise<void>((resolve) => (wake = resolve));
 			continue;
 		}
-		const jobs = await claim(concurrency - running.size, stopped.signal).catch((error: unknown) => {
-			if (!stopped.signal.aborted) {
+		const jobs = await claim(concurrency - running.size, worker.stopping).catch((error: unknown) => {
+			if (!worker.stopping.aborted) {
 				fail(error);
 			}
 			return [];
 		});
 		for (const job of jobs) {
-			const run = runJob(job, handler, onError).catch(fail).finally(() => {
+			const run = runJob(worker, job, handler, options.onError ?? warnJobFailed).catch(fail).finally(() => {
+				job.lease.stopExtending();
 				running.delete(run);
 				wake?.();
 			});
 			running.add(run);
 		}
 	}
-	unsubscribe();
 	await Promise.all(running);
+	worker.close();
 	if (failures.length > 0) {
 		throw failures[0];
 	}
 }
 
-async function runJob(job: Job, handler: JobHandler, onError: (error: unknown, job: Job) => void): Promise<void> {
-	const errors: unknown[] = [];
+async function runJob(worker: Worker, claimed: Job, handler: JobHandler, onError: (error: unknown, job: Job) => void): Promise<void> {
+	const { job, outcome } = await handle(worker, claimed, handler);
+	const errors = 'error' in outcome ? [outcome.error] : [];
 	try {
-		await handler(job);
+		if (!job.settled) {
+			await settle(worker, job, outcome);
+		}
 	} catch (error) {
+		if (outcome.type === 'returned' && job.tx.size > 0 && isSetupError(error)) {
+			throw error;
+		}
 		errors.push(error);
-	}
-	let fatal: unknown;
-	if (!job.settled) {
-		await (errors.length === 0 ? ackOrNack(job) : settleFailed(job, errors[0])).catch((error: unknown) => {
-			fatal = errors.length === 0 && job.tx.size > 0 && isSetupError(error) ? error : undefined;
-			errors.push(error);
-		});
-	}
-	if (fatal instanceof Error) {
-		throw fatal;
 	}
 	for (const error of errors) {
 		onError(error, job);
 	}
+	worker.checkAbandoned();
+}
+
+/** Calls the handler until it succeeds or fails through the job's fault. It returns the job that the last call got. */
+async function handle(worker: Worker, claimed: Job, handler: JobHandler): Promise<{ job: Job; outcome: Outcome }> {
+	for (let pauses = 0; ; pauses++) {
+		const cancel = new AbortController();
+		const job = claimed.forHandler(cancel);
+		const outcome = await worker.call(() => handler(job), cancel);
+		if (outcome.type !== 'threw' || job.settled || !isWaitError(outcome.error)) {
+			return { job, outcome };
+		}
+		cancel.abort(outcome.error); // Work that the handler left running must not settle the job.
+		if (!(await worker.pause(outcome.error, pauses, job.lease.lost))) {
+			return { job, outcome: { type: 'stopped' } };
+		}
+	}
+}
+
+async function settle(worker: Worker, job: Job, outcome: Outcome): Promise<void> {
+	switch (outcome.type) {
+		case 'returned':
+			return ackOrNack(worker, job);
+		case 'stopped':
+			return release(worker, job);
+		default:
+			return settleFailed(worker, job, outcome.error);
+	}
 }
 
 /**
- * Acknowledges a job. A failed condition is not an error, because the queue delivers the job again. If the broker rejects
- * the job's transaction, the job is nacked with the error as its reason, and the error is thrown.
+ * Acknowledges a job, and waits for as long as that fails through no fault of the job. A failed condition is not an error,
+ * because the queue delivers the job again. If the broker rejects the job's transaction, the job is nacked with the error
+ * as its reason, and the error is thrown.
  */
-export async function ackOrNack(job: Job): Promise<void> {
+export async function ackOrNack(worker: Worker, job: Job): Promise<void> {
 	try {
-		await job.ack();
+		await worker.persist(() => job.acknowledge({ signal: worker.lastRequests, callerWaits: true }), job.lease.lost);
 	} catch (error) {
 		if (hasCode(error, 'condition_failed')) {
 			return;
 		}
+		// If the transaction did commit, the queue refuses the release or the nack. If they fail, the lease expires.
+		if (isWaitError(error) && worker.stopping.aborted) {
+			return release(worker, job);
+		}
 		if (job.tx.size > 0 && error instanceof QuireError && !error.again && error.code !== 'stale_receipt') {
-			await settleFailed(job, error).catch(() => undefined); // Otherwise the lease expires.
+			await settleFailed(worker, job, error).catch(() => undefined);
 		}
 		throw error;
 	}
 }
 
-async function settleFailed(job: Job, error: unknown): Promise<void> {
-	const reason = describe(error).slice(0, maxReasonLength);
-	if (error instanceof RejectError) {
-		await job.reject(reason);
-	} else {
-		await job.nack({ reason, delay: `${Math.min(firstRetryDelay * 2 ** (job.attempt - 1), maxRetryDelay)}ms` });
+/** Returns an unfinished job to the queue. With a broker that is too old to release it, that uses an attempt. */
+async function release({ lastRequests: signal }: Worker, { lease, receipt }: Job): Promise<void> {
+	try {
+		await lease.settle({ release: [receipt] }, { signal });
+	} catch (error) {
+		if (hasCode(error, 'invalid_argument', 'not_supported')) {
+			await lease.settle({ nack: [receipt], reason: 'the worker stopped' }, { signal });
+		} else if (!hasCode(error, 'stale_receipt')) {
+			throw error;
+		}
 	}
+}
+
+async function settleFailed({ lastRequests: signal }: Worker, { lease, receipt, attempt }: Job, error: unknown): Promise<void> {
+	const reason = describeError(error).slice(0, maxReasonLength);
+	const delay = `${Math.min(firstRetryDelay * 2 ** (attempt - 1), maxRetryDelay)}ms`;
+	await lease.settle(error instanceof RejectError ? { reject: [receipt], reason } : { nack: [receipt], reason, delay }, { signal });
 }
 
 /** Logs that a job failed or could not be settled. */
 export function warnJobFailed(error: unknown, job: Job): void {
-	console.warn(`quire: attempt ${job.attempt} of job ${job.id} failed: ${describe(error)}`);
-}
-
-function describe(error: unknown): string {
-	if (error instanceof Error) {
-		return error.message;
-	}
-	return typeof error === 'string' ? error : 'the handler threw a value that is not an Error';
+	console.warn(`quire: attempt ${job.attempt} of job ${job.id} failed: ${describeError(error)}`);
 }

@@ -1,17 +1,20 @@
+import { checkArgument, checkOptions } from './check.js';
 import type { Connection } from './connection.js';
 import { type DeadLetter, decodeDeadLetter } from './deadletters.js';
 import { hasCode, QuireError } from './errors.js';
 import { Job } from './job.js';
 import { defaultLease, Lease, type Settle, type Verdicts } from './lease.js';
 import { listAll } from './listing.js';
-import { parseLines } from './ndjson.js';
+import { type Line, parseLines } from './ndjson.js';
 import { withQuery } from './paths.js';
-import { ackOrNack, type JobHandler, processJobs, type ProcessOptions, warnJobFailed } from './process.js';
-import { type CallOptions, pollWait } from './request.js';
+import { ackOrNack, checkProcessArguments, type JobHandler, processJobs, type ProcessOptions, warnJobFailed } from './process.js';
+import { type CallOptions, pollWait, type RequestLimits } from './request.js';
 import { encodeSettings, type TopicSettings } from './settings.js';
 import { milliseconds } from './time.js';
 import type { Tracing } from './tracing.js';
 import { sendCommit, type Transaction } from './transaction.js';
+import { Worker } from './worker.js';
+import { defaultWorkerName } from './workername.js';
 
 const firstAbandonDelay = 100;
 const maxAbandonDelay = 60_000;
@@ -22,6 +25,8 @@ export interface QueueOptions {
 	max?: number;
 	/** How long a job stays claimed without an extension, which is how long a crash delays it. Default: `30s`. */
 	lease?: string;
+	/** The name under which the console and `quire queue describe` list this worker. Default: the host name and the process ID. */
+	consumer?: string;
 	/** Cancels claims. A `for await` loop then throws the signal's reason, and `process` returns. */
 	signal?: AbortSignal;
 }
@@ -46,8 +51,10 @@ export class Queue implements AsyncIterable<Job> {
 	readonly #path: string;
 	readonly #topic: string;
 	readonly #options: QueueOptions;
+	#brokerTakesNames = true;
 
 	constructor(connection: Connection, path: string, options: QueueOptions, topic = '') {
+		checkOptions(options, { lease: 'duration', consumer: 'string', signal: 'signal' });
 		this.#topic = topic;
 		this.#connection = connection;
 		this.#path = path;
@@ -56,11 +63,15 @@ export class Queue implements AsyncIterable<Job> {
 
 	/** Claims up to `max` jobs, waiting up to `waitSeconds` for the first. The caller must extend and settle them. */
 	async claim(max = 1, waitSeconds = 0): Promise<Job[]> {
+		checkArgument('max', max, 'number');
+		checkArgument('waitSeconds', waitSeconds, 'number');
 		return this.#claim(max, Math.round(waitSeconds * 1000), this.#options.signal, false);
 	}
 
 	/** Settles or extends jobs by receipt. If some leases have ended, it applies the rest and throws `stale_receipt`. */
 	async settle(verdicts: Verdicts, { signal }: CallOptions = {}): Promise<void> {
+		const receipts = { ack: 'strings', nack: 'strings', reject: 'strings', release: 'strings', extend: 'strings' } as const;
+		checkOptions(verdicts, { ...receipts, delay: 'duration', lease: 'duration', reason: 'string' }, 'the verdicts');
 		await this.#settle(verdicts, { signal });
 	}
 
@@ -69,7 +80,13 @@ export class Queue implements AsyncIterable<Job> {
 	 * lease has ended, and `condition_failed` if the condition does not hold, in which case the jobs are delivered again.
 	 */
 	async commit(tx: Transaction, receipts: string[], { signal }: CallOptions = {}): Promise<void> {
-		await sendCommit(this.#connection, { path: `${this.#path}/commit`, signal }, { ack: receipts, effects: tx });
+		checkArgument('receipts', receipts, 'strings');
+		await this.sendCommit(tx, receipts, { signal });
+	}
+
+	/** @internal Like commit, with limits on the request. */
+	async sendCommit(tx: Transaction, receipts: string[], limits: RequestLimits): Promise<void> {
+		await sendCommit(this.#connection, { path: `${this.#path}/commit`, ...limits }, { ack: receipts, effects: tx });
 	}
 
 	/** @internal The tracing for the transactions of the queue's jobs. */
@@ -79,30 +96,40 @@ export class Queue implements AsyncIterable<Job> {
 
 	/**
 	 * Runs a handler on each job until the signal aborts, and extends the leases while handlers run. A job whose handler
-	 * throws is retried after a delay that doubles from one second to one minute. The promise rejects only if jobs can no
-	 * longer be claimed, for example because the topic was deleted, or if `job.tx` names a topic that is missing,
-	 * forbidden or of the wrong type.
+	 * throws or times out is retried after a delay that doubles from one second to one minute. After a failure that is not
+	 * the job's fault, such as a quota, the worker keeps the job and tries again, which uses no attempt.
+	 *
+	 * The promise rejects only if jobs can no longer be claimed, for example because the topic was deleted, if `job.tx` names
+	 * a topic that is missing, forbidden or of the wrong type, or if too many handlers have timed out and are still running.
 	 */
 	async process(handler: JobHandler, options: ProcessOptions = {}): Promise<void> {
+		checkProcessArguments(handler, options);
 		const signal = options.signal ?? this.#options.signal;
 		const { tracing } = this.#connection;
 		const traced: JobHandler = tracing === undefined ? handler : (job) => tracing.process(this.#topic, job, () => handler(job));
-		await processJobs((max, stopped) => this.#claim(max, pollWait, stopped, true), traced, signal ? { ...options, signal } : options);
+		const claim = (max: number, stopped: AbortSignal) => this.#claim(max, pollWait, stopped, true);
+		await processJobs(this.#connection, claim, traced, signal ? { ...options, signal } : options);
 	}
 
 	// Every claim uses up one of a job's attempts, even if the job is never started. Prefetching would let one job that
 	// always throws or crashes the process turn the jobs behind it into dead letters.
 	async *[Symbol.asyncIterator](): AsyncGenerator<Job> {
-		for (;;) {
-			for (const job of await this.#claim(1, pollWait, this.#options.signal, true)) {
-				let finished = false;
-				try {
-					yield job;
-					finished = true;
-				} finally {
-					await settleAfterLoopBody(job, finished);
+		const { signal } = this.#options;
+		const worker = new Worker(this.#connection, signal ? { signal } : {});
+		try {
+			for (;;) {
+				for (const job of await this.#claim(1, pollWait, signal, true)) {
+					let finished = false;
+					try {
+						yield job;
+						finished = true;
+					} finally {
+						await settleAfterLoopBody(worker, job, finished);
+					}
 				}
 			}
+		} finally {
+			worker.close();
 		}
 	}
 
@@ -134,6 +161,7 @@ export class Queue implements AsyncIterable<Job> {
 	 * queues and groups process them again too.
 	 */
 	async redrive(ids: string[], { signal, allReaders = false }: CallOptions & { allReaders?: boolean } = {}): Promise<void> {
+		checkArgument('allReaders', allReaders, 'boolean');
 		await this.#settleDeadLetters('redrive', allReaders ? { ids, all_readers: true } : { ids }, signal);
 	}
 
@@ -148,6 +176,7 @@ export class Queue implements AsyncIterable<Job> {
 	};
 
 	async #settleDeadLetters(action: string, body: { ids: string[]; all_readers?: true }, signal: AbortSignal | undefined): Promise<void> {
+		checkArgument('ids', body.ids, 'strings');
 		if (body.ids.length > 0) {
 			await this.#connection.send({ method: 'POST', path: `${this.#path}/dead/${action}`, body: JSON.stringify(body), write: 'once', signal });
 		}
@@ -156,8 +185,10 @@ export class Queue implements AsyncIterable<Job> {
 	/** Claims jobs. For a loop, it also survives outages and starts extending the leases. */
 	async #claim(max: number, wait: number, signal: AbortSignal | undefined, forLoop: boolean): Promise<Job[]> {
 		const duration = milliseconds('lease', this.#options.lease ?? '0') || defaultLease;
-		const path = withQuery(`${this.#path}/claim`, { max, wait: `${wait}ms`, lease: `${duration}ms` });
-		const lines = await this.#connection.call({ method: 'POST', path, signal, wait, longRunning: forLoop }, parseLines);
+		const lines = await this.#withConsumerName((consumer) => {
+			const path = withQuery(`${this.#path}/claim`, { max, wait: `${wait}ms`, lease: `${duration}ms`, consumer });
+			return this.#connection.call({ method: 'POST', path, signal, wait, longRunning: forLoop }, parseLines);
+		});
 		return lines.map((line) => {
 			const lease = new Lease(this.#settle, line.receipt ?? '', duration);
 			if (forLoop) {
@@ -165,6 +196,24 @@ export class Queue implements AsyncIterable<Job> {
 			}
 			return new Job(this, line, lease);
 		});
+	}
+
+	/** Sends a claim with the worker's name. Older brokers reject the parameter, so they do not get the default name. */
+	async #withConsumerName(claim: (consumer: string | undefined) => Promise<Line[]>): Promise<Line[]> {
+		const { consumer } = this.#options;
+		if (consumer || !this.#brokerTakesNames) {
+			return claim(consumer);
+		}
+		try {
+			return await claim(defaultWorkerName());
+		} catch (error) {
+			if (!hasCode(error, 'invalid_argument')) {
+				throw error;
+			}
+		}
+		const lines = await claim(undefined);
+		this.#brokerTakesNames = false;
+		return lines;
 	}
 }
 
@@ -177,17 +226,19 @@ function abandonDelay(attempt: number): number {
 }
 
 /** A lost lease or an outage does not end the loop, because the queue delivers the job again in both cases. */
-async function settleAfterLoopBody(job: Job, finished: boolean): Promise<void> {
+async function settleAfterLoopBody(worker: Worker, job: Job, finished: boolean): Promise<void> {
 	if (job.settled) {
 		return;
 	}
 	try {
-		await (finished ? ackOrNack(job) : job.nack({ delay: `${abandonDelay(job.attempt)}ms` }));
+		await (finished ? ackOrNack(worker, job) : job.nack({ delay: `${abandonDelay(job.attempt)}ms` }));
 	} catch (error) {
 		const transient = (error instanceof QuireError && error.again) || hasCode(error, 'stale_receipt');
 		if (finished && !transient) {
 			throw error;
 		}
 		warnJobFailed(error, job);
+	} finally {
+		job.lease.stopExtending();
 	}
 }

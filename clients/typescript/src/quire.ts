@@ -1,5 +1,6 @@
 import { defaultAddress } from './addresses.js';
 import { Cache } from './cache.js';
+import { checkArgument } from './check.js';
 import { Connection } from './connection.js';
 import { Counter } from './counter.js';
 import { listAll } from './listing.js';
@@ -63,12 +64,14 @@ export class Quire {
 	 * The default ID is random, which covers the client's own retries.
 	 */
 	async commit(tx: Transaction, { messageId, signal }: CallOptions & { messageId?: string } = {}): Promise<{ repeated: boolean }> {
+		checkArgument('tx', tx, 'transaction');
 		const headers = writeHeaders({}, messageId);
 		return tx.size === 0 ? { repeated: false } : sendCommit(this.#connection, { path: '/v1/commit', headers, signal }, { effects: tx });
 	}
 
 	/** Creates a topic. Returns false if it already exists with this type and these settings, even from a retry of this call. */
 	async create(name: string, type: 'log' | 'cache' | 'counter' = 'log', settings: TopicSettings = {}, { signal }: CallOptions = {}): Promise<boolean> {
+		checkArgument('type', type, 'string');
 		const body = JSON.stringify({ type, settings: encodeSettings(settings) });
 		const reply = await this.#connection.send({ method: 'PUT', path: topicPath(name), body, write: 'idempotent', signal });
 		return reply.status === 201;

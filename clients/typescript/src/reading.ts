@@ -1,4 +1,5 @@
 import { type Bytes, requireBytes } from './bytes.js';
+import { checkOptions } from './check.js';
 import type { Connection } from './connection.js';
 import { parseRecordPage } from './ndjson.js';
 import { keyQuery, type Query, withQuery } from './paths.js';
@@ -37,8 +38,10 @@ export class TopicReading implements Reading {
 	readonly #filter: Query;
 
 	constructor(connection: Connection, path: string, options: ReadOptions) {
-		const { from = 'start', key, keyPrefix } = options;
-		this.cursor = from instanceof Date ? from.toISOString() : from;
+		checkOptions(options, { from: 'position', untilEnd: 'flag', signal: 'signal', onGap: 'function' });
+		const { key, keyPrefix } = options;
+		const from = options.from ?? 'start';
+		this.cursor = typeof from === 'string' ? from : from.toISOString();
 		this.#connection = connection;
 		this.#path = path;
 		this.#options = options;

@@ -19,7 +19,12 @@ export interface Request {
 	longRunning?: boolean;
 	/** Lowers both the retry timeout and the request timeout to this many milliseconds. */
 	timeout?: number;
+	/** The caller waits out a quota, overload or a lack of space itself, so those errors are not retried. */
+	callerWaits?: boolean;
 }
+
+/** The parts of a request that limit how long it takes. */
+export type RequestLimits = Pick<Request, 'signal' | 'timeout' | 'callerWaits'>;
 
 /** A successful response with its complete body. */
 export interface Reply {

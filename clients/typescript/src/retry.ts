@@ -48,6 +48,11 @@ export class RetryState {
 				return false;
 			case 'untrusted': // Waiting does not help, but another broker may have a valid certificate.
 				return this.#failures < this.#brokers;
+			case 'quota':
+			case 'overloaded':
+			case 'disk_full':
+			case 'limit_reached':
+				return error.again && this.#request.callerWaits !== true;
 			case 'store_failed': // The broker will be restarted.
 				return this.#request.longRunning === true;
 			default:

@@ -8,7 +8,7 @@ import { parseDuration } from './time.js';
  * uses only the client's elapsed time and works even if its clock is wrong.
  */
 export function anchorStart(from: string | Date): () => string {
-	if (from instanceof Date) {
+	if (typeof from !== 'string') {
 		const time = from.toISOString();
 		return () => time;
 	}

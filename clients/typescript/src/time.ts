@@ -1,4 +1,5 @@
 import { onAbort } from './abort.js';
+import { checkArgument } from './check.js';
 import { invalidArgument } from './errors.js';
 
 const unitMilliseconds: Record<string, number> = { ns: 1e-6, us: 1e-3, µs: 1e-3, ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
@@ -18,7 +19,8 @@ export function parseDuration(text: string): number | undefined {
 
 /** Returns the milliseconds of a duration option, or throws if it is invalid. */
 export function milliseconds(option: string, text: string): number {
-	const duration = text === '0' ? 0 : parseDuration(text);
+	checkArgument(option, text, 'duration');
+	const duration = ['0', 0].includes(text) ? 0 : parseDuration(text);
 	if (duration === undefined) {
 		throw invalidArgument(`${option} must be a duration such as 500ms, 30s or 7d, got ${JSON.stringify(text)}`);
 	}

@@ -1,3 +1,4 @@
+import { checkOptions } from './check.js';
 import type { Connection } from './connection.js';
 import { invalidArgument } from './errors.js';
 import { type EventSourceOptions, eventSourceUrl } from './eventsource.js';
@@ -26,6 +27,7 @@ export class Topic {
 
 	/** Returns a producer, which appends many records in order and in batches. */
 	producer(options: ProducerOptions = {}): Producer {
+		checkOptions(options, { name: 'string' });
 		return new Producer(this.#connection, this.name, options);
 	}
 
@@ -36,6 +38,7 @@ export class Topic {
 
 	/** Appends one record if its key meets a condition, and returns the key's new version. The topic needs `key_index`. */
 	async appendIf(record: NewRecord, options: Condition & CallOptions): Promise<string> {
+		checkOptions(options, { ifVersion: 'string', ifAbsent: 'boolean' }, 'the condition');
 		if (options.ifVersion === undefined && options.ifAbsent !== true) {
 			throw invalidArgument('appendIf needs ifVersion or ifAbsent', 'use append for a record without a condition');
 		}
@@ -64,12 +67,13 @@ export class Topic {
 	 * token that can only read this topic, so a server can pass it to a page that has no credentials.
 	 */
 	async eventSourceUrl(options: EventSourceOptions = {}): Promise<string> {
+		checkOptions(options, { ttl: 'duration', from: 'position' });
 		return eventSourceUrl(this.#connection, this.name, options);
 	}
 
 	/** Returns a consumer group, whose members share the topic's keys. */
 	group(name: string, options: GroupOptions = {}): Group {
-		return new Group(this.#connection, `${this.#path}/groups/${pathSegment(name)}`, options);
+		return new Group(this.#connection, `${this.#path}/groups/${pathSegment(name)}`, options, this.name);
 	}
 
 	/** Returns a work queue, which delivers each record to one worker at a time, under a lease. */

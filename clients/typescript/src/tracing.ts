@@ -1,4 +1,4 @@
-import type { NewRecord } from './newrecord.js';
+import { checkRecord, type NewRecord } from './newrecord.js';
 import type { QuireRecord } from './records.js';
 
 /** Propagates trace context in record headers. `@quirelog/client/otel` implements it for OpenTelemetry. */
@@ -11,7 +11,11 @@ export interface Tracing {
 
 /** Returns the record with the current trace context, unless it has its own. */
 export function withTraceContext(tracing: Tracing | undefined, topic: string, record: NewRecord): NewRecord {
-	if (tracing === undefined || record.headers?.traceparent !== undefined) {
+	if (tracing === undefined) {
+		return record;
+	}
+	checkRecord(record);
+	if (record.headers?.traceparent !== undefined) {
 		return record;
 	}
 	// The fields are named because a spread would miss the getters of a QuireRecord.

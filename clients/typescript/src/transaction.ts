@@ -1,10 +1,11 @@
 import { type Bytes, byteString, encodeValue, requireBytes, toArray, toWire } from './bytes.js';
+import { checkArgument, checkOptions, deltaText } from './check.js';
 import type { Connection } from './connection.js';
 import { hasCode, invalidArgument, QuireError } from './errors.js';
-import type { ExpiryOptions } from './keys.js';
+import { checkExpiry, type ExpiryOptions } from './keys.js';
 import { required } from './ndjson.js';
 import { type NewRecord, recordFields } from './newrecord.js';
-import type { Request } from './request.js';
+import type { Request, RequestLimits } from './request.js';
 import { type Tracing, withTraceContext } from './tracing.js';
 import type { Condition } from './write.js';
 
@@ -23,10 +24,13 @@ export class Transaction {
 	readonly #tracing: Tracing | undefined;
 	readonly #effects: object[] = [];
 	readonly #writes = new Map<string, OwnWrite>();
+	/** The transaction into which this one will be merged. */
+	readonly #parent: Transaction | undefined;
 	#ended = false;
 
-	constructor(tracing?: Tracing) {
+	constructor(tracing?: Tracing, parent?: Transaction) {
 		this.#tracing = tracing;
+		this.#parent = parent;
 	}
 
 	/** The number of effects. */
@@ -36,7 +40,7 @@ export class Transaction {
 
 	/** Appends a record to a log. A condition needs a log with `key_index`. */
 	append(topic: string, record: NewRecord, condition: Condition = {}): void {
-		this.#add({ append: topic, ...recordFields(withTraceContext(this.#tracing, topic, record)), ...conditionFields(condition) });
+		this.#add({ append: topicField(topic), ...recordFields(withTraceContext(this.#tracing, topic, record)), ...conditionFields(condition) });
 		if (record.key !== undefined && record.key !== null) {
 			this.#writes.set(writeId(topic, record.key), { value: encodeValue(record.value) });
 		}
@@ -45,22 +49,19 @@ export class Transaction {
 	/** Sets a key of a cache. The value is encoded like that of a record. */
 	put(topic: string, key: Bytes, value: unknown, options: ExpiryOptions & Condition = {}): void {
 		const bytes = encodeValue(value);
-		this.#add({ put: topic, key: keyField(key), value: toWire(bytes), ...expiryFields(options), ...conditionFields(options) });
+		this.#add({ put: topicField(topic), key: keyField(key), value: toWire(bytes), ...expiryFields(options), ...conditionFields(options) });
 		this.#writes.set(writeId(topic, key), { value: bytes });
 	}
 
 	/** Deletes a key of a cache or counter. */
 	delete(topic: string, key: Bytes, condition: Pick<Condition, 'ifVersion'> = {}): void {
-		this.#add({ delete: topic, key: keyField(key), ...conditionFields(condition) });
+		this.#add({ delete: topicField(topic), key: keyField(key), ...conditionFields(condition) });
 		this.#writes.set(writeId(topic, key), { value: undefined });
 	}
 
 	/** Adds a whole number to a key of a counter. */
 	add(topic: string, key: Bytes, delta: number | bigint = 1, options: ExpiryOptions = {}): void {
-		if (typeof delta === 'number' && !Number.isInteger(delta)) {
-			throw invalidArgument(`delta must be a whole number, got ${delta}`);
-		}
-		this.#add({ add: topic, key: keyField(key), delta: BigInt(delta).toString(), ...expiryFields(options) });
+		this.#add({ add: topicField(topic), key: keyField(key), delta: deltaText(delta), ...expiryFields(options) });
 	}
 
 	/** Returns the effects in the form of the HTTP API. */
@@ -70,7 +71,22 @@ export class Transaction {
 
 	/** @internal Returns the transaction's last write to a key, if it has one. */
 	ownWrite(topic: string, key: Bytes): OwnWrite | undefined {
-		return this.#writes.get(writeId(topic, key));
+		return this.#writes.get(writeId(topic, key)) ?? this.#parent?.ownWrite(topic, key);
+	}
+
+	/** @internal Returns an empty transaction that sees this one's writes. Its effects count only once they are merged. */
+	branch(): Transaction {
+		return new Transaction(this.#tracing, this);
+	}
+
+	/** @internal Adds the effects of a branch. */
+	merge(branch: Transaction): void {
+		for (const effect of branch.#effects) {
+			this.#add(effect);
+		}
+		for (const [id, write] of branch.#writes) {
+			this.#writes.set(id, write);
+		}
 	}
 
 	/** @internal Rejects further effects, which would never be committed. */
@@ -86,6 +102,11 @@ export class Transaction {
 	}
 }
 
+function topicField(topic: string): string {
+	checkArgument('the topic', topic, 'string');
+	return topic;
+}
+
 function keyField(key: Bytes): unknown {
 	return toWire(requireBytes('a key', key));
 }
@@ -94,12 +115,14 @@ function writeId(topic: string, key: Bytes): string {
 	return `${topic}\0${byteString(toArray(requireBytes('a key', key)))}`;
 }
 
-function conditionFields({ ifVersion, ifAbsent }: Condition): object {
-	return { if_version: ifVersion, if_absent: ifAbsent };
+function conditionFields(condition: Condition): object {
+	checkOptions(condition, { ifVersion: 'string', ifAbsent: 'boolean' });
+	return { if_version: condition.ifVersion, if_absent: condition.ifAbsent };
 }
 
-function expiryFields({ ttl, keepTtl }: ExpiryOptions): object {
-	return { ttl, keep_ttl: keepTtl };
+function expiryFields(options: ExpiryOptions): object {
+	checkExpiry(options);
+	return { ttl: options.ttl?.toString(), keep_ttl: options.keepTtl ? true : undefined };
 }
 
 /** The response to a commit. */
@@ -112,7 +135,7 @@ interface Committed {
 const maxBodyBytes = 8 << 20;
 
 /** Sends a transaction. The broker answers a retry with the first result. */
-export async function sendCommit(connection: Connection, request: Pick<Request, 'path' | 'headers' | 'signal'>, body: object): Promise<Committed> {
+export async function sendCommit(connection: Connection, request: Pick<Request, 'path' | 'headers'> & RequestLimits, body: object): Promise<Committed> {
 	const json = JSON.stringify(body);
 	// A UTF-16 code unit takes at most three bytes, so most bodies need no encoding to be measured.
 	if (json.length * 3 > maxBodyBytes && toArray(json).length > maxBodyBytes) {

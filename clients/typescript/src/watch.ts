@@ -1,4 +1,5 @@
 import { type Bytes, fromWire, requireBytes } from './bytes.js';
+import { checkOptions } from './check.js';
 import type { Connection } from './connection.js';
 import { invalidArgument } from './errors.js';
 import { type Line, parseLine } from './ndjson.js';
@@ -33,6 +34,7 @@ export async function* watchKeys<Item>(
 	options: WatchOptions,
 	decode: (line: Line) => Item,
 ): AsyncGenerator<Change<Item>> {
+	checkOptions(options, { retained: 'flag', signal: 'signal', onGap: 'function' });
 	const { retained = false, signal, onGap } = options;
 	const request = watchRequest(path, options);
 	for (;;) {

@@ -1,4 +1,5 @@
 import { byteString, toArray } from './bytes.js';
+import { checkOptions } from './check.js';
 import { invalidArgument } from './errors.js';
 
 /** The record header that holds a message ID. */
@@ -35,7 +36,9 @@ export function encodeHeaderId(what: string, id: string): string {
 }
 
 /** Returns the HTTP headers of a single write. Without a message ID it generates one, so that retries are deduplicated. */
-export function writeHeaders({ ifVersion, ifAbsent }: Condition, messageId = randomId()): Record<string, string> {
+export function writeHeaders(condition: Condition, messageId = randomId()): Record<string, string> {
+	checkOptions(condition, { ifVersion: 'string', ifAbsent: 'boolean' });
+	const { ifVersion, ifAbsent } = condition;
 	const headers: Record<string, string> = { 'Idempotency-Key': encodeHeaderId('messageId', messageId) };
 	if (ifVersion !== undefined) {
 		if (!/^[\x21\x23-\x7e]+$/.test(ifVersion)) {

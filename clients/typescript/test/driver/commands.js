@@ -61,12 +61,13 @@ const commands = {
 	close: ({ loops }, { loop }) => loops.get(loop).close(),
 	cursor: ({ loops }, { loop }) => loops.get(loop).cursor(),
 	fenced: ({ loops }, { loop }) => loops.get(loop).fenced,
+	waits: ({ loops }, { loop }) => loops.get(loop).waits,
 	finish: ({ loops }, { loop, value, outcome }) => loops.get(loop).finish(value, outcome),
 	lease_lost: ({ loops }, { loop, value }) => loops.get(loop).leaseLost(value),
 };
 
 function encodeError(error) {
-	return error instanceof QuireError ? { code: error.code, unknown: error.unknown, message: error.message } : { message: String(error?.stack) };
+	return error instanceof QuireError ? { code: error.code, unknown: error.unknown, message: error.message } : { message: error?.stack ?? JSON.stringify(error) };
 }
 
 /** Executes one command and returns its response. */

@@ -1,5 +1,5 @@
 // Lets the runner step through the client's long-running loops.
-import { RejectError } from '../../dist/index.js';
+import { QuireError, RejectError, RetryLaterError } from '../../dist/index.js';
 import { decodeBytes, encodeItem, encodeRecord, encodeSum } from './values.js';
 
 /** Steps through an async iterable as a `for await` loop would. */
@@ -41,8 +41,17 @@ class IteratorLoop {
 	}
 }
 
-/** Runs Queue.process with a handler that blocks until the runner finishes its job. */
+const failures = {
+	fail: () => new Error('failed'),
+	reject: () => new RejectError('rejected'),
+	panic: () => ({ unusual: 'boom' }),
+	retry_later: () => new RetryLaterError('later'),
+	overloaded: () => new Error('failed', { cause: new QuireError('overloaded', 'busy', '', true) }),
+};
+
+/** Runs the process method of a queue or group with a handler that blocks until the runner finishes its record. */
 class ProcessLoop {
+	waits = [];
 	#stop = new AbortController();
 	#running = new Map();
 	#started = new TransformStream({}, undefined, { highWaterMark: Infinity });
@@ -50,13 +59,14 @@ class ProcessLoop {
 	#reader = this.#started.readable.getReader();
 	#done;
 
-	constructor(queue, concurrency) {
+	constructor(source, options) {
 		const handler = (job) =>
 			new Promise((resolve, reject) => {
 				this.#running.set(job.text, { job, resolve, reject });
 				this.#writer.write(encodeRecord(job));
 			});
-		this.#done = queue.process(handler, { concurrency, signal: this.#stop.signal, onError: () => {} });
+		const onWait = (error) => this.waits.push((error.cause instanceof QuireError ? error.cause : error).code ?? 'retry_later');
+		this.#done = source.process(handler, { ...options, signal: this.#stop.signal, onWait });
 		this.#done.catch(() => {}); // next and close report the error.
 	}
 
@@ -71,7 +81,7 @@ class ProcessLoop {
 	finish(value, outcome) {
 		const { resolve, reject } = this.#running.get(value);
 		if (outcome === 'ok') resolve();
-		else reject(outcome === 'reject' ? new RejectError('rejected') : new Error('failed'));
+		else reject(failures[outcome]());
 	}
 
 	async leaseLost(value) {
@@ -88,6 +98,8 @@ class ProcessLoop {
 export function openLoop(quire, { kind, topic, from, until_end: untilEnd, max, session, lease, concurrency, retained, ...args }) {
 	const key = decodeBytes(args.key);
 	const prefix = decodeBytes(args.prefix);
+	const { consumer, member, dead_letters: deadLetters } = args;
+	const limits = { timeout: args.timeout, shutdownTimeout: args.shutdown_timeout };
 	const log = quire.topic(topic);
 	switch (kind) {
 		case 'read':
@@ -95,12 +107,16 @@ export function openLoop(quire, { kind, topic, from, until_end: untilEnd, max, s
 		case 'group':
 			return new IteratorLoop((signal, loop) => {
 				const onFenced = (records) => void loop.fenced.push(records.map(encodeRecord));
-				return log.group('g', { from, max, session, signal, onFenced });
+				return log.group('g', { from, max, session, member, signal, onFenced });
 			}, encodeRecord);
 		case 'queue':
-			return new IteratorLoop((signal) => log.queue('q', { lease, signal }), encodeRecord);
+			return new IteratorLoop((signal) => log.queue('q', { lease, consumer, signal }), encodeRecord);
 		case 'process':
-			return new ProcessLoop(log.queue('q', { lease }), concurrency);
+			return new ProcessLoop(log.queue('q', { lease, consumer }), { ...limits, concurrency, onError: () => {} });
+		case 'group_process': {
+			const skip = (error, { tx, value }) => tx.append(deadLetters, { value, headers: { reason: error.message ?? JSON.stringify(error) } });
+			return new ProcessLoop(log.group('g', { max, session, member, onFenced: () => {} }), { ...limits, onError: deadLetters && skip });
+		}
 		case 'watch':
 			return new IteratorLoop((signal) => quire.cache(topic).watch({ key, prefix, retained, signal }), encodeItem);
 		case 'watch_sums':
