@@ -30,6 +30,11 @@ export class Broker {
 		return broker;
 	}
 
+	/** The HOST:PORT of the native protocol. */
+	get nativeAddress() {
+		return this.#listen;
+	}
+
 	async start() {
 		const args = ['serve', '--data', join(this.dir, 'data'), '--listen', this.#listen, '--http', this.#http, ...this.#flags];
 		this.#process = spawn(process.env.QUIRE, args, { stdio: ['ignore', 'ignore', 'pipe'] });

@@ -80,6 +80,11 @@ export const faults = {
 		trigger();
 		respondAsProxy(call, status);
 	},
+	async problem({ request, response }, { status, code }, trigger) {
+		trigger();
+		response.writeHead(status, { 'content-type': 'application/problem+json', 'access-control-allow-origin': request.headers.origin ?? '*' });
+		response.end(JSON.stringify({ status, code, detail: 'injected', again: true }));
+	},
 	async replace_response(call, { status }, trigger) {
 		trigger();
 		await applyOnly(call);

@@ -40,8 +40,8 @@ async function runAll(scenarios, broker, driver) {
 }
 
 const { values, positionals: command } = parseArgs({ allowPositionals: true, options: { only: { type: 'string', default: '' } } });
-const scenarios = await loadScenarios(values.only);
-if (command.length === 0 || scenarios.length === 0) {
+const selected = await loadScenarios(values.only);
+if (command.length === 0 || selected.length === 0) {
 	console.error(command.length === 0 ? 'usage: node run.js [--only TEXT] -- DRIVER [ARGUMENT…]' : `no scenario name contains "${values.only}"`);
 	process.exit(2);
 }
@@ -50,7 +50,8 @@ const started = performance.now();
 const driver = await Driver.create(command);
 let broker;
 try {
-	const { name, origin } = driver.greeting;
+	const { name, origin, native } = driver.greeting;
+	const scenarios = selected.filter((scenario) => !native || scenario.native);
 	broker = await Broker.create(...(origin ? ['--http-cors', origin] : []));
 	const failures = await runAll(scenarios, broker, driver);
 	console.log(`${name}: ${scenarios.length - failures} passed, ${failures} failed in ${Math.round((performance.now() - started) / 1000)} s`);

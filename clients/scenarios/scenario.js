@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import { NativeProxy } from './nativeproxy.js';
 import { expand, mismatch } from './patterns.js';
 import { FaultProxy } from './proxy.js';
 
@@ -32,7 +33,8 @@ export async function runScenario(scenario, name, broker, driver) {
 
 /** Runs one scenario with its own topics, proxies and client. It throws an error that names the first failed step. */
 async function runOnce(scenario, name, broker, driver) {
-	const proxies = await Promise.all(Array.from({ length: scenario.addresses ?? 1 }, () => FaultProxy.create(broker.address)));
+	const createProxy = () => (driver.greeting.native ? NativeProxy.create(broker.nativeAddress) : FaultProxy.create(broker.address));
+	const proxies = await Promise.all(Array.from({ length: scenario.addresses ?? 1 }, createProxy));
 	const run = new Run(name, broker, driver, proxies);
 	const setup = [
 		{ http: 'PUT /v1/topics/${topic}', body: scenario.topic ?? {} },

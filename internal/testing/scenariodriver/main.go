@@ -1,0 +1,98 @@
+// Scenariodriver runs the Go client's workers for the scenarios in clients/scenarios, whose README describes the commands. It
+// implements those that the scenarios marked "native" use.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"os"
+	"sync"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/status"
+)
+
+// command is one line of the runner's input.
+type command struct {
+	ID                      int
+	Op, Client, Topic, Loop string
+	Addresses               []string
+	Count                   int
+	Value, Outcome          string
+	Effects                 []struct{ Append, Value string }
+
+	// The arguments of open.
+	Kind, Consumer, Member string
+	Lease, Timeout         duration
+	ShutdownTimeout        duration `json:"shutdown_timeout"`
+	DeadLetters            string   `json:"dead_letters"`
+}
+
+// driver holds the client and the loops of each running scenario.
+type driver struct {
+	mu      sync.Mutex
+	out     *json.Encoder
+	clients map[string]*client.Client
+	loops   map[string]map[string]*loop
+}
+
+func main() {
+	d := driver{out: json.NewEncoder(os.Stdout), clients: map[string]*client.Client{}, loops: map[string]map[string]*loop{}}
+	d.send(map[string]any{"id": 0, "name": "Go", "native": true})
+	for in := json.NewDecoder(os.Stdin); in.More(); {
+		cmd := command{Loop: "main"}
+		if err := in.Decode(&cmd); err != nil {
+			fmt.Fprintln(os.Stderr, "decode a command:", err)
+			os.Exit(1)
+		}
+		go func() {
+			result, err := d.execute(&cmd)
+			if err != nil {
+				d.send(map[string]any{"id": cmd.ID, "error": map[string]any{"code": status.CodeOf(err), "message": err.Error()}})
+				return
+			}
+			d.send(map[string]any{"id": cmd.ID, "result": result})
+		}()
+	}
+}
+
+func (d *driver) send(message any) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	_ = d.out.Encode(message) // if the runner is gone, the input ends too
+}
+
+func (d *driver) execute(cmd *command) (any, error) {
+	d.mu.Lock()
+	c, loops := d.clients[cmd.Client], d.loops[cmd.Client]
+	l := loops[cmd.Loop]
+	d.mu.Unlock()
+	switch cmd.Op {
+	case "connect":
+		return nil, d.connect(cmd)
+	case "disconnect":
+		for _, l := range loops {
+			_ = l.close() // a scenario checks the errors that it expects
+		}
+		return nil, c.Close()
+	case "open":
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		loops[cmd.Loop] = openLoop(c, cmd)
+		return nil, nil
+	}
+	return l.execute(cmd)
+}
+
+func (d *driver) connect(cmd *command) error {
+	// Ignore the address that the broker advertises, which would bypass the proxy.
+	c, err := client.Dial(context.Background(), cmd.Addresses[0], client.WithDialer(func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, cmd.Addresses[0])
+	}))
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.clients[cmd.Client], d.loops[cmd.Client] = c, map[string]*loop{}
+	return err
+}
