@@ -83,7 +83,7 @@ export const faults = {
 	async problem({ request, response }, { status, code }, trigger) {
 		trigger();
 		response.writeHead(status, { 'content-type': 'application/problem+json', 'access-control-allow-origin': request.headers.origin ?? '*' });
-		response.end(JSON.stringify({ status, code, detail: 'injected', again: true }));
+		response.end(JSON.stringify({ status, code, detail: 'injected', again: code !== 'quota' || status !== 507 }));
 	},
 	async replace_response(call, { status }, trigger) {
 		trigger();

@@ -5,7 +5,7 @@ import { type Line, parseRecordPage, required } from './ndjson.js';
 import { pollWait, type Request } from './request.js';
 import { repeat } from './time.js';
 import { sendCommit, type Transaction } from './transaction.js';
-import type { Worker } from './worker.js';
+import { isWaitError, type Worker } from './worker.js';
 import { randomId } from './write.js';
 
 /** The settings of a membership. */
@@ -72,7 +72,7 @@ export class Member {
 			this.#token = required(cursor);
 			limit.grow();
 		} catch (error) {
-			const transient = error instanceof QuireError && (error.again || error.unknown);
+			const transient = isWaitError(error) || (error instanceof QuireError && (error.again || error.unknown));
 			if (!transient && !hasCode(error, 'member_fenced', 'condition_failed') && !limit.shrink(error, records)) {
 				throw error;
 			}
@@ -124,13 +124,13 @@ export class Member {
 		const { name, start, limit, session, signal } = this.#config;
 		const max = limit.records;
 		const headers = { 'Idempotency-Key': randomId() };
-		return () => ({ ...this.#post('next', { member: name, from: start(), session: `${session}ms`, max }), headers, signal, longRunning: true });
+		return () => ({ ...this.#post('next', { member: name, from: start(), session: `${session}ms`, max }), headers, signal, longRunning: true, waitsForQuota: true });
 	}
 
 	#pollRequest(): Request {
 		const { limit, signal } = this.#config;
 		const max = limit.records;
-		return { ...this.#post('next', { done: this.#token, max, wait: `${pollWait}ms` }), signal, wait: pollWait, longRunning: true };
+		return { ...this.#post('next', { done: this.#token, max, wait: `${pollWait}ms` }), signal, wait: pollWait, longRunning: true, waitsForQuota: true };
 	}
 
 	#post(action: string, body: object): Request {

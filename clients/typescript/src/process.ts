@@ -137,7 +137,7 @@ export async function ackOrNack(worker: Worker, job: Job): Promise<void> {
 		if (isWaitError(error) && worker.stopping.aborted) {
 			return release(worker, job);
 		}
-		if (job.tx.size > 0 && error instanceof QuireError && !error.again && error.code !== 'stale_receipt') {
+		if (job.tx.size > 0 && error instanceof QuireError && !error.again && !isWaitError(error) && error.code !== 'stale_receipt') {
 			await settleFailed(worker, job, error).catch(() => undefined);
 		}
 		throw error;

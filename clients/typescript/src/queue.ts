@@ -187,7 +187,7 @@ export class Queue implements AsyncIterable<Job> {
 		const duration = milliseconds('lease', this.#options.lease ?? '0') || defaultLease;
 		const lines = await this.#withConsumerName((consumer) => {
 			const path = withQuery(`${this.#path}/claim`, { max, wait: `${wait}ms`, lease: `${duration}ms`, consumer });
-			return this.#connection.call({ method: 'POST', path, signal, wait, longRunning: forLoop }, parseLines);
+			return this.#connection.call({ method: 'POST', path, signal, wait, longRunning: forLoop, waitsForQuota: forLoop }, parseLines);
 		});
 		return lines.map((line) => {
 			const lease = new Lease(this.#settle, line.receipt ?? '', duration);

@@ -21,6 +21,8 @@ export interface Request {
 	timeout?: number;
 	/** The caller waits out a quota, overload or a lack of space itself, so those errors are not retried. */
 	callerWaits?: boolean;
+	/** Retries also at a quota that only an operator or other clients can free, such as the number of connections. */
+	waitsForQuota?: boolean;
 }
 
 /** The parts of a request that limit how long it takes. */

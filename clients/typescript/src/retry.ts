@@ -49,6 +49,7 @@ export class RetryState {
 			case 'untrusted': // Waiting does not help, but another broker may have a valid certificate.
 				return this.#failures < this.#brokers;
 			case 'quota':
+				return this.#request.waitsForQuota === true || (error.again && this.#request.callerWaits !== true);
 			case 'overloaded':
 			case 'disk_full':
 			case 'limit_reached':

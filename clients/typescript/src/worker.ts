@@ -145,7 +145,7 @@ export class Worker {
 			try {
 				return await send();
 			} catch (error) {
-				if (!hasCode(error, 'unavailable', 'timeout', 'unknown', 'no_quorum')) {
+				if (!hasCode(error, 'unavailable', 'timeout', 'unknown_outcome', 'no_quorum')) {
 					reachedAt = performance.now();
 				}
 				const patient = performance.now() - reachedAt <= this.#connection.reconnectTimeout;
@@ -232,7 +232,7 @@ function positiveDuration(option: string, text: string | null | undefined): numb
 	return duration;
 }
 
-const waitCodes = ['quota', 'overloaded', 'unavailable', 'no_quorum', 'timeout', 'unknown', 'disk_full', 'limit_reached', 'range_moved'];
+const waitCodes = ['overloaded', 'unavailable', 'no_quorum', 'timeout', 'unknown_outcome', 'disk_full', 'limit_reached', 'range_moved'];
 
 /** A chain of causes can be a cycle. */
 const maxCauses = 16;
@@ -241,7 +241,8 @@ const maxCauses = 16;
 export function isWaitError(error: unknown): boolean {
 	for (let i = 0; i < maxCauses && error instanceof Error && !(error instanceof RejectError); i++, error = error.cause) {
 		if (error instanceof QuireError) {
-			return error.code === 'store_failed' || (error.again && waitCodes.includes(error.code));
+			// These two are not marked `again` if only an operator can end them, by freeing storage or restarting a broker.
+			return ['quota', 'store_failed'].includes(error.code) || (error.again && waitCodes.includes(error.code));
 		}
 		if (error instanceof RetryLaterError) {
 			return true;

@@ -1,0 +1,92 @@
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { join } from 'node:path';
+import { test } from 'node:test';
+
+import { Quire } from '../dist/index.js';
+import { fetchFailure, lines, mockClient, problem, startBroker } from './support.js';
+
+const never = () => new Promise(() => {});
+
+/** Returns a client of a mock queue with `count` jobs, and the verdicts that it sends. `respond` can answer a request first. */
+function mockQueue(count, respond = () => undefined) {
+	const verdicts = [];
+	const { quire, requests } = mockClient((request) => {
+		const response = respond(request);
+		if (response) return response;
+		if (request.url.pathname.endsWith('/settle')) {
+			verdicts.push(JSON.parse(request.body));
+			return lines({ settled: 1 });
+		}
+		const max = Math.min(count, Number(request.url.searchParams.get('max')));
+		return max === 0 ? never() : lines(...Array.from({ length: max }, () => ({ type: 'record', receipt: `r${count--}` })));
+	});
+	return { quire, queue: quire.topic('t').queue('q'), verdicts, requests };
+}
+
+test('a full storage quota uses no attempt', { timeout: 60_000 }, async (t) => {
+	const broker = await startBroker(t, '--secure');
+	const cli = (...args) => execFileSync(process.env.QUIRE, ['--addr', `@${join(broker.dir, 'data', 'admin-url')}`, ...args], { encoding: 'utf8', stdio: 'pipe' });
+	cli('tenant', 'create', 'acme');
+	const url = cli('access', 'create', 'acme/shop', '--tenant', 'acme', '--allow', 'read,write,share,manage:*').split(/\s/)[0];
+	const quire = new Quire(url, { httpPort: Number(new URL(broker.address).port) });
+	await quire.create('orders');
+	await quire.create('revenue', 'counter');
+	for (let i = 0; i < 3; i++) await quire.topic('orders').append({ value: randomBytes(400_000) });
+	const queue = quire.topic('orders').queue('billing');
+	await queue.configure({ max_attempts: 1 });
+	cli('tenant', 'set', 'acme', 'storage=1MiB');
+	while (await quire.counter('revenue').add('probe').then(() => true, (error) => error.code !== 'quota'));
+
+	const stop = new AbortController();
+	const waits = [];
+	const onWait = ({ code }) => waits.push(code) === 3 && cli('tenant', 'set', 'acme', 'storage=1GiB');
+	const working = queue.process((job) => job.tx.add('revenue', 'total'), { signal: stop.signal, onWait });
+	while ((await queue.describe()).depth > 0);
+	stop.abort();
+	await working;
+	assert.deepEqual([waits[0], await quire.counter('revenue').get('total'), (await queue.describe()).dead], ['quota', 3n, 0]);
+});
+
+test('the time that a handler spends in retries does not time it out', async () => {
+	let rejections = 3;
+	const { quire, queue, verdicts } = mockQueue(1, ({ url }) => {
+		if (url.pathname.endsWith('/keys')) return rejections-- > 0 ? problem(503, { code: 'overloaded', again: true }) : lines({ version: 'v1' });
+	});
+	const stop = new AbortController();
+	await queue.process(() => quire.cache('c').put('k', 'v').then(() => stop.abort()), { signal: stop.signal, timeout: '100ms', onError: () => stop.abort() });
+	assert.deepEqual(verdicts, [{ ack: ['r1'] }]);
+});
+
+test('process fails when too many abandoned handlers are running', async () => {
+	const { queue, verdicts } = mockQueue(10_000);
+	await assert.rejects(queue.process(never, { concurrency: 200, timeout: '1ms', onError: () => {} }), { code: 'limit_reached' });
+	assert.ok(verdicts.length <= 501 && verdicts.every(({ reason }) => reason.startsWith('the handler timed out after 1ms')));
+});
+
+test('a handler cannot settle its job after the timeout', async () => {
+	const { queue, verdicts } = mockQueue(1);
+	const stop = new AbortController();
+	let refusal;
+	const handler = async (job) => {
+		await new Promise((resolve) => job.signal.addEventListener('abort', resolve));
+		refusal = await job.ack().catch((error) => error.code);
+	};
+	await queue.process(handler, { signal: stop.signal, timeout: '1ms', onError: () => stop.abort() });
+	assert.deepEqual([refusal, verdicts.map(({ nack }) => nack)], ['stale_receipt', [['r1']]]);
+});
+
+test('the shutdown deadline holds while the broker is down', { timeout: 15_000 }, async () => {
+	const stop = new AbortController();
+	const { queue } = mockQueue(1, () => stop.signal.aborted && Promise.reject(fetchFailure('ECONNREFUSED')));
+	await queue.process(() => (stop.abort(), never()), { signal: stop.signal, shutdownTimeout: '1ms', onError: () => {} });
+});
+
+test('an older broker gets no default name, and a nack in place of a release', async () => {
+	const { queue, verdicts } = mockQueue(1, ({ url, body }) => (url.searchParams.has('consumer') || body?.includes('release')) && problem(400, { code: 'invalid_argument' }));
+	const stop = new AbortController();
+	const handler = (job) => new Promise((resolve) => (job.signal.addEventListener('abort', resolve), stop.abort()));
+	await queue.process(handler, { signal: stop.signal, shutdownTimeout: '1ms' });
+	assert.deepEqual(verdicts, [{ nack: ['r1'], reason: 'the worker stopped' }]);
+});
