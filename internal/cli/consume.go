@@ -207,6 +207,9 @@ func (a *app) printCursor(cursor string) error {
 			Cursor string `json:"cursor"`
 		}{"cursor", cursor})
 	}
+	if a.terminal && isTerminal(a.stderr) {
+		cursor = "cursor: " + cursor // otherwise it would look like one more record
+	}
 	_, err := fmt.Fprintln(a.stderr, cursor)
 	return err
 }
