@@ -224,7 +224,7 @@ func TestCutHasPrefixOfDependentWrites(t *testing.T) {
 
 func TestCutSucceedsWhileSegmentsRoll(t *testing.T) {
 	inCluster(t, func(c *cluster) {
-		defer during(func(i int) { c.roll(i%3, c.nodes[i%3]); <-time.After(130 * time.Microsecond) })()
+		c.beforeBarrier = func() { time.AfterFunc(ms/2, func() { c.roll(2, c.nodes[2]) }) } // just after each read of the catalog
 		c.expectConsistentCuts()
 	})
 }

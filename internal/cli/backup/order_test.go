@@ -42,7 +42,7 @@ func (c *cluster) take(m *client.Member, n int) {
 	}
 }
 
-// Every record that a group has committed is in the backup, so the restored group resumes with the next record.
+// Even without a cut, every record that a group has committed is in the backup, so the restored group resumes with the next record.
 func TestRestoredGroupIsNotAheadOfTopic(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -57,6 +57,9 @@ func TestRestoredGroupIsNotAheadOfTopic(t *testing.T) {
 		t.Fatal(err)
 	}
 	there := &cluster{Client: c.restored(dir), t: t}
+	if n := count(t, there.Client, "orders"); n != 6 {
+		t.Errorf("the backup has %d records, want the 6 that the group had read when its state was copied", n)
+	}
 	info, err := there.Group("orders", "g").Describe(t.Context())
 	if err != nil {
 		t.Fatal(err)
