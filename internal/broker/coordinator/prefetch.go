@@ -43,6 +43,7 @@ type prefetchBuffer struct {
 	records map[keyindex.Place]prefetchedRecord
 	bytes   int64
 	slab    *slab // the slab being filled
+	closed bool
 }
 
 // prefetchedRecord is a buffered record with its size in a response.
@@ -82,7 +83,7 @@ func (s *prefetchBuffer) count(n int64) {
 
 // put adds a copy of the record v, unless it is already buffered.
 func (s *prefetchBuffer) put(p keyindex.Place, v *batch.View) {
-	if s.has(p) {
+	if s.closed || s.has(p) {
 		return
 	}
 	need := len(v.Key) + len(v.Value)
@@ -131,7 +132,7 @@ func (s *slab) copyIn(b []byte) []byte {
 
 // adopt adds r without copying its bytes.
 func (s *prefetchBuffer) adopt(p keyindex.Place, r *quirev1.QueueRecord) {
-	if s.has(p) {
+	if s.closed || s.has(p) {
 		return
 	}
 	alone := &slab{bytes: int64(r.SizeVT())}
@@ -163,4 +164,10 @@ func (s *prefetchBuffer) take(p keyindex.Place) *quirev1.QueueRecord {
 func (s *prefetchBuffer) drop() {
 	s.count(-s.bytes)
 	s.records, s.slab = nil, nil
+}
+
+// close releases all records, and ignores those of reads that are still in flight.
+func (s *prefetchBuffer) close() {
+	s.drop()
+	s.closed = true
 }

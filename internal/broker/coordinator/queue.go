@@ -180,7 +180,7 @@ func (q *queue) onDurable() {
 // q.mu.
 func (q *queue) notify() {
 	if q.closedErr != nil {
-		q.prefetch.drop()
+		q.prefetch.close()
 	}
 	close(q.changed)
 	q.changed = make(chan struct{})
