@@ -17,7 +17,7 @@ func newMetrics(r prometheus.Registerer, c *Coordinator) *metrics {
 	m := &metrics{
 		records: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "quire_queue_records_total",
-			Help: "Total number of queue records by event: claimed, acked, nacked, rejected, extended, dead-lettered, " +
+			Help: "Total number of queue records by event: claimed, acked, nacked, rejected, released, extended, dead-lettered, " +
 				"removed by retention, or presented with a stale receipt.",
 		}, []string{"event"}),
 		writes: prometheus.NewCounter(prometheus.CounterOpts{
