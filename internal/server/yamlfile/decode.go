@@ -39,8 +39,7 @@ func (f Format) Decode(content []byte) (*yaml.Node, error) {
 	docs, err := documents(content)
 	switch {
 	case err != nil:
-		return nil, status.New(status.InvalidArgument, "the %s is not valid YAML: line %d: %s; indent with spaces, and quote a value "+
-			"that starts with * or @", f.Name, errorLine(content, err), parserPrefix.ReplaceAllString(Message(err), ""))
+		return nil, status.New(status.InvalidArgument, "the %s is not valid YAML: %s", f.Name, explainSyntaxError(content, err))
 	case len(docs) == 0:
 		// An empty file is more likely the result of a failed command than a request.
 		return nil, status.New(status.InvalidArgument, "the %s is empty: start from the output of `%s`", f.Name, f.Export)
@@ -83,6 +82,20 @@ func documents(content []byte) (docs []*yaml.Node, err error) {
 }
 
 var parserPrefix = regexp.MustCompile(`^yaml: (line \d+: )?`)
+
+// explainSyntaxError returns the line, the cause and a remedy for an error of the parser.
+func explainSyntaxError(content []byte, failure error) string {
+	line := errorLine(content, failure)
+	// Text from a web page has no-break spaces. The parser takes one for a letter, and may notice only in the next line.
+	lines := bytes.SplitN(content, []byte("\n"), line+1)
+	for i := max(line-2, 0); i < line; i++ {
+		if bytes.ContainsRune(lines[i], '\u00a0') {
+			return fmt.Sprintf("line %d: replace its no-break space (U+00A0) with a space", i+1)
+		}
+	}
+	return fmt.Sprintf("line %d: %s; indent with spaces, and quote a value that starts with * or @",
+		line, parserPrefix.ReplaceAllString(Message(failure), ""))
+}
 
 // errorLine returns the line that causes a syntax error: the last line of the shortest prefix of the file that fails in
 // the same way. The parser's own number is often missing, or that of the enclosing mapping, thousands of lines earlier.

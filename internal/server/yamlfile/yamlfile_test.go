@@ -13,6 +13,7 @@ var testFormat = Format{Name: "test file", Export: "quire export", MaxBytes: 1 <
 func TestSyntaxErrorsNameTheFaultyLine(t *testing.T) {
 	const valid = "a:\n  b:\n    c: 1\n  d:\n    c: 1\n"
 	for text, line := range map[string]int{
+		valid + "  e:\n    x:\u00a01\n    y: 1\n": 7,
 		"a: b: c":                          1,
 		valid + " e: 1\n  f: 1\n":          6,
 		valid + "   e: 1\n  f: 1\n":        6,
