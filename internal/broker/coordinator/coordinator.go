@@ -14,12 +14,9 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
@@ -29,6 +26,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/queuesettings"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/record"
@@ -241,16 +239,13 @@ func targetOf(m wire.Message) (s requestTarget, ok bool) {
 }
 
 // maxName is the maximum length of a group, queue or member name in bytes.
-const maxName = 249
+const maxName = queuesettings.MaxNameBytes
 
 // locate validates the name of the requested group or queue, and fills in the store and the key under which its
 // state is kept.
 func (c *Coordinator) locate(ctx context.Context, s *requestTarget) error {
-	if s.name == "" || len(s.name) > maxName {
-		return status.New(status.InvalidArgument, "group or queue name must be between 1 and %d bytes, got %d", maxName, len(s.name))
-	}
-	if !utf8.ValidString(s.name) || strings.ContainsFunc(s.name, unicode.IsControl) {
-		return status.New(status.InvalidArgument, "group or queue name must be valid UTF-8 without control characters, got %q", s.name)
+	if err := queuesettings.CheckName(s.name); err != nil {
+		return err
 	}
 	topic := c.b.TopicID
 	if s.kind == queueKind {

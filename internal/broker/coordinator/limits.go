@@ -7,12 +7,13 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/queuesettings"
 	"github.com/quirelog/quire/status"
 )
 
 const (
 	// defaultMaxReaders is the default of Config.MaxReaders, and defaultMaxWaiting that of Config.MaxWaiting.
-	defaultMaxReaders = 10_000
+	defaultMaxReaders = queuesettings.MaxQueues
 	defaultMaxWaiting = 20_000
 	// The first freeReaders groups and queues of a topic, and the first freeMembers members of a group, are
 	// exempt from the storage quota. A tenant that has used up its quota can therefore still start consumers.

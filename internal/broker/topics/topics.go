@@ -192,21 +192,13 @@ func (b *Manager) validateSettings(typ catalog.TopicType, s catalog.Settings) er
 	if err := b.RequireFeatureLevel(s.Level(), "setting duplicate-window, split-rate, split-bytes, compact-after or when-full"); err != nil {
 		return err
 	}
-	if typ == catalog.Counter && (s.RetentionAge > 0 || s.RetentionBytes > 0) {
-		return status.New(status.InvalidArgument,
-			"counter topics do not support retention, which would drop old increments; compaction reclaims their space")
-	}
-	return nil
+	return s.CheckFor(typ)
 }
 
 // validateReplicas rejects a replica count of which the cluster's nodes are not a majority. Removed nodes do not count.
 func (b *Manager) validateReplicas(replicas uint8) error {
 	nodes := max(len(slices.DeleteFunc(slices.Clone(b.Nodes()), func(n *catalog.Node) bool { return n.Lost })), 1)
-	if need := int(replicas)/2 + 1; need > nodes {
-		return status.New(status.NotSupported,
-			"replicas=%d requires at least %d nodes to accept writes, but the cluster has %d: use replicas=auto", replicas, need, nodes)
-	}
-	return nil
+	return catalog.CheckReplicas(replicas, nodes)
 }
 
 // DescribeTopic returns the operator's view of a topic. If a leader is unreachable, it uses the last known high

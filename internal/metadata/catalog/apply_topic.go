@@ -153,12 +153,10 @@ func (c AlterTopic) checkSpread(s *State, t *Topic) error {
 // setting by leaving replicas unassigned. Only the root vnode has the node list, so commands for other vnodes
 // are checked in Catalog.Admit.
 func (s *State) checkSpread(settings Settings, counts func(*Node) bool) error {
-	zones := Zones(s.nodes, settings.Spread, counts)
-	if s.vnode != Root || settings.SpreadSoft || zones >= int(settings.SpreadMin) {
+	if s.vnode != Root {
 		return nil
 	}
-	return status.New(status.TooFewZones, "spread-min=%d requires that many distinct values of the node attribute %s, but the nodes have %d",
-		settings.SpreadMin, quote(settings.Spread), zones)
+	return settings.CheckZones(Zones(s.nodes, settings.Spread, counts))
 }
 
 func (c AlterTopic) apply(s *State) (Result, error) {
