@@ -140,7 +140,7 @@ func (a *app) backupCreate(ctx context.Context, dir *backup.Dir, cfg archive.Con
 	a.warnBackupCoverage(&done.Summary)
 	a.warnPartial(&done.Summary, "backup")
 	for _, l := range done.Lost {
-		fmt.Fprintf(a.stderr, "topic %s: the cluster has lost %d records, which are also missing from the backup\n", l.Topic, l.Records)
+		fmt.Fprintf(a.stderr, "topic %s: the cluster has lost %s, which the backup lacks too\n", l.Topic, plural(l.Records, "record"))
 	}
 	if err := a.printCreated(&done); err != nil || !done.Partial() {
 		return err
@@ -230,6 +230,11 @@ func (a *app) backupListCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if path := cmd.Flags().Arg(0); !urlLike.MatchString(path) {
+			if err := requireBackupDir(path); err != nil {
+				return err
+			}
+		}
 		var rows [][]string
 		for i := range list {
 			b := &list[i]
@@ -238,7 +243,7 @@ func (a *app) backupListCommand() *cobra.Command {
 					return err
 				}
 			}
-			rows = append(rows, []string{b.Name, fmt.Sprint(b.Topics), fmt.Sprint(b.Records), fmt.Sprint(b.Bytes), describeState(b)})
+			rows = append(rows, []string{b.Name, fmt.Sprint(b.Topics), fmt.Sprint(b.Records), a.sizeCell(uint64(b.Bytes)), describeState(b)})
 		}
 		if !a.json {
 			err = a.pointTable("BACKUP TOPICS RECORDS BYTES", rows)
