@@ -124,7 +124,7 @@ func TestCSVRejectsAmbiguousInput(t *testing.T) {
 		"refused: line 3: the record has 4 fields, but the header on line 1 has 3, so field 3 is ambiguous (invalid_argument)",
 		"hint: quote fields that contain the delimiter, or set --delimiter")
 	checkParse(t, csv("id"), amount, "1=1,12,nc", "remark: line 3 has 4 fields, but the header on line 1 has 3", "2=2,12,50,us")
-	checkParse(t, csv("id"), "id,Source\n1,nc\nTotal: 1\n", "1=1,nc", "remark: line 3 has 1 fields, but the header on line 1 has 2", "Total: 1=Total: 1")
+	checkParse(t, csv("id"), "id,Source\n1,nc\nTotal: 1\n", "1=1,nc", "remark: line 3 has 1 field, but the header on line 1 has 2", "Total: 1=Total: 1")
 	checkParse(t, csv("Source"), "id,Source\n1,nc\nTotal,\n,\n2,\n", "nc=1,nc",
 		"remark: line 3: field Source is empty, so the record has an empty key", "=Total,", "=2,")
 }

@@ -129,7 +129,7 @@ func TestMalformedInputReportsLine(t *testing.T) {
 	}{
 		{"text after a quote", "csv", "", "a,b\n1,\"x\"y\n", "line 2: unexpected text after the closing quote of field 2", status.InvalidArgument},
 		{"a quote that stays open", "csv", "", "a,b\n1,\"x\n2,y\n", "line 2: the quote that opens field 2", status.InvalidArgument},
-		{"a row without the key", "csv", "b", "a,b\n1\n", "line 2: the record has only 1 fields", status.InvalidArgument},
+		{"a row without the key", "csv", "b", "a,b\n1\n", "line 2: the record has only 1 field,", status.InvalidArgument},
 		{"no such field", "csv", "c", "a,b\n1,2\n", `has no field "c"`, status.UsageError},
 		{"a field number too high", "csv", "3", "a,b\n1,2\n", `has no field "3"`, status.UsageError},
 		{"names that end with CR alone", "csv", "", "a,b\r1,2\r3,4\n", "must end with LF or CRLF", status.InvalidArgument},
