@@ -52,6 +52,8 @@ type Config struct {
 	// Secret is the cluster's shared secret. It must not be empty and should be long and random, because an
 	// attacker who impersonates a dialed node can test guesses offline.
 	Secret []byte
+	// Keyring holds secrets that can change while the Mesh runs. Default: only Secret.
+	Keyring *Keyring
 	// Secure requires TLS on all connections. Without it, connections use TLS only if the other node requires
 	// it, so that a cluster can migrate one node at a time.
 	Secure bool
@@ -127,6 +129,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Coalesce == nil {
 		c.Coalesce = func(dispatch func()) { dispatch() }
+	}
+	if c.Keyring == nil {
+		c.Keyring = NewKeyring(c.Secret)
 	}
 	if c.Dial == nil {
 		c.Dial = new(net.Dialer).DialContext

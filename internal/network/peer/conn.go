@@ -29,6 +29,7 @@ type conn struct {
 	in      io.Reader // reads nc
 	out     outbox
 	ended   chan struct{} // closed when run has returned
+	proven  provenSecrets
 
 	heard atomic.Int64 // time of the last receive, on a clock that excludes process pauses
 	// sentBytes is the total number of bytes that had been queued for sending at the last keepalive check that
@@ -47,6 +48,7 @@ func (m *Mesh) newConn(n *node, nc net.Conn, lane Lane, theirs *hello, dialed bo
 		mesh: m, node: n, lane: lane, remote: theirs.Remote, cluster: theirs.cluster, dialed: dialed, nc: nc,
 		in: eventloop.ReaderOf(nc), ended: make(chan struct{}), calls: map[uint64]*call{},
 	}
+	c.proven.authentication = theirs.auth
 	c.out.nc, c.out.socket = nc, eventloop.TryWriterOf(nc)
 	c.out.limit = uint64([lanes]int{m.cfg.SmallBytes, m.cfg.BulkBytes}[lane])
 	c.out.heard, c.out.count, c.out.onError = &n.heard, &m.metrics.lanes[lane], c.abort
@@ -76,6 +78,7 @@ func (c *conn) run() {
 	defer close(c.ended)
 	c.mesh.begin(c)
 	defer c.mesh.finish(c)
+	c.checkSecrets()
 	c.abort(c.readFrames())
 	written := c.out.waitIdle()
 	c.mu.Lock()
@@ -161,6 +164,7 @@ func (c *conn) dispatch(f *frame) error {
 	}
 	switch {
 	case f.kind == ping:
+		c.recordProofs(f.Body)
 	case c.dialed && (f.kind == response || f.kind == rejection):
 		// There is no pending call if the caller has timed out or canceled.
 		if k := c.forget(f.id); k != nil {
@@ -177,12 +181,13 @@ func (c *conn) dispatch(f *frame) error {
 	return nil
 }
 
-// check closes the connection if it has been silent for too long, and sends a ping if it is idle.
+// check closes the connection if it has been silent for too long or its secret was dropped, and sends a ping if it is idle.
 func (c *conn) check(now time.Duration) {
 	if silent := now - time.Duration(c.heard.Load()); silent >= c.mesh.cfg.MaxSilence {
 		c.abort(status.New(status.Unavailable, "received nothing from node %s for %v", c.remote.Name, silent))
 		return
 	}
+	c.checkSecrets()
 	every := c.mesh.cfg.PingEvery
 	// One connection in each direction is enough to show that this node is alive. The others need pings only to stay
 	// open. In an idle cluster, pings on the inbound connections would be a quarter of all frames.

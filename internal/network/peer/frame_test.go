@@ -40,10 +40,9 @@ func TestGoldenBytes(t *testing.T) {
 	}
 	a := &hello{Remote: Remote{Store: ident.StoreID{1}, Process: ident.Incarnation{2}, Name: "a"}, cluster: cluster, nonce: [nonceSize]byte{3}}
 	b := &hello{Remote: Remote{Store: ident.StoreID{4}, Process: ident.Incarnation{5}, Name: "b", Joining: true}, lane: Bulk, nonce: [nonceSize]byte{6}}
-	m := &Mesh{cfg: Config{Secret: []byte("secret")}}
 	fmt.Fprintf(&now, "dialed %x\ndialer %x\n", a.encode(), b.encode())
 	for _, side := range []string{byDialer, byAcceptor} {
-		fmt.Fprintf(&now, "proof %x\n", m.proof(side, a.encode(), b.encode(), nil))
+		fmt.Fprintf(&now, "proof %x\n", proof([]byte("secret"), side, a.encode(), b.encode(), nil))
 	}
 	if *update {
 		if err := os.WriteFile(path, []byte(now.String()), 0o644); err != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -33,7 +34,7 @@ var errSecret = status.New(status.Unauthorized, "the other node has a different 
 
 // dialerHandshake performs the dialer's side of the handshake. expected is the store that must be at the other
 // end, or zero for any.
-func (m *Mesh) dialerHandshake(nc net.Conn, l Lane, expected ident.StoreID) (net.Conn, *hello, error) {
+func (m *Mesh) dialerHandshake(nc net.Conn, l Lane, expected ident.StoreID, secret []byte) (net.Conn, *hello, error) {
 	_ = nc.SetDeadline(time.Now().Add(m.cfg.HandshakeTimeout)) // a closed connection fails on the next read
 	nc, binding, theirs, first, err := m.beginDialed(nc)
 	if status.CodeOf(err) == status.VersionMismatch {
@@ -51,10 +52,10 @@ func (m *Mesh) dialerHandshake(nc net.Conn, l Lane, expected ident.StoreID) (net
 		return nil, nil, status.New(status.Unavailable, "the address belongs to node %s with store %v, expected store %v", theirs.Name, theirs.Store, expected)
 	}
 	second := m.hello(l).encode()
-	if _, err := nc.Write(append(second[:len(second):len(second)], m.proof(byDialer, first, second, binding)...)); err != nil {
+	if _, err := nc.Write(append(second[:len(second):len(second)], proof(secret, byDialer, first, second, binding)...)); err != nil {
 		return nil, nil, err
 	}
-	if err := readHandshakeResult(nc, m.proof(byAcceptor, first, second, binding)); err != nil {
+	if err := readHandshakeResult(nc, proof(secret, byAcceptor, first, second, binding)); err != nil {
 		if theirs.Process == m.cfg.Self.Process {
 			err = m.selfError()
 		}
@@ -63,6 +64,7 @@ func (m *Mesh) dialerHandshake(nc net.Conn, l Lane, expected ident.StoreID) (net
 	if err := m.checkRemote(theirs); err != nil {
 		return nil, nil, err
 	}
+	theirs.auth = newAuthentication(secret, first, second, binding)
 	return nc, theirs, nc.SetDeadline(time.Time{})
 }
 
@@ -101,12 +103,14 @@ func (m *Mesh) acceptorHandshake(nc net.Conn) (_ net.Conn, theirs *hello, accept
 		}
 		return nil, nil, nil, err
 	}
-	proof := make([]byte, proofSize)
-	if _, err := io.ReadFull(in, proof); err != nil {
+	got := make([]byte, proofSize)
+	if _, err := io.ReadFull(in, got); err != nil {
 		return nil, nil, nil, unexpected(err)
 	}
+	secrets := m.cfg.Keyring.Secrets()
+	at := slices.IndexFunc(secrets, func(s []byte) bool { return hmac.Equal(got, proof(s, byDialer, first, second, binding)) })
 	switch {
-	case !hmac.Equal(proof, m.proof(byDialer, first, second, binding)):
+	case at < 0:
 		err = errSecret
 	default:
 		if m.isForeign(theirs) {
@@ -120,8 +124,9 @@ func (m *Mesh) acceptorHandshake(nc net.Conn) (_ net.Conn, theirs *hello, accept
 		reject(nc, err)
 		return nil, nil, nil, err
 	}
+	theirs.auth = newAuthentication(secrets[at], first, second, binding)
 	return nc, theirs, func() error {
-		_, err := nc.Write(append([]byte{welcome}, m.proof(byAcceptor, first, second, binding)...))
+		_, err := nc.Write(append([]byte{welcome}, proof(secrets[at], byAcceptor, first, second, binding)...))
 		if err != nil {
 			return err
 		}

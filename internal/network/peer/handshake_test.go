@@ -238,7 +238,7 @@ func FuzzHandshake(f *testing.F) {
 		_, _, _, err := m.acceptorHandshake(played{said: r})
 		check("who was dialed", r, err)
 		r = bytes.NewReader(said)
-		_, _, err = m.dialerHandshake(played{said: r}, Small, ident.StoreID{})
+		_, _, err = m.dialerHandshake(played{said: r}, Small, ident.StoreID{}, m.cfg.Secret)
 		check("the dialer", r, err)
 		if h, b, err := readHello(bytes.NewReader(said)); err == nil && !bytes.Equal(h.encode(), b) {
 			t.Errorf("%x is read as %+v", b, h)

@@ -35,6 +35,8 @@ type hello struct {
 	lane    Lane
 	cluster ident.Incarnation
 	nonce   [nonceSize]byte
+	// auth is not part of the message. It is set once the sender has proven a secret.
+	auth *authentication
 }
 
 func (m *Mesh) hello(l Lane) *hello {
@@ -140,8 +142,8 @@ const (
 // proof returns the HMAC with which side proves that it knows the secret. acceptor and dialer are the two
 // encoded hellos, whose identities and fresh nonces prevent a replay. binding is the TLS channel binding, if
 // any, which prevents a man in the middle from relaying the proof to another connection.
-func (m *Mesh) proof(side string, acceptor, dialer, binding []byte) []byte {
-	h := hmac.New(sha256.New, m.cfg.Secret)
+func proof(secret []byte, side string, acceptor, dialer, binding []byte) []byte {
+	h := hmac.New(sha256.New, secret)
 	for _, b := range [][]byte{[]byte(side), acceptor, dialer, binding} {
 		_, _ = h.Write(b) // hash writes never fail
 	}

@@ -142,8 +142,20 @@ func (n *node) session(ctx context.Context, addr string) error {
 	return small.closeCause()
 }
 
-// connect dials the node and performs the handshake. The caller must run the returned connection.
-func (n *node) connect(ctx context.Context, addr string, l Lane) (*conn, error) {
+// connect dials the node with each of this node's secrets, until one is not rejected. The caller must run the returned
+// connection.
+func (n *node) connect(ctx context.Context, addr string, l Lane) (c *conn, err error) {
+	err = errSecret
+	for _, secret := range n.mesh.cfg.Keyring.Secrets() {
+		if c, err = n.connectWith(ctx, addr, l, secret); status.CodeOf(err) != status.Unauthorized {
+			break
+		}
+	}
+	return c, err
+}
+
+// connectWith dials the node and performs the handshake with one secret.
+func (n *node) connectWith(ctx context.Context, addr string, l Lane, secret []byte) (*conn, error) {
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	nc, err := n.mesh.cfg.Dial(dialing, "tcp", addr)
@@ -158,7 +170,7 @@ func (n *node) connect(ctx context.Context, addr string, l Lane) (*conn, error) 
 	nc = eventloop.WrapTCP(nc)
 	// A net.Conn has no context, so cancel the handshake by closing the connection.
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
-	secured, theirs, err := n.mesh.dialerHandshake(nc, l, n.store)
+	secured, theirs, err := n.mesh.dialerHandshake(nc, l, n.store, secret)
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}
