@@ -21,8 +21,8 @@ import (
 	"time"
 )
 
-// Authority is a cluster's certificate authority. It is created once and never expires, so a client's pin stays
-// valid for the life of the cluster.
+// Authority is a cluster's certificate authority. It never expires, so a client's pin stays valid until an operator
+// replaces the CA; see [Authorities].
 type Authority struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey

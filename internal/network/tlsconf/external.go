@@ -3,6 +3,7 @@ package tlsconf
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"log/slog"
@@ -46,9 +47,7 @@ func (c *Certificates) Load(f Files) error {
 		if !pool.AppendCertsFromPEM(text) {
 			return status.New(status.UsageError, "tls-client-ca %s contains no certificate in PEM format", f.ClientCA)
 		}
-		cfg := c.Config()
-		cfg.GetConfigForClient, cfg.ClientCAs, cfg.ClientAuth = nil, pool, tls.VerifyClientCertIfGiven
-		c.clients.Store(cfg)
+		c.setClientCAs(&clientCAs{pool, sha256.Sum256(text)})
 	}
 	if f.Cert == "" && f.Key == "" {
 		return nil
@@ -74,6 +73,26 @@ func (c *Certificates) Load(f Files) error {
 	}
 	c.external.Store(&externalCert{pair, read})
 	return nil
+}
+
+// clientCAs holds the CAs of Files.ClientCA, with a hash of the file for detecting changes.
+type clientCAs struct {
+	pool   *x509.CertPool
+	digest [sha256.Size]byte
+}
+
+// setClientCAs replaces the CAs of client certificates, and closes the connections whose certificate is from none of
+// the new ones.
+func (c *Certificates) setClientCAs(cas *clientCAs) {
+	c.mu.Lock()
+	same := c.clientCAs != nil && c.clientCAs.digest == cas.digest
+	if !same {
+		c.clientCAs = cas
+	}
+	c.mu.Unlock()
+	if !same {
+		c.closeWhere(func(conn *trackedConn) bool { return !cas.accepts(conn) })
+	}
 }
 
 // Expires returns the expiry time of the external certificate, or the zero time if there is none.

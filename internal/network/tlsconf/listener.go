@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quirelog/quire/internal/network/eventloop"
@@ -37,7 +38,7 @@ func Listen(ln net.Listener, cfg *tls.Config, slow *Throttle, connections int) n
 }
 
 // Plain is an accepted connection whose client does not use TLS.
-type Plain struct{ peekedConn }
+type Plain struct{ *peekedConn }
 
 type listener struct {
 	net.Listener
@@ -157,12 +158,13 @@ func (l *listener) handshake(nc net.Conn) (net.Conn, error) {
 	if _, err := nc.Read(first); err != nil {
 		return nil, err
 	}
-	below := peekedConn{nc, first, sync.OnceFunc(func() { l.forget(nc) })}
+	below := &peekedConn{Conn: nc, first: first, forget: sync.OnceFunc(func() { l.forget(nc) })}
 	if first[0] != FirstByte {
 		return &Plain{below}, nc.SetDeadline(time.Time{})
 	}
-	c := tls.Server(&eventloop.StallConn{Conn: &below}, l.cfg)
+	c := tls.Server(&eventloop.StallConn{Conn: below}, l.cfg)
 	if err := c.HandshakeContext(l.open); err != nil {
+		_ = below.Close()
 		return nil, err
 	}
 	return c, nc.SetDeadline(time.Time{})
@@ -170,7 +172,7 @@ func (l *listener) handshake(nc net.Conn) (net.Conn, error) {
 
 // Server returns the server side of a TLS connection over nc. first holds the bytes already read from nc.
 func Server(nc net.Conn, first []byte, cfg *tls.Config) *tls.Conn {
-	return tls.Server(&eventloop.StallConn{Conn: &peekedConn{nc, first, func() {}}}, cfg)
+	return tls.Server(&eventloop.StallConn{Conn: &peekedConn{Conn: nc, first: first, forget: func() {}}}, cfg)
 }
 
 // Client returns the client side of a TLS connection over nc.
@@ -184,10 +186,15 @@ type peekedConn struct {
 	first []byte
 	// forget removes the connection from the listener's unauthenticated list.
 	forget func()
+	// tracker is set once Certificates tracks the connection.
+	tracker atomic.Pointer[Certificates]
 }
 
 func (p *peekedConn) Close() error {
 	p.forget()
+	if c := p.tracker.Load(); c != nil {
+		c.untrack(p)
+	}
 	return p.Conn.Close()
 }
 

@@ -306,7 +306,7 @@ func FuzzServerName(f *testing.F) {
 	f.Add("broker-1.example.com")
 	f.Add("::ffff:1.2.3.4")
 	f.Fuzz(func(t *testing.T, name string) {
-		if cert, err := c.get(&tls.ClientHelloInfo{ServerName: name}); err == nil && cert.Leaf.IsCA || len(c.issued) > maxIssued {
+		if cert, _, err := c.choose(&tls.ClientHelloInfo{ServerName: name}); err == nil && cert.Leaf.IsCA || len(c.issued) > maxIssued {
 			t.Errorf("%q was served a CA certificate, or too many certificates are cached (%d)", name, len(c.issued))
 		}
 	})

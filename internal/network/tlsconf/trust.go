@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quirelog/quire/status"
@@ -33,12 +34,25 @@ func CheckPin(pin string) error {
 // certificate, if one is configured.
 const protocol = "quire"
 
+// A client names its pin in a second ALPN protocol. While the CA is being replaced, a node then presents a certificate
+// that the client trusts, and knows which clients still have the old pin.
+const (
+	pinProtocolPrefix = "quire-pin-"
+	pinProtocolLength = 12
+)
+
+func pinProtocol(pin string) string {
+	return pinProtocolPrefix + pin[:min(len(pin), pinProtocolLength)]
+}
+
+func isPinProtocol(name string) bool { return strings.HasPrefix(name, pinProtocolPrefix) }
+
 // Trust returns a TLS client configuration that trusts only the CA with the given pin. Host names are not
 // checked, because only the cluster's nodes have certificates from that CA.
 func Trust(pin string, clock func() time.Time) *tls.Config {
 	return &tls.Config{
 		MinVersion:                  tls.VersionTLS13,
-		NextProtos:                  []string{protocol},
+		NextProtos:                  []string{protocol, pinProtocol(pin)},
 		DynamicRecordSizingDisabled: true,
 		// VerifyConnection verifies the chain against the pin instead of the system roots.
 		InsecureSkipVerify: true,
@@ -51,7 +65,7 @@ func Trust(pin string, clock func() time.Time) *tls.Config {
 func verify(chain []*x509.Certificate, pin string, now time.Time) error {
 	at := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return Pin(c) == pin })
 	if at < 0 {
-		return status.New(status.Untrusted, "the server's certificate is not from the CA pinned in the URL: the server belongs to another cluster, or the connection is intercepted")
+		return status.New(status.Untrusted, "the server's certificate is not from the CA pinned in the URL: the server belongs to another cluster, or the connection is intercepted; if the cluster's CA was replaced, get the new pin from an administrator")
 	}
 	roots, between := x509.NewCertPool(), x509.NewCertPool()
 	roots.AddCert(chain[at])

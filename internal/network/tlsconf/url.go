@@ -3,6 +3,7 @@ package tlsconf
 import (
 	"crypto/tls"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -33,6 +34,17 @@ func ReplaceAddresses(text, addrs string) (string, bool) {
 	_, query, hasQuery := strings.Cut(rest, "?")
 	return login + "@" + addrs + "?" + query, strings.HasPrefix(text, Scheme) && hasLogin && hasQuery
 }
+
+// ReplacePin replaces the CA pin in a connection URL. It returns false if the input is not a URL with a pin.
+func ReplacePin(text, pin string) (string, bool) {
+	at := pinParameter.FindStringSubmatchIndex(text)
+	if at == nil || !strings.HasPrefix(text, Scheme) {
+		return text, false
+	}
+	return text[:at[2]] + pin + text[at[3]:], true
+}
+
+var pinParameter = regexp.MustCompile(`[?&]pin=([\w-]+)`)
 
 // ConnectionURL holds the parts of quire://NAME.TOKEN@HOST:PORT,…?pin=PIN.
 type ConnectionURL struct {
