@@ -35,7 +35,8 @@ func explainPermission(err error) error {
 	err = status.New(coded.Code, "%s; the broker runs as user %d%s and group %d, and %s belongs to user %d and group %d, with mode %04o",
 		coded.Message, os.Geteuid(), name, os.Getegid(), path, uid, gid, info.Mode().Perm())
 	if readOnly {
-		return withHint(err, "%s is on a read-only file system: mount a writable volume at the data directory, or choose another with --data", path)
+		return withHint(err, "%s is on a read-only file system: mount a writable volume at the data directory, or choose another with --data; "+
+			"under systemd, add ReadWritePaths=%[1]s to the section [Service] with `systemctl edit quire`", path)
 	}
 	return withHint(err, "give that user access to the broker's files, with `chown -R %d:%d` or, in Kubernetes, with fsGroup: %[2]d",
 		os.Geteuid(), os.Getegid())

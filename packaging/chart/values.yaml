@@ -42,7 +42,7 @@ storage:
   # The default is the cluster's default storage class.
   className: ""
 
-# A restarted broker becomes ready only when all replicas are in sync, so a rolling upgrade and the
+# A restarted broker becomes ready only when its replicas are in sync, so a rolling upgrade and the
 # disruption budget wait for that.
 waitForSync: true
 

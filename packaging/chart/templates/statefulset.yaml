@@ -106,10 +106,10 @@ spec:
             {{- if .Values.redis.enabled }}
             - {name: redis, containerPort: 6379}
             {{- end }}
-          # Waiting for replicas is a startup probe, because it must hold up a rollout once but never take a
+          # Waiting for its own replicas is a startup probe, because it must hold up a rollout once but never take a
           # serving broker out of the service. Recovering or copying a large volume may take up to a week.
           startupProbe:
-            httpGet: {port: http, path: {{ .Values.waitForSync | ternary "/readyz?in-sync" "/healthz" | quote }}}
+            httpGet: {port: http, path: {{ .Values.waitForSync | ternary "/readyz?in-sync=node" "/healthz" | quote }}}
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 302400
@@ -156,6 +156,9 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds these two fields, and tools such as Argo CD would report that as a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec: {{- include "quire.dataClaim" . | nindent 8 }}
