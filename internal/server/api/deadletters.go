@@ -9,6 +9,7 @@ import (
 
 // settleDead authorizes, forwards and audits a request that redrives or discards dead letters.
 func settleDead[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string, redrive bool) (res R, err error) {
+	s = s.aboutRequest(req)
 	if err := s.resolve(MayShare, topic); err != nil {
 		return res, err
 	}

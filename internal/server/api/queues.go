@@ -49,7 +49,7 @@ func shareRecords[R wire.Message](ctx context.Context, s *Session, t wire.Type, 
 // manage forwards an administrative request on a group or queue to its coordinator, with the permission check
 // and auditing that op specifies.
 func manage[R wire.Message](ctx context.Context, s *Session, op *Operation, req wire.Message, topic *string) (res R, err error) {
-	err = s.perform(op, topic, func() (err error) {
+	err = s.aboutRequest(req).perform(op, topic, func() (err error) {
 		res, err = coordinate[R](ctx, s, op.Frame, req)
 		return err
 	})

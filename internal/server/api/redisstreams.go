@@ -119,9 +119,9 @@ var errNoGroup = status.New(status.ReaderNotFound, "the stream has no such group
 func (op *storeOp) Done(changed bool, err error) {
 	switch s, action := op.r.s, redisRules[op.Access].audit; {
 	case action != "" && err == nil && !changed:
-		_ = s.login.Audit(action, op.topic, errNoGroup)
+		_ = s.login.About(op.subject()).Audit(action, op.topic, errNoGroup)
 	case action != "":
-		_ = s.login.Audit(action, op.topic, err)
+		_ = s.login.About(op.subject()).Audit(action, op.topic, err)
 	case err != nil, !s.HasQuota():
 	case op.Access == RedisWrite, op.Access == RedisDelete:
 		s.chargeExcess(op.stored, totalBytes(op.Args))

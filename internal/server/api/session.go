@@ -79,8 +79,8 @@ var topicRights = [...]acl.Rights{MayDescribe: 0, MayRead: acl.Read, MayWrite: a
 // OnTopic reports whether p applies to a topic.
 func (p Permission) OnTopic() bool { return int(p) < len(topicRights) }
 
-// Authorize returns nil if the client has the permission, and otherwise audits the refusal. topic is ignored for
-// permissions on the cluster. Operations call it themselves; a server needs it only for its own endpoints.
+// Authorize returns nil if the client has the permission, and otherwise audits the refusal. For a permission on the
+// cluster, topic is only logged. Operations call it themselves; a server needs it only for its own endpoints.
 func (s *Session) Authorize(p Permission, topic string) error {
 	switch {
 	case p.OnTopic():
@@ -90,7 +90,7 @@ func (s *Session) Authorize(p Permission, topic string) error {
 	case s.hasRole(p):
 		return nil
 	}
-	return s.login.Audit("administer", "", status.New(status.NotPermitted,
+	return s.login.Audit("administer", topic, status.New(status.NotPermitted,
 		"%s does not have permission for this cluster operation: %s is required", s.who.Name, clusterPermissions[p].needs))
 }
 

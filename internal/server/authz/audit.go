@@ -38,6 +38,7 @@ type Event struct {
 	Action string `json:"action"`
 	// About is the object of the action: a topic, a node or an identity.
 	About string `json:"about,omitempty"`
+	Subject
 	// Code is the error code, or "ok" on success.
 	Code status.Code `json:"code"`
 	// Left is the number of preceding events that were omitted.
@@ -132,8 +133,7 @@ func (a *Audit) logEvent(e Event, err error) {
 	} else {
 		e.Left, a.omitted = a.omitted, 0
 	}
-	e.Who, e.About = acl.Redact(e.Who), acl.Redact(e.About)
-	e.About = e.About[:min(len(e.About), maxAboutBytes)]
+	e.Who, e.About, e.Subject = acl.Redact(e.Who), auditText(e.About), e.sanitized()
 	line, _ := json.Marshal(e) // cannot fail for an Event
 	a.backlog.add(line)
 	// An event reaches a regular file before the client gets its response, so that killing the broker cannot lose it.

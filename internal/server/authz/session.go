@@ -36,6 +36,10 @@ type Session struct {
 	token *acl.Hash
 	// byCookie is set if the client presented a login cookie.
 	byCookie bool
+	// signer is the pin of the certificate authority whose key signed the client's read token or cookie, or "".
+	signer string
+	// subject is added to the session's audit events; see About.
+	subject Subject
 	// expires is when the credentials expire, or zero for never.
 	expires time.Time
 	// end cancels Over. It is nil for the session that Unrestricted returns, which never ends.
@@ -103,7 +107,7 @@ func (s *Session) Authorize(right acl.Rights, topic string) error {
 // Audit writes an action of the client and its outcome err to the audit log, and returns err.
 func (s *Session) Audit(action, about string, err error) error {
 	if s.Authenticated() {
-		s.guard.audit.logEvent(Event{Who: s.principal.Name, From: s.from, Action: action, About: about}, err)
+		s.guard.audit.logEvent(Event{Who: s.principal.Name, From: s.from, Action: action, About: about, Subject: s.subject}, err)
 	}
 	return err
 }
@@ -128,6 +132,9 @@ func (s *Session) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev
 		return s.guard.HandleAccess(ctx, nil, q)
 	}
 	m, err := s.guard.HandleAccess(ctx, s.principal, q)
+	if q.Role {
+		s = s.About(Subject{Role: q.Name})
+	}
 	switch {
 	case status.CodeOf(err) == status.NotPermitted:
 		return m, s.Audit("administer access", AuditObject(q), err)
