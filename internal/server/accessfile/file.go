@@ -37,9 +37,9 @@ type section struct {
 }
 
 var sections = []section{
-	{"tenants", Tenant, []string{"quota", "shares"}},
+	{"tenants", Tenant, []string{"quota", "shares", "allow-missing"}},
 	{"roles", Role, []string{"allow"}},
-	{"identities", Identity, []string{"tenant", "tenant-admin", "external", "roles", "allow", "quota"}},
+	{"identities", Identity, []string{"tenant", "tenant-admin", "external", "roles", "allow", "quota", "allow-missing"}},
 }
 
 // Entry is one tenant, role or identity in an access file. Its Tokens and Backup fields are never written to
@@ -49,6 +49,9 @@ type Entry struct {
 	Name string
 	// Line is the line of the name in the file, or 0 if the entry is not from a file.
 	Line int
+	// AllowMissing permits references to roles, shares and tenants that do not exist. They grant nothing. Without it,
+	// such a reference is taken for a mistake.
+	AllowMissing bool
 	acl.Identity
 }
 

@@ -39,6 +39,9 @@ func (e *Entry) node() *yaml.Node {
 	if e.External {
 		yamlfile.Put(m, "external", yamlfile.Literal("true"))
 	}
+	if e.AllowMissing {
+		yamlfile.Put(m, "allow-missing", yamlfile.Literal("true"))
+	}
 	putList(m, "roles", sortedSet(e.Roles), yamlfile.Text)
 	putList(m, "allow", sortedSet(e.rules()), yamlfile.Text)
 	if limits := e.Quota.Values(); len(limits) > 0 {

@@ -61,6 +61,8 @@ func (e *Entry) parseField(field string, value *yaml.Node) error {
 		return parseBool(value, field, &e.TenantAdmin)
 	case "external":
 		return parseBool(value, field, &e.External)
+	case "allow-missing":
+		return parseBool(value, field, &e.AllowMissing)
 	case "roles":
 		return yamlfile.EachItem(value, field, acl.MaxRules, func(item *yaml.Node) error {
 			return yamlfile.WithText(item, "a role", func(name string) error {
