@@ -67,8 +67,8 @@ func (a *app) printError(err error) int {
 	if !errors.As(err, &coded) {
 		return 0
 	}
-	row := status.Lookup(coded.Code)
-	hint, exit, told := row.Remedy(), row.Exit, false
+	hint, exit := describeError(coded)
+	told := false
 	var own *cliError
 	for e := err; errors.As(e, &own); e = own.err {
 		if own.hint != "" {
