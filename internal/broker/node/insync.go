@@ -18,6 +18,17 @@ import (
 // disk does not count, or a cluster that has lost a node could never be restarted. For the same reason it
 // applies the placement rules of package planner instead of requiring a fixed number of replicas.
 func (b *Broker) InSync(ctx context.Context) error {
+	return b.inSync(ctx, func(ident.StoreID) bool { return true })
+}
+
+// NodeInSync is like InSync, but waits only for the sealed segments that this node lacks. A node that restarts while
+// another one copies its data can then serve clients at once.
+func (b *Broker) NodeInSync(ctx context.Context) error {
+	return b.inSync(ctx, func(s ident.StoreID) bool { return s == b.owner.Store })
+}
+
+// inSync implements InSync for the sealed segments that the stores in scope lack.
+func (b *Broker) inSync(ctx context.Context, scope func(ident.StoreID) bool) error {
 	if b.cluster == nil {
 		return nil
 	}
@@ -30,7 +41,7 @@ func (b *Broker) InSync(ctx context.Context) error {
 	nodes, all := b.Topics.Nodes(), b.control.Topics() // list the topics before asking the nodes, so that their responses cover every segment
 	has := b.repairer.Inventory(ctx, nodes, b.members.Alive)
 	for _, t := range all {
-		if b.catchingUp(t, nodes, has) {
+		if b.catchingUp(t, nodes, has, scope) {
 			return status.New(status.Unavailable, "topic %s is still restoring its replicas", t.Name.Short())
 		}
 	}
@@ -38,7 +49,7 @@ func (b *Broker) InSync(ctx context.Context) error {
 }
 
 // catchingUp reports whether a segment of t has too few replicas and is going to get another.
-func (b *Broker) catchingUp(t *catalog.Topic, nodes []*catalog.Node, has repair.Holds) bool {
+func (b *Broker) catchingUp(t *catalog.Topic, nodes []*catalog.Node, has repair.Holds, scope func(ident.StoreID) bool) bool {
 	layout := planner.LayoutOf(t.Settings, max(planner.Remaining(nodes), 1))
 	alive := func(s ident.StoreID) bool {
 		return b.members.Alive(s) && slices.ContainsFunc(nodes, func(n *catalog.Node) bool { return n.Store == s && !n.Lost })
@@ -53,7 +64,10 @@ func (b *Broker) catchingUp(t *catalog.Topic, nodes []*catalog.Node, has repair.
 				continue
 			}
 			next, _ := planner.Assign(nodes, alive, layout, planner.Sealed{ID: g.ID, Have: g.Replicas}, whole)
-			if slices.ContainsFunc(next, func(s ident.StoreID) bool { return writable(s) && !whole(s) }) {
+			due := func(s ident.StoreID) bool { return writable(s) && !whole(s) }
+			// A replica that a store in scope has lost counts even if another store is going to replace it.
+			lacks := func(s ident.StoreID) bool { return scope(s) && !whole(s) }
+			if slices.ContainsFunc(next, due) && (slices.ContainsFunc(next, lacks) || slices.ContainsFunc(g.Replicas, lacks)) {
 				return true
 			}
 		}

@@ -20,8 +20,19 @@ const (
 	inSyncLogInterval = 10 * time.Second
 )
 
-// inSyncProbe returns the check behind /readyz?in-sync. It is safe for concurrent use.
-func (d *daemon) inSyncProbe() func() error {
+// inSyncProbe returns the check behind /readyz?in-sync, given the parameter's value. It is safe for concurrent use.
+func (d *daemon) inSyncProbe() func(scope string) error {
+	cluster, node := d.cachedProbe("the cluster", d.broker.InSync), d.cachedProbe("this node", d.broker.NodeInSync)
+	return func(scope string) error {
+		if scope == "node" {
+			return node()
+		}
+		return cluster()
+	}
+}
+
+// cachedProbe limits how often check runs, and logs its failures.
+func (d *daemon) cachedProbe(subject string, check func(context.Context) error) func() error {
 	var mu sync.Mutex
 	var checked time.Time
 	var result error
@@ -34,8 +45,8 @@ func (d *daemon) inSyncProbe() func() error {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), inSyncTimeout)
 		defer cancel()
-		if result = d.broker.InSync(ctx); result != nil {
-			logging.Do(func() { d.cfg.Node.Log.Info("the cluster is not in sync yet", "reason", result) })
+		if result = check(ctx); result != nil {
+			logging.Do(func() { d.cfg.Node.Log.Info(subject+" is not in sync yet", "reason", result) })
 		}
 		checked = time.Now()
 		return result

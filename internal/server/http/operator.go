@@ -88,7 +88,7 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	}
 	err := ready()
 	if err == nil && s.inSync != nil && r.URL.Query().Has("in-sync") {
-		err = s.inSync()
+		err = s.inSync(r.URL.Query().Get("in-sync"))
 	}
 	if s.draining.Load() {
 		err = errDraining

@@ -56,8 +56,8 @@ type Config struct {
 	Service *api.Service
 	// Ready is the check behind /readyz. Default: Service.Ready.
 	Ready func() error
-	// InSync is the additional check behind /readyz?in-sync. If it is nil, there is none.
-	InSync func() error
+	// InSync is the additional check behind /readyz?in-sync=SCOPE. If it is nil, there is none.
+	InSync func(scope string) error
 	// Metrics is the source of /metrics.
 	Metrics prometheus.Gatherer
 	// Log receives messages for operators. If it is nil, they are discarded.
@@ -92,7 +92,7 @@ type Config struct {
 type Server struct {
 	service     *api.Service
 	ready       func() error
-	inSync      func() error
+	inSync      func(scope string) error
 	log         *slog.Logger
 	browsers    *browserGuard
 	routes      []route
