@@ -26,6 +26,8 @@ type ClusterStatus struct {
 	Nodes   []NodeStatus
 	// clockProblems lists the nodes whose clocks are wrong.
 	clockProblems []*problem
+	// rotationProblems lists the unfinished replacements of the secret and the certificate authority.
+	rotationProblems []*problem
 	// Led is set if the control plane has a leader and can accept commands.
 	Led bool
 	// VotersWanted is how many nodes should vote in the control plane.
