@@ -147,7 +147,7 @@ func (a *app) printDescription(d descriptionOut, from *client.TopicDescription) 
 		if d.Type != "log" {
 			return ""
 		}
-		return a.count(n, "record")
+		return plural(n, "record")
 	}
 	heading := []string{fmt.Sprintf("%s (%s)", d.Name, d.Type), records(d.Records), a.size(d.Bytes), "created " + a.moment(from.Created), "id " + d.ID}
 	heading = slices.DeleteFunc(heading, func(s string) bool { return s == "" })

@@ -70,8 +70,8 @@ func (a *app) printReport(r storage.Report, left int, lost uint64) error {
 		_, err := fmt.Fprintf(a.stdout, format, args...)
 		out = append(out, err)
 	}
-	say("store %s: %s, %s, %s; the next start replays %s\n", r.Store, a.count(uint64(r.Segments), "segment"),
-		a.count(r.Records, "record"), a.size(uint64(r.Bytes)), a.count(uint64(r.Rounds), "journal commit"))
+	say("store %s: %s, %s, %s; the next start replays %s\n", r.Store, plural(r.Segments, "segment"),
+		plural(r.Records, "record"), a.size(uint64(r.Bytes)), plural(r.Rounds, "journal commit"))
 	damages := 0
 	for _, f := range r.Findings {
 		kind := "note"
@@ -84,7 +84,7 @@ func (a *app) printReport(r storage.Report, left int, lost uint64) error {
 		}
 		say("%s: %s at byte %d: %s", kind, f.File, f.Offset, f.What)
 		if f.Lost > 0 {
-			say("; %s lost", a.count(f.Lost, "record"))
+			say("; %s lost", plural(f.Lost, "record"))
 		}
 		say("\n    %s\n", f.Remedy)
 	}
@@ -92,7 +92,7 @@ func (a *app) printReport(r storage.Report, left int, lost uint64) error {
 	case left > 0:
 		say("damaged\n")
 	case damages > 0:
-		say("repaired, %s lost\n", a.count(lost, "record"))
+		say("repaired, %s lost\n", plural(lost, "record"))
 	default:
 		say("sound\n")
 	}

@@ -293,7 +293,7 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 		return err
 	}
 	fmt.Fprintf(a.stdout, "nodes: %d of %d %s%s\n", out.Nodes-len(out.Dead), out.Nodes, a.either("alive", "are alive"), prefixedList("; missing: ", out.Dead))
-	voters := fmt.Sprintf("%d of %s %s", out.Voters, a.count(uint64(out.VotersWanted), "voter"), a.either("alive", "are alive"))
+	voters := fmt.Sprintf("%d of %s %s", out.Voters, plural(out.VotersWanted, "voter"), a.either("alive", "are alive"))
 	if s.Led {
 		fmt.Fprintf(a.stdout, "control plane: %s leads, %s%s\n", out.Leader, voters, unfilledVoters(s))
 	} else {
@@ -309,7 +309,7 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 	}
 	a.printPlans(s)
 	if s.UnhealthyTopics == 0 {
-		_, err := fmt.Fprintln(a.stdout, "topics: "+a.either(healthyTopics(s.Topics), fmt.Sprintf("all %d, internal ones included, have their copies", s.Topics)))
+		_, err := fmt.Fprintln(a.stdout, "topics: "+a.healthyTopics(s.Topics))
 		return err
 	}
 	blocked := ""
@@ -342,11 +342,11 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 
 // healthyTopics describes n topics that have all their replicas. It omits n, which includes internal topics and so differs
 // from what `quire topic list` shows.
-func healthyTopics(n int) string {
+func (a *app) healthyTopics(n int) string {
 	if n == 0 {
-		return "none yet"
+		return a.either("none yet", "all have their copies; there are none yet") // scripts wait for that phrase
 	}
-	return "all are fully replicated"
+	return a.either("all are fully replicated", fmt.Sprintf("all %d, internal ones included, have their copies", n))
 }
 
 // unfilledVoters returns a note for the status line if fewer nodes vote than should, and otherwise "". Without it, the

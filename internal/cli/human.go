@@ -7,8 +7,8 @@ import (
 	"github.com/vbauerster/mpb/v8/decor"
 )
 
-// This file formats output for people. Scripts may parse anything that a pipe or a file has received from a released
-// version, so the methods of app change what stdout gets only if it is a terminal.
+// This file formats output for people. Scripts may parse the columns, numbers and phrases that a pipe has received
+// from a released version, so the methods of app change those only for a terminal.
 
 // integer is a count or a size.
 type integer interface {
@@ -45,11 +45,6 @@ func (a *app) either(onTerminal, piped string) string {
 		return onTerminal
 	}
 	return piped
-}
-
-// count formats a count with its noun, for stdout.
-func (a *app) count(n uint64, noun string) string {
-	return a.either(plural(n, noun), number(n)+" "+noun+"s")
 }
 
 // size formats a byte count in a sentence, for stdout.

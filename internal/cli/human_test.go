@@ -24,12 +24,12 @@ func TestOnlyTerminalGetsOutputForPeople(t *testing.T) {
 		print           func(*app) error
 		terminal, piped string
 	}{
-		{describe, "1 record, 2.0 KiB, created 2026-01-02T03:04:05Z,", "1 records, 2048 bytes, created 2026-01-02T03:04:05.000006Z,"},
+		{describe, "1 record, 2.0 KiB, created 2026-01-02T03:04:05Z,", "1 record, 2048 bytes, created 2026-01-02T03:04:05.000006Z,"},
 		{describe, "POSITIONS START END SIZE", "POSITIONS EPOCH START END BYTES"},
-		{describe, "0000 0 0 2.0 KiB 1 record", "0000 131073 0 0 2048 1 records"},
+		{describe, "0000 0 0 2.0 KiB 1 record", "0000 131073 0 0 2048 1 record"},
 		{describe, "segment-bytes 1GiB", "segment-bytes 1073741824"},
-		{func(a *app) error { return a.printStatus(&cluster) }, "topics: none yet", "topics: all 0, internal ones included, have their copies"},
-		{func(a *app) error { return a.printTrim("t", client.Trim{Records: 1}, false) }, "removed 1 record from", "removed 1 records from"},
+		{func(a *app) error { return a.printStatus(&cluster) }, "topics: none yet", "topics: all have their copies; there are none yet"},
+		{func(a *app) error { return a.printTrim("t", client.Trim{Records: 1}, false) }, "removed 1 record from", "removed 1 record from"},
 		{func(a *app) error { return a.table("A", nil) }, "A (none) $", "A $"},
 		{func(a *app) error {
 			out := bufio.NewWriter(a.stdout)

@@ -71,6 +71,6 @@ func (a *app) printTrim(topic string, t client.Trim, dryRun bool) error {
 	if dryRun {
 		format = "would remove %s from %s, and free %s\n"
 	}
-	_, err := fmt.Fprintf(a.stdout, format, a.count(t.Records, "record"), topic, a.size(t.Bytes))
+	_, err := fmt.Fprintf(a.stdout, format, plural(t.Records, "record"), topic, a.size(t.Bytes))
 	return err
 }
