@@ -1,4 +1,4 @@
-// Scenariodriver runs the Go client's workers for the scenarios in clients/scenarios, whose README describes the commands. It
+// Command scenariodriver runs the Go client's workers for the scenarios in clients/scenarios, whose README has the commands. It
 // implements those that the scenarios marked "native" use.
 package main
 
