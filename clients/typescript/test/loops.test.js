@@ -120,7 +120,7 @@ test('dead letters can be listed, redriven and discarded', async (t) => {
 	while (letters.length < 2) letters = await collect(queue.deadLetters());
 	assert.deepEqual(letters.map(({ record, reason }) => [record.text, reason]), [['a', 'bad a'], ['b', 'bad b']]);
 	await queue.discard([letters[0].id]);
-	await queue.redrive([letters[1].id]);
+	await queue.redrive([letters[1].id], { allReaders: true });
 	const [redriven] = await queue.claim(1, 20);
 	assert.equal(redriven.text, 'b');
 	assert.ok(redriven.originalId && redriven.originalId !== redriven.id);
