@@ -219,8 +219,15 @@ func (b *Manager) Stop() {
 	b.mu.Lock()
 	b.stop()
 	b.mu.Unlock()
-	tasks.RepeatDuring(stopTimeout, b.expireAppends, b.tasks.Stop)
+	tasks.RepeatDuring(stopTimeout, func() { b.expireAppends(stopTimeout) }, b.tasks.Stop)
 	b.eachRange(func(r *Range) { r.close(errClosed) })
+}
+
+// Abort is like Stop, but also fails the appends that are being replicated, with an unknown outcome. After Stop, those
+// complete only when the store is closed, which a caller that waits for them would prevent.
+func (b *Manager) Abort() {
+	b.Stop()
+	b.expireAppends(0)
 }
 
 // stopTimeout is how long an append may wait for a leader or a quorum once the broker is stopping.
@@ -228,11 +235,11 @@ const stopTimeout = 500 * time.Millisecond
 
 // expireAppends times out appends in place of the background loops, which have stopped. The remaining goroutines may
 // be waiting for an append that will never get a quorum.
-func (b *Manager) expireAppends() {
+func (b *Manager) expireAppends(limit time.Duration) {
 	b.eachRange(b.retrying.add)
 	for _, r := range b.retrying.drain() {
 		part := r.lock()
-		r.ExpireAppends(stopTimeout)
+		r.ExpireAppends(limit)
 		part.FlushAndUnlock()
 	}
 }
