@@ -23,6 +23,10 @@ func (s *Server) handler(metrics prometheus.Gatherer) http.Handler {
 			s.serve(w, r)
 			return
 		}
+		if isAPIOnly(r) {
+			writeError(w, r, errAPIOnly)
+			return
+		}
 		if s.console != nil && isConsoleRequest(r) {
 			if err := s.serveConsole(w, r); err != nil {
 				writeError(w, r, err)

@@ -88,7 +88,7 @@ type Config struct {
 	Console fs.FS
 }
 
-// Server serves HTTP on one listener.
+// Server serves HTTP on one listener, and optionally the client API on a second one.
 type Server struct {
 	service     *api.Service
 	ready       func() error
@@ -165,6 +165,7 @@ func New(cfg Config) (*Server, error) {
 		MaxHeaderBytes:    MaxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(cfg.Log.Handler(), slog.LevelDebug),
 		ConnState:         s.trackConn,
+		BaseContext:       listenerContext,
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 	}
 	// Many clients open a spare connection. On shutdown, net/http would wait 5 seconds for a request on it.
