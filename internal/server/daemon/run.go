@@ -62,7 +62,7 @@ func (d *daemon) serve() (err error) {
 		}
 	}
 	d.reportMemory()
-	d.run("native", func() error { return d.native.Serve(d.nativeListener) })
+	d.serveNativePort()
 	if d.http != nil {
 		d.run("http", func() error { return d.http.Serve(d.httpListener) })
 	}
@@ -116,7 +116,7 @@ func (d *daemon) openNative(authenticator) (err error) {
 		QueuedBytesInAll: m.NativeResponses, QueuedBytes: membudget.PerConnection(m.NativeResponses),
 	}
 	if d.authRequired {
-		d.nativeListener = d.withTLS(d.nativeListener)
+		d.nativeListener = d.withNativeTLS(d.nativeListener)
 	}
 	d.native, err = native.New(d.service, cfg)
 	return err
