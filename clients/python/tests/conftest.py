@@ -1,35 +1,9 @@
-import os
-import re
-import subprocess
 from itertools import count
 
 import pytest
 
 from quire import Quire
-
-
-class Broker:
-    """A `quire serve` process on loopback. QUIRE names the binary."""
-
-    def __init__(self, directory, *flags):
-        self.directory, self.flags = directory, flags
-        self.listen = self.http = "127.0.0.1:0"
-        self.start()
-
-    def start(self):
-        args = ["serve", "--data", self.directory, "--listen", self.listen, "--http", self.http, *self.flags]
-        self.process = subprocess.Popen([os.environ["QUIRE"], *args], stderr=subprocess.PIPE, text=True)
-        ready = next(line for line in self.process.stderr if line.startswith("quire ready"))
-        self.listen, self.http = (re.search(f" {name}=(\\S+)", ready)[1] for name in ("listen", "http"))
-        self.url, self.port = f"http://{self.http}", int(self.http.rpartition(":")[2])
-
-    def kill(self):
-        self.process.kill()
-        self.process.communicate()
-
-    def run(self, *args):
-        command = [os.environ["QUIRE"], "--addr", f"@{self.directory}/admin-url", *args]
-        return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
+from quire.testing import Broker
 
 
 @pytest.fixture
@@ -47,7 +21,7 @@ def start_broker(tmp_path):
 
 @pytest.fixture(scope="session")
 def broker(tmp_path_factory):
-    broker = Broker(tmp_path_factory.mktemp("broker") / "data")
+    broker = Broker(tmp_path_factory.mktemp("broker"))
     yield broker
     broker.kill()
 

@@ -6,11 +6,13 @@ One event loop runs the commands. With the blocking API, each call into the clie
 import asyncio
 import base64
 import concurrent.futures
+import contextlib
 import json
 import os
 import sys
 import threading
 import traceback
+from unittest import mock
 
 import quire
 
@@ -100,21 +102,46 @@ class Stepper:
         await call(self.loop.close)
 
 
+def failure(outcome):
+    if outcome == "overloaded":
+        error = ValueError("failed")
+        error.__cause__ = quire.QuireError("overloaded", "busy", again=True)
+        return error
+    return {
+        "fail": ValueError("failed"),
+        "reject": quire.Reject("rejected"),
+        "panic": SystemExit("boom"),
+        "retry_later": quire.RetryLater("later"),
+    }[outcome]
+
+
 class Processor:
-    """Runs Queue.process with a handler that waits until the runner finishes its job."""
+    """Runs `process` with a handler that ignores cancellation, and waits until the runner finishes its record."""
 
-    def __init__(self, queue, concurrency):
+    def __init__(self, source, **options):
         self.stop = threading.Event() if BLOCKING else asyncio.Event()
-        self.running, self.started, loop = {}, asyncio.Queue(), asyncio.get_running_loop()
+        self.running, self.started, self.waits, loop = {}, asyncio.Queue(), [], asyncio.get_running_loop()
 
-        def start(job):
+        def start(record):
             outcome = concurrent.futures.Future()
-            self.running[job.text] = job, outcome
-            loop.call_soon_threadsafe(self.started.put_nowait, job)
-            return outcome.result() if BLOCKING else asyncio.wrap_future(outcome)
+            self.running[record.text] = record, outcome
+            loop.call_soon_threadsafe(self.started.put_nowait, record)
+            return outcome
 
-        options = {"concurrency": concurrency, "stop": self.stop, "on_error": lambda *_: None}
-        self.done = asyncio.create_task(call(queue.process, start, **options))
+        def handle(record):
+            if (outcome := start(record).result()) != "ok":
+                raise failure(outcome)
+
+        async def handle_async(record):
+            outcome = asyncio.wrap_future(start(record))
+            while not outcome.done():
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.wait([outcome])
+            if outcome.result() != "ok":
+                raise failure(outcome.result())
+
+        options |= {"stop": self.stop, "on_wait": lambda e: self.waits.append(getattr(e, "code", "retry_later"))}
+        self.done = asyncio.create_task(call(source.process, handle if BLOCKING else handle_async, **options))
         self.done.add_done_callback(lambda _: self.started.put_nowait(None))
 
     async def next(self):
@@ -124,11 +151,14 @@ class Processor:
         return self.running[value][0].tx
 
     async def finish(self, value, outcome):
-        result = self.running[value][1]
-        if outcome == "ok":
-            result.set_result(None)
+        self.running[value][1].set_result(outcome)
+
+    async def lease_lost(self, value):
+        record = self.running[value][0]
+        if isinstance(record, quire.ProcessedRecord):
+            await asyncio.to_thread(record.canceled.wait)
         else:
-            result.set_exception(quire.Reject("rejected") if outcome == "reject" else ValueError("failed"))
+            await call(record.lease_lost.wait)
 
     async def close(self):
         self.stop.set()
@@ -153,16 +183,24 @@ class Session:
     def open(self, args):
         topic, key, prefix = self.client.topic(args["topic"]), decode(args.get("key")), decode(args.get("prefix"))
         start, fenced = args.get("from", "start"), []
+        queue = topic.queue("q", **pick(args, "lease", "consumer"))
+        options = {"max_records": args.get("max", 100), "on_fenced": fenced.append, **pick(args, "session", "member")}
+        group, limits = topic.group("g", start=start, **options), pick(args, "timeout", "shutdown_timeout")
+
+        def skip(error, record):
+            record.tx.append(args["dead_letters"], record.value, headers={"reason": str(error)})
+
         match args["kind"]:
             case "read":
                 return Stepper(topic.read(start, key=key, key_prefix=prefix, **pick(args, "until_end")))
             case "group":
-                options = {"max_records": args.get("max", 100), "on_fenced": fenced.append, **pick(args, "session")}
-                return Stepper(topic.group("g", start=start, **options).records(), fenced)
+                return Stepper(group.records(), fenced)
             case "queue":
-                return Stepper(topic.queue("q", **pick(args, "lease")).jobs())
+                return Stepper(queue.jobs())
             case "process":
-                return Processor(topic.queue("q", **pick(args, "lease")), args.get("concurrency", 1))
+                return Processor(queue, on_error=lambda *_: None, **limits, **pick(args, "concurrency"))
+            case "group_process":
+                return Processor(group, on_error=skip if "dead_letters" in args else None, **limits)
         keys = (self.client.cache if args["kind"] == "watch" else self.client.counter)(topic.name)
         return Stepper(keys.watch(key=key, prefix=prefix, **pick(args, "retained")))
 
@@ -172,11 +210,12 @@ class Session:
         if not BLOCKING:
             results = [await producer.send(decode(r["value"]), **fields(r)) for r in args["records"]]
         else:
-            # The scenarios queue all records at once, so the client's thread must wait until they are queued.
-            queued = threading.Event()
-            self.client._runner.loop.call_soon_threadsafe(queued.wait)
-            results = [asyncio.wrap_future(producer.send(decode(r["value"]), **fields(r))) for r in args["records"]]
-            queued.set()
+            # The scenarios queue all records at once, so the upload must not start until they are queued.
+            sender = producer._inner._senders.get()
+            with mock.patch.object(sender, "start"):
+                futures = [producer.send(decode(r["value"]), **fields(r)) for r in args["records"]]
+            sender.start()
+            results = map(asyncio.wrap_future, futures)
         return [show_error(e) if e else "ok" for e in await asyncio.gather(*results, return_exceptions=True)]
 
     async def execute(self, args):
@@ -237,7 +276,9 @@ class Session:
             case "finish":
                 await loop.finish(args["value"], args["outcome"])
             case "lease_lost":
-                await call(loop.running[args["value"]][0].lease_lost.wait)
+                await loop.lease_lost(args["value"])
+            case "waits":
+                return loop.waits
             case op:
                 raise ValueError(f"unknown command {op}")
 

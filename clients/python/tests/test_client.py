@@ -68,7 +68,7 @@ def test_full_producer_blocks_threads_and_keeps_their_order(topic, monkeypatch):
     def send(key):
         for i in range(300):
             producer.send(str(i), key=key)
-            longest.append(len(producer._inner._backlog))
+            longest.append(len(producer._inner._senders.get().backlog))
 
     with topic.producer() as producer:
         threads = [threading.Thread(target=send, args=(key,)) for key in "abc"]
@@ -143,6 +143,18 @@ def test_dead_letters_are_redriven_and_discarded(topic):
     [again] = queue.claim(10, wait=10)
     assert (again.text, again.original_id) == ("a", jobs[0].id)
     assert list(queue.dead_letters()) == []
+
+
+@pytest.mark.parametrize("all_readers", [False, True])
+def test_redrive_reaches_other_queues_only_on_request(topic, all_readers):
+    topic.append("a")
+    queue, other = topic.queue("q"), topic.queue("other")
+    other.claim(wait=10)[0].ack()
+    queue.claim(wait=10)[0].reject()
+    queue.redrive([dead.id for dead in queue.dead_letters()], all_readers=all_readers)
+    assert texts(queue.claim(wait=10)) == ["a"]
+    topic.append("b")
+    assert texts(other.claim(wait=10)) == ["a" if all_readers else "b"]
 
 
 def test_canceled_process_finishes_running_job(broker, topic):
@@ -236,7 +248,7 @@ def test_job_is_retried_if_handler_awaits_canceled_future(broker, topic):
 
 def test_flush_works_while_send_is_interrupted(topic):
     producer = topic.producer()
-    with producer._inner._backlog._adding:  # as in a signal handler
+    with producer._inner._senders.get().backlog._adding:  # as in a signal handler
         producer.send("a")
         producer.flush()
     assert texts(topic.read(until_end=True)) == ["a"]

@@ -2,6 +2,7 @@ import asyncio
 import contextlib
 
 from quire import QuireError
+from quire._aioruntime import AsyncioRuntime
 from quire._member import Member, MemberConfig
 from quire._request import Page
 
@@ -12,6 +13,7 @@ class LateHeartbeatConnection:
     tracing = None
 
     def __init__(self):
+        self.runtime = AsyncioRuntime()
         self.actions, self.heartbeat_sent = [], asyncio.Event()
 
     async def call(self, request, _):
@@ -19,7 +21,7 @@ class LateHeartbeatConnection:
         if self.actions[-1] != "/commit":
             return Page([{"type": "record"}], "token", False)
         await self.heartbeat_sent.wait()
-        raise QuireError("overloaded", "transactions are paused", again=True)
+        raise QuireError("condition_failed", "the key has changed")
 
     async def send(self, request):
         if request.path != "/heartbeat":

@@ -2,8 +2,9 @@
 
 from ._blocking import Cache, Counter, Group, Job, Producer, Queue, Quire, Topic
 from ._client import AsyncQuire
-from ._errors import QuireError, Reject
+from ._errors import QuireError, Reject, RetryLater
 from ._group import AsyncGroup
+from ._groupworker import ProcessedRecord
 from ._jobs import AsyncJob
 from ._keys import AsyncCache, AsyncCounter
 from ._loops import AsyncLoop
@@ -14,6 +15,7 @@ from ._queue import AsyncQueue
 from ._reading import AsyncReading
 from ._records import CacheItem, Change, DeadLetter, Gap, Record, Sum
 from ._runner import Loop, Reading
+from ._supervisor import WorkerOptions
 from ._topic import AsyncTopic
 from ._tracing import Tracing
 from ._transaction import Transaction
@@ -41,6 +43,7 @@ __all__ = [
     "Job",
     "Loop",
     "Options",
+    "ProcessedRecord",
     "Producer",
     "Queue",
     "Quire",
@@ -48,9 +51,11 @@ __all__ = [
     "Reading",
     "Record",
     "Reject",
+    "RetryLater",
     "Sum",
     "Topic",
     "Tracing",
     "Transaction",
+    "WorkerOptions",
     "__version__",
 ]

@@ -16,12 +16,10 @@ _UPLOAD_GROWTH = 8
 
 
 class Result(Protocol):
-    """A future of asyncio or of concurrent.futures."""
+    """The future of a record."""
 
-    def done(self) -> bool: ...
     def set_result(self, result: None, /) -> None: ...
     def set_exception(self, exception: BaseException, /) -> None: ...
-    def exception(self) -> BaseException | None: ...
 
 
 class Backlog:
@@ -89,13 +87,10 @@ class Backlog:
             log.warning("%d records failed: %s", count, error)
             self.first_failure = self.first_failure or error
         for _, result in records:
-            if result.done():  # the caller has canceled it, which does not stop the record
-                continue
             if error is None:
                 result.set_result(None)
             else:
                 result.set_exception(error)
-                result.exception()  # flush raises the error, so asyncio need not log it for each record
 
 
 def _is_about_content(error: QuireError) -> bool:

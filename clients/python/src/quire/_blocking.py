@@ -1,6 +1,5 @@
 """The blocking API. Its objects may be shared between threads, except for loops."""
 
-import asyncio
 import concurrent.futures
 import inspect
 import threading
@@ -8,7 +7,10 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Self, Unpack
 
 from ._client import AsyncQuire
+from ._connection import Connection
 from ._group import AsyncGroup
+from ._groupworker import ProcessedRecord
+from ._handlers import COROUTINE_MISUSE, HandlerThreads
 from ._jobs import AsyncJob
 from ._keys import AsyncCache, AsyncCounter
 from ._member import GroupRecord
@@ -17,39 +19,44 @@ from ._options import Options
 from ._producer import AsyncProducer
 from ._queue import AsyncQueue
 from ._records import Record
-from ._runner import Loop, Reading, Runner, Wrapper, blocking, looping, wait_for, wrapping
+from ._runner import Loop, Reading, Wrapper, blocking, looping, wrapping
+from ._supervisor import WorkerOptions
+from ._threadruntime import ThreadRuntime
 from ._topic import AsyncTopic
 from ._transaction import Transaction
 from ._values import Duration
-from ._worker import HandlerMisuseError, Pool, log_failure
+from ._worker import log_failure
 
-# How often process checks its stop event, in seconds. A thread cannot wait for an event and a future at once.
-_STOP_CHECK_INTERVAL = 0.05
+
+def _check_blocking(handler: Callable[..., object]) -> None:
+    if inspect.iscoroutinefunction(handler):
+        raise TypeError(COROUTINE_MISUSE)
 
 
 class Job(Record, Wrapper[AsyncJob]):
     """A record that was claimed from a queue. Its methods raise stale_receipt if its lease has ended."""
 
-    def __init__(self, runner: Runner, inner: AsyncJob) -> None:
+    def __init__(self, runtime: ThreadRuntime, inner: AsyncJob) -> None:
         Record.__init__(self, inner._line)
-        Wrapper.__init__(self, runner, inner)
+        Wrapper.__init__(self, runtime, inner)
         self.receipt = inner.receipt
         """Identifies this delivery."""
         self.attempt = inner.attempt
         """How many times the record has been delivered, including this time."""
         self.lease_lost: threading.Event = inner._lost_for_threads
-        """Set when an extension finds that the lease was lost. Another worker may have the job by then."""
+        """Set when the lease was lost or the handler ran out of time. Another worker may have the job by then."""
         self.tx = inner.tx
         """Collects effects that are committed with the acknowledgement. A nack or reject discards them."""
 
     @property
     def settled(self) -> bool:
-        """Whether ack, nack or reject has been called."""
+        """Whether ack, nack, reject or release has been called."""
         return self._inner.settled
 
     ack = blocking(AsyncJob.ack)
     nack = blocking(AsyncJob.nack)
     reject = blocking(AsyncJob.reject)
+    release = blocking(AsyncJob.release)
     extend = blocking(AsyncJob.extend)
 
 
@@ -64,64 +71,38 @@ class Queue(Wrapper[AsyncQueue]):
 
     def jobs(self) -> Loop[Job]:
         """Return a loop over jobs, which can also be closed from outside."""
-        return Loop(self._runner, self._inner.jobs(), lambda job: Job(self._runner, job))
+        return Loop(self._runtime, self._inner.jobs(), lambda job: Job(self._runtime, job))
 
     def claim(self, max_jobs: int = 1, wait: Duration = 0) -> list[Job]:
         """Claim jobs, waiting for the first. The caller must extend and settle them."""
-        return [Job(self._runner, job) for job in self._runner.run(self._inner.claim(max_jobs, wait))]
+        return [Job(self._runtime, job) for job in self._runtime.run(self._inner.claim(max_jobs, wait))]
 
     def process(
         self,
         handler: Callable[[Job], object],
         *,
         concurrency: int = 1,
-        stop: threading.Event | None = None,
         on_error: Callable[[Exception, Job], object] | None = None,
+        **options: Unpack[WorkerOptions],
     ) -> None:
         """Run a handler on each job, in threads, until `stop` is set or Ctrl-C. Then wait for running handlers.
 
-        Returning acknowledges the job. An exception retries it after a delay that doubles from one second to a
-        minute, and Reject makes it a dead letter. Leases are extended while handlers run.
+        Returning acknowledges the job. An exception or the timeout retries it after a delay that doubles from one
+        second to a minute, and Reject makes it a dead letter. After RetryLater, a quota or an outage, the worker keeps
+        the job and tries again. Leases are extended while handlers run.
         """
-        misuse = "the handler returns a coroutine or generator, which would never run; for coroutines use AsyncQuire"
-        if inspect.iscoroutinefunction(handler):
-            raise TypeError(misuse)
+        _check_blocking(handler)
 
-        def work(job: AsyncJob) -> None:
-            try:
-                with self._inner._span(job):
-                    result = handler(Job(self._runner, job))
-                if inspect.iscoroutine(result) or inspect.isgenerator(result):
-                    result.close()
-                    raise HandlerMisuseError(misuse)
-            except (SystemExit, KeyboardInterrupt, StopIteration) as error:  # an asyncio future cannot carry these
-                raise RuntimeError(f"the handler raised {error!r}") from error
+        def handle(job: AsyncJob) -> object:
+            return handler(Job(self._runtime, job))
 
         def report(error: Exception, job: AsyncJob) -> None:
             if on_error is None:
                 log_failure(error, job)
             else:
-                on_error(error, Job(self._runner, job))
+                on_error(error, Job(self._runtime, job))
 
-        threads = concurrent.futures.ThreadPoolExecutor(max(concurrency, 1), "quire-handler")
-        pool = Pool(
-            self._inner._claim_for_loop,
-            lambda job: asyncio.wrap_future(threads.submit(work, job)),
-            concurrency,
-            lambda error, job: asyncio.wrap_future(threads.submit(report, error, job)),
-        )
-        stopping, requested = asyncio.Event(), stop or threading.Event()
-        done = self._runner.submit(pool.run(stopping, lambda: not requested.is_set()))
-        try:
-            while not done.done() and not requested.is_set():
-                concurrent.futures.wait([done], _STOP_CHECK_INTERVAL)
-        finally:
-            if not done.done() and not self._runner.closed:
-                self._runner.loop.call_soon_threadsafe(stopping.set)
-            try:
-                wait_for(done)
-            finally:
-                threads.shutdown(wait=False)
+        self._runtime.run(self._inner._process(HandlerThreads(), handle, concurrency, report, options))
 
     settle = blocking(AsyncQueue.settle)
     commit = blocking(AsyncQueue.commit)
@@ -143,6 +124,22 @@ class Group(Wrapper[AsyncGroup]):
     def __iter__(self) -> Iterator[GroupRecord]:
         return iter(self.records())
 
+    def process(
+        self,
+        handler: Callable[[ProcessedRecord], object],
+        *,
+        on_error: Callable[[Exception, ProcessedRecord], object] | None = None,
+        **options: Unpack[WorkerOptions],
+    ) -> None:
+        """Join the group and run a handler on one record at a time, in a thread, until `stop` is set or Ctrl-C.
+
+        An exception or the timeout discards the record's effects. If `on_error` returns, the record is skipped, and
+        the effects that it added are committed with the batch. Without it, the member leaves and the error is raised.
+        After RetryLater, a quota or an outage, the member waits and tries again.
+        """
+        _check_blocking(handler)
+        self._runtime.run(self._inner._process(HandlerThreads(), handler, on_error, options))
+
     records = looping(AsyncGroup.records)
     describe = blocking(AsyncGroup.describe)
     reset = blocking(AsyncGroup.reset)
@@ -154,15 +151,13 @@ class Producer(Wrapper[AsyncProducer]):
 
     def send(self, value: object, **fields: Unpack[Fields]) -> concurrent.futures.Future[None]:
         """Queue a record, waiting if the queue is full. The future completes when a majority has it on disk."""
-        inner, loop = self._inner, self._runner.loop
-        line = inner._encode(value, fields)
-        if inner._backlog.full:
-            self._runner.run(inner._wait_for_room())
+        line, sender = self._inner._encode(value, fields), self._inner._senders.get()
+        if sender.backlog.full:
+            self._runtime.run(sender.wait_for_room())
         result: concurrent.futures.Future[None] = concurrent.futures.Future()
         result.set_running_or_notify_cancel()  # a queued record cannot be canceled
-        inner._backlog.add(line, result)
-        if inner._sender is None:
-            loop.call_soon_threadsafe(inner._start)
+        sender.backlog.add(line, result)
+        sender.start()
         return result
 
     flush = blocking(AsyncProducer.flush)
@@ -172,7 +167,7 @@ class Producer(Wrapper[AsyncProducer]):
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        self._runner.run(self._inner.__aexit__(kind, error, traceback))
+        self._runtime.run(self._inner.__aexit__(kind, error, traceback))
 
 
 class Topic(Wrapper[AsyncTopic]):
@@ -218,15 +213,15 @@ class Counter(Wrapper[AsyncCounter]):
 
 
 class Quire(Wrapper[AsyncQuire]):
-    """A client of one cluster. Share it between the threads of a process.
+    """A client of one cluster. Threads and greenlets may share it, and a forked process may go on using it.
 
     `addresses` are HTTP addresses of brokers, as a list or separated by commas, or a credential URL from
     `quire access create`. The default is QUIRE_URL, then QUIRE_HTTP, then http://127.0.0.1:4680.
     """
 
     def __init__(self, addresses: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
-        inner = AsyncQuire(addresses, **options)
-        super().__init__(Runner(inner.close), inner)
+        runtime = ThreadRuntime()
+        super().__init__(runtime, AsyncQuire._on(Connection(runtime, addresses, options)))
 
     topic = wrapping(AsyncQuire.topic, Topic)
     cache = wrapping(AsyncQuire.cache, Cache)
@@ -244,7 +239,7 @@ class Quire(Wrapper[AsyncQuire]):
 
     def close(self) -> None:
         """Wait for queued records, and close the connections. This also happens when the interpreter exits."""
-        self._runner.close()
+        self._runtime.shut_down()
 
     def __enter__(self) -> Self:
         return self

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Any, Literal, Self, Unpack
 
+from ._aioruntime import AsyncioRuntime
 from ._connection import Connection
 from ._keys import AsyncCache, AsyncCounter
 from ._loops import AsyncLoop, Listing
@@ -14,14 +15,20 @@ from ._values import encode_settings
 
 
 class AsyncQuire:
-    """A client of one cluster, for use in one event loop.
+    """A client of one cluster. Several event loops may use it, one after another or at once.
 
     `addresses` are HTTP addresses of brokers, as a list or separated by commas, or a credential URL from
     `quire access create`. The default is QUIRE_URL, then QUIRE_HTTP, then http://127.0.0.1:4680.
     """
 
     def __init__(self, addresses: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
-        self._connection = Connection(addresses, options)
+        self._connection = Connection(AsyncioRuntime(), addresses, options)
+
+    @classmethod
+    def _on(cls, connection: Connection) -> Self:
+        client = cls.__new__(cls)
+        client._connection = connection
+        return client
 
     def topic(self, name: str) -> AsyncTopic:
         """Return a handle for an existing log."""
@@ -75,7 +82,7 @@ class AsyncQuire:
 
     async def close(self) -> None:
         """Wait for queued records and for members that are leaving their groups, and close the connections."""
-        await self._connection.close()
+        await self._connection.runtime.close()
 
     async def __aenter__(self) -> Self:
         return self

@@ -1,21 +1,23 @@
 """Retries and failover between brokers."""
 
-import asyncio
 import json
 import math
 import random
 import time
-from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import httpx
 
 from . import _addresses
+from ._brokers import Brokers
 from ._errors import QuireError, from_problem, invalid, log, malformed
 from ._options import Options
-from ._request import Request
-from ._retry import RetryState
+from ._request import Request, parse_object
+from ._retry import RetryState, retried_calls
+from ._runtime import Exchange, Runtime, Signal
 from ._sse import Event, EventParser
 from ._transport import Transport
 
@@ -26,50 +28,36 @@ _EVENT_KEEP_ALIVE = 15
 # An event stream that stayed open for this many seconds counts as a success, which resets the backoff.
 _STABLE_STREAM_AGE = 1
 _MAX_WARNED_TOPICS = 1000
+# Seconds for connecting to a spare address, and for asking a broker for such addresses.
+_SPARE_TIMEOUT = 3
 
 
 class Connection:
     """Sends requests to one of several brokers, and moves to the next one after a failure."""
 
-    def __init__(self, addresses: str | Sequence[str] | None, options: Options) -> None:
+    def __init__(self, runtime: Runtime, addresses: str | Sequence[str] | None, options: Options) -> None:
         if unknown := options.keys() - Options.__optional_keys__:
             raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
         self._request_timeout = options.get("request_timeout", 20)
-        self._retry_timeout = options.get("retry_timeout", 60)
-        self._reconnect_timeout = options.get("reconnect_timeout", math.inf)
-        if not (self._request_timeout > 0 and self._retry_timeout >= 0 and self._reconnect_timeout >= 0):
+        self.retry_timeout = options.get("retry_timeout", 60)
+        self.reconnect_timeout = options.get("reconnect_timeout", math.inf)
+        if not (self._request_timeout > 0 and self.retry_timeout >= 0 and self.reconnect_timeout >= 0):
             raise invalid("request_timeout must be positive, and the other timeouts must not be negative")
         given = _addresses.from_environment() if addresses is None else addresses
-        parsed = _addresses.parse(given, "token" in options, options.get("http_port", 4680))
+        parsed = _addresses.parse(given, "token" in options, options.get("http_port"))
         self.tracing = options.get("tracing")
         self._on_retry = options.get("on_retry")
-        self._urls = parsed.urls
-        self._transport = Transport(parsed, options, self._request_timeout)
-        self._current = 0
+        self.runtime = runtime
+        self._transport = Transport(runtime, parsed, options, self._request_timeout)
+        self._brokers = Brokers(parsed, self._transport.verifies_certificates)
         # Until a broker has responded, the addresses may be wrong, so even loops stop after retry_timeout.
         self._reached = False
         self._warned: set[str] = set()
-        self._pending: set[asyncio.Task[None]] = set()
 
     @property
     def address(self) -> str:
         """The base URL of the broker that gets the next request."""
-        return self._urls[self._current]
-
-    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Start work that close must wait for, such as sending queued records or leaving a group."""
-        task = asyncio.create_task(work)
-        self._pending.add(task)
-        task.add_done_callback(self._pending.discard)
-        return task
-
-    async def close(self) -> None:
-        # A loop that was left with `break` is closed by the event loop's finalizer hook, two iterations later.
-        for _ in range(3):
-            await asyncio.sleep(0)
-        while self._pending:
-            await asyncio.wait(self._pending)
-        await self._transport.close()
+        return self._brokers.current
 
     async def send(self, request: Request) -> httpx.Response:
         return await self.call(request, lambda response: response)
@@ -81,34 +69,45 @@ class Connection:
         """
         build = request if callable(request) else lambda: request
         attempt = build()
-        state = self._start(attempt)
-        while True:
-            broker = self._current
-            try:
-                async with self._transport.open(self._urls[broker], attempt) as response:
-                    self._reached = True
-                    await response.aread()
-                result = parse(response)
-            except QuireError as error:
-                failure = error
-            except (ValueError, LookupError):
-                failure = malformed()
-            else:
-                self._check_duplicate_window(attempt, response)
-                return result
-            await self._wait_or_raise(failure, broker, attempt, state)
-            attempt = build()
+        state, retried, ended = self._start(attempt), retried_calls.get(), Signal()
+        try:
+            while True:
+                broker = await self._choose(attempt)
+                try:
+                    return await self._attempt(broker, attempt, parse)
+                except QuireError as error:
+                    failure = error
+                if retried is not None and attempt.wait == 0 and not attempt.long_running:
+                    retried.add(ended)
+                await self._wait_or_raise(failure, broker, attempt, state)
+                attempt = build()
+        finally:
+            ended.set()
+            if retried is not None:
+                retried.discard(ended)
+
+    async def _attempt(self, broker: str, request: Request, parse: Callable[[httpx.Response], T]) -> T:
+        try:
+            async with self._open(broker, request) as exchange:
+                self._reached = True
+                await exchange.read()
+            result = parse(exchange.response)
+        except (ValueError, LookupError):
+            raise malformed() from None
+        self._check_duplicate_window(request, exchange.response)
+        return result
 
     async def events(self, build: Callable[[], Request]) -> AsyncGenerator[list[Event], None]:
         """Follow server-sent events. The function builds the request that resumes the stream."""
         state = self._start(build())
         while True:
-            request, broker, opened = replace(build(), wait=_EVENT_KEEP_ALIVE), self._current, math.inf
+            request = replace(build(), wait=_EVENT_KEEP_ALIVE)
+            broker, opened = await self._choose(request), math.inf
             failure = QuireError("unavailable", "the broker closed the event stream", again=True)
             try:
-                async with self._transport.open(self._urls[broker], request) as response:
+                async with self._open(broker, request) as exchange:
                     self._reached, opened, parser = True, time.monotonic(), EventParser()
-                    async for chunk in response.aiter_bytes():
+                    while (chunk := await exchange.next_chunk()) is not None:
                         events = parser.push(chunk)
                         yield [event for event in events if event.type != "error"]
                         if events and events[-1].type == "error":
@@ -119,24 +118,45 @@ class Connection:
                 state = self._start(request)
             await self._wait_or_raise(failure, broker, request, state)
 
-    def _start(self, request: Request) -> RetryState:
-        return RetryState(request, len(self._urls), time.monotonic())
+    def _open(self, broker: str, request: Request) -> AbstractAsyncContextManager[Exchange]:
+        return self._transport.open(broker, request, _SPARE_TIMEOUT if self._brokers.is_spare(broker) else math.inf)
 
-    async def _wait_or_raise(self, error: QuireError, broker: int, request: Request, state: RetryState) -> None:
-        limit = self._reconnect_timeout if request.long_running and self._reached else self._retry_timeout
+    async def _choose(self, request: Request) -> str:
+        """Return the broker for an attempt. From time to time, first ask it for the addresses of the others."""
+        broker = self._brokers.current
+        # A request with a timeout of its own, such as a heartbeat, must not be delayed.
+        if request.timeout == math.inf and self._brokers.begin_refresh(broker, time.monotonic()):
+            try:
+                async with self._open(broker, Request("GET", "/v1/whoami", timeout=_SPARE_TIMEOUT)) as exchange:
+                    await exchange.read()
+                self._brokers.learn(parse_object(exchange.response)["http"])
+            except (QuireError, ValueError, LookupError) as error:  # the request itself reports what matters
+                if isinstance(error, QuireError) and error.again:
+                    self._brokers.refresh_failed()
+        return broker
+
+    def _start(self, request: Request) -> RetryState:
+        return RetryState(request, len(self._brokers.given), time.monotonic())
+
+    async def _wait_or_raise(self, error: QuireError, broker: str, request: Request, state: RetryState) -> None:
+        error = self._brokers.soften(broker, error)
+        if not self._brokers.is_spare(broker):
+            state.last_given_error = error
+        limit = self.reconnect_timeout if request.long_running and self._reached else self.retry_timeout
         deadline = state.started + (request.wait if self._reached else 0) + min(limit, request.timeout)
         remaining = deadline - time.monotonic()
         pause = state.backoff(error, remaining, random.random())
-        # Concurrent requests that fail on the same broker move on by one broker, not by one each.
-        if self._current == broker and (pause is not None or error.again):
-            self._current = (broker + 1) % len(self._urls)
+        if pause is not None or error.again:
+            self._brokers.move_on(broker)
         if pause is None:
+            if error.code == "unavailable" and state.last_given_error is not None:
+                error = state.last_given_error  # the program may never have heard of a spare address
             raise state.outcome(error) from error.__cause__
         log.debug("retrying in %.2f s: %s", pause, error)
         if self._on_retry is not None:
             self._on_retry(error)
         before = time.time()  # the monotonic clock may stop while the machine is suspended
-        await asyncio.sleep(pause)
+        await self.runtime.sleep(pause)
         if request.write is not None and time.time() - before > remaining + self._request_timeout:
             raise state.outcome(error)  # the broker may have forgotten the message ID, so a retry could write twice
 

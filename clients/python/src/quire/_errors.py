@@ -44,6 +44,25 @@ class Reject(Exception):
     """Raise this in the handler of Queue.process to dead-letter the job instead of retrying it."""
 
 
+class RetryLater(Exception):
+    """Raise this in a handler if the failure is not the job's fault, for example while a database is down.
+
+    The worker waits and calls the handler again, which uses up no attempt.
+    """
+
+
+def describe(error: BaseException) -> str:
+    """Return the type and the message of an exception from the program's code."""
+    try:
+        return f"{type(error).__name__}: {error}"
+    except Exception:
+        return type(error).__name__
+
+
+def client_closed() -> QuireError:
+    return QuireError("canceled", "the client is closed")
+
+
 def invalid(message: str, hint: str = "") -> QuireError:
     """Return the error for an argument that is rejected before anything is sent."""
     return QuireError("invalid_argument", message, hint)

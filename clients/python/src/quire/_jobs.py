@@ -4,14 +4,17 @@ import asyncio
 import contextlib
 import math
 import threading
-from collections.abc import Awaitable
+import time
+from collections.abc import Awaitable, Callable
 
 from ._connection import Connection
 from ._errors import QuireError
 from ._records import Record
 from ._request import Line, Request, json_body
+from ._runtime import Signal, Task
 from ._transaction import Transaction, send_commit
 from ._values import Duration, duration_text, seconds
+from ._waiting import wait_error
 
 # With four extensions per lease, two in a row can be lost without losing the lease.
 _EXTENSIONS_PER_LEASE = 4
@@ -20,10 +23,15 @@ _LOOP_NACK_DELAY = 1
 
 
 async def settle(
-    connection: Connection, queue_path: str, verdicts: dict[str, object], timeout: float = math.inf
+    connection: Connection,
+    queue_path: str,
+    verdicts: dict[str, object],
+    timeout: float = math.inf,
+    retry_refusals: bool = True,
 ) -> None:
     """Send verdicts by receipt. The broker recognizes a repeated verdict, so the request can be retried."""
-    request = Request("POST", f"{queue_path}/settle", json_body(verdicts), write="idempotent", timeout=timeout)
+    path, body = f"{queue_path}/settle", json_body(verdicts)
+    request = Request("POST", path, body, write="idempotent", timeout=timeout, retry_refusals=retry_refusals)
     await connection.send(request)
 
 
@@ -33,25 +41,25 @@ class AsyncJob(Record):
     def __init__(self, connection: Connection, queue_path: str, line: Line, lease: float) -> None:
         super().__init__(line)
         self._connection, self._path, self._lease = connection, queue_path, lease
-        self._extender: asyncio.Task[None] | None = None
+        self._extender: Task[None] | None = None
+        self._extension_ended = Signal()
+        self._lost = Signal()
+        self._revoked = self._settling_failed = False
         self._lost_for_threads = threading.Event()
         self.receipt: str = line["receipt"]
         """Identifies this delivery."""
         self.attempt: int = line.get("attempt", 1)
         """How many times the record has been delivered, including this time."""
         self.settled = False
-        """Whether ack, nack or reject has been called."""
+        """Whether ack, nack, reject or release has been called."""
         self.lease_lost = asyncio.Event()
-        """Set when an extension finds that the lease was lost. Another worker may have the job by then."""
+        """Set when the lease was lost or the handler ran out of time. Another worker may have the job by then."""
         self.tx = Transaction(connection.tracing)
         """Collects effects that are committed with the acknowledgement. A nack or reject discards them."""
 
     async def ack(self) -> None:
         """Mark the job as done, and commit the effects in `tx`. If their condition fails, it is delivered again."""
-        if self.tx.size == 0:
-            await self._settle(ack=[self.receipt])
-        else:
-            await self._finish(send_commit(self._connection, f"{self._path}/commit", self.tx, ack=[self.receipt]))
+        await self._finish(self._send_ack)
 
     async def nack(self, *, delay: Duration | None = None, reason: str | None = None) -> None:
         """Return the job to the queue, which uses up one of its attempts.
@@ -61,55 +69,104 @@ class AsyncJob(Record):
         """
         if delay is None:
             delay = 0 if self._extender is None else _LOOP_NACK_DELAY
-        await self._settle(nack=[self.receipt], delay=duration_text("delay", delay), reason=reason)
+        text = duration_text("delay", delay)
+        await self._finish(lambda: self._send(nack=[self.receipt], delay=text, reason=reason))
 
     async def reject(self, reason: str | None = None) -> None:
         """Make the job a dead letter."""
-        await self._settle(reject=[self.receipt], reason=reason)
+        await self._finish(lambda: self._send(reject=[self.receipt], reason=reason))
+
+    async def release(self) -> None:
+        """Return the job to the queue at once, without using up an attempt. An older broker counts one."""
+        await self._finish(self._release)
 
     async def extend(self, lease: Duration) -> None:
         """Reset the lease to expire after a duration. Automatic extensions then use that duration too."""
         duration = seconds("lease", lease)
+        self._check_not_revoked()
         await self._extend(duration, math.inf)
         self._lease = duration
         if self._extender is not None:
             self._start_extending()
 
-    async def _settle(self, **verdicts: object) -> None:
-        await self._finish(settle(self._connection, self._path, verdicts))
+    async def _send(self, **verdicts: object) -> None:
+        await settle(self._connection, self._path, verdicts)
 
-    async def _finish(self, request: Awaitable[object]) -> None:
-        self.settled = self.tx._ended = True
+    async def _send_ack(self, retry_refusals: bool = True) -> None:
+        connection, ack = self._connection, [self.receipt]
+        if self.tx.size == 0:
+            await settle(connection, self._path, {"ack": ack}, retry_refusals=retry_refusals)
+        else:
+            await send_commit(connection, f"{self._path}/commit", self.tx, retry_refusals=retry_refusals, ack=ack)
+
+    async def _release(self) -> None:
         try:
-            await request  # extensions continue during its retries
+            await self._send(release=[self.receipt])
+        except QuireError as error:
+            if error.code not in ("invalid_argument", "not_supported"):  # the responses of older brokers
+                raise
+            await self._send(nack=[self.receipt], delay="0ms", reason="the worker stopped")
+
+    async def _finish(self, send: Callable[[], Awaitable[object]]) -> None:
+        self._check_not_revoked()
+        self.settled = self.tx._ended = True
+        self._settling_failed = False
+        try:
+            await send()  # extensions continue during its retries
+        except QuireError as error:
+            self._settling_failed = wait_error(error) is not None
+            raise
         finally:
-            self._stop_extending()
+            if not self._settling_failed:
+                self._stop_extending()
+
+    def _reopen(self) -> bool:
+        """Prepare the job for another call of its handler. Return False if the handler has settled it."""
+        if self.settled and not self._settling_failed:
+            return False
+        self.tx._ended = True
+        self.settled, self._settling_failed, self.tx = False, False, Transaction(self._connection.tracing)
+        return True
+
+    def _revoke(self) -> None:
+        """Take the job away from its handler."""
+        self._revoked = self.tx._ended = True
+        self._report_loss()
+
+    def _check_not_revoked(self) -> None:
+        if self._revoked:
+            raise QuireError("stale_receipt", "the handler ran out of time, so the job is no longer its own")
+
+    def _report_loss(self) -> None:
+        self.lease_lost.set()
+        self._lost_for_threads.set()
 
     def _start_extending(self) -> None:
         self._stop_extending()
-        self._extender = asyncio.create_task(self._keep_extending())
+        self._extension_ended = Signal()
+        self._extender = self._connection.runtime.spawn(self._keep_extending(self._extension_ended))
 
     def _stop_extending(self) -> None:
-        if self._extender is not None:
-            self._extender.cancel()
-        self._extender = None
+        self._extension_ended.set()  # httpx can swallow a cancellation
+        extender, self._extender = self._extender, None
+        if extender is not None:
+            extender.cancel()
 
-    async def _keep_extending(self) -> None:
-        interval = self._lease / _EXTENSIONS_PER_LEASE
-        clock = asyncio.get_running_loop().time
-        due = clock()
-        while not self.lease_lost.is_set() and self._extender is asyncio.current_task():
-            due = max(due + interval, clock())
-            await asyncio.sleep(due - clock())
+    async def _keep_extending(self, ended: Signal) -> None:
+        interval, runtime = self._lease / _EXTENSIONS_PER_LEASE, self._connection.runtime
+        due = time.monotonic() + interval
+        while not (await runtime.wait(ended, self._lost, timeout=max(due - time.monotonic(), 0)) or runtime.closed):
             with contextlib.suppress(QuireError):  # the next extension follows
                 await self._extend(self._lease, interval)
+            due = max(due + interval, time.monotonic())
 
     async def _extend(self, duration: float, timeout: float) -> None:
         verdicts: dict[str, object] = {"extend": [self.receipt], "lease": duration_text("lease", duration)}
         try:
             await settle(self._connection, self._path, verdicts, timeout)
         except QuireError as error:
-            if error.code == "stale_receipt" and not self.settled:
-                self.lease_lost.set()
-                self._lost_for_threads.set()
+            if error.code == "stale_receipt":
+                self._lost.set()
+                if not self.settled:
+                    self._report_loss()
             raise

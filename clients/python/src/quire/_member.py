@@ -1,7 +1,7 @@
 """Membership in a consumer group."""
 
-import asyncio
 import math
+import time
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -9,11 +9,14 @@ from dataclasses import dataclass, replace
 from ._batchlimit import BatchLimit
 from ._connection import Connection
 from ._errors import QuireError, log
-from ._loops import Source, cancel_and_wait
+from ._loops import Source
 from ._records import GapHandler, Record, report_gap
 from ._request import POLL_WAIT, Line, Page, Request, json_body, parse_record_page, write_headers
+from ._runtime import Task
 from ._transaction import Transaction, send_commit
 from ._values import duration_text
+from ._waiting import Waiter, wait_error
+from ._workername import default_worker_name
 
 # Leaving only saves the other members the wait for the session to expire, so it must not delay shutdown for long.
 _LEAVE_TIMEOUT = 5
@@ -46,8 +49,16 @@ class Member(Source[GroupRecord]):
 
     finishes_batch = True
 
-    def __init__(self, connection: Connection, path: str, start: Callable[[], str], config: MemberConfig) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        path: str,
+        start: Callable[[], str],
+        config: MemberConfig,
+        waiter: Waiter | None = None,
+    ) -> None:
         super().__init__(connection)
+        self._waiter = waiter or Waiter(connection, self.ending)
         self._path, self._start, self._config = path, start, config
         self._token: str | None = None  # identifies the current batch; sending it as `done` commits the batch
         self._limit = BatchLimit(config.max_records)
@@ -57,8 +68,13 @@ class Member(Source[GroupRecord]):
         self._batch_finished = False
         self._fenced = False
         self._unreported: list[Record] | None = None  # the argument of a due on_fenced call
-        self._heartbeats: asyncio.Task[None] | None = None
-        self._joining: asyncio.Task[Page] | None = None
+        self._heartbeats: Task[None] | None = None
+        self._joining: Task[Page] | None = None
+
+    @property
+    def fenced(self) -> bool:
+        """Whether the current batch can no longer be committed."""
+        return self._fenced
 
     def poll(self) -> GroupRecord | None:
         while self._lines and not self._fenced:
@@ -80,7 +96,7 @@ class Member(Source[GroupRecord]):
             cause = "the group reassigned this member's keys, or its transaction failed"
             log.warning("%s; %d records may be delivered again", cause, len(records))
 
-    async def _commit_effects(self, timeout: float) -> None:
+    async def _commit_effects(self, leaving: bool) -> None:
         """Commit a finished batch that has effects. If it is canceled, another call repeats the same transaction.
 
         After a failure the batch counts as unfinished, so that it is never committed without its effects.
@@ -90,21 +106,35 @@ class Member(Source[GroupRecord]):
         if tx.size == 0 or not self._batch_finished or self._fenced:
             return
         try:
-            # A mixed member commits batches without effects through `next`, which also works with older brokers.
-            path = f"{self._path}/commit"
-            response = await send_commit(self.connection, path, tx, timeout=timeout, done=self._token, mixed=True)
+            if leaving:
+                await self._send_commit(_LEAVE_TIMEOUT, retry_refusals=True)
+            elif not await self._waiter.persist(lambda: self._send_commit(math.inf, retry_refusals=False)):
+                self._batch_finished, self._fenced = False, True
         except QuireError as error:
             self._batch_finished = False
-            transient = error.again or error.unknown or error.code in ("member_fenced", "condition_failed")
+            transient = (
+                wait_error(error) or error.again or error.unknown or error.code in ("member_fenced", "condition_failed")
+            )
             if not transient and not self._limit.shrink(error, len(self._uncommitted)):
                 raise
             self._fenced = True
-        else:
-            self._limit.grow()
-            self._token, self._uncommitted, self._tx = response["cursor"], [], Transaction(self.connection.tracing)
+
+    async def _send_commit(self, timeout: float, retry_refusals: bool) -> None:
+        # A mixed member commits batches without effects through `next`, which also works with older brokers.
+        response = await send_commit(
+            self.connection,
+            f"{self._path}/commit",
+            self._tx,
+            timeout=timeout,
+            retry_refusals=retry_refusals,
+            done=self._token,
+            mixed=True,
+        )
+        self._limit.grow()
+        self._token, self._uncommitted, self._tx = response["cursor"], [], Transaction(self.connection.tracing)
 
     async def _fill(self) -> bool:
-        await self._commit_effects(math.inf)
+        await self._commit_effects(leaving=False)
         await self._stop_heartbeats()
         if not self._fenced:
             try:
@@ -117,7 +147,7 @@ class Member(Source[GroupRecord]):
                 self._token, self._lines = page.cursor, deque(page.lines)
                 self._uncommitted, self._batch_finished = [], False
                 self._tx = Transaction(self.connection.tracing)
-                self._heartbeats = asyncio.create_task(self._send_heartbeats())
+                self._heartbeats = self.runtime.spawn(self._send_heartbeats())
                 return True
         await self._release()
         return True
@@ -128,15 +158,15 @@ class Member(Source[GroupRecord]):
             request = self._post("next", done=self._token, max=limit, wait=f"{POLL_WAIT}s")
             return await self.connection.call(replace(request, wait=POLL_WAIT, long_running=True), parse_record_page)
         # A join does not wait for records, because the member cannot leave until it has its first token.
-        headers = write_headers()
+        headers, name = write_headers(), default_worker_name() if config.name is None else config.name
 
         def join() -> Request:
             session = duration_text("session", config.session)
-            fields = {"member": config.name, "from": self._start(), "session": session, "max": limit}
+            fields = {"member": name, "from": self._start(), "session": session, "max": limit}
             return replace(self._post("next", **fields), headers=headers, long_running=True)
 
-        self._joining = asyncio.create_task(self.connection.call(join, parse_record_page))
-        page = await asyncio.shield(self._joining)
+        self._joining = self.runtime.spawn(self.connection.call(join, parse_record_page))
+        page = await self.runtime.join(self._joining)
         self._joining = None
         return page
 
@@ -144,32 +174,31 @@ class Member(Source[GroupRecord]):
         """Wait briefly for the token, without which the member would hold its keys until its session expires."""
         if (task := self._joining) is not None:
             self._joining = None
-            await asyncio.wait([task], timeout=_JOIN_GRACE)
-            await cancel_and_wait(task)
-            if not task.cancelled() and task.exception() is None:
+            await self.runtime.wait(task.finished, timeout=_JOIN_GRACE)
+            await self.runtime.cancel_and_wait(task)
+            if task.error is None:
                 self._token, self._batch_finished = task.result().cursor, False
 
     async def _send_heartbeats(self) -> None:
         interval = self._config.session / _HEARTBEATS_PER_SESSION
-        clock = asyncio.get_running_loop().time
-        due = clock()
-        while not self._fenced:
-            due = max(due + interval, clock())
-            await asyncio.sleep(due - clock())
+        due = time.monotonic()
+        while not self._fenced and not self.runtime.closed:
+            due = max(due + interval, time.monotonic())
+            await self.runtime.sleep(due - time.monotonic())
             # Other errors need no handling: if the session expires because of them, the next commit reports it.
             if await self._is_fenced_by("heartbeat", interval, done=self._token):
                 self._fenced = True  # never cleared here, because a failed transaction may have set it meanwhile
 
     async def _stop_heartbeats(self) -> None:
         if self._heartbeats is not None:
-            await cancel_and_wait(self._heartbeats)
+            await self.runtime.cancel_and_wait(self._heartbeats)
 
     async def _release(self) -> None:
         """Leave the group, and commit the batch if the loop has finished it."""
         await self._finish_interrupted_join()
         await self._stop_heartbeats()
         try:
-            await self._commit_effects(_LEAVE_TIMEOUT)
+            await self._commit_effects(leaving=True)
         finally:
             await self._leave()
 

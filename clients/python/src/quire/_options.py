@@ -14,7 +14,7 @@ class Options(TypedDict, total=False):
     token: str | Callable[[], str]
     """NAME.TOKEN, a credential URL, or a function that is called in a thread for each request."""
     http_port: int
-    """The HTTP port of the hosts in a quire:// URL, which names only their native ports. Default: 4680."""
+    """The HTTP port of the hosts in a quire:// URL. Default: 4680 or the URL's own ports, whichever responds."""
     ssl_context: ssl.SSLContext
     """Decides which certificates are trusted. Default: the pin of a quire:// URL, or else the system's roots."""
     request_timeout: float
@@ -24,6 +24,6 @@ class Options(TypedDict, total=False):
     reconnect_timeout: float
     """How long live reads, groups, queue loops and watches try to reconnect. Default: no limit."""
     on_retry: Callable[[QuireError], object]
-    """Called with each error that is retried. It must not block or use the client."""
+    """Called with each error that is retried. It must not block."""
     tracing: Tracing
-    """Adds trace context to appended records, and wraps the handlers of Queue.process."""
+    """Adds trace context to appended records, and wraps the handlers of `process`."""

@@ -8,37 +8,37 @@ import base64
 import hashlib
 import socket
 import ssl
-from collections.abc import Iterable
 from typing import Any
 
 from ._errors import QuireError
 
 
-class _ClusterContext(ssl.SSLContext):
-    """Offers the protocol `quire`, which selects the cluster's own certificate instead of an external one."""
-
-    def set_alpn_protocols(self, alpn_protocols: Iterable[str]) -> None:
-        super().set_alpn_protocols([*alpn_protocols, "quire"])
-
-
 def _context() -> ssl.SSLContext:
-    context = _ClusterContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False  # only the cluster's nodes have certificates from its CA
-    context.set_alpn_protocols(["http/1.1"])
+    # The protocol `quire` selects the cluster's own certificate instead of an external one, and httpx must not remove
+    # it. This is not a subclass, because gevent may replace SSLContext after this module was imported.
+    context.set_alpn_protocols(["http/1.1", "quire"])
+    context.set_alpn_protocols = lambda alpn_protocols: None  # type: ignore[method-assign]
     return context
 
 
-def pinned_context(host: str, port: int, pin: str, timeout: float) -> ssl.SSLContext:
-    """Return a context that trusts only the CA with this pin, which it fetches from a broker. It blocks."""
+def pinned_context(authority: bytes) -> ssl.SSLContext:
+    """Return a context that trusts only this CA certificate."""
+    context = _context()
+    context.load_verify_locations(cadata=authority)
+    return context
+
+
+def fetch_authority(host: str, port: int, pin: str, timeout: float) -> bytes:
+    """Return the CA certificate with this pin from a broker's chain. It blocks."""
     probe = _context()
     probe.verify_mode = ssl.CERT_NONE
     with socket.create_connection((host, port), timeout) as tcp, probe.wrap_socket(tcp, server_hostname=host) as tls:
         chain = _chain(tls)
     for certificate in chain:
         if _pin_of(certificate) == pin:
-            context = _context()
-            context.load_verify_locations(cadata=certificate)
-            return context
+            return certificate
     raise QuireError(
         "untrusted",
         "the broker's certificate is not from the CA pinned in the URL",

@@ -1,19 +1,21 @@
 """Work queues."""
 
-import asyncio
-import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import AbstractContextManager, nullcontext
-from typing import Any
+from typing import Any, Unpack
 
 from ._connection import Connection
+from ._errors import QuireError
+from ._handlers import Handlers, HandlerTasks
 from ._jobs import AsyncJob, settle
 from ._loops import AsyncLoop, Listing
-from ._records import DeadLetter, Record, decode_dead_letter
+from ._records import DeadLetter, decode_dead_letter
 from ._request import POLL_WAIT, Request, json_body, parse_lines, parse_object, segment, topic_path, with_query
+from ._supervisor import Supervisor, WorkerOptions
+from ._tracing import traced
 from ._transaction import Transaction, send_commit
 from ._values import Duration, duration_text, encode_settings, seconds
-from ._worker import JobSource, Pool, log_failure
+from ._worker import JobSource, Pool, check_concurrency, log_failure
+from ._workername import default_worker_name
 
 _MAX_IDS_PER_REQUEST = 1000
 
@@ -24,10 +26,11 @@ class AsyncQueue:
     The job is acknowledged when the loop asks for the next one, and returned to the queue if the loop ends first.
     """
 
-    def __init__(self, connection: Connection, topic: str, name: str, lease: Duration) -> None:
+    def __init__(self, connection: Connection, topic: str, name: str, lease: Duration, consumer: str | None) -> None:
         self._connection, self._topic = connection, topic
         self._path = f"{topic_path(topic)}/queues/{segment(name)}"
         self._lease = seconds("lease", lease) or 30
+        self._consumer, self._sends_default_name = consumer, True
 
     def __aiter__(self) -> AsyncIterator[AsyncJob]:
         return aiter(self.jobs())
@@ -41,25 +44,30 @@ class AsyncQueue:
         handler: Callable[[AsyncJob], Awaitable[object]],
         *,
         concurrency: int = 1,
-        stop: asyncio.Event | None = None,
         on_error: Callable[[Exception, AsyncJob], object] = log_failure,
+        **options: Unpack[WorkerOptions],
     ) -> None:
         """Run a handler on each job until `stop` is set or the task is canceled, then wait for running handlers.
 
-        Returning acknowledges the job. An exception retries it after a delay that doubles from one second to a
-        minute, and Reject makes it a dead letter. Leases are extended while handlers run.
+        Returning acknowledges the job. An exception or the timeout retries it after a delay that doubles from one
+        second to a minute, and Reject makes it a dead letter. After RetryLater, a quota or an outage, the worker keeps
+        the job and tries again. Leases are extended while handlers run.
         """
+        await self._process(HandlerTasks(self._connection.runtime), handler, concurrency, on_error, options)
 
-        async def traced(job: AsyncJob) -> None:
-            with self._span(job):
-                if inspect.isawaitable(result := handler(job)):
-                    await result
-
-        async def report(error: Exception, job: AsyncJob) -> None:
-            if inspect.isawaitable(result := on_error(error, job)):
-                await result
-
-        await Pool(self._claim_for_loop, traced, concurrency, report).run(stop or asyncio.Event())
+    async def _process(
+        self,
+        handlers: Handlers,
+        handler: Callable[[AsyncJob], object],
+        concurrency: int,
+        on_error: Callable[[Exception, AsyncJob], object],
+        options: WorkerOptions,
+    ) -> None:
+        check_concurrency(concurrency)
+        connection = self._connection
+        supervisor = Supervisor(connection, handlers, concurrency, options)
+        handler = traced(handler, connection.tracing, self._topic, connection.runtime.blocking)
+        await supervisor.run(Pool(supervisor, self._claim_for_loop, handler, concurrency, on_error).run())
 
     async def claim(self, max_jobs: int = 1, wait: Duration = 0) -> list[AsyncJob]:
         """Claim jobs, waiting for the first. The caller must extend and settle them."""
@@ -72,12 +80,13 @@ class AsyncQueue:
         nack: Iterable[str] = (),
         reject: Iterable[str] = (),
         extend: Iterable[str] = (),
+        release: Iterable[str] = (),
         delay: Duration | None = None,
         lease: Duration | None = None,
         reason: str | None = None,
     ) -> None:
         """Settle or extend jobs by receipt. If some leases have ended, it applies the rest and raises stale_receipt."""
-        receipts = {"ack": ack, "nack": nack, "reject": reject, "extend": extend}
+        receipts = {"ack": ack, "nack": nack, "reject": reject, "extend": extend, "release": release}
         verdicts: dict[str, object] = {name: list(items) or None for name, items in receipts.items()}
         verdicts["delay"] = None if delay is None else duration_text("delay", delay)
         verdicts["lease"] = None if lease is None else duration_text("lease", lease)
@@ -108,26 +117,34 @@ class AsyncQueue:
         """List all dead letters."""
         return AsyncLoop(Listing(self._connection, f"{self._path}/dead", {}, decode_dead_letter))
 
-    async def redrive(self, ids: Iterable[str]) -> None:
-        """Deliver dead letters again."""
-        await self._settle_dead_letters("redrive", list(ids))
+    async def redrive(self, ids: Iterable[str], *, all_readers: bool = False) -> None:
+        """Return dead letters to this queue. With `all_readers`, the topic's other queues and groups get them too."""
+        await self._settle_dead_letters("redrive", list(ids), all_readers=all_readers or None)
 
     async def discard(self, ids: Iterable[str]) -> None:
         """Delete dead letters."""
         await self._settle_dead_letters("discard", list(ids))
 
-    async def _settle_dead_letters(self, action: str, ids: list[str]) -> None:
+    async def _settle_dead_letters(self, action: str, ids: list[str], **options: object) -> None:
         for at in range(0, len(ids), _MAX_IDS_PER_REQUEST):
-            body = json_body({"ids": ids[at : at + _MAX_IDS_PER_REQUEST]})
+            body = json_body({"ids": ids[at : at + _MAX_IDS_PER_REQUEST], **options})
             await self._connection.send(Request("POST", f"{self._path}/dead/{action}", body, write="once"))
 
-    def _span(self, job: Record) -> AbstractContextManager[object]:
-        tracing = self._connection.tracing
-        return nullcontext() if tracing is None else tracing.process(self._topic, job)
-
     async def _claim(self, max_jobs: int, wait: float, long_running: bool) -> list[AsyncJob]:
+        if self._consumer is not None or not self._sends_default_name:
+            return await self._claim_as(self._consumer, max_jobs, wait, long_running)
+        try:
+            return await self._claim_as(default_worker_name(), max_jobs, wait, long_running)
+        except QuireError as error:
+            if error.code != "invalid_argument":
+                raise
+        jobs = await self._claim_as(None, max_jobs, wait, long_running)  # older brokers reject the parameter
+        self._sends_default_name = False
+        return jobs
+
+    async def _claim_as(self, consumer: str | None, max_jobs: int, wait: float, long_running: bool) -> list[AsyncJob]:
         query = {"wait": duration_text("wait", wait), "lease": duration_text("lease", self._lease)}
-        path = with_query(f"{self._path}/claim", {"max": max_jobs, **query})
+        path = with_query(f"{self._path}/claim", {"max": max_jobs, **query, "consumer": consumer})
         lines = await self._connection.call(Request("POST", path, wait=wait, long_running=long_running), parse_lines)
         return [AsyncJob(self._connection, self._path, line, self._lease) for line in lines]
 

@@ -39,6 +39,8 @@ class Request:
     """Whether reconnect_timeout applies instead of retry_timeout."""
     timeout: float = math.inf
     """Lowers both the request timeout and the retry timeout."""
+    retry_refusals: bool = True
+    """Whether to retry while the broker is overloaded or full. A worker does that itself, to report and stop it."""
 
 
 @dataclass

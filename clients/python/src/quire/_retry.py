@@ -1,14 +1,22 @@
 """The retry policy. It has no clock or timer of its own."""
 
+from contextvars import ContextVar
 from dataclasses import replace
 
 from ._errors import QuireError
 from ._request import Request
+from ._runtime import Signal
 
 _FIRST_BACKOFF, _MAX_BACKOFF = 0.05, 2.0
 
+REFUSALS = ("quota", "overloaded", "disk_full", "limit_reached")
+"""With these codes a reachable broker refuses a request for now."""
+
 # With these codes, a broker would have rejected every earlier attempt too, or would now have returned its result.
 _CONCLUSIVE_CODES = ("condition_failed", "sum_overflow", "record_too_large")
+
+retried_calls = ContextVar[set[Signal] | None]("quire_retried_calls", default=None)
+"""In a handler: the calls that are being retried, each as a signal that is set when it ends."""
 
 
 class RetryState:
@@ -20,6 +28,8 @@ class RetryState:
         self._brokers = brokers
         self._failures = 0
         self._maybe_applied = False
+        self.last_given_error: QuireError | None = None
+        """The last error from an address that the program gave."""
 
     def backoff(self, error: QuireError, remaining: float, jitter: float) -> float | None:
         """Record a failed attempt, and return the seconds to wait or None to stop. Jitter is between 0 and 1."""
@@ -44,5 +54,9 @@ class RetryState:
                 return self._failures < self._brokers
             case "store_failed":  # the broker will be restarted
                 return self._request.long_running
+            case "quota" if self._request.long_running:
+                return True
+            case code if code in REFUSALS:
+                return error.again and self._request.retry_refusals
             case _:
                 return error.again

@@ -1,115 +1,48 @@
-"""The machinery of the blocking API, which runs the asyncio client in a background thread.
+"""The machinery of the blocking API, which derives its methods from those of the asyncio API."""
 
-The protocol is thus implemented once, and heartbeats and lease extensions continue while the caller's thread is busy.
-"""
-
-import asyncio
-import atexit
-import concurrent.futures
 import functools
+import inspect
 import os
-import threading
+import sys
 from collections.abc import Callable, Coroutine, Generator
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
-from ._errors import QuireError
 from ._loops import AsyncLoop
 from ._reading import AsyncReading
 from ._records import Record
+from ._threadruntime import ThreadRuntime
 
 A = TypeVar("A")
 T = TypeVar("T")
 P = ParamSpec("P")
 
 
-def wait_for(future: concurrent.futures.Future[T]) -> T:
-    try:
-        return future.result()
-    except concurrent.futures.CancelledError:
-        raise QuireError("canceled", "the client was closed during the call", unknown=True) from None
-
-
-class Runner:
-    """An event loop in a thread that starts on first use. `shut_down` runs in it when it is closed or at exit."""
-
-    def __init__(self, shut_down: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        self._shut_down = shut_down
-        self._lock = threading.RLock()  # reentrant for signal handlers
-        self._started: tuple[asyncio.AbstractEventLoop, threading.Thread] | None = None
-        self._pid = 0
-        self.closed = False
-
-    @property
-    def loop(self) -> asyncio.AbstractEventLoop:
-        with self._lock:
-            if self.closed:
-                raise QuireError("canceled", "the client is closed")
-            if self._started is None:
-                loop = asyncio.new_event_loop()
-                self._started = loop, threading.Thread(target=loop.run_forever, name="quire", daemon=True)
-                self._pid = os.getpid()
-                self._started[1].start()
-                atexit.register(self.close)
-            if self._pid != os.getpid():
-                raise RuntimeError("a Quire client cannot be used after fork; create a new one in the child process")
-            return self._started[0]
-
-    def submit(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
-        try:
-            loop = self.loop
-            if self._started is not None and threading.current_thread() is self._started[1]:
-                raise RuntimeError("a Quire client cannot be used in on_retry or in the callback of a future")
-        except BaseException:
-            work.close()
-            raise
-        return asyncio.run_coroutine_threadsafe(work, loop)
-
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Run a coroutine and wait for it. Ctrl-C cancels it."""
-        future = self.submit(work)
-        try:
-            return wait_for(future)
-        finally:
-            future.cancel()
-
-    def close(self) -> None:
-        if self.closed or self._started is None or self._pid != os.getpid():
-            self.closed = True
-            return
-        loop, thread = self._started
-        atexit.unregister(self.close)
-        stopped = self.submit(self._stop())
-        self.closed = True
-        stopped.result()
-        loop.call_soon_threadsafe(loop.stop)
-        thread.join()
-        loop.close()
-
-    async def _stop(self) -> None:
-        await self._shut_down()
-        others = asyncio.all_tasks() - {asyncio.current_task()}
-        for task in others:
-            task.cancel()
-        await asyncio.gather(*others, return_exceptions=True)
-
-
 class Loop(Generic[T]):
     """An iterable for one `for` loop. It cleans up when the loop ends, also by `break` or an exception."""
 
-    def __init__(self, runner: Runner, inner: AsyncLoop[A], convert: Callable[[A], T]) -> None:
-        self._runner, self._source, self._convert = runner, inner._source, convert
+    def __init__(self, runtime: ThreadRuntime, inner: AsyncLoop[A], convert: Callable[[A], T]) -> None:
+        self._runtime, self._source, self._convert = runtime, inner._source, convert
+        self._close_at_exit = False
 
     def __iter__(self) -> Generator[T, None, None]:
-        source, convert = self._source, self._convert
+        source, convert, deferred = self._source, self._convert, False
         source.begin()
         try:
             while source.active:
                 if (item := source.poll()) is not None:
                     yield convert(item)
-                elif not self._runner.run(source.fill()):
+                elif not self._runtime.run(source.fill()):
                     return
+        except GeneratorExit:
+            # Python does not show a generator the exception that ended its loop, but `with` gets it next. Without
+            # `with`, only the line at which the loop was left is known.
+            if (frame := inspect.currentframe()) is not None and (caller := frame.f_back) is not None:
+                source.place = f"{os.path.basename(caller.f_code.co_filename)}:{caller.f_lineno}"
+            deferred, frame, caller = self._close_at_exit, None, None
+            raise
         finally:
-            self.close()
+            if not deferred:
+                self.close()
 
     def stop(self) -> None:
         """End the loop after its current job, batch of a group or other item, which counts as finished.
@@ -120,22 +53,24 @@ class Loop(Generic[T]):
 
     def close(self) -> None:
         """End the loop as `break` does: its current job or batch counts as unfinished."""
-        if not self._runner.closed:
-            self._runner.run(self._source.close())
+        if not self._runtime.closed and not sys.is_finalizing():
+            self._runtime.run(self._source.close())
         self._source.notify()
 
     def __enter__(self) -> Self:
+        self._close_at_exit = self._source.reports_reason
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._source.exception = error
         self.close()
 
 
 class Reading(Loop[Record]):
     """The records of a topic. After a failure it reconnects without skipping or repeating a record."""
 
-    def __init__(self, runner: Runner, inner: AsyncReading) -> None:
-        super().__init__(runner, inner, lambda record: record)
+    def __init__(self, runtime: ThreadRuntime, inner: AsyncReading) -> None:
+        super().__init__(runtime, inner, lambda record: record)
         self._inner = inner
 
     @property
@@ -147,8 +82,8 @@ class Reading(Loop[Record]):
 class Wrapper(Generic[A]):
     """The blocking form of an asyncio object. The functions below derive its methods, with their types and docs."""
 
-    def __init__(self, runner: Runner, inner: A) -> None:
-        self._runner, self._inner = runner, inner
+    def __init__(self, runtime: ThreadRuntime, inner: A) -> None:
+        self._runtime, self._inner = runtime, inner
 
 
 def _like(method: Callable[..., object], wrapper: T) -> T:
@@ -160,7 +95,7 @@ def blocking(method: Callable[Concatenate[A, P], Coroutine[Any, Any, T]]) -> Cal
     """Derive a method that waits for a coroutine."""
 
     def call(self: Wrapper[A], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return self._runner.run(method(self._inner, *args, **kwargs))
+        return self._runtime.run(method(self._inner, *args, **kwargs))
 
     return _like(method, call)
 
@@ -169,16 +104,16 @@ R = TypeVar("R")
 
 
 def wrapping(
-    method: Callable[Concatenate[A, P], R], wrap: Callable[[Runner, R], T]
+    method: Callable[Concatenate[A, P], R], wrap: Callable[[ThreadRuntime, R], T]
 ) -> Callable[Concatenate[Wrapper[A], P], T]:
     """Derive a method that returns the blocking form of a handle."""
 
     def call(self: Wrapper[A], /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return wrap(self._runner, method(self._inner, *args, **kwargs))
+        return wrap(self._runtime, method(self._inner, *args, **kwargs))
 
     return _like(method, call)
 
 
 def looping(method: Callable[Concatenate[A, P], AsyncLoop[T]]) -> Callable[Concatenate[Wrapper[A], P], Loop[T]]:
     """Derive a method that returns a blocking loop."""
-    return wrapping(method, lambda runner, inner: Loop(runner, inner, lambda item: item))
+    return wrapping(method, lambda runtime, inner: Loop(runtime, inner, lambda item: item))

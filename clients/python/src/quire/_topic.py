@@ -8,7 +8,7 @@ from ._errors import invalid
 from ._group import AsyncGroup
 from ._member import MemberConfig
 from ._newrecord import Fields, encode_line, encode_query, key_query
-from ._producer import AsyncProducer, upload
+from ._producer import AsyncProducer
 from ._queue import AsyncQueue
 from ._reading import AsyncReading, Stream
 from ._records import GapHandler, Record
@@ -18,11 +18,11 @@ from ._request import (
     parse_object,
     parse_record_page,
     parse_version,
-    segment,
     topic_path,
     with_query,
     write_headers,
 )
+from ._sender import upload
 from ._values import Bytes, Duration, Start, duration_text, encode_value, seconds, start_text, to_bytes
 
 
@@ -102,11 +102,15 @@ class AsyncTopic:
 
         `start` applies if the group does not exist yet. `max_records` limits a batch, which is the most that a crash
         delivers again. If a member is silent for `session`, the group reassigns its keys; `on_fenced` then receives
-        the records that the loop got but could not commit, and the loop joins again.
+        the records that the loop got but could not commit, and the loop joins again. `member` names the member in the
+        console. The default is HOST:PID.
         """
         config = MemberConfig(member, max_records, seconds("session", session) or 30, on_gap, on_fenced)
-        return AsyncGroup(self._connection, f"{topic_path(self.name)}/groups/{segment(name)}", start, config)
+        return AsyncGroup(self._connection, self.name, name, start, config)
 
-    def queue(self, name: str, *, lease: Duration = 30) -> AsyncQueue:
-        """Return a work queue. `lease` is how long a job stays claimed without an extension."""
-        return AsyncQueue(self._connection, self.name, name, lease)
+    def queue(self, name: str, *, lease: Duration = 30, consumer: str | None = None) -> AsyncQueue:
+        """Return a work queue. `lease` is how long a job stays claimed without an extension.
+
+        `consumer` names this worker in the console. The default is HOST:PID.
+        """
+        return AsyncQueue(self._connection, self.name, name, lease, consumer)

@@ -1,9 +1,13 @@
 """The hooks through which a tracing library sees records."""
 
+import inspect
+from collections.abc import Callable
 from contextlib import AbstractContextManager
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from ._records import Record
+
+R = TypeVar("R", bound=Record)
 
 
 class Tracing(Protocol):
@@ -14,3 +18,22 @@ class Tracing(Protocol):
 
     def process(self, topic: str, record: Record) -> AbstractContextManager[object]:
         """Return a context manager that is active while a record is processed."""
+
+
+def traced(
+    handler: Callable[[R], object], tracing: Tracing | None, topic: str, blocking: bool
+) -> Callable[[R], object]:
+    """Return a handler that runs in a span."""
+    if tracing is None:
+        return handler
+
+    def call(record: R) -> object:
+        with tracing.process(topic, record):
+            return handler(record)
+
+    async def call_async(record: R) -> None:
+        with tracing.process(topic, record):
+            if inspect.isawaitable(result := handler(record)):
+                await result
+
+    return call if blocking else call_async

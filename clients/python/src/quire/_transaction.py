@@ -2,8 +2,10 @@
 
 import math
 import re
+from collections import ChainMap
+from collections.abc import MutableMapping
 from dataclasses import replace
-from typing import Unpack
+from typing import Unpack, cast
 
 import httpx
 
@@ -32,7 +34,8 @@ class Transaction:
     def __init__(self, tracing: Tracing | None = None) -> None:
         self._tracing = tracing
         self._effects: list[dict[str, object]] = []
-        self._writes: dict[tuple[str, bytes], bytes | None] = {}  # the last value of each key; None after a delete
+        # The last value of each key, which is None after a delete.
+        self._writes: MutableMapping[tuple[str, bytes], bytes | None] = {}
         self._ended = False
 
     @property
@@ -87,6 +90,17 @@ class Transaction:
             raise invalid(f"delta must be a whole number, got {delta!r}")
         self._add(add=topic, key=to_wire(to_bytes("a key", key)), delta=delta, ttl=_ttl(ttl), keep_ttl=keep_ttl)
 
+    def _begin_nested(self) -> "Transaction":
+        """Return a transaction that sees the writes of this one, and changes it only through _commit_nested."""
+        nested = Transaction(self._tracing)
+        nested._writes = ChainMap({}, self._writes)
+        return nested
+
+    def _commit_nested(self, nested: "Transaction") -> None:
+        nested._ended = True
+        self._effects += nested._effects
+        self._writes.update(cast(ChainMap[tuple[str, bytes], bytes | None], nested._writes).maps[0])
+
     def _add(self, **fields: object) -> None:
         if self._ended:
             raise invalid(
@@ -111,6 +125,7 @@ async def send_commit(
     *,
     headers: dict[str, str] | None = None,
     timeout: float = math.inf,
+    retry_refusals: bool = True,
     **input_fields: object,
 ) -> Line:
     """Send a transaction. The broker answers a retry with the first result."""
@@ -118,7 +133,9 @@ async def send_commit(
     if len(body) > _MAX_BODY_BYTES:
         detail = f"the transaction's request has {len(body)} bytes, but the limit is {_MAX_BODY_BYTES}"
         raise QuireError("batch_too_large", detail, "split the transaction")
-    request = Request("POST", path, body, headers or {}, write="idempotent", timeout=timeout)
+    request = Request(
+        "POST", path, body, headers or {}, write="idempotent", timeout=timeout, retry_refusals=retry_refusals
+    )
     try:
         return await connection.call(request, _parse_commit)
     except QuireError as error:

@@ -1,7 +1,7 @@
 """Single attempts at requests: TLS, the token, timeouts and network errors."""
 
-import asyncio
 import re
+import socket
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -9,10 +9,12 @@ from contextlib import asynccontextmanager
 import httpx
 
 from . import _addresses
-from ._errors import QuireError, from_response, redact
+from ._errors import QuireError, client_closed, from_response, redact
 from ._options import Options
-from ._pin import pinned_context
+from ._perprocess import PerProcess
+from ._pin import fetch_authority, pinned_context
 from ._request import Request
+from ._runtime import Exchange, HTTPRequest, Runtime
 from ._version import __version__
 
 # An upload gets one more timeout period for each this many bytes.
@@ -20,62 +22,65 @@ _BYTES_PER_TIMEOUT = 1 << 20
 
 
 class Transport:
-    def __init__(self, addresses: _addresses.Addresses, options: Options, timeout: float) -> None:
+    def __init__(self, runtime: Runtime, addresses: _addresses.Addresses, options: Options, timeout: float) -> None:
+        self._runtime = runtime
         self._token = options.get("token", addresses.token)
         self._pin = addresses.pin
         self._ssl_context = options.get("ssl_context")
         self._timeout = timeout
-        self._client: httpx.AsyncClient | None = None
-        self._closed = False
+        self._authority: bytes | None = None
+        self._contexts = PerProcess(dict[object, ssl.SSLContext])  # another thread may hold their locks at a fork
+
+    @property
+    def verifies_certificates(self) -> bool:
+        return self._ssl_context is None or self._ssl_context.verify_mode == ssl.CERT_REQUIRED
 
     @asynccontextmanager
-    async def open(self, url: str, request: Request) -> AsyncIterator[httpx.Response]:
+    async def open(self, url: str, request: Request, connect_timeout: float) -> AsyncIterator[Exchange]:
         """Yield a successful response whose body is not read yet. Failures, also of the body, raise QuireError."""
         token = await self._current_token()
-        headers = {name: value.encode() for name, value in request.headers.items()}
+        fields = {"User-Agent": f"quire-python/{__version__}", **request.headers}
         if token is not None:
-            headers["Authorization"] = f"Bearer {token}".encode()
+            fields["Authorization"] = f"Bearer {token}"
+        headers = [(name.encode(), value.encode()) for name, value in fields.items()]
         silence = min(self._timeout, request.timeout)
-        upload = silence * (1 + len(request.body or b"") / _BYTES_PER_TIMEOUT)
-        timeout = httpx.Timeout(silence, write=upload, read=request.wait + upload)
+        connect, upload = min(silence, connect_timeout), silence * (1 + len(request.body or b"") / _BYTES_PER_TIMEOUT)
+        timeout = httpx.Timeout(silence, connect=connect, write=upload, read=request.wait + upload)
         sent = False
         try:
-            client = await self._connect(url, silence)
+            tls = await self._context(url, connect)
+            if self._runtime.closed:
+                raise client_closed()
             sent = True
-            async with client.stream(
-                request.method,
-                url + request.path,
-                content=request.body,
-                headers=[(name.encode(), value) for name, value in headers.items()],
-                timeout=timeout,
-            ) as response:
-                if not response.is_success:
-                    body = redact((await response.aread()).decode(errors="replace"), token)
+            http = HTTPRequest(request.method, url, request.path, request.body, headers, timeout, tls)
+            async with self._runtime.exchange(http) as exchange:
+                if not (response := exchange.response).is_success:
+                    body = redact((await exchange.read()).decode(errors="replace"), token)
                     raise from_response(response.status_code, response.headers.get("Retry-After", ""), body)
-                yield response
+                yield exchange
         except (httpx.RequestError, OSError) as error:
             # The original exception holds the request, including the token.
             raise _network_error(error, url, token, sent) from None
 
-    async def close(self) -> None:
-        self._closed = True
-        if self._client is not None:
-            await self._client.aclose()
+    async def _context(self, url: str, timeout: float) -> ssl.SSLContext:
+        if self._ssl_context is not None:
+            return self._ssl_context
+        secure = url.startswith("https:")
+        # Contexts and connections that were created before gevent patched the sockets would block all its greenlets.
+        contexts, key = self._contexts.get(), (secure, socket.socket)
+        if key not in contexts:
+            contexts.setdefault(key, await self._new_context(url, secure, timeout))
+        return contexts[key]
 
-    async def _connect(self, url: str, timeout: float) -> httpx.AsyncClient:
-        if self._ssl_context is None and self._pin is not None:
-            parsed = httpx.URL(url)
-            context = await asyncio.to_thread(pinned_context, parsed.host, parsed.port or 443, self._pin, timeout)
-            self._ssl_context = context
-        if self._closed:
-            raise QuireError("canceled", "the client is closed")
-        if self._client is None:
-            self._client = httpx.AsyncClient(
-                verify=self._ssl_context or ssl.create_default_context(),
-                headers={"User-Agent": f"quire-python/{__version__}"},
-                limits=httpx.Limits(max_connections=None, max_keepalive_connections=64),  # each long poll holds one
-            )
-        return self._client
+    async def _new_context(self, url: str, secure: bool, timeout: float) -> ssl.SSLContext:
+        if not secure:
+            return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # it is never used, and loading the roots is slow
+        if (pin := self._pin) is None:
+            return ssl.create_default_context()
+        if self._authority is None:
+            host, port = httpx.URL(url).host, httpx.URL(url).port or 443
+            self._authority = await self._runtime.offload(lambda: fetch_authority(host, port, pin, timeout))
+        return pinned_context(self._authority)
 
     async def _current_token(self) -> str | None:
         token = self._token
@@ -83,7 +88,7 @@ class Transport:
             return None
         if callable(token):
             try:
-                token = await asyncio.wait_for(asyncio.to_thread(token), self._timeout)
+                token = await self._runtime.offload(token, self._timeout)
             except Exception as error:
                 raise QuireError("login_needed", f"the token function failed: {error!r}", again=True) from error
         text = _addresses.token_of(token.strip()) if isinstance(token, str) else ""

@@ -1,0 +1,5 @@
+"""Applies gevent's patches. It is imported first, or given to gunicorn as its configuration."""
+
+from gevent import monkey
+
+monkey.patch_all()

@@ -1,0 +1,177 @@
+"""What the `process` methods of queues and groups share: stopping, and the time limits of handlers."""
+
+import asyncio
+import threading
+from collections.abc import Callable, Coroutine
+from typing import Any, TypedDict
+
+from ._connection import Connection
+from ._errors import QuireError, invalid
+from ._handlers import Handlers
+from ._retry import retried_calls
+from ._runtime import Signal, Task
+from ._values import Duration, seconds
+from ._waiting import Waiter, WaitError
+
+# How often a threading.Event is checked, in seconds. It offers no way to wait for it together with something else.
+_STOP_CHECK_INTERVAL = 0.05
+# Seconds that a canceled handler has to end, before it is abandoned.
+_CANCEL_GRACE = 1
+# Seconds for returning jobs or leaving a group after the shutdown deadline.
+_CLEANUP_TIMEOUT = 2
+_MAX_ABANDONED = 100
+
+
+class WorkerOptions(TypedDict, total=False):
+    """Keyword arguments of the `process` methods of queues and groups."""
+
+    stop: threading.Event | asyncio.Event | None
+    """When it is set, no further handler starts, and `process` returns after the running ones."""
+    timeout: Duration | None
+    """How long one call of the handler may take. Default: no limit."""
+    shutdown_timeout: Duration | None
+    """How long running handlers may continue after the stop. Default: no limit."""
+    on_wait: Callable[[WaitError], object] | None
+    """Called before each pause for an error that is not the job's fault. Default: a warning in the log."""
+
+
+class HandlerTimeoutError(QuireError):
+    """A handler exceeded its timeout."""
+
+
+class ShutdownError(Exception):
+    """A handler was still running at the shutdown deadline."""
+
+
+def _limit(name: str, duration: Duration | None) -> float | None:
+    if duration is None:
+        return None
+    if (value := seconds(name, duration)) == 0:
+        raise invalid(f"{name} must be positive", "pass None for no limit")
+    return value
+
+
+class Supervisor:
+    """Runs one worker and its handlers."""
+
+    def __init__(self, connection: Connection, handlers: Handlers, concurrency: int, options: WorkerOptions) -> None:
+        if unknown := options.keys() - WorkerOptions.__optional_keys__:
+            raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
+        self.runtime, self._handlers = connection.runtime, handlers
+        self._stop, on_wait = options.get("stop"), options.get("on_wait")
+        if self._stop is not None and not callable(getattr(self._stop, "is_set", None)):
+            raise TypeError(f"stop must be an event, got {type(self._stop).__name__}")
+        self._timeout = _limit("timeout", options.get("timeout"))
+        self._shutdown_timeout = _limit("shutdown_timeout", options.get("shutdown_timeout"))
+        self._max_abandoned = _MAX_ABANDONED + concurrency
+        self._abandoned: set[Task[None]] = set()
+        self._failures: list[BaseException] = []
+        self._overdue = Signal()
+        self.stopping = Signal()
+        report = None if on_wait is None else lambda error: self.callback(lambda: on_wait(error))
+        self.waiter = Waiter(connection, self.stopping, report)
+
+    def should_stop(self) -> bool:
+        if self._stop is not None and self._stop.is_set():
+            self.stopping.set()
+        return self.stopping.is_set
+
+    def fail(self, error: BaseException) -> None:
+        """Stop the worker, and make `run` raise the error."""
+        self._failures.append(error)
+        self.stopping.set()
+
+    async def run(self, worker: Coroutine[Any, Any, None]) -> None:
+        """Run a worker that ends after `stopping` is set. Ctrl-C or a cancellation also stops it."""
+        task = self.runtime.spawn(worker)
+        try:
+            await self._wait_for_stop(task)
+        finally:
+            await self._drain(task)
+        if self._failures:
+            raise self._failures[0]
+        if task.done and not task.canceled:
+            task.result()
+
+    async def call(self, handler: Callable[[], object], revoke: Callable[[], object]) -> Exception | None:
+        """Call a handler and return its exception, which is HandlerTimeoutError or ShutdownError if it took too long.
+
+        In those cases `revoke` is called first. It must make all that the handler still does ineffective.
+        """
+        retried: set[Signal] = set()
+
+        def tracked() -> object:
+            retried_calls.set(retried)
+            return handler()
+
+        task = self._handlers.start(tracked)
+        try:
+            await self._wait_for_handler(task, retried)
+        finally:
+            if late := not task.done:
+                revoke()
+                task.cancel()
+        if not late:
+            return _as_exception(task.error)
+        overdue = self._overdue.is_set
+        if not await self.runtime.wait(task.finished, timeout=_CANCEL_GRACE):
+            self._abandon(task)
+        if overdue:
+            return ShutdownError()
+        return HandlerTimeoutError("timeout", f"the handler timed out after {self._timeout:g}s")
+
+    async def callback(self, function: Callable[[], object]) -> None:
+        """Call one of the program's callbacks where its handlers run."""
+        task = self._handlers.start(function)
+        try:
+            await self.runtime.join(task)
+        finally:
+            task.cancel()
+
+    async def _wait_for_handler(self, task: Task[None], retried: set[Signal]) -> None:
+        ends = task.finished, self._overdue
+        if await self.runtime.wait(*ends, timeout=self._timeout) or not (calls := retried.copy()):
+            return
+        # The handler is held up by a quota or an outage, which must not use an attempt. It gets more time, once.
+        for ended in calls:
+            await self.runtime.wait(ended, *ends)
+        await self.runtime.wait(*ends, timeout=self._timeout)
+
+    async def _wait_for_stop(self, worker: Task[None]) -> None:
+        if isinstance(self._stop, asyncio.Event) and not self.runtime.blocking:
+            event = self.runtime.spawn(self._stop.wait())
+            try:
+                await self.runtime.wait(worker.finished, self.stopping, event.finished)
+            finally:
+                event.cancel()
+            if event.done:
+                event.result()
+            return
+        interval = None if self._stop is None else _STOP_CHECK_INTERVAL
+        while not (self.should_stop() or worker.done):
+            await self.runtime.wait(worker.finished, self.stopping, timeout=interval)
+
+    async def _drain(self, worker: Task[None]) -> None:
+        try:
+            self.stopping.set()
+            if not await self.runtime.wait(worker.finished, timeout=self._shutdown_timeout):
+                self._overdue.set()
+                await self.runtime.wait(worker.finished, timeout=_CANCEL_GRACE + _CLEANUP_TIMEOUT)
+        finally:  # also after a second Ctrl-C
+            worker.cancel()
+            self._handlers.close()
+
+    def _abandon(self, task: Task[None]) -> None:
+        self._abandoned.add(task)
+        task.finished.subscribe(lambda: self._abandoned.discard(task))
+        if (hung := len(self._abandoned)) > self._max_abandoned:
+            hint = "restart the program, and give the calls in its handler timeouts of their own"
+            self.fail(QuireError("limit_reached", f"{hung} handlers are still running after their timeout", hint))
+
+
+def _as_exception(error: BaseException | None) -> Exception | None:
+    if error is None or isinstance(error, Exception):
+        return error
+    wrapped = RuntimeError(f"the handler raised {error!r}")
+    wrapped.__cause__ = error
+    return wrapped
