@@ -1,6 +1,8 @@
 import { invalidArgument } from './errors.js';
 
 const credentialScheme = /^quire:\/\//i;
+const defaultNativePort = 4600;
+const defaultHTTPPort = 4680;
 
 /** The brokers to connect to, and the token and pin of a credential URL. */
 export interface Addresses {
@@ -8,6 +10,12 @@ export interface Addresses {
 	urls: string[];
 	token: string | undefined;
 	pin: string | undefined;
+	/** The `urls` that come from a credential URL. */
+	ofCredentials: string[];
+	/** The native ports of a credential URL, which also serve the HTTP API unless the broker is older. */
+	native: string[];
+	/** Other ports at which the hosts of a credential URL may serve the HTTP API. */
+	spares: string[];
 }
 
 /** Returns the address for a client that is given none: QUIRE_URL, then QUIRE_HTTP, then the local broker. */
@@ -20,7 +28,7 @@ export function defaultAddress(): string {
  * Parses broker addresses. An address without a scheme uses HTTPS if the client has a token, so that a token is sent
  * unencrypted only to an address that starts with `http://`. Errors never quote an address, which may hold a secret.
  */
-export function parseAddresses(addresses: string | string[], hasToken: boolean, httpPort: number): Addresses {
+export function parseAddresses(addresses: string | string[], hasToken: boolean, httpPort: number | undefined): Addresses {
 	const entries = [addresses].flat().map((entry) => entry.trim());
 	const tokens = new Set(entries.map(tokenOfCredentialURL).filter((token) => token !== undefined));
 	if (tokens.size > 1) {
@@ -29,13 +37,27 @@ export function parseAddresses(addresses: string | string[], hasToken: boolean, 
 	const [token] = tokens;
 	const scheme = hasToken || token !== undefined ? 'https' : 'http';
 	const urls = entries.flatMap((entry) =>
-		credentialScheme.test(entry) ? credentialHosts(entry, httpPort) : splitList(entry).map((address) => baseURL(address, scheme)),
+		credentialScheme.test(entry) ? credentialHosts(entry, httpPort).map(({ first }) => first) : splitList(entry).map((address) => baseURL(address, scheme)),
 	);
 	if (urls.length === 0) {
 		throw invalidArgument('no broker address was given', 'pass one such as http://127.0.0.1:4680');
 	}
 	const pin = entries.map((entry) => /^quire:\/\/.*[?&]pin=([\w-]+)/i.exec(entry)?.[1]).find((found) => found !== undefined);
-	return { urls: [...new Set(urls)], token, pin };
+	const hosts = entries.filter((entry) => credentialScheme.test(entry)).flatMap((entry) => credentialHosts(entry, httpPort));
+	const native = hosts.map((host) => host.native);
+	const spares = [...new Set([...hosts.map(({ http }) => http), ...native])].filter((url) => !urls.includes(url));
+	return { urls: [...new Set(urls)], token, pin, ofCredentials: hosts.map(({ first }) => first), native, spares };
+}
+
+/** Converts the list of HOST:PORT that a broker advertises. The URLs always use HTTPS. */
+export function advertisedURLs(advertised: unknown): string[] {
+	return (Array.isArray(advertised) ? (advertised as unknown[]) : []).flatMap((address) => {
+		try {
+			return typeof address === 'string' && !address.includes('/') ? [baseURL(address, 'https')] : [];
+		} catch {
+			return [];
+		}
+	});
 }
 
 /** Returns the NAME.TOKEN of `quire://NAME.TOKEN@HOST:PORT,…?pin=PIN`, or undefined for any other text. */
@@ -54,9 +76,16 @@ function splitCredentialURL(url: string): { login: string | undefined; hosts: st
 	return { login: at < 0 ? undefined : authority.slice(0, at), hosts: authority.slice(at + 1) };
 }
 
-/** The ports of a credential URL belong to the native protocol, so they are replaced by the HTTP port. */
-function credentialHosts(url: string, httpPort: number): string[] {
-	return splitList(splitCredentialURL(url).hosts).map((host) => baseURL(`${host.replace(/:\d+$/, '')}:${httpPort}`, 'https'));
+/** Returns the native and the HTTP port of each host in a credential URL, and which of them to try first. */
+function credentialHosts(url: string, httpPort: number | undefined): { native: string; http: string; first: string }[] {
+	return splitList(splitCredentialURL(url).hosts).map((address) => {
+		const host = address.replace(/:\d+$/, '');
+		const port = host === address ? defaultNativePort : Number(address.slice(host.length + 1));
+		const native = baseURL(`${host}:${port}`, 'https');
+		const http = baseURL(`${host}:${httpPort ?? defaultHTTPPort}`, 'https');
+		// A broker on the default native port most likely has the default HTTP port too.
+		return { native, http, first: httpPort !== undefined || port === defaultNativePort ? http : native };
+	});
 }
 
 function splitList(list: string): string[] {

@@ -1,5 +1,7 @@
+import type { Addresses } from './addresses.js';
+import { Brokers } from './brokers.js';
 import { checkOptions } from './check.js';
-import { type Problem, problemError, QuireError } from './errors.js';
+import { type Problem, problemError, QuireError, withOutcome } from './errors.js';
 import { Exchange, type Transport } from './exchange.js';
 import type { Reply, Request } from './request.js';
 import { RetryState } from './retry.js';
@@ -9,7 +11,9 @@ import type { Tracing } from './tracing.js';
 
 /** The client's options after validation, with defaults applied. */
 export interface Config extends Transport {
-	urls: string[];
+	addresses: Addresses;
+	/** False if the program or the runtime may accept any certificate. */
+	verifiesCertificates: boolean;
 	tracing: Tracing | undefined;
 	retryTimeout: number;
 	reconnectTimeout: number;
@@ -23,10 +27,15 @@ const eventKeepAliveInterval = 15_000;
 /** An event stream that stayed open this long counts as a success, which resets the backoff. */
 const stableStreamAge = 1000;
 
+/** The time limit for asking a broker for the addresses of the others. */
+const refreshTimeout = 3000;
+
 /** The attempts at one request. */
 interface Attempts {
 	state: RetryState;
 	started: number;
+	/** The last error from an address that the program gave. */
+	lastGivenError?: QuireError;
 }
 
 /** A call that is being retried. */
@@ -39,7 +48,7 @@ interface RetriedCall {
 /** Connection sends requests to one of several brokers, retries them, and moves to the next broker after a failure. */
 export class Connection {
 	readonly #config: Config;
-	#current = 0;
+	readonly #brokers: Brokers;
 	/** Until a broker has responded, the addresses may be wrong, so even long-running loops stop after retryTimeout. */
 	#reached = false;
 	/** The single calls that have failed at least once and are still being retried. */
@@ -47,11 +56,12 @@ export class Connection {
 
 	constructor(config: Config) {
 		this.#config = config;
+		this.#brokers = new Brokers(config.addresses, config.verifiesCertificates);
 	}
 
 	/** The base URL of the broker that gets the next request. */
 	get address(): string {
-		return this.#config.urls[this.#current] ?? '';
+		return this.#brokers.current;
 	}
 
 	get tracing(): Tracing | undefined {
@@ -86,7 +96,7 @@ export class Connection {
 		try {
 			for (const attempts = this.#start(attempt); ; attempt = build()) {
 				throwIfCanceled(attempt, attempts.state);
-				const broker = this.#current;
+				const broker = this.#brokers.current;
 				let reply: Reply, result: T;
 				try {
 					reply = await this.#fetch(broker, attempt);
@@ -109,10 +119,13 @@ export class Connection {
 		let request = build();
 		for (let attempts = this.#start(request); ; request = build()) {
 			request.signal?.throwIfAborted();
-			const broker = this.#current;
+			const broker = this.#brokers.current;
 			const exchange = this.#exchange(broker, request);
 			let opened = Infinity;
 			try {
+				if (this.#needsRefresh(broker, request)) {
+					await this.#refresh(broker, request);
+				}
 				await exchange.open();
 				this.#reached = true;
 				opened = Date.now();
@@ -141,14 +154,41 @@ export class Connection {
 	}
 
 	#start(request: Request): Attempts {
-		return { state: new RetryState(request, this.#config.urls.length), started: Date.now() };
+		return { state: new RetryState(request, this.#brokers.given.length), started: Date.now() };
 	}
 
-	#exchange(broker: number, request: Request): Exchange {
-		return new Exchange(this.#config, this.#config.urls[broker] ?? '', request);
+	#exchange(broker: string, request: Request): Exchange {
+		return new Exchange(this.#config, broker, request);
 	}
 
-	async #fetch(broker: number, request: Request): Promise<Reply> {
+	/** A request with a timeout of its own, such as a heartbeat, must not be delayed. */
+	#needsRefresh(broker: string, { timeout = Infinity }: Request): boolean {
+		return timeout === Infinity && this.#brokers.beginRefresh(broker, Date.now());
+	}
+
+	/** Asks a broker for the addresses of the others. It throws only if a spare address does not respond. */
+	async #refresh(broker: string, { signal }: Request): Promise<void> {
+		const exchange = this.#exchange(broker, { path: '/v1/whoami', signal, timeout: refreshTimeout });
+		try {
+			await exchange.open();
+			this.#brokers.learn((JSON.parse(await exchange.readAll()) as { http?: unknown }).http);
+		} catch (error) {
+			if (error instanceof QuireError && (error.again || error.code === 'canceled')) {
+				this.#brokers.refreshFailed();
+			}
+			// fetch has no timeout for connecting, so the request itself would wait much longer.
+			if (error instanceof QuireError && error.code === 'unavailable' && error.again && this.#brokers.isSpare(broker)) {
+				throw withOutcome(error, false);
+			}
+		} finally {
+			exchange.close();
+		}
+	}
+
+	async #fetch(broker: string, request: Request): Promise<Reply> {
+		if (this.#needsRefresh(broker, request)) {
+			await this.#refresh(broker, request);
+		}
 		const exchange = this.#exchange(broker, request);
 		try {
 			const { status, headers } = await exchange.open();
@@ -160,21 +200,26 @@ export class Connection {
 	}
 
 	/** Handles a failed attempt: returns when it is time to retry, or throws the final error. */
-	async #waitOrThrow(error: unknown, broker: number, request: Request, { state, started }: Attempts): Promise<void> {
-		if (!(error instanceof QuireError)) {
-			throw error;
+	async #waitOrThrow(thrown: unknown, broker: string, request: Request, attempts: Attempts): Promise<void> {
+		if (!(thrown instanceof QuireError)) {
+			throw thrown;
 		}
-		const { urls, retryTimeout, reconnectTimeout, onRetry } = this.#config;
+		const error = this.#brokers.soften(broker, thrown);
+		if (!this.#brokers.isSpare(broker)) {
+			attempts.lastGivenError = error;
+		}
+		const { state, started, lastGivenError = error } = attempts;
+		const { retryTimeout, reconnectTimeout, onRetry } = this.#config;
 		const limit = request.longRunning && this.#reached ? reconnectTimeout : retryTimeout;
 		const deadline = started + (this.#reached ? (request.wait ?? 0) : 0) + Math.min(limit, request.timeout ?? Infinity);
 		const pause = state.backoff(error, deadline - Date.now(), Math.random());
 		throwIfCanceled(request, state);
-		// Concurrent requests that fail on the same broker move on by one broker, not by one each.
-		if (this.#current === broker && (pause !== undefined || error.again)) {
-			this.#current = (broker + 1) % urls.length;
+		if (pause !== undefined || error.again) {
+			this.#brokers.moveOn(broker);
 		}
 		if (pause === undefined) {
-			throw state.outcome(error);
+			// The program may never have heard of a spare address.
+			throw state.outcome(error.code === 'unavailable' ? lastGivenError : error);
 		}
 		onRetry?.(error);
 		await sleep(pause, request.signal);

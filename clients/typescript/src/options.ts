@@ -10,7 +10,7 @@ import type { Tracing } from './tracing.js';
 export interface Options {
 	/** The NAME.TOKEN or the URL that `quire access create` prints, or a token from an identity provider. */
 	token?: Token;
-	/** The HTTP port of the hosts in a `quire://` URL, which names only their native ports. Default: 4680. */
+	/** The HTTP port of the hosts in a `quire://` URL. Default: 4680 or the URL's own ports, whichever responds. */
 	httpPort?: number;
 	/** How long a broker may be silent, before or during a response, until the attempt fails. Default: 20,000. */
 	requestTimeout?: number;
@@ -39,7 +39,7 @@ export function resolveOptions(addresses: string | string[], options: Options): 
 		checkArgument('addresses that are not one string', addresses, 'strings');
 	}
 	checkOptions(options, { onRetry: 'function', onShortDuplicateWindow: 'function', fetch: 'function', tracing: 'object' });
-	const { patience, httpPort = 4680, requestTimeout = 20_000 } = options;
+	const { patience, httpPort, requestTimeout = 20_000 } = options;
 	const { retryTimeout = patience ?? 60_000, reconnectTimeout = patience ?? Infinity } = options;
 	for (const [name, value] of Object.entries({ patience: patience ?? 0, retryTimeout, reconnectTimeout })) {
 		if (!(value >= 0)) {
@@ -49,12 +49,14 @@ export function resolveOptions(addresses: string | string[], options: Options): 
 	if (!(requestTimeout > 0)) {
 		throw invalidArgument(`requestTimeout must be a positive number of milliseconds, got ${show(requestTimeout)}`);
 	}
-	if (!Number.isInteger(httpPort) || httpPort < 1 || httpPort > 65_535) {
+	if (httpPort !== undefined && (!Number.isInteger(httpPort) || httpPort < 1 || httpPort > 65_535)) {
 		throw invalidArgument(`httpPort must be between 1 and 65535, got ${show(httpPort)}`);
 	}
-	const { urls, token, pin } = parseAddresses(addresses, options.token !== undefined, httpPort);
+	const parsed = parseAddresses(addresses, options.token !== undefined, httpPort);
+	const { token, pin } = parsed;
 	return {
-		urls,
+		addresses: parsed,
+		verifiesCertificates: options.fetch === undefined && runtimeVerifiesCertificates(),
 		token: options.token ?? token,
 		fetch: options.fetch ?? (pin === undefined ? undefined : fetchWithPin(pin)),
 		tracing: options.tracing,
@@ -64,6 +66,10 @@ export function resolveOptions(addresses: string | string[], options: Options): 
 		onRetry: options.onRetry,
 		onShortDuplicateWindow: options.onShortDuplicateWindow ?? warnOncePerTopic(),
 	};
+}
+
+function runtimeVerifiesCertificates(): boolean {
+	return (globalThis as { process?: { env?: Record<string, string | undefined> } }).process?.env?.NODE_TLS_REJECT_UNAUTHORIZED !== '0';
 }
 
 const maxWarnedTopics = 1000;
