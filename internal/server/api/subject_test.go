@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"encoding/json"
+	"io"
 	"testing"
 	"testing/synctest"
 
@@ -25,7 +26,8 @@ func TestAuditNamesGroupOrQueue(t *testing.T) {
 				}
 				b.createTopic(topicName(i), &op)
 				login := b.createIdentity(identity{role: "admin"}, topicName(i))
-				b.outcome("") // discard the audit events of the setup
+				_, err := b.auditFile.Seek(0, io.SeekEnd) // skip the audit events of the setup
+				check(t, err)
 				if _, ok := server.send(b, login, topicName(i), &op); !ok {
 					continue
 				}
