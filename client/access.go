@@ -131,8 +131,9 @@ func (a *Admin) ExplainAccess(ctx context.Context, name, right, topic string) (a
 	return m.GetAllowed(), m.GetWhy(), err
 }
 
-// Authority returns the cluster's CA certificate in PEM format, for programs that need it as a file. It fails
-// with [status.NotSupported] if the connection does not use TLS.
+// Authority returns the cluster's CA certificate in PEM format, for programs that need it as a file. Between
+// [StartCA] and [SwitchCA] it returns the old and the new certificate, and afterwards only the new one. It fails with
+// [status.NotSupported] if the connection does not use TLS.
 func (a *Admin) Authority(ctx context.Context) ([]byte, error) {
 	p := newRetryState(ctx)
 	cn, err := a.c.link.get(ctx, &p)
@@ -144,7 +145,15 @@ func (a *Admin) Authority(ctx context.Context) ([]byte, error) {
 		return nil, status.New(status.NotSupported, "the connection does not use TLS, so the broker has no CA certificate to return")
 	}
 	chain := secure.ConnectionState().PeerCertificates
-	return tlsconf.PEM(chain[len(chain)-1]), nil
+	last := chain[len(chain)-1]
+	m, err := a.rotate(ctx, &quirev1.RotationRequest{}, "reading the cluster's CA")
+	switch pin := tlsconf.Pin(last); {
+	case err != nil && status.CodeOf(err) != status.NotSupported:
+		return nil, err
+	case pin == m.GetPin(), pin == m.GetNextPin():
+		return m.Certificates, nil
+	}
+	return tlsconf.PEM(last), nil // the broker is older, or has presented an external certificate
 }
 
 func (a *Admin) access(ctx context.Context, req *quirev1.AccessRequest, doing string) (*quirev1.AccessResponse, error) {

@@ -10,8 +10,19 @@ import (
 )
 
 // updateAdminURL replaces the addresses in the URL file of the first administrator, which may have been written when
-// the cluster had a single node. A file that was deleted, or has other content, is left alone.
+// the cluster had a single node.
 func updateAdminURL(dir, addrs string) error {
+	return rewriteAdminURL(dir, func(url string) (string, bool) { return tlsconf.ReplaceAddresses(url, addrs) })
+}
+
+// updateAdminPin replaces the pin in that file, so that it keeps working when the cluster's CA is replaced.
+func updateAdminPin(dir, pin string) error {
+	return rewriteAdminURL(dir, func(url string) (string, bool) { return tlsconf.ReplacePin(url, pin) })
+}
+
+// rewriteAdminURL changes the file's URL. A file that was deleted, or has other content, is left alone. Calls for one
+// directory must not be concurrent.
+func rewriteAdminURL(dir string, change func(url string) (string, bool)) error {
 	path := filepath.Join(dir, adminFile)
 	old, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -19,7 +30,7 @@ func updateAdminURL(dir, addrs string) error {
 	} else if err != nil {
 		return err
 	}
-	url, ok := tlsconf.ReplaceAddresses(string(old), addrs)
+	url, ok := change(string(old))
 	if !ok || url == string(old) {
 		return nil
 	}

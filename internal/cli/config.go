@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/quirelog/quire/internal/auth/oidc"
+	"github.com/quirelog/quire/internal/auth/rotation"
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/tlsconf"
@@ -370,15 +371,14 @@ func parseCluster(text func(string) string) (*daemon.ClusterConfig, error) {
 		}
 		return nil, nil
 	}
-	secret, err := readSecretFile("secret-file", path)
+	files, err := readClusterSecrets(path)
 	if err != nil {
-		return nil, withHint(err, "give every broker of the cluster a file with the same secret; generate one with `openssl rand -hex 32`")
+		return nil, err
 	}
-	if len(secret) < 16 {
-		return nil, withHint(usage("the secret in %s is %d bytes long, but must be between 16 and %d bytes", path, len(secret), maxSecretBytes),
-			"generate one with `openssl rand -hex 32`")
+	c := &daemon.ClusterConfig{
+		Name: text("node"), Peer: text("peer"), Attributes: map[string]string{},
+		Secret: files.Secret, ReadSecrets: func() (rotation.Files, error) { return readClusterSecrets(path) },
 	}
-	c := &daemon.ClusterConfig{Name: text("node"), Peer: text("peer"), Secret: []byte(secret), Attributes: map[string]string{}}
 	for _, addr := range commaList(text("join")) {
 		if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
 			return nil, withHint(usage("join addresses must be HOST:PORT, got %q", addr), "list the --peer addresses of the cluster's brokers")

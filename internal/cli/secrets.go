@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/auth/rotation"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/authz"
 )
@@ -124,6 +125,33 @@ func parseInitialAccess(text func(string) string) (initial authz.InitialAccess, 
 		}
 	}
 	return initial, nil
+}
+
+// minClusterSecretBytes is the length of the shortest cluster secret.
+const minClusterSecretBytes = 16
+
+// readClusterSecrets reads secret-file and the file with its successor. That file may be missing, or blank as systemd
+// makes it for a credential that is not set.
+func readClusterSecrets(path string) (files rotation.Files, err error) {
+	if files.Secret, err = readClusterSecret(path, false); err == nil {
+		files.Next, err = readClusterSecret(path+rotation.NextSuffix, true)
+	}
+	return files, err
+}
+
+func readClusterSecret(path string, optional bool) ([]byte, error) {
+	if _, err := os.Stat(path); optional && errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	secret, err := readSecretFile("secret-file", path)
+	switch {
+	case err != nil:
+		return nil, withHint(err, "give every broker of the cluster a file with the same secret; generate one with `openssl rand -hex 32`")
+	case len(secret) < minClusterSecretBytes && !(optional && secret == ""):
+		return nil, withHint(usage("the secret in %s is %d bytes long, but must be between %d and %d bytes", path, len(secret), minClusterSecretBytes, maxSecretBytes),
+			"generate one with `openssl rand -hex 32`")
+	}
+	return []byte(secret), nil
 }
 
 // maxSecretBytes limits a file with a secret, so that naming a device or a large file by mistake fails at once.

@@ -23,7 +23,7 @@ func (a *app) serveCommand() *cobra.Command {
 		Short: "Run a broker",
 		Long: "Run a broker. On SIGTERM or an interrupt it drains in-flight requests for up to 10\n" +
 			"seconds and shuts down cleanly; a second signal stops it immediately. SIGHUP reloads\n" +
-			"the log level and the certificate files.\n\n" +
+			"the log level and the certificate files, and reopens the audit log.\n\n" +
 			"When it is ready, it prints `quire ready listen=… http=…` on stderr. With --log-format\n" +
 			"json every line is a JSON object, and this one has that text as msg, plus the fields\n" +
 			"listen and http.\n\n" +
@@ -91,11 +91,17 @@ func (a *app) serve(ctx context.Context, flags *pflag.FlagSet) error {
 	run.Node.Log, run.Node.Registry, run.Node.Bucket = log.log, registry, bucket
 	run.ReloadCertificates, run.Ready = reloads.certificates, log.ready
 	run.FirstAdmin = func(url string) (func(), error) { return log.firstAdmin(cfg.data, url) }
-	run.AddressesChanged = func(addrs string) {
-		if err := updateAdminURL(cfg.data, addrs); err != nil {
-			log.log.Warn("cannot update the addresses in the first administrator's URL", "err", err)
+	var updating sync.Mutex
+	updater := func(what string, update func(dir, value string) error) func(string) {
+		return func(value string) {
+			updating.Lock()
+			defer updating.Unlock()
+			if err := update(cfg.data, value); err != nil {
+				log.log.Warn("cannot update the "+what+" in the first administrator's URL", "err", err)
+			}
 		}
 	}
+	run.AddressesChanged, run.PinChanged = updater("addresses", updateAdminURL), updater("pin", updateAdminPin)
 	return log.failed(explainServe(daemon.Run(serving, run)))
 }
 

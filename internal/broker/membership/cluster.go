@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/auth/rotation"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -46,6 +47,9 @@ type Config struct {
 	Attributes map[string]string
 	// Secret is the cluster's shared secret.
 	Secret []byte
+	// ReadSecrets returns the current contents of the node's secret files, through which the operator replaces Secret
+	// while the node runs. Default: there is only Secret.
+	ReadSecrets func() (rotation.Files, error)
 	// Secure requires TLS on all connections between brokers.
 	Secure bool
 	// Join lists the peer addresses that a node with an empty store contacts to join its cluster. The list may
@@ -125,6 +129,7 @@ type Cluster struct {
 	leavers   leavers
 	sightings sightings
 	monitor   monitor
+	secrets   secrets
 	// changingMembers is set while a membership change of the root vnode is in flight.
 	changingMembers atomic.Bool
 	// inviting holds the store IDs of the members for which an invitation is in flight. An invitation asks an
@@ -145,6 +150,7 @@ func New(b Broker, cfg Config, changed func()) (*Cluster, error) {
 		began: time.Now(), progress: writeProgress{stores: map[ident.StoreID]*storeProgress{}},
 	}
 	c.id.Store(&ident.Incarnation{})
+	c.secrets.keyring, c.secrets.files.Secret = peer.NewKeyring(cfg.Secret), cfg.Secret
 	c.monitor = monitor{c: c, reports: map[ident.StoreID]received[liveness.Report]{}}
 	if len(cfg.Attributes) >= catalog.MaxAttributes {
 		b.Log.Warn("too many node attributes to advertise the feature level; newer features stay disabled until one is removed",
@@ -161,7 +167,7 @@ func (c *Cluster) peerConfig() peer.Config {
 		Cluster: func() ident.Incarnation { return *c.id.Load() },
 		Written: c.Store.Written, Admit: c.progress.admit, Refused: c.onConnectError,
 		Vacant: c.empty, Sought: c.sightings.dialed, FoundVacant: c.invite, BulkBytes: c.cfg.SendQueueBytes,
-		Secret: c.cfg.Secret, Secure: c.cfg.Secure, Handler: handler{c}, Dial: c.cfg.Dial, Log: c.Log, Registerer: c.Registry,
+		Secret: c.cfg.Secret, Keyring: c.secrets.keyring, Secure: c.cfg.Secure, Handler: handler{c}, Dial: c.cfg.Dial, Log: c.Log, Registerer: c.Registry,
 		Coalesce: func(dispatch func()) { c.Requests.Coalesce(dispatch) }, Loops: c.Loops,
 	}
 }
@@ -207,6 +213,8 @@ func (c *Cluster) Attach(plane *controlplane.Control, replicas *replica.Host) {
 		c.id.Store(ptr(s.Cluster()))
 	})
 	c.progress.mergeCatalog(plane.Nodes())
+	c.readSecrets()
+	c.updateKeyring()
 }
 
 // Run starts accepting connections and starts the background loops that join the cluster, maintain membership
@@ -223,6 +231,9 @@ func (c *Cluster) Run() {
 	c.Go(c.maintainVnodes)
 	c.Go(c.renew)
 	c.Go(c.forgetLoop)
+	if c.cfg.ReadSecrets != nil {
+		c.Go(c.pollSecrets)
+	}
 }
 
 // ErrClosed is returned for requests to a closed broker.
@@ -375,7 +386,7 @@ func (c *Cluster) awaitCatalog(ctx context.Context) error {
 	return status.New(status.Unavailable, "this node has not received the cluster's metadata from the control plane's leader yet")
 }
 
-// Follow updates the cluster ID, feature level, peer connections and write progress from the catalog. Call it
+// Follow updates the cluster ID, feature level, secrets, peer connections and write progress from the catalog. Call it
 // whenever the catalog's nodes change.
 func (c *Cluster) Follow() {
 	var id ident.Incarnation
@@ -386,6 +397,7 @@ func (c *Cluster) Follow() {
 	if !id.IsZero() {
 		c.id.Store(&id)
 	}
+	c.updateKeyring()
 	c.connect()
 	nodes := c.Nodes()
 	c.progress.mergeCatalog(nodes)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/quirelog/quire/internal/auth/rotation"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
@@ -14,11 +15,14 @@ import (
 func (b *Broker) AccessEntries() (entries []*catalog.Access, token ident.Incarnation, changed <-chan struct{}) {
 	changed = b.accessChanged.Watch()
 	b.control.ViewRoot(func(s *catalog.State) { entries, token = s.Access() })
-	if i := slices.IndexFunc(entries, isLastBackup); i >= 0 {
-		entries = slices.Concat(entries[:i], entries[i+1:])
+	if slices.ContainsFunc(entries, isNodeEntry) {
+		entries = slices.DeleteFunc(slices.Clone(entries), isNodeEntry)
 	}
 	return entries, token, changed
 }
+
+// isNodeEntry reports whether an entry belongs to this package. Such an entry is neither an identity nor backed up.
+func isNodeEntry(e *catalog.Access) bool { return isLastBackup(e) || e.Name == rotation.RetiredEntry }
 
 // PutAccess changes an access control entry with a compare-and-set. The caller passes the change token from
 // AccessEntries, and gets catalog.ErrConflict if any entry has changed since.

@@ -11,6 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/status"
 )
 
@@ -56,10 +57,14 @@ func (b *Broker) name() string {
 	return b.cfg.Cluster.Name
 }
 
-// ClientHandler lists and closes this node's client connections at the request of other nodes.
+// ClientHandler lists, describes and closes this node's client connections at the request of other nodes.
 type ClientHandler interface {
 	ListLocalClients(q *quirev1.ListClientsRequest) (*quirev1.ListClientsResponse, error)
 	CloseLocalClient(q *quirev1.CloseClientRequest) error
+	// Authorities returns the certificate authorities that the node's servers use, and ReportAuthorities describes them
+	// and their clients in r.
+	Authorities() tlsconf.Authorities
+	ReportAuthorities(r *quirev1.NodeCredentials)
 }
 
 // SetClientHandler installs the handler through which other nodes list and close this node's client

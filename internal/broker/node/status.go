@@ -176,6 +176,7 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	totals := b.summaries.status.update(changes, b.conditionsOf(nodes, alive, survey))
 	s.stalled = b.stalledMoves(&s, nodes, survey.Holds)
 	s.Usage, s.stuck = <-usage, <-stuck
+	s.rotationProblems = b.rotationProblems(s.Usage)
 	s.Busiest = b.busiestTopics(s.Usage)
 	s.BucketStatus = b.bucketStatus(totals.bucket, s.Usage)
 	s.Topics, s.UnhealthyTopics, s.Unhealthy = totals.topics, totals.unhealthy, totals.worst

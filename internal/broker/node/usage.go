@@ -24,6 +24,7 @@ func (b *Broker) usage() *quirev1.NodeUsage {
 	b.addBusiestTopics(u)
 	b.addKeyMemory(u)
 	b.addErasureDelay(u)
+	b.addCredentials(u)
 	return u
 }
 

@@ -26,7 +26,7 @@ func (s *Session) perform(op *Operation, target *string, do func() error) (err e
 	if op.Permission.OnTopic() {
 		err = s.resolve(op.Permission, target)
 	} else {
-		err = s.Authorize(op.Permission, "")
+		err = s.Authorize(op.Permission, *target)
 	}
 	if err != nil {
 		return err
@@ -39,7 +39,7 @@ func (s *Session) perform(op *Operation, target *string, do func() error) (err e
 
 // Run performs an operation that has no result; see Operation.IsCommand.
 func (a Admin) Run(ctx context.Context, op *Operation, c Command) error {
-	return a.s.perform(op, &c.Target, func() error { return op.run(ctx, a.s.backend, c) })
+	return a.s.about(c.Group, c.Queue).perform(op, &c.Target, func() error { return op.run(ctx, a.s.backend, c) })
 }
 
 // CreateTopic creates a topic within the client's quota.
@@ -147,5 +147,8 @@ func (a Admin) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsReques
 // Access manages identities, roles, tenants and quotas. The required permission depends on which of them is
 // changed, so package authz checks it while applying the change.
 func (a Admin) Access(ctx context.Context, q *quirev1.AccessRequest) (*quirev1.AccessResponse, error) {
+	if q.Action == quirev1.AccessRequest_ACTION_ROTATE {
+		return a.rotate(ctx, q.Rotation)
+	}
 	return a.s.login.Access(ctx, q)
 }

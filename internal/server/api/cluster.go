@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/auth/rotation"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
@@ -10,10 +11,13 @@ import (
 // Directory lists the nodes of a cluster.
 type Directory = node.Directory
 
-// Cluster lets a Service reach the other nodes, to list or close the client connections that they serve.
+// Cluster lets a Service reach the other nodes, to list or close the client connections that they serve, and to
+// replace their secret.
 // [node.Broker] implements it.
 type Cluster interface {
 	Directory() Directory
 	ListClientsOn(ctx context.Context, node string, q *quirev1.ListClientsRequest) (*quirev1.ListClientsResponse, error)
 	CloseClientOn(ctx context.Context, node string, q *quirev1.CloseClientRequest) error
+	SurveyCredentials(ctx context.Context) *rotation.Survey
+	RetireSecrets(ctx context.Context, fingerprints []string) error
 }

@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -57,7 +58,26 @@ func (s *Session) ExportAccessFile(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return accessfile.Format(slices.Collect(maps.Values(b.fileEntries(s.admin()))))
+	entries := slices.Collect(maps.Values(b.fileEntries(s.admin())))
+	for i := range entries {
+		entries[i].AllowMissing = b.checkReferences(s.admin(), &entries[i], &entries[i].Identity) != nil
+	}
+	return accessfile.Format(entries)
+}
+
+// checkReferences returns an error if refs, which holds some of the roles, rules and shares of e, refers to a role, a
+// share or a tenant that does not exist. A stored entry can: deleting a role or a share does not change the identities
+// that use it, and a tenant's administrator may share topics with any name.
+func (b *aclSnapshot) checkReferences(who *acl.Principal, e *accessfile.Entry, refs *acl.Identity) error {
+	for _, share := range refs.Shares {
+		if isClusterAdmin(who) && !b.hasTenant(share.Reader) { // a tenant must not learn which other tenants exist
+			return errNoTenant(share.Reader)
+		}
+	}
+	if e.Kind != accessfile.Identity {
+		return nil
+	}
+	return cmp.Or(b.checkRolesExist(refs.Roles, refs.Backup), acl.CheckRules(cmp.Or(e.Tenant, acl.DefaultTenant), refs.Rules, b.sharesOf))
 }
 
 // fileEntries returns the entries that the principal administers, by their name in the catalog.
@@ -103,8 +123,13 @@ func (s *Session) ApplyAccessFile(ctx context.Context, q *quirev1.AccessFileRequ
 	if q.Plan != "" && q.Plan != res.Plan {
 		return nil, status.New(status.ConditionFailed, "the access rules have changed since the dry run, so nothing was applied: review the plan again")
 	}
-	for i := 0; i < len(p.steps) && !q.DryRun; i++ {
-		if err := s.runStep(ctx, &p.steps[i]); err != nil {
+	if q.DryRun {
+		return res, nil
+	}
+	defer s.guard.reload()
+	w := newEntryWriter(s.guard)
+	for i := range p.steps {
+		if err := s.runStep(ctx, w, &p.steps[i]); err != nil {
 			return nil, status.New(status.CodeOf(err), "stopped after %d of %d steps, and applying the file again continues: %w", i, len(p.steps), err)
 		}
 	}
@@ -113,16 +138,19 @@ func (s *Session) ApplyAccessFile(ctx context.Context, q *quirev1.AccessFileRequ
 
 // runStep stores and audits one change from an access file. The change may end the client's own session, which
 // cancels ctx. That must not stop the remaining changes.
-func (s *Session) runStep(ctx context.Context, step *fileStep) (err error) {
+func (s *Session) runStep(ctx context.Context, w *entryWriter, step *fileStep) (err error) {
 	if ctx.Err() != nil && s.Over.Err() == nil {
 		return status.New(status.Canceled, "the request was canceled")
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stepTimeout)
 	defer cancel()
 	if step.tenantLifecycle {
-		err = s.guard.updateTenant(ctx, step.entry.Name, step.change)
+		err = s.guard.updateTenantWith(ctx, w.update, step.entry.Name, step.change)
 	} else {
-		err = s.guard.updateEntry(ctx, step.change)
+		err = w.update(ctx, step.change)
+	}
+	if step.entry.Kind == accessfile.Role {
+		s = s.About(Subject{Role: step.entry.Name})
 	}
 	return step.entry.Explain(s.Audit(step.audit, step.entry.Name, err))
 }

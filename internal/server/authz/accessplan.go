@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -13,10 +12,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// An access file may fill the catalog's capacity for access entries, except for space reserved for three
-// internal entries: the certificate authority, the backup key and the time of the last backup.
+// An access file may fill the catalog's capacity for access entries, except for space reserved for four
+// internal entries: the certificate authority, the backup key, the time of the last backup and the retired secrets.
 const (
-	hiddenEntries     = 3
+	hiddenEntries     = 4
 	maxFileEntries    = catalog.MaxAccess - hiddenEntries
 	maxFileEntryBytes = catalog.MaxAccessBytes - hiddenEntries*catalog.MaxAccessValue
 )
@@ -145,8 +144,7 @@ func (p *filePlan) try(step *fileStep) error {
 	return p.store(stored)
 }
 
-// store puts an entry into the plan's private copy of the access entries. It recomputes the effective
-// permissions of that entry only, because validating a change never needs those of another.
+// store puts an entry into the plan's private copy of the access entries.
 func (p *filePlan) store(stored catalog.Access) error {
 	if old := p.draft.entries[stored.Name]; old != nil {
 		p.bytes -= len(old.source.Value)
@@ -155,15 +153,9 @@ func (p *filePlan) store(stored catalog.Access) error {
 		delete(p.draft.entries, stored.Name)
 		return nil
 	}
-	identity, err := acl.Decode(stored.Value)
-	if err != nil {
+	if err := p.draft.putDraft(&stored); err != nil {
 		return err
 	}
-	e := &entry{source: &stored, identity: identity}
-	if name, ok := strings.CutPrefix(stored.Name, identityPrefix); ok {
-		e.principal = identity.Principal(name, p.draft.role)
-	}
-	p.draft.entries[stored.Name] = e
 	p.bytes += len(stored.Value)
 	if len(p.draft.entries) > maxFileEntries || p.bytes > maxFileEntryBytes {
 		return status.New(status.LimitReached, "the cluster would exceed its limit of %d tenants, roles and identities with %d bytes in all",
@@ -201,13 +193,19 @@ func (p *filePlan) putTenant(b *aclSnapshot, e *accessfile.Entry) (catalog.Acces
 	case !isClusterAdmin(p.who) && e.Quota != old.Quota:
 		return catalog.Access{}, status.New(status.NotPermitted, "changing the quota of a tenant requires the admin role: keep the values of `quire access export`")
 	}
-	for _, share := range added(old.Shares, e.Shares) {
-		if isClusterAdmin(p.who) && !b.hasTenant(share.Reader) { // a tenant must not learn which other tenants exist
-			return catalog.Access{}, errNoTenant(share.Reader)
-		}
+	if err := p.checkReferences(b, e, &acl.Identity{Shares: added(old.Shares, e.Shares)}); err != nil {
+		return catalog.Access{}, err
 	}
 	next, err := p.guard.encodeEntry(keyOf(e), &e.Identity)
 	return next, cmp.Or(p.checkStillAdmin(b), err)
+}
+
+// checkReferences checks the references that an entry gains, unless it allows missing ones.
+func (p *filePlan) checkReferences(b *aclSnapshot, e *accessfile.Entry, gained *acl.Identity) error {
+	if err := b.checkReferences(p.who, e, gained); err != nil && !e.AllowMissing {
+		return err
+	}
+	return nil
 }
 
 func (p *filePlan) putRole(b *aclSnapshot, e *accessfile.Entry) (catalog.Access, error) {
@@ -257,8 +255,8 @@ func (p *filePlan) putIdentity(b *aclSnapshot, e *accessfile.Entry) (catalog.Acc
 	next.Tokens = old.Tokens
 	next.Backup = b.grantsBackup(gain.Roles) || old.Backup && slices.Contains(next.Roles, acl.RoleBackup)
 	if err := cmp.Or(
-		checkHasPermissions(e), b.checkRolesExist(gain.Roles, next.Backup), b.assignTenant(&next, gain),
-		acl.CheckRules(gain.Tenant, rules, b.sharesOf), p.checkKeepsAdmins(b, key, &next), p.checkStillAdmin(b),
+		checkHasPermissions(e), b.assignTenant(&next, gain),
+		p.checkReferences(b, e, &acl.Identity{Roles: gain.Roles, Backup: next.Backup, Rules: rules}), p.checkKeepsAdmins(b, key, &next), p.checkStillAdmin(b),
 	); err != nil {
 		return catalog.Access{}, err
 	}

@@ -27,7 +27,7 @@ func (g *Guard) Metrics() prometheus.Collector { return g.hits }
 func (g *Guard) openAccounts(next, old *aclSnapshot) {
 	for name, e := range next.entries {
 		switch was := old.entries[name]; {
-		case e.identity.Quota == acl.Quota{}:
+		case e == was, e.identity.Quota == acl.Quota{}:
 		case was != nil && was.identity.Quota == e.identity.Quota && (e.principal == nil || e.principal.SameRights(was.principal)):
 			e.account = was.account
 		default:

@@ -19,7 +19,7 @@ const (
 // CookieName returns the name of the login cookie, or "" if the cluster has no certificate authority yet. Browsers
 // ignore ports when they store cookies, so the name identifies the cluster.
 func (g *Guard) CookieName() string {
-	authority := g.acl.Load().authority
+	authority := g.acl.Load().authorities.Current
 	if authority == nil {
 		return ""
 	}
@@ -48,11 +48,11 @@ func (s *Session) NewCookie() (value string, expires time.Time, err error) {
 // which the cookie was created, and returns the cookie's expiry.
 func (s *Session) useCookie(value string) (time.Time, error) {
 	b := s.guard.acl.Load()
-	key, err := b.signingKey(cookiePurpose)
-	if err != nil {
-		return time.Time{}, err
-	}
-	claims, err := readtoken.VerifyCookie(value, key, s.guard.clock())
+	var claims *readtoken.Claims
+	err := s.verifySigned(b, cookiePurpose, func(key []byte) (err error) {
+		claims, err = readtoken.VerifyCookie(value, key, s.guard.clock())
+		return err
+	})
 	if err != nil {
 		return time.Time{}, err
 	}

@@ -13,10 +13,12 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/auth/oidc"
 	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/auth/readtoken"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -108,18 +110,28 @@ func New(cfg Config) *Guard {
 	changed := g.reload()
 	ctx, stop := context.WithCancel(context.Background())
 	g.running, g.stop = ctx, stop
-	g.tasks.Go(func() {
-		for {
-			select {
-			case <-changed:
-				changed = g.reload()
-			case <-ctx.Done():
-				return
-			}
-		}
-	})
+	g.tasks.Go(func() { g.follow(ctx, changed) })
 	g.tasks.Go(func() { g.recordTokenUses(ctx) })
 	return g
+}
+
+// A reload visits every entry. During a long series of changes, reloads are limited to this many entries a second, so
+// that each covers several changes. At the catalog's limit, a change then takes effect within 0.4 seconds.
+const reloadedEntriesPerSecond = 50_000
+
+// follow reloads the snapshot after changes of the catalog, until ctx is done.
+func (g *Guard) follow(ctx context.Context, changed <-chan struct{}) {
+	budget := rate.NewLimiter(reloadedEntriesPerSecond, reloadedEntriesPerSecond)
+	for {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+		if budget.WaitN(ctx, min(len(g.acl.Load().entries), budget.Burst())) == nil {
+			changed = g.reload()
+		}
+	}
 }
 
 // Throttle returns the throttle that delays hosts after repeated failed logins.
@@ -127,6 +139,13 @@ func (g *Guard) Throttle() *tlsconf.Throttle { return &g.throttle }
 
 // DroppedAuditEvents returns the number of events that could not be written to the audit file.
 func (g *Guard) DroppedAuditEvents() uint64 { return g.audit.Dropped() }
+
+// ReopenAudit makes the audit log continue in a new file if its file has been renamed.
+func (g *Guard) ReopenAudit() {
+	if g.audit != nil {
+		g.audit.file.reopen()
+	}
+}
 
 // Close stops the background work and closes the audit log. It does not end open sessions.
 func (g *Guard) Close() {
@@ -148,13 +167,14 @@ func (g *Guard) reload() <-chan struct{} {
 	next := buildSnapshot(old, entries, token, g.log)
 	g.openAccounts(next, old)
 	g.acl.Store(next)
-	if next.authority != nil && (old.authority == nil || next.authority.Pin() != old.authority.Pin()) {
-		g.certs.SetAuthority(next.authority)
+	if next.authority != nil {
+		g.certs.SetAuthorities(next.authorities)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for s := range g.sessions {
-		if who, _, err := next.authenticate(s.name, s.token, g.clock()); err != nil || !s.sameAccess(restrict(who, s.Scope), next) {
+		if who, _, err := next.authenticate(s.name, s.token, g.clock()); err != nil || !next.trustsSigner(s) ||
+			!s.sameAccess(restrict(who, s.Scope), next) {
 			s.end()
 		}
 	}
@@ -224,6 +244,9 @@ func (g *Guard) login(s *Session, claim tlsconf.Credentials) error {
 	if err != nil {
 		return err
 	}
+	if !acl.trustsSigner(s) {
+		return readtoken.ErrInvalid
+	}
 	who = restrict(who, s.Scope).Until(expires)
 	meter := acl.meter(who)
 	if err := meter.Connect(); err != nil {
@@ -247,9 +270,11 @@ func (g *Guard) login(s *Session, claim tlsconf.Credentials) error {
 
 // aclSnapshot is an immutable snapshot of all identities, roles and tenants, and the certificate authority.
 type aclSnapshot struct {
-	token     ident.Incarnation
-	entries   map[string]*entry
-	authority *tlsconf.Authority
+	token   ident.Incarnation
+	entries map[string]*entry
+	// authority is authorities.Issuer.
+	authority   *tlsconf.Authority
+	authorities tlsconf.Authorities
 	// unreadable holds the errors of entries that could not be decoded, perhaps because a later version wrote
 	// them. Such entries are never overwritten.
 	unreadable map[string]error
@@ -282,16 +307,16 @@ func buildSnapshot(old *aclSnapshot, entries []*catalog.Access, token ident.Inca
 			continue
 		}
 		if a.Name == authorityEntry {
-			authority, err := tlsconf.DecodeAuthority(a.Value)
+			authorities, err := tlsconf.DecodeAuthorities(a.Value)
 			if err != nil {
 				log.Error("failed to load cluster certificate authority", "err", err)
 				b.unreadable[a.Name] = err
 			}
-			b.authority = authority
+			b.authority, b.authorities = authorities.Issuer(), authorities
 			continue
 		}
 		if known := old.entries[a.Name]; known != nil && known.source == a {
-			b.entries[a.Name] = &entry{source: a, identity: known.identity}
+			b.entries[a.Name] = known
 			continue
 		}
 		identity, err := acl.Decode(a.Value)
@@ -302,7 +327,7 @@ func buildSnapshot(old *aclSnapshot, entries []*catalog.Access, token ident.Inca
 		}
 		b.entries[a.Name] = &entry{source: a, identity: identity}
 	}
-	b.buildPrincipals()
+	b.buildPrincipals(old)
 	return b
 }
 

@@ -36,7 +36,7 @@ func (g *Guard) ApplyInitial(ctx context.Context, initial InitialAccess) (unused
 		if err != nil {
 			return nil, err
 		}
-		if a := g.acl.Load().authority; a == nil || a.Pin() != initial.Authority.Pin() {
+		if !g.Authorities().Has(initial.Authority.Pin()) {
 			unused = append(unused, "CA")
 		}
 	}

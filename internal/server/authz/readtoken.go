@@ -18,14 +18,6 @@ import (
 
 const readTokenPurpose = "quire read token"
 
-// signingKey returns the key that all nodes use for a purpose.
-func (b *aclSnapshot) signingKey(purpose string) ([]byte, error) {
-	if b.authority == nil {
-		return nil, status.New(status.Unavailable, "this node has not loaded the cluster's certificate authority yet")
-	}
-	return b.authority.DeriveKey(purpose)
-}
-
 // claims returns the signed contents of a new read token or login cookie: the session's identity and the token
 // that it logged in with. They expire after ttl, or earlier with the session's credentials.
 func (s *Session) claims(ttl time.Duration) readtoken.Claims {
@@ -89,11 +81,11 @@ func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token 
 // the read token was created, and what it may read. It returns the read token's expiry.
 func (s *Session) useReadToken(token string) (time.Time, error) {
 	b := s.guard.acl.Load()
-	key, err := b.signingKey(readTokenPurpose)
-	if err != nil {
-		return time.Time{}, err
-	}
-	claims, err := readtoken.Verify(token, key, s.guard.clock())
+	var claims *readtoken.Claims
+	err := s.verifySigned(b, readTokenPurpose, func(key []byte) (err error) {
+		claims, err = readtoken.Verify(token, key, s.guard.clock())
+		return err
+	})
 	if err != nil {
 		return time.Time{}, err
 	}

@@ -23,13 +23,27 @@ func (b *aclSnapshot) sharesOf(owner string) []acl.TopicShare {
 	return nil
 }
 
-// buildPrincipals computes the effective permissions of all identities.
-func (b *aclSnapshot) buildPrincipals() {
-	for name, e := range b.entries {
-		if name, ok := strings.CutPrefix(name, identityPrefix); ok {
-			e.principal = e.identity.Principal(name, b.role).WithShares(b.sharesOf)
+// buildPrincipals computes the effective permissions of the identities. They depend on the roles and the tenants'
+// shares, so if none of those has changed, an unchanged identity keeps its entry of the old snapshot.
+func (b *aclSnapshot) buildPrincipals(old *aclSnapshot) {
+	reusable := b.hasGrantsOf(old) && old.hasGrantsOf(b)
+	for key, e := range b.entries {
+		name, ok := strings.CutPrefix(key, identityPrefix)
+		if !ok || reusable && e == old.entries[key] {
+			continue
+		}
+		b.entries[key] = &entry{source: e.source, identity: e.identity, principal: e.identity.Principal(name, b.role).WithShares(b.sharesOf)}
+	}
+}
+
+// hasGrantsOf reports whether b has all roles and tenants of the other snapshot, unchanged.
+func (b *aclSnapshot) hasGrantsOf(other *aclSnapshot) bool {
+	for key, e := range other.entries {
+		if !strings.HasPrefix(key, identityPrefix) && b.entries[key] != e {
+			return false
 		}
 	}
+	return true
 }
 
 // changeShare adds or removes a share, which grants one tenant access to topics of another.
@@ -76,9 +90,17 @@ func (g *Guard) withShares(b *aclSnapshot, owner string, shares []acl.TopicShare
 // updateTenant creates or deletes a tenant's catalog entry, like updateEntry. After checking that f would
 // succeed, it first removes all topic shares that name the tenant, so that a new tenant never inherits one.
 func (g *Guard) updateTenant(ctx context.Context, tenant string, f func(*aclSnapshot) (catalog.Access, error)) error {
+	return g.updateTenantWith(ctx, g.updateEntry, tenant, f)
+}
+
+// entryChange computes a new catalog entry from a snapshot.
+type entryChange = func(*aclSnapshot) (catalog.Access, error)
+
+// updateTenantWith is like updateTenant, and stores each entry with update.
+func (g *Guard) updateTenantWith(ctx context.Context, update func(context.Context, entryChange) error, tenant string, f entryChange) error {
 	for {
 		removed := false
-		err := g.updateEntry(ctx, func(b *aclSnapshot) (catalog.Access, error) {
+		err := update(ctx, func(b *aclSnapshot) (catalog.Access, error) {
 			entry, err := f(b)
 			if removed = false; err != nil || entry.Name == "" {
 				return entry, err
@@ -99,12 +121,17 @@ func (g *Guard) updateTenant(ctx context.Context, tenant string, f func(*aclSnap
 // entry with those shares removed. The entry has no name if there is no such tenant.
 func (g *Guard) withoutSharesTo(b *aclSnapshot, reader string) (catalog.Access, error) {
 	toReader := func(s acl.TopicShare) bool { return s.Reader == reader }
-	for _, owner := range b.tenants() {
-		if slices.ContainsFunc(b.sharesOf(owner), toReader) {
-			return g.withShares(b, owner, slices.DeleteFunc(slices.Clone(b.sharesOf(owner)), toReader))
+	first := ""
+	for key, e := range b.entries {
+		if slices.ContainsFunc(e.identity.Shares, toReader) && (first == "" || key < first) {
+			first = key
 		}
 	}
-	return catalog.Access{}, nil
+	owner, found := strings.CutPrefix(first, tenantPrefix)
+	if !found {
+		return catalog.Access{}, nil
+	}
+	return g.withShares(b, owner, slices.DeleteFunc(slices.Clone(b.sharesOf(owner)), toReader))
 }
 
 // listShares returns the topic shares that the principal may see. A cluster administrator sees all of them. A

@@ -26,6 +26,7 @@ func (d *daemon) clock() func() time.Time {
 func (d *daemon) initTLS(ctx context.Context) error {
 	advertised, _ := d.cfg.advertised()
 	d.certs = tlsconf.NewCertificates(d.clock(), advertised)
+	d.certs.SetStale(true) // until bootstrapAccess has read the current catalog
 	if cfg := d.cfg.Provider; d.cfg.usesProvider() {
 		cfg.Clock, cfg.Log = d.clock(), d.cfg.Node.Log
 		var err error
@@ -47,7 +48,6 @@ func (d *daemon) initTLS(ctx context.Context) error {
 		d.cfg.Node.Log.Warn("TLS certificates are unused because no listener uses TLS")
 	}
 	d.workers.Go(func() { d.certs.Watch(ctx, files, d.cfg.Node.Log) })
-	d.workers.Go(func() { d.reloadCertificates(ctx) })
 	if files.Cert == "" {
 		return nil // exporting a zero expiry time would trigger alerts
 	}
@@ -56,13 +56,32 @@ func (d *daemon) initTLS(ctx context.Context) error {
 	}, func() float64 { return float64(d.certs.Expires().Unix()) }))
 }
 
-// reloadCertificates serves Config.ReloadCertificates until ctx is canceled.
-func (d *daemon) reloadCertificates(ctx context.Context) {
+// followPin calls Config.PinChanged initially and after every change of the certificate authorities, until ctx is
+// canceled.
+func (d *daemon) followPin(ctx context.Context) {
+	for d.cfg.PinChanged != nil {
+		authorities, changed := d.certs.Authorities()
+		if issuer := authorities.Issuer(); issuer != nil {
+			d.cfg.PinChanged(issuer.Pin())
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+// serveReloads serves Config.ReloadCertificates until ctx is canceled.
+func (d *daemon) serveReloads(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-d.cfg.ReloadCertificates:
+		}
+		if d.guard.ReopenAudit(); d.cfg.Certificates == (tlsconf.Files{}) {
+			continue
 		}
 		if err := d.certs.Load(d.cfg.Certificates); err != nil {
 			d.cfg.Node.Log.Warn("cannot reload TLS certificates; keeping the current ones", "err", err)
@@ -81,7 +100,10 @@ func (d *daemon) bootstrapAccess(ctx context.Context) error {
 	for tried := 0; ; tried++ {
 		err := d.tryBootstrapAccess(ctx)
 		switch {
-		case err == nil, ctx.Err() != nil:
+		case err == nil:
+			d.certs.SetStale(false)
+			return nil
+		case ctx.Err() != nil:
 			return err
 		case d.broker.Err() != nil:
 			return d.broker.Err()

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/auth/oidc"
+	"github.com/quirelog/quire/internal/auth/rotation"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/node"
@@ -69,7 +70,8 @@ type Config struct {
 	// Advertise is the HOST or HOST:PORT under which clients and other brokers reach this one, if that differs
 	// from the listen address. The port applies to the native server.
 	Advertise string
-	// ReloadCertificates makes the daemon read the files of Certificates again whenever it delivers a value.
+	// ReloadCertificates makes the daemon read the files of Certificates again, and reopen the audit log, whenever it
+	// delivers a value.
 	ReloadCertificates <-chan struct{}
 	// InitialAccess holds the certificate authority and the credentials with which a new cluster starts. It is
 	// used only if clients must authenticate.
@@ -81,6 +83,8 @@ type Config struct {
 	// AddressesChanged, if not nil, receives the broker addresses that clients should have in their connection
 	// URL. It is called when a node of a cluster starts, and again whenever the cluster's nodes change.
 	AddressesChanged func(addrs string)
+	// PinChanged, if not nil, receives the pin that clients should have in their URL, at the start and when it changes.
+	PinChanged func(pin string)
 	// OpenListener opens the listener for an address of this configuration. Default: TCP.
 	OpenListener func(addr string) (net.Listener, error)
 	// Opened, if not nil, receives the broker before the servers start, so that a test can inspect it.
@@ -98,6 +102,8 @@ type ClusterConfig struct {
 	FoundWith  int
 	Secret     []byte
 	Attributes map[string]string
+	// ReadSecrets, if not nil, lets the operator replace Secret while the broker runs.
+	ReadSecrets func() (rotation.Files, error)
 	// Secure encrypts connections between brokers on loopback addresses too.
 	Secure bool
 	// Dial opens connections to other brokers. Default: TCP.
@@ -148,6 +154,8 @@ func runUntilStopped(ctx context.Context, cfg Config, stopping func()) error {
 		return errors.Join(err, broker.Close())
 	}
 	d.cfg.Node.Registry.MustRegister(DroppedLinesMetric("audit", d.guard.DroppedAuditEvents))
+	d.workers.Go(func() { d.serveReloads(running) })
+	d.workers.Go(func() { d.followPin(running) })
 	if err = broker.Joined(ctx); err == nil && d.authRequired {
 		err = d.bootstrapAccess(ctx)
 		d.catalogSynced.Store(err == nil)
@@ -241,7 +249,7 @@ func (d *daemon) listen() (err error) {
 		}
 		d.cfg.Node.Cluster = &node.ClusterConfig{
 			Name: c.Name, Listener: d.peerListener, Join: c.Join, Secret: c.Secret, Secure: secure || c.Secure, Attributes: c.Attributes, Dial: c.Dial,
-			FoundWith: c.FoundWith, FoundAfter: membership.DefaultFoundAfter,
+			FoundWith: c.FoundWith, FoundAfter: membership.DefaultFoundAfter, ReadSecrets: c.ReadSecrets,
 			Peer: d.advertisedAddr(d.peerListener, c.Peer), Client: d.advertisedAddr(d.nativeListener, d.cfg.Listen), HTTP: d.advertisedAddr(d.httpListener, d.cfg.HTTP),
 		}
 	}
