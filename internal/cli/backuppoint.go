@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -77,11 +78,11 @@ func (a *app) warnPartial(b *archive.Summary, noun string) {
 	}
 	fmt.Fprintf(a.stderr, "WARNING: %s %s is PARTIAL, because some topics were unavailable at %s:\n", noun, b.Name, formatMoment(b.Began))
 	for _, s := range b.Stale {
-		if s.AsOf.IsZero() {
-			fmt.Fprintf(a.stderr, "  topic %s is stale: its records are missing\n", s.Topic)
-		} else {
-			fmt.Fprintf(a.stderr, "  topic %s is stale: it is as of %s\n", s.Topic, formatMoment(s.AsOf))
+		state := "it is missing from this " + noun
+		if !s.AsOf.IsZero() {
+			state = "it is as of " + formatMoment(s.AsOf)
 		}
+		fmt.Fprintln(a.stderr, printable(fmt.Sprintf("  topic %s is stale: %s (%s)", s.Topic, state, cmp.Or(s.Reason, "unavailable"))))
 	}
 }
 

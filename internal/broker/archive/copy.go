@@ -68,7 +68,7 @@ func (c *backupJob) copySegment(
 		}
 		if there, err := c.to.complete(ctx, sealed); err != nil || there {
 			if errors.Is(err, errChain) {
-				err = c.rolledBackError(open.ID)
+				err = c.rolledBackError(t)
 			}
 			c.progress(sealed.Bytes)
 			return sealed.Seal, err
@@ -76,7 +76,10 @@ func (c *backupJob) copySegment(
 		q.End = sealed.End
 	} else {
 		var err error
-		if q.End, err = c.endOf(ctx, q); err != nil || q.End <= q.From {
+		if q.End, err = c.endOf(ctx, q); err == nil {
+			err = c.checkNotShortened(t, open.ID, q.End)
+		}
+		if err != nil || q.End <= q.From {
 			return catalog.EmptySeal(*open), err
 		}
 	}
@@ -90,7 +93,7 @@ func (c *backupJob) copySegment(
 		return sealed.Seal, nil
 	}
 	if errors.Is(err, errChain) {
-		return seal, c.rolledBackError(open.ID)
+		return seal, c.rolledBackError(t)
 	}
 	if err != nil {
 		return seal, fmt.Errorf("segment %v: %w", open.ID, err)
@@ -129,14 +132,6 @@ func (c *backupJob) records(ctx context.Context, q Span) (logreader.RawChunk, er
 // the segment's tiered object in the cluster's bucket.
 func (c *backupJob) refersTo(g *catalog.SealedSegment) bool {
 	return c.cfg.recovery && g.Object.Committed()
-}
-
-// rolledBackError returns the error for a segment ID that the cluster has reused since the last backup. That
-// happens if the cluster was rolled back, for example to a disk snapshot, and continued from there.
-func (c *backupJob) rolledBackError(id ident.SegmentID) error {
-	return status.New(status.InvalidArgument,
-		"%s has backups from before the cluster was rolled back, and segment %v now has different contents: choose "+
-			"another directory or prefix", c.Repository, id)
 }
 
 // compareLastBatch returns errChain unless the cluster has a batch of the segment that ends at the given position.

@@ -99,9 +99,11 @@ type backupJob struct {
 
 	// have records how much of each segment is known to be durably stored, according to the last backup's
 	// manifest or because this job copied it.
-	have   map[ident.SegmentID]catalog.Seal
-	topics []*catalog.Topic
-	stale  []Stale
+	have map[ident.SegmentID]catalog.Seal
+	// backedUp holds the ends of the segments in the last backup, which the cluster's must not be short of.
+	backedUp map[ident.SegmentID]ident.Offset
+	topics   []*catalog.Topic
+	stale    []Stale
 	// cutEnds holds the ends of the open segments in the cut that is being copied.
 	cutEnds map[ident.SegmentID]ident.Offset
 	// ends holds, for each segment that is still open, the end offset and checksum of the part that was copied.
@@ -269,9 +271,9 @@ func storesOf(s *catalog.State, self []byte) []string {
 	return list
 }
 
-// checkSameCluster fails if the repository holds backups of another cluster, which pruning would delete. A
-// single-node broker that has since grown into a cluster counts as the same. It also notes, from the latest
-// manifest, which segments are already stored.
+// checkSameCluster fails if the repository holds backups of another cluster, or of data that this one has lost, which pruning
+// would delete. A single-node broker that has since grown into a cluster counts as the same. It also notes, from the
+// latest manifest, which segments are already stored.
 func (c *backupJob) checkSameCluster(ctx context.Context, state *catalog.State, store []byte) error {
 	if c.cfg.recovery { // the location is named for the cluster
 		return nil
@@ -300,7 +302,7 @@ func (c *backupJob) checkSameCluster(ctx context.Context, state *catalog.State, 
 	if !same {
 		return status.New(status.InvalidArgument, "%s has backups of another cluster: choose another directory or prefix for this one", c.Repository)
 	}
-	return nil
+	return c.checkNothingLost(before, state)
 }
 
 // segmentRef is a sealed segment with its topic and range.

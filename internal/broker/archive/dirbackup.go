@@ -100,12 +100,16 @@ func (d *dirDestination) resume(ctx context.Context, open *catalog.OpenSegment, 
 }
 
 // resumePoint returns how much of a segment, up to q.End, is already in file. A prefix that is known to be
-// durable is not read again; instead its last batch is compared with the cluster's.
+// durable is not read again. Its last batch is compared with the cluster's in either case.
 func (d *dirDestination) resumePoint(ctx context.Context, open *catalog.OpenSegment, q Span, file io.Reader) (walker, error) {
 	have := d.job.have[open.ID]
 	there, err := d.has(open.ID, have.End)
 	if !there || err != nil || have.End > q.End {
-		return validPrefix(open, q.End, file)
+		w, err := validPrefix(open, q.End, file)
+		if err == nil && w.end > open.Base {
+			err = d.job.compareLastBatch(ctx, q, w.position())
+		}
+		return w, err
 	}
 	w := walker{open.Epoch, have.End, have.Digest, have.Users, have.Bytes, have.LastTime}
 	return w, d.job.compareLastBatch(ctx, q, w.position())

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -75,11 +76,12 @@ func (r *reconciliation) forgetLostRecords(ctx context.Context) error {
 	if status.CodeOf(err) == status.CursorInvalid {
 		return nil // claims report it, and a reset must remain possible
 	}
-	if err != nil || len(valid.Entries) != len(stored.Entries) {
+	if err != nil {
 		return err
 	}
-	for i, e := range valid.Entries {
-		if e.Place.Offset < stored.Entries[i].Place.Offset {
+	for _, e := range valid.Entries {
+		i := slices.IndexFunc(stored.Entries, func(s cursors.Entry) bool { return s.KeyRange.Contains(e.KeyRange.First) })
+		if was := stored.Entries[i].Place; e.Place.Range < was.Range || e.Place.Range == was.Range && e.Place.Offset < was.Offset {
 			r.lostFrom[e.Place.Range] = e.Place.Offset
 		}
 	}

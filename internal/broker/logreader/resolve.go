@@ -245,12 +245,11 @@ func (l *Log) locate(ctx context.Context, find func() (cursors.Cursor, *Gap, err
 // validateCursor checks each entry of a cursor of this topic. It returns a copy of the cursor that is corrected
 // for lost records.
 func (l *Log) validateCursor(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
-	c.Entries = slices.Clone(c.Entries)
 	state := l.topic.State()
-	if state.Graph.Behind(c) {
+	var gap *Gap
+	if c.Entries, gap = l.rewindToRestore(state.Info, c.Entries); state.Graph.Behind(c) {
 		return c, nil, l.neverExisted()
 	}
-	var gap *Gap
 	for i := range c.Entries {
 		e := &c.Entries[i]
 		cr, ok := state.Info.Range(e.Place.Range)

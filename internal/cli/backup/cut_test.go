@@ -85,12 +85,13 @@ func TestCompactionAfterCutMovesWholeCut(t *testing.T) {
 		compact := func() {
 			order()
 			must(t, c.Admin().CompactTopic(t.Context(), "count"))
+			<-time.After(time.Minute) // until the files are deleted
 		}
 		order()
 		there, done := c.backUpWhile(compact, compact, order)
 		sum, err := there.Counter("count").Get(t.Context(), []byte("n"))
-		if n := count(t, there, "orders"); err != nil || n < 2 || int64(n) != sum || done.Partial() {
-			t.Errorf("the backup has %d orders and counts %d; error %v, stale %v", n, sum, err, done.Stale)
+		if n := count(t, there, "orders"); err != nil || n != 3 || sum != 3 || done.Partial() {
+			t.Errorf("the backup has %d orders and counts %d, want 3; error %v, stale %v", n, sum, err, done.Stale)
 		}
 	})
 }

@@ -96,7 +96,7 @@ func TestCursorsSurviveRestoresOfIdleTopic(t *testing.T) {
 	})
 }
 
-func TestCursorInRangeFromAfterBackupIsInvalid(t *testing.T) {
+func TestCursorInRangeFromAfterBackupResumesAtRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		source := newInMemory(t, nil)
 		dir := source.backUp()
@@ -105,8 +105,8 @@ func TestCursorInRangeFromAfterBackupIsInvalid(t *testing.T) {
 		c := startRestored(t, dir)
 		c.write(1)
 		must(t, c.Admin().SplitTopic(t.Context(), "orders", nil))
-		if _, err := c.Fetch(t.Context(), "orders", client.FromCursor(cursor)); status.CodeOf(err) != status.CursorInvalid {
-			t.Errorf("got %v, want cursor_invalid", err)
+		if got, err := c.Fetch(t.Context(), "orders", client.FromCursor(cursor)); err != nil || got.Gap == nil || len(got.Records) != 1 {
+			t.Errorf("got %+v, %v, want a gap and the new record", got, err)
 		}
 	})
 }
@@ -215,6 +215,11 @@ func TestRestoreWithoutBucketDefersLocalLimits(t *testing.T) {
 
 // In a partial backup, a group and a queue can be ahead of their topic. New records get the offsets of the missing ones.
 func TestReadersAheadOfStaleTopicGetNewRecords(t *testing.T) {
+	t.Run("same range", func(t *testing.T) { testReadersAheadOfStaleTopic(t, false) })
+	t.Run("split since its copy", func(t *testing.T) { testReadersAheadOfStaleTopic(t, true) })
+}
+
+func testReadersAheadOfStaleTopic(t *testing.T, split bool) {
 	synctest.Test(t, func(t *testing.T) {
 		// consume processes n records in the group, and leaves n jobs of the queue open.
 		consume := func(c *cluster, n int) {
@@ -237,7 +242,11 @@ func TestReadersAheadOfStaleTopicGetNewRecords(t *testing.T) {
 		source.write(1)
 		dir := source.backUp()
 		<-time.After(time.Minute)
-		source.write(5)
+		source.write(3)
+		if split {
+			must(t, source.Admin().SplitTopic(t.Context(), "orders", nil))
+		}
+		source.write(2)
 		consume(source, 6)
 		orders, err := source.Admin().DescribeTopic(t.Context(), "orders")
 		must(t, err)

@@ -1,9 +1,11 @@
 package backup_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quirelog/quire/client"
@@ -186,5 +188,45 @@ func TestRolledBackClusterIsRejected(t *testing.T) {
 	}
 	if got, err := dir.Verify(t.Context(), "", nil); err != nil || got.Backups != 3 || len(got.Problems) > 0 {
 		t.Errorf("%+v, %v", got, err)
+	}
+}
+
+// The backups have more than the old disk. A new one would rotate them away, or mix their records with the cluster's.
+func TestBackupOfOlderDiskIsRejected(t *testing.T) {
+	changes := map[string]func(*cluster){
+		"records": func(c *cluster) { c.produce(3) },
+		"a topic": func(c *cluster) {
+			_, err := c.Admin().CreateTopic(c.t.Context(), "new", client.TopicConfig{})
+			must(c.t, err)
+		},
+	}
+	for name, change := range changes {
+		for _, restarts := range []bool{false, true} {
+			for written := range 2 {
+				t.Run(fmt.Sprintf("%s, restart %t, %d written", name, restarts, written), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
+						c, dir := &cluster{t: t, disk: newDisk()}, backup.NewDir(newDisk(), "/b")
+						c.open()
+						_, err := c.Admin().CreateTopic(t.Context(), "orders", client.TopicConfig{})
+						must(t, err)
+						c.produce(1)
+						earlier := c.disk.Clone()
+						if restarts {
+							c.close()
+							c.open()
+						}
+						change(c)
+						create(t, dir, c, archive.Config{})
+						c.close()
+						c.disk = earlier
+						c.open()
+						c.produce(written)
+						if _, err := dir.Create(t.Context(), c.Admin(), archive.Config{Keep: 1}); err == nil || !strings.Contains(err.Error(), "rolled back") {
+							t.Errorf("got %v, want an error that names the rollback", err)
+						}
+					})
+				})
+			}
+		}
 	}
 }

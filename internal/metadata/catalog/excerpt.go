@@ -54,6 +54,9 @@ func (s *State) Excerpt(topics []*Topic) *State {
 	return &e
 }
 
+// IssuedRange reports whether the catalog may have allocated a range ID. It is true for all ranges that were deleted.
+func (s *State) IssuedRange(id ident.RangeID) bool { return id < s.nextRange }
+
 // End seals a range's open segment at the given committed position, and opens a new segment under the same
 // epoch. An empty segment stays open. It is meant for a copy of the catalog made by Excerpt.
 func (s *State) End(topic ident.TopicID, in ident.RangeID, seal Seal) error {
