@@ -14,8 +14,13 @@ interface Modules {
 	tls: typeof Tls;
 }
 
-/** The protocol `quire` selects the cluster's own certificate instead of an external one. */
-const ALPNProtocols = ['http/1.1', 'quire'];
+/**
+ * The protocol `quire` selects the cluster's own certificate instead of an external one. The next names the pin, for a
+ * cluster that is replacing its CA.
+ */
+function protocols(pin: string): string[] {
+	return ['http/1.1', 'quire', `quire-pin-${pin.slice(0, 12)}`];
+}
 
 /**
  * Returns a fetch that accepts brokers which the runtime trusts, and otherwise those whose CA has the pin. It returns
@@ -41,7 +46,7 @@ export function fetchWithPin(pin: string): typeof fetch | undefined {
 			}
 			const ca = await pinnedAuthority(node, url, pin, init.signal);
 			// Host names are not checked, because only the cluster's nodes have certificates from its CA.
-			agent ??= new node.https.Agent({ ca, ALPNProtocols, keepAlive: true, checkServerIdentity: () => undefined });
+			agent ??= new node.https.Agent({ ca, ALPNProtocols: protocols(pin), keepAlive: true, checkServerIdentity: () => undefined });
 		}
 		return request(node, agent, url, init);
 	};
@@ -51,7 +56,7 @@ export function fetchWithPin(pin: string): typeof fetch | undefined {
 function pinnedAuthority({ crypto, tls }: Modules, url: URL, pin: string, signal: AbortSignal | null | undefined): Promise<string> {
 	return new Promise((resolve, reject) => {
 		const host = url.hostname.replace(/^\[|\]$/g, '');
-		const socket = tls.connect({ host, port: Number(url.port || 443), ALPNProtocols, rejectUnauthorized: false });
+		const socket = tls.connect({ host, port: Number(url.port || 443), ALPNProtocols: protocols(pin), rejectUnauthorized: false });
 		signal?.addEventListener('abort', () => socket.destroy(new Error('the request was canceled')), { once: true });
 		socket.on('error', reject).once('secureConnect', () => {
 			const seen = new Set<Tls.DetailedPeerCertificate>();

@@ -13,26 +13,27 @@ from typing import Any
 from ._errors import QuireError
 
 
-def _context() -> ssl.SSLContext:
+def _context(pin: str) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False  # only the cluster's nodes have certificates from its CA
-    # The protocol `quire` selects the cluster's own certificate instead of an external one, and httpx must not remove
-    # it. This is not a subclass, because gevent may replace SSLContext after this module was imported.
-    context.set_alpn_protocols(["http/1.1", "quire"])
+    # The protocol `quire` selects the cluster's own certificate instead of an external one. The next names the pin, for
+    # a cluster that is replacing its CA.
+    context.set_alpn_protocols(["http/1.1", "quire", f"quire-pin-{pin[:12]}"])
+    # httpx must not remove them. This is not a subclass, because gevent may replace SSLContext after the import.
     context.set_alpn_protocols = lambda alpn_protocols: None  # type: ignore[method-assign]
     return context
 
 
 def pinned_context(authority: bytes) -> ssl.SSLContext:
     """Return a context that trusts only this CA certificate."""
-    context = _context()
+    context = _context(_pin_of(authority))
     context.load_verify_locations(cadata=authority)
     return context
 
 
 def fetch_authority(host: str, port: int, pin: str, timeout: float) -> bytes:
     """Return the CA certificate with this pin from a broker's chain. It blocks."""
-    probe = _context()
+    probe = _context(pin)
     probe.verify_mode = ssl.CERT_NONE
     with socket.create_connection((host, port), timeout) as tcp, probe.wrap_socket(tcp, server_hostname=host) as tls:
         chain = _chain(tls)
