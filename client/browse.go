@@ -14,6 +14,9 @@ import (
 // by ID, histograms, header filters and trims.
 const browseLevel = 6
 
+// searchLevel is the feature level that a broker needs to search values.
+const searchLevel = 9
+
 // MaxHistogramSteps is the maximum number of intervals of a [Histogram].
 const MaxHistogramSteps = 200
 
@@ -48,6 +51,10 @@ type Page struct {
 	Remaining uint64
 	// ScannedBytes is the size of the data that the broker examined.
 	ScannedBytes uint64
+	// ScannedRecords counts the records that the broker examined, and ScannedTo is the append time of the oldest. An
+	// older broker reports neither.
+	ScannedRecords uint64
+	ScannedTo      time.Time
 }
 
 // BackwardOption configures [Client.FetchBackward].
@@ -56,6 +63,7 @@ type BackwardOption interface{ setBackward(*backwardConfig) }
 type backwardConfig struct {
 	filter *quirev1.Filter
 	from   From
+	search valueSearch
 }
 
 func (o FilterOption) setBackward(cfg *backwardConfig) { cfg.filter = o.addTo(cfg.filter) }
@@ -66,6 +74,19 @@ func (o lowerBound) setBackward(cfg *backwardConfig) { cfg.from = From(o) }
 
 // BackwardTo sets the position at which a backward read stops. The default is [FromStart].
 func BackwardTo(at From) BackwardOption { return lowerBound(at) }
+
+type valueSearch struct {
+	text       string
+	ignoreCase bool
+}
+
+func (o valueSearch) setBackward(cfg *backwardConfig) { cfg.search = o }
+
+// BackwardContaining selects the records whose value contains text, which has at most 1,024 bytes.
+func BackwardContaining(text string) BackwardOption { return valueSearch{text: text} }
+
+// BackwardContainingFold is like [BackwardContaining], but ignores case.
+func BackwardContainingFold(text string) BackwardOption { return valueSearch{text, true} }
 
 // FetchBackward returns up to n records that precede a position, newest first. n is at most [MaxFetchRecords]. The
 // ranges of the topic are merged by append time, and the records of a key are in exactly reverse order.
@@ -85,12 +106,20 @@ func (c *Client) FetchBackward(ctx context.Context, topic string, before From, n
 	}
 	req := &quirev1.ReadBackwardRequest{
 		Topic: topic, From: startOf(cfg.from), Before: startOf(before), Filter: cfg.filter, MaxRecords: uint32(n),
+		ValueContains: []byte(cfg.search.text), IgnoreCase: cfg.search.ignoreCase,
 	}
 	var resp quirev1.ReadBackwardResponse
-	if err := c.browse(ctx, wire.TypeReadBackwardRequest, req, &resp, "reading "+topic+" backwards"); err != nil {
+	read := browseCall(wire.TypeReadBackwardRequest, req, &resp, "reading "+topic+" backwards")
+	if cfg.search.text != "" {
+		read.level, read.feature = searchLevel, "searching values"
+	}
+	if _, err := c.do(ctx, read); err != nil {
 		return Page{}, err
 	}
-	page := Page{Cursor: resp.Cursor, End: resp.End, AtStart: resp.AtStart, Remaining: resp.Remaining, ScannedBytes: resp.ScannedBytes}
+	page := Page{
+		Cursor: resp.Cursor, End: resp.End, AtStart: resp.AtStart, Remaining: resp.Remaining,
+		ScannedBytes: resp.ScannedBytes, ScannedRecords: resp.ScannedRecords, ScannedTo: ident.Timestamp(resp.ScannedToUs).Time(),
+	}
 	for _, item := range resp.Items {
 		page.Items = append(page.Items, PageItem{storedRecordOf(item.Record), gapOf(item.Gap)})
 	}
@@ -138,8 +167,12 @@ func (c *Client) Histogram(ctx context.Context, topic string, from, to From, ste
 // It fails if the broker is too old for these requests. They are safe to repeat, so it retries after a lost
 // response.
 func (c *Client) browse(ctx context.Context, t wire.Type, req, resp wire.Message, op string) error {
-	_, err := c.do(ctx, call{typ: t, req: req, want: t + 1, resp: resp, retries: unlimitedRetries, level: browseLevel, op: op})
+	_, err := c.do(ctx, browseCall(t, req, resp, op))
 	return err
+}
+
+func browseCall(t wire.Type, req, resp wire.Message, op string) call {
+	return call{typ: t, req: req, want: t + 1, resp: resp, retries: unlimitedRetries, level: browseLevel, op: op}
 }
 
 func storedRecordOf(m *quirev1.StoredRecord) StoredRecord {

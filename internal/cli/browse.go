@@ -76,6 +76,9 @@ func readLast(ctx context.Context, c *client.Client, topic string, f consumeFlag
 	for _, filter := range f.filters {
 		opts = append(opts, filter)
 	}
+	if f.search != nil {
+		opts = append(opts, f.search.option())
+	}
 	r, before := &storedReader{}, client.FromEnd()
 	if f.to != nil {
 		before = *f.to
@@ -94,6 +97,9 @@ func readLast(ctx context.Context, c *client.Client, topic string, f consumeFlag
 			}
 		}
 		before, atStart = client.FromCursor(page.Cursor), page.AtStart
+		if f.search != nil && !f.search.advance(&page) {
+			break
+		}
 	}
 	slices.Reverse(r.items)
 	var err error

@@ -28,6 +28,8 @@ type consumeFlags struct {
 	group   string
 	member  string
 	every   uint64
+	// search is nil without --contains.
+	search *valueSearch
 }
 
 func (a *app) consumeCommand() *cobra.Command {
@@ -40,6 +42,8 @@ func (a *app) consumeCommand() *cobra.Command {
 			"interrupted.\n\n" +
 			"--last N prints only the newest N records between --from and --to, oldest first and merged\n" +
 			"by append time. The broker applies the filters, and a record must match all of them.\n\n" +
+			"--contains TEXT searches the values, from the newest record backwards. It stops after --last\n" +
+			"matches (default 100) or --scan bytes, and reports how far it got and the --to that continues it.\n\n" +
 			"The last line on stderr is a cursor; pass it to --from to resume at that position. With\n" +
 			"--json the cursor is the last line on stdout, and missing records (for example, removed\n" +
 			"by retention) are reported as objects of type gap. With --key each record includes its\n" +
@@ -54,6 +58,7 @@ func (a *app) consumeCommand() *cobra.Command {
 		Example: "  quire consume orders\n" +
 			"  quire consume orders --from 2016-01-01T00:00:00Z --max 10 --json\n" +
 			"  quire consume orders --last 10 --header region=eu\n" +
+			"  quire consume orders --contains ada@example.com --ignore-case\n" +
 			"  quire consume orders --from 2h --to 1h --json --ids\n" +
 			"  quire consume orders --from 90m --follow\n" +
 			"  quire consume orders --key alice --follow --format kv",
@@ -75,6 +80,7 @@ func (a *app) consumeCommand() *cobra.Command {
 	flags.StringVar(&f.group, "group", "", "read as a member of this consumer group")
 	flags.StringVar(&f.member, "member", "", "display name of this group member")
 	flags.Uint64Var(&f.every, "commit-every", 0, "commit after at most this many records; 0 commits after each batch")
+	search := addSearchFlags(cmd)
 	cmd.MarkFlagsMutuallyExclusive("key", "key-prefix", "group")
 	cmd.MarkFlagsMutuallyExclusive("to", "follow")
 	cmd.MarkFlagsMutuallyExclusive("last", "max")
@@ -101,6 +107,9 @@ func (a *app) consumeCommand() *cobra.Command {
 			return usage("--id must not be empty")
 		case f.ids && !a.json:
 			return usage("--ids requires --json")
+		}
+		if err := search.applyTo(cmd, &f); err != nil {
+			return err
 		}
 		if f.format != "value" && f.format != "kv" {
 			return usage("--format must be value or kv, got %q", f.format)
@@ -166,6 +175,8 @@ func (a *app) consume(ctx context.Context, topic string, f consumeFlags) error {
 		err = nil
 	case err != nil:
 		err = &cliError{err: err, printed: true, exit: a.printError(err)}
+	case f.search != nil:
+		err = a.printProgress(&f.search.progress)
 	}
 	if e := a.printCursor(r.Cursor()); err == nil {
 		err = e

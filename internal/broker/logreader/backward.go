@@ -46,6 +46,7 @@ type BackwardRequest struct {
 	// From and Before are the lower and the upper bound.
 	From, Before Start
 	Filter       Filter
+	Search       ValueSearch
 	// MaxRecords limits the page. 0 selects the default of 100, and the maximum is 10,000.
 	MaxRecords int
 }
@@ -62,6 +63,10 @@ type Page struct {
 	Remaining uint64
 	// Bytes is the approximate size of the items, and Scanned is the size of the batches that were examined.
 	Bytes, Scanned int
+	// ScannedRecords counts the records between Cursor and End that were examined, and ScannedTo is the append time of
+	// the oldest, or 0.
+	ScannedRecords uint64
+	ScannedTo      ident.Timestamp
 }
 
 // PageItem is a gap or, if Gap is nil, a record.
@@ -71,10 +76,10 @@ type PageItem struct {
 }
 
 // ReadBackward returns the newest records between two positions, newest first. It omits the copies that compaction
-// has made. The page is shorter than requested if it reaches MaxPageBytes, or if a filter has scanned 64 MiB. The
-// errors are those of Fetch.
+// has made. The page is shorter than requested if it reaches MaxPageBytes, or if a filter or search has scanned
+// 64 MiB. The errors are those of Fetch.
 func (l *Log) ReadBackward(ctx context.Context, req BackwardRequest) (Page, error) {
-	if err := req.Filter.check(); err != nil {
+	if err := cmp.Or(req.Filter.check(), req.Search.check()); err != nil {
 		return Page{}, err
 	}
 	const attempts = 10
@@ -98,6 +103,7 @@ func (l *Log) readBackward(ctx context.Context, req *BackwardRequest) (Page, err
 		return Page{}, err
 	}
 	r := backwardRead{l: l, filter: req.Filter, left: clampLimit(cmp.Or(req.MaxRecords, defaultPageRecords), maxFetchRecords)}
+	r.search = newValueMatcher(req.Search)
 	defer func() { l.metrics.Scanned.Add(float64(r.page.Scanned)) }()
 	if err := r.open(l.info(), from, before); err != nil {
 		return Page{}, err
@@ -138,6 +144,7 @@ func (l *Log) removedBetween(from, before cursors.Cursor, fromBeginning bool) *G
 type backwardRead struct {
 	l      *Log
 	filter Filter
+	search valueMatcher
 	// left is the number of records that the page still has room for.
 	left   int
 	page   Page
@@ -318,12 +325,17 @@ func (r *backwardRead) readBatch(in *backwardRange) error {
 	r.views = r.views[:0]
 	r.reader.Skip(int(first - h.Base))
 	for r.l.inStream(h) && r.reader.Next() && r.reader.Record().Offset < in.at.Offset {
-		if v := r.reader.Record(); r.filter.matches(v) {
+		if v := r.reader.Record(); r.filter.matches(v) && r.search.matches(v.Value) {
 			r.views = append(r.views, *v)
 		}
 	}
 	if err := r.reader.Err(); err != nil {
 		return status.New(status.DataCorrupt, "corrupt batch: %w", err)
+	}
+	if end := in.at.Offset; r.l.inStream(h) {
+		defer func() { // the page may become full in the middle of the batch
+			r.page.ScannedRecords, r.page.ScannedTo = r.page.ScannedRecords+uint64(end-in.at.Offset), h.AppendTime
+		}()
 	}
 	for i := range slices.Backward(r.views) {
 		v := &r.views[i]

@@ -15,6 +15,7 @@ func dispatchRecords(ctx context.Context, s *api.Session, m wire.Message) (wire.
 	case *quirev1.ReadBackwardRequest:
 		page, err := s.Log().ReadBackward(ctx, api.BackwardRequest{
 			Topic: m.Topic, From: api.StartOf(m.From), Before: endOf(m.Before), Filter: filterOf(m.Filter), MaxRecords: bounded(m.MaxRecords),
+			Search: api.ValueSearch{Text: m.ValueContains, IgnoreCase: m.IgnoreCase},
 		})
 		return recordPage(&page), err
 	case *quirev1.GetRecordRequest:
@@ -40,6 +41,7 @@ func endOf(m *quirev1.Start) api.Start {
 func recordPage(p *api.Page) *quirev1.ReadBackwardResponse {
 	m := &quirev1.ReadBackwardResponse{
 		Cursor: p.Cursor, End: p.End, AtStart: p.AtStart, Remaining: p.Remaining, ScannedBytes: uint64(p.Scanned),
+		ScannedRecords: p.ScannedRecords, ScannedToUs: int64(p.ScannedTo),
 	}
 	for i := range p.Items {
 		if item := &p.Items[i]; item.Gap != nil {
