@@ -1,6 +1,9 @@
 package acl
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // VisiblePrefixes returns prefixes of full topic names, such that every topic of the principal's own tenant that it can
 // see has one of them. A listing uses them to skip topics. It must still call CanSee for the others.
@@ -19,4 +22,15 @@ func (w *Principal) VisiblePrefixes() (prefixes []string) {
 		return []string{""}
 	}
 	return prefixes
+}
+
+// Owns reports whether the named topic belongs to the principal's tenant.
+func (w *Principal) Owns(name string) bool {
+	_, own := relativeToTenant(w.Tenant, name)
+	return own
+}
+
+// ReadsWholeTenant reports whether the principal may read every topic of its tenant, whatever its name.
+func (w *Principal) ReadsWholeTenant() bool {
+	return w.Admin || slices.ContainsFunc(w.grants, func(g grant) bool { return g.allNamespaces && g.rights&Read != 0 })
 }

@@ -63,6 +63,8 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 			Name: c.Name, InFlight: uint64(c.Leases), LastClaimUs: q.wallClockMicros(c.LastClaim),
 		})
 	}
+	rates := s.Rates(q.now())
+	out.Rates = &quirev1.QueueRates{Acked: rates.Acked, Failed: rates.Failed, WindowMs: uint32(rates.Window.Milliseconds())}
 	oldest := s.Oldest()
 	q.mu.Unlock()
 	if err := q.confirmOwnership(ctx); err != nil {
@@ -96,6 +98,7 @@ func addPart(sum *quirev1.DescribeQueueResponse, at cursors.Cursor, part *peerpb
 	sum.Delayed += d.Delayed
 	sum.Missed += d.Missed
 	sum.Dead += d.Dead
+	sum.Rates = addRates(sum.Rates, d.Rates)
 	sum.OverQuota, sum.QuotaError = sum.OverQuota+d.OverQuota, cmp.Or(sum.QuotaError, d.QuotaError)
 	sum.Full, sum.OldestUs = sum.Full || d.Full, earlier(sum.OldestUs, d.OldestUs)
 	if sum.Stuck == nil || d.Stuck.GetWaitedMs() > sum.Stuck.WaitedMs {
@@ -105,6 +108,14 @@ func addPart(sum *quirev1.DescribeQueueResponse, at cursors.Cursor, part *peerpb
 	sum.Consumers = mergeConsumers(sum.Consumers, d.Consumers)
 	share, err := cursors.Decode(part.Cursor)
 	return at.With(share), err
+}
+
+// addRates sums the rates of two queue shards. It returns nil if either is unknown, as on an older broker.
+func addRates(a, b *quirev1.QueueRates) *quirev1.QueueRates {
+	if a == nil || b == nil {
+		return nil
+	}
+	return &quirev1.QueueRates{Acked: a.Acked + b.Acked, Failed: a.Failed + b.Failed, WindowMs: min(a.WindowMs, b.WindowMs)}
 }
 
 // mergeConsumers combines the consumer lists of two queue shards. The result is sorted by name and has at most

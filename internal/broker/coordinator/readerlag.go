@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"encoding/base64"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -51,14 +52,23 @@ func (c *Coordinator) ListReaderLag(
 		return nil, err
 	}
 	limit := pageLimit(m.Limit)
-	found, err := c.findReaders(ctx, store, prefixes, after, limit+1, visible)
+	search := strings.ToLower(m.Search)
+	found, err := c.findReaders(ctx, store, prefixes, after, limit+1, func(topic, name string) bool {
+		return visible(topic) && (strings.Contains(strings.ToLower(name), search) || strings.Contains(strings.ToLower(topic), search))
+	})
 	if err != nil {
 		return nil, err
 	}
 	if len(found) > limit {
 		found, out.Next = found[:limit], base64.RawURLEncoding.EncodeToString(found[limit-1].key)
 	}
-	out.Readers = c.measureReaders(ctx, found)
+	if !m.NamesOnly {
+		out.Readers = c.measureReaders(ctx, found)
+		return out, nil
+	}
+	for _, r := range found {
+		out.Readers = append(out.Readers, r.ReaderLag)
+	}
 	return out, nil
 }
 
@@ -82,9 +92,9 @@ func (c *Coordinator) listPrefixes(m *quirev1.ListReaderLagRequest) (prefixes []
 }
 
 // findReaders lists groups and queues in the order of their state keys, starting after the given key and
-// stopping at the limit. It skips the topics that the caller may not see.
+// stopping at the limit. It skips those that do not match.
 func (c *Coordinator) findReaders(
-	ctx context.Context, store *statestore.Store, prefixes [][]byte, after []byte, limit int, visible func(string) bool,
+	ctx context.Context, store *statestore.Store, prefixes [][]byte, after []byte, limit int, match func(topic, name string) bool,
 ) (found []listedReader, err error) {
 	for _, prefix := range prefixes {
 		var from []byte
@@ -100,10 +110,11 @@ func (c *Coordinator) findReaders(
 			}
 			for _, key := range keys {
 				topic, ok := c.b.TopicName(ident.TopicID(key[1:]))
-				if !ok || !visible(topic) {
+				name := string(key[1+len(ident.TopicID{}):])
+				if !ok || !match(topic, name) {
 					continue
 				}
-				r := &quirev1.ReaderLag{Topic: topic, Name: string(key[1+len(ident.TopicID{}):]), IsQueue: kind(key[0]) == queueKind}
+				r := &quirev1.ReaderLag{Topic: topic, Name: name, IsQueue: kind(key[0]) == queueKind}
 				if found = append(found, listedReader{r, key}); len(found) == limit {
 					return found, nil
 				}

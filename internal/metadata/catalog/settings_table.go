@@ -20,6 +20,8 @@ type Setting struct {
 	Allowed string
 	// Meaning is a one-sentence description without a final period.
 	Meaning string
+	// Unit is "bytes", "bytes per second" or "duration", or empty if the value is a count or a word.
+	Unit string
 
 	get func(*Settings) string
 	// set parses text into the setting's field. Its error gives only the reason; the caller adds the name, the
@@ -122,7 +124,7 @@ var settingsTable = []Setting{
 	sizeSetting("split-rate", "32MiB", 64<<10, 1<<40, true,
 		"the write rate per second at which a range is split; ranges merge again when the rate is low; 0 disables "+
 			"automatic splits and merges",
-		func(s *Settings) *uint64 { return &s.SplitRate }),
+		func(s *Settings) *uint64 { return &s.SplitRate }).perSecond(),
 	sizeSetting("split-bytes", "64GiB", 64<<10, 1<<50, true,
 		"the total size of sealed segments at which a range is split, unless split-rate is 0; 0 disables splits by size",
 		func(s *Settings) *uint64 { return &s.SplitBytes }),
@@ -157,7 +159,7 @@ func sizeSetting(name, def string, low, high uint64, orZero bool, meaning string
 		zero = "0, or "
 	}
 	return Setting{
-		Name: name, Default: def, Meaning: meaning,
+		Name: name, Default: def, Meaning: meaning, Unit: "bytes",
 		Allowed: zero + FormatSize(low) + " to " + FormatSize(high) + ", in bytes or with KiB, MiB, GiB or TiB",
 		get:     func(s *Settings) string { return strconv.FormatUint(*field(s), 10) },
 		set: func(s *Settings, text string) error {
@@ -174,6 +176,12 @@ func sizeSetting(name, def string, low, high uint64, orZero bool, meaning string
 	}
 }
 
+// perSecond turns the row of a size into the row of a rate.
+func (s Setting) perSecond() Setting {
+	s.Unit += " per second"
+	return s
+}
+
 // durationSetting returns the table row for a duration between low and high. If orZero is set, 0 is also valid.
 func durationSetting(name, def string, low, high time.Duration, orZero bool, meaning string,
 	field func(*Settings) *time.Duration,
@@ -183,7 +191,7 @@ func durationSetting(name, def string, low, high time.Duration, orZero bool, mea
 		zero = "0, or "
 	}
 	return Setting{
-		Name: name, Default: def, Meaning: meaning,
+		Name: name, Default: def, Meaning: meaning, Unit: "duration",
 		Allowed: fmt.Sprintf("%s%s to %s", zero, formatDuration(low), formatDuration(high)),
 		get:     func(s *Settings) string { return formatDuration(*field(s)) },
 		set: func(s *Settings, text string) error {

@@ -23,12 +23,12 @@ func (g Groups) Sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quire
 // List returns a page of the names of a topic's groups.
 func (g Groups) List(ctx context.Context, topic, after string) (*quirev1.ListReadersResponse, error) {
 	req := &quirev1.ListReadersRequest{Topic: topic, After: after}
-	return share[*quirev1.ListReadersResponse](ctx, g.s, wire.TypeListReadersRequest, req, &req.Topic)
+	return view[*quirev1.ListReadersResponse](ctx, g.s, wire.TypeListReadersRequest, req, &req.Topic)
 }
 
 // Describe returns the members and the lag of a group.
 func (g Groups) Describe(ctx context.Context, req *quirev1.DescribeGroupRequest) (*quirev1.DescribeGroupResponse, error) {
-	res, err := share[*quirev1.DescribeGroupResponse](ctx, g.s, wire.TypeDescribeGroupRequest, req, &req.Topic)
+	res, err := view[*quirev1.DescribeGroupResponse](ctx, g.s, wire.TypeDescribeGroupRequest, req, &req.Topic)
 	g.s.redactStuck(res.GetStuck())
 	return res, err
 }

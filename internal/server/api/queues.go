@@ -34,18 +34,6 @@ func share[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wir
 	return coordinate[R](ctx, s, t, req)
 }
 
-// shareRecords authorizes and forwards a group or queue request whose response contains records. It charges
-// them to the client's read quota.
-func shareRecords[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string) (res R, err error) {
-	if err := s.begin(ctx, MayShare, Read, topic); err != nil {
-		return res, err
-	}
-	if res, err = coordinate[R](ctx, s, t, req); err == nil && s.HasQuota() {
-		s.meter.CountRead(res.SizeVT())
-	}
-	return res, err
-}
-
 // manage forwards an administrative request on a group or queue to its coordinator, with the permission check
 // and auditing that op specifies.
 func manage[R wire.Message](ctx context.Context, s *Session, op *Operation, req wire.Message, topic *string) (res R, err error) {
@@ -103,12 +91,12 @@ func (q Queues) try(req wire.Message, topic *string) *wire.PendingResponse {
 // List returns a page of the names of a topic's queues.
 func (q Queues) List(ctx context.Context, topic, after string) (*quirev1.ListReadersResponse, error) {
 	req := &quirev1.ListReadersRequest{Topic: topic, After: after, Queues: true}
-	return share[*quirev1.ListReadersResponse](ctx, q.s, wire.TypeListReadersRequest, req, &req.Topic)
+	return view[*quirev1.ListReadersResponse](ctx, q.s, wire.TypeListReadersRequest, req, &req.Topic)
 }
 
 // Describe returns the counts and settings of a queue.
 func (q Queues) Describe(ctx context.Context, req *quirev1.DescribeQueueRequest) (*quirev1.DescribeQueueResponse, error) {
-	res, err := share[*quirev1.DescribeQueueResponse](ctx, q.s, wire.TypeDescribeQueueRequest, req, &req.Topic)
+	res, err := view[*quirev1.DescribeQueueResponse](ctx, q.s, wire.TypeDescribeQueueRequest, req, &req.Topic)
 	q.s.redactStuck(res.GetStuck())
 	return res, err
 }
@@ -120,7 +108,7 @@ func (q Queues) Alter(ctx context.Context, req *quirev1.AlterQueueRequest) (*qui
 
 // DeadLetters returns a page of a queue's dead letters.
 func (q Queues) DeadLetters(ctx context.Context, req *quirev1.ListDeadLettersRequest) (*quirev1.ListDeadLettersResponse, error) {
-	return shareRecords[*quirev1.ListDeadLettersResponse](ctx, q.s, wire.TypeListDeadLettersRequest, req, &req.Topic)
+	return viewRecords[*quirev1.ListDeadLettersResponse](ctx, q.s, wire.TypeListDeadLettersRequest, req, &req.Topic)
 }
 
 // SettleDeadLetters redrives or discards dead letters.

@@ -5,7 +5,6 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/queue"
 )
 
@@ -66,7 +65,7 @@ func (a Admin) PreviewReset(ctx context.Context, req *quirev1.PreviewResetReques
 
 // Peek returns a page of a queue's leased or delayed records without claiming them.
 func (q Queues) Peek(ctx context.Context, req *quirev1.PeekQueueRequest) (*quirev1.PeekQueueResponse, error) {
-	return shareRecords[*quirev1.PeekQueueResponse](ctx, q.s, wire.TypePeekQueueRequest, req, &req.Topic)
+	return viewRecords[*quirev1.PeekQueueResponse](ctx, q.s, wire.TypePeekQueueRequest, req, &req.Topic)
 }
 
 type (
@@ -79,33 +78,11 @@ type (
 
 // CountDeadReasons counts a page of a queue's dead letters by reason.
 func (q Queues) CountDeadReasons(ctx context.Context, req *quirev1.CountDeadReasonsRequest) (*quirev1.CountDeadReasonsResponse, error) {
-	return shareRecords[*quirev1.CountDeadReasonsResponse](ctx, q.s, wire.TypeCountDeadReasonsRequest, req, &req.Topic)
+	return viewRecords[*quirev1.CountDeadReasonsResponse](ctx, q.s, wire.TypeCountDeadReasonsRequest, req, &req.Topic)
 }
 
 // SettleDeadByReason redrives or discards one page of a queue's dead letters. The request selects either those
 // with a given failure reason or all of them.
 func (q Queues) SettleDeadByReason(ctx context.Context, req *quirev1.SettleDeadByReasonRequest) (*quirev1.SettleDeadByReasonResponse, error) {
 	return settleDead[*quirev1.SettleDeadByReasonResponse](ctx, q.s, wire.TypeSettleDeadByReasonRequest, req, &req.Topic, req.Redrive)
-}
-
-// ListReaderLag returns a page of the groups and queues that the client may describe, with their lag. A listing of all
-// topics is never refused. It omits the topics on which the client lacks the permission.
-func (a Admin) ListReaderLag(ctx context.Context, req *quirev1.ListReaderLagRequest) (*quirev1.ListReaderLagResponse, error) {
-	s := a.s
-	if req.Topic != "" {
-		if err := s.resolve(MayShare, &req.Topic); err != nil {
-			return nil, err
-		}
-	}
-	return s.backend.ListReaderLag(ctx, req, s.mayShareListed)
-}
-
-// mayShareListed reports whether the client may consume a topic that appears in a broker's listing. If such a
-// name has no tenant, it belongs to the default tenant, whereas a name in a request would belong to the
-// client's tenant.
-func (s *Session) mayShareListed(topic string) bool {
-	if name, err := catalog.ParseName(topic); err == nil {
-		topic = name.String()
-	}
-	return s.tryResolve(MayShare, &topic)
 }

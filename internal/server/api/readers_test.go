@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/network/tlsconf"
 )
 
-func TestReaderListOmitsTopicsWithoutSharePermission(t *testing.T) {
+func TestReaderListOmitsTopicsWithoutReadPermission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startBroker(t)
 		_, err := b.admin.Admin().Access(t.Context(), &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE_TENANT, Name: "acme"})
@@ -28,7 +28,8 @@ func TestReaderListOmitsTopicsWithoutSharePermission(t *testing.T) {
 			want  []string
 		}{
 			{b.createIdentity(identity{right: "share"}, "orders"), []string{"orders"}},
-			{b.createIdentity(identity{right: "read"}, "orders"), nil},
+			{b.createIdentity(identity{right: "read"}, "orders"), []string{"orders"}},
+			{b.createIdentity(identity{right: "write"}, "orders"), nil},
 			{tenant.Login, []string{"acme/default/orders"}},
 			{b.createIdentity(identity{role: "admin"}, "orders"), []string{"acme/default/orders", "orders", "secret"}},
 		} {

@@ -55,7 +55,7 @@ const (
 	MayDescribe Permission = iota
 	MayRead
 	MayWrite
-	// MayShare allows consuming through groups and queues.
+	// MayShare allows consuming through groups and queues. To inspect them, see viewPermission.
 	MayShare
 	MayManage
 

@@ -27,6 +27,8 @@ type TopicQuery struct {
 	Scope string
 	// Prefix selects the topics whose names begin with it, with or without their tenant and namespace.
 	Prefix string
+	// Search selects the topics whose names contain it, without regard to case.
+	Search string
 	// After is the last name of the previous page, and Limit is the size of the page.
 	After string
 	Limit int
@@ -53,7 +55,7 @@ func (a Admin) FindTopics(ctx context.Context, q TopicQuery) (page []ListedTopic
 	if who.Admin {
 		tenant = ""
 	}
-	visible := who.VisiblePrefixes()
+	visible, search := who.VisiblePrefixes(), strings.ToLower(q.Search)
 	// Filter outside the catalog's lock, in chunks, because a search can pass over all topics. The first chunk has
 	// just enough for a page and a filter that rejects nothing. Later ones have the maximum size.
 	for left, size := true, q.Limit+1; left && !more; size = 0 {
@@ -65,7 +67,7 @@ func (a Admin) FindTopics(ctx context.Context, q TopicQuery) (page []ListedTopic
 			if from, err = catalog.ParseInternalName(chunk[i].Name); err != nil {
 				return nil, false, err
 			}
-			if !q.matches(from) || !who.Admin && !who.CanSee(chunk[i].Name) {
+			if !q.matches(from) || !strings.Contains(strings.ToLower(chunk[i].Name), search) || !who.Admin && !who.CanSee(chunk[i].Name) {
 				continue
 			}
 			if more = len(page) == q.Limit; !more {

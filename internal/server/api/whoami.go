@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/base/buildinfo"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
@@ -89,3 +90,6 @@ func (s *Service) directory() (d Directory) {
 func (s *Session) Liveness(ctx context.Context) *quirev1.ClusterStatusResponse {
 	return s.backend.Liveness(ctx)
 }
+
+// HasToken reports whether credentials of the form NAME.TOKEN hold a token in Quire's format, which need not be valid.
+func HasToken(login string) bool { return acl.Redact(login) != login }

@@ -222,6 +222,9 @@ func (g *Guard) create(ctx context.Context, who *acl.Principal, q *quirev1.Acces
 		}
 		keptTokens := 0 // number of existing tokens whose permissions stay the same
 		if e := b.entries[name]; e != nil {
+			if q.IfAbsent {
+				return catalog.Access{}, status.New(status.ConditionFailed, "%s already exists: choose another name", q.Name)
+			}
 			next.Tokens, next.Tenant, next.Quota = e.identity.Tokens, e.identity.Tenant, e.identity.Quota
 			if len(rules)+len(q.Roles) == 0 && !q.TenantAdmin {
 				next, keptTokens = *e.identity, len(e.identity.Tokens)

@@ -96,17 +96,17 @@ func requests() map[string]map[string]func(context.Context, *client.Client, stri
 				_, _, err := c.Cache(topic).Get(ctx, []byte("k"))
 				return err
 			},
-		},
-		"share": {
-			"claim": func(ctx context.Context, c *client.Client, topic string) error {
-				_, err := c.Queue(topic, "q").Claim(ctx, 1)
-				return err
-			},
 			"groups": func(ctx context.Context, c *client.Client, topic string) error {
 				for _, err := range c.Admin().Groups(ctx, topic) {
 					return err
 				}
 				return nil
+			},
+		},
+		"share": {
+			"claim": func(ctx context.Context, c *client.Client, topic string) error {
+				_, err := c.Queue(topic, "q").Claim(ctx, 1)
+				return err
 			},
 		},
 		"manage": {

@@ -39,7 +39,7 @@ func TestSharedTopicIsReadOnlyAndRevocable(t *testing.T) {
 		}
 		for right, operations := range requests() {
 			for name, do := range operations {
-				if err := do(t.Context(), reader.Client, orders); (status.CodeOf(err) == status.NotPermitted) != (right != "read") {
+				if err := do(t.Context(), reader.Client, orders); (status.CodeOf(err) == status.NotPermitted) != (right != "read" || name == "groups") {
 					t.Errorf("%s on %s: %v", name, orders, err)
 				}
 				if err := do(t.Context(), reader.Client, tenant+"/default/secret"); status.CodeOf(err) != status.TopicNotFound {

@@ -48,9 +48,10 @@ func accessRoutes() []route {
 	return []route{
 		listing("/v1/access/identities", "List the identities with their permissions and token IDs", listAccess(false)),
 		{
-			method: http.MethodPost, path: identityPath, access: administers, serve: (*request).createIdentity,
+			method: http.MethodPost, path: identityPath, access: administers, conditional: true, serve: (*request).createIdentity,
 			requestBodies: []any{identityRequest{}}, responseBodies: []any{identityResponse{}},
-			summary: "Create an identity or issue another token for it; any permissions in the body replace its previous ones",
+			summary: "Create an identity or issue another token for it; any permissions in the body replace its previous ones. " +
+				"With If-None-Match: *, fail if it exists",
 		},
 		change(http.MethodPatch, identityPath, "Change the quotas of an identity", putQuota(quirev1.AccessRequest_ACTION_SET_QUOTA), quotaRequest{}),
 		change(http.MethodDelete, identityPath, "Delete an identity", revoke(false)),
@@ -153,8 +154,14 @@ func (q *request) createIdentity() error {
 	if err := q.decodeJSON(&req); err != nil {
 		return err
 	}
+	switch match := &q.conditions.match; {
+	case match.any:
+		return invalid("%s %s does not support * in If-Match", q.Method, q.route.path)
+	case match.present: // an identity has no ETag
+		return preconditionFailed()
+	}
 	m := &quirev1.AccessRequest{
-		Action: quirev1.AccessRequest_ACTION_CREATE, Name: q.pathValue("name"), Allow: req.Allow, Roles: req.Roles,
+		Action: quirev1.AccessRequest_ACTION_CREATE, Name: q.pathValue("name"), Allow: req.Allow, Roles: req.Roles, IfAbsent: q.conditions.noneMatch.any,
 		External: req.External, Tenant: req.Tenant, Quota: req.Quota, TenantAdmin: req.TenantAdmin,
 	}
 	if req.Expires != "" {

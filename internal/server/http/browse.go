@@ -17,6 +17,8 @@ var browseParams = []param{
 	{name: "last", description: "read this many records backwards, newest first, up to 10000; from is then the lower bound"},
 	{name: "before", description: "where a backward read starts: end (default), a time, an age or a cursor"},
 	{name: "header", description: "return only records with this header, as name=value", repeatable: true},
+	{name: "contains", description: "read backwards, and return only records whose value contains this text"},
+	{name: "ignore-case", description: "compare the text of contains without regard to case"},
 	{name: "ids", description: "add each record's ID to a forward read"},
 }
 
@@ -82,6 +84,9 @@ type pageEnd struct {
 	End       string `json:"end"`
 	Remaining uint64 `json:"remaining"`
 	Scanned   int    `json:"scanned_bytes"`
+	// ScannedTo is the append time of the oldest record that was examined.
+	ScannedRecords uint64 `json:"scanned_records"`
+	ScannedTo      string `json:"scanned_to,omitempty"`
 }
 
 // readBackward responds with the newest records of a read as JSON Lines, newest first.
@@ -91,6 +96,10 @@ func (q *request) readBackward(forward *api.FetchRequest) (err error) {
 	}
 	req := api.BackwardRequest{Topic: forward.Topic, From: forward.Start, Filter: forward.Filter}
 	if req.MaxRecords, err = q.number("last", 0, maxRead); err != nil {
+		return err
+	}
+	req.Search.Text = []byte(q.query.Get("contains"))
+	if req.Search.IgnoreCase, err = q.flag("ignore-case"); err != nil {
 		return err
 	}
 	if req.Before, err = q.position("before", api.Start{Kind: api.StartEnd}); err != nil {
@@ -105,7 +114,9 @@ func (q *request) readBackward(forward *api.FetchRequest) (err error) {
 	if err != nil {
 		return causeIfDone(q.Context(), err)
 	}
-	end, err := json.Marshal(pageEnd{pageCursor{"cursor", page.Cursor}, page.AtStart, page.End, page.Remaining, page.Scanned})
+	end, err := json.Marshal(pageEnd{
+		pageCursor{"cursor", page.Cursor}, page.AtStart, page.End, page.Remaining, page.Scanned, page.ScannedRecords, jsonl.Micros(int64(page.ScannedTo)),
+	})
 	if err != nil {
 		return status.New(status.Internal, "%w", err)
 	}

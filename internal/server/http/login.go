@@ -75,10 +75,11 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) (*api.Sess
 	if token != "" {
 		claim = tlsconf.Credentials{ReadToken: token, From: r.RemoteAddr}
 	}
-	if token == "" && claim.Login == "" && isFromConsole(r) {
+	if token == "" && isFromConsole(r) {
+		claim.Login, claim.Cookie = consoleCredentials(r.Header, s.cookieOf(r))
 		// The console sends requests without credentials to find out whether it must show its login form.
 		// Reject those without counting them as failed logins.
-		if claim.Cookie = s.cookieOf(r); claim.Cookie == "" && len(claim.Names) == 0 {
+		if claim.Login == "" && claim.Cookie == "" && len(claim.Names) == 0 {
 			return nil, errNotLoggedIn
 		}
 	}
@@ -96,6 +97,21 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) (*api.Sess
 		tlsconf.MarkAuthenticated(nc)
 	}
 	return session, err
+}
+
+// consoleCredentials chooses between the Authorization header and the cookie of a request from the console, and returns
+// at most one of them.
+//
+// The page never sends that header, so it comes from a proxy, or from the browser on behalf of one. It often holds the
+// proxy's own password, which must neither hide the cookie nor count as a failed login. A Quire token is meant for the
+// broker. Any other bearer token may be one of the identity provider, and is tried unless the user has logged in.
+func consoleCredentials(h http.Header, sent string) (login, cookie string) {
+	login = loginOf(h)
+	scheme, _, _ := strings.Cut(h.Get("Authorization"), " ")
+	if api.HasToken(login) || sent == "" && strings.EqualFold(scheme, "Bearer") {
+		return login, ""
+	}
+	return "", sent
 }
 
 // endSession releases a request's session. If the client has a quota, the session stays open until the

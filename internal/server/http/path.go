@@ -30,6 +30,46 @@ func split(escaped string) ([]string, error) {
 	return parts, nil
 }
 
+// A reverse proxy that rewrites a path may decode %2F, as nginx does when it removes a prefix. It leaves the query
+// alone, so a client can write segmentPlaceholder in the path and pass the segment's value in segmentParameter.
+const (
+	segmentPlaceholder = "-"
+	segmentParameter   = "segment"
+)
+
+// fillSegments replaces the placeholders in parts with values, in order. Without values, a placeholder is an ordinary
+// name.
+func fillSegments(parts, values []string) error {
+	if len(values) == 0 || len(parts) > 1 && parts[1] == "stream" { // Durable Streams must ignore unknown parameters
+		return nil
+	}
+	var placeholders []int
+	for i, part := range parts {
+		if part == segmentPlaceholder {
+			placeholders = append(placeholders, i)
+		}
+	}
+	if len(placeholders) != len(values) || slices.Contains(values, "") {
+		return invalid("each path segment %q needs one non-empty query parameter %q, got %d for %d",
+			segmentPlaceholder, segmentParameter, len(values), len(placeholders))
+	}
+	for n, i := range placeholders {
+		parts[i] = values[n]
+	}
+	return nil
+}
+
+// slashHint returns advice for a path that matches no route, if a slash in a key or name may be the reason.
+func slashHint(parts []string) string {
+	switch {
+	case len(parts) > 5 && parts[1] == "topics" && parts[3] == "keys":
+		return "write a slash in a key as %2F, or pass the key in ?key=; "
+	case len(parts) > 3 && (parts[1] == "topics" || parts[1] == "access"):
+		return "write a slash in a name as %2F; "
+	}
+	return ""
+}
+
 // joinStreamName joins all path segments after /v1/stream/ into one, because a stream name may contain slashes.
 // The Durable Streams protocol reserves the prefix __ds/ for subscriptions, so those paths must not be mistaken
 // for streams.
@@ -72,12 +112,17 @@ func (s *Server) find(method string, parts []string) (*route, error) {
 		}
 	}
 	if len(others) > 0 {
+		hint := "allowed methods: " + strings.Join(others, ", ")
+		if len(parts) > 5 && parts[3] == "keys" { // the key may end in /add or /touch
+			hint = slashHint(parts) + hint
+		}
 		return nil, &httpError{
 			status: http.StatusMethodNotAllowed, err: invalid("method %s is not allowed for /%s", method, strings.Join(parts, "/")),
-			hint: "allowed methods: " + strings.Join(others, ", "), allow: strings.Join(others, ", "),
+			hint: hint, allow: strings.Join(others, ", "),
 		}
 	}
 	return nil, &httpError{
-		status: http.StatusNotFound, err: invalid("route /%s not found", strings.Join(parts, "/")), hint: "see /v1/openapi.json for the available routes",
+		status: http.StatusNotFound, err: invalid("route /%s not found", strings.Join(parts, "/")),
+		hint: slashHint(parts) + "see /v1/openapi.json for the available routes",
 	}
 }

@@ -28,7 +28,13 @@ func inspectionRoutes() []route {
 			query: append([]param{
 				{name: "kind", description: "group or queue (default: both)"},
 				{name: "topic", description: "list only the groups and queues of this topic"},
+				{name: "search", description: "list only those whose name or topic contains this text, without regard to case"},
+				{name: "names-only", description: "do not measure the groups and queues; their figures are then 0"},
 			}, pageParams...),
+		},
+		{
+			method: http.MethodGet, path: "/v1/settings", access: reads, serve: (*request).describeSettings, responseBodies: []any{settingsReference{}},
+			summary: "Describe the settings of topics and queues",
 		},
 		{
 			method: http.MethodGet, path: queuePath + "/records", access: reads, serve: (*request).peek, responseBodies: []any{lineOf},

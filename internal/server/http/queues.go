@@ -194,6 +194,21 @@ type queueInfo struct {
 	QuotaError string            `json:"quota_error,omitempty"`
 	Paused     bool              `json:"paused,omitempty"`
 	Consumers  []consumerInfo    `json:"consumers"`
+	Rates      *queueRates       `json:"rates,omitempty"`
+}
+
+// queueRates are the recent results of a queue's deliveries.
+type queueRates struct {
+	Acked  float64 `json:"acked_per_second"`
+	Failed float64 `json:"failed_per_second"`
+	Window float64 `json:"window_seconds"`
+}
+
+func queueRatesOf(m *quirev1.QueueRates) *queueRates {
+	if m == nil {
+		return nil
+	}
+	return &queueRates{m.Acked, m.Failed, float64(m.WindowMs) / 1000}
 }
 
 type consumerInfo struct {
@@ -215,7 +230,7 @@ func (q *request) describeQueue() error {
 	}
 	return q.writeJSON(queueInfo{
 		d.Depth, d.InFlight, d.Delayed, d.Dead, d.Missed, since(d.OldestUs), toJSONNames(d.GetSettings().GetValues()), d.Brokers,
-		d.OverQuota, d.QuotaError, d.Paused, consumers,
+		d.OverQuota, d.QuotaError, d.Paused, consumers, queueRatesOf(d.Rates),
 	})
 }
 

@@ -33,13 +33,16 @@ func (q *request) read() error {
 		return err
 	}
 	if q.accepts("text/event-stream") {
-		if err := q.rejectParams("server-sent events", "to", "last", "before", "ids"); err != nil {
+		if err := q.rejectParams("server-sent events", "to", "last", "before", "ids", "contains", "ignore-case"); err != nil {
 			return err
 		}
 		return q.follow(req)
 	}
-	if q.query.Has("last") || q.query.Has("before") {
+	if q.query.Has("last") || q.query.Has("before") || q.query.Has("contains") {
 		return q.readBackward(&req)
+	}
+	if err := q.rejectParams("a read without contains", "ignore-case"); err != nil {
+		return err
 	}
 	if req.End, err = q.parseEnd(); err != nil {
 		return err

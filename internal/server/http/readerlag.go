@@ -6,6 +6,8 @@ import "github.com/quirelog/quire/internal/format/wire/quirev1"
 type readerPage struct {
 	Readers []readerInfo `json:"readers"`
 	Cursor  string       `json:"cursor,omitempty"`
+	// Partial is set if the client's permissions may have kept groups or queues off the page.
+	Partial bool `json:"partial,omitempty"`
 }
 
 type readerInfo struct {
@@ -29,6 +31,10 @@ func (q *request) listReaderLag() error {
 		return invalid("kind must be group or queue, got %q", kind)
 	}
 	req := &quirev1.ListReaderLagRequest{OmitGroups: kind == "queue", OmitQueues: kind == "group", After: q.query.Get("from"), Limit: uint32(most)}
+	req.Search = q.query.Get("search")
+	if req.NamesOnly, err = q.flag("names-only"); err != nil {
+		return err
+	}
 	if topic := q.query.Get("topic"); topic != "" {
 		if req.Topic, err = q.session.TopicName(q.scope + topic); err != nil {
 			return err
@@ -36,11 +42,11 @@ func (q *request) listReaderLag() error {
 	} else if q.scope != "" {
 		return invalid("groups and queues cannot be listed by namespace: use /v1/readers, or give a topic")
 	}
-	res, err := q.session.Admin().ListReaderLag(q.Context(), req)
+	res, partial, err := q.session.Admin().FindReaders(q.Context(), req)
 	if err != nil {
 		return err
 	}
-	out := readerPage{Readers: []readerInfo{}, Cursor: res.Next}
+	out := readerPage{Readers: []readerInfo{}, Cursor: res.Next, Partial: partial}
 	for _, r := range res.Readers {
 		kind := "group"
 		if r.IsQueue {

@@ -105,12 +105,16 @@ func (q *request) resolve() (err error) {
 	if q.parts, err = split(q.URL.EscapedPath()); err != nil {
 		return err
 	}
+	if q.query, err = url.ParseQuery(q.URL.RawQuery); err != nil {
+		return invalid("invalid query string: %w", err)
+	}
+	if err = fillSegments(q.parts, q.query[segmentParameter]); err != nil {
+		return err
+	}
+	q.query.Del(segmentParameter)
 	q.scope, q.parts = cutScope(joinStreamName(q.parts))
 	if q.route, err = q.s.find(q.Method, q.parts); err != nil {
 		return err
-	}
-	if q.query, err = url.ParseQuery(q.URL.RawQuery); err != nil {
-		return invalid("invalid query string: %w", err)
 	}
 	// Remove the access token from the query. Authentication has already used it, and the route would reject it
 	// as an unknown parameter.

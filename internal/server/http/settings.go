@@ -3,6 +3,8 @@ package httpfront
 import (
 	"encoding/json"
 	"fmt"
+
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // settingValues are settings in a request body. The broker takes settings as text, so a JSON number or boolean is
@@ -36,4 +38,29 @@ func (s *settingValues) UnmarshalJSON(data []byte) error {
 // settingChanges is the body of a request that changes settings.
 type settingChanges struct {
 	Settings settingValues `json:"settings"`
+}
+
+// settingsReference is the response that describes all settings.
+type settingsReference struct {
+	Topic []settingInfo `json:"topic"`
+	Queue []settingInfo `json:"queue"`
+}
+
+type settingInfo struct {
+	Name    string `json:"name"`
+	Default string `json:"default"`
+	Allowed string `json:"allowed"`
+	Meaning string `json:"meaning"`
+	Unit    string `json:"unit,omitempty"`
+}
+
+func (q *request) describeSettings() error {
+	convert := func(table []api.SettingInfo) (all []settingInfo) {
+		for _, s := range table {
+			all = append(all, settingInfo{s.Name, s.Default, s.Allowed, s.Meaning, s.Unit})
+		}
+		return all
+	}
+	topic, queue := api.SettingsTables()
+	return q.writeJSON(settingsReference{convert(topic), convert(queue)})
 }

@@ -9,6 +9,7 @@ const (
 
 var topicListParams = []param{
 	{name: "prefix", description: "return only topics whose names have this prefix"},
+	{name: "search", description: "return only topics whose names contain this text, without regard to case"},
 	{name: "max", description: "maximum number of topics, up to 1000 (default: 100, or all topics if there is no parameter)"},
 	{name: "from", description: "cursor from the previous page"},
 	{name: "stats", description: "add each topic's records, bytes, active ranges and write rate"},
@@ -30,7 +31,7 @@ type topicStats struct {
 
 // listTopicPage responds with one page of topics, followed by a cursor if there are more.
 func (q *request) listTopicPage() (err error) {
-	query := api.TopicQuery{Scope: q.scope, Prefix: q.query.Get("prefix"), After: q.query.Get("from")}
+	query := api.TopicQuery{Scope: q.scope, Prefix: q.query.Get("prefix"), Search: q.query.Get("search"), After: q.query.Get("from")}
 	if query.Limit, err = q.number("max", defaultTopicPage, maxTopicPage); err != nil {
 		return err
 	}

@@ -1,0 +1,25 @@
+package queuesettings
+
+import (
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/queue"
+)
+
+// Table describes all settings to users, in documentation order.
+func Table() []catalog.Setting {
+	defaults := Values(Default())
+	return []catalog.Setting{
+		{
+			Name: MaxAttempts, Default: defaults[MaxAttempts], Allowed: "0, or a number of deliveries",
+			Meaning: "the number of deliveries before a record becomes a dead letter; 0 sets no limit",
+		},
+		{
+			Name: Order, Default: defaults[Order], Allowed: "none, key",
+			Meaning: "with key, the records of each key are delivered in order, one at a time",
+		},
+		{
+			Name: Backoff, Default: defaults[Backoff], Allowed: "0, or 1ms to " + formatDuration(queue.MaxBackoff), Unit: "duration",
+			Meaning: "the delay before a failed record is delivered again; it doubles with each attempt, up to " + formatDuration(queue.MaxBackoff),
+		},
+	}
+}

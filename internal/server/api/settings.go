@@ -1,0 +1,14 @@
+package api
+
+import (
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/queuesettings"
+)
+
+// SettingInfo describes a setting of a topic or queue to users.
+type SettingInfo = catalog.Setting
+
+// SettingsTables describes the settings of a topic and of a queue, in documentation order.
+func SettingsTables() (topic, queue []SettingInfo) {
+	return catalog.SettingsTable(), queuesettings.Table()
+}
