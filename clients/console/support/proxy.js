@@ -1,12 +1,20 @@
 import { once } from 'node:events';
 import { createServer, request } from 'node:http';
+import { request as requestTLS } from 'node:https';
 
-/** Starts a reverse proxy on loopback that serves `target` under a path prefix, and nothing outside it. */
-export async function startProxy(target, prefix) {
+/**
+ * Starts a reverse proxy on loopback that serves `target` under a path prefix, and nothing outside it. Like nginx, it
+ * decodes %2F in the path, and forwards the header with its own `password`, given as USER:PASSWORD.
+ */
+export async function startProxy(target, prefix, { password, dropCookies } = {}) {
 	const server = createServer((incoming, response) => {
 		if (!incoming.url.startsWith(`${prefix}/`)) return response.writeHead(404).end();
 		const { method, headers } = incoming;
-		const forwarded = request(target + incoming.url.slice(prefix.length), { method, headers }, (upstream) => {
+		if (password && headers.authorization !== `Basic ${btoa(password)}`) return response.writeHead(401, { 'WWW-Authenticate': 'Basic realm="proxy"' }).end();
+		const url = target + incoming.url.slice(prefix.length).replace(/^[^?]*/, (path) => path.replaceAll('%2F', '/'));
+		// The test's cluster has its own certificate authority.
+		const forwarded = (url.startsWith('https') ? requestTLS : request)(url, { method, headers, rejectUnauthorized: false }, (upstream) => {
+			if (dropCookies) delete upstream.headers['set-cookie'];
 			upstream.pipe(response.writeHead(upstream.statusCode, upstream.headers));
 		});
 		forwarded.on('error', () => (response.headersSent ? response.destroy() : response.writeHead(502).end('Bad Gateway')));

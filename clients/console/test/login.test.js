@@ -4,6 +4,7 @@ import { after, before, test } from 'node:test';
 
 import { launchBrowser, Tab } from '../support/browser.js';
 import { Cluster, startQuire } from '../support/cluster.js';
+import { startProxy } from '../support/proxy.js';
 
 let browser, cluster, admin, user, token;
 
@@ -83,11 +84,55 @@ test('a user sees only permitted topics, and forbidden actions name their permis
 		await user.page.keyboard.press('Enter');
 		assert.equal(await user.dialog.count(), 0);
 	}
-	for (const [route, needs] of [['/topics/orders/readers', /needs .*share/], ['/', /needs .*monitor/], ['/access', /needs .*admin/], ['/nodes', /needs .*monitor/], ['/clients', /needs .*monitor/]]) {
+	for (const [route, needs] of [['/topics/orders/readers', 'No groups or queues'], ['/queues', 'No queues that you may see'], ['/', /needs .*monitor/], ['/access', /needs .*admin/], ['/nodes', /needs .*monitor/], ['/clients', /needs .*monitor/]]) {
 		await user.go(route);
 		await user.sees(needs);
 	}
 	user.assertNoErrors(/status of 401/);
+});
+
+test('the overview names what the user cannot see instead of reporting health', async () => {
+	await user.go('/');
+	await user.sees('No problems among those checked');
+	await user.sees('checked only on the topics that you may read');
+	await user.sees('Nodes and replicas were not checked');
+	assert.equal(await user.page.locator('.notice.ok').count(), 0);
+	await cluster.run('queue', 'reject', 'orders', 'billing', (await cluster.json('queue', 'claim', 'orders', 'billing', '--wait', '20s'))[0].receipt);
+	await user.page.locator('.notice', { hasText: 'has 1 dead letter' }).getByRole('link').click();
+	await user.row('two apples').waitFor();
+	for (const action of ['Redrive all', 'Purge']) assert.ok(await user.button(action).isDisabled());
+	await user.page.getByTitle('1 problem').waitFor();
+	user.assertNoErrors();
+});
+
+test('creating an identity never changes an existing one', async () => {
+	await cluster.run('access', 'create', 'acme/shop', '--tenant', 'acme', '--allow', 'read,write:invoices');
+	await admin.go('/access');
+	await admin.begin('Create identity', { Name: 'acme/shop', Rules: 'read:reports' });
+	await admin.submit('already exists, and was not changed');
+	await admin.button('Cancel').click();
+	await admin.begin('New token', {}, admin.row('acme/shop'));
+	await admin.submit('Copy the token of acme/shop now');
+	await admin.button('Close').click();
+	const shop = (await cluster.json('access', 'list')).find((identity) => identity.name === 'acme/shop');
+	assert.deepEqual([shop.allow, shop.tokens.length], [['read,write:invoices'], 2]);
+	admin.assertNoErrors(/status of 412/);
+});
+
+test('the login works behind a proxy with a password, and reports a dropped cookie', async () => {
+	for (const [dropCookies, expected] of [[false, 'No records'], [true, 'the login cookie was dropped']]) {
+		const proxy = await startProxy(cluster.nodes[0].url, '/quire', { password: 'ops:secret', dropCookies });
+		try {
+			const tab = await Tab.open(browser, proxy.url, { httpCredentials: { username: 'ops', password: 'secret' } });
+			await tab.go('/topics/acme%2Fdefault%2Finvoices');
+			await logIn(tab, cluster.address);
+			await tab.sees(expected);
+			tab.assertNoErrors(/status of 401/);
+			await tab.page.close();
+		} finally {
+			proxy.close();
+		}
+	}
 });
 
 test('a client is listed and disconnected', async () => {

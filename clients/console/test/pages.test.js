@@ -115,6 +115,15 @@ scenario('records are paged, filtered and found by time', async () => {
 	await tab.sees('9007199254740993');
 	assert.equal(await tab.page.getByRole('row').count(), 2);
 	await tab.collectCommands();
+	await tab.link('Clear filters').click();
+	await tab.page.getByLabel('Value contains').fill('OLD-');
+	await tab.sees(/Searched 50 records .* 74 older records not searched yet/);
+	await tab.link('Search further').click();
+	await tab.sees('old-69.');
+	await tab.collectCommands();
+	await tab.page.getByLabel('Value contains').fill('old-119');
+	await tab.sees(/Searched 124 records .* no older records/);
+	await tab.row('old-119.').waitFor();
 	await tab.go('/topics/orders/records?prefix=nothing&period=5m');
 	await tab.sees('No matching records');
 	await tab.sees('124 in this period');
@@ -190,6 +199,7 @@ scenario('dead letters are grouped, redriven and discarded', async () => {
 	}
 	await tab.go('/');
 	await tab.page.locator('.notice', { hasText: 'has 10 dead letters' }).getByRole('link').click();
+	await tab.sees('100% of attempts');
 	const reasons = tab.page.getByRole('region', { name: 'By reason' });
 	const reason = (text) => reasons.getByRole('row').filter({ hasText: text });
 	await tab.begin('Redrive', {}, reason(`${markup}\\u{202e}`));
@@ -268,7 +278,7 @@ scenario('keys are edited with a version check', async () => {
 scenario('counters are exact in 64 bits', async () => {
 	await cluster.send('PUT', 'topics/visits', { type: 'counter' });
 	await tab.go('/topics/visits');
-	await tab.begin('Add key', { Key: 'home', Amount: '9223372036854775807' });
+	await tab.begin('Add to a key', { Key: 'home', Amount: '9223372036854775807' });
 	await tab.submit('The sum is 9,223,372,036,854,775,807');
 	await tab.row('9,223,372,036,854,775,807').getByRole('link').click();
 	await tab.begin('Add to the sum', { Amount: '-2' });
@@ -296,7 +306,7 @@ scenario('viewing changes nothing, in a narrow dark window too', async () => {
 	assert.equal(await tab.page.evaluate(() => getComputedStyle(document.documentElement).colorScheme), 'dark');
 	await tab.page.setViewportSize({ width: 1280, height: 800 });
 	assert.deepEqual(tab.writes.slice(writes), []);
-	assert.deepEqual({ ...(await queue()), oldest_seconds: 0, consumers: [] }, { ...earlier, oldest_seconds: 0, consumers: [] });
+	assert.deepEqual({ ...(await queue()), oldest_seconds: 0, consumers: [], rates: null }, { ...earlier, oldest_seconds: 0, consumers: [], rates: null });
 });
 
 scenario('a queue is configured, paused, purged, reset and deleted', async () => {
@@ -313,9 +323,9 @@ scenario('a queue is configured, paused, purged, reset and deleted', async () =>
 	await tab.submit('Purged 7 records');
 	await tab.seesStat('Depth', '0');
 	await tab.begin('Reset', { 'Time or cursor': '2h' });
-	await tab.sees('delivers 17 records again');
+	await tab.sees('delivers 12 records again');
 	await tab.submit('Reset mail');
-	await tab.seesStat('Depth', '17');
+	await tab.seesStat('Depth', '12');
 	await tab.begin('Delete', { 'Type mail to confirm': 'mail' });
 	await tab.submit('No queues');
 	await tab.go('/topics/events/groups/audit');
@@ -325,6 +335,7 @@ scenario('a queue is configured, paused, purged, reset and deleted', async () =>
 
 scenario('a topic is configured, trimmed and deleted', async () => {
 	await tab.go('/topics/events/settings');
+	await tab.sees('32 MiB/s', tab.row('The write rate per second at which'));
 	await tab.begin('Change', { 'retention-age': '3d' }, tab.row('retention-age'));
 	await tab.submit('Changed retention-age');
 	await tab.sees('3d', tab.row('retention-age'));
@@ -352,16 +363,21 @@ scenario('topics are paged, and found with the keyboard', async () => {
 	await tab.go('/topics');
 	await tab.sees('many-100');
 	await tab.page.keyboard.press('/');
-	await tab.page.keyboard.type('many');
+	await tab.page.keyboard.type('ANY-');
 	await tab.sees('many-149');
 	await tab.link('Next page').click();
 	await tab.sees('many-151');
 	assert.equal(await tab.page.getByRole('row').count(), 3);
 	await tab.page.keyboard.press('Control+k');
-	await tab.page.keyboard.type('vis');
+	await tab.page.keyboard.type('isit');
 	await tab.page.getByRole('option', { name: 'visits' }).waitFor();
 	await tab.page.keyboard.press('Enter');
 	await tab.page.getByRole('heading', { name: 'visits' }).waitFor();
+	await cluster.send('POST', 'topics/many-151/queues/send-invoices/claim');
+	await tab.page.keyboard.press('Control+k');
+	await tab.page.keyboard.type('voice');
+	await tab.page.getByRole('option', { name: 'send-invoices' }).click();
+	await tab.page.getByRole('heading', { name: 'send-invoices' }).waitFor();
 });
 
 scenario('nodes are drained and rebalanced', async () => {
@@ -411,6 +427,10 @@ scenario('the overview reports that its node hangs, and recovers', async (t) => 
 scenario('the overview reports a dead node, a lost quorum and the death of its own node', async (t) => {
 	await reports(t, /n3/, () => cluster.nodes[2].stop());
 	await tab.sees(/down|not responding/, tab.row('n3'));
+	await eventually('the cause to be first, and the badge to count the list', () => tab.page.evaluate(() => {
+		const listed = document.querySelectorAll('.problems .notice');
+		return listed.length > 1 && /Node n3/.test(listed[0].textContent) && document.querySelector('.sidebar .badge').textContent === String(listed.length);
+	}));
 	await reports(t, /quorum|majority/i, () => cluster.nodes[1].stop());
 	await tab.sees(/^Stale: as of/, tab.page.getByRole('region', { name: 'Busiest topics' }));
 	await reports(t, 'Node n1, which serves this console, does not respond', () => cluster.nodes[0].stop());

@@ -2,9 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
+import { encodeRoute, path } from '../../../internal/server/console/static/lib/api.js';
 import { count } from '../../../internal/server/console/static/lib/format.js';
 import { formatJSON, parseJSON } from '../../../internal/server/console/static/lib/json.js';
 import { layOut, loadsOf, relativesOf } from '../../../internal/server/console/static/lib/lineage.js';
+import { retentionProblems } from '../../../internal/server/console/static/lib/problems.js';
+import { rank } from '../../../internal/server/console/static/lib/rank.js';
 import { command } from '../../../internal/server/console/static/lib/shell.js';
 import { fromHex, visible } from '../../../internal/server/console/static/lib/text.js';
 import { argumentsOf } from '../support/shell.js';
@@ -77,4 +80,34 @@ test("load is a rate over the part of a step in the range's lifetime", () => {
 
 test('relatives are ancestors and descendants, not siblings', () => {
 	assert.deepEqual([...relativesOf(history, '4')].sort(), ['1', '3', '4', '6']);
+});
+
+test('segments that a proxy or browser would change move to the query', () => {
+	assert.equal(encodeRoute(path`topics/${'a/b/c'}/queues/${'..'}`, { max: 1 }), 'topics/-/queues/-?max=1&segment=a%2Fb%2Fc&segment=..');
+	assert.equal(encodeRoute(path`topics/${'-'}/groups/${'a-b%2F'}`, {}), 'topics/-/groups/a-b%252F?segment=-');
+});
+
+test('problems are ranked by severity, with a cause above its consequences', () => {
+	const ranked = (...names) => rank(names.map((name) => {
+		const [kind, href] = name.replace('!', '').split(' ');
+		return { name, kind, href, severity: name.startsWith('!') ? 'critical' : 'warning' };
+	})).map((p) => p.name);
+	assert.deepEqual(
+		ranked('dead_letters a', 'topics_under_replicated', '!reader_blocked a', '!topics_blocked', 'exposed', 'node_dead', 'reader_stalled b'),
+		['node_dead', '!topics_blocked', '!reader_blocked a', 'topics_under_replicated', 'exposed', 'reader_stalled b', 'dead_letters a'],
+	);
+	assert.deepEqual(ranked('reader_stalled a', 'reader_stalled b', '!records_missed b'), ['reader_stalled b', '!records_missed b', 'reader_stalled a']);
+});
+
+test('records that retention deletes are critical problems', () => {
+	const queue = { kind: 'queue', topic: 't' };
+	const problems = retentionProblems([
+		{ ...queue, name: 'fine' },
+		{ ...queue, name: 'late', missed: 1200 },
+		{ ...queue, name: 'slow', retention: { setting: 'retention-age', limit: '1h', percent: 90 } },
+	]);
+	assert.deepEqual(problems.map((p) => `${p.severity}: ${p.summary}`), [
+		'critical: queue "late" of topic "t" has lost 1,200 records',
+		'critical: queue "slow" of topic "t" is about to lose records',
+	]);
 });

@@ -1,5 +1,6 @@
 // The entry point: logs in, and renders the page that the URL names.
 import { events, get } from './lib/api.js';
+import { useHealth } from './lib/health.js';
 import { lazy, preload } from './lib/lazy.js';
 import { usePoll } from './lib/poll.js';
 import { useRoute } from './lib/router.js';
@@ -65,9 +66,10 @@ function Boundary({ children }) {
 
 /** @param {{me: import('./lib/types.js').Identity}} props */
 function Shell({ me }) {
-	const { parts } = useRoute();
+	const { parts, params } = useRoute();
 	const [section, page] = resolve(parts);
 	const status = useCluster(me, section === 'overview' || section === 'nodes' ? 1000 : 3000);
+	const health = useHealth(me, status.cluster, section === 'overview' ? params.from : undefined, section === 'overview' ? 3000 : 10_000);
 	// The tabs of a topic are one page, so that its header stays in place.
 	const pageKey = JSON.stringify(parts.length === 3 ? parts.slice(0, 2) : parts);
 	const main = useRef(/** @type {HTMLElement | null} */ (null));
@@ -76,7 +78,7 @@ function Shell({ me }) {
 		scrollTo(0, 0);
 	}, [pageKey]);
 	return html`
-		<${SessionContext.Provider} value=${{ me, ...status }}>
+		<${SessionContext.Provider} value=${{ me, health, ...status }}>
 			<div class="shell">
 				<${Sidebar} current=${section} />
 				<main ref=${main} class="stack" tabindex="-1"><${Disconnected} /><${Boundary} key=${pageKey}>${page}<//></main>

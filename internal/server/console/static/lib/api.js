@@ -36,13 +36,27 @@ export function encodeQuery(query) {
 	return pairs.length > 0 ? `?${pairs.join('&')}` : '';
 }
 
+/**
+ * Returns the path and query of a request. Proxies decode %2F, and browsers remove the segments "." and "..", so such
+ * segments are passed in the query, with "-" in their place.
+ * @param {string} route
+ * @param {Query} query
+ */
+export function encodeRoute(route, query) {
+	const isFragile = (/** @type {string} */ part) => /%2F|%5C|^(\.\.?|-)$/.test(part);
+	const parts = route.split('/');
+	const segment = parts.filter(isFragile).map(decodeURIComponent);
+	return parts.map((part) => (isFragile(part) ? '-' : part)).join('/') + encodeQuery({ ...query, segment });
+}
+
 /** @param {string} method @param {string} route @param {Options} options */
 async function requestText(method, route, { query = {}, signal, json, body, headers, timeout }) {
 	const limit = AbortSignal.timeout(timeout ?? (method === 'GET' ? readTimeout : writeTimeout));
 	const outcome = method === 'GET' ? 'none' : 'unknown';
 	let response, text;
 	try {
-		response = await fetch(`../v1/${route}${encodeQuery(query)}`, {
+		// The page's own URL may contain the password of a proxy, which fetch would reject.
+		response = await fetch(new URL(`../v1/${encodeRoute(route, query)}`, location.origin + location.pathname), {
 			method,
 			// The broker accepts the session cookie only with this header, which other sites cannot send.
 			headers: { 'Quire-Console': '1', ...headers },
@@ -58,7 +72,8 @@ async function requestText(method, route, { query = {}, signal, json, body, head
 	if (response.ok) return text;
 	if (!response.headers.get('Content-Type')?.includes('problem+json')) {
 		const detail = `a proxy responded with status ${response.status}`;
-		throw new ApiError(0, { detail, hint: 'check that the broker behind it is running', outcome });
+		const hint = response.status === 401 ? 'reload the page to log in to the proxy' : 'check that the broker behind it is running';
+		throw new ApiError(0, { detail, hint, outcome });
 	}
 	if (response.status === 401 && route !== 'login') events.dispatchEvent(new Event('unauthorized'));
 	throw new ApiError(response.status, parseJSON(text));

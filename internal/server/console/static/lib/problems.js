@@ -15,64 +15,94 @@ export const lagThreshold = 10;
 /** Reports whether a diagnosis found nothing wrong. @param {Why} why */
 export const isHealthy = (why) => ['nothing_wrong', 'at_end', 'empty', 'delayed'].includes(why.cause);
 
+/** Reports whether a diagnosis found that the reader cannot proceed, whatever its consumers do. @param {Why} why */
+export const isBlocked = (why) => ['blocked', 'transactions_stuck', 'bucket_unavailable', 'storage_quota', 'disk_full'].includes(why.cause);
+
 /**
  * Returns a problem that counts the items beyond `maxDetails`, if there are any.
  * @param {unknown[]} items
+ * @param {string} kind
  * @param {(n: number) => string} describe
  * @param {string} remedy
  * @returns {Problem[]}
  */
-function remainder(items, describe, remedy) {
+function remainder(items, kind, describe, remedy = 'see the pages Groups and Queues, or `quire readers`', severity = 'warning') {
 	const n = items.length - maxDetails;
-	return n > 0 ? [{ severity: 'warning', summary: describe(n), cause: '', remedy }] : [];
+	return n > 0 ? [{ kind, severity, summary: describe(n), cause: '', remedy }] : [];
 }
 
-/**
- * Returns a page of readers, furthest behind first, and their problems.
- * @param {string | undefined} from
- * @param {AbortSignal} signal
- */
-export async function surveyReaders(from, signal) {
-	/** @type {{readers: Reader[], cursor?: string}} */
-	const { readers, cursor } = await get('readers', { query: { from, max: surveySize }, signal });
-	readers.sort((a, b) => b.lag_seconds - a.lag_seconds);
-	/** @type {Problem[]} */
-	const problems = [];
-	const name = (/** @type {Reader} */ r) => `${r.kind} "${r.name}" of topic "${r.topic}"`;
+/** @param {Reader} r */
+const nameOf = (r) => `${r.kind} "${r.name}" of topic "${r.topic}"`;
+
+/** Returns a problem of a reader. @param {Reader} r @param {string} kind @param {string} summary @param {string} cause @param {string} remedy @returns {Problem} */
+const problemOf = (r, kind, summary, cause, remedy, severity = 'warning') => ({ kind, severity, summary, cause, remedy, topic: r.topic, href: readerLink(r) });
+
+/** Asks the broker why readers are behind. @param {Reader[]} readers furthest behind first @param {AbortSignal} signal */
+async function lagProblems(readers, signal) {
 	const behind = readers.filter((r) => r.paused || r.lag_seconds >= lagThreshold);
-	const withDead = readers.filter((r) => Number(r.dead) > 0).sort((a, b) => Number(b.dead) - Number(a.dead));
-	const failed = readers.filter((r) => r.error);
-	const listAll = 'see the pages Groups and Queues, or `quire readers`';
+	const problems = [];
 	for (const r of behind.slice(0, maxDetails)) {
 		/** @type {Why | undefined} */
 		const why = await get(path`topics/${r.topic}/why`, { query: { [r.kind]: r.name }, signal }).catch(() => undefined);
 		if (why?.cause === 'delayed') continue;
 		const diagnosis = why && !isHealthy(why) ? why : undefined;
-		problems.push({
-			severity: 'warning',
-			summary: `${name(r)} is ${r.paused ? 'paused' : `${duration(r.lag_seconds)} behind`}`,
-			cause: diagnosis?.what ?? `it has not yet processed ${r.estimated ? 'about ' : ''}${plural(r.lag_records, 'record')}`,
-			remedy: diagnosis?.do || `if the lag keeps growing, add ${r.kind === 'queue' ? 'workers' : 'members'} or make them faster`,
-			href: readerLink(r),
-		});
+		const blocked = diagnosis && isBlocked(diagnosis);
+		problems.push(problemOf(
+			r,
+			blocked ? 'reader_blocked' : diagnosis || r.paused ? 'reader_stalled' : 'reader_behind',
+			`${nameOf(r)} is ${r.paused ? 'paused' : `${duration(r.lag_seconds)} behind`}`,
+			diagnosis?.what ?? `it has not yet processed ${r.estimated ? 'about ' : ''}${plural(r.lag_records, 'record')}`,
+			diagnosis?.do || `if the lag keeps growing, add ${r.kind === 'queue' ? 'workers' : 'members'} or make them faster`,
+			blocked ? 'critical' : 'warning',
+		));
 	}
-	problems.push(...remainder(behind, (n) => `${plural(n, 'more reader')} ${n === 1 ? 'is' : 'are'} behind or paused`, listAll));
-	for (const r of withDead.slice(0, maxDetails)) {
-		problems.push({
-			severity: 'warning',
-			summary: `${name(r)} has ${plural(r.dead ?? 0, 'dead letter')}`,
-			cause: 'workers rejected these records, or they failed too many times',
-			remedy: 'check the reasons, fix the cause, and redrive them',
-			href: readerLink(r),
-		});
-	}
-	problems.push(...remainder(withDead, (n) => `${plural(n, 'more queue')} ${n === 1 ? 'has' : 'have'} dead letters`, listAll));
-	for (const r of failed.slice(0, maxDetails)) {
-		const remedy = 'check the nodes of the cluster';
-		problems.push({ severity: 'warning', summary: `the lag of ${name(r)} is unknown`, cause: r.error ?? '', remedy, href: readerLink(r) });
-	}
-	problems.push(...remainder(failed, (n) => `the lag of ${plural(n, 'more reader')} is unknown`, listAll));
-	return { rows: readers, next: cursor, problems };
+	return [...problems, ...remainder(behind, 'reader_behind', (n) => `${plural(n, 'more reader')} ${n === 1 ? 'is' : 'are'} behind or paused`)];
+}
+
+/** Returns the records that retention has deleted before a reader finished them, or is about to. @param {Reader[]} readers */
+export function retentionProblems(readers) {
+	const [missed, atRisk] = [readers.filter((r) => Number(r.missed) > 0), readers.filter((r) => r.retention)];
+	const keep = "raise the topic's retention, or set its retention-hold-bytes";
+	return [
+		...missed.slice(0, maxDetails).map((r) => problemOf(r, 'records_missed', `${nameOf(r)} has lost ${plural(r.missed ?? 0, 'record')}`,
+			'they were deleted from the topic before they were processed', `write them again if you can; to prevent further losses, ${keep}`, 'critical')),
+		...remainder(missed, 'records_missed', (n) => `${plural(n, 'more reader')} ${n === 1 ? 'has' : 'have'} lost records`, undefined, 'critical'),
+		...atRisk.slice(0, maxDetails).map((r) => problemOf(r, 'records_at_risk', `${nameOf(r)} is about to lose records`,
+			`its backlog has reached ${r.retention?.percent}% of the topic's ${r.retention?.setting} of ${r.retention?.limit}`, `${keep}, and let it catch up`, 'critical')),
+		...remainder(atRisk, 'records_at_risk', (n) => `${plural(n, 'more reader')} ${n === 1 ? 'is' : 'are'} about to lose records`, undefined, 'critical'),
+	];
+}
+
+/** @param {Reader[]} readers */
+function deadLetterProblems(readers) {
+	const withDead = readers.filter((r) => Number(r.dead) > 0).sort((a, b) => Number(b.dead) - Number(a.dead));
+	return [
+		...withDead.slice(0, maxDetails).map((r) => problemOf(r, 'dead_letters', `${nameOf(r)} has ${plural(r.dead ?? 0, 'dead letter')}`,
+			'workers rejected these records, or they failed too many times', 'check the reasons, fix the cause, and redrive them')),
+		...remainder(withDead, 'dead_letters', (n) => `${plural(n, 'more queue')} ${n === 1 ? 'has' : 'have'} dead letters`),
+	];
+}
+
+/** @param {Reader[]} readers */
+function unknownProblems(readers) {
+	const failed = readers.filter((r) => r.error);
+	return [
+		...failed.slice(0, maxDetails).map((r) => problemOf(r, 'reader_unknown', `the lag of ${nameOf(r)} is unknown`, r.error ?? '', 'check the nodes of the cluster')),
+		...remainder(failed, 'reader_unknown', (n) => `the lag of ${plural(n, 'more reader')} is unknown`),
+	];
+}
+
+/**
+ * Returns a page of readers, furthest behind first, and their problems. With `partial`, the user may not see all readers.
+ * @param {string | undefined} from
+ * @param {AbortSignal} signal
+ */
+export async function surveyReaders(from, signal) {
+	/** @type {import('./types.js').ReaderPage} */
+	const { readers, cursor, partial } = await get('readers', { query: { from, max: surveySize }, signal });
+	readers.sort((a, b) => b.lag_seconds - a.lag_seconds);
+	const problems = [...(await lagProblems(readers, signal)), ...retentionProblems(readers), ...deadLetterProblems(readers), ...unknownProblems(readers)];
+	return { rows: readers, next: cursor, partial, problems };
 }
 
 /**
@@ -104,7 +134,9 @@ export async function surveyHotKeys(names, signal) {
 		const hot = topic?.ranges.find((r) => r.hot_key && r.children.length === 0);
 		if (!hot) continue;
 		problems.push({
+			kind: 'hot_key',
 			severity: 'warning',
+			topic: name,
 			summary: `topic "${name}" has a hot key`,
 			cause: `${typeof hot.hot_key === 'string' ? `key "${hot.hot_key}"` : 'one key'} has ${hot.hot_percent}% of the writes of range ${hot.id}, so a split would not help`,
 			remedy: 'spread this data over several keys',
@@ -112,5 +144,5 @@ export async function surveyHotKeys(names, signal) {
 		});
 	}
 	const others = `check the ranges of ${names.slice(maxDetails).join(', ')}`;
-	return { problems: [...problems, ...remainder(names, (n) => `${plural(n, 'more topic')} may have a hot key`, others)] };
+	return { problems: [...problems, ...remainder(names, 'hot_key', (n) => `${plural(n, 'more topic')} may have a hot key`, others)] };
 }

@@ -5,7 +5,7 @@ import { createContext, useContext, useRef } from './view.js';
 
 /**
  * @import {Cluster, Identity, TopicPermissions} from './types.js'
- * @typedef {{me: Identity} & ReturnType<typeof useCluster>} Session
+ * @typedef {{me: Identity, health: ReturnType<typeof import('./health.js').useHealth>} & ReturnType<typeof useCluster>} Session
  */
 
 export const SessionContext = createContext(/** @type {Session} */ ({}));

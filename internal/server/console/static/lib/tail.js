@@ -10,7 +10,8 @@ import { useMemo } from './view.js';
  * @import {Int} from './json.js'
  * @typedef {{row: number} & ((import('./types.js').LogRecord & {type: 'record'})
  *   | {type: 'gap', reason: string, records: Int | null} | {type: 'skipped', records: Int})} Row
- * @typedef {{rows: Row[], end: string, older?: string, skipped: bigint, scanned: Int}} Tail
+ * @typedef {{rows: Row[], end: string, older?: string, skipped: bigint, scanned: Scan}} Tail
+ * @typedef {{records: Int, bytes: Int, to?: string, remaining: Int}} Scan how far the first request searched
  */
 
 export const pageSize = 50;
@@ -47,15 +48,16 @@ export function useTail(topic, filter, live, generation) {
 /**
  * @param {Tail | undefined} tail
  * @param {any[]} items the lines of a response, newest first
- * @param {{cursor: string, end: string, at_start?: boolean, remaining?: Int, scanned_bytes?: Int}} last its last line
+ * @param {{cursor: string, end: string, at_start?: boolean, remaining?: Int, scanned_bytes?: Int, scanned_records?: Int,
+ *   scanned_to?: string}} last its last line
  * @returns {Tail}
  */
-function extend(tail, items, { cursor, end, at_start: complete, remaining = 0, scanned_bytes: scanned = 0 }) {
+function extend(tail, items, { cursor, end, at_start: complete, remaining = 0, scanned_bytes: bytes = 0, scanned_records: records = 0, scanned_to: to }) {
 	const skipped = tail && !complete ? BigInt(remaining) : 0n;
 	const fresh = [...items, ...(skipped > 0n ? [{ type: 'skipped', records: remaining }] : [])].map((item) => ({ ...item, row: nextRow++ }));
-	if (!tail) return { rows: fresh, end, older: complete ? undefined : cursor, skipped, scanned };
+	if (!tail) return { rows: fresh, end, older: complete ? undefined : cursor, skipped, scanned: { records, bytes, to, remaining } };
 	const rows = [...fresh, ...tail.rows];
 	const kept = rows.slice(0, maxRows);
 	const older = rows.length > maxRows ? kept.findLast((row) => row.cursor)?.cursor : tail.older;
-	return { rows: kept, end, older, skipped: tail.skipped + skipped, scanned };
+	return { rows: kept, end, older, skipped: tail.skipped + skipped, scanned: tail.scanned };
 }

@@ -53,12 +53,15 @@
  *
  * @typedef {{lag_records: Int, lag_seconds: number, estimated?: boolean}} Lag
  * @typedef {Lag & {topic: string, kind: string, name: string, paused?: boolean, members?: number, dead?: Int,
- *   error?: string}} Reader
+ *   error?: string, missed?: Int, retention?: {setting: string, limit: string, percent: number}}} Reader
+ * @typedef {{readers: Reader[], cursor?: string, partial?: boolean}} ReaderPage
  * @typedef {Lag & {paused?: boolean, members: (Lag & {member: string, parts: number})[]}} Group
  * @typedef {{
  *   depth: Int, in_flight: Int, delayed: Int, dead: Int, missed: Int, oldest_seconds: number, paused?: boolean,
  *   settings: Record<string, string>, consumers?: {name: string, in_flight: Int, idle_seconds: number}[],
+ *   rates?: {acked_per_second: number, failed_per_second: number, window_seconds: number},
  * }} Queue
+ * @typedef {{name: string, default: string, allowed: string, meaning: string, unit?: string}} Setting
  * @typedef {{cause: string, what: string, do?: string, also?: string}} Why
  */
 

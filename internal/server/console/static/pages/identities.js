@@ -1,4 +1,4 @@
-import { path, post, request } from '../lib/api.js';
+import { ApiError, path, post, request } from '../lib/api.js';
 import { plural } from '../lib/format.js';
 import { command } from '../lib/shell.js';
 import { html, useState } from '../lib/view.js';
@@ -36,6 +36,7 @@ export const identityColumns = (me) => [
 	['Tokens', tokens, 'wide'],
 	['', (e) => html`
 		<div class="actions">
+			<${Action} label="New token" title="Another token for ${e.name}" permission=${me.permissions.manage_access}><${TokenForm} name=${e.name} /><//>
 			<${Action} label="Revoke" title="Revoke access of ${e.name}" kind="danger" permission=${me.permissions.manage_access}><${RevokeForm} entry=${e} /><//>
 		</div>`],
 ];
@@ -55,6 +56,22 @@ function RevokeForm({ entry: { name, tokens: all = [] } }) {
 		<//>`;
 }
 
+/** @param {string} name @param {string} token */
+const showToken = (name, token) => html`
+	<${Notice} tone="ok" title="Copy the token of ${name} now. It is not shown again." />
+	<${Command} label="Token" line=${token} />`;
+
+/** @param {{name: string}} props */
+function TokenForm({ name }) {
+	const [token, setToken] = useState('');
+	if (token) return showToken(name, token);
+	return html`
+		<${Form} submit="Issue token" command=${command('access create', [name])}
+			run=${() => post(path`access/identities/${name}`, { json: {} }).then((issued) => setToken(issued.token))}>
+			<p>The identity keeps its rules, its roles and its other tokens.</p>
+		<//>`;
+}
+
 export function IdentityForm() {
 	const [name, setName] = useState('');
 	const [ruleLines, setRuleLines] = useState('');
@@ -62,15 +79,20 @@ export function IdentityForm() {
 	const [tenantName, setTenantName] = useState('');
 	const [token, setToken] = useState('');
 	const [allow, roles, tenant] = [lines(ruleLines), lines(roleNames.replaceAll(',', '\n')), tenantName || undefined];
-	if (token) {
-		return html`
-			<${Notice} tone="ok" title="Copy the token of ${name} now. It is not shown again." />
-			<${Command} label="Token" line=${token} />`;
+	if (token) return showToken(name, token);
+	async function run() {
+		// Without the condition, the request would replace the permissions of an existing identity.
+		const options = { json: { allow, roles, tenant }, headers: { 'If-None-Match': '*' } };
+		const created = await post(path`access/identities/${name}`, options).catch((/** @type {ApiError} */ error) => {
+			const hint = 'choose another name; to give it another token, use New token in its row';
+			throw error.status === 412 ? new ApiError(412, { detail: `an identity named ${name} already exists, and was not changed`, hint }) : error;
+		});
+		setToken(created.token);
 	}
 	return html`
-		<${Form} submit="Create" ready=${name !== ''} command=${command('access create', [name || 'NAME'], { allow, role: roles, tenant })}
-			run=${() => post(path`access/identities/${name}`, { json: { allow, roles, tenant } }).then((created) => setToken(created.token))}>
-			<${Field} label="Name" value=${name} set=${setName} help="An identity that exists gets another token." />
+		<${Form} submit="Create" ready=${name !== ''} run=${run}
+			command=${command('access create', [name || 'NAME'], { allow, role: roles, tenant, 'if-absent': true })}>
+			<${Field} label="Name" value=${name} set=${setName} />
 			<${Field} label="Rules" value=${ruleLines} set=${setRuleLines} rows=${3} placeholder="read,write:orders.*"
 				help="One on each line. The permissions are read, write, share and manage." />
 			<${Field} label="Roles" value=${roleNames} set=${setRoleNames} placeholder="monitor" help="Optional, separated by commas." />

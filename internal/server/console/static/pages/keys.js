@@ -32,7 +32,9 @@ export function KeysTab({ topic, may }) {
 		<div class="toolbar">
 			<${Filter} param="prefix" label="Key begins with" />
 			<div class="actions">
-				<${Action} label="Add key" kind="primary" icon="plus" permission=${may.write}><${counter ? AddForm : PutForm} topic=${topic.name} /><//>
+				<${Action} label=${counter ? 'Add to a key' : 'Add key'} kind="primary" icon="plus" permission=${may.write}>
+					<${counter ? AddForm : PutForm} topic=${topic.name} />
+				<//>
 			</div>
 		</div>
 		<${Card}>
@@ -132,7 +134,7 @@ function AddForm({ topic, item }) {
 	return html`
 		<${Form} submit="Add" ready=${/^-?\d+$/.test(delta) && (Boolean(item) || name !== '')} run=${() => run().then((sum) => `The sum is ${count(sum)}`)}
 			command=${command('counter add', [topic, key, delta])}>
-			${!item && html`<${Field} label="Key" value=${name} set=${setName} />`}
+			${!item && html`<${Field} label="Key" value=${name} set=${setName} help="The amount is added to the key's sum. A new key starts at 0." />`}
 			<${Field} label="Amount" value=${delta} set=${setDelta} help="A whole number, which may be negative." />
 		<//>`;
 }

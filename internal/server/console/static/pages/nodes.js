@@ -1,5 +1,6 @@
 import { path, post, request } from '../lib/api.js';
 import { count, plural, size } from '../lib/format.js';
+import { rank } from '../lib/rank.js';
 import { useSession } from '../lib/session.js';
 import { command } from '../lib/shell.js';
 import { html } from '../lib/view.js';
@@ -31,7 +32,7 @@ export function NodesPage() {
 		${monitor.allowed && html`
 			<${Loaded} from=${cluster}>
 				${(/** @type {Cluster} */ data) => html`
-					<section class="problems" aria-label="Problems">${data.problems.map((p) => html`<${ProblemNotice} of=${{ ...p, node: '' }} />`)}</section>
+					<section class="problems" aria-label="Problems">${rank(data.problems).map((p) => html`<${ProblemNotice} of=${{ ...p, node: '' }} />`)}</section>
 					<${Card}>${nodeTable(data, administer)}<//>`}
 			<//>`}
 		<${Command} line="quire cluster nodes" />`;

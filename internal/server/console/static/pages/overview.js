@@ -1,6 +1,6 @@
 import { clock, duration, plural, rate, relative, size } from '../lib/format.js';
-import { usePoll } from '../lib/poll.js';
-import { firstTopics, surveyHotKeys, surveyReaders, surveySize } from '../lib/problems.js';
+import { summaryRows } from '../lib/health.js';
+import { surveySize } from '../lib/problems.js';
 import { useRoute, withParams } from '../lib/router.js';
 import { useSession } from '../lib/session.js';
 import { html } from '../lib/view.js';
@@ -13,47 +13,21 @@ import { nodeTable } from './nodes.js';
 import { readerSummary } from './readers.js';
 import { topicSummary } from './topics.js';
 
-/**
- * @import {Bucket, Cluster, Problem} from '../lib/types.js'
- * @typedef {import('../lib/poll.js').Polled<{problems: Problem[]} | null>} Source
- */
-
-const summaryRows = 5;
-
-/**
- * Polls the busiest topics and their hot keys. The cluster's status ranks all topics. If the user may not read it, or the
- * nodes are too old to rank them, only the first topics by name are checked, and `partial` is set if there are more.
- */
-function useBusiestTopics() {
-	const { me, cluster } = useSession();
-	const ranking = cluster.data?.busiest_topics;
-	const ranked = me.permissions.monitor.allowed && (!cluster.data || ranking !== undefined);
-	// The ranking omits idle topics, so the first topics fill the remaining rows.
-	const first = usePoll((signal) => firstTopics(ranked ? summaryRows : surveySize, signal), [ranked], 3000);
-	const others = first.data?.loads.filter(({ topic }) => !ranking?.some((l) => l.topic === topic)) ?? [];
-	const loads = [...(ranking ?? []), ...others].sort((a, b) => Number(b.bytes_per_second) - Number(a.bytes_per_second));
-	const suspects = (ranking ?? others).filter((l) => l.hot_key).map((l) => l.topic).sort();
-	const hotKeys = usePoll((signal) => surveyHotKeys(suspects, signal), suspects, 3000);
-	const data = first.data && (cluster.data || !ranked) ? { rows: loads.slice(0, summaryRows), problems: [] } : undefined;
-	return { topics: { ...first, data, error: first.error ?? (data ? undefined : cluster.error) }, hotKeys, partial: !ranked && Boolean(first.data?.more) };
-}
+/** @import {Bucket, Cluster} from '../lib/types.js' */
 
 export function OverviewPage() {
-	const { me, cluster, throughput } = useSession();
+	const { me, cluster, throughput, health: { topics, readers, someTopics, someReaders } } = useSession();
 	const { from } = useRoute().params;
-	const { topics, hotKeys, partial: someTopics } = useBusiestTopics();
-	const readers = usePoll((signal) => surveyReaders(from, signal), [from], 3000);
-	const someReaders = Boolean(from || readers.data?.next);
 	const { monitor } = me.permissions;
 	const status = cluster.data;
 	const bytes = throughput.map(({ time, values }) => ({ time, values: values.slice(2) }));
 	const silent = status ? Math.max(status.nodes.length - status.usage.length, 0) : 0;
 	const partial = silent > 0 && `without ${plural(silent, 'node')} that did not respond`;
 	// Without a quorum, a node answers from its own copy of the catalog, which may be out of date.
-	const current = (/** @type {Source} */ source) => ({ ...source, stale: source.stale || cluster.stale || status?.led === false });
+	const current = (/** @type {import('../lib/poll.js').Polled<unknown>} */ source) => ({ ...source, stale: source.stale || cluster.stale || status?.led === false });
 	return html`
 		<${Header} title="Overview" lead=${status && `${status.nodes.length > 0 ? plural(status.nodes.length, 'node') : 'One broker'}, as of ${clock(cluster.at ?? 0)}`} />
-		<${Problems} cluster=${cluster} others=${[readers, topics, hotKeys]} monitor=${monitor.allowed} complete=${!someTopics && !someReaders} />
+		<${Problems} />
 		${someReaders && html`
 			<${Notice} tone="info" title="Not all groups and queues were checked">
 				<p>The overview checks ${surveySize} at a time. <code>quire readers</code> lists all of them with their lag.</p>
@@ -77,10 +51,10 @@ export function OverviewPage() {
 			<//>`}
 		<div class="columns">
 			<${Card} title="Busiest topics" note=${someTopics ? `among the first ${surveySize}` : partial} actions=${html`<a href="#/topics">All topics</a>`}>
-				<${Loaded} from=${current(topics)}>${() => topicSummary(topics.data?.rows ?? [])}<//>
+				<${Loaded} from=${current(topics)}>${() => topicSummary(topics.data?.rows ?? [], me)}<//>
 			<//>
-			<${Card} title="Furthest behind" note=${someReaders && 'among those checked'} actions=${html`<a href="#/groups">Groups</a><a href="#/queues">Queues</a>`}>
-				<${Loaded} from=${current(readers)}>${() => readerSummary(readers.data?.rows.slice(0, summaryRows) ?? [])}<//>
+			<${Card} title="Furthest behind" note=${(someReaders || readers.data?.partial) && 'among those checked'} actions=${html`<a href="#/groups">Groups</a><a href="#/queues">Queues</a>`}>
+				<${Loaded} from=${current(readers)}>${() => readerSummary(readers.data?.rows.slice(0, summaryRows) ?? [], readers.data?.partial)}<//>
 			<//>
 		</div>
 		${status?.bucket && html`
@@ -116,25 +90,22 @@ function recoveryStat({ age_ms: age, stale_topic_count: stale, failures, superse
 		tone=${trouble ? 'warning' : ''} note=${trouble || 'the last complete manifest'} />`;
 }
 
-/**
- * Lists the problems that are known to be current. It reports health only if every source has just confirmed it.
- * @param {{cluster: Source, others: Source[], monitor: boolean, complete: boolean}} props
- */
-function Problems({ cluster, others, monitor, complete }) {
+/** Lists the problems. It reports health only for what every source has just confirmed, and names the rest. */
+function Problems() {
+	const { cluster, health: { problems, pending, blindSpots, someTopics, someReaders } } = useSession();
 	if (cluster.error?.status === 0) return null; // the notice above every page reports it
 	if (cluster.error) return html`<${Failure} error=${cluster.error} />`;
-	if (cluster.stale) return html`<${Notice} tone="warning" title="Waiting for the broker"><p>The figures below are stale.</p><//>`;
-	const sources = [cluster, ...others];
-	const problems = sources.flatMap((source) => (source.stale ? [] : (source.data?.problems ?? [])));
-	const unchecked = others.some((source) => source.stale) &&
-		html`<${Notice} tone="warning" title="Topics, groups and queues could not be checked"><p>The console keeps trying.</p><//>`;
+	if (!problems) return html`<${Notice} tone="warning" title="Waiting for the broker"><p>The figures below are stale.</p><//>`;
+	const limits = blindSpots.map((text) => html`<p>${text}</p>`);
 	if (problems.length > 0) {
-		return html`<section class="problems" aria-label="Problems">${problems.map((p) => html`<${ProblemNotice} of=${p} />`)}${unchecked}</section>`;
+		return html`
+			<section class="problems" aria-label="Problems">${problems.map((p) => html`<${ProblemNotice} of=${p} />`)}</section>
+			${limits.length > 0 && html`<${Notice} tone="info" title="There may be other problems">${limits}<//>`}`;
 	}
-	if (unchecked) return unchecked;
-	if (sources.some((source) => source.data === undefined)) return html`<${Loading} />`;
+	if (pending) return html`<${Loading} />`;
+	if (limits.length > 0 || someTopics || someReaders) return html`<${Notice} tone="info" title="No problems among those checked">${limits}<//>`;
 	return html`
-		<${Notice} tone="ok" title=${complete ? 'No problems' : 'No problems among those checked'}>
-			<p>${monitor && 'All nodes are up and all replicas are in place. '}${complete && 'No reader is behind, and there are no dead letters.'}</p>
+		<${Notice} tone="ok" title="No problems">
+			<p>All nodes are up and all replicas are in place. No reader is behind, and there are no dead letters.</p>
 		<//>`;
 }

@@ -33,12 +33,15 @@ export function QueuePage({ topic, name }) {
 	const samples = useSamples(queue, (q) => [Number(q.depth), Number(q.in_flight)]);
 	const may = usePermissions(topic).data;
 	const render = (/** @type {Queue} */ q) => html`
-		<div class="stats">
-			<${Stat} label="Depth" value=${count(q.depth)} note=${Number(q.missed) > 0 ? `${plural(q.missed, 'record')} missed` : 'unacknowledged'} />
+		<div class="stats quartered">
+			<${Stat} label="Depth" value=${count(q.depth)} note=${Number(q.missed) > 0 ? `${plural(q.missed, 'record')} missed` : 'unacknowledged'}
+				tone=${Number(q.missed) > 0 ? 'critical' : ''} />
 			<${Stat} label="Oldest" value=${duration(q.oldest_seconds)} note="time in the queue" tone=${q.oldest_seconds >= lagThreshold ? 'warning' : ''} />
 			<${Stat} label="In flight" value=${count(q.in_flight)} note="leased to workers" />
 			<${Stat} label="Delayed" value=${count(q.delayed)} note="not yet due" />
 			<${Stat} label="Workers" value=${count(q.consumers?.length ?? 0)} note="in the last 30 s" />
+			<${Stat} label="Processed" value=${perSecond(q.rates?.acked_per_second)} note=${rateNote(q)} />
+			<${Stat} label="Failed" value=${perSecond(q.rates?.failed_per_second)} note=${failureNote(q)} tone=${q.rates?.failed_per_second ? 'warning' : ''} />
 			<${Stat} label="Dead letters" value=${count(q.dead)} note="no longer retried" tone=${Number(q.dead) > 0 ? 'warning' : ''} />
 		</div>
 		<div class="columns">
@@ -55,6 +58,21 @@ export function QueuePage({ topic, name }) {
 		<${Loaded} from=${queue}>${render}<//>`;
 }
 
+/** Formats a rate, with enough digits that one record a minute does not look like none. @param {number=} n */
+function perSecond(n) {
+	if (n === undefined) return '–';
+	return `${n > 0 && n < 1 ? n.toFixed(2) : rate(n)}/s`;
+}
+
+/** @param {Queue} queue */
+const rateNote = ({ rates }) => (rates ? `in the last ${rates.window_seconds > 50 ? 'minute' : duration(rates.window_seconds)}` : 'needs upgraded nodes');
+
+/** @param {Queue} queue */
+function failureNote(queue) {
+	const { acked_per_second: acked = 0, failed_per_second: failed = 0 } = queue.rates ?? {};
+	return failed > 0 ? `${Math.max(Math.round((100 * failed) / (acked + failed)), 1)}% of attempts` : rateNote(queue);
+}
+
 /** @param {string} tab @param {Name} reader @param {Queue} queue @param {TopicPermissions} may */
 function renderTab(tab, reader, queue, may) {
 	const args = [reader.topic, reader.name];
@@ -62,7 +80,7 @@ function renderTab(tab, reader, queue, may) {
 	if (tab !== 'workers' && tab !== 'settings') return html`<${DeadLetters} reader=${reader} total=${queue.dead} permission=${may.share} />`;
 	const target = { route: readerRoute(reader), subcommand: 'queue set', args };
 	return html`
-		<${Card}>${tab === 'workers' ? workerTable(queue) : html`<${Settings} values=${queue.settings} target=${target} permission=${may.manage} />`}<//>
+		<${Card}>${tab === 'workers' ? workerTable(queue) : html`<${Settings} of="queue" values=${queue.settings} target=${target} permission=${may.manage} />`}<//>
 		<${Command} line=${command('queue describe', args)} />`;
 }
 

@@ -26,19 +26,22 @@ export function ReadersPage({ kind }) {
 			: ['Groups', 'The members of a consumer group share the keys of a topic, and read each key in order.'];
 	return html`
 		<${Header} title=${title} lead=${lead} />
-		<div class="toolbar"><${Filter} param="topic" label="Topic" placeholder="Exact name of a topic" onEnter /></div>
+		<div class="toolbar">
+			<${Filter} param="search" label="Name or topic contains" />
+			<${Filter} param="topic" label="Topic" placeholder="Exact name of a topic" onEnter />
+		</div>
 		<${ReaderList} kind=${kind} topic=${topic} />`;
 }
 
 /** @param {TopicProps} props */
 export const ReadersTab = ({ topic, may }) =>
-	may.share.allowed ? html`<${ReaderList} topic=${topic.name} />` : html`<${Card}><${Forbidden} permission=${may.share} /><//>`;
+	may.read.allowed ? html`<${ReaderList} topic=${topic.name} />` : html`<${Card}><${Forbidden} permission=${may.read} /><//>`;
 
 /** @param {{kind?: string, topic?: string}} props */
 function ReaderList({ kind, topic }) {
-	const { from } = useRoute().params;
-	const page = usePoll((signal) => get('readers', { query: { kind, topic, from, max: 50 }, signal }), [kind, topic, from], 3000);
-	const render = (/** @type {{readers: Reader[], cursor?: string}} */ { readers, cursor }) => {
+	const { from, search } = useRoute().params;
+	const page = usePoll((signal) => get('readers', { query: { kind, topic, search, from, max: 50 }, signal }), [kind, topic, search, from], 3000);
+	const render = (/** @type {import('../lib/types.js').ReaderPage} */ { readers, cursor, partial }) => {
 		/** @type {(Column | false)[]} */
 		const columns = [
 			['Name', nameCell],
@@ -48,21 +51,31 @@ function ReaderList({ kind, topic }) {
 			[kind === 'queue' ? 'Depth' : 'Lag', (r) => (r.error ? '–' : lagRecords(r)), 'number'],
 			[kind === 'queue' ? 'Oldest' : 'Behind', secondsCell(readers), 'number wide'],
 		];
-		return html`${table(readers, columns.filter((c) => c !== false), { id: readerLink, empty: noReaders(kind, topic) })}<${Pager} next=${cursor} />`;
+		const empty = search ? html`<${Empty} title="No name contains “${search}”">${partial && onlyReadable}<//>` : noReaders(partial, kind, topic);
+		return html`
+			${table(readers, columns.filter((c) => c !== false), { id: readerLink, empty })}
+			${partial && readers.length > 0 && html`<p class="pager muted">${onlyReadable}</p>`}
+			<${Pager} next=${cursor} />`;
 	};
 	return html`<${Card}><${Loaded} from=${page}>${render}<//><//><${Command} line=${command('readers', topic ? [topic] : [])} />`;
 }
 
-/** @param {string=} kind @param {string} topic */
-function noReaders(kind, topic = 'TOPIC') {
+const onlyReadable = 'The list covers only the topics that you may read.';
+
+/** @param {boolean=} partial @param {string=} kind @param {string} topic */
+function noReaders(partial, kind, topic = 'TOPIC') {
+	const none = kind ? `No ${kind}s` : 'No groups or queues';
+	if (partial) return html`<${Empty} title="${none} that you may see">${onlyReadable}<//>`;
 	const line = kind === 'queue' ? command('queue claim', [topic, 'NAME']) : command('consume', [topic], { group: 'NAME' });
-	return html`<${Empty} title=${kind ? `No ${kind}s` : 'No groups or queues'}>The first consumer creates one, for example with <code>${line}</code>.<//>`;
+	return html`<${Empty} title=${none}>The first consumer creates one, for example with <code>${line}</code>.<//>`;
 }
 
 /** @param {Reader} r */
 const nameCell = (r) => html`
 	<a class="row-link" href=${readerLink(r)}>${r.name}</a>
 	${r.paused && html`<${Badge} tone="warning">paused<//>`}
+	${Number(r.missed) > 0 && html`<${Badge} tone="critical">${count(r.missed ?? 0)} lost<//>`}
+	${r.retention && html`<${Badge} tone="critical">about to lose records<//>`}
 	${r.error && html`<span class="badge critical" title=${r.error}>unavailable</span>`}`;
 
 /** @param {Reader} r */
@@ -78,10 +91,10 @@ export function secondsCell(all) {
 		html`${error ? '–' : duration(seconds)}<${Bar} value=${seconds} max=${max} tone=${seconds >= lagThreshold ? 'warning' : ''} />`;
 }
 
-/** Renders groups and queues for the overview. @param {Reader[]} readers */
-export const readerSummary = (readers) =>
+/** Renders groups and queues for the overview. @param {Reader[]} readers @param {boolean=} partial */
+export const readerSummary = (readers, partial) =>
 	table(readers, [
 		['Name', (r) => html`${nameCell(r)} <span class="faint">${r.kind} of ${r.topic}</span>`, 'fill'],
 		['Lag', (r) => (r.error ? '–' : lagRecords(r)), 'number wide'],
 		['Behind', secondsCell(readers), 'number'],
-	], { id: readerLink, empty: noReaders() });
+	], { id: readerLink, empty: noReaders(partial) });

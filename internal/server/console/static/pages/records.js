@@ -28,14 +28,14 @@ const gapReasons = { retention: 'removed by retention', trim: 'trimmed', compact
 /** @param {TopicProps} props */
 export function RecordsTab({ topic, may }) {
 	const write = topic.type === 'log' && html`
-		<${Action} label="Write record" kind="primary" icon="plus" permission=${may.write}><${WriteForm} topic=${topic.name} /><//>`;
+		<${Action} label="Write record" kind="primary" icon="plus" permission=${may.write}><${WriteForm} topic=${topic.name} indexed=${topic.settings.key_index === 'true'} /><//>`;
 	if (may.read.allowed) return html`<${Records} topic=${topic.name} write=${write} />`;
 	return html`<${Card} title="Records" actions=${write}><${Forbidden} permission=${may.read} /><//>`;
 }
 
 /** @param {{topic: string, write: unknown}} props */
 function Records({ topic, write }) {
-	const { key, key64, prefix, header, before, id, live } = useRoute().params;
+	const { key, key64, prefix, header, contains, before, id, live } = useRoute().params;
 	const [generation, setGeneration] = useState(0);
 	const refresh = () => setGeneration((n) => n + 1);
 	useEffect(() => {
@@ -43,7 +43,7 @@ function Records({ topic, write }) {
 		return () => events.removeEventListener('changed', refresh);
 	}, []);
 	const following = live !== undefined && before === undefined;
-	const filter = { key, key64, 'key-prefix': prefix, header };
+	const filter = { key, key64, 'key-prefix': prefix, header, contains, 'ignore-case': contains === undefined ? undefined : true };
 	const filtered = Object.values(filter).some((value) => value !== undefined);
 	// The rows stand still while one of them is open.
 	const tail = useTail(topic, { ...filter, before }, following && id === undefined, generation);
@@ -57,20 +57,23 @@ function Records({ topic, write }) {
 		<a class="button" href=${withParams({ live: following ? undefined : '1', before: undefined })}>
 			<${Icon} name=${following ? 'pause' : 'play'} />${following ? 'Pause' : 'Live tail'}
 		</a>`;
-	const flags = { key: key64 === undefined ? key : { base64: key64 }, 'key-prefix': prefix, header, to: before, follow: following };
+	const flags = { ...filter, key: key64 === undefined ? key : { base64: key64 }, key64: undefined, to: before, follow: following && contains === undefined };
 	return html`
 		<${Timeline} topic=${topic} before=${before} />
 		<div class="toolbar">
+			<${Filter} param="contains" label="Value contains" />
 			<${Filter} param="key" label="Key" />
 			<${Filter} param="prefix" label="Key begins with" />
-			<${Filter} param="header" label="Header" placeholder="Header, as name=value" onEnter />
+			<${Filter} param="header" label="Header" placeholder="Header: name=value" onEnter />
 			${filtered && html`<a href=${topicLink(topic, 'records', { live, before })}>Clear filters</a>`}
 			<div class="actions">${write}</div>
 		</div>
 		<${Card} title="Records" note=${note} actions=${actions}>
 			<${Loaded} from=${tail}>
 				${(/** @type {Tail} */ data) => html`
-					${recordTable(data, filtered, id)}<${Pager} param="before" next=${data.older} labels=${['Newest', 'Older']} />`}
+					${recordTable(data, filtered, id)}
+					${filtered && !following && html`<p class="pager muted" role="status">${describeScan(data)}</p>`}
+					<${Pager} param="before" next=${data.older} labels=${['Newest', filtered ? 'Search further' : 'Older']} />`}
 			<//>
 		<//>
 		<${Command} line=${command('consume', [topic], { last: pageSize, ...flags })} />
@@ -91,8 +94,14 @@ function Timeline({ topic, before }) {
 		<//>`;
 }
 
+/** Says how far a search got. @param {Tail} tail */
+function describeScan({ older, scanned: { records, bytes, to, remaining } }) {
+	const searched = `Searched ${plural(records, 'record')} (${size(bytes)})${to ? `, back to ${clock(to)}` : ''}.`;
+	return `${searched} ${older ? `${plural(remaining, 'older record')} not searched yet.` : 'There are no older records.'}`;
+}
+
 /** @param {Tail} tail @param {boolean} filtered @param {string=} openID */
-function recordTable({ rows, older, scanned }, filtered, openID) {
+function recordTable({ rows, older }, filtered, openID) {
 	const cell = (/** @type {(record: LogRecord) => any} */ render) => (/** @type {Row} */ row) => row.type === 'record' && render(row);
 	const link = (/** @type {LogRecord} */ r) => html`
 		<a class="row-link" href=${withParams({ id: r.record_id })} aria-current=${r.record_id === openID ? 'true' : undefined}><${Time} of=${r.append_time} /></a>`;
@@ -103,7 +112,7 @@ function recordTable({ rows, older, scanned }, filtered, openID) {
 		return `${records} ${filtered ? 'not searched' : 'skipped'} to keep up`;
 	};
 	const empty = filtered
-		? html`<${Empty} title="No matching records">${older ? `Searched ${size(scanned)}. Choose Older to search further back.` : 'Try a different filter.'}<//>`
+		? html`<${Empty} title="No matching records${older ? ' so far' : ''}">${older ? 'Older records may match.' : 'Try a different filter.'}<//>`
 		: html`<${Empty} title="No records">Write a test record, or start the live tail to wait for the first one.<//>`;
 	return table(rows, [
 		['Appended', cell(link)],
@@ -123,8 +132,8 @@ function RecordDrawer({ topic, id }) {
 		<//>`;
 }
 
-/** @param {{topic: string}} props */
-function WriteForm({ topic }) {
+/** @param {{topic: string, indexed: boolean}} props */
+function WriteForm({ topic, indexed }) {
 	const [text, setText] = useState('');
 	const [value, setValue] = useState('');
 	const [headerLines, setHeaderLines] = useState('');
@@ -135,7 +144,8 @@ function WriteForm({ topic }) {
 	return html`
 		<${Form} submit="Write" command=${line}
 			run=${() => post(path`topics/${topic}/records`, { query, body: value, headers }).then(() => 'Wrote a record')}>
-			<${Field} label="Key" value=${text} set=${setText} help="Optional. Records with the same key keep their order." />
+			<${Field} label="Key" value=${text} set=${setText}
+				help=${indexed ? 'This topic has a key index, so the record replaces the current value of its key.' : 'Optional. Records with the same key keep their order.'} />
 			<${Field} label="Value" value=${value} set=${setValue} rows=${5} placeholder='{"hello": "world"}' />
 			<${Field} label="Headers" value=${headerLines} set=${setHeaderLines} rows=${2} help="Optional. One name=value on each line." />
 			<p class="muted">All readers, groups and queues of the topic will receive this record.</p>

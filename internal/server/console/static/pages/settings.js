@@ -26,7 +26,7 @@ export function SettingsTab({ topic: { name, type, created, settings, records, b
 		<//>`;
 	return html`
 		<${Card} title="Settings" note="created ${clock(created)}" actions=${actions}>
-			<${Settings} values=${settings} permission=${may.manage} target=${{ route, subcommand: 'topic set', args: [name] }} />
+			<${Settings} of="topic" values=${settings} permission=${may.manage} target=${{ route, subcommand: 'topic set', args: [name] }} />
 		<//>
 		<${Command} line=${command('topic describe', [name])} />`;
 }

@@ -2,7 +2,7 @@ import { list, path, request } from '../lib/api.js';
 import { count, size } from '../lib/format.js';
 import { useDebounced, usePoll } from '../lib/poll.js';
 import { navigate, topicLink, useRoute } from '../lib/router.js';
-import { usePermissions } from '../lib/session.js';
+import { usePermissions, useSession } from '../lib/session.js';
 import { command } from '../lib/shell.js';
 import { html, useState } from '../lib/view.js';
 import { Action, Field, Form } from '../ui/action.js';
@@ -12,17 +12,18 @@ import { Badge, Bar, Card, Header } from '../ui/page.js';
 import { Empty, Loaded, Notice } from '../ui/states.js';
 import { Pager, table } from '../ui/table.js';
 
-/** @import {TopicLoad, TopicRow} from '../lib/types.js' */
+/** @import {Identity, TopicLoad, TopicRow} from '../lib/types.js' */
 
 export function TopicsPage() {
-	const { prefix, from } = useRoute().params;
-	const page = usePoll((signal) => list('topics', { query: { prefix, from, max: 50, stats: true }, signal }), [prefix, from], 3000);
-	const empty = prefix ? html`<${Empty} title="No topic begins with “${prefix}”">The filter matches the start of a name.<//>` : noTopics();
+	const { me } = useSession();
+	const { prefix, search, from } = useRoute().params;
+	const page = usePoll((signal) => list('topics', { query: { prefix, search, from, max: 50, stats: true }, signal }), [prefix, search, from], 3000);
+	const empty = prefix || search ? html`<${Empty} title="No matching topics">Try a shorter part of the name.<//>` : noTopics(me);
 	return html`
 		<${Header} title="Topics" lead="A topic is a log, a cache or a set of counters.">
 			<${Action} label="Create topic" kind="primary" icon="plus"><${CreateForm} /><//>
 		<//>
-		<div class="toolbar"><${Filter} param="prefix" label="Name begins with" /></div>
+		<div class="toolbar"><${Filter} param="search" label="Name contains" /><${Filter} param="prefix" label="Name begins with" /></div>
 		<${Card}>
 			<${Loaded} from=${page}>
 				${(/** @type {import('../lib/api.js').Page<TopicRow>} */ { items, next }) => html`
@@ -40,7 +41,11 @@ export function TopicsPage() {
 		<${Command} line="quire topic list" />`;
 }
 
-const noTopics = () => html`<${Empty} title="No topics yet">Create a topic, or run <code>quire demo --console</code> to explore live data.<//>`;
+/** @param {Identity} me */
+const noTopics = (me) =>
+	me.permissions.administer.allowed
+		? html`<${Empty} title="No topics yet">Create a topic, or run <code>quire demo --console</code> to explore live data.<//>`
+		: html`<${Empty} title="No topics that you may see">The list covers only the topics on which you have a permission.<//>`;
 
 /** @param {{name: string, stale?: boolean}} topic */
 const nameCell = ({ name, stale }) => html`
@@ -53,12 +58,12 @@ function writesCell(topics) {
 	return (/** @type {TopicRow | TopicLoad} */ t) => html`${size(t.bytes_per_second)}/s<${Bar} value=${Number(t.bytes_per_second)} max=${max} />`;
 }
 
-/** Renders topics for the overview. @param {TopicLoad[]} loads */
-export const topicSummary = (loads) =>
+/** Renders topics for the overview. @param {TopicLoad[]} loads @param {Identity} me */
+export const topicSummary = (loads, me) =>
 	table(loads, [
 		['Name', (t) => nameCell({ name: t.topic, stale: t.stale }), 'fill'],
 		['Writes', writesCell(loads), 'number'],
-	], { id: (t) => t.topic, empty: noTopics() });
+	], { id: (t) => t.topic, empty: noTopics(me) });
 
 function CreateForm() {
 	const [name, setName] = useState('');

@@ -85,7 +85,7 @@ export function HistogramChart({ of: { from, to, step_us, counts }, link, marker
 	const total = counts.reduce((sum, n) => sum + BigInt(n), 0n);
 	return html`
 		<div class="chart histogram">
-			<svg height="64" width="100%" role="img" aria-label="Records over time">
+			<svg height="64" width="100%" role="group" aria-label="Records over time">
 				${counts.map((n, i) => {
 					const [height, end] = [Number(n) > 0 ? Math.max((62 * Number(n)) / max, 2) : 0, Math.ceil(start + (i + 1) * step)];
 					const current = marker !== undefined && marker > end - step + 1 && marker <= end + 1;

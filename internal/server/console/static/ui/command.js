@@ -17,7 +17,7 @@ export function Command({ line, label = 'Equivalent command' }) {
 	}
 	return html`
 		<div class="command ${line.startsWith('quire ') ? 'prompt' : ''}" role="group" aria-label=${label}>
-			<code ref=${code}>${line}</code>
+			<code ref=${code} tabindex=${line.length > 120 ? 0 : undefined}>${line}</code>
 			<button type="button" class="button quiet" aria-label=${copied ? 'Copied' : 'Copy'} title="Copy" onClick=${copy}>
 				<${Icon} name=${copied ? 'ok' : 'copy'} />
 			</button>

@@ -1,8 +1,14 @@
-import { navigate, useRoute, withParams } from '../lib/router.js';
+import { currentRoute, navigate, useRoute, withParams } from '../lib/router.js';
 import { html, useEffect, useRef } from '../lib/view.js';
 import { Icon } from './icon.js';
 
 const typingDelay = 250;
+
+/** Returns the changes that remove the cursor of a later page. A time that the user has chosen stays. */
+function firstPage() {
+	const { before } = currentRoute().params;
+	return { from: undefined, before: /^\d{4}-/.test(before ?? '') ? before : undefined };
+}
 
 /**
  * A search field whose text is a parameter of the URL. A change returns to the first page. With `onEnter`, the text
@@ -22,7 +28,7 @@ export function Filter({ param, label, placeholder = label, onEnter }) {
 		clearTimeout(timer.current);
 		timer.current = 0;
 		const text = input.current?.value ?? '';
-		if (text !== value) navigate(withParams({ from: undefined, [param]: text || undefined }), true);
+		if (text !== value) navigate(withParams({ ...firstPage(), [param]: text || undefined }), true);
 	}
 	function onInput() {
 		clearTimeout(timer.current);

@@ -2,8 +2,9 @@
 import { get, path } from '../lib/api.js';
 import { duration, sentence } from '../lib/format.js';
 import { usePoll } from '../lib/poll.js';
-import { isHealthy, lagThreshold } from '../lib/problems.js';
+import { isBlocked, isHealthy, lagThreshold } from '../lib/problems.js';
 import { topicLink } from '../lib/router.js';
+import { useSession } from '../lib/session.js';
 import { command } from '../lib/shell.js';
 import { html } from '../lib/view.js';
 import { Command } from './command.js';
@@ -22,10 +23,11 @@ export function ProblemNotice({ of: { kind, severity, summary, cause, remedy, no
 		<//>`;
 }
 
-/** @param {Why} why @param {boolean} behind */
-function toneOf(why, behind) {
-	if (['blocked', 'transactions_stuck', 'bucket_unavailable'].includes(why.cause)) return 'critical';
-	return isHealthy(why) && !behind ? 'ok' : 'warning';
+/** @param {Why} why @param {boolean} behind @param {boolean} complete whether the diagnosis could see the nodes */
+function toneOf(why, behind, complete) {
+	if (isBlocked(why)) return 'critical';
+	if (!isHealthy(why) || behind) return 'warning';
+	return complete ? 'ok' : 'info';
 }
 
 /**
@@ -34,6 +36,8 @@ function toneOf(why, behind) {
  * @param {{topic: string, kind: string, name: string, seconds: number}} props
  */
 export function Diagnosis({ topic, kind, name, seconds }) {
+	const { monitor } = useSession().me.permissions;
+	const blindSpot = !monitor.allowed && `the nodes were not checked, which needs ${monitor.needs}`;
 	const isBehind = (/** @type {Why} */ w) => w.cause === 'nothing_wrong' && seconds >= lagThreshold;
 	const why = usePoll((signal) => get(path`topics/${topic}/why`, { query: { [kind]: name }, signal }), [topic, kind, name], 3000);
 	return html`
@@ -41,8 +45,8 @@ export function Diagnosis({ topic, kind, name, seconds }) {
 			<${Loaded} from=${why}>
 				${(/** @type {Why} */ w) => html`
 					<div class="inset">
-						<${Notice} tone=${toneOf(w, isBehind(w))} title=${prose(isBehind(w) ? `nothing blocks the ${kind}, but it is ${duration(seconds)} behind` : w.what)}>
-							${[isBehind(w) && w.what, w.do, w.also].map((text) => text && html`<p>${prose(text)}</p>`)}
+						<${Notice} tone=${toneOf(w, isBehind(w), !blindSpot)} title=${prose(isBehind(w) ? `nothing blocks the ${kind}, but it is ${duration(seconds)} behind` : w.what)}>
+							${[isBehind(w) && w.what, w.do, w.also, blindSpot].map((text) => text && html`<p>${prose(text)}</p>`)}
 						<//>
 					</div>`}
 			<//>

@@ -1,4 +1,5 @@
 import { request } from '../lib/api.js';
+import { plural } from '../lib/format.js';
 import { asApiError } from '../lib/poll.js';
 import { useSession } from '../lib/session.js';
 import { html, useEffect, useState } from '../lib/view.js';
@@ -43,9 +44,16 @@ async function logOut() {
 	}
 }
 
+/** Counts the problems that the overview lists. @param {import('../lib/types.js').Problem[]=} problems */
+function problemBadge(problems) {
+	if (!problems) return html`<span class="badge warning" title="The broker does not respond">?</span>`;
+	const tone = problems.some((p) => p.severity === 'critical') ? 'critical' : 'warning';
+	return problems.length > 0 && html`<span class="badge ${tone}" title=${plural(problems.length, 'problem')}>${problems.length}</span>`;
+}
+
 /** @param {{current: string}} props */
 export function Sidebar({ current }) {
-	const { me, cluster } = useSession();
+	const { me, health } = useSession();
 	const [searching, setSearching] = useState(false);
 	useEffect(() => {
 		function onKeyDown(/** @type {KeyboardEvent} */ event) {
@@ -59,7 +67,6 @@ export function Sidebar({ current }) {
 		addEventListener('keydown', onKeyDown);
 		return () => removeEventListener('keydown', onKeyDown);
 	}, []);
-	const problems = cluster.stale ? [] : (cluster.data?.problems ?? []);
 	return html`
 		<aside class="sidebar">
 			<a class="brand" href="#/"><img src="icon.svg" alt="" width="24" height="24" />Quire</a>
@@ -70,7 +77,7 @@ export function Sidebar({ current }) {
 				${pages.map(({ id, label, href }) => html`
 					<a href=${href} aria-current=${id === current ? 'page' : undefined}>
 						<${Icon} name=${id} />${label}
-						${id === 'overview' && problems[0] && html`<span class="badge ${problems[0].severity}" title="Problems of the cluster">${problems.length}</span>`}
+						${id === 'overview' && problemBadge(health.problems)}
 					</a>`)}
 			</nav>
 			<footer>

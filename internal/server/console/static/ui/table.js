@@ -26,9 +26,9 @@ export function table(rows, columns, { id, empty, banner }) {
 		return html`<tr key=${id(row)}>${columns.map(([, cell, kind]) => html`<td class=${kind}>${cell(row)}</td>`)}</tr>`;
 	};
 	return html`
-		<div class="table">
+		<div class="table" tabindex="0">
 			<table>
-				<thead><tr>${columns.map(([heading, , kind]) => html`<th scope="col" class=${kind}>${heading}</th>`)}</tr></thead>
+				<thead><tr>${columns.map(([heading, , kind]) => (heading ? html`<th scope="col" class=${kind}>${heading}</th>` : html`<td class=${kind} />`))}</tr></thead>
 				<tbody onClick=${followRowLink}>${rows.map(renderRow)}</tbody>
 			</table>
 		</div>`;
