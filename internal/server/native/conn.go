@@ -37,6 +37,7 @@ type conn struct {
 	tasks     sync.WaitGroup // request goroutines
 	worker    chan func()    // hands a request to the idle worker; see work
 	notices   bool           // the client accepts unsolicited frames
+	members   olderMembers
 
 	// streak counts consecutive requests of one kind, to decide when the connection joins an event loop that it
 	// shares with other connections. coalescing is its membership in that loop while the loop is

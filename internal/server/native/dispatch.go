@@ -22,6 +22,8 @@ func (c *conn) dispatch(ctx context.Context, t wire.Type, m wire.Message) (answe
 		if s, err = s.Admit(ctx, api.Read); err == nil {
 			held, err = c.reserveResponse(ctx, pageReservation)
 		}
+	case wire.TypeSyncGroupRequest:
+		c.members.noteHeartbeat(m.(*quirev1.SyncGroupRequest).Topic)
 	case wire.TypeClaimRequest:
 		answer, held, err = c.claim(ctx, m.(*quirev1.ClaimRequest))
 	}

@@ -24,6 +24,7 @@ func (c *conn) fetch(f wire.Frame) error {
 		return err
 	}
 	id := f.ID
+	m.ForGroup = c.members.isForGroup(&m)
 	c.tasks.Go(func() {
 		defer cancel(nil)
 		d, held, err := c.read(ctx, cancel, fetchRequest(&m))
