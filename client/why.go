@@ -23,6 +23,30 @@ type Diagnosis struct {
 	What, Do string
 	// Also is an additional note about hot keys that slow the topic down, or about a failing bucket. It may be empty.
 	Also string
+	// Severity is "ok", "info", "warning" or "critical". The last two need an operator's attention.
+	Severity string
+
+	more *[]diagnosis.Finding // a pointer keeps the type comparable
+}
+
+// More returns the further problems of a group or queue, the most severe first. Their causes are "records_missed",
+// "retention_near" and "handler_hung". If there is no other problem, the first of them is the diagnosis itself.
+func (d Diagnosis) More() (more []Diagnosis) {
+	if d.more == nil {
+		return nil
+	}
+	for _, f := range *d.more {
+		more = append(more, Diagnosis{Topic: d.Topic, Cause: f.Cause, What: f.What, Do: f.Do, Severity: string(f.Severity)})
+	}
+	return more
+}
+
+func diagnosisOf(r *diagnosis.Result) Diagnosis {
+	d := Diagnosis{Topic: r.Topic, Cause: r.Cause, Code: r.Code, What: r.What, Do: r.Do, Also: r.Also, Severity: string(r.Severity)}
+	if len(r.More) > 0 {
+		d.more = &r.More
+	}
+	return d
 }
 
 // Why diagnoses a reader of a topic at the given position, which may have one filter. An error means that the diagnosis
@@ -34,7 +58,7 @@ func (c *Client) Why(ctx context.Context, topic string, from From, filter ...Fil
 		nextMatch = func(ctx context.Context) (diagnosis.Next, error) { return c.nextMatch(ctx, topic, from, filter) }
 	}
 	r, err := diagnosis.Reader(ctx, topic, facts, facts.read(from), nextMatch)
-	return Diagnosis(r), err
+	return diagnosisOf(&r), err
 }
 
 func (c *Client) nextMatch(ctx context.Context, topic string, from From, filter []FilterOption) (diagnosis.Next, error) {
@@ -69,7 +93,7 @@ func (g *Group) Why(ctx context.Context) (Diagnosis, error) {
 		})
 		return res, err
 	})
-	return Diagnosis(r), err
+	return diagnosisOf(&r), err
 }
 
 // Why diagnoses the consumers of the queue, like [Client.Why].
@@ -87,7 +111,7 @@ func (q *Queue) Why(ctx context.Context) (Diagnosis, error) {
 		login, _ := q.c.Admin().Whoami(ctx)
 		return diagnosis.QueueState{DescribeQueueResponse: res, ListsConsumers: login.FeatureLevel >= diagnosis.ConsumersLevel}, nil
 	})
-	return Diagnosis(r), err
+	return diagnosisOf(&r), err
 }
 
 // topicFacts implements diagnosis.Source and diagnosis.Prober.
@@ -124,6 +148,7 @@ func (f topicFacts) Health(ctx context.Context) (h diagnosis.Health, err error) 
 func (f topicFacts) Contents(ctx context.Context) (diagnosis.Contents, error) {
 	d, err := f.c.Admin().DescribeTopic(ctx, f.topic)
 	c := diagnosis.Contents{Records: d.Records(), LiveKeys: d.Keys != nil && d.Keys.Live > 0, ReleasedBytes: d.ReleasedBytes()}
+	c.Compacted = d.Type != TopicLog
 	for i := range d.Ranges {
 		if r := &d.Ranges[i]; r.HotKey != nil && len(r.Children) == 0 {
 			c.HotKeys = append(c.HotKeys, diagnosis.HotKey{Key: r.HotKey, Rate: r.Rate, Percent: r.HotPercent})

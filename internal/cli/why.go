@@ -67,7 +67,9 @@ func (a *app) whyCommand() *cobra.Command {
 func (a *app) whyReader(ctx context.Context, c *client.Client, topic, from string, filter []client.FilterOption) (client.Diagnosis, error) {
 	position, err := a.parsePosition(from)
 	if coded := (*status.Error)(nil); errors.As(err, &coded) {
-		return client.Diagnosis{Topic: topic, Cause: diagnosis.Refused, Code: coded.Code, What: coded.Message, Do: "use " + positionHelp}, nil
+		return client.Diagnosis{
+			Topic: topic, Cause: diagnosis.Refused, Severity: string(diagnosis.Critical), Code: coded.Code, What: coded.Message, Do: "use " + positionHelp,
+		}, nil
 	}
 	return c.Why(ctx, topic, position, filter...)
 }
@@ -79,8 +81,13 @@ func (a *app) printDiagnosis(d *client.Diagnosis) (err error) {
 	if d.Also != "" {
 		text += "also: " + printable(d.Also) + "\n"
 	}
+	r := diagnosis.Result{Topic: d.Topic, Cause: d.Cause, Code: d.Code, What: d.What, Do: d.Do, Also: d.Also, Severity: diagnosis.Severity(d.Severity)}
+	for _, f := range d.More() {
+		text += fmt.Sprintf("also: %s: %s\n  do: %s\n", f.Cause, printable(f.What), printable(f.Do))
+		r.More = append(r.More, diagnosis.Finding{Cause: f.Cause, Severity: diagnosis.Severity(f.Severity), What: f.What, Do: f.Do})
+	}
 	if a.json {
-		err = a.printJSON(diagnosis.Result(*d))
+		err = a.printJSON(r)
 	} else {
 		_, err = fmt.Fprint(a.stdout, text)
 	}

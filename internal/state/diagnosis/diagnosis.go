@@ -5,6 +5,7 @@
 package diagnosis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,7 +48,10 @@ type Result struct {
 	What string      `json:"what"`
 	Do   string      `json:"do"`
 	// Also describes hot keys that slow the topic down, and a failing bucket that affects it.
-	Also string `json:"also,omitempty"`
+	Also     string   `json:"also,omitempty"`
+	Severity Severity `json:"severity"`
+	// More lists the further problems of a group or queue, the most severe first.
+	More []Finding `json:"more,omitempty"`
 }
 
 // Source supplies the facts about the topic that every diagnosis needs.
@@ -73,7 +77,9 @@ type Contents struct {
 	// LiveKeys is set if the topic is a cache or counter and has at least one key. The topic's record count
 	// cannot show that, because it excludes the records that compaction has rewritten.
 	LiveKeys bool
-	HotKeys  []HotKey
+	// Compacted is set if the topic is a cache or counter.
+	Compacted bool
+	HotKeys   []HotKey
 	// ReleasedBytes is the size of the segments that are only in the bucket.
 	ReleasedBytes uint64
 }
@@ -106,7 +112,7 @@ func diagnose(ctx context.Context, topic string, src Source, specific func(*Heal
 	} else if r, err = specific(&health); err != nil {
 		return rejection(topic, err)
 	}
-	r.Topic, r.Also = topic, hotKeys(ctx, src)
+	r.Topic, r.Also, r.Severity = topic, hotKeys(ctx, src), cmp.Or(r.Severity, severityOf(r.Cause))
 	if note := bucketNote(ctx, src, &health); note != "" && r.Cause != BucketUnavailable {
 		r.Also = strings.TrimSuffix(note+"; "+r.Also, "; ")
 	}
@@ -120,7 +126,10 @@ func rejection(topic string, err error) (Result, error) {
 		switch coded.Code {
 		case status.TopicNotFound, status.CursorInvalid, status.CursorTopicGone, status.DataCorrupt,
 			status.WrongTopicType, status.ReaderNotFound:
-			return Result{Topic: topic, Cause: Refused, Code: coded.Code, What: coded.Message, Do: status.Lookup(coded.Code).Remedy()}, nil
+			return Result{
+				Topic: topic, Cause: Refused, Severity: severityOf(Refused), Code: coded.Code, What: coded.Message,
+				Do: status.Lookup(coded.Code).Remedy(),
+			}, nil
 		}
 	}
 	return Result{}, err

@@ -70,20 +70,62 @@ func TestReaderCauses(t *testing.T) {
 	}
 }
 
-// An operator who follows a remedy must not take records from the application, or use up their attempts.
-func TestRemediesDoNotConsumeRecords(t *testing.T) {
+func TestFindingsAreRankedBySeverity(t *testing.T) {
 	type description = quirev1.DescribeQueueResponse
-	consumes := regexp.MustCompile(`\b(consume|claim|ack|nack|reject|purge|reset|discard)\b`)
-	for _, r := range []Result{
-		groupResult("t", "g", &quirev1.DescribeGroupResponse{}),
-		groupResult("t", "g", &quirev1.DescribeGroupResponse{Paused: true}),
-		queueResult("t q", QueueState{&description{Depth: 3}, true}),
-		queueResult("t q", QueueState{&description{Depth: 3}, false}),
-		queueResult("t q", QueueState{&description{Depth: 3, InFlight: 3}, true}),
-		queueResult("t q", QueueState{&description{Depth: 3, InFlight: 2, Full: true}, true}),
-		queueResult("t q", QueueState{&description{Dead: 1}, true}),
+	near, hung := &quirev1.RetentionRisk{Setting: "retention-age", Limit: "1h30m", Percent: 140}, &quirev1.ExtendedLease{Extensions: 10}
+	for want, d := range map[string]*description{
+		"at_end/ok":               {},
+		"records_missed/critical": {Missed: 2},
+		"held_by_consumers/info":  {Depth: 1, InFlight: 1, LongestLease: &quirev1.ExtendedLease{Extensions: 9, HeldMs: 90_000}},
+		"handler_hung/warning":    {Depth: 1, InFlight: 1, LongestLease: &quirev1.ExtendedLease{Extensions: 1, HeldMs: 3_600_000}},
+		"records_missed/critical retention_near/warning handler_hung/warning": {
+			Depth: 2, InFlight: 1, Missed: 1, Retention: near, LongestLease: hung,
+		},
+		"no_workers/warning records_missed/critical retention_near/warning": {Depth: 2, Missed: 1, Retention: near},
 	} {
-		if consumes.MatchString(r.Do) {
+		r, err := Queue(t.Context(), "t", "q", facts{}, func() (QueueState, error) { return QueueState{d, true}, nil })
+		got := r.Cause + "/" + string(r.Severity)
+		for _, f := range r.More {
+			got += " " + f.Cause + "/" + string(f.Severity)
+		}
+		if got != want || err != nil {
+			t.Errorf("got %s, %v; want %s", got, err, want)
+		}
+	}
+	if f := retentionFinding(readerName{"queue", "t", "q"}, near); !strings.Contains(f.Do, "`quire topic set t retention-age=3h90m`") {
+		t.Errorf("the remedy is %q", f.Do)
+	}
+	if f := missedFinding(t.Context(), facts{contents: Contents{Compacted: true}}, readerName{}, 1, ""); f.Severity != Warning {
+		t.Errorf("compaction is reported as %+v", f)
+	}
+}
+
+func TestCommandQuotesNames(t *testing.T) {
+	for name, want := range map[string]string{
+		"q":         "`quire queue peek t q`",
+		"a; it's b": "`quire queue peek t 'a; it'\\''s b'`",
+		"--yes":     "`quire queue peek -- t --yes`",
+		"a`b":       "`quire queue peek t $'a\\x60b'`",
+	} {
+		if got := (readerName{"queue", "t", name}).command("peek"); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+// The command line's tests follow most remedies. These need a fault, so only their text is checked.
+func TestRemediesForFaultsAnnounceLosses(t *testing.T) {
+	nothing := func(context.Context) (Next, error) { return Next{}, nil }
+	blocked, _ := Reader(t.Context(), "t", facts{health: Health{Blocked: 1}}, nothing, nil)
+	full, _ := Reader(t.Context(), "t", facts{health: Health{FullDisks: []string{"n1"}}}, nothing, nil)
+	readOnly := regexp.MustCompile("`quire (cluster status|tenant list|queue peek t q)`")
+	loses, announces := regexp.MustCompile(`lower retention|delet|trim|discard|purge`), regexp.MustCompile(`deletes|destroys`)
+	for _, r := range []Result{
+		blocked, full, stuckResult("jobs", &quirev1.StuckTransactions{}), stuckResult("jobs", &quirev1.StuckTransactions{Topic: "u"}),
+		queueResult(readerName{"queue", "t", "q"}, QueueState{&quirev1.DescribeQueueResponse{Depth: 3, OverQuota: 1}, true}),
+		queueResult(readerName{"queue", "t", "q"}, QueueState{&quirev1.DescribeQueueResponse{Depth: 3, InFlight: 2, Full: true}, true}),
+	} {
+		if strings.Contains(readOnly.ReplaceAllString(r.Do, ""), "`") || loses.MatchString(r.Do) && !announces.MatchString(r.Do) {
 			t.Errorf("the remedy for %s is %q", r.Cause, r.Do)
 		}
 	}

@@ -41,7 +41,7 @@ func Reader(ctx context.Context, topic string, src Source, next, nextMatch Read)
 		case err != nil:
 			return Result{}, err
 		case found.Gap == nil && found.AppendTime.IsZero():
-			return atEnd(ctx, topic, src, health)
+			return atEnd(ctx, src, health)
 		case found.Gap == nil && nextMatch != nil:
 			record = "a record that matches the filter"
 			found, err = nextMatch(ctx)
@@ -70,7 +70,7 @@ func behindGap(topic string, g *Gap) Result {
 	case g.Records > 0:
 		count = fmt.Sprintf("up to %d ", g.Records)
 	}
-	advice := "if consumers often lag this far, raise retention with `quire topic set " + topic + " retention-age=…`"
+	advice := "if consumers often lag this far, raise the retention settings that " + command("topic describe", topic) + " shows"
 	switch g.Reason {
 	case "compaction":
 		advice = "the latest record of each key is still available"
@@ -84,12 +84,12 @@ func behindGap(topic string, g *Gap) Result {
 }
 
 // atEnd explains an empty fetch: disks are full, the topic is empty, or the reader has caught up.
-func atEnd(ctx context.Context, topic string, src Source, health *Health) (Result, error) {
+func atEnd(ctx context.Context, src Source, health *Health) (Result, error) {
 	if len(health.FullDisks) > 0 {
 		return Result{
 			Cause: DiskFull,
 			What:  "all records were read, and writes may be rejected because these nodes have full disks: " + strings.Join(health.FullDisks, ", "),
-			Do:    "free disk space or lower retention; producers then resume automatically",
+			Do:    "enlarge the disks, or lower retention, which deletes the oldest records; producers then resume automatically",
 		}, nil
 	}
 	contents, err := src.Contents(ctx)
@@ -101,7 +101,7 @@ func atEnd(ctx context.Context, topic string, src Source, health *Health) (Resul
 	case contents.Records == 0:
 		return Result{
 			Cause: Empty, What: "the topic has no records",
-			Do: "write records with `quire produce " + topic + "`; any earlier records were removed by retention or trimmed",
+			Do: "start the topic's producers, or check that they use this topic; any earlier records were removed by retention or trimmed",
 		}, nil
 	}
 	return Result{Cause: AtEnd, What: fmt.Sprintf("the consumer has read all %d records", contents.Records), Do: waitForRecords}, nil

@@ -20,12 +20,14 @@ func Group(
 		if err != nil {
 			return Result{}, err
 		}
-		r := groupResult(topic, group, g)
-		return unlessBucketFails(ctx, src, h, r, func(p Prober) Read { return p.AtCursor(g.Cursor) }), nil
+		reader := readerName{"group", topic, group}
+		r := unlessBucketFails(ctx, src, h, groupResult(reader, g), func(p Prober) Read { return p.AtCursor(g.Cursor) })
+		missed := missedFinding(ctx, src, reader, g.Missed, "this problem ends when a member has accepted the gap and committed past it")
+		return withFindings(r, missed, retentionFinding(reader, g.Retention)), nil
 	})
 }
 
-func groupResult(topic, group string, g *quirev1.DescribeGroupResponse) (r Result) {
+func groupResult(reader readerName, g *quirev1.DescribeGroupResponse) (r Result) {
 	lag, idle := g.GetLag().GetRecords(), 0
 	for _, m := range g.Members {
 		if m.Parts == 0 {
@@ -37,11 +39,14 @@ func groupResult(topic, group string, g *quirev1.DescribeGroupResponse) (r Resul
 		return stuckResult("members", g.Stuck)
 	case g.Paused:
 		r.Cause, r.What = Paused, fmt.Sprintf("the group is paused, with a lag of %s", plural(lag, "record"))
-		r.Do = "resume it with `quire group resume " + topic + " " + group + "`"
+		r.Do = "resume it with " + reader.command("resume")
 	case len(g.Members) == 0:
 		r.Cause, r.What = NoMembers, fmt.Sprintf("the group has no members and a lag of %s", plural(lag, "record"))
 		r.Do = "start the application that reads this group, or check that it uses this topic and group; " +
-			"`quire group describe " + topic + " " + group + "` shows the group's position"
+			reader.command("describe") + " shows the group's lag"
+		if lag == 0 {
+			r.Severity = Info
+		}
 	case lag == 0:
 		r.Cause, r.What, r.Do = AtEnd, "the group has read all records", waitForRecords
 	case idle > 0:
@@ -50,7 +55,7 @@ func groupResult(topic, group string, g *quirev1.DescribeGroupResponse) (r Resul
 			"each range has only one consumer"
 	default:
 		r.Cause, r.What = NothingWrong, fmt.Sprintf("%s ready to be read by %s", recordsAre(lag), plural(uint64(len(g.Members)), "member"))
-		r.Do = "run `quire group describe " + topic + " " + group + "` to find the lagging member, and check it"
+		r.Do = "run " + reader.command("describe") + " to find the lagging member, and check it"
 	}
 	return r
 }
@@ -72,7 +77,7 @@ func stuckResult(inputs string, s *quirev1.StuckTransactions) Result {
 		What: fmt.Sprintf("transactions have waited %v for topic %q, and their %s are held until they finish: %s",
 			waited, s.Topic, inputs, s.Error),
 		Do: fmt.Sprintf("make topic %q writable (see `quire cluster status`), and the transactions finish automatically; "+
-			"if you delete that topic instead, they finish without their writes to it", s.Topic),
+			"deleting that topic also ends the wait, but destroys its records and their writes to it", s.Topic),
 	}
 }
 
@@ -91,33 +96,37 @@ func Queue(ctx context.Context, topic, queue string, src Source, describe func()
 		if err != nil {
 			return Result{}, err
 		}
-		r := queueResult(topic+" "+queue, q)
-		if q.InFlight+q.Delayed > 0 { // the oldest pending record may not be the next one
-			return r, nil
+		reader := readerName{"queue", topic, queue}
+		r := queueResult(reader, q)
+		if q.InFlight+q.Delayed == 0 { // otherwise the oldest pending record may not be the next one
+			r = unlessBucketFails(ctx, src, h, r, func(p Prober) Read { return p.AtTime(time.UnixMicro(q.OldestUs)) })
 		}
-		return unlessBucketFails(ctx, src, h, r, func(p Prober) Read { return p.AtTime(time.UnixMicro(q.OldestUs)) }), nil
+		missed := missedFinding(ctx, src, reader, q.Missed, "then "+reader.command("clear-missed")+" resets the count and ends this problem")
+		return withFindings(r, missed, retentionFinding(reader, q.Retention), hungFinding(reader, q.LongestLease)), nil
 	})
 }
 
-// queueResult returns the first cause that explains why the queue delivers nothing. args holds the topic and
-// queue arguments for the commands that the remedy suggests.
-func queueResult(args string, q QueueState) (r Result) {
+// queueResult returns the first cause that explains why the queue delivers nothing.
+func queueResult(reader readerName, q QueueState) (r Result) {
 	ready := q.Depth - min(q.InFlight+q.Delayed, q.Depth)
 	switch {
 	case q.Stuck != nil:
 		return stuckResult("jobs", q.Stuck)
 	case q.Paused:
 		r.Cause, r.What = Paused, fmt.Sprintf("the queue is paused, with %s", plural(q.Depth, "pending record"))
-		r.Do = "resume it with `quire queue resume " + args + "`"
+		r.Do = "resume it with " + reader.command("resume")
 	case q.OverQuota > 0:
 		r.Cause = StorageQuota
 		r.What = fmt.Sprintf("%d of %d pending records stay in the queue, because there is no space for their dead letters "+
 			"or scheduled copies: %s", q.OverQuota, q.Depth, q.QuotaError)
-		r.Do = "free storage or raise the quota, see `quire tenant list`, or see `quire cluster status` for a full disk or key memory; " +
+		r.Do = "raise the quota that `quire tenant list` shows, or see `quire cluster status` for a full disk or key memory; " +
 			"the records then move automatically"
 	case q.Depth == 0 && q.Dead > 0:
-		r.Cause, r.What = AtEnd, fmt.Sprintf("no records are pending, and %d are dead letters", q.Dead)
-		r.Do = "see `quire queue dead list " + args + "`; redrive them to deliver them again"
+		r.Cause, r.Severity, r.What = AtEnd, Info, fmt.Sprintf("no records are pending, and %d are dead letters", q.Dead)
+		if q.Dead == 1 {
+			r.What = "no records are pending, and 1 is a dead letter"
+		}
+		r.Do = "see " + reader.command("dead list") + "; fix the cause, and redrive them to deliver them again"
 	case q.Depth == 0:
 		r.Cause, r.What, r.Do = AtEnd, "no records are pending", waitForRecords
 	case q.InFlight == q.Depth:
@@ -126,20 +135,23 @@ func queueResult(args string, q QueueState) (r Result) {
 			r.What = "the only pending record is claimed by a consumer"
 		}
 		r.Do = "wait: unacknowledged records are redelivered when their leases expire"
+		if q.LongestLease != nil {
+			r.Do = "wait for the workers, which extend their leases while their handlers run; if a handler can hang, " + setJobTimeout
+		}
 	case ready == 0:
 		r.Cause, r.What = Delayed, fmt.Sprintf("%s delayed and %d are claimed by consumers", recordsAre(q.Delayed), q.InFlight)
 		r.Do = "wait for the delays to expire"
 	case q.ListsConsumers && len(q.Consumers) == 0 && q.InFlight == 0:
 		r.Cause, r.What = NoWorkers, fmt.Sprintf("%s waiting, and no worker has asked for any recently", recordsAre(ready))
-		r.Do = "start a worker, or check that the workers use this topic and queue; `quire queue describe " + args + "` shows the backlog"
+		r.Do = "start a worker, or check that the workers use this topic and queue; " + reader.command("describe") + " shows the backlog"
 	case q.Full:
 		r.Cause = TooManyOpen
 		r.What = fmt.Sprintf("the queue has reached its limit of outstanding records: %d are claimed by consumers", q.InFlight)
-		r.Do = checkWorkers(args) + "; with order=key, records waiting for an earlier record of their key also count"
+		r.Do = checkWorkers(reader) + "; with order=key, records waiting for an earlier record of their key also count"
 	case q.GetSettings().GetValues()["order"] == "key" && q.InFlight > 0:
 		r.Cause = Held
 		r.What = recordsAre(q.InFlight) + " claimed, and with order=key a claimed record blocks later records with its key"
-		r.Do = checkWorkers(args) + "; records with other keys can still be claimed"
+		r.Do = checkWorkers(reader) + "; records with other keys can still be claimed"
 	default:
 		r.Cause, r.What = NothingWrong, recordsAre(ready)+" ready to be claimed"
 		r.Do = "check that the workers are running, or add more"
@@ -148,8 +160,8 @@ func queueResult(args string, q QueueState) (r Result) {
 }
 
 // checkWorkers returns the remedy for a queue that waits for claimed records.
-func checkWorkers(args string) string {
-	return "check the workers that hold the claimed records, which `quire queue peek " + args + "` lists"
+func checkWorkers(reader readerName) string {
+	return "check the workers that hold the claimed records, which " + reader.command("peek") + " lists"
 }
 
 // plural returns a count with its noun, such as "1 member" or "2 members".
