@@ -29,6 +29,9 @@ func (q *queue) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quire
 	if err == nil && reorders {
 		_, err = q.callOtherParts(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_CHECK_EMPTY))
 	}
+	if err == nil && m.ClearMissed {
+		err = q.clearMissed(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -31,10 +31,9 @@ const (
 // also covers those without active consumers, whose backlog matters most.
 type backlogSource struct {
 	c *Coordinator
-	// backlog, age and paused hold the descriptors of three Prometheus metrics, each with one variant for
-	// consumer groups and one for queues.
-	backlog, age, paused map[kind]*prometheus.Desc
-	dead, unmeasured     *prometheus.Desc
+	// These maps hold the descriptors of Prometheus metrics with one variant for consumer groups and one for queues.
+	backlog, age, paused, missed, retention map[kind]*prometheus.Desc
+	dead, unmeasured                        *prometheus.Desc
 }
 
 func newBacklogCollector(c *Coordinator) prometheus.Collector {
@@ -61,6 +60,20 @@ func newBacklogCollector(c *Coordinator) prometheus.Collector {
 			groupKind: desc("quire_group_paused", "1 if the consumer group is paused, otherwise 0.", "topic", "group"),
 			queueKind: desc("quire_queue_paused", "1 if the queue is paused, otherwise 0.", "topic", "queue"),
 		},
+		missed: map[kind]*prometheus.Desc{
+			groupKind: desc("quire_group_missed_records",
+				"Number of removed records after the consumer group's position. The cause is retention, which includes trims, or compaction.",
+				"topic", "group", "cause"),
+			queueKind: desc("quire_queue_missed_records",
+				"Number of records that were removed before the queue finished them, since the count was last cleared. "+
+					"The cause is retention, which includes trims, or compaction.", "topic", "queue", "cause"),
+		},
+		retention: map[kind]*prometheus.Desc{
+			groupKind: desc("quire_group_retention_used_ratio",
+				"Fraction of the topic's retention that the consumer group's backlog has used. At 1, its records may be deleted.", "topic", "group"),
+			queueKind: desc("quire_queue_retention_used_ratio",
+				"Fraction of the topic's retention that the queue's backlog has used. At 1, its jobs may be deleted.", "topic", "queue"),
+		},
 		dead: desc("quire_queue_dead_letters", "Number of dead letters in the queue.", "topic", "queue"),
 		unmeasured: desc("quire_readers_unmeasured",
 			"Number of groups and queues without metrics because this broker has more than 1,000 of either."),
@@ -79,6 +92,10 @@ type storedReader struct {
 	paused bool
 	// members is the number of members of a group.
 	members int
+	// missed is the number of records that were removed before the reader had finished them.
+	missed uint64
+	// oldestInLog is the append time of the oldest unfinished record that retention can delete. storedLag sets it.
+	oldestInLog ident.Timestamp
 	// The remaining fields are for queues. open is the number of records before the queue's cursor that are not
 	// yet acknowledged, and dead is the number of dead letters.
 	open, dead uint64
@@ -143,10 +160,13 @@ func (b *backlogSource) scan(ctx context.Context, k kind, byTopic map[ident.Topi
 
 // loadReader decodes the stored state of a group or queue.
 func (c *Coordinator) loadReader(ctx context.Context, key, state []byte) (r storedReader, err error) {
+	topic, _ := c.b.TopicName(ident.TopicID(key[1:]))
+	removed := c.b.Removals(topic)
 	if kind(key[0]) == groupKind {
 		var g *rg.State
 		if g, err = c.inspectGroup(key, state); err == nil {
 			r.at, r.paused, r.members = g.Cursor(), g.Paused(), len(g.Members())
+			r.missed = removed.After(r.at).Records
 		}
 		return r, err
 	}
@@ -161,6 +181,8 @@ func (c *Coordinator) loadReader(ctx context.Context, key, state []byte) (r stor
 		// Records that are waiting to be dead-lettered count as dead letters, not as backlog.
 		given := uint64(len(q.DrainDying()))
 		r.open, r.dead = r.open+unread.Skipped+uint64(q.Open())-given+q.Scheduled, r.dead+q.Dead+given
+		lost := unnoticedBy(q, removed)
+		r.open, r.missed = r.open-uint64(len(lost.open)), r.missed+q.Missed+lost.count()
 		if uint64(q.Open()) == given {
 			continue
 		}
@@ -188,6 +210,10 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 	if err != nil {
 		return err
 	}
+	cause := "retention"
+	if b.c.b.Removals(topic).ByCompaction() {
+		cause = "compaction"
+	}
 	var corrupt error
 	for i := range list {
 		r := &list[i]
@@ -196,6 +222,7 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 			paused = 1
 		}
 		s.Add(b.paused[r.kind], paused, topic, r.name)
+		s.Add(b.missed[r.kind], float64(r.missed), topic, r.name, cause)
 		if r.kind == queueKind {
 			s.Add(b.dead, float64(r.dead), topic, r.name)
 		}
@@ -216,6 +243,8 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 			age = time.Duration(max(b.c.b.Now()-lag.Oldest, 0)) * time.Microsecond
 		}
 		s.Add(b.age[r.kind], age.Seconds(), topic, r.name)
+		used, _ := b.c.retentionUse(topic, r.oldestInLog)
+		s.Add(b.retention[r.kind], used, topic, r.name)
 	}
 	return corrupt
 }
@@ -231,11 +260,11 @@ func (c *Coordinator) storedLag(ctx context.Context, topic string, r *storedRead
 		lag, err = c.b.Lag(ctx, topic, r.at)
 		lag.Records = behind
 	}
-	lag.Oldest = earlier(lag.Oldest, r.firstDue)
 	for i := 0; err == nil && i < len(r.firstOpen); i++ {
 		err = c.b.RecordsAt(ctx, topic, r.firstOpen[i:i+1], func(_ int, h *batch.Header, _ *batch.View) {
 			lag.Oldest = earlier(lag.Oldest, h.AppendTime)
 		})
 	}
+	r.oldestInLog, lag.Oldest = lag.Oldest, earlier(lag.Oldest, r.firstDue)
 	return lag, err
 }

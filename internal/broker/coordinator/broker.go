@@ -32,6 +32,7 @@ type Broker interface {
 	sources
 	cursorResolver
 	records
+	remover
 	transactor
 }
 

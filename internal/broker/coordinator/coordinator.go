@@ -232,7 +232,9 @@ func targetOf(m wire.Message) (s requestTarget, ok bool) {
 		s.creates, s.start = true, logreader.StartOf(m.Start)
 	case *quirev1.ResetQueueRequest:
 		s.creates = !m.Purge
-	case *quirev1.ClaimRequest, *quirev1.AlterQueueRequest:
+	case *quirev1.AlterQueueRequest:
+		s.creates = !m.ClearMissed
+	case *quirev1.ClaimRequest:
 		s.creates = true
 	}
 	return s, true

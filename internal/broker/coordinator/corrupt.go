@@ -35,7 +35,7 @@ func (c *Coordinator) explainCorrupt(key []byte, err error) error {
 	topic, _ := c.b.TopicName(id)
 	name := key[1+len(id):]
 	return status.New(status.DataCorrupt, "%s %q of topic %q is beyond repair (%w): delete it with `quire %s delete %s %s`, "+
-		"which keeps the topic's records", noun, name, topic, err, noun, topic, name)
+		"which keeps the topic's records, but loses the position and any dead letters", noun, name, topic, err, noun, topic, name)
 }
 
 // serveUnloaded handles a request for a group or queue that failed to load with the given error. A corrupt one can

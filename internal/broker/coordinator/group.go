@@ -9,6 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -395,7 +396,8 @@ func (g *group) describe(ctx context.Context) (*quirev1.DescribeGroupResponse, e
 	}
 	g.mu.Unlock()
 	lag, err := g.c.lag(ctx, g.topic, at)
-	out.Lag = lag
+	out.Lag, out.Missed = lag, g.c.b.Removals(g.topic).After(at).Records
+	_, out.Retention = g.c.retentionUse(g.topic, ident.Timestamp(lag.OldestUs))
 	for i, share := range shares {
 		if err == nil {
 			out.Members[i].Lag, err = g.c.lag(ctx, g.topic, share)

@@ -79,7 +79,8 @@ func (q *queue) partState(ctx context.Context, stored []byte) (first *rq.State, 
 		return nil, nil, errNotCoordinator // another broker has initialized the shard in the meantime
 	}
 	return nil, nil, status.New(status.DataCorrupt,
-		"a shard of queue %q is missing, possibly because a backup was taken during its deletion: run `quire queue delete %s %s`", q.name, q.topic, q.name)
+		"a shard of queue %q is missing, possibly because a backup was taken during its deletion: run `quire queue delete %s %s`, "+
+			"which loses its position and its dead letters", q.name, q.topic, q.name)
 }
 
 // onTakeover runs when this broker has become the coordinator of a queue shard, before it serves requests.
@@ -167,6 +168,8 @@ func (q *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (*pee
 		defer q.mu.Unlock()
 		out.Dead = q.state.Dead
 		return out, err
+	case peerpb.QueuePartRequest_KIND_CLEAR_MISSED:
+		return out, q.clearOwnMissed(ctx)
 	case peerpb.QueuePartRequest_KIND_RELEASE_DEAD:
 		q.mu.Lock()
 		q.loadRedriven()

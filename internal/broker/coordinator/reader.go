@@ -375,7 +375,9 @@ func (q *queue) countGap(gap *logreader.Gap) uint64 {
 	// Prevent the cursor from being rewound past the gap, which would count the missed records twice.
 	q.state.Pin()
 	lost := q.state.Lost(gap.Records, gap.Known)
-	q.countMissed(lost)
+	if q.countMissed(lost); gap.Reason == logreader.GapRetention && lost > 0 {
+		q.c.log.Warn("retention has deleted jobs before their delivery", "topic", q.topic, "queue", q.name, "missed", lost)
+	}
 	return lost
 }
 

@@ -206,6 +206,9 @@ type groupInfo struct {
 	Cursor  string       `json:"cursor"`
 	Members []memberInfo `json:"members"`
 	Paused  bool         `json:"paused,omitempty"`
+	// Missed counts the removed records after the group's position.
+	Missed    uint64         `json:"missed,omitempty"`
+	Retention *retentionRisk `json:"retention,omitempty"`
 }
 
 func lagOf(l *quirev1.Lag) lag { return lag{l.GetRecords(), since(l.GetOldestUs()), l.GetEstimated()} }
@@ -218,6 +221,7 @@ func (q *request) describeGroup() error {
 		return err
 	}
 	out := groupInfo{lag: lagOf(d.Lag), Cursor: d.Cursor, Members: []memberInfo{}, Paused: d.Paused}
+	out.Missed, out.Retention = d.Missed, retentionRiskOf(d.Retention)
 	for _, m := range d.Members {
 		shown := m.Name
 		if shown == "" {

@@ -265,7 +265,7 @@ func adminRoutes() (all []route) {
 		api.AlterTopic:      {serve: (*request).alterTopic, requestBodies: []any{settingChanges{}}, responseBodies: []any{topicInfo{}}},
 		api.DeleteTopic:     {serve: (*request).deleteTopic, query: []param{{name: "confirm", description: "the topic name, repeated as confirmation"}}},
 		api.SplitTopic:      {serve: (*request).splitTopic, query: keyParams},
-		api.AlterQueue:      {serve: (*request).alterQueue, requestBodies: []any{settingChanges{}}, responseBodies: []any{settingsResponse{}}},
+		api.AlterQueue:      {serve: (*request).alterQueue, requestBodies: []any{queueChanges{}}, responseBodies: []any{settingsResponse{}}},
 		api.DescribeCluster: {serve: (*request).describeCluster, responseBodies: []any{clusterInfo{}}},
 		api.ListClients:     listClientsRoute,
 		api.CloseClient:     {serve: (*request).closeClient},

@@ -122,10 +122,7 @@ func (s *State) Lost(n uint64, known bool) uint64 {
 		n = min(n, s.deferred)
 		s.deferred -= n
 	}
-	if s.IsSharded() && !known && n > 0 { // every shard sees the whole gap, so each counts only its share
-		n = max(s.share(n), 1)
-	}
-	return n
+	return s.WouldLose(n, known)
 }
 
 // recordsBetween returns the number of user records between two cursors, and whether that count is complete. It

@@ -41,7 +41,7 @@ func (s *State) ClaimFor(holder ConsumerID, now time.Duration, n int, lease time
 		r := s.ready.pop()
 		s.pinThrough(r)
 		r.attempts++
-		r.slotNamed, r.holder = s.NameSlots, holder
+		r.slotNamed, r.holder, r.extensions = s.NameSlots, holder, 0
 		r.phase, r.until = leased, now+lease
 		s.timed.push(r)
 		s.leased++
@@ -152,7 +152,7 @@ func (s *State) Extend(now time.Duration, l Lease, lease time.Duration) bool {
 	if r == nil {
 		return s.isReserved(l.Place) && s.Attempts(l.Place) == l.Attempt // a reserved record does not expire
 	}
-	r.until = now + lease
+	r.until, r.leasedAt, r.extensions = now+lease, l.Since, r.extensions+1
 	s.timed.fix(r)
 	return true
 }

@@ -102,6 +102,9 @@ type record struct {
 	due ident.Timestamp
 	// releasedAt is when a consumer last released the record, or 0. Leases granted until then have ended.
 	releasedAt time.Duration
+	// leasedAt is when the current lease began. It is valid only once the lease has extensions.
+	leasedAt   time.Duration
+	extensions uint32
 	attempts   uint32
 	phase      phase
 	// slotNamed is true if the receipt of the current lease is known to contain the first byte of the key's
