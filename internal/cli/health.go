@@ -305,7 +305,7 @@ func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
 			len(out.Leaderless), len(s.Vnodes))
 	}
 	if full := fullDisks(s); len(full) > 0 {
-		fmt.Fprintf(a.stdout, "disks: full%s; free space or lower retention\n", prefixedList(" on ", full))
+		fmt.Fprintf(a.stdout, "disks: full%s; free space, or lower retention, which deletes the oldest records\n", prefixedList(" on ", full))
 	}
 	a.printPlans(s)
 	if s.UnhealthyTopics == 0 {

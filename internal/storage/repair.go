@@ -245,6 +245,7 @@ func beyondRepair(g *recoveredSegment) string {
 	if !g.meta.Critical {
 		return ""
 	}
-	return fmt.Sprintf("restore %s from a backup or, in a cluster, restart this node with an empty data directory: "+
+	return fmt.Sprintf("restore %s from a backup or, in a cluster, restart this node with an empty data directory, which loses "+
+		"the records that only this node has: "+
 		"the file holds the topic metadata, so a repair would lose topics whose records are intact", g.path)
 }

@@ -48,7 +48,7 @@ func (a *Account) checkStorage(ctx context.Context, factor, bytes uint64) error 
 	return a.reject(acl.Storage, 0, storageAdvice)
 }
 
-const storageAdvice = "delete a topic, lower its retention, discard dead letters, or delete keys and compact their topic"
+const storageAdvice = "ask for a higher quota, or give up data: delete a topic, lower its retention, discard dead letters, or delete keys and compact their topic"
 
 // awaitMeasurement starts a storage measurement if one is due. It waits for the running measurement only if the
 // estimate is stale, or leaves fewer than the needed bytes below the limit.

@@ -60,8 +60,9 @@ func (b *Broker) bucketStatus(totals bucketTotals, nodes []*quirev1.NodeUsage) (
 		if n.BucketHeir != "" {
 			s.bucketProblems = append(s.bucketProblems, &problem{
 				Kind: "bucket_shared", Summary: "deleted records stay in the bucket",
-				Cause:  "a cluster that was recovered from this bucket still refers to its objects",
-				Remedy: "once that cluster is gone, delete the object " + location + "/" + n.BucketHeir,
+				Cause: "a cluster that was recovered from this bucket still refers to its objects",
+				Remedy: "once that cluster is gone, delete the object " + location + "/" + n.BucketHeir +
+					"; this cluster then deletes the objects that the other one refers to",
 			})
 		}
 	}

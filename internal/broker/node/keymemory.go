@@ -38,8 +38,8 @@ func (s *ClusterStatus) keyMemoryProblems() (all []*problem) {
 		p := &problem{
 			Kind: "key_memory_low", Node: u.Node, Summary: subject + " is running out of memory for keys",
 			Cause: fmt.Sprintf("its key indexes use %d%% of their %d MiB", percent, u.KeyIndexLimitBytes>>20),
-			Remedy: "delete keys of caches and counters or give them a TTL, set when-full=evict on a cache, " +
-				"trim logs with a key index, or restart with a larger --memory",
+			Remedy: "restart with a larger --memory, or give up data: delete keys of caches and counters or give them a TTL, " +
+				"set when-full=evict on a cache, or trim logs with a key index",
 		}
 		if u.KeyIndexTenant != "" {
 			p.Cause += ", counting what is reserved for each tenant; the tenant " + u.KeyIndexTenant + " uses most"

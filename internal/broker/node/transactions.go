@@ -117,6 +117,6 @@ func (s *ClusterStatus) transactionProblems() []*problem {
 		Cause: fmt.Sprintf("the topic has not accepted writes for %v: %s",
 			(time.Duration(worst.ForMs) * time.Millisecond).Round(time.Second), strings.TrimSuffix(worst.Error, ".")),
 		Remedy: "make the topic writable, and the transactions finish automatically; " +
-			"if you delete the topic instead, they finish without their writes to it",
+			"deleting the topic also ends the wait, but destroys its records and their writes to it",
 	}}
 }

@@ -39,7 +39,8 @@ func (b *Manager) CheckTransactionMemory() error {
 
 // errKeyMemory has no figures, because it is sent to tenants and created at a high rate.
 var errKeyMemory = status.New(status.LimitReached, "the broker's memory for keys, or the tenant's part of it, is full: "+
-	"delete keys of caches and counters or give them a TTL, set when-full=evict on a cache, trim logs with a key index, or restart the broker with a larger --memory")
+	"restart the broker with a larger --memory, or give up data: delete keys of caches and counters or give them a TTL, "+
+	"set when-full=evict on a cache, or trim logs with a key index")
 
 func (b *Manager) keyMemoryError() error {
 	b.metrics.Limit("key_index_bytes")

@@ -43,7 +43,7 @@ func (s VnodeSize) Warning(table catalog.Table, limit int64) string {
 	if s.Bytes < limit/2 {
 		return ""
 	}
-	const shrink = "lower the retention of its topics, starting with %s, and raise their segment-age and segment-bytes"
+	const shrink = "lower the retention of its topics, starting with %s, which deletes their oldest records, and raise their segment-age and segment-bytes"
 	remedy := "It is split automatically once all nodes are upgraded, all vnodes have a leader and no disk is full; otherwise " + shrink
 	if _, splittable := table.Child(s.Vnode); !splittable {
 		remedy = "It cannot be split any further: " + shrink

@@ -62,7 +62,8 @@ func (m *Mesh) reportForeign(nc net.Conn, theirs *hello) {
 	}
 	d.mu.Unlock()
 	if due {
-		m.cfg.Log.Error("TWO CLUSTERS use the same peer address: stop the node that is in the wrong one, and start it with an empty data directory and join",
+		m.cfg.Log.Error("TWO CLUSTERS use the same peer address: stop the node that is in the wrong one, and start it with an empty data directory and join; "+
+			"copy the records that were written to it first, or they are lost",
 			"cluster", m.cfg.Cluster().String(), "other_cluster", theirs.cluster.String(), "other_node", theirs.Name, "address", nc.RemoteAddr().String())
 	}
 }
