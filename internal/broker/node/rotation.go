@@ -62,6 +62,15 @@ func (b *Broker) rotationProblems(usage []*quirev1.NodeUsage) []*problem {
 // RetireSecrets makes all nodes reject the cluster secrets with the given fingerprints. The broker must be part of a
 // cluster.
 func (b *Broker) RetireSecrets(ctx context.Context, fingerprints []string) error {
+	if err := b.addRetiredSecrets(ctx, fingerprints); err != nil {
+		return err
+	}
+	// Raft syncs the commit index only with the next entry. Without one, nodes that lose power now would accept the old
+	// secret again until they have elected a leader.
+	return b.addRetiredSecrets(ctx, nil)
+}
+
+func (b *Broker) addRetiredSecrets(ctx context.Context, fingerprints []string) error {
 	for {
 		_, token, _ := b.AccessEntries()
 		entry := catalog.Access{Name: rotation.RetiredEntry, Value: b.cluster.RetiredSecrets().With(fingerprints).Encode()}
