@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"testing"
 	"time"
 
@@ -124,4 +125,47 @@ func TestInSyncNeedsMajorityButNotDeadNodes(t *testing.T) {
 			t.Errorf("the status does not show the replicas of the dead node: %+v", status)
 		}
 	})
+}
+
+func TestNodeInSyncIgnoresCopiesOfOtherNodes(t *testing.T) {
+	t.Parallel()
+	inSite(t, func(t *testing.T, s *site) {
+		s.join = peers("n1", "n2", "n3")
+		s.start("n1", "n2", "n3")
+		s.joined("n1", "n2", "n3")
+		s.awaitInSync("n1")
+		s.stop("n3")
+		tasks.Pause(t.Context(), 5*time.Second)
+		for _, name := range someTopics(t, s.brokers["n1"], 3) {
+			if err := s.brokers["n1"].Topics.SplitTopic(t.Context(), name, nil); err != nil { // seals a segment that n3 lacks
+				t.Fatal(err)
+			}
+		}
+		s.startWith("n3", func(c *node.ClusterConfig) {
+			c.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+				nc, err := s.Dial(ctx, network, addr)
+				return slowReader{nc}, err
+			}
+		})
+		healthy, copying, ctx := s.brokers["n2"], s.brokers["n3"], t.Context()
+		deadline := time.Now().Add(20 * time.Second)
+		for healthy.NodeInSync(ctx) != nil || healthy.InSync(ctx) == nil {
+			if tasks.Pause(ctx, 20*time.Millisecond); time.Now().After(deadline) {
+				t.Fatal("the healthy node was never ready while the other one copied")
+			}
+		}
+		s.awaitInSync("n3")
+		if err := copying.NodeInSync(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// slowReader delays what a node receives on the connections that it dials, so that copying takes time.
+type slowReader struct{ net.Conn }
+
+func (c slowReader) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	<-time.After(50 * time.Millisecond)
+	return n, err
 }

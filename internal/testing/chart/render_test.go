@@ -183,6 +183,7 @@ func TestValidValuesAreAccepted(t *testing.T) {
 	for _, set := range []string{
 		"resources.limits.memory=1Gi,resources.requests.memory=1024Mi,resources.limits.cpu=1,settings.memory=800MiB",
 		"resources.requests=null,resources.limits.memory=1e9,settings.memory=536870912,backup.resources=null",
+		"enabled=true,global.team=shop", // as a dependency of another chart
 		"settings.memory=auto,storage.size=1.5Ti,backup.schedule=@daily",
 		"settings=null,storage.size=100G,backup.schedule=*/30 1-5 * JAN mon-fri",
 	} {
