@@ -69,7 +69,7 @@ func serveSettings() []setting {
 		{"found-with", "", "number of nodes in join that must be running and empty to bootstrap a cluster; at " +
 			"least a majority, by default all"},
 		{"secret-file", "", "file with the shared secret that authenticates the brokers of a cluster, by default " +
-			"the systemd credential named secret; without one the broker runs standalone"},
+			"the systemd credential named secret; a file with .next appended holds its successor; without one the broker runs standalone"},
 		{"attr", "", "attributes of this node, as name=value separated by commas; replicas are spread across the " +
 			"values of zone, or of the attribute that a topic selects"},
 		{"advertise", "", "address (HOST or HOST:PORT) that clients and other brokers use to reach this broker, if " +
