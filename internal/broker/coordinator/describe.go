@@ -26,6 +26,7 @@ func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, e
 	lag, err := count(ctx, q.topic, unread.From)
 	out.Depth, out.Dead = out.Depth+lag.Records, rq.DeadTotal(out.Dead)
 	out.OldestUs = earlier(out.OldestUs, int64(lag.Oldest))
+	q.addRetentionRisk(out, lag.Oldest)
 	return out, err
 }
 
@@ -65,12 +66,16 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 	}
 	rates := s.Rates(q.now())
 	out.Rates = &quirev1.QueueRates{Acked: rates.Acked, Failed: rates.Failed, WindowMs: uint32(rates.Window.Milliseconds())}
+	if l, ok := s.LongestLease(q.now()); ok {
+		out.LongestLease = &quirev1.ExtendedLease{Consumer: l.Consumer, HeldMs: uint64(l.Held.Milliseconds()), Extensions: l.Extensions}
+	}
 	oldest := s.Oldest()
 	q.mu.Unlock()
 	if err := q.confirmOwnership(ctx); err != nil {
 		return nil, unread, err
 	}
 	q.describeHeld(out)
+	q.describeRemovals(ctx, out)
 	out.Stuck = q.stuckTransactions()
 	if name := q.c.b.NodeName(); name != "" && q.c.b.Level() >= shardingLevel {
 		out.Brokers = []string{name}
@@ -103,6 +108,9 @@ func addPart(sum *quirev1.DescribeQueueResponse, at cursors.Cursor, part *peerpb
 	sum.Full, sum.OldestUs = sum.Full || d.Full, earlier(sum.OldestUs, d.OldestUs)
 	if sum.Stuck == nil || d.Stuck.GetWaitedMs() > sum.Stuck.WaitedMs {
 		sum.Stuck = d.Stuck
+	}
+	if sum.Retention = greaterRisk(sum.Retention, d.Retention); d.LongestLease.GetHeldMs() > sum.LongestLease.GetHeldMs() {
+		sum.LongestLease = d.LongestLease
 	}
 	sum.Brokers = append(sum.Brokers, d.Brokers...)
 	sum.Consumers = mergeConsumers(sum.Consumers, d.Consumers)

@@ -169,6 +169,8 @@ func (c *Coordinator) measureReader(ctx context.Context, r listedReader, state [
 		return err
 	}
 	lag, err := c.storedLag(ctx, r.Topic, &stored, behind[0])
+	r.Missed = stored.missed
+	_, r.Retention = c.retentionUse(r.Topic, stored.oldestInLog)
 	r.Lag = &quirev1.Lag{Records: lag.Records + stored.open, OldestUs: int64(lag.Oldest), Estimated: lag.Estimated}
 	return err
 }

@@ -66,7 +66,7 @@ func TestQueueCountsRecordsMissedToRetention(t *testing.T) {
 		d.flood(map[string]string{})
 		eventually(t, "retention", func() bool { return d.start() > 10 })
 		start := d.start()
-		if got := d.describe(); got.Missed != 0 || got.Depth < 40-start-10 || got.Depth > 40-10 {
+		if got := d.describe(); got.Missed < start || got.Depth < 40-start-10 || got.Depth > 40-10 {
 			t.Errorf("before the first claim: %v", got)
 		}
 		first := d.await(1)

@@ -142,7 +142,7 @@ func (s *ClusterStatus) explainMissingCopies() (cause, remedy string) {
 	if at := slices.IndexFunc(s.Unhealthy, func(h TopicHealth) bool { return h.Wanted > staying }); at >= 0 {
 		h := &s.Unhealthy[at]
 		return fmt.Sprintf("topic %s needs %d nodes for its copies, but only %d can hold them", h.Topic, h.Wanted, staying),
-			"add nodes, or lower the topic's replicas setting"
+			"add nodes, or lower the topic's replicas setting, so that it survives fewer failures"
 	}
 	return "nodes are still copying segments", "wait: missing copies are restored automatically as long as a live node has the data"
 }
@@ -153,21 +153,21 @@ func (s *ClusterStatus) nodeProblems() (all []*problem) {
 			Kind: "node_dead", Node: name, Summary: "node " + name + " is down",
 			Cause: "it has stopped, or the network to it has failed",
 			Remedy: "start it again; if it is lost permanently, start an empty node with the same name, or run " +
-				"`quire cluster remove " + name + "`",
+				"`quire cluster remove " + name + "`; either gives up the data on its disk",
 		})
 	}
 	for _, name := range s.nodesWhere(isFull) {
 		all = append(all, &problem{
 			Kind: "disk_full", Node: name, Summary: "the disk of node " + name + " is full",
 			Cause:  "its free space is below the reserve, so it accepts no appends",
-			Remedy: "free disk space or lower the retention of large topics",
+			Remedy: "free disk space, or lower the retention of large topics, which deletes their oldest records",
 		})
 	}
 	if s.Cluster == "" && s.diskFull {
 		all = append(all, &problem{
 			Kind: "disk_full", Critical: true, Summary: "the disk is full",
 			Cause:  "its free space is below the reserve, so the broker accepts no appends",
-			Remedy: "free disk space or lower the retention of large topics",
+			Remedy: "free disk space, or lower the retention of large topics, which deletes their oldest records",
 		})
 	}
 	return all

@@ -187,6 +187,7 @@ type queueInfo struct {
 	Delayed    uint64            `json:"delayed"`
 	Dead       uint64            `json:"dead"`
 	Missed     uint64            `json:"missed"`
+	Retention  *retentionRisk    `json:"retention,omitempty"`
 	Oldest     float64           `json:"oldest_seconds"`
 	Settings   map[string]string `json:"settings"`
 	Brokers    []string          `json:"brokers,omitempty"`
@@ -229,8 +230,8 @@ func (q *request) describeQueue() error {
 		consumers = append(consumers, consumerInfo{c.Name, c.InFlight, since(c.LastClaimUs)})
 	}
 	return q.writeJSON(queueInfo{
-		d.Depth, d.InFlight, d.Delayed, d.Dead, d.Missed, since(d.OldestUs), toJSONNames(d.GetSettings().GetValues()), d.Brokers,
-		d.OverQuota, d.QuotaError, d.Paused, consumers, queueRatesOf(d.Rates),
+		d.Depth, d.InFlight, d.Delayed, d.Dead, d.Missed, retentionRiskOf(d.Retention), since(d.OldestUs),
+		toJSONNames(d.GetSettings().GetValues()), d.Brokers, d.OverQuota, d.QuotaError, d.Paused, consumers, queueRatesOf(d.Rates),
 	})
 }
 
@@ -240,12 +241,13 @@ type settingsResponse struct {
 }
 
 func (q *request) alterQueue() error {
-	var c settingChanges
+	var c queueChanges
 	if err := q.decodeJSON(&c); err != nil {
 		return err
 	}
 	res, err := q.session.Queues().Alter(q.Context(), &quirev1.AlterQueueRequest{
 		Topic: q.topic, Queue: q.pathValue("queue"), Settings: &quirev1.QueueSettings{Values: fromJSONNames(c.Settings)},
+		ClearMissed: c.ClearMissed,
 	})
 	if err != nil {
 		return err

@@ -19,6 +19,9 @@ type readerInfo struct {
 	Members uint32 `json:"members,omitempty"`
 	Dead    uint64 `json:"dead,omitempty"`
 	Error   string `json:"error,omitempty"`
+	// Missed counts the records that were removed before the reader had finished them.
+	Missed    uint64         `json:"missed,omitempty"`
+	Retention *retentionRisk `json:"retention,omitempty"`
 }
 
 func (q *request) listReaderLag() error {
@@ -52,7 +55,9 @@ func (q *request) listReaderLag() error {
 		if r.IsQueue {
 			kind = "queue"
 		}
-		out.Readers = append(out.Readers, readerInfo{r.Topic, kind, r.Name, lagOf(r.Lag), r.Paused, r.Members, r.Dead, r.Error})
+		out.Readers = append(out.Readers, readerInfo{
+			r.Topic, kind, r.Name, lagOf(r.Lag), r.Paused, r.Members, r.Dead, r.Error, r.Missed, retentionRiskOf(r.Retention),
+		})
 	}
 	return q.writeJSON(out)
 }
