@@ -216,6 +216,27 @@ groups:
         annotations:
           summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has a growing backlog"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirequeuefallsbehind
+      - alert: QuireRetentionNearsBacklog
+        expr: max by (job, topic, group, queue) (quire_group_retention_used_ratio or quire_queue_retention_used_ratio) >= 0.75
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backlog of {{ $labels.group }}{{ $labels.queue }} has used {{ $value | humanizePercentage }} of the retention of {{ $labels.topic }}"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quireretentionnearsbacklog
+      - alert: QuireBacklogWasDeleted
+        expr: max by (job, topic, group, queue) (quire_group_missed_records{cause="retention"} or quire_queue_missed_records{cause="retention"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} records of {{ $labels.topic }} were deleted before {{ $labels.group }}{{ $labels.queue }} had finished them"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirebacklogwasdeleted
+      - alert: QuireChangesWereCompacted
+        expr: max by (job, topic, group, queue) (quire_group_missed_records{cause="compaction"} or quire_queue_missed_records{cause="compaction"}) > 0
+        for: 1m
+        labels: {severity: info}
+        annotations:
+          summary: "Compaction has removed {{ $value }} changes of {{ $labels.topic }} that {{ $labels.group }}{{ $labels.queue }} had not read"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/monitoring.md#quirechangeswerecompacted
       - alert: QuireHasDeadLetters
         expr: quire_queue_dead_letters > 0
         labels: {severity: warning}

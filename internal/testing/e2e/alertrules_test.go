@@ -80,6 +80,17 @@ var ruleCases = []ruleCase{
 	{"stopped readers", 20, stoppedReaders("0"), "QuireGroupIsStalled QuireQueueIsStalled QuireGroupFallsBehind QuireQueueFallsBehind"},
 	{"paused readers", 20, stoppedReaders("1"), ""},
 	{"stuck transaction", 2, map[string]string{`quire_transaction_oldest_seconds{}`: "90+60"}, "QuireTransactionsAreStuck"},
+	{"backlog within retention", 3, map[string]string{
+		`quire_queue_retention_used_ratio{queue="q"}`: "0.7", `quire_queue_missed_records{queue="q",cause="retention"}`: "0",
+	}, ""},
+	{"paused queue near retention", 3, map[string]string{
+		`quire_queue_retention_used_ratio{queue="q"}`: "0.8", `quire_queue_paused{queue="q"}`: "1",
+	}, "QuireRetentionNearsBacklog"},
+	{"deleted jobs", 3, map[string]string{`quire_queue_missed_records{queue="q",cause="retention"}`: "20"}, "QuireBacklogWasDeleted"},
+	{"overtaken group", 3, map[string]string{
+		`quire_group_retention_used_ratio{group="g"}`: "1", `quire_group_missed_records{group="g",cause="retention"}`: "1+1",
+	}, "QuireRetentionNearsBacklog QuireBacklogWasDeleted"},
+	{"compacted changes", 3, map[string]string{`quire_queue_missed_records{queue="q",cause="compaction"}`: "5"}, "QuireChangesWereCompacted"},
 	{"dead letters", 1, map[string]string{`quire_queue_dead_letters{queue="q"}`: "1"}, "QuireHasDeadLetters"},
 	{"wrong clock", 3, map[string]string{`quire_clock_offset_seconds{}`: "-60"}, "QuireClockIsOff"},
 	{"expiring certificate", 1, map[string]string{`quire_certificate_expiry_timestamp_seconds{}`: "86400"}, "QuireCertificateEnds"},
