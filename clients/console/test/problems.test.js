@@ -58,6 +58,23 @@ test('a group that is behind is not shown as healthy', async () => {
 	await tab.sees('1 record is ready to be read by 1 member.');
 });
 
+test('missed jobs are a critical problem until they are cleared', async () => {
+	await cluster.send('PUT', 'topics/mail');
+	await cluster.send('POST', 'topics/mail/queues/sender/claim');
+	await cluster.append('mail', [{ value: 'a' }, { value: 'b' }]);
+	await cluster.run('topic', 'trim', 'mail', '--before', 'end');
+	await tab.go('/');
+	const missed = notice('has missed 2 records', '.critical');
+	await tab.sees('retention-hold-bytes', missed);
+	await missed.getByRole('link').click();
+	await notice('has deleted 2 records', '.critical').waitFor();
+	await tab.begin('Clear missed');
+	await tab.submit('Cleared the count');
+	await tab.seesNo('has deleted 2 records');
+	await cluster.send('DELETE', 'topics/mail/queues/sender');
+	expected = /status of 404/;
+});
+
 test('the overview says which readers and problems it leaves out', async () => {
 	await times(101, (i) => cluster.send('POST', `topics/archive/queues/q${i}/claim?lease=10m`));
 	await tab.go('/');

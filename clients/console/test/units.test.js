@@ -6,7 +6,6 @@ import { encodeRoute, path } from '../../../internal/server/console/static/lib/a
 import { count } from '../../../internal/server/console/static/lib/format.js';
 import { formatJSON, parseJSON } from '../../../internal/server/console/static/lib/json.js';
 import { layOut, loadsOf, relativesOf } from '../../../internal/server/console/static/lib/lineage.js';
-import { retentionProblems } from '../../../internal/server/console/static/lib/problems.js';
 import { rank } from '../../../internal/server/console/static/lib/rank.js';
 import { command } from '../../../internal/server/console/static/lib/shell.js';
 import { fromHex, visible } from '../../../internal/server/console/static/lib/text.js';
@@ -97,17 +96,4 @@ test('problems are ranked by severity, with a cause above its consequences', () 
 		['node_dead', '!topics_blocked', '!reader_blocked a', 'topics_under_replicated', 'exposed', 'reader_stalled b', 'dead_letters a'],
 	);
 	assert.deepEqual(ranked('reader_stalled a', 'reader_stalled b', '!records_missed b'), ['reader_stalled b', '!records_missed b', 'reader_stalled a']);
-});
-
-test('records that retention deletes are critical problems', () => {
-	const queue = { kind: 'queue', topic: 't' };
-	const problems = retentionProblems([
-		{ ...queue, name: 'fine' },
-		{ ...queue, name: 'late', missed: 1200 },
-		{ ...queue, name: 'slow', retention: { setting: 'retention-age', limit: '1h', percent: 90 } },
-	]);
-	assert.deepEqual(problems.map((p) => `${p.severity}: ${p.summary}`), [
-		'critical: queue "late" of topic "t" has lost 1,200 records',
-		'critical: queue "slow" of topic "t" is about to lose records',
-	]);
 });

@@ -3,7 +3,7 @@ import { get, list, path } from './api.js';
 import { duration, plural } from './format.js';
 import { readerLink, topicLink } from './router.js';
 
-/** @import {Problem, Reader, Topic, TopicLoad, TopicRow, Why} from './types.js' */
+/** @import {Finding, Problem, Reader, Topic, TopicLoad, TopicRow, Why} from './types.js' */
 
 /** The overview checks this many readers at a time, so that its cost does not grow with the cluster. */
 export const surveySize = 100;
@@ -12,11 +12,8 @@ const maxDetails = 3;
 /** A reader whose oldest unread record is older than this, in seconds, is behind. */
 export const lagThreshold = 10;
 
-/** Reports whether a diagnosis found nothing wrong. @param {Why} why */
-export const isHealthy = (why) => ['nothing_wrong', 'at_end', 'empty', 'delayed'].includes(why.cause);
-
-/** Reports whether a diagnosis found that the reader cannot proceed, whatever its consumers do. @param {Why} why */
-export const isBlocked = (why) => ['blocked', 'transactions_stuck', 'bucket_unavailable', 'storage_quota', 'disk_full'].includes(why.cause);
+/** Reports whether a diagnosis found nothing that holds a reader back. @param {Finding} finding */
+export const isHealthy = ({ cause }) => ['nothing_wrong', 'at_end', 'empty', 'delayed'].includes(cause);
 
 /**
  * Returns a problem that counts the items beyond `maxDetails`, if there are any.
@@ -37,41 +34,71 @@ const nameOf = (r) => `${r.kind} "${r.name}" of topic "${r.topic}"`;
 /** Returns a problem of a reader. @param {Reader} r @param {string} kind @param {string} summary @param {string} cause @param {string} remedy @returns {Problem} */
 const problemOf = (r, kind, summary, cause, remedy, severity = 'warning') => ({ kind, severity, summary, cause, remedy, topic: r.topic, href: readerLink(r) });
 
-/** Asks the broker why readers are behind. @param {Reader[]} readers furthest behind first @param {AbortSignal} signal */
-async function lagProblems(readers, signal) {
-	const behind = readers.filter((r) => r.paused || r.lag_seconds >= lagThreshold);
-	const problems = [];
-	for (const r of behind.slice(0, maxDetails)) {
+/** @param {Reader} r */
+const isBehind = (r) => r.paused || r.lag_seconds >= lagThreshold;
+
+/**
+ * The ways in which a reader loses records, by the cause in the broker's diagnosis. `severity` applies if there is none.
+ * @type {{kind: string, severity: string, applies: (r: Reader) => boolean, summary: (r: Reader) => string, others: string}[]}
+ */
+const losses = [
+	{
+		kind: 'records_missed', severity: 'critical', applies: (r) => Number(r.missed) > 0,
+		summary: (r) => `has missed ${plural(r.missed ?? 0, 'record')}`, others: 'missed records',
+	},
+	{
+		kind: 'retention_near', severity: 'warning', applies: (r) => Boolean(r.retention),
+		summary: () => 'is about to lose records', others: 'a backlog near the retention limit',
+	},
+];
+
+/**
+ * Asks the broker about the readers whose problems are shown in detail, and returns the findings of each.
+ * @param {Reader[]} readers
+ * @param {AbortSignal} signal
+ */
+async function diagnose(readers, signal) {
+	const shown = new Set([isBehind, ...losses.map((loss) => loss.applies)].flatMap((applies) => readers.filter(applies).slice(0, maxDetails)));
+	/** @type {Map<Reader, Finding[]>} */
+	const findings = new Map();
+	for (const r of shown) {
 		/** @type {Why | undefined} */
 		const why = await get(path`topics/${r.topic}/why`, { query: { [r.kind]: r.name }, signal }).catch(() => undefined);
-		if (why?.cause === 'delayed') continue;
-		const diagnosis = why && !isHealthy(why) ? why : undefined;
-		const blocked = diagnosis && isBlocked(diagnosis);
-		problems.push(problemOf(
-			r,
-			blocked ? 'reader_blocked' : diagnosis || r.paused ? 'reader_stalled' : 'reader_behind',
-			`${nameOf(r)} is ${r.paused ? 'paused' : `${duration(r.lag_seconds)} behind`}`,
-			diagnosis?.what ?? `it has not yet processed ${r.estimated ? 'about ' : ''}${plural(r.lag_records, 'record')}`,
-			diagnosis?.do || `if the lag keeps growing, add ${r.kind === 'queue' ? 'workers' : 'members'} or make them faster`,
-			blocked ? 'critical' : 'warning',
-		));
+		if (why) findings.set(r, [why, ...(why.more ?? [])]);
 	}
+	return findings;
+}
+
+/** @param {Reader[]} readers furthest behind first @param {Map<Reader, Finding[]>} findings */
+function lagProblems(readers, findings) {
+	const behind = readers.filter(isBehind);
+	const problems = behind.slice(0, maxDetails).flatMap((r) => {
+		const found = findings.get(r)?.find(({ cause }) => !losses.some((loss) => loss.kind === cause));
+		if (found?.cause === 'delayed') return [];
+		const obstacle = found && !isHealthy(found) ? found : undefined;
+		const blocked = obstacle?.severity === 'critical';
+		return problemOf(
+			r,
+			blocked ? 'reader_blocked' : obstacle || r.paused ? 'reader_stalled' : 'reader_behind',
+			`${nameOf(r)} is ${r.paused ? 'paused' : `${duration(r.lag_seconds)} behind`}`,
+			obstacle?.what ?? `it has not yet processed ${r.estimated ? 'about ' : ''}${plural(r.lag_records, 'record')}`,
+			obstacle?.do || `if the lag keeps growing, add ${r.kind === 'queue' ? 'workers' : 'members'} or make them faster`,
+			blocked ? 'critical' : 'warning',
+		);
+	});
 	return [...problems, ...remainder(behind, 'reader_behind', (n) => `${plural(n, 'more reader')} ${n === 1 ? 'is' : 'are'} behind or paused`)];
 }
 
-/** Returns the records that retention has deleted before a reader finished them, or is about to. @param {Reader[]} readers */
-export function retentionProblems(readers) {
-	const [missed, atRisk] = [readers.filter((r) => Number(r.missed) > 0), readers.filter((r) => r.retention)];
-	const keep = "raise the topic's retention, or set its retention-hold-bytes";
-	return [
-		...missed.slice(0, maxDetails).map((r) => problemOf(r, 'records_missed', `${nameOf(r)} has lost ${plural(r.missed ?? 0, 'record')}`,
-			'they were deleted from the topic before they were processed', `write them again if you can; to prevent further losses, ${keep}`, 'critical')),
-		...remainder(missed, 'records_missed', (n) => `${plural(n, 'more reader')} ${n === 1 ? 'has' : 'have'} lost records`, undefined, 'critical'),
-		...atRisk.slice(0, maxDetails).map((r) => problemOf(r, 'records_at_risk', `${nameOf(r)} is about to lose records`,
-			`its backlog has reached ${r.retention?.percent}% of the topic's ${r.retention?.setting} of ${r.retention?.limit}`, `${keep}, and let it catch up`, 'critical')),
-		...remainder(atRisk, 'records_at_risk', (n) => `${plural(n, 'more reader')} ${n === 1 ? 'is' : 'are'} about to lose records`, undefined, 'critical'),
-	];
-}
+/** Reports records that were deleted before a reader finished them, or soon will be. @param {Reader[]} readers @param {Map<Reader, Finding[]>} findings */
+const lossProblems = (readers, findings) =>
+	losses.flatMap(({ kind, severity, applies, summary, others }) => {
+		const affected = readers.filter(applies);
+		const problems = affected.slice(0, maxDetails).map((r) => {
+			const found = findings.get(r)?.find(({ cause }) => cause === kind);
+			return problemOf(r, kind, `${nameOf(r)} ${summary(r)}`, found?.what ?? '', found?.do ?? '', found?.severity ?? severity);
+		});
+		return [...problems, ...remainder(affected, kind, (n) => `${plural(n, 'more reader')} ${n === 1 ? 'has' : 'have'} ${others}`, undefined, severity)];
+	});
 
 /** @param {Reader[]} readers */
 function deadLetterProblems(readers) {
@@ -101,7 +128,8 @@ export async function surveyReaders(from, signal) {
 	/** @type {import('./types.js').ReaderPage} */
 	const { readers, cursor, partial } = await get('readers', { query: { from, max: surveySize }, signal });
 	readers.sort((a, b) => b.lag_seconds - a.lag_seconds);
-	const problems = [...(await lagProblems(readers, signal)), ...retentionProblems(readers), ...deadLetterProblems(readers), ...unknownProblems(readers)];
+	const findings = await diagnose(readers, signal);
+	const problems = [...lagProblems(readers, findings), ...lossProblems(readers, findings), ...deadLetterProblems(readers), ...unknownProblems(readers)];
 	return { rows: readers, next: cursor, partial, problems };
 }
 

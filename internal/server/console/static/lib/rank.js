@@ -6,7 +6,7 @@ const unavailable = ['transactions_stuck', 'reader_blocked', 'reader_unknown', '
 const leaderless = [...unavailable, 'vnodes_leaderless', 'topics_blocked', 'recovery_old'];
 const withoutNode = [...leaderless, 'no_quorum', 'no_leader', 'topics_under_replicated', 'too_few_zones'];
 const withoutBucket = ['upload_backlog', 'recovery_failing', 'recovery_old', 'reader_blocked'];
-const losses = ['records_at_risk', 'records_missed'];
+const losses = ['retention_near', 'records_missed'];
 
 /** The kinds of problems that each kind can cause. It has no cycles. @type {Record<string, string[] | undefined>} */
 const consequences = {
@@ -30,7 +30,7 @@ const consequences = {
 };
 
 /** Among problems of one severity, those of the cluster come first, and then these. */
-const urgency = ['records_missed', 'records_at_risk', 'reader_blocked', 'reader_stalled', 'reader_unknown', 'unchecked', 'reader_behind', 'dead_letters', 'hot_key'];
+const urgency = ['records_missed', 'retention_near', 'reader_blocked', 'reader_stalled', 'reader_unknown', 'unchecked', 'reader_behind', 'dead_letters', 'hot_key'];
 
 /** Reports whether one problem may have caused another. @param {Problem} cause @param {Problem} effect */
 function explains(cause, effect) {

@@ -62,7 +62,8 @@
  *   rates?: {acked_per_second: number, failed_per_second: number, window_seconds: number},
  * }} Queue
  * @typedef {{name: string, default: string, allowed: string, meaning: string, unit?: string}} Setting
- * @typedef {{cause: string, what: string, do?: string, also?: string}} Why
+ * @typedef {{cause: string, severity: 'ok' | 'info' | 'warning' | 'critical', what: string, do?: string}} Finding
+ * @typedef {Finding & {also?: string, more?: Finding[]}} Why
  */
 
 export {};

@@ -1,4 +1,4 @@
-import { get } from '../lib/api.js';
+import { get, request } from '../lib/api.js';
 import { count, duration, plural, rate } from '../lib/format.js';
 import { usePoll, useSamples } from '../lib/poll.js';
 import { lagThreshold } from '../lib/problems.js';
@@ -6,6 +6,7 @@ import { readerLink, topicLink, useRoute } from '../lib/router.js';
 import { usePermissions } from '../lib/session.js';
 import { command } from '../lib/shell.js';
 import { html } from '../lib/view.js';
+import { Action, Form } from '../ui/action.js';
 import { LineChart } from '../ui/chart.js';
 import { Command } from '../ui/command.js';
 import { Badge, Card, Header, Stat, Tabs } from '../ui/page.js';
@@ -53,10 +54,20 @@ export function QueuePage({ topic, name }) {
 	return html`
 		<${Header} title=${name} crumbs=${[['Queues', '#/queues']]} badges=${queue.data?.paused && html`<${Badge} tone="warning">paused<//>`}
 			lead=${html`Queue of <a href=${topicLink(topic)}>${topic}</a>`}>
+			${may && Number(queue.data?.missed) > 0 && html`<${ClearMissed} reader=${reader} permission=${may.manage} />`}
 			${may && queue.data && html`<${ReaderActions} reader=${reader} paused=${queue.data.paused} dead=${queue.data.dead} permission=${may.manage} />`}
 		<//>
 		<${Loaded} from=${queue}>${render}<//>`;
 }
+
+/** @param {{reader: Name, permission: import('../lib/types.js').Permission}} props */
+const ClearMissed = ({ reader, permission }) => html`
+	<${Action} label="Clear missed" title="Clear the missed records of ${reader.name}" permission=${permission}>
+		<${Form} submit="Clear" command=${command('queue clear-missed', [reader.topic, reader.name])}
+			run=${() => request('PATCH', readerRoute(reader), { json: { clear_missed: true } }).then(() => 'Cleared the count')}>
+			<p>This sets the count of missed records to zero, which ends the problem and its alert. It neither removes a job nor brings one back.</p>
+		<//>
+	<//>`;
 
 /** Formats a rate, with enough digits that one record a minute does not look like none. @param {number=} n */
 function perSecond(n) {

@@ -74,8 +74,8 @@ function noReaders(partial, kind, topic = 'TOPIC') {
 const nameCell = (r) => html`
 	<a class="row-link" href=${readerLink(r)}>${r.name}</a>
 	${r.paused && html`<${Badge} tone="warning">paused<//>`}
-	${Number(r.missed) > 0 && html`<${Badge} tone="critical">${count(r.missed ?? 0)} lost<//>`}
-	${r.retention && html`<${Badge} tone="critical">about to lose records<//>`}
+	${Number(r.missed) > 0 && html`<${Badge} tone="critical">${count(r.missed ?? 0)} missed<//>`}
+	${r.retention && html`<${Badge} tone="warning">about to lose records<//>`}
 	${r.error && html`<span class="badge critical" title=${r.error}>unavailable</span>`}`;
 
 /** @param {Reader} r */

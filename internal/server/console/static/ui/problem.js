@@ -2,7 +2,7 @@
 import { get, path } from '../lib/api.js';
 import { duration, sentence } from '../lib/format.js';
 import { usePoll } from '../lib/poll.js';
-import { isBlocked, isHealthy, lagThreshold } from '../lib/problems.js';
+import { lagThreshold } from '../lib/problems.js';
 import { topicLink } from '../lib/router.js';
 import { useSession } from '../lib/session.js';
 import { command } from '../lib/shell.js';
@@ -25,9 +25,8 @@ export function ProblemNotice({ of: { kind, severity, summary, cause, remedy, no
 
 /** @param {Why} why @param {boolean} behind @param {boolean} complete whether the diagnosis could see the nodes */
 function toneOf(why, behind, complete) {
-	if (isBlocked(why)) return 'critical';
-	if (!isHealthy(why) || behind) return 'warning';
-	return complete ? 'ok' : 'info';
+	if (behind) return 'warning';
+	return why.severity === 'ok' && !complete ? 'info' : why.severity;
 }
 
 /**
@@ -44,10 +43,11 @@ export function Diagnosis({ topic, kind, name, seconds }) {
 		<${Card} title="Why" note="the broker's diagnosis">
 			<${Loaded} from=${why}>
 				${(/** @type {Why} */ w) => html`
-					<div class="inset">
+					<div class="inset problems">
 						<${Notice} tone=${toneOf(w, isBehind(w), !blindSpot)} title=${prose(isBehind(w) ? `nothing blocks the ${kind}, but it is ${duration(seconds)} behind` : w.what)}>
 							${[isBehind(w) && w.what, w.do, w.also, blindSpot].map((text) => text && html`<p>${prose(text)}</p>`)}
 						<//>
+						${w.more?.map((f) => html`<${Notice} tone=${f.severity} title=${prose(f.what)}><p>${prose(f.do ?? '')}</p><//>`)}
 					</div>`}
 			<//>
 			<div class="inset last"><${Command} line=${command('why', [topic], { [kind]: name })} /></div>
