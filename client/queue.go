@@ -285,6 +285,16 @@ type QueueDescription struct {
 	// Consumers lists up to 1,000 consumers that hold a lease or have claimed in the last 30 seconds, sorted by name.
 	// After the queue moves to another broker, each reappears with its next claim.
 	Consumers []ConsumerInfo
+	// Rates is nil if a broker is too old to report them.
+	Rates *QueueRates
+}
+
+// QueueRates are the recent results of a queue's deliveries, in records per second.
+type QueueRates struct {
+	// Failed counts the deliveries that were nacked or rejected, whose lease expired, or whose transaction failed.
+	Acked, Failed float64
+	// Window is the time that the rates cover: about a minute, or less if the queue has just moved to another broker.
+	Window time.Duration
 }
 
 // ConsumerInfo describes a consumer of a queue.
@@ -310,6 +320,9 @@ func (q *Queue) Describe(ctx context.Context) (QueueDescription, error) {
 	}
 	for _, c := range res.Consumers {
 		info.Consumers = append(info.Consumers, ConsumerInfo{c.Name, c.InFlight, ident.Timestamp(c.LastClaimUs).Time()})
+	}
+	if r := res.Rates; r != nil {
+		info.Rates = &QueueRates{r.Acked, r.Failed, time.Duration(r.WindowMs) * time.Millisecond}
 	}
 	if res.OldestUs > 0 {
 		info.Oldest = ident.Timestamp(res.OldestUs).Time()

@@ -193,7 +193,11 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 			if a.json {
 				return a.printJSON(queueJSON(&info))
 			}
-			_, err = fmt.Fprint(a.stdout, queueText(&info))
+			text := queueText(&info)
+			if r := info.Rates; r != nil && a.terminal {
+				text += fmt.Sprintf("rates      %.2f/s processed, %.2f/s failed, over %v\n", r.Acked, r.Failed, r.Window.Round(time.Second))
+			}
+			_, err = fmt.Fprint(a.stdout, text)
 			return err
 		})
 	})
@@ -208,6 +212,9 @@ func queueJSON(info *client.QueueDescription) map[string]any {
 	object := map[string]any{
 		"depth": info.Depth, "in_flight": info.InFlight, "delayed": info.Delayed, "dead": info.Dead, "missed": info.Missed,
 		"oldest_seconds": secondsSince(info.Oldest), "settings": settingsJSON(info.Settings), "consumers": consumers,
+	}
+	if r := info.Rates; r != nil {
+		object["rates"] = map[string]float64{"acked_per_second": r.Acked, "failed_per_second": r.Failed, "window_seconds": r.Window.Seconds()}
 	}
 	if len(info.Brokers) > 0 {
 		object["brokers"] = info.Brokers
