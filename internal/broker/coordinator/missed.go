@@ -50,10 +50,11 @@ func unnoticedBy(s *rq.State, removed logreader.Removals) (u unnoticed) {
 	return u
 }
 
-// unnoticed is like unnoticedBy, without the records that can still be delivered from memory. The caller must hold q.mu.
+// unnoticed is like unnoticedBy, without the records that can still be delivered from memory. A trimmed record never is.
+// The caller must hold q.mu.
 func (q *queue) unnoticed(removed logreader.Removals) unnoticed {
-	u := unnoticedBy(q.state, removed)
-	u.open = slices.DeleteFunc(u.open, q.prefetch.has)
+	u, trimmed := unnoticedBy(q.state, removed), q.c.b.TrimFilter(q.topic)
+	u.open = slices.DeleteFunc(u.open, func(p keyindex.Place) bool { return q.prefetch.has(p) && (trimmed == nil || !trimmed(p)) })
 	return u
 }
 
@@ -135,6 +136,7 @@ func (q *queue) clearOwnMissed(ctx context.Context) error {
 // hold q.mu, which is released during the reads.
 func (q *queue) noticeMissed(removed logreader.Removals) (err error) {
 	for _, p := range q.unnoticed(removed).open {
+		q.prefetch.take(p)
 		q.dropMissing(p)
 	}
 	if q.reader.running {

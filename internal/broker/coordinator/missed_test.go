@@ -62,7 +62,7 @@ func TestMissedJobsOfShardedQueueAreCleared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := openCut(t)
 		d.wantAll()
-		time.Sleep(10 * time.Minute) // the shards stop reading ahead
+		synctest.Wait()
 		d.produce("t", oneEach('a', "")...)
 		d.trimAll()
 		if got := d.describe(); got.Missed == 0 || d.listed(true).Missed == 0 {
