@@ -16,7 +16,7 @@ func (a *app) allReadersCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "readers [TOPIC]",
 		Short: "List all consumer groups and queues with their lag",
-		Long: "List the consumer groups and queues of all topics that you may consume, or of one topic.\n" +
+		Long: "List the consumer groups and queues of all topics that you may read, or of one topic.\n" +
 			"LAG is the number of uncommitted or unacknowledged records, with ~ before an estimate.\n" +
 			"SECONDS is the age of the oldest of them.",
 		Example: "  quire readers\n  quire readers orders --json",
