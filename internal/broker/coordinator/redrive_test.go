@@ -302,3 +302,19 @@ func TestRedriveWaitsUntilDeadLetterIsConfirmed(t *testing.T) {
 		c.wantAll("a")
 	})
 }
+
+func TestIdleQueueKeepsNoRedrivenJobInMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, _ := openFaulty(t, vfs.NewMem())
+		d.create("t")
+		d.produce("t", "a1")
+		dead := d.reject(d.wantAll("a1")...)
+		pass(time.Minute)
+		d.redrive(dead)
+		pass(2 * time.Minute)
+		if used := d.ReadAheadBytes(); used != 0 {
+			t.Errorf("the idle queue has prefetched %d bytes", used)
+		}
+		d.wantAll("a1")
+	})
+}

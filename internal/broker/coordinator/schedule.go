@@ -264,9 +264,9 @@ func (q *queue) ingestDue(items []kv.KeyValue, seen *scheduleScan) {
 			}
 		case own:
 			t.Key = q.keyHash(record.Key, t.Place)
-			// Keep the payload in memory if it is complete and fits. Otherwise it is read again when the record
-			// is claimed.
-			if err == nil && !q.prefetch.full() && !hasOverflow(items[i].Value) {
+			// Keep the payload in memory if it is complete and fits, unless the queue is idle and would not release it.
+			// Otherwise it is read again when the record is claimed.
+			if err == nil && !q.reader.idle && !q.prefetch.full() && !hasOverflow(items[i].Value) {
 				q.prefetch.adopt(t.Place, record)
 			}
 			due = append(due, t)
