@@ -43,7 +43,7 @@ type prefetchBuffer struct {
 	records map[keyindex.Place]prefetchedRecord
 	bytes   int64
 	slab    *slab // the slab being filled
-	closed bool
+	closed  bool
 }
 
 // prefetchedRecord is a buffered record with its size in a response.

@@ -177,7 +177,7 @@ func (q *queue) readRescued(ctx context.Context, p keyindex.Place) (*quirev1.Que
 // maintainKeyed periodically deletes the rescued copies of finished records, and looks for redriven records that the
 // queue was not notified of. The caller must hold q.mu.
 func (q *queue) maintainKeyed() {
-	if !q.requeues() || time.Since(q.keyedMaintained) < keyedMaintenanceInterval || !q.c.b.HasStateStore(deadTopic) {
+	if !q.requeues() || time.Since(q.keyedMaintained) < keyedMaintenanceInterval || !q.c.b.KnowsStateStore(deadTopic) {
 		return
 	}
 	q.keyedMaintained = time.Now()

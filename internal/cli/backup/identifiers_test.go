@@ -178,7 +178,7 @@ func TestJobHandlesFromAfterBackupMatchNothing(t *testing.T) {
 			return id
 		}
 		source := newInMemory(t, nil)
-		_, err := source.Queue("orders", "q").Set(t.Context(), map[string]string{"max-attempts": "9"})
+		_, err := source.Queue("orders", "q").Alter(t.Context(), map[string]string{"max-attempts": "9"})
 		must(t, err)
 		dir := source.backUp()
 		_, plainJob := claim(source)
