@@ -183,8 +183,10 @@ func (q *queue) readLoop() {
 		case err != nil:
 			q.notify()
 			q.mu.Unlock()
-			_ = q.c.await(q.c.ctx, nil, pollInterval)
-			q.mu.Lock()
+			err := q.c.await(q.c.ctx, nil, pollInterval)
+			if q.mu.Lock(); err != nil {
+				return // the coordinator is closing
+			}
 		case !more && q.state.Ready() > 0:
 			return
 		}

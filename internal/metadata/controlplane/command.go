@@ -122,7 +122,8 @@ func (v Vnode) try(ctx context.Context, w *watch, leader ident.StoreID, b []byte
 	go func() { answer <- v.c.forward(ctx, leader, v.Number, w.token, b) }()
 	for {
 		s, changed := v.c.driver.board.load(v.group())
-		if s.leader != leader {
+		// A store whose disk is full keeps forgetting the leader. Sending the command again each time would flood that.
+		if s.leader != leader && !s.leader.IsZero() {
 			cancel() // the old leader may never respond
 			return <-answer
 		}

@@ -152,7 +152,8 @@ func (s *shop) checkRestore(from *archive.Repository, name string, acked int) {
 	w := s.w
 	w.logf("restoring %s from %v", name, from)
 	m := &machine{w: w, name: "restored", fs: newDisk(), alone: true}
-	_, err := from.Restore(w.ctx, archive.Target{FS: m.fs, Path: "d", Backup: name, Download: true})
+	takeTime := func(_, _ uint64) { time.Sleep(time.Microsecond) } // or a large restore looks like a busy loop
+	_, err := from.Restore(w.ctx, archive.Target{FS: m.fs, Path: "d", Backup: name, Download: true, Progress: takeTime})
 	w.must(err)
 	m.start()
 	c := w.via(m)
