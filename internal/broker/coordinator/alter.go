@@ -50,18 +50,23 @@ func (q *queue) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quire
 // changedSettings returns the queue's settings with the requested changes applied, or an error if a change is
 // invalid or cannot be made now. The caller must hold q.mu.
 func (q *queue) changedSettings(values map[string]string) (rq.Settings, error) {
-	next := q.state.Settings
+	next, err := applySettings(q.state.Settings, values, q.c.b.Level())
+	if err == nil && next.Ordered != q.state.Ordered {
+		err = q.checkEmpty()
+	}
+	return next, err
+}
+
+// applySettings returns next with the given values set, or an error if a value is invalid or needs a higher feature level.
+func applySettings(next rq.Settings, values map[string]string, level int) (rq.Settings, error) {
 	for name, value := range values {
 		if err := queuesettings.Set(&next, name, value); err != nil {
 			return next, err
 		}
 	}
-	switch {
-	case next.Backoff > 0 && q.c.b.Level() < 2:
+	if next.Backoff > 0 && level < 2 {
 		return next, status.New(status.NotSupported,
 			"queue setting %s requires a newer version on all nodes: finish the upgrade, see `quire cluster nodes`", queuesettings.Backoff)
-	case next.Ordered != q.state.Ordered:
-		return next, q.checkEmpty()
 	}
 	return next, nil
 }

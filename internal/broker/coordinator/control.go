@@ -5,8 +5,10 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 
+	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
 )
 
@@ -14,10 +16,19 @@ import (
 // of a queue or group that is paused or was purged.
 const controlLevel = 6
 
-// prepareControl validates an operator's request before it is sent to the coordinator. This must happen first
-// because a reset creates the group or queue if it is missing, and an invalid request must not create anything.
+// prepareControl validates a request before it is sent to the coordinator. This must happen first because a claim,
+// a join, a reset and a change of settings create the group or queue if it is missing, and an invalid request must not
+// create anything.
 func (c *Coordinator) prepareControl(ctx context.Context, s *requestTarget, m wire.Message) error {
 	switch m := m.(type) {
+	case *quirev1.ClaimRequest:
+		_, _, err := parseClaim(m)
+		return err
+	case *quirev1.SyncGroupRequest:
+		return c.checkJoin(ctx, m)
+	case *quirev1.AlterQueueRequest:
+		_, err := applySettings(rq.Settings{}, m.GetSettings().GetValues(), c.b.Level())
+		return err
 	case *quirev1.SettleRequest:
 		return checkVerdict(m.Verdict, c.b.Level())
 	case *quirev1.ResetGroupRequest:
@@ -54,6 +65,18 @@ func (c *Coordinator) prepareControl(ctx context.Context, s *requestTarget, m wi
 		return err
 	}
 	_, err := c.resolveTarget(ctx, s.topic, reset.Start)
+	return err
+}
+
+// checkJoin returns an error if m is an invalid request to join a group.
+func (c *Coordinator) checkJoin(ctx context.Context, m *quirev1.SyncGroupRequest) error {
+	if !m.Join {
+		return nil
+	}
+	_, err := parseJoin(m)
+	if err == nil && m.Cursor != "" {
+		_, err = c.b.Resolve(ctx, m.Topic, logreader.Start{Kind: logreader.StartCursor, Cursor: m.Cursor})
+	}
 	return err
 }
 

@@ -262,6 +262,37 @@ func TestMistakenRequestsCreateNothing(t *testing.T) {
 	})
 }
 
+func TestInvalidRequestsCreateNothing(t *testing.T) {
+	inBubble(t, func(t *testing.T, d *session, _ vfs.FS) {
+		settings := func(name, value string) *quirev1.QueueSettings {
+			return &quirev1.QueueSettings{Values: map[string]string{name: value}}
+		}
+		malformed := &quirev1.Start{At: &quirev1.Start_Cursor{Cursor: "malformed"}}
+		for _, m := range []wire.Message{
+			&quirev1.ClaimRequest{Topic: "t", Queue: "x", LeaseMs: uint64((13 * time.Hour).Milliseconds())},
+			&quirev1.ClaimRequest{Topic: "t", Queue: "x", Max: 1 << 20},
+			&quirev1.ClaimRequest{Topic: "t", Queue: "x", Consumer: "a\nb"},
+			&quirev1.AlterQueueRequest{Topic: "t", Queue: "x", Settings: settings("order", "random")},
+			&quirev1.AlterQueueRequest{Topic: "t", Queue: "x", Settings: settings("unknown", "1")},
+			&quirev1.ResetQueueRequest{Topic: "t", Queue: "x", Start: malformed},
+			&quirev1.SyncGroupRequest{Topic: "t", Group: "x", Join: true},
+			&quirev1.SyncGroupRequest{Topic: "t", Group: "x", Join: true, Member: 1, SessionMs: 1},
+			&quirev1.SyncGroupRequest{Topic: "t", Group: "x", Join: true, Member: 1, Name: "a\nb"},
+			&quirev1.SyncGroupRequest{Topic: "t", Group: "x", Join: true, Member: 1, Cursor: "malformed"},
+			&quirev1.SyncGroupRequest{Topic: "t", Group: "x", Join: true, Member: 1, Start: malformed},
+			&quirev1.ResetGroupRequest{Topic: "t", Group: "x", Start: malformed},
+		} {
+			_, err := d.Handle(t.Context(), 0, m)
+			if code := status.CodeOf(err); code != status.InvalidArgument && code != status.CursorInvalid {
+				t.Errorf("%T %v: error %v, want invalid_argument or cursor_invalid", m, m, err)
+			}
+			if got := d.listLag(""); len(got) != 0 {
+				t.Fatalf("%T %v created %q", m, m, got)
+			}
+		}
+	})
+}
+
 // listLag lists the groups and queues of all topics except hidden, reading pages of one entry.
 func (d *session) listLag(hidden string) (list []string) {
 	d.t.Helper()

@@ -199,22 +199,31 @@ func (g *group) applySync(m *quirev1.SyncGroupRequest, share *cursors.Cursor) (d
 	return g.save(), nil
 }
 
-func (g *group) join(m *quirev1.SyncGroupRequest) error {
+// parseJoin validates a request to join a group, and returns the session timeout that it requests.
+func parseJoin(m *quirev1.SyncGroupRequest) (time.Duration, error) {
 	session := defaultSession
 	if m.SessionMs > 0 {
 		session = time.Duration(m.SessionMs) * time.Millisecond
 	}
 	switch {
 	case session < minSession || session > maxSession:
-		return status.New(status.InvalidArgument, "session timeout must be between %v and %v, got %v", minSession, maxSession, session)
+		return 0, status.New(status.InvalidArgument, "session timeout must be between %v and %v, got %v", minSession, maxSession, session)
 	case !utf8.ValidString(m.Name):
-		return status.New(status.InvalidArgument, "member name must be valid UTF-8")
+		return 0, status.New(status.InvalidArgument, "member name must be valid UTF-8")
 	case len(m.Name) > maxName:
-		return status.New(status.InvalidArgument, "member name must be at most %d bytes, got %d", maxName, len(m.Name))
+		return 0, status.New(status.InvalidArgument, "member name must be at most %d bytes, got %d", maxName, len(m.Name))
 	case strings.ContainsFunc(m.Name, unicode.IsControl):
-		return status.New(status.InvalidArgument, "a member name must not contain control characters, got %q", m.Name)
+		return 0, status.New(status.InvalidArgument, "a member name must not contain control characters, got %q", m.Name)
 	case m.Member == 0:
-		return status.New(status.InvalidArgument, "member ID must not be 0")
+		return 0, status.New(status.InvalidArgument, "member ID must not be 0")
+	}
+	return session, nil
+}
+
+func (g *group) join(m *quirev1.SyncGroupRequest) error {
+	session, err := parseJoin(m)
+	if err != nil {
+		return err
 	}
 	if _, err := g.state.Join(g.now(), m.Member, m.Name, session); err != nil {
 		return status.New(status.LimitReached, "%w", err)
