@@ -123,15 +123,25 @@ func hintAtFile(err error) error {
 
 func (a *app) applyTopics(ctx context.Context, s topicsync.Syncer, file []topicfile.Topic, dryRun, yes bool) error {
 	plan, err := s.Plan(ctx, file)
+	for _, c := range plan.Changes {
+		for _, warning := range c.Warnings {
+			fmt.Fprintf(a.stderr, "quire: warning: line %d: %s: %s\n", c.Line, printable(c.String()), warning)
+		}
+	}
 	switch {
 	case err != nil:
 		return hintAtFile(err)
 	case dryRun:
 		return a.printTopicPlan(&plan, false)
 	case !yes && len(plan.Destructive()) > 0:
-		if plan, err = a.confirmLosses(ctx, s, file, plan.Destructive()); err != nil {
+		confirmed, err := a.confirmLosses(ctx, s, file, plan.Destructive())
+		if err != nil {
+			if a.json {
+				_ = a.printTopicPlan(&plan, false) // the refusal is the error to report
+			}
 			return err
 		}
+		plan = confirmed
 	}
 	made, err := s.Apply(ctx, &plan)
 	switch {
@@ -242,15 +252,16 @@ type targetOut struct {
 type topicChangeOut struct {
 	Action string `json:"action"`
 	targetOut
-	Details []string `json:"details"`
-	Losses  []string `json:"losses,omitempty"`
+	Details  []string `json:"details"`
+	Losses   []string `json:"losses,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 func topicPlanJSON(plan *topicfile.Plan, applied bool) topicPlanOut {
 	out := topicPlanOut{Changes: []topicChangeOut{}, Unlisted: []targetOut{}, Applied: applied}
 	for i := range plan.Changes {
 		c := &plan.Changes[i]
-		out.Changes = append(out.Changes, topicChangeOut{actionOf(c), targetOut{c.Kind(), c.Topic, c.Queue}, jsonl.NonNil(detailsOf(c)), c.Losses})
+		out.Changes = append(out.Changes, topicChangeOut{actionOf(c), targetOut{c.Kind(), c.Topic, c.Queue}, jsonl.NonNil(detailsOf(c)), c.Losses, c.Warnings})
 	}
 	for _, t := range plan.Unlisted {
 		out.Unlisted = append(out.Unlisted, targetOut{t.Kind(), t.Topic, t.Queue})

@@ -30,6 +30,9 @@ func TestApplyDeletesRecordsOnlyWithConsent(t *testing.T) {
 	const shorter = "topics: {new: , orders: {retention-age: 1d}}"
 	quire("apply - --dry-run", shorter, 0, "  - retention-age=7d\n  + retention-age=1d\n  ! deletes the records that are older than 1d\ndry run")
 	quire("apply -", shorter, 4, "pass --yes")
+	if refused, dry := quire("apply - --json", shorter, 4, `"losses":[`), quire("apply - --json --dry-run", shorter, 0, ""); refused != dry {
+		t.Errorf("the refusal printed %s, and the dry run %s", refused, dry)
+	}
 	quire("apply -", before, 0, "no changes\n")
 	if after := quire("export", "", 0, ""); after != before {
 		t.Errorf("the topics were changed:\n%s", after)

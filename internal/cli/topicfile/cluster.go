@@ -2,6 +2,7 @@ package topicfile
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -93,6 +94,18 @@ func (c *Cluster) checkSettings(t *Topic, old catalog.Settings) (unverified bool
 		return false, t.lineOf("spread-min"), err
 	}
 	return false, 0, nil
+}
+
+// warnings describes the changed settings that the cluster accepts, although it has too few nodes to meet them.
+func (c *Cluster) warnings(s, old catalog.Settings) []string {
+	if c.Nodes == nil || s.Replicas == old.Replicas {
+		return nil
+	}
+	if nodes := max(len(c.Nodes.Attributes), 1); int(s.Replicas) > nodes {
+		return []string{fmt.Sprintf("replicas=%d needs %[1]d nodes, but the cluster has %d, so the topic is under-replicated and "+
+			"needs %d live nodes to accept writes: add nodes, or use replicas=auto", s.Replicas, nodes, s.Replicas/2+1)}
+	}
+	return nil
 }
 
 // zones returns the number of distinct values of a node attribute.

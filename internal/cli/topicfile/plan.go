@@ -49,7 +49,9 @@ type Change struct {
 	Settings []Difference
 	// Losses describes the records that the change deletes.
 	Losses []string
-	Stage  Stage
+	// Warnings describes the settings that the cluster accepts but cannot fully meet.
+	Warnings []string
+	Stage    Stage
 }
 
 // Stage orders changes. A cluster cannot apply a plan atomically, so each stage must succeed before the next starts.
@@ -167,7 +169,7 @@ func (p *planner) addTopic(t *Topic, name catalog.Name, existing *Existing) erro
 	case unverified:
 		c.Stage = Unverified
 	}
-	c.Settings = topicDifferences(old, t.Settings)
+	c.Settings, c.Warnings = topicDifferences(old, t.Settings), p.cluster.warnings(t.Settings, old)
 	p.Changes = append(p.Changes, c)
 	return nil
 }

@@ -35,6 +35,20 @@ func TestPlanListsOnlyDifferences(t *testing.T) {
 	}
 }
 
+func TestPlanWarnsOfMoreReplicasThanNodes(t *testing.T) {
+	c := clusterWith(t, "topics:")
+	c.Nodes.Attributes = make([]map[string]string, 3)
+	plan, err := NewPlan(parse(t, "topics: {five: {replicas: 5}, three: {replicas: 3}, auto: }"), c)
+	if err != nil || len(plan.Changes) != 3 {
+		t.Fatalf("got %+v, %v", plan, err)
+	}
+	for _, change := range plan.Changes {
+		if warned := strings.Contains(fmt.Sprint(change.Warnings), "but the cluster has 3"); warned != (change.Topic == "five") {
+			t.Errorf("%s has the warnings %q", change.Target, change.Warnings)
+		}
+	}
+}
+
 func TestChangesThatDeleteRecordsAreMarked(t *testing.T) {
 	for _, tc := range []struct {
 		old, next string
