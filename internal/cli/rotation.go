@@ -121,8 +121,12 @@ func (a *app) printRotation(out rotationOut) error {
 	if a.json {
 		return a.printJSON(out)
 	}
+	pin := "pin"
+	if out.NextPin != "" {
+		pin = "old pin"
+	}
 	var text []byte
-	for _, line := range [][2]string{{"stage", out.Stage}, {"pin", out.Pin}, {"new pin", out.NextPin}, {"next", out.NextStep}} {
+	for _, line := range [][2]string{{"stage", out.Stage}, {pin, out.Pin}, {"new pin", out.NextPin}, {"next", out.NextStep}} {
 		if line[1] != "" {
 			text = fmt.Appendf(text, "%-8s %s\n", line[0], oneLine(line[1]))
 		}

@@ -1,7 +1,9 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -165,7 +167,7 @@ func (s *Service) ReportAuthorities(r *quirev1.NodeCredentials) {
 	}
 }
 
-// describeClient returns a client's address, with its identity if it has logged in.
+// describeClient returns a client's address, with its identity and its program's name if it has logged in.
 func (s *Service) describeClient(addr string) string {
 	s.connections.mu.Lock()
 	defer s.connections.mu.Unlock()
@@ -174,11 +176,15 @@ func (s *Service) describeClient(addr string) string {
 			continue
 		}
 		c.mu.Lock()
-		identity := c.identity
+		identity, program := c.identity, cmp.Or(c.name, c.library)
 		c.mu.Unlock()
+		if program != "" {
+			addr += fmt.Sprintf(" (%q)", program)
+		}
 		if identity != "" {
 			return identity + " at " + addr
 		}
+		break
 	}
 	return addr
 }

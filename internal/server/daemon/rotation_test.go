@@ -103,6 +103,7 @@ func TestAuthorityIsReplacedUnderLoad(t *testing.T) {
 		must(t, admin.Close())
 		admin = c.client(c.n3, pin)
 		c.wantRejected(admin, client.FinishCA, false, "admin at 127.0.0.1:")
+		c.wantRejected(admin, client.FinishCA, false, ` ("`) // the program's name
 
 		// The application is restarted with the new pin.
 		stopUpdated := c.load(c.client(c.n2, pin), 5*time.Second)
