@@ -272,7 +272,8 @@ type QueueDescription struct {
 	// delivers no new ones.
 	Full bool
 	// OverQuota is the number of records that stay in the queue because a storage quota, a full disk or full key
-	// memory leaves no space for their dead letters or scheduled copies. QuotaError names the cause.
+	// memory leaves no space for their dead letters or scheduled copies. QuotaError names the cause. While
+	// records are leased, it also names such a shortage that may be rejecting the writes of their workers.
 	OverQuota  uint64
 	QuotaError string
 	// Oldest is the write time of the oldest outstanding record, or zero if there is none.

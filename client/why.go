@@ -3,6 +3,9 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/quirelog/quire/internal/format/wire"
@@ -148,13 +151,36 @@ func (f topicFacts) Health(ctx context.Context) (h diagnosis.Health, err error) 
 func (f topicFacts) Contents(ctx context.Context) (diagnosis.Contents, error) {
 	d, err := f.c.Admin().DescribeTopic(ctx, f.topic)
 	c := diagnosis.Contents{Records: d.Records(), LiveKeys: d.Keys != nil && d.Keys.Live > 0, ReleasedBytes: d.ReleasedBytes()}
-	c.Compacted = d.Type != TopicLog
+	c.Compacted, c.Bytes, c.HoldBytes = d.Type != TopicLog, d.Bytes(), settingBytes(d.Settings["retention-hold-bytes"])
 	for i := range d.Ranges {
 		if r := &d.Ranges[i]; r.HotKey != nil && len(r.Children) == 0 {
 			c.HotKeys = append(c.HotKeys, diagnosis.HotKey{Key: r.HotKey, Rate: r.Rate, Percent: r.HotPercent})
 		}
 	}
 	return c, err
+}
+
+// settingBytes returns the value of a size setting as a broker reports it, or 0 if the broker lacks the setting.
+func settingBytes(text string) uint64 {
+	digits := strings.TrimRight(text, "KMGTiB")
+	n, _ := strconv.ParseUint(digits, 10, 64)
+	return n << (10 * (1 + slices.Index([]string{"KiB", "MiB", "GiB", "TiB"}, text[len(digits):])))
+}
+
+// WriteObstacle implements diagnosis.ObstacleSource. It finds a tenant's quota if the topics that the client may see use it up.
+func (f topicFacts) WriteObstacle(ctx context.Context) string {
+	login, _ := f.c.Admin().Whoami(ctx) // errors are ignored, because the diagnosis works without the quota
+	tenant := login.Tenant
+	if parts := strings.Split(f.topic, "/"); len(parts) == 3 {
+		tenant = parts[0]
+	}
+	tenants, _ := f.c.Admin().listTenants(ctx)
+	for _, t := range tenants {
+		if limit := t.Quota[QuotaStorage]; login.Name != "" && t.Name == tenant && limit > 0 && t.StoredBytes >= limit {
+			return diagnosis.QuotaReached("tenant "+tenant, limit)
+		}
+	}
+	return ""
 }
 
 func (f topicFacts) AtCursor(cursor string) diagnosis.Read { return f.read(FromCursor(cursor)) }

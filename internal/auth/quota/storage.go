@@ -50,6 +50,23 @@ func (a *Account) checkStorage(ctx context.Context, factor, bytes uint64) error 
 
 const storageAdvice = "ask for a higher quota, or give up data: delete a topic, lower its retention, discard dead letters, or delete keys and compact their topic"
 
+// StorageFull returns the account's stored bytes, and reports whether it rejects writes for lack of storage. It counts
+// no hit. It measures the account only if that has been due for longer than slack, and ctx has not ended.
+func (a *Account) StorageFull(ctx context.Context, slack time.Duration) (used uint64, full bool) {
+	limit := a.cfg.Quota[acl.Storage]
+	if limit == 0 {
+		return 0, false
+	}
+	a.storage.mu.Lock()
+	due := time.Since(a.storage.due) >= slack
+	a.storage.mu.Unlock()
+	if due && ctx.Err() == nil {
+		a.awaitMeasurement(ctx, limit, 1)
+	}
+	used = a.storage.estimate()
+	return used, used >= limit
+}
+
 // awaitMeasurement starts a storage measurement if one is due. It waits for the running measurement only if the
 // estimate is stale, or leaves fewer than the needed bytes below the limit.
 func (a *Account) awaitMeasurement(ctx context.Context, limit, needed uint64) {

@@ -18,7 +18,8 @@ type problem = quirev1.Problem
 // Problems lists what is wrong in s, the critical problems first. The command line and the console both show this list.
 func (s *ClusterStatus) Problems() []*quirev1.Problem {
 	all := slices.Concat(s.faultProblems(), s.controlPlaneProblems(), s.topicProblems(), s.transactionProblems(), s.nodeProblems(),
-		s.stalledMoveProblems(), s.keyMemoryProblems(), s.erasureProblems(), s.clockProblems, s.bucketProblems, s.rotationProblems, s.warningProblems())
+		s.stalledMoveProblems(), s.keyMemoryProblems(), s.QuotaProblems, s.erasureProblems(), s.clockProblems, s.bucketProblems,
+		s.rotationProblems, s.warningProblems())
 	slices.SortStableFunc(all, func(a, b *problem) int { return severity(b) - severity(a) })
 	return all[:min(len(all), maxProblems)]
 }

@@ -28,6 +28,8 @@ type ClusterStatus struct {
 	clockProblems []*problem
 	// rotationProblems lists the unfinished replacements of the secret and the certificate authority.
 	rotationProblems []*problem
+	// QuotaProblems lists the storage quotas that are used up. The request API, which enforces them, fills it in.
+	QuotaProblems []*quirev1.Problem
 	// Led is set if the control plane has a leader and can accept commands.
 	Led bool
 	// VotersWanted is how many nodes should vote in the control plane.
@@ -187,6 +189,15 @@ func (b *Broker) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 		}
 	}
 	return s, nil
+}
+
+// Shortages reports whether a live node's disk is full, and whether this node's key memory is. It contacts no other node.
+func (b *Broker) Shortages() (disk, keyMemory bool) {
+	disk = b.store.Full() || slices.ContainsFunc(b.Topics.Nodes(), func(n *catalog.Node) bool {
+		return !n.Lost && b.members.Alive(n.Store) && b.members.Full(n.Store)
+	})
+	memory := b.Topics.KeyMemory()
+	return disk, memory.Committed() >= memory.Limit()
 }
 
 // Liveness reports whether the control plane has a leader, and which nodes that leader considers alive. Clients request

@@ -122,7 +122,11 @@ func (a Admin) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	if err := a.s.Authorize(DescribeCluster.Permission, ""); err != nil {
 		return ClusterStatus{}, err
 	}
-	return a.s.backend.ClusterStatus(ctx)
+	quotas := make(chan []*quirev1.Problem, 1)
+	go func() { quotas <- quotaProblems(a.s.service.cfg.Guard.FullQuotas(ctx)) }()
+	s, err := a.s.backend.ClusterStatus(ctx)
+	s.QuotaProblems = <-quotas
+	return s, err
 }
 
 // BackupCatalog returns a page of topic metadata. Only the first page is audited.

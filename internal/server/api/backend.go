@@ -77,6 +77,7 @@ type adminBackend interface {
 	CompactTopic(ctx context.Context, name string) error
 
 	ClusterStatus(ctx context.Context) (ClusterStatus, error)
+	Shortages() (disk, keyMemory bool)
 	Liveness(ctx context.Context) *quirev1.ClusterStatusResponse
 	RemoveNode(ctx context.Context, name string) error
 	ForceRemoveNode(ctx context.Context, name string) error

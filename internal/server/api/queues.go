@@ -98,6 +98,9 @@ func (q Queues) List(ctx context.Context, topic, after string) (*quirev1.ListRea
 func (q Queues) Describe(ctx context.Context, req *quirev1.DescribeQueueRequest) (*quirev1.DescribeQueueResponse, error) {
 	res, err := view[*quirev1.DescribeQueueResponse](ctx, q.s, wire.TypeDescribeQueueRequest, req, &req.Topic)
 	q.s.redactStuck(res.GetStuck())
+	if err == nil && res.InFlight > 0 && res.QuotaError == "" {
+		res.QuotaError = q.s.writeObstacle(ctx, req.Topic)
+	}
 	return res, err
 }
 

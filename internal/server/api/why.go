@@ -105,7 +105,7 @@ func (f topicFacts) Health(ctx context.Context) (h diagnosis.Health, err error) 
 func (f topicFacts) Contents(ctx context.Context) (diagnosis.Contents, error) {
 	d, err := f.s.Admin().DescribeTopic(ctx, f.topic)
 	c := diagnosis.Contents{Records: d.Records(), LiveKeys: d.Keys != nil && d.Keys.Live > 0, ReleasedBytes: d.ReleasedBytes()}
-	c.Compacted = d.Type.Compacts()
+	c.Compacted, c.Bytes, c.HoldBytes = d.Type.Compacts(), d.Bytes(), d.Settings.RetentionHoldBytes
 	for i := range d.Ranges {
 		if r := &d.Ranges[i]; r.HotKey != nil && len(r.Children) == 0 {
 			c.HotKeys = append(c.HotKeys, diagnosis.HotKey{Key: r.HotKey, Rate: r.Rate, Percent: r.HotPercent})

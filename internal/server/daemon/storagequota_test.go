@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/quirelog/quire/client"
@@ -46,6 +47,49 @@ func TestDeadLettersCountTowardsStorageQuota(t *testing.T) {
 			d, err := queue.Describe(t.Context())
 			return err == nil && d.Dead == 1
 		})
+	}
+}
+
+func TestReachedQuotaIsReportedByStatusAndWhy(t *testing.T) {
+	t.Parallel()
+	ctx, admin := t.Context(), administrator(t)
+	shop, other := admin.tenant("shop", client.Quota{"storage": 1024}), admin.tenant("other", client.Quota{"storage": 1 << 20})
+	for _, u := range []*user{shop, other} {
+		create(t, u.Client, "t", "log")
+		must(t, u.produce("t", 2000))
+		_, err := u.Queue("t", "q").Claim(ctx, 1)
+		must(t, err)
+		_, err = u.Group("t", "g").Reset(ctx, client.FromStart())
+		must(t, err)
+		_, err = u.Group("t", "g").Join(ctx)
+		must(t, err)
+	}
+	s, err := admin.Admin().ClusterStatus(ctx)
+	if p := s.Problems; err != nil || len(p) != 1 || !p[0].Critical || !strings.Contains(p[0].Remedy, "`quire tenant set shop storage=1MiB`") {
+		t.Errorf("the status has the problems %+v, %v", p, err)
+	}
+	causes := func(u *user, topic string) string {
+		q, err := u.Queue(topic, "q").Why(ctx)
+		must(t, err)
+		g, err := u.Group(topic, "g").Why(ctx)
+		must(t, err)
+		return q.Cause + " " + g.Cause
+	}
+	const full, healthy = "storage_quota storage_quota", "held_by_consumers nothing_wrong"
+	for i, c := range [][2]string{{causes(shop, "t"), full}, {causes(admin, "shop/default/t"), full}, {causes(other, "t"), healthy}} {
+		if c[0] != c[1] {
+			t.Errorf("diagnosis %d is %s, want %s", i, c[0], c[1])
+		}
+	}
+	for _, reader := range []string{"queue=q", "group=g"} {
+		if body, _ := shop.http(200, "GET", "/v1/topics/t/why?"+reader, ""); !strings.Contains(body, "tenant shop has reached its quota") {
+			t.Errorf("%s over HTTP: %s", reader, body)
+		}
+	}
+	_, err = admin.Admin().SetTenantQuota(ctx, "shop", client.Quota{"storage": 1 << 20})
+	must(t, err)
+	if s, err := admin.Admin().ClusterStatus(ctx); err != nil || len(s.Problems) > 0 {
+		t.Errorf("after the remedy, the status has the problems %+v, %v", s.Problems, err)
 	}
 }
 

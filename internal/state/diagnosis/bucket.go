@@ -18,8 +18,9 @@ const BucketUnavailable = "bucket_unavailable"
 const bucketReadTimeout = 3 * time.Second
 
 // NoteProblem sets BucketCause and BucketRemedy from the first cluster problem that prevents nodes from reading the
-// topic from the bucket. It ignores other problems. ofTopic is set if the problem names the topic being diagnosed.
+// topic from the bucket. It also sets KeyMemoryFull. ofTopic is set if the problem names the topic being diagnosed.
 func (h *Health) NoteProblem(kind, cause, remedy string, ofTopic bool) {
+	h.KeyMemoryFull = h.KeyMemoryFull || kind == KeyMemoryFull
 	affects := kind == "bucket_failing" || kind == "bucket_misconfigured" || kind == "bucket_object_damaged" && ofTopic
 	if h.BucketCause == "" && affects {
 		h.BucketCause, h.BucketRemedy = cause, remedy

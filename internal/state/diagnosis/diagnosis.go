@@ -67,6 +67,8 @@ type Health struct {
 	Blocked, Ranges int
 	// FullDisks names the nodes that have no space for appends.
 	FullDisks []string
+	// KeyMemoryFull is set if some node rejects new keys.
+	KeyMemoryFull bool
 	// BucketCause and BucketRemedy are set if some nodes cannot use the bucket.
 	BucketCause, BucketRemedy string
 }
@@ -82,6 +84,8 @@ type Contents struct {
 	HotKeys   []HotKey
 	// ReleasedBytes is the size of the segments that are only in the bucket.
 	ReleasedBytes uint64
+	// Bytes is the topic's size, and HoldBytes its retention-hold-bytes.
+	Bytes, HoldBytes uint64
 }
 
 // HotKey is a key that receives a large share of an active range's writes. Rate is the range's write rate in
@@ -119,6 +123,10 @@ func diagnose(ctx context.Context, topic string, src Source, specific func(*Heal
 	return r, nil
 }
 
+// findTopic is the remedy for a topic that is missing or hidden. The broker does not reveal which.
+const findTopic = "check the name with `quire topic list`, and your tenant and permissions with `quire whoami`: a topic on which you have " +
+	"no permission looks missing, and another tenant's topic is named TENANT/NAMESPACE/TOPIC; otherwise create it"
+
 // rejection returns a Result if err itself explains why a reader receives no records, and otherwise err.
 func rejection(topic string, err error) (Result, error) {
 	var coded *status.Error
@@ -126,10 +134,11 @@ func rejection(topic string, err error) (Result, error) {
 		switch coded.Code {
 		case status.TopicNotFound, status.CursorInvalid, status.CursorTopicGone, status.DataCorrupt,
 			status.WrongTopicType, status.ReaderNotFound:
-			return Result{
-				Topic: topic, Cause: Refused, Severity: severityOf(Refused), Code: coded.Code, What: coded.Message,
-				Do: status.Lookup(coded.Code).Remedy(),
-			}, nil
+			remedy := status.Lookup(coded.Code).Remedy()
+			if coded.Code == status.TopicNotFound {
+				remedy = findTopic
+			}
+			return Result{Topic: topic, Cause: Refused, Severity: severityOf(Refused), Code: coded.Code, What: coded.Message, Do: remedy}, nil
 		}
 	}
 	return Result{}, err

@@ -100,6 +100,49 @@ func TestFindingsAreRankedBySeverity(t *testing.T) {
 	}
 }
 
+func TestShortageIsNamedBeforeConsumersAreBlamed(t *testing.T) {
+	quota, hung := QuotaReached("tenant shop", 1024), &quirev1.ExtendedLease{Extensions: 10}
+	for _, c := range []struct {
+		want, reported string
+		health         Health
+		paused         bool
+	}{
+		{want: "handler_hung"},
+		{want: "storage_quota", reported: quota},
+		{want: "storage_quota", reported: quota, health: Health{FullDisks: []string{"n1"}}},
+		{want: "paused storage_quota", reported: quota, paused: true},
+		{want: "disk_full handler_hung", reported: SomeDiskFull},
+		{want: "disk_full handler_hung", health: Health{FullDisks: []string{"n1"}}},
+		{want: "key_memory_full handler_hung", reported: SomeKeyMemoryFull},
+		{want: "key_memory_full handler_hung", health: Health{KeyMemoryFull: true}},
+	} {
+		d := &quirev1.DescribeQueueResponse{Depth: 3, InFlight: 3, QuotaError: c.reported, LongestLease: hung, Paused: c.paused}
+		r, err := Queue(t.Context(), "t", "q", facts{health: c.health}, func() (QueueState, error) { return QueueState{d, true}, nil })
+		got := r.Cause
+		for _, f := range r.More {
+			got += " " + f.Cause
+		}
+		if got != c.want || err != nil {
+			t.Errorf("%+v: got %s, %v", c, got, err)
+		}
+	}
+}
+
+func TestRemediesCoverWhatBrokerCannotSee(t *testing.T) {
+	reader := readerName{"queue", "t", "q"}
+	hidden, _ := rejection("t", status.New(status.TopicNotFound, "no topic"))
+	for want, do := range map[string]string{
+		"handlers hang":                                 queueResult(reader, QueueState{&quirev1.DescribeQueueResponse{Depth: 1}, true}).Do,
+		"only if the handler hangs":                     hungFinding(reader, &quirev1.ExtendedLease{Extensions: 10}).Do,
+		"your tenant and permissions":                   hidden.Do,
+		"`quire topic set t retention-hold-bytes=7GiB`": missedFinding(t.Context(), facts{contents: Contents{HoldBytes: 3 << 30}}, reader, 1, "").Do,
+	} {
+		if !strings.Contains(do, want) {
+			t.Errorf("the remedy %q lacks %q", do, want)
+		}
+	}
+}
+
 func TestCommandQuotesNames(t *testing.T) {
 	for name, want := range map[string]string{
 		"q":         "`quire queue peek t q`",

@@ -48,19 +48,25 @@ func missedFinding(ctx context.Context, src Source, reader readerName, missed ui
 	if missed == 0 {
 		return nil
 	}
-	if contents, err := src.Contents(ctx); err == nil && contents.Compacted {
+	contents, err := src.Contents(ctx)
+	// Suggest twice the current size or limit, rounded up.
+	raiseHold := command("topic set", reader.topic, fmt.Sprintf("retention-hold-bytes=%dGiB", max(contents.Bytes, contents.HoldBytes)>>29+1))
+	if err != nil { // a guess could lower the setting, which deletes records
+		raiseHold = "a higher retention-hold-bytes"
+	} else if contents.Compacted {
 		return &Finding{
 			Cause: RecordsMissed, Severity: Warning,
 			What: fmt.Sprintf("compaction has removed %s that the %s had not read; it still gets the current value of each key",
 				plural(missed, "change"), reader.kind),
-			Do: "if it needs every change, raise the topic's compact-after or retention-hold-bytes, which takes more disk space; " + ending,
+			Do: "if it needs every change, raise the topic's compact-after, or run " + raiseHold +
+				"; either takes more disk space; " + ending,
 		}
 	}
 	return &Finding{
 		Cause: RecordsMissed, Severity: Critical,
 		What: fmt.Sprintf("retention or a trim has deleted %s that the %s had not finished", plural(missed, "record"), reader.kind),
-		Do: "produce them again from their source or a backup, and raise the topic's retention-hold-bytes so that retention " +
-			"waits for unfinished records; " + ending,
+		Do: "produce them again from their source or a backup, and make retention wait for unfinished records with " +
+			raiseHold + ", which takes more disk space; " + ending,
 	}
 }
 
@@ -110,9 +116,11 @@ func hungFinding(reader readerName, l *quirev1.ExtendedLease) *Finding {
 	}
 	return &Finding{
 		Cause: HandlerHung, Severity: Warning,
-		What: fmt.Sprintf("%s has held a job for %v and keeps extending its lease, so the lease will not expire; its handler may be hung",
+		What: fmt.Sprintf("%s has held a job for %v and keeps extending its lease, so the lease will not expire; "+
+			"its handler may be slow or hung, or the worker may be waiting to retry a rejected write",
 			worker, held.Round(time.Second)),
-		Do: "unless jobs take that long, restart that worker, which costs its jobs an attempt, and " + setJobTimeout + "; " +
+		Do: "check that worker's log, which reports each such wait and its cause; only if the handler hangs, restart the worker, " +
+			"which costs its jobs an attempt, and " + setJobTimeout + "; " +
 			reader.command("peek") + " lists the jobs",
 	}
 }

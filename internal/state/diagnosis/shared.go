@@ -22,6 +22,9 @@ func Group(
 		}
 		reader := readerName{"group", topic, group}
 		r := unlessBucketFails(ctx, src, h, groupResult(reader, g), func(p Prober) Read { return p.AtCursor(g.Cursor) })
+		if len(g.Members) > 0 && g.GetLag().GetRecords() > 0 {
+			r = behindObstacle(r, groupObstacle(ctx, src, h))
+		}
 		missed := missedFinding(ctx, src, reader, g.Missed, "this problem ends when a member has accepted the gap and committed past it")
 		return withFindings(r, missed, retentionFinding(reader, g.Retention)), nil
 	})
@@ -101,8 +104,16 @@ func Queue(ctx context.Context, topic, queue string, src Source, describe func()
 		if q.InFlight+q.Delayed == 0 { // otherwise the oldest pending record may not be the next one
 			r = unlessBucketFails(ctx, src, h, r, func(p Prober) Read { return p.AtTime(time.UnixMicro(q.OldestUs)) })
 		}
+		hung := hungFinding(reader, q.LongestLease)
+		if q.InFlight > 0 {
+			waiting := recordsAre(q.InFlight) + " claimed, and a worker whose writes are rejected keeps its jobs and waits"
+			obstacle := obstacleFinding(q.QuotaError, h, waiting)
+			if r = behindObstacle(r, obstacle); obstacle != nil && obstacle.Cause == StorageQuota {
+				hung = nil // unlike one full node, a quota is certain to reject writes, and so explains the long lease
+			}
+		}
 		missed := missedFinding(ctx, src, reader, q.Missed, "then "+reader.command("clear-missed")+" resets the count and ends this problem")
-		return withFindings(r, missed, retentionFinding(reader, q.Retention), hungFinding(reader, q.LongestLease)), nil
+		return withFindings(r, missed, retentionFinding(reader, q.Retention), hung), nil
 	})
 }
 
@@ -143,7 +154,8 @@ func queueResult(reader readerName, q QueueState) (r Result) {
 		r.Do = "wait for the delays to expire"
 	case q.ListsConsumers && len(q.Consumers) == 0 && q.InFlight == 0:
 		r.Cause, r.What = NoWorkers, fmt.Sprintf("%s waiting, and no worker has asked for any recently", recordsAre(ready))
-		r.Do = "start a worker, or check that the workers use this topic and queue; " + reader.command("describe") + " shows the backlog"
+		r.Do = "start a worker, or check that the workers use this topic and queue; a running worker also stops asking when all " +
+			"its handlers hang: restart it, and " + setJobTimeout + "; " + reader.command("describe") + " shows the backlog"
 	case q.Full:
 		r.Cause = TooManyOpen
 		r.What = fmt.Sprintf("the queue has reached its limit of outstanding records: %d are claimed by consumers", q.InFlight)
