@@ -1,5 +1,6 @@
 // Drives the console against a cluster with TLS and logins. The tests share the cluster and run in order.
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { after, before, test } from 'node:test';
 
 import { launchBrowser, Tab } from '../support/browser.js';
@@ -175,6 +176,20 @@ test('quire console serves the page without a login form', async () => {
 	} finally {
 		await proxy.stop();
 	}
+});
+
+test('the overview reports a used-up quota to the administrator and to the tenant', async () => {
+	await cluster.run('tenant', 'create', 'shop', 'storage=1KiB');
+	await cluster.run('topic', 'create', 'shop/default/orders');
+	await cluster.run('produce', 'shop/default/orders', '--value', randomBytes(2000).toString('hex'));
+	const created = await cluster.run('access', 'create', 'shopkeeper', '--tenant', 'shop', '--allow', 'read:*');
+	const tenant = await Tab.open(browser, cluster.nodes[1].url);
+	await tenant.go('/');
+	await logIn(tenant, created.match(/quire:\/\/\S+/)[0]);
+	await admin.go('/');
+	for (const tab of [admin, tenant]) await tab.page.locator('.notice.critical', { hasText: 'shop has used up its storage quota' }).waitFor();
+	await tenant.page.close();
+	await cluster.run('tenant', 'set', 'shop', 'storage=1MiB');
 });
 
 test('a dead node is removed', async () => {

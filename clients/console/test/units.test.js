@@ -95,5 +95,6 @@ test('problems are ranked by severity, with a cause above its consequences', () 
 		ranked('dead_letters a', 'topics_under_replicated', '!reader_blocked a', '!topics_blocked', 'exposed', 'node_dead', 'reader_stalled b'),
 		['node_dead', '!topics_blocked', '!reader_blocked a', 'topics_under_replicated', 'exposed', 'reader_stalled b', 'dead_letters a'],
 	);
+	assert.deepEqual(ranked('!reader_blocked a', 'reader_stalled b', '!storage_quota'), ['!storage_quota', '!reader_blocked a', 'reader_stalled b']);
 	assert.deepEqual(ranked('reader_stalled a', 'reader_stalled b', '!records_missed b'), ['reader_stalled b', '!records_missed b', 'reader_stalled a']);
 });

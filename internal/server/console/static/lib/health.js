@@ -1,7 +1,7 @@
 // Collects the problems that the overview lists and the sidebar counts, and what could not be checked.
 import { plural } from './format.js';
 import { usePoll } from './poll.js';
-import { firstTopics, surveyHotKeys, surveyReaders, surveySize } from './problems.js';
+import { firstTopics, surveyHotKeys, surveyQuota, surveyReaders, surveySize } from './problems.js';
 import { rank } from './rank.js';
 
 /**
@@ -60,8 +60,10 @@ function blindSpotsOf({ permissions: { monitor } }, status, partial) {
 export function useHealth(me, cluster, from, interval) {
 	const { topics, hotKeys, someTopics } = useBusiestTopics(me, cluster, interval);
 	const readers = usePoll((signal) => surveyReaders(from, signal), [from], interval);
+	const monitors = me.permissions.monitor.allowed;
+	const quota = usePoll(async (signal) => (monitors ? null : surveyQuota(signal)), [monitors], interval);
 	/** @type {import('./poll.js').Polled<{problems: Problem[]} | null>[]} */
-	const sources = [cluster, readers, topics, hotKeys];
+	const sources = [cluster, quota, readers, topics, hotKeys];
 	const current = sources.flatMap((source) => (source.stale ? [] : (source.data?.problems ?? [])));
 	return {
 		topics,

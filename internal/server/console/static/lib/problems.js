@@ -1,6 +1,6 @@
 // Finds the problems of topics, groups and queues. The broker reports those of the cluster itself.
 import { get, list, path } from './api.js';
-import { duration, plural } from './format.js';
+import { duration, plural, size } from './format.js';
 import { readerLink, topicLink } from './router.js';
 
 /** @import {Finding, Problem, Reader, Topic, TopicLoad, TopicRow, Why} from './types.js' */
@@ -148,6 +148,27 @@ export async function firstTopics(max, signal) {
 		return { topic: name, bytes_per_second, stale, hot_key: saturated };
 	});
 	return { loads, more: Boolean(next) };
+}
+
+/**
+ * Reports the user's tenant if the topics that the user may see use up its storage quota. It is for users who may not
+ * read the cluster's status, which reports all quotas.
+ * @param {AbortSignal} signal
+ * @returns {Promise<{problems: Problem[]}>}
+ */
+export async function surveyQuota(signal) {
+	/** @type {import('./api.js').Page<import('../pages/tenants.js').Tenant>} */
+	const { items } = await list('tenants', { signal });
+	const full = items.filter((t) => t.quota?.storage && Number(t.stored_bytes) >= Number(t.quota.storage));
+	const problems = full.map(({ name, stored_bytes: stored, quota }) => ({
+		kind: 'storage_quota',
+		severity: 'critical',
+		summary: `tenant ${name} has used up its storage quota`,
+		cause: `it stores ${size(stored)} and may store ${size(quota?.storage ?? 0)}, so its writes are rejected and its workers that write wait`,
+		remedy: 'ask an administrator of the cluster to raise the quota, or give up data: deleting a topic, lowering its retention or discarding dead letters deletes records',
+		href: '#/access?tab=tenants',
+	}));
+	return { problems };
 }
 
 /** Returns the hot keys of topics that may have one. @param {string[]} names @param {AbortSignal} signal */

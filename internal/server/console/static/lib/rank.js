@@ -6,6 +6,7 @@ const unavailable = ['transactions_stuck', 'reader_blocked', 'reader_unknown', '
 const leaderless = [...unavailable, 'vnodes_leaderless', 'topics_blocked', 'recovery_old'];
 const withoutNode = [...leaderless, 'no_quorum', 'no_leader', 'topics_under_replicated', 'too_few_zones'];
 const withoutBucket = ['upload_backlog', 'recovery_failing', 'recovery_old', 'reader_blocked'];
+const waiting = ['transactions_stuck', 'reader_blocked', 'reader_stalled', 'reader_behind'];
 const losses = ['retention_near', 'records_missed'];
 
 /** The kinds of problems that each kind can cause. It has no cycles. @type {Record<string, string[] | undefined>} */
@@ -15,6 +16,8 @@ const consequences = {
 	disk_stalled: withoutNode,
 	link_failed: withoutNode,
 	disk_full: ['topics_blocked', 'topics_under_replicated', 'transactions_stuck', 'reader_blocked'],
+	storage_quota: waiting,
+	key_memory_full: waiting,
 	not_joined: leaderless,
 	no_quorum: leaderless,
 	no_leader: leaderless,

@@ -63,11 +63,11 @@ function ReaderList({ kind, topic }) {
 const onlyReadable = 'The list covers only the topics that you may read.';
 
 /** @param {boolean=} partial @param {string=} kind @param {string} topic */
-function noReaders(partial, kind, topic = 'TOPIC') {
+function noReaders(partial, kind, topic = '') {
 	const none = kind ? `No ${kind}s` : 'No groups or queues';
 	if (partial) return html`<${Empty} title="${none} that you may see">${onlyReadable}<//>`;
-	const line = kind === 'queue' ? command('queue claim', [topic, 'NAME']) : command('consume', [topic], { group: 'NAME' });
-	return html`<${Empty} title=${none}>The first consumer creates one, for example with <code>${line}</code>.<//>`;
+	const line = command('readers', topic ? [topic] : []);
+	return html`<${Empty} title=${none}>An application creates one when it first consumes under a name. <code>${line}</code> lists them too.<//>`;
 }
 
 /** @param {Reader} r */
