@@ -33,7 +33,10 @@ def test_credential_url_is_enough_for_secure_broker(start_broker, monkeypatch):
 
 def test_broker_of_another_cluster_is_not_trusted(start_broker):
     url, other = credential_url(start_broker("--secure")), start_broker("--secure")
-    with Quire(url, http_port=port(other)) as client, pytest.raises(QuireError, match="pinned") as raised:
+    with (
+        Quire(url, http_port=port(other)) as client,
+        pytest.raises(QuireError, match=r"pinned.*CA was replaced") as raised,
+    ):
         client.create("t")
     assert (raised.value.code, raised.value.unknown) == ("untrusted", False)
 
@@ -45,7 +48,7 @@ def test_pin_is_checked_on_every_connection(start_broker):
         broker.kill()
         broker.directory = broker.directory.with_name("impostor")
         broker.start()
-        with pytest.raises(QuireError, match="untrusted"):
+        with pytest.raises(QuireError, match=r"untrusted.*CA was replaced, get the new pin"):
             client.describe("t")
 
 

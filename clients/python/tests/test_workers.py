@@ -171,3 +171,9 @@ def test_wait_errors_are_found_among_causes():
     assert wait_error(QuireError("limit_reached", "fixed")) is None
     assert [pause_before(n, RetryLater(), 1) for n in (1, 2, 10_000)] == [0.25, 0.5, 5]
     assert pause_before(1, quota, 0) == 5
+
+
+def test_quota_error_gives_its_advice_once():
+    detail = "tenant acme has reached its quota topics=1: delete a topic"
+    assert str(QuireError("quota", detail, "reduce usage")) == f"{detail} (quota)"
+    assert str(QuireError("quota", "over quota", "reduce usage")) == "over quota (quota): reduce usage"

@@ -102,7 +102,7 @@ class Queue(Wrapper[AsyncQueue]):
             else:
                 on_error(error, Job(self._runtime, job))
 
-        self._runtime.run(self._inner._process(HandlerThreads(), handle, concurrency, report, options))
+        self._runtime.run(self._inner._process(HandlerThreads(self._runtime), handle, concurrency, report, options))
 
     settle = blocking(AsyncQueue.settle)
     commit = blocking(AsyncQueue.commit)
@@ -138,7 +138,7 @@ class Group(Wrapper[AsyncGroup]):
         After RetryLater, a quota or an outage, the member waits and tries again.
         """
         _check_blocking(handler)
-        self._runtime.run(self._inner._process(HandlerThreads(), handler, on_error, options))
+        self._runtime.run(self._inner._process(HandlerThreads(self._runtime), handler, on_error, options))
 
     records = looping(AsyncGroup.records)
     describe = blocking(AsyncGroup.describe)

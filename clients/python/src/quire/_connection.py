@@ -4,8 +4,8 @@ import json
 import math
 import random
 import time
-from collections.abc import AsyncGenerator, Callable, Sequence
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 from typing import TypeVar
 
@@ -72,11 +72,12 @@ class Connection:
         state, retried, ended = self._start(attempt), retried_calls.get(), Signal()
         try:
             while True:
-                broker = await self._choose(attempt)
-                try:
-                    return await self._attempt(broker, attempt, parse)
-                except QuireError as error:
-                    failure = error
+                async with self._turn(attempt, state):
+                    broker = await self._choose(attempt)
+                    try:
+                        return await self._attempt(broker, attempt, parse)
+                    except QuireError as error:
+                        failure = error
                 if retried is not None and attempt.wait == 0 and not attempt.long_running:
                     retried.add(ended)
                 await self._wait_or_raise(failure, broker, attempt, state)
@@ -85,6 +86,18 @@ class Connection:
             ended.set()
             if retried is not None:
                 retried.discard(ended)
+
+    @asynccontextmanager
+    async def _turn(self, request: Request, state: RetryState) -> AsyncIterator[None]:
+        """Pass the request's gate for one attempt. A request that pauses between attempts holds up no other."""
+        if request.gate is None:
+            yield
+            return
+        with request.gate.turn() as admitted:
+            if not await self.runtime.wait(admitted, timeout=max(self.retry_timeout, self._request_timeout)):
+                detail = "the request was not sent, because the broker has not responded to earlier ones"
+                raise state.outcome(QuireError("unavailable", detail, "check `quire cluster status`", again=True))
+            yield
 
     async def _attempt(self, broker: str, request: Request, parse: Callable[[httpx.Response], T]) -> T:
         try:

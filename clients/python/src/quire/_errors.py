@@ -37,7 +37,9 @@ class QuireError(Exception):
 
     def __str__(self) -> str:
         message = f"{self.detail} ({self.code})"
-        return f"{message}: {self.hint}" if self.hint else message
+        # A broker's message about a quota ends with more precise advice than the hint.
+        advised = self.code == "quota" and re.search(r"has reached its quota \S+: ", self.detail)
+        return f"{message}: {self.hint}" if self.hint and not advised else message
 
 
 class Reject(Exception):

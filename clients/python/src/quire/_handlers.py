@@ -3,11 +3,11 @@
 import asyncio
 import inspect
 import threading
-from collections.abc import Callable
-from typing import Protocol
+from collections.abc import Callable, Coroutine
+from typing import Any, Protocol
 
 from ._runtime import Runtime, Signal, Task
-from ._threadruntime import block
+from ._threadruntime import ThreadRuntime, block
 
 COROUTINE_MISUSE = "the handler returns a coroutine or generator, which would never run; for coroutines use AsyncQuire"
 
@@ -16,9 +16,23 @@ class HandlerMisuseError(TypeError):
     """The handler cannot work on any job, so the worker stops instead of using up the attempts of all of them."""
 
 
+def call_blocking(function: Callable[[], object]) -> None:
+    """Call the code of a program that uses the blocking API."""
+    result = function()
+    if inspect.iscoroutine(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+        getattr(result, "close", lambda: None)()
+        raise HandlerMisuseError(COROUTINE_MISUSE)
+
+
 class Handlers(Protocol):
     def start(self, function: Callable[[], object]) -> Task[None]:
         """Start a call of the program's code."""
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> Task[None]:
+        """Start a task of the client in the same way."""
+
+    def owns_thread(self) -> bool:
+        """Report whether the current thread is one for the program's blocking code."""
 
     def close(self) -> None:
         """Free what is idle. Running calls are left alone."""
@@ -44,6 +58,12 @@ class HandlerTasks:
 
         return self._runtime.spawn(call())
 
+    def spawn(self, work: Coroutine[Any, Any, None]) -> Task[None]:
+        return self._runtime.spawn(work)
+
+    def owns_thread(self) -> bool:
+        return False
+
     def close(self) -> None:
         pass
 
@@ -62,7 +82,9 @@ class HandlerThreads:
     The threads are reused, because handlers keep database connections in thread-local storage.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, runtime: ThreadRuntime) -> None:
+        self._runtime = runtime
+        self._threads: set[int] = set()
         self._idle: list[_Slot] = []
         self._closed = False
 
@@ -77,6 +99,15 @@ class HandlerThreads:
         slot.filled.set()
         return task
 
+    def spawn(self, work: Coroutine[Any, Any, None]) -> Task[None]:
+        run, cancel = self._runtime.prepare(work)
+        task = self.start(run)
+        task.cancel = cancel
+        return task
+
+    def owns_thread(self) -> bool:
+        return threading.get_ident() in self._threads
+
     def close(self) -> None:
         self._closed = True
         for slot in self._idle.copy():
@@ -85,17 +116,16 @@ class HandlerThreads:
     def _serve(self, slot: _Slot) -> None:
         def call(function: Callable[[], object]) -> None:
             try:
-                result = function()
+                call_blocking(function)
             finally:
                 slot.call, slot.filled = None, Signal()
                 self._idle.append(slot)  # before the task finishes, so that the next job gets this thread
-            if inspect.iscoroutine(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
-                getattr(result, "close", lambda: None)()
-                raise HandlerMisuseError(COROUTINE_MISUSE)
 
+        self._threads.add(threading.get_ident())
         block(slot.filled)
         while slot.call is not None:
             task, function = slot.call
             task.complete(lambda: call(function))  # noqa: B023 (it is called at once)
             if not self._closed:
                 block(slot.filled)
+        self._threads.discard(threading.get_ident())

@@ -1,38 +1,22 @@
 """Claimed records and their leases."""
 
 import asyncio
-import contextlib
-import math
 import threading
-import time
 from collections.abc import Awaitable, Callable
 
 from ._connection import Connection
 from ._errors import QuireError
+from ._gate import Gate
+from ._leases import Leases, settle
 from ._records import Record
-from ._request import Line, Request, json_body
-from ._runtime import Signal, Task
+from ._request import Line
+from ._runtime import Signal
 from ._transaction import Transaction, send_commit
 from ._values import Duration, duration_text, seconds
 from ._waiting import wait_error
 
-# With four extensions per lease, two in a row can be lost without losing the lease.
-_EXTENSIONS_PER_LEASE = 4
 # Without a delay, a loop would claim a failed job again at once and never reach the jobs behind it.
 _LOOP_NACK_DELAY = 1
-
-
-async def settle(
-    connection: Connection,
-    queue_path: str,
-    verdicts: dict[str, object],
-    timeout: float = math.inf,
-    retry_refusals: bool = True,
-) -> None:
-    """Send verdicts by receipt. The broker recognizes a repeated verdict, so the request can be retried."""
-    path, body = f"{queue_path}/settle", json_body(verdicts)
-    request = Request("POST", path, body, write="idempotent", timeout=timeout, retry_refusals=retry_refusals)
-    await connection.send(request)
 
 
 class AsyncJob(Record):
@@ -41,10 +25,10 @@ class AsyncJob(Record):
     def __init__(self, connection: Connection, queue_path: str, line: Line, lease: float) -> None:
         super().__init__(line)
         self._connection, self._path, self._lease = connection, queue_path, lease
-        self._extender: Task[None] | None = None
-        self._extension_ended = Signal()
+        self._leases: Leases | None = None  # while the lease is extended automatically
+        self._gate: Gate | None = None
         self._lost = Signal()
-        self._revoked = self._settling_failed = False
+        self._revoked = self._settling_failed = self._sending = False
         self._lost_for_threads = threading.Event()
         self.receipt: str = line["receipt"]
         """Identifies this delivery."""
@@ -68,7 +52,7 @@ class AsyncJob(Record):
         second in a loop or a handler, and none for a job from `claim`.
         """
         if delay is None:
-            delay = 0 if self._extender is None else _LOOP_NACK_DELAY
+            delay = 0 if self._leases is None else _LOOP_NACK_DELAY
         text = duration_text("delay", delay)
         await self._finish(lambda: self._send(nack=[self.receipt], delay=text, reason=reason))
 
@@ -84,20 +68,34 @@ class AsyncJob(Record):
         """Reset the lease to expire after a duration. Automatic extensions then use that duration too."""
         duration = seconds("lease", lease)
         self._check_not_revoked()
-        await self._extend(duration, math.inf)
-        self._lease = duration
-        if self._extender is not None:
-            self._start_extending()
+        verdicts: dict[str, object] = {"extend": [self.receipt], "lease": duration_text("lease", duration)}
+        try:
+            await settle(self._connection, self._path, verdicts, gate=self._gate)
+        except QuireError as error:
+            if error.code == "stale_receipt":
+                self._extension_refused()
+            raise
+        if (leases := self._leases) is not None:
+            leases.set_duration(self.receipt, duration)
 
     async def _send(self, **verdicts: object) -> None:
-        await settle(self._connection, self._path, verdicts)
+        await self._deliver(settle(self._connection, self._path, verdicts, gate=self._gate))
 
     async def _send_ack(self, retry_refusals: bool = True) -> None:
-        connection, ack = self._connection, [self.receipt]
-        if self.tx.size == 0:
-            await settle(connection, self._path, {"ack": ack}, retry_refusals=retry_refusals)
-        else:
-            await send_commit(connection, f"{self._path}/commit", self.tx, retry_refusals=retry_refusals, ack=ack)
+        connection, path, ack, gate = self._connection, self._path, [self.receipt], self._gate
+        await self._deliver(
+            settle(connection, path, {"ack": ack}, retry_refusals=retry_refusals, gate=gate)
+            if self.tx.size == 0
+            else send_commit(connection, f"{path}/commit", self.tx, retry_refusals=retry_refusals, gate=gate, ack=ack)
+        )
+
+    async def _deliver(self, verdict: Awaitable[object]) -> None:
+        self._sending = True
+        try:
+            await verdict
+            self._stop_extending()
+        finally:
+            self._sending = False
 
     async def _release(self) -> None:
         try:
@@ -141,32 +139,21 @@ class AsyncJob(Record):
         self.lease_lost.set()
         self._lost_for_threads.set()
 
-    def _start_extending(self) -> None:
-        self._stop_extending()
-        self._extension_ended = Signal()
-        self._extender = self._connection.runtime.spawn(self._keep_extending(self._extension_ended))
+    def _start_extending(self, leases: Leases) -> None:
+        self._leases, self._gate = leases, leases.verdicts
+        leases.add(self.receipt, self._lease, self._extension_refused)
 
     def _stop_extending(self) -> None:
-        self._extension_ended.set()  # httpx can swallow a cancellation
-        extender, self._extender = self._extender, None
-        if extender is not None:
-            extender.cancel()
+        leases, self._leases = self._leases, None
+        if leases is not None:
+            leases.remove(self.receipt)
 
-    async def _keep_extending(self, ended: Signal) -> None:
-        interval, runtime = self._lease / _EXTENSIONS_PER_LEASE, self._connection.runtime
-        due = time.monotonic() + interval
-        while not (await runtime.wait(ended, self._lost, timeout=max(due - time.monotonic(), 0)) or runtime.closed):
-            with contextlib.suppress(QuireError):  # the next extension follows
-                await self._extend(self._lease, interval)
-            due = max(due + interval, time.monotonic())
-
-    async def _extend(self, duration: float, timeout: float) -> None:
-        verdicts: dict[str, object] = {"extend": [self.receipt], "lease": duration_text("lease", duration)}
-        try:
-            await settle(self._connection, self._path, verdicts, timeout)
-        except QuireError as error:
-            if error.code == "stale_receipt":
-                self._lost.set()
-                if not self.settled:
-                    self._report_loss()
-            raise
+    def _extension_refused(self) -> None:
+        if self._sending:  # the job's own verdict may have ended the lease, and its response will tell
+            return
+        if (leases := self._leases) is not None:
+            leases.warn_lost(self.id, self.attempt)
+        self._stop_extending()
+        self._lost.set()
+        if not self.settled:
+            self._report_loss()

@@ -12,6 +12,8 @@ from typing import Any
 
 from ._errors import QuireError
 
+REPLACED_CA_HINT = "if the cluster's CA was replaced, get the new pin from an administrator"
+
 
 def _context(pin: str) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -43,7 +45,8 @@ def fetch_authority(host: str, port: int, pin: str, timeout: float) -> bytes:
     raise QuireError(
         "untrusted",
         "the broker's certificate is not from the CA pinned in the URL",
-        "the broker belongs to another cluster, or a proxy terminates TLS; for a proxy, pass `ssl_context`",
+        f"{REPLACED_CA_HINT}; otherwise the broker belongs to another cluster, or a proxy terminates TLS; "
+        "for a proxy, pass `ssl_context`",
     )
 
 

@@ -6,7 +6,8 @@ from typing import Any, Unpack
 from ._connection import Connection
 from ._errors import QuireError
 from ._handlers import Handlers, HandlerTasks
-from ._jobs import AsyncJob, settle
+from ._jobs import AsyncJob
+from ._leases import Leases, settle
 from ._loops import AsyncLoop, Listing
 from ._records import DeadLetter, decode_dead_letter
 from ._request import POLL_WAIT, Request, json_body, parse_lines, parse_object, segment, topic_path, with_query
@@ -37,7 +38,7 @@ class AsyncQueue:
 
     def jobs(self) -> AsyncLoop[AsyncJob]:
         """Return a loop over jobs, which can also be closed from outside."""
-        return AsyncLoop(JobSource(self._connection, self._claim_for_loop))
+        return AsyncLoop(JobSource(self._connection, self._claim_for_loop, self._new_leases))
 
     async def process(
         self,
@@ -67,7 +68,8 @@ class AsyncQueue:
         connection = self._connection
         supervisor = Supervisor(connection, handlers, concurrency, options)
         handler = traced(handler, connection.tracing, self._topic, connection.runtime.blocking)
-        await supervisor.run(Pool(supervisor, self._claim_for_loop, handler, concurrency, on_error).run())
+        pool = Pool(supervisor, self._claim_for_loop, handler, concurrency, on_error)
+        await supervisor.run(pool.run(self._new_leases))
 
     async def claim(self, max_jobs: int = 1, wait: Duration = 0) -> list[AsyncJob]:
         """Claim jobs, waiting for the first. The caller must extend and settle them."""
@@ -149,7 +151,7 @@ class AsyncQueue:
         return [AsyncJob(self._connection, self._path, line, self._lease) for line in lines]
 
     async def _claim_for_loop(self, max_jobs: int) -> list[AsyncJob]:
-        jobs = await self._claim(max_jobs, POLL_WAIT, long_running=True)
-        for job in jobs:
-            job._start_extending()
-        return jobs
+        return await self._claim(max_jobs, POLL_WAIT, long_running=True)
+
+    def _new_leases(self) -> Leases:
+        return Leases(self._connection, self._path)

@@ -12,6 +12,7 @@ from urllib.parse import quote, urlencode
 import httpx
 
 from ._errors import QuireError, invalid
+from ._gate import Gate
 from ._values import check_id
 
 Line = dict[str, Any]
@@ -41,6 +42,8 @@ class Request:
     """Lowers both the request timeout and the retry timeout."""
     retry_refusals: bool = True
     """Whether to retry while the broker is overloaded or full. A worker does that itself, to report and stop it."""
+    gate: Gate | None = None
+    """Each attempt waits for its turn here."""
 
 
 @dataclass

@@ -154,6 +154,17 @@ class Runtime(ABC):
         await self.wait(task.finished)
         return task.result()
 
+    async def run_until(self, work: Coroutine[Any, Any, object], *ends: Signal) -> bool:
+        """Run a coroutine, and cancel it when one of the signals is set. Return whether it finished."""
+        task = self.spawn(work)
+        try:
+            await self.wait(task.finished, *ends)
+        finally:
+            await self.cancel_and_wait(task)
+        if not task.canceled:
+            task.result()
+        return not task.canceled
+
     async def cancel_and_wait(self, task: Task[T]) -> None:
         while not task.done:
             task.cancel()

@@ -2,16 +2,18 @@
 
 import asyncio
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from contextlib import contextmanager
 from typing import Any, TypedDict
 
 from ._connection import Connection
 from ._errors import QuireError, invalid
-from ._handlers import Handlers
+from ._handlers import Handlers, call_blocking
 from ._retry import retried_calls
 from ._runtime import Signal, Task
 from ._values import Duration, seconds
 from ._waiting import Waiter, WaitError
+from ._watchdog import Watchdog
 
 # How often a threading.Event is checked, in seconds. It offers no way to wait for it together with something else.
 _STOP_CHECK_INTERVAL = 0.05
@@ -20,6 +22,9 @@ _CANCEL_GRACE = 1
 # Seconds for returning jobs or leaving a group after the shutdown deadline.
 _CLEANUP_TIMEOUT = 2
 _MAX_ABANDONED = 100
+
+LateCall = Callable[[], Awaitable[Exception | None]]
+"""Waits for a handler that has reached a time limit, and returns what `Supervisor.call` would have."""
 
 
 class WorkerOptions(TypedDict, total=False):
@@ -67,6 +72,7 @@ class Supervisor:
         self._abandoned: set[Task[None]] = set()
         self._failures: list[BaseException] = []
         self._overdue = Signal()
+        self._watchdog = Watchdog(self.runtime, self._timeout, self._overdue)
         self.stopping = Signal()
         report = None if on_wait is None else lambda error: self.callback(lambda: on_wait(error))
         self.waiter = Waiter(connection, self.stopping, report)
@@ -93,10 +99,32 @@ class Supervisor:
         if task.done and not task.canceled:
             task.result()
 
-    async def call(self, handler: Callable[[], object], revoke: Callable[[], object]) -> Exception | None:
+    def spawn(self, work: Coroutine[Any, Any, None]) -> Task[None]:
+        """Start a task where handlers run. In the blocking API, its handlers and callbacks need no further thread."""
+        return self._handlers.spawn(work)
+
+    @contextmanager
+    def watching(self) -> Iterator[None]:
+        """Enforce the time limits of the calls that have `take_over`, for the duration of a block."""
+        task = self.runtime.spawn(self._watchdog.run()) if self.runtime.blocking else None
+        try:
+            yield
+        finally:
+            if task is not None:
+                task.cancel()
+
+    async def call(
+        self,
+        handler: Callable[[], object],
+        revoke: Callable[[], object],
+        take_over: Callable[[LateCall], object] | None = None,
+    ) -> Exception | None:
         """Call a handler and return its exception, which is HandlerTimeoutError or ShutdownError if it took too long.
 
         In those cases `revoke` is called first. It must make all that the handler still does ineffective.
+
+        With `take_over`, a blocking handler runs in the caller's thread. If it is late, `take_over` must start a task
+        that continues the caller's work, and the caller gets HandedOver when the handler ends.
         """
         retried: set[Signal] = set()
 
@@ -104,9 +132,20 @@ class Supervisor:
             retried_calls.set(retried)
             return handler()
 
-        task = self._handlers.start(tracked)
+        if take_over is None or not self._handlers.owns_thread():
+            return await self._supervise(self._handlers.start(tracked), retried, revoke, self._timeout)
+        task = Task[None](lambda: None)
+        with self._watchdog.watch(lambda: take_over(lambda: self._supervise(task, retried, revoke, 0)), revoke):
+            task.complete(lambda: call_blocking(tracked))
+            retried_calls.set(None)
+        await self.runtime.sleep(0)  # a task that was canceled or forked meanwhile ends here
+        return _as_exception(task.error)
+
+    async def _supervise(
+        self, task: Task[None], retried: set[Signal], revoke: Callable[[], object], time_left: float | None
+    ) -> Exception | None:
         try:
-            await self._wait_for_handler(task, retried)
+            await self._wait_for_handler(task, retried, time_left)
         finally:
             if late := not task.done:
                 revoke()
@@ -122,15 +161,18 @@ class Supervisor:
 
     async def callback(self, function: Callable[[], object]) -> None:
         """Call one of the program's callbacks where its handlers run."""
+        if self._handlers.owns_thread():
+            call_blocking(function)
+            return
         task = self._handlers.start(function)
         try:
             await self.runtime.join(task)
         finally:
             task.cancel()
 
-    async def _wait_for_handler(self, task: Task[None], retried: set[Signal]) -> None:
+    async def _wait_for_handler(self, task: Task[None], retried: set[Signal], time_left: float | None) -> None:
         ends = task.finished, self._overdue
-        if await self.runtime.wait(*ends, timeout=self._timeout) or not (calls := retried.copy()):
+        if await self.runtime.wait(*ends, timeout=time_left) or not (calls := retried.copy()):
             return
         # The handler is held up by a quota or an outage, which must not use an attempt. It gets more time, once.
         for ended in calls:

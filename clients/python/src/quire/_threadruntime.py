@@ -1,8 +1,8 @@
 """The runtime of the blocking API.
 
 A call runs in the caller's thread, on a blocking socket. A thread exists only while there is work in the background,
-such as a producer's upload or a lease's extensions. Only the standard library's threads, locks and sockets are used, so
-gevent turns all of it into greenlets.
+such as a producer's upload or a worker's extensions. Only the standard library's threads, locks and sockets are used,
+so gevent turns all of it into greenlets.
 """
 
 import atexit
@@ -138,6 +138,22 @@ class ThreadRuntime(Runtime):
             tasks.add(finished)
             finished.subscribe(lambda: tasks.discard(finished))
         return task
+
+    def prepare(self, work: Coroutine[Any, Any, T]) -> tuple[Callable[[], T], Callable[[], None]]:
+        """Return the functions that run and cancel a task, for a caller that has a thread for it."""
+        resources, scope = self._resources.get(), _Scope(background=True)
+        return lambda: resources.drive(work, scope), scope.cancel
+
+    async def run_until(self, work: Coroutine[Any, Any, object], *ends: Signal) -> bool:
+        outer = _scope.get()
+        inner = _Scope(outer.background, outer.essential)
+        try:
+            with subscribed([outer.canceled, *ends], inner.cancel):
+                self._resources.get().drive(work, inner)
+        except CancelledError:
+            outer.resume()
+            return False
+        return True
 
     async def wait(self, *signals: Signal, timeout: float | None = None) -> bool:
         if not any(signal.is_set for signal in signals):

@@ -11,6 +11,7 @@ import httpx
 
 from ._connection import Connection
 from ._errors import QuireError, invalid
+from ._gate import Gate
 from ._newrecord import Fields, record_fields, to_wire
 from ._request import Line, Request, json_body, parse_object
 from ._tracing import Tracing
@@ -126,6 +127,7 @@ async def send_commit(
     headers: dict[str, str] | None = None,
     timeout: float = math.inf,
     retry_refusals: bool = True,
+    gate: Gate | None = None,
     **input_fields: object,
 ) -> Line:
     """Send a transaction. The broker answers a retry with the first result."""
@@ -134,7 +136,7 @@ async def send_commit(
         detail = f"the transaction's request has {len(body)} bytes, but the limit is {_MAX_BODY_BYTES}"
         raise QuireError("batch_too_large", detail, "split the transaction")
     request = Request(
-        "POST", path, body, headers or {}, write="idempotent", timeout=timeout, retry_refusals=retry_refusals
+        "POST", path, body, headers or {}, write="idempotent", timeout=timeout, retry_refusals=retry_refusals, gate=gate
     )
     try:
         return await connection.call(request, _parse_commit)

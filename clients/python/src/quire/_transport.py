@@ -12,7 +12,7 @@ from . import _addresses
 from ._errors import QuireError, client_closed, from_response, redact
 from ._options import Options
 from ._perprocess import PerProcess
-from ._pin import fetch_authority, pinned_context
+from ._pin import REPLACED_CA_HINT, fetch_authority, pinned_context
 from ._request import Request
 from ._runtime import Exchange, HTTPRequest, Runtime
 from ._version import __version__
@@ -102,6 +102,7 @@ def _network_error(error: Exception, url: str, token: str | None, sent: bool) ->
     broker, reason = redact(url, token), redact(str(error) or type(error).__name__, token)
     if "CERTIFICATE_VERIFY_FAILED" in reason:
         hint = "use the URL that `quire access create` printed, or pass an ssl_context that trusts `quire access ca`"
+        hint = f"{REPLACED_CA_HINT}; otherwise {hint}"
         return QuireError("untrusted", f"the TLS certificate of {broker} is not trusted: {reason}", hint)
     hint = "check the address, and that the broker runs with --http"
     if "WRONG_VERSION_NUMBER" in reason or "RECORD_LAYER_FAILURE" in reason:

@@ -68,7 +68,7 @@ class Waiter:
         for retry in count(1):
             try:
                 if retry > 1:
-                    return await self._unless_ended(send(), ends)
+                    return await self._connection.runtime.run_until(send(), self._stopping, *ends)
                 await send()
                 return True
             except QuireError as error:
@@ -79,14 +79,3 @@ class Waiter:
                 if not await self.pause(error, retry, *ends):
                     break
         return False
-
-    async def _unless_ended(self, request: Coroutine[Any, Any, object], ends: tuple[Signal, ...]) -> bool:
-        runtime = self._connection.runtime
-        task = runtime.spawn(request)
-        try:
-            await runtime.wait(task.finished, self._stopping, *ends)
-        finally:
-            await runtime.cancel_and_wait(task)
-        if not task.canceled:
-            task.result()
-        return not task.canceled

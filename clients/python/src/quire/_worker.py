@@ -6,6 +6,7 @@ the process turn the jobs behind it into dead letters.
 
 import contextlib
 from collections.abc import Callable, Coroutine
+from functools import partial
 from itertools import count
 from typing import Any
 
@@ -13,15 +14,17 @@ from ._connection import Connection
 from ._errors import QuireError, Reject, describe, invalid, log
 from ._handlers import HandlerMisuseError
 from ._jobs import AsyncJob
+from ._leases import Leases
 from ._loops import Source
-from ._runtime import Task
-from ._supervisor import HandlerTimeoutError, ShutdownError, Supervisor
+from ._runtime import Signal, Task
+from ._supervisor import HandlerTimeoutError, LateCall, ShutdownError, Supervisor
 from ._transaction import SETUP_ERRORS
 from ._values import duration_text
 from ._waiting import Waiter, wait_error
+from ._watchdog import HandedOver
 
 Claim = Callable[[int], Coroutine[Any, Any, list[AsyncJob]]]
-"""Waits for up to a number of jobs, whose leases are extended until they are settled."""
+"""Waits for up to a number of jobs."""
 
 MAX_CONCURRENCY = 1000
 _MAX_RETRY_DELAY = 60
@@ -37,9 +40,9 @@ class JobSource(Source[AsyncJob]):
 
     finishes_batch = reports_reason = True
 
-    def __init__(self, connection: Connection, claim: Claim) -> None:
+    def __init__(self, connection: Connection, claim: Claim, new_leases: Callable[[], Leases]) -> None:
         super().__init__(connection)
-        self._claim, self._waiter = claim, Waiter(connection, self.ending)
+        self._claim, self._new_leases, self._waiter = claim, new_leases, Waiter(connection, self.ending)
         self._job: AsyncJob | None = None
         self._delivered = self._finished = False
 
@@ -54,6 +57,9 @@ class JobSource(Source[AsyncJob]):
             await self.runtime.join(self.runtime.spawn(self._ack(job), essential=True))
         self._job = next(iter(await self._claim(1)), None)
         self._delivered = self._finished = False
+        if self._job is not None:
+            self._job._start_extending(leases := self._new_leases())
+            leases.close_when_empty()
         return True
 
     async def _ack(self, job: AsyncJob) -> None:
@@ -115,43 +121,78 @@ class Pool:
     ) -> None:
         self._supervisor, self._runtime = supervisor, supervisor.runtime
         self._claim, self._handler, self._concurrency, self._on_error = claim, handler, concurrency, on_error
-        self._running: list[Task[None]] = []
+        self._running: set[str] = set()  # receipts
+        self._tasks: set[Task[None]] = set()
+        self._job_ended = Signal()
 
-    async def run(self) -> None:
+    async def run(self, new_leases: Callable[[], Leases]) -> None:
         """Work until the supervisor stops, and then wait for the running handlers."""
-        claims = self._runtime.spawn(self._claim_until_stop())
-        try:
-            await self._runtime.wait(claims.finished, self._supervisor.stopping)
-            await self._runtime.cancel_and_wait(claims)
-            if claims.error is not None and not claims.canceled:
-                self._supervisor.fail(claims.error)
-            for task in self._running:
-                await self._runtime.wait(task.finished)
-        finally:
-            for task in (claims, *self._running):
-                task.cancel()
+        with contextlib.closing(new_leases()) as leases, self._supervisor.watching():
+            claims = self._runtime.spawn(self._claim_until_stop(leases))
+            try:
+                await self._runtime.wait(claims.finished, self._supervisor.stopping)
+                await self._runtime.cancel_and_wait(claims)
+                if claims.error is not None and not claims.canceled:
+                    self._supervisor.fail(claims.error)
+                await self._wait_for_fewer_than(1)
+            finally:
+                for task in (claims, *self._tasks.copy()):
+                    task.cancel()
 
-    async def _claim_until_stop(self) -> None:
-        while not self._supervisor.should_stop():
-            self._running = [task for task in self._running if not task.done]
-            if len(self._running) >= self._concurrency:
-                await self._runtime.wait(*(task.finished for task in self._running))
-                continue
-            for job in await self._claim(self._concurrency - len(self._running)):
-                self._running.append(self._runtime.spawn(self._work(job)))
+    async def _wait_for_fewer_than(self, jobs: int) -> None:
+        while True:
+            self._job_ended = ended = Signal()
+            if len(self._running) < jobs:
+                return
+            await self._runtime.wait(ended)
 
-    async def _work(self, job: AsyncJob) -> None:
+    async def _claim_until_stop(self, leases: Leases) -> None:
+        while True:
+            await self._wait_for_fewer_than(self._concurrency)
+            if self._supervisor.should_stop():
+                return
+            jobs = await self._claim(self._concurrency - len(self._running))
+            for job in jobs:  # first, because starting many threads takes a while
+                job._start_extending(leases)
+            for job in jobs:
+                self._start(job)
+
+    def _start(self, job: AsyncJob, late: LateCall | None = None) -> None:
+        """Start the task of a job, or the one that takes the job over from a late handler."""
+
+        def finished() -> None:
+            self._tasks.discard(task)
+            if not isinstance(task.error, HandedOver):
+                end()
+
+        def end() -> None:
+            job._stop_extending()
+            self._running.discard(job.receipt)
+            self._job_ended.set()
+
+        self._running.add(job.receipt)
         try:
-            for error in await self._handle(job):
+            task = self._supervisor.spawn(self._work(job, late))
+        except RuntimeError as error:  # the system allows no more threads
+            job._revoke()
+            self._supervisor.fail(error)
+            end()
+            return
+        self._tasks.add(task)
+        task.finished.subscribe(finished)
+
+    async def _work(self, job: AsyncJob, late: LateCall | None) -> None:
+        try:
+            errors = await self._handle(job, late)
+            job._stop_extending()
+            for error in errors:
                 await self._supervisor.callback(lambda: self._on_error(error, job))  # noqa: B023 (it is awaited)
         except Exception as error:
             self._supervisor.fail(error)
-        finally:
-            job._stop_extending()
 
-    async def _handle(self, job: AsyncJob) -> list[Exception]:
+    async def _handle(self, job: AsyncJob, late: LateCall | None) -> list[Exception]:
         """Run the handler and settle the job. Return the errors to report."""
-        failure = await self._call_handler(job)
+        failure = await self._call_handler(job, late)
         if isinstance(failure, HandlerMisuseError):
             await _give_back(job)
             raise failure
@@ -170,10 +211,14 @@ class Pool:
             errors.append(error)
         return errors
 
-    async def _call_handler(self, job: AsyncJob) -> Exception | None:
+    async def _call_handler(self, job: AsyncJob, late: LateCall | None) -> Exception | None:
         """Call the handler until it ends with something other than a wait error."""
         for retry in count(1):
-            failure = await self._supervisor.call(lambda: self._handler(job), job._revoke)
+            if retry == 1 and late is not None:
+                failure = await late()
+            else:
+                handler, take_over = partial(self._handler, job), partial(self._start, job)
+                failure = await self._supervisor.call(handler, job._revoke, take_over)
             if (cause := wait_error(failure)) is None or not job._reopen():
                 return failure
             if not await self._supervisor.waiter.pause(cause, retry, job._lost):
