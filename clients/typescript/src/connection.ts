@@ -96,10 +96,15 @@ export class Connection {
 		try {
 			for (const attempts = this.#start(attempt); ; attempt = build()) {
 				throwIfCanceled(attempt, attempts.state);
+				if (attempt.gate && !(await attempt.gate.enter(Math.max(this.#config.retryTimeout, this.#config.requestTimeout), attempt.signal))) {
+					throwIfCanceled(attempt, attempts.state);
+					throw attempts.state.outcome(noTurn());
+				}
 				const broker = this.#brokers.current;
 				let reply: Reply, result: T;
 				try {
-					reply = await this.#fetch(broker, attempt);
+					// A request that pauses between attempts holds up no other.
+					reply = await this.#fetch(broker, attempt).finally(() => attempt.gate?.leave());
 					result = parseReply(reply, parse);
 				} catch (error) {
 					endRetries ??= attempt.longRunning ? undefined : this.#noteRetries(started);
@@ -251,6 +256,10 @@ function parseReply<T>(reply: Reply, parse: (reply: Reply) => T): T {
 	} catch (error) {
 		throw error instanceof QuireError ? error : malformedResponse();
 	}
+}
+
+function noTurn(): QuireError {
+	return new QuireError('unavailable', 'the request was not sent, because the broker has not responded to earlier ones', 'check `quire cluster status`', true);
 }
 
 function malformedResponse(): QuireError {

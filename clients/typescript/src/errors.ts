@@ -37,7 +37,9 @@ export class QuireError extends Error {
 		readonly records?: number,
 		options?: ErrorOptions,
 	) {
-		super(hint === '' ? `${message} (${code})` : `${message} (${code}): ${hint}`, options);
+		// A broker's message about a quota ends with more precise advice than the hint.
+		const advised = code === 'quota' && /has reached its quota \S+: /.test(message);
+		super(hint === '' || advised ? `${message} (${code})` : `${message} (${code}): ${hint}`, options);
 		this.detail = message;
 	}
 

@@ -4,6 +4,7 @@ import { networkError } from './network.js';
 import type { Request } from './request.js';
 import { maxTimerDelay } from './time.js';
 import { redact, resolveToken, type Token } from './token.js';
+import { userAgent } from './version.js';
 
 /** The part of the client's configuration that a single attempt needs. */
 export interface Transport {
@@ -42,7 +43,7 @@ export class Exchange {
 	/** Sends the request and returns a successful response, whose body must be read through this exchange. */
 	async open(): Promise<Response> {
 		const { method = 'GET', path, body, wait = 0 } = this.#request;
-		const headers = { ...this.#request.headers };
+		const headers: Record<string, string> = { ...(userAgent && { 'User-Agent': userAgent }), ...this.#request.headers };
 		if (this.#transport.token !== undefined) {
 			this.#token = await this.#within(this.#timeout, 'the token function', resolveToken(this.#transport.token));
 			headers.Authorization = `Bearer ${this.#token}`;

@@ -1,6 +1,7 @@
 import { hasCode } from './errors.js';
+import type { Extender } from './extender.js';
 import type { RequestLimits } from './request.js';
-import { milliseconds, repeat } from './time.js';
+import { milliseconds } from './time.js';
 import { isWaitError } from './worker.js';
 
 /** What to do with claimed jobs, each named by its receipt. */
@@ -25,17 +26,15 @@ export type Settle = (verdicts: Verdicts, limits: RequestLimits) => Promise<void
 /** The duration of a lease, in milliseconds, unless the queue's options set another. */
 export const defaultLease = 30_000;
 
-/** With four extensions per lease, two in a row can be lost without losing the lease. */
-const extensionsPerLease = 4;
-
-/** Lease is the claim on one job. It can extend itself in the background. */
+/** Lease is the claim on one job. An Extender can keep it alive. */
 export class Lease {
 	settled = false;
 	readonly #send: Settle;
 	readonly #lost = new AbortController();
 	/** In milliseconds. */
 	#duration: number;
-	#stopExtending: (() => void) | undefined;
+	#extender: Extender | undefined;
+	#onLost: (() => void) | undefined;
 
 	constructor(send: Settle, readonly receipt: string, duration = defaultLease) {
 		this.#send = send;
@@ -49,7 +48,7 @@ export class Lease {
 
 	/** Whether a loop is extending the lease. */
 	get extending(): boolean {
-		return this.#stopExtending !== undefined;
+		return this.#extender !== undefined;
 	}
 
 	/** Sends the final verdict. Extensions continue until the broker has responded, because that may take retries. */
@@ -83,36 +82,43 @@ export class Lease {
 
 	/** Extends the lease once, and keeps the new duration for later extensions. */
 	async extend(duration: string): Promise<void> {
-		const extended = milliseconds('lease', duration);
-		await this.#sendExtension(extended, {});
-		this.#duration = extended;
-		if (this.extending) {
-			this.startExtending();
-		}
-	}
-
-	/** Extends the lease periodically until it is settled or lost, or until stopExtending is called. */
-	startExtending(): void {
-		this.stopExtending();
-		const timeout = this.#duration / extensionsPerLease;
-		// A failed extension needs no handling here, because the next one follows.
-		this.#stopExtending = repeat(timeout, (signal) => this.#sendExtension(this.#duration, { signal, timeout }).catch(() => undefined));
-	}
-
-	stopExtending(): void {
-		this.#stopExtending?.();
-		this.#stopExtending = undefined;
-	}
-
-	async #sendExtension(duration: number, limits: RequestLimits): Promise<void> {
+		const before = this.#duration;
+		// The duration changes first, so that no later automatic extension undoes this one.
+		this.#setDuration(milliseconds('lease', duration));
 		try {
-			await this.#send({ extend: [this.receipt], lease: `${duration}ms` }, limits);
+			await this.#send({ extend: [this.receipt], lease: `${this.#duration}ms` }, {});
 		} catch (error) {
-			if (hasCode(error, 'stale_receipt') && !this.settled) {
-				this.stopExtending();
-				this.#lost.abort(error);
+			this.#setDuration(before);
+			if (hasCode(error, 'stale_receipt')) {
+				this.#extensionRefused(error);
 			}
 			throw error;
 		}
 	}
+
+	/** Has the lease extended until it is settled or lost, or until stopExtending is called. */
+	startExtending(extender: Extender, onLost: () => void): void {
+		this.#extender = extender;
+		this.#onLost = onLost;
+		this.#setDuration(this.#duration);
+	}
+
+	stopExtending(): void {
+		this.#extender?.remove(this.receipt);
+		this.#extender = this.#onLost = undefined;
+	}
+
+	#setDuration(duration: number): void {
+		this.#duration = duration;
+		this.#extender?.add(this.receipt, duration, this.#extensionRefused);
+	}
+
+	/** While a verdict is on its way, that may be what ended the lease. */
+	readonly #extensionRefused = (error: unknown): void => {
+		if (!this.settled) {
+			this.#onLost?.();
+			this.stopExtending();
+			this.#lost.abort(error);
+		}
+	};
 }

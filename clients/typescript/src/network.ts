@@ -16,7 +16,9 @@ export function networkError(thrown: unknown, address: string, token: string | u
 	// The original exception is not kept: its properties can hold the request, including the token.
 	const options = { cause: Object.assign(new Error(reason), { code }) };
 	if (certificateCodes.test(code)) {
-		const hint = 'use the URL that `quire access create` printed, or name the output of `quire access ca` in NODE_EXTRA_CA_CERTS; check the host name and the clock';
+		const hint =
+			"if the cluster's CA was replaced, get the new pin from an administrator; otherwise " +
+			'use the URL that `quire access create` printed, or name the output of `quire access ca` in NODE_EXTRA_CA_CERTS; check the host name and the clock';
 		return new QuireError('untrusted', `the TLS certificate of ${broker} is not trusted: ${reason}`, hint, false, false, undefined, options);
 	}
 	if (notTLSCodes.test(code)) {

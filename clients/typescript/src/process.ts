@@ -116,6 +116,8 @@ async function settle(worker: Worker, job: Job, outcome: Outcome): Promise<void>
 			return ackOrNack(worker, job);
 		case 'stopped':
 			return release(worker, job);
+		case 'timeout':
+			return settleFailed(worker, job, (outcome.error as QuireError).detail);
 		default:
 			return settleFailed(worker, job, outcome.error);
 	}

@@ -2,6 +2,8 @@ import { checkArgument, checkOptions } from './check.js';
 import type { Connection } from './connection.js';
 import { type DeadLetter, decodeDeadLetter } from './deadletters.js';
 import { hasCode, QuireError } from './errors.js';
+import { Extender } from './extender.js';
+import { Gate } from './gate.js';
 import { Job } from './job.js';
 import { defaultLease, Lease, type Settle, type Verdicts } from './lease.js';
 import { listAll } from './listing.js';
@@ -18,6 +20,8 @@ import { defaultWorkerName } from './workername.js';
 
 const firstAbandonDelay = 100;
 const maxAbandonDelay = 60_000;
+/** Each request in flight needs a connection. */
+const maxVerdictsInFlight = 32;
 
 /** How jobs are claimed from a queue. */
 export interface QueueOptions {
@@ -51,6 +55,9 @@ export class Queue implements AsyncIterable<Job> {
 	readonly #path: string;
 	readonly #topic: string;
 	readonly #options: QueueOptions;
+	/** Limits the requests that settle and commit jobs. Automatic extensions do not wait behind them. */
+	readonly #verdicts = new Gate(maxVerdictsInFlight);
+	readonly #extender = new Extender((verdicts, limits) => this.#sendVerdicts(verdicts, limits));
 	#brokerTakesNames = true;
 
 	constructor(connection: Connection, path: string, options: QueueOptions, topic = '') {
@@ -86,7 +93,7 @@ export class Queue implements AsyncIterable<Job> {
 
 	/** @internal Like commit, with limits on the request. */
 	async sendCommit(tx: Transaction, receipts: string[], limits: RequestLimits): Promise<void> {
-		await sendCommit(this.#connection, { path: `${this.#path}/commit`, ...limits }, { ack: receipts, effects: tx });
+		await sendCommit(this.#connection, { path: `${this.#path}/commit`, gate: this.#verdicts, ...limits }, { ack: receipts, effects: tx });
 	}
 
 	/** @internal The tracing for the transactions of the queue's jobs. */
@@ -170,10 +177,12 @@ export class Queue implements AsyncIterable<Job> {
 		await this.#settleDeadLetters('discard', { ids }, signal);
 	}
 
+	readonly #settle: Settle = (verdicts, limits) => this.#sendVerdicts(verdicts, { ...limits, gate: this.#verdicts });
+
 	/** The broker recognizes a repeated verdict, so the request can be retried. */
-	readonly #settle: Settle = async (verdicts, limits) => {
+	async #sendVerdicts(verdicts: Verdicts, limits: RequestLimits): Promise<void> {
 		await this.#connection.send({ method: 'POST', path: `${this.#path}/settle`, body: JSON.stringify(verdicts), write: 'idempotent', ...limits });
-	};
+	}
 
 	async #settleDeadLetters(action: string, body: { ids: string[]; all_readers?: true }, signal: AbortSignal | undefined): Promise<void> {
 		checkArgument('ids', body.ids, 'strings');
@@ -191,10 +200,13 @@ export class Queue implements AsyncIterable<Job> {
 		});
 		return lines.map((line) => {
 			const lease = new Lease(this.#settle, line.receipt ?? '', duration);
+			const job = new Job(this, line, lease);
 			if (forLoop) {
-				lease.startExtending();
+				lease.startExtending(this.#extender, () => {
+					this.#extender.warnLost(job.id, job.attempt);
+				});
 			}
-			return new Job(this, line, lease);
+			return job;
 		});
 	}
 

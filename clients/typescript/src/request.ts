@@ -1,3 +1,5 @@
+import type { Gate } from './gate.js';
+
 /** A request that any broker of the cluster can serve. */
 export interface Request {
 	method?: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
@@ -23,10 +25,12 @@ export interface Request {
 	callerWaits?: boolean;
 	/** Retries also at a quota that only an operator or other clients can free, such as the number of connections. */
 	waitsForQuota?: boolean;
+	/** Each attempt waits for its turn here. */
+	gate?: Gate;
 }
 
 /** The parts of a request that limit how long it takes. */
-export type RequestLimits = Pick<Request, 'signal' | 'timeout' | 'callerWaits'>;
+export type RequestLimits = Pick<Request, 'signal' | 'timeout' | 'callerWaits' | 'gate'>;
 
 /** A successful response with its complete body. */
 export interface Reply {

@@ -181,7 +181,7 @@ export class Worker {
 			onAbort(decided, unsubscribe);
 			if (this.#timeout !== undefined) {
 				void this.#awaitTimeout(this.#timeout, started, decided).then(() => {
-					resolve({ type: 'timeout', error: decided.aborted ? undefined : timeoutError(this.#options.timeout ?? '') });
+					resolve({ type: 'timeout', error: decided.aborted ? undefined : timeoutError(this.#timeout ?? 0) });
 				});
 			}
 		});
@@ -220,8 +220,8 @@ async function outcomeOf(handler: () => unknown): Promise<Outcome> {
 	}
 }
 
-function timeoutError(timeout: string): QuireError {
-	return new QuireError('timeout', `the handler timed out after ${timeout}`);
+function timeoutError(timeout: number): QuireError {
+	return new QuireError('timeout', `the handler timed out after ${timeout / 1000}s`);
 }
 
 function positiveDuration(option: string, text: string | null | undefined): number | undefined {

@@ -126,5 +126,5 @@ test('a credential URL in QUIRE_URL is enough in Node, and only for its own clus
 	await broker.kill();
 	await rm(join(broker.dir, 'data'), { recursive: true });
 	await broker.start();
-	await assert.rejects(quire.describe('sessions'), { code: 'untrusted' });
+	await assert.rejects(quire.describe('sessions'), { code: 'untrusted', message: /CA was replaced, get the new pin/ });
 });

@@ -41,12 +41,13 @@ test('a full storage quota uses no attempt', { timeout: 60_000 }, async (t) => {
 
 	const stop = new AbortController();
 	const waits = [];
-	const onWait = ({ code }) => waits.push(code) === 3 && cli('tenant', 'set', 'acme', 'storage=1GiB');
+	const onWait = (error) => waits.push(error) === 3 && cli('tenant', 'set', 'acme', 'storage=1GiB');
 	const working = queue.process((job) => job.tx.add('revenue', 'total'), { signal: stop.signal, onWait });
 	while ((await queue.describe()).depth > 0);
 	stop.abort();
 	await working;
-	assert.deepEqual([waits[0], await quire.counter('revenue').get('total'), (await queue.describe()).dead], ['quota', 3n, 0]);
+	assert.deepEqual([waits[0].code, await quire.counter('revenue').get('total'), (await queue.describe()).dead], ['quota', 3n, 0]);
+	assert.ok(waits[0].message.endsWith('(quota)'), 'the advice is given once');
 });
 
 test('the time that a handler spends in retries does not time it out', async () => {
@@ -62,7 +63,7 @@ test('the time that a handler spends in retries does not time it out', async () 
 test('process fails when too many abandoned handlers are running', async () => {
 	const { queue, verdicts } = mockQueue(10_000);
 	await assert.rejects(queue.process(never, { concurrency: 200, timeout: '1ms', onError: () => {} }), { code: 'limit_reached' });
-	assert.ok(verdicts.length <= 501 && verdicts.every(({ reason }) => reason.startsWith('the handler timed out after 1ms')));
+	assert.ok(verdicts.length <= 501 && verdicts.every(({ reason }) => reason === 'the handler timed out after 0.001s'));
 });
 
 test('a handler cannot settle its job after the timeout', async () => {
