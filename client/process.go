@@ -59,7 +59,8 @@ const (
 // large, that counts as an error of handle.
 //
 // Process extends the leases while handlers run. A handler's context is canceled by [ProcessTimeout] and
-// [ProcessShutdownTimeout], and if its lease is lost, in which case another consumer may have the record.
+// [ProcessShutdownTimeout], and if its lease is lost, in which case another consumer may have the record. A lost lease
+// is logged with [log/slog].
 //
 // A failure that is not the job's fault, such as a quota, a full disk or an outage, uses no attempt. The worker keeps
 // the job, pauses, and repeats the step that failed: the commit, or the call of handle. See [ErrRetryLater].
@@ -103,6 +104,7 @@ type processor struct {
 	worker *worker
 	lease  time.Duration
 	free   chan struct{} // semaphore with one token per busy worker
+	lost   lostLeaseLog
 
 	handlers sync.WaitGroup
 	mu       sync.Mutex
@@ -164,6 +166,9 @@ func (p *processor) handle(ctx context.Context, handle func(context.Context, Job
 		delete(p.running, job.Receipt)
 		p.mu.Unlock()
 	}()
+	// A refused extension proves a loss only until the result is reported, because that ends the lease too.
+	claimed := job
+	stopWatching := context.AfterFunc(held, func() { p.lost.warn(claimed) })
 	var err error
 	for pauses := 0; ; pauses++ {
 		call := job // an abandoned handler keeps its copy
@@ -177,10 +182,17 @@ func (p *processor) handle(ctx context.Context, handle func(context.Context, Job
 			break
 		}
 	}
+	unwarned := stopWatching()
 	// The lease is extended until the result is reported, even through an outage. Once ctx is done, try again
 	// as a single call. If that fails too, the record is redelivered when its lease expires.
-	if p.settle(withLongRunning(ctx, 0), held, job, err) != nil && ctx.Err() != nil {
-		_ = p.settle(p.worker.lastRequests, held, job, err)
+	settleErr := p.settle(withLongRunning(ctx, 0), held, job, err)
+	if settleErr != nil && ctx.Err() != nil {
+		settleErr = p.settle(p.worker.lastRequests, held, job, err)
+	}
+	// A refused ack alone proves nothing, because the handler may have nacked or rejected the job itself.
+	plainAck := err == nil && job.Tx.empty() && held.Err() == nil
+	if unwarned && !plainAck && status.CodeOf(settleErr) == status.StaleReceipt {
+		p.lost.warn(job)
 	}
 	if err := p.worker.checkAbandoned(); err != nil {
 		p.fail(err)
@@ -199,7 +211,11 @@ func (p *processor) settle(ctx, held context.Context, job Job, err error) error 
 	case errors.Is(err, ErrReject):
 		return p.q.RejectWithReason(ctx, err.Error(), job.Receipt)
 	}
-	return p.q.NackWithReason(ctx, err.Error(), min(firstBackoff<<min(job.Attempt-1, 10), lastBackoff), job.Receipt)
+	reason := err.Error()
+	if timeout, ok := errors.AsType[*status.Error](err); ok && errors.Is(timeout, ErrHandlerTimeout) {
+		reason = timeout.Message // the clients of all languages give the same reason
+	}
+	return p.q.NackWithReason(ctx, reason, min(firstBackoff<<min(job.Attempt-1, 10), lastBackoff), job.Receipt)
 }
 
 // release returns an unfinished job to the queue. With a broker that is too old to release it, that uses an attempt.
@@ -218,9 +234,9 @@ func (p *processor) commit(ctx, held context.Context, job Job) error {
 	for pauses := 0; ; pauses++ {
 		err := p.q.Commit(asSingleCall(ctx), job.Tx, job.Receipt)
 		switch code := status.CodeOf(err); {
-		case err == nil, code == status.ConditionFailed, code == status.StaleReceipt:
+		case err == nil, code == status.ConditionFailed:
 			return nil
-		case ctx.Err() != nil:
+		case code == status.StaleReceipt, ctx.Err() != nil:
 			return err
 		case isSetupError(err):
 			nackErr := p.settle(ctx, held, job, err)

@@ -109,7 +109,7 @@ func (w *worker) call(held context.Context, handle func(context.Context) error) 
 	expiry, began := deadlineIn(w.cfg.timeout), time.Now()
 	defer expiry.stop()
 	if w.cfg.timeout > 0 {
-		timedOut = status.NewPermanent(status.Timeout, "%w after %v", ErrHandlerTimeout, w.cfg.timeout)
+		timedOut = status.NewPermanent(status.Timeout, "%w after %gs", ErrHandlerTimeout, w.cfg.timeout.Seconds())
 		var release context.CancelFunc
 		ctx, release = context.WithDeadlineCause(ctx, began.Add(w.cfg.timeout), timedOut)
 		defer release()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -57,7 +56,7 @@ func TestTimedOutJobIsNeverAcknowledged(t *testing.T) {
 					return nil
 				}, client.ProcessTimeout(5*time.Second))
 				dead, _ := client.Collect(q.DeadLetters(t.Context()))
-				if err != nil || len(dead) != 1 || !strings.HasPrefix(dead[0].Reason, "the handler timed out after 5s") {
+				if err != nil || len(dead) != 1 || dead[0].Reason != "the handler timed out after 5s" {
 					t.Errorf("Process = %v with the dead letters %+v", err, dead)
 				}
 				f.wantRecords("effects", 2)
