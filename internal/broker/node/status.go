@@ -196,8 +196,7 @@ func (b *Broker) Shortages() (disk, keyMemory bool) {
 	disk = b.store.Full() || slices.ContainsFunc(b.Topics.Nodes(), func(n *catalog.Node) bool {
 		return !n.Lost && b.members.Alive(n.Store) && b.members.Full(n.Store)
 	})
-	memory := b.Topics.KeyMemory()
-	return disk, memory.Committed() >= memory.Limit()
+	return disk, b.Topics.KeyMemory().Full()
 }
 
 // Liveness reports whether the control plane has a leader, and which nodes that leader considers alive. Clients request

@@ -217,8 +217,13 @@ func TestTenantWithoutQuotaCanFillDisk(t *testing.T) {
 	create(t, acme.Client, "big", "log")
 	create(t, admin.Client, "orders", "log")
 	must(t, acme.produce("big", 1<<20))
+	_, err := acme.Queue("big", "q").Claim(t.Context(), 1)
+	must(t, err)
 	eventually(t, func() bool { return status.CodeOf(acme.produce("big", 1<<20)) == status.DiskFull })
-	_, err := admin.Admin().SetTenantQuota(t.Context(), "acme", client.Quota{"storage": 1 << 20})
+	if d, err := acme.Queue("big", "q").Why(t.Context()); err != nil || d.Cause != "disk_full" {
+		t.Errorf("a tenant's diagnosis of its queue: %+v, %v", d, err)
+	}
+	_, err = admin.Admin().SetTenantQuota(t.Context(), "acme", client.Quota{"storage": 1 << 20})
 	must(t, err)
 	acme.http(200, "GET", "/v1/topics/big/records?max=1", "")
 	acme.http(204, "DELETE", "/v1/topics/big?confirm=big", "")
