@@ -212,6 +212,7 @@ func TestRedriveAfterQueueIsRecreated(t *testing.T) {
 		d.redrive(d.reject(d.await(1)...))
 		ask[*quirev1.DeleteReaderResponse](d, wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: "t", Queue: "q"})
 
+		pass(time.Millisecond) // the two dead letters differ only in their time
 		original := d.await(2)
 		d.want(original, "a1/1")
 		d.redrive(d.reject(original...))
