@@ -267,6 +267,20 @@ func TestLeaderTransfersBeforeRemoval(t *testing.T) {
 	}
 }
 
+func TestLeaderYieldsAtAnyTickOfElectionTimeout(t *testing.T) {
+	for phase := range 20 {
+		a, b := pair(t)
+		exchange(t, a, b, phase)
+		a.Tick()
+		if err := a.TransferToBestVoter(1); err != nil {
+			t.Fatal(err)
+		}
+		if exchange(t, a, b, 8); !b.groups[1].leading() {
+			t.Errorf("the leader did not yield when it was asked after %d ticks", phase)
+		}
+	}
+}
+
 // pair returns the hosts of a group with two voters, led by a.
 func pair(t *testing.T) (a, b *Host) {
 	t.Helper()

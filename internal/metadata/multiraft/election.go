@@ -17,12 +17,14 @@ func (g *group) tick() {
 	g.ageTransfers()
 	if g.leading() {
 		g.learnerBeat.ticks++
+		g.continueYield() // before the tick, which may reset the voters' activity
 		g.rn.Tick()
 		g.observe()
 		g.leaveJoint()
 		g.transferIfRemoved()
 		return
 	}
+	g.yieldTicks = 0
 	// TickQuiesced only advances the clock with which a follower checks its leader's lease. It is deprecated,
 	// but it is the only way to do that without triggering an election on an unseeded timeout.
 	g.rn.TickQuiesced()
@@ -108,9 +110,22 @@ func (h *Host) Campaign(id GroupID) error {
 func (h *Host) TransferToBestVoter(id GroupID) error {
 	g, err := h.leadingGroup(id)
 	if err == nil {
-		g.transferToBestVoter()
+		g.yieldTicks = h.cfg.ElectionTicks
+		g.continueYield()
 	}
 	return err
+}
+
+// continueYield tries to start the transfer that TransferToBestVoter has asked for. Raft marks all voters as inactive
+// once in each election timeout, so a caller with the same period could otherwise miss them every time.
+func (g *group) continueYield() {
+	if g.yieldTicks == 0 {
+		return
+	}
+	g.yieldTicks--
+	if g.transferToBestVoter(); g.seen.LeadTransferee != 0 {
+		g.yieldTicks = 0
+	}
 }
 
 // TransferIfCaughtUp transfers leadership to a voter if it is recently active and has all committed entries,

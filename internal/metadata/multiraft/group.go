@@ -24,6 +24,7 @@ type group struct {
 	elapsed     int // ticks since the last contact with a leader
 	timeout     int // value of elapsed at which to campaign
 	eagerTicks  int // ticks for which a newly forked group still campaigns on every tick
+	yieldTicks  int // ticks for which a leader keeps looking for a voter to transfer to
 	jointTicks  int // ticks spent as an idle leader in a joint configuration
 	learnerBeat learnerBeat
 
