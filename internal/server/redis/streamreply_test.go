@@ -42,6 +42,7 @@ func TestGetWithoutMemoryCanBeRetried(t *testing.T) {
 		c.expect("strlen k", fmt.Sprint(3*largeEntryBytes))
 
 		stalled.read()
+		c.expectNoReservedMemory()
 		c.expectLargeEntries("get k", 3)
 		c.expectNoReservedMemory()
 	})
