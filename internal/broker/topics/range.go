@@ -49,6 +49,8 @@ type Range struct {
 	watchingLeader atomic.Bool
 	// serving is set while this process leads the range, for use without the range lock.
 	serving atomic.Bool
+	// abdicated is the catalog's epoch at the time when another node last took over at this one's request.
+	abdicated atomic.Uint64
 	// load is the most recently measured load.
 	load          atomic.Pointer[Load]
 	followerIndex followerIndex
