@@ -15,7 +15,7 @@ func (b *Broker) Removals(topic string) logreader.Removals {
 	return t.Log().Removals()
 }
 
-// RetentionUse returns how close retention is to an unfinished record of a topic, and the value of the deciding setting.
+// RetentionUse returns how close retention is to deleting an unfinished record, and the value of the setting that would.
 func (b *Broker) RetentionUse(topic string, appended ident.Timestamp) (use planner.RetentionUse, limit string) {
 	t, err := b.Topics.Lookup(topic)
 	if err != nil {

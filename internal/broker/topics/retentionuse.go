@@ -5,7 +5,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/planner"
 )
 
-// RetentionUse returns how close retention is to an unfinished record with the given append time.
+// RetentionUse returns how close retention is to deleting an unfinished record with the given append time.
 func (t *Topic) RetentionUse(appended, now ident.Timestamp) planner.RetentionUse {
 	info, open := t.Info(), uint64(0)
 	for _, r := range info.Ranges {

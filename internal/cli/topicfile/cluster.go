@@ -40,7 +40,7 @@ type Existing struct {
 // Backlog counts the unacknowledged records of a queue, and those among them that are leased.
 type Backlog struct{ Records, Leased uint64 }
 
-// Nodes describes what the nodes of a cluster can provide.
+// Nodes holds the properties of a cluster's nodes against which topic settings are checked.
 type Nodes struct {
 	// Attributes has the attributes of each node.
 	Attributes []map[string]string

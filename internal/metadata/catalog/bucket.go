@@ -23,7 +23,7 @@ const FenceLevel = 9
 
 // Fence is a value of the object that protects a cluster's recovery manifests from outdated copies of the cluster.
 type Fence struct {
-	// Sequence grows by one with each value. Token is random, and tells the values of two copies apart.
+	// Sequence grows by one with each value. Token is random, so two copies of a cluster never write the same value.
 	Sequence uint64
 	Token    ident.Incarnation
 }

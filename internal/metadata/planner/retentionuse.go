@@ -13,7 +13,7 @@ type RetentionUse struct {
 	Fraction float64
 }
 
-// RetentionUseAt returns how close retention is to the unfinished record with the given append time. It mirrors Expired.
+// RetentionUseAt returns how close retention is to deleting a record with the given append time, by the rules of Expired.
 // openBytes is the size of the topic's open segments.
 func RetentionUseAt(info *catalog.Topic, appended, now ident.Timestamp, openBytes uint64) (use RetentionUse) {
 	s := &info.Settings

@@ -113,7 +113,7 @@ func LoadOrRepair(b []byte, now time.Duration) (s *State, repaired bool, err err
 	return s, true, nil
 }
 
-// load decodes a state. If the error is after the cursor, it also returns what it has decoded.
+// load decodes a state. If only the data after the cursor is corrupt, it returns the partial state with the error.
 func load(b []byte, now time.Duration) (*State, error) {
 	last, b := loadTransactions(b)
 	b, paused := bytes.CutPrefix(b, []byte{pausedVersion})
