@@ -39,7 +39,7 @@ func WithInsecure() Option { return func(c *config) { c.insecure = true } }
 
 // WithMemory sizes the broker's caches, buffers and key indexes so that together they stay within the given number
 // of bytes, which must be at least 128 MiB. It does not set the Go runtime's memory limit, which belongs to the host
-// program. Without it, the broker has the fixed limits that docs/limits.md lists.
+// program. Without it, the broker has the fixed limits that docs/reference/limits.md lists.
 func WithMemory(bytes int64) Option { return func(c *config) { c.memory = &bytes } }
 
 // memoryShares divides the memory budget, if there is one.

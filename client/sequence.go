@@ -24,7 +24,7 @@ import (
 //     batch until it has that record.
 //
 // The broker can therefore deduplicate retries and preserve order with several batches in flight. See
-// "Producers (P)" in docs/rules.md.
+// "Producers (P)" in docs/internals/rules.md.
 
 // randomProducerID returns an ID for an unnamed producer.
 func randomProducerID() batch.ProducerID {

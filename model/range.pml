@@ -3,7 +3,7 @@
  * faults are leaders that do not know that they were deposed, process restarts, lost disks,
  * and commands whose responses are late or lost.
  *
- * Rules have their ids from docs/rules.md (R1 …, S1, C1). Each has a switch that disables it,
+ * Rules have their ids from docs/internals/rules.md (R1 …, S1, C1). Each has a switch that disables it,
  * and README.md lists the invariant that then fails. Invariants also have their ids: assert(I4
  * || x) means that I4 is violated unless x holds.
  *

@@ -10,7 +10,7 @@
 # RELEASE_IMAGE         the repository from which the chart pulls the image, by default that in its values.yaml
 # RELEASE_CERTIFICATES  the image's root certificates, by default those of Debian's package ca-certificates
 #
-# docs/install.md describes the output. The script needs Linux, or the GNU versions of the basic tools.
+# docs/start/install.md describes the output. The script needs Linux, or the GNU versions of the basic tools.
 set -euo pipefail
 umask 022
 export LC_ALL=C TZ=UTC

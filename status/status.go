@@ -164,7 +164,7 @@ var table = []Row{
 	{DataNewer, false, NotApplied, 1, "the data was written by a newer version of Quire", "upgrade to that version or a later one; the data was not modified"},
 	{DataReadOnly, false, NotApplied, 1, "the data directory is not writable", "give the broker write access, or use another directory"},
 	{SlowConsumer, true, NotApplied, 1, "the subscriber fell too far behind and was disconnected", "subscribe again from the last cursor"},
-	{LimitReached, true, NotApplied, 5, "a limit was reached", "reduce usage of the resource named in the message, then retry; only some limits are configurable (see docs/limits.md)"},
+	{LimitReached, true, NotApplied, 5, "a limit was reached", "reduce usage of the resource named in the message, then retry; only some limits are configurable (see docs/reference/limits.md)"},
 	{Quota, true, NotApplied, 5, "a tenant or identity quota was exceeded", "reduce usage, or ask an administrator to raise the quota"},
 	{ConditionFailed, false, NotApplied, 4, "a precondition failed", "check the current state, and retry if the request still applies"},
 	{SumOverflow, false, NotApplied, 4, "the sum would overflow 64 bits", "use a smaller delta; the counter was not changed"},

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 
-// The framing of docs/native-protocol.md.
+// The framing of docs/reference/native-protocol.md.
 const prefaceSize = 8;
 const headerSize = 20;
 const errorType = 3;

@@ -90,7 +90,7 @@ func (a *app) openBucket(cfg s3.Config) (objstore.Bucket, error) {
 	cfg.Getenv = func(name string) string { return a.getenv(name, "") }
 	bucket, err := s3.Open(cfg)
 	if err != nil {
-		return nil, withHint(err, "see docs/object-storage.md for the settings and variables of a bucket")
+		return nil, withHint(err, "see docs/operate/object-storage.md for the settings and variables of a bucket")
 	}
 	return bucket, nil
 }

@@ -19,7 +19,7 @@ type Config struct {
 	RoundBytes int
 	// DirectBytes is the size from which a segment's writes in one group commit bypass the journal and are made
 	// durable by syncing the segment file. Default 128 KiB; see
-	// docs/decisions/006-one-journal-with-serial-group-commits.md.
+	// docs/internals/decisions/006-one-journal-with-serial-group-commits.md.
 	DirectBytes int
 	// MarkInterval is the longest time before the journal records that earlier writes are durable. Recovery
 	// needs that record to tell corruption from a write torn by a crash. For data synced directly to a segment

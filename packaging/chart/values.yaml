@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains installation and operation. values.schema.json rejects unknown keys.
+# docs/operate/kubernetes.md explains installation and operation. values.schema.json rejects unknown keys.
 
 # Number of brokers. Run 3 or more; 1 has no redundancy. Drain and remove brokers before you lower it.
 replicas: 3
@@ -20,8 +20,8 @@ existingSecret: ""
 fullnameOverride: ""
 clusterDomain: cluster.local
 
-# Further keys of quire.yaml (docs/settings.md). A change restarts the brokers one at a time.
-# docs/kubernetes.md lists the keys that the chart reserves.
+# Further keys of quire.yaml (docs/reference/settings.md). A change restarts the brokers one at a time.
+# docs/operate/kubernetes.md lists the keys that the chart reserves.
 settings:
   log-format: json
 
@@ -35,7 +35,7 @@ resources:
     memory: 2Gi
 
 # Kubernetes does not allow changing these after the installation; see "Enlarge the volumes" in
-# docs/kubernetes.md.
+# docs/operate/kubernetes.md.
 storage:
   # A Kubernetes quantity, such as 100Gi or 100G.
   size: 50Gi
@@ -79,7 +79,7 @@ monitoring:
   # The label job of the metrics. Each Quire cluster needs its own.
   job: quire
 
-# An object store for tiered topics, recovery manifests and backups (docs/object-storage.md).
+# An object store for tiered topics, recovery manifests and backups (docs/operate/object-storage.md).
 bucket:
   # The brokers' bucket, as s3://BUCKET/PREFIX. The other values also apply to backup.url and restore.url.
   url: ""

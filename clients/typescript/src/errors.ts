@@ -11,7 +11,7 @@ export interface Problem {
 	refused?: string[];
 }
 
-/** A request was rejected by a broker or could not be completed. docs/errors.md lists the codes. */
+/** A request was rejected by a broker or could not be completed. docs/reference/errors.md lists the codes. */
 export class QuireError extends Error {
 	override readonly name = 'QuireError';
 	/** The number of milliseconds to wait before a retry, if a quota or a rate limit asked for that. Otherwise 0. */

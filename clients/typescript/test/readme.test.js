@@ -33,7 +33,7 @@ function examplesOf(document) {
 }
 
 test('the examples in the documents compile with tsc --strict', () => {
-	const files = new Map([[pathOf('context.d.ts'), context], ...examplesOf('../README.md'), ...examplesOf('../../../docs/tracing.md')]);
+	const files = new Map([[pathOf('context.d.ts'), context], ...examplesOf('../README.md'), ...examplesOf('../../../docs/use/tracing.md')]);
 	assert.ok(files.size > 10);
 	const options = { strict: true, noEmit: true, skipDefaultLibCheck: true, types: [], target: ts.ScriptTarget.ES2022, module: ts.ModuleKind.NodeNext };
 	const host = ts.createCompilerHost(options);

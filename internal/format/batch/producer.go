@@ -27,7 +27,7 @@ const (
 type ProducerID [16]byte
 
 // Producer holds the fields that a range's leader uses to deduplicate retries from an idempotent producer. See
-// "Producers" in docs/rules.md.
+// "Producers" in docs/internals/rules.md.
 type Producer struct {
 	ID      ProducerID
 	Session uint64

@@ -36,9 +36,9 @@ func TestFrameHasTheDocumentedBytes(t *testing.T) {
 	}
 }
 
-// The example and constants in docs/native-protocol.md must match the code.
+// The example and constants in docs/reference/native-protocol.md must match the code.
 func TestDocumentAgreesWithTheCode(t *testing.T) {
-	doc, err := os.ReadFile("../../../docs/native-protocol.md")
+	doc, err := os.ReadFile("../../../docs/reference/native-protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}

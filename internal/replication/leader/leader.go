@@ -22,7 +22,7 @@
 //
 // # Invariants
 //
-// The numbers refer to docs/rules.md.
+// The numbers refer to docs/internals/rules.md.
 //
 //   - No response, not even a duplicate or a rejection, is sent before the
 //     records that it depends on are committed (I13). A topic can opt out and

@@ -5,13 +5,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// rule identifies a safety rule from docs/rules.md or the guarantee index, or part of one, that a test can
+// rule identifies a safety rule from docs/internals/rules.md or the guarantee index, or part of one, that a test can
 // disable to check that the rule's script detects the violation. Production code always uses ruleNone.
 type rule uint8
 
 const (
 	ruleNone rule = iota
-	// These rules cover idempotent producers (the P rules in docs/rules.md).
+	// These rules cover idempotent producers (the P rules in docs/internals/rules.md).
 	ruleRetry       // a retry is deduplicated
 	rulePartial     // a partially duplicate batch is rejected
 	ruleOrder       // an out-of-order batch is rejected
@@ -23,7 +23,7 @@ const (
 	ruleMerge       // a merge keeps the producers of both parents
 	ruleParentOwner // only the leader that ended a range passes on its state
 	ruleKeepState   // trimming never removes the only producer snapshot
-	// These rules cover reads and writes by key (the K rules, R9, I9 and I12 in docs/rules.md).
+	// These rules cover reads and writes by key (the K rules, R9, I9 and I12 in docs/internals/rules.md).
 	ruleKeyAppended  // a condition sees uncommitted appends
 	ruleKeyCommitted // a get sees only committed records
 	ruleKeyWait      // a rejection waits for the records it depends on to commit

@@ -37,7 +37,7 @@
 //
 // # Invariants
 //
-// The numbers refer to docs/rules.md.
+// The numbers refer to docs/internals/rules.md.
 //
 //   - An append is reported as Committed only after a majority of all slots of
 //     the segment have it on stable storage (I1, I13, R3).

@@ -1,6 +1,6 @@
 package quorum
 
-// rule identifies a safety rule from docs/rules.md, or part of one, that a test can disable to check that the
+// rule identifies a safety rule from docs/internals/rules.md, or part of one, that a test can disable to check that the
 // rule's script detects the violation. Production code always uses ruleNone.
 type rule uint8
 

@@ -52,7 +52,7 @@ func commands(page string) (lines []string, prints []string) {
 	return lines, prints
 }
 
-// The commands in docs/http.md run verbatim in one shell, which exits at the first failed request.
+// The commands in docs/use/http.md run verbatim in one shell, which exits at the first failed request.
 func TestDocumentedCommandsWork(t *testing.T) {
 	t.Parallel()
 	if !found(t, "curl") {
@@ -63,7 +63,7 @@ func TestDocumentedCommandsWork(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, ".curlrc"), []byte("fail-with-body\nsilent\nshow-error\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	lines, prints := commands(page(t, "http.md"))
+	lines, prints := commands(page(t, "use/http.md"))
 	const end = "\x1e"
 	cmd := exec.CommandContext(t.Context(), "sh", "-eu", "-c", strings.Join(lines, "\nprintf '\\036'\n"))
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CURL_HOME="+dir, "Q="+s.url)
@@ -79,10 +79,10 @@ func TestDocumentedCommandsWork(t *testing.T) {
 	}
 }
 
-// Each program in docs/languages.md writes a record and prints it, and then runs until it is killed.
+// Each program in docs/use/languages.md writes a record and prints it, and then runs until it is killed.
 func TestDocumentedProgramsWork(t *testing.T) {
 	programs := map[string]string{}
-	text := page(t, "languages.md")
+	text := page(t, "use/languages.md")
 	for {
 		_, block, more := strings.Cut(text, "\n```")
 		if !more {

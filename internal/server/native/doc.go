@@ -1,5 +1,5 @@
 // Package native implements the server for Quire's native protocol, which is specified in
-// docs/native-protocol.md. It translates requests into calls of package api and has no topic or record logic of
+// docs/reference/native-protocol.md. It translates requests into calls of package api and has no topic or record logic of
 // its own. Both `quire serve` and the embedded broker use it.
 //
 // # Concurrency

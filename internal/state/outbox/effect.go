@@ -1,5 +1,5 @@
 // Package outbox applies the writes of committed transactions exactly once. It implements the rules T5 to T10 in
-// docs/rules.md. The package is deterministic and does no I/O.
+// docs/internals/rules.md. The package is deterministic and does no I/O.
 //
 // A coordinator stores a transaction as one [Entry] in its state store. The entry lists the transaction's writes,
 // which are called effects. The store's relay then sends the effects to their topics as deliveries. Each [Effect]

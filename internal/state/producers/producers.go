@@ -1,5 +1,5 @@
 // Package producers deduplicates writes to a range, by producer sequence number and by message ID. It
-// implements the rules P in docs/rules.md. The package is deterministic: every call supplies the log time.
+// implements the rules P in docs/internals/rules.md. The package is deterministic: every call supplies the log time.
 //
 // A [State] is derived from the range's log, including its uncommitted end. Each batch is applied once and in
 // order, by Accept on the leader or by Replay during recovery, and Discard undoes truncated batches. A decision

@@ -23,7 +23,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// TestRenderedClusterKeepsAcknowledgedRecords follows docs/kubernetes.md from installation to restore, while a client
+// TestRenderedClusterKeepsAcknowledgedRecords follows docs/operate/kubernetes.md from installation to restore, while a client
 // writes.
 func TestRenderedClusterKeepsAcknowledgedRecords(t *testing.T) {
 	t.Parallel()

@@ -204,7 +204,7 @@ func TestReleaseNameMustSuitAService(t *testing.T) {
 
 func TestReservedSettingsAreDocumented(t *testing.T) {
 	t.Parallel()
-	doc, err := os.ReadFile("../../../docs/kubernetes.md")
+	doc, err := os.ReadFile("../../../docs/operate/kubernetes.md")
 	check(t, err)
 	_, list, _ := strings.Cut(string(doc), "the chart sets itself:\n\n")
 	list, _, _ = strings.Cut(list, "\n\n")
@@ -215,7 +215,7 @@ func TestReservedSettingsAreDocumented(t *testing.T) {
 		name, ok := strings.CutPrefix(variable.Name, "QUIRE_")
 		name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
 		if ok && name != "config" && !strings.Contains(list, "`"+name+"`") {
-			t.Errorf("docs/kubernetes.md does not list the reserved setting %s", name)
+			t.Errorf("docs/operate/kubernetes.md does not list the reserved setting %s", name)
 		}
 	}
 }

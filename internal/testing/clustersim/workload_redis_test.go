@@ -100,7 +100,7 @@ func (c redisClient) readReply() (reply []string, err error) {
 	return reply, err
 }
 
-// redisError converts an error reply to a status code with the outcome that docs/redis.md promises.
+// redisError converts an error reply to a status code with the outcome that docs/use/redis.md promises.
 func redisError(text string) error {
 	code := status.Internal
 	switch prefix, _, _ := strings.Cut(text, " "); {

@@ -31,7 +31,7 @@ func groupWorkload(w *world) {
 	w.finalChecks = append(w.finalChecks, func() { l.replay("source", false); l.replay("copy", false) })
 }
 
-// txQueueWorkload runs the worker from docs/transactions.md.
+// txQueueWorkload runs the worker from docs/use/transactions.md.
 func txQueueWorkload(w *world) {
 	l, ordered := w.newLog("orders"), chance(2)
 	w.createTopic("events", client.TopicLog)

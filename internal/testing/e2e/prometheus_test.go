@@ -59,7 +59,7 @@ func shortenDurations(rules []byte) string {
 	})
 }
 
-// startPrometheus starts Prometheus with the scrape configuration of docs/monitoring.md.
+// startPrometheus starts Prometheus with the scrape configuration of docs/operate/monitoring.md.
 func startPrometheus(t *testing.T, c *cluster, token string, ca []byte) *prometheus {
 	t.Helper()
 	program, err := exec.LookPath("prometheus")

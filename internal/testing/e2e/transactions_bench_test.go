@@ -209,7 +209,7 @@ func (r *txRun) pollAll(ctx context.Context, handle func(*client.Member, []recor
 	return m.Commit(ctx)
 }
 
-// copyWithProducer is the loop of docs/go.md.
+// copyWithProducer is the loop of docs/use/go.md.
 func copyWithProducer(ctx context.Context, r *txRun) error {
 	producer := r.c.NewProducer(r.copy)
 	defer producer.Close(ctx)

@@ -14,14 +14,14 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// The worker of docs/transactions.md is compiled and run unchanged.
+// The worker of docs/use/transactions.md is compiled and run unchanged.
 func TestDocumentedTransactionWorkerBillsEachOrderOnce(t *testing.T) {
 	must := func(err error) {
 		if t.Helper(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	page, err := os.ReadFile("../../../docs/transactions.md")
+	page, err := os.ReadFile("../../../docs/use/transactions.md")
 	must(err)
 	_, program, _ := strings.Cut(string(page), "```go\n")
 	program, _, _ = strings.Cut(program, "```")

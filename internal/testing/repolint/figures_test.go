@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// measureVariable is the environment variable that makes the test remeasure the figures in docs/performance.md.
+// measureVariable is the environment variable that makes the test remeasure the figures in docs/reference/performance.md.
 // This takes ten minutes on an idle machine. Add -update to rewrite the page.
 const measureVariable = "QUIRE_FIGURES"
 
@@ -92,7 +92,7 @@ func TestPerformancePageMatchesResults(t *testing.T) {
 		}
 		fmt.Fprintf(&b, "| %s | `%s` | %s | %s |\n", f.what, f.command, spread(measured, f.number, f.unit), ratio)
 	}
-	checkTable(t, "docs/performance.md", "figures", b.String())
+	checkTable(t, "docs/reference/performance.md", "figures", b.String())
 }
 
 func measureFigures(t *testing.T) {

@@ -57,7 +57,7 @@ func TestGuaranteesHaveTestsAndMutants(t *testing.T) {
 	report(t, guaranteeProblems(repository(t)))
 }
 
-// ruleID matches the ID of a rule or guarantee. ruleRow matches a table row in docs/rules.md that defines IDs.
+// ruleID matches the ID of a rule or guarantee. ruleRow matches a table row in docs/internals/rules.md that defines IDs.
 var (
 	ruleID  = regexp.MustCompile(`\b[BCDIKLPQRST][0-9]{1,2}\b`)
 	ruleRow = regexp.MustCompile(`(?m)^\| ([A-Z][0-9]+(?:, [A-Z][0-9]+)*) \|`)
@@ -68,7 +68,7 @@ var (
 func TestCitedRuleIDsAreDefined(t *testing.T) {
 	tree := repository(t)
 	defined := map[string]bool{"P50": true, "P99": true} // quantiles
-	for _, row := range ruleRow.FindAllStringSubmatch(string(tree.files["docs/rules.md"]), -1) {
+	for _, row := range ruleRow.FindAllStringSubmatch(string(tree.files["docs/internals/rules.md"]), -1) {
 		for _, id := range strings.Split(row[1], ", ") {
 			defined[id] = true
 		}
@@ -80,7 +80,7 @@ func TestCitedRuleIDsAreDefined(t *testing.T) {
 	check := func(where, text string) {
 		for _, id := range ruleID.FindAllString(text, -1) {
 			if !defined[id] {
-				t.Errorf("%s cites %s, which is defined in neither docs/rules.md nor %s", where, id, guaranteesIndex)
+				t.Errorf("%s cites %s, which is defined in neither docs/internals/rules.md nor %s", where, id, guaranteesIndex)
 			}
 		}
 	}
@@ -98,9 +98,9 @@ func TestCitedRuleIDsAreDefined(t *testing.T) {
 	}
 }
 
-// TestSecurityPageCitesExistingTests checks that the tests cited in docs/security.md exist.
+// TestSecurityPageCitesExistingTests checks that the tests cited in docs/operate/security.md exist.
 func TestSecurityPageCitesExistingTests(t *testing.T) {
-	const page = "docs/security.md"
+	const page = "docs/operate/security.md"
 	tree := repository(t)
 	exists := map[string]bool{}
 	for _, s := range tree.ofModule() {

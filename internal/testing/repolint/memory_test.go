@@ -44,5 +44,5 @@ func TestSizingPageListsMemoryShares(t *testing.T) {
 		}
 		b.WriteString("\n")
 	}
-	checkTable(t, "docs/sizing.md", "shares", b.String())
+	checkTable(t, "docs/operate/sizing.md", "shares", b.String())
 }

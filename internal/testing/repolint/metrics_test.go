@@ -26,7 +26,7 @@ import (
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 )
 
-// metric is a row of docs/metrics.md.
+// metric is a row of docs/reference/metrics.md.
 type metric struct {
 	kind, help string
 	labels     []string
@@ -40,7 +40,7 @@ var (
 	metricDesc = regexp.MustCompile(`^Desc\{fqName: "(\w+)", help: (".*?[^\\]"), .*constLabels: \{(.*)\}, variableLabels: \{(.*)\}\}$`)
 )
 
-// TestMetricsPageListsAllMetrics compares docs/metrics.md with the registry of a running broker. It also checks that
+// TestMetricsPageListsAllMetrics compares docs/reference/metrics.md with the registry of a running broker. It also checks that
 // this broker has every metric that the sources define or that an alert, the dashboard or the runbook uses.
 func TestMetricsPageListsAllMetrics(t *testing.T) {
 	metrics := describeMetrics(t, startFullBroker(t))
@@ -50,7 +50,7 @@ func TestMetricsPageListsAllMetrics(t *testing.T) {
 		m := metrics[name]
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", name, m.kind, strings.Join(m.labels, ", "), escapeCell(m.help))
 	}
-	checkTable(t, "docs/metrics.md", "metrics", b.String())
+	checkTable(t, "docs/reference/metrics.md", "metrics", b.String())
 
 	check := func(file string, pattern *regexp.Regexp) {
 		for _, m := range pattern.FindAllStringSubmatch(string(repository(t).files[file]), -1) {

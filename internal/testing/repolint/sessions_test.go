@@ -38,7 +38,7 @@ func TestDocumentSessionsMatchOutput(t *testing.T) {
 	for name, content := range repository(t).files {
 		lines := strings.Split(string(content), "\n")
 		steps := parseSteps(lines)
-		if name != "README.md" && filepath.Dir(name) != "docs" || len(steps) == 0 {
+		if name != "README.md" && !strings.HasPrefix(name, "docs/") || len(steps) == 0 {
 			continue
 		}
 		pages++

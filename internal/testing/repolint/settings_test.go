@@ -22,7 +22,7 @@ func TestSettingsPageListsAllSettings(t *testing.T) {
 		}
 		fmt.Fprintf(&b, "| `%s` | `--%[1]s` | `%s` | %s | %s |\n", s.Name, s.Variable, value, escapeCell(s.Description))
 	}
-	checkTable(t, "docs/settings.md", "settings", b.String())
+	checkTable(t, "docs/reference/settings.md", "settings", b.String())
 }
 
 func TestExampleConfigListsAllSettings(t *testing.T) {

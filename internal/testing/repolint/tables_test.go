@@ -22,10 +22,10 @@ import (
 var update = flag.Bool("update", false, "regenerate the tables and command output in the documents")
 
 func TestErrorsPageMatchesStatusTable(t *testing.T) {
-	checkTable(t, "docs/errors.md", "codes", errorTable(status.Table()))
+	checkTable(t, "docs/reference/errors.md", "codes", errorTable(status.Table()))
 }
 
-// errorTable renders the status table for docs/errors.md.
+// errorTable renders the status table for docs/reference/errors.md.
 func errorTable(rows []status.Row) string {
 	var b strings.Builder
 	b.WriteString("| code | what happened | what to do | again? | outcome | exit |\n|---|---|---|---|---|---|\n")
@@ -48,14 +48,14 @@ func TestCommandLinePageListsAllCommands(t *testing.T) {
 	for _, c := range cli.Commands() {
 		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.ReplaceAll(c.Usage, "|", "\\|"), c.Short)
 	}
-	checkTable(t, "docs/command-line.md", "commands", b.String())
+	checkTable(t, "docs/use/command-line.md", "commands", b.String())
 }
 
 func TestLimitsPageListsTopicSettings(t *testing.T) {
-	checkTable(t, "docs/limits.md", "settings", settingsTable(catalog.SettingsTable()))
+	checkTable(t, "docs/reference/limits.md", "settings", settingsTable(catalog.SettingsTable()))
 }
 
-// settingsTable renders the topic settings for docs/limits.md.
+// settingsTable renders the topic settings for docs/reference/limits.md.
 func settingsTable(rows []catalog.Setting) string {
 	var b strings.Builder
 	b.WriteString("| setting | default | allowed | meaning |\n|---|---|---|---|\n")
@@ -66,7 +66,7 @@ func settingsTable(rows []catalog.Setting) string {
 }
 
 func TestLimitsPageListsRecordLimits(t *testing.T) {
-	checkTable(t, "docs/limits.md", "records", recordTable())
+	checkTable(t, "docs/reference/limits.md", "records", recordTable())
 }
 
 // recordTable renders the limits on records and batches.
@@ -86,7 +86,7 @@ func recordTable() string {
 }
 
 func TestLimitsPageListsConnectionLimits(t *testing.T) {
-	checkTable(t, "docs/limits.md", "connections", connectionTable())
+	checkTable(t, "docs/reference/limits.md", "connections", connectionTable())
 }
 
 // connectionTable renders the limits that a client can hit, using the constants that enforce them.

@@ -5,7 +5,7 @@
 // source: quire/v1/native.proto
 
 // The messages of Quire's native protocol. A frame carries one message, followed by raw batches for
-// Produce and Delivery. docs/native-protocol.md describes the frame format.
+// Produce and Delivery. docs/reference/native-protocol.md describes the frame format.
 
 package quirev1
 
@@ -574,7 +574,7 @@ type HelloResponse struct {
 	// Unset for a single-node broker.
 	Brokers *Brokers `protobuf:"bytes,7,opt,name=brokers,proto3" json:"brokers,omitempty"`
 	// The highest request level that this broker supports; 0 means 1. The broker ignores fields added
-	// by later levels. See "Levels" in docs/native-protocol.md.
+	// by later levels. See "Levels" in docs/reference/native-protocol.md.
 	Level         uint32 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
