@@ -6,6 +6,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/tlsconf"
@@ -157,18 +158,18 @@ func (a *Admin) Authority(ctx context.Context) ([]byte, error) {
 }
 
 func (a *Admin) access(ctx context.Context, req *quirev1.AccessRequest, doing string) (*quirev1.AccessResponse, error) {
-	resp, level := new(quirev1.AccessResponse), uint32(2)
+	resp, needs := new(quirev1.AccessResponse), feature.AccessControl
 	if req.Action >= quirev1.AccessRequest_ACTION_SET_QUOTA || req.Tenant != "" || len(req.Quota) > 0 {
-		level = 3
+		needs = feature.Tenants
 	}
 	if req.TenantAdmin {
-		level = 5
+		needs = feature.Delegation
 	}
 	if req.IfAbsent { // an older broker would ignore it, and replace the permissions
-		level = 9
+		needs = feature.CreateIdentity
 	}
 	_, err := a.c.do(ctx, call{
-		typ: wire.TypeAccessRequest, req: req, want: wire.TypeAccessResponse, resp: resp, level: level, op: doing,
+		typ: wire.TypeAccessRequest, req: req, want: wire.TypeAccessResponse, resp: resp, needs: needs, op: doing,
 	})
 	return resp, err
 }

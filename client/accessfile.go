@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
@@ -42,7 +43,7 @@ func (a *Admin) ExportAccess(ctx context.Context) ([]byte, error) {
 	var m quirev1.AccessFileResponse
 	_, err := a.c.do(ctx, call{
 		typ: wire.TypeAccessFileRequest, req: &quirev1.AccessFileRequest{}, want: wire.TypeAccessFileResponse, resp: &m,
-		level: operatorLevel, retries: unlimitedRetries, op: "exporting the access rules",
+		needs: feature.Inspection, retries: unlimitedRetries, op: "exporting the access rules",
 	})
 	return m.File, err
 }
@@ -58,7 +59,7 @@ func (a *Admin) ApplyAccess(ctx context.Context, file []byte, opts ApplyOptions)
 	_, err := a.c.do(ctx, call{
 		typ: wire.TypeAccessFileRequest, payload: file, want: wire.TypeAccessFileResponse, resp: &m,
 		req:   &quirev1.AccessFileRequest{Apply: true, DryRun: opts.DryRun, Prune: opts.Prune, Plan: opts.Plan},
-		level: operatorLevel, op: "applying the access file",
+		needs: feature.Inspection, op: "applying the access file",
 	})
 	return AccessPlan{ID: m.Plan, Changes: accessChanges(m.Changes), Unlisted: accessChanges(m.Unlisted)}, err
 }

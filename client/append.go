@@ -39,7 +39,7 @@ func (c *Client) AppendIf(ctx context.Context, topic string, recs []record.Recor
 		return call{
 			typ:     wire.TypeProduceRequest,
 			req:     &quirev1.ProduceRequest{Topic: topic, IfAbsent: p.m.IfAbsent, IfVersion: p.m.IfVersion},
-			payload: payload, level: levelOfRecords(recs),
+			payload: payload, needs: featureOfRecords(recs),
 			want:           wire.TypeProduceResponse,
 			resp:           &resp,
 			conditionFinal: true,

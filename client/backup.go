@@ -6,6 +6,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -42,7 +43,7 @@ func (a *Admin) backupCatalog(ctx context.Context, req *quirev1.BackupCatalogReq
 		req:     req,
 		want:    wire.TypeBackupCatalogResponse,
 		resp:    &resp,
-		level:   2,
+		needs:   feature.Backups,
 		retries: unlimitedRetries,
 		op:      "reading topic metadata for a backup",
 	})
@@ -72,7 +73,7 @@ func (a *Admin) RecordBackup(ctx context.Context) error {
 		req:     &quirev1.BackupCatalogRequest{Completed: true},
 		want:    wire.TypeBackupCatalogResponse,
 		resp:    &quirev1.BackupCatalogResponse{},
-		level:   6,
+		needs:   feature.LastBackup,
 		retries: unlimitedRetries,
 		op:      "recording the time of a backup",
 	})
@@ -113,7 +114,7 @@ func (a *Admin) BackupRecords(ctx context.Context, p BackupPart) (BackupRecords,
 		},
 		want:    wire.TypeBackupRecordsResponse,
 		resp:    &resp,
-		level:   2,
+		needs:   feature.Backups,
 		retries: unlimitedRetries,
 		op:      "reading records for a backup",
 	})
@@ -130,7 +131,7 @@ func (a *Admin) BackupAccess(ctx context.Context, after string) (page []byte, ne
 		req:     &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_EXPORT, Name: after},
 		want:    wire.TypeAccessResponse,
 		resp:    &resp,
-		level:   4,
+		needs:   feature.BackupAccess,
 		retries: unlimitedRetries,
 		op:      "reading tenants and identities for a backup",
 	})
@@ -160,7 +161,7 @@ func (a *Admin) putBackupKey(ctx context.Context, key []byte) error {
 		req:   &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_SET_BACKUP_KEY, BackupKey: key},
 		want:  wire.TypeAccessResponse,
 		resp:  new(quirev1.AccessResponse),
-		level: 4,
+		needs: feature.BackupAccess,
 		op:    "changing the backup key",
 	})
 	return err

@@ -4,18 +4,12 @@ import (
 	"context"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 )
-
-// browseLevel is the feature level (protocol version) that a broker needs for backward reads, record look-ups
-// by ID, histograms, header filters and trims.
-const browseLevel = 6
-
-// searchLevel is the feature level that a broker needs to search values.
-const searchLevel = 9
 
 // MaxHistogramSteps is the maximum number of intervals of a [Histogram].
 const MaxHistogramSteps = 200
@@ -111,7 +105,7 @@ func (c *Client) FetchBackward(ctx context.Context, topic string, before From, n
 	var resp quirev1.ReadBackwardResponse
 	read := browseCall(wire.TypeReadBackwardRequest, req, &resp, "reading "+topic+" backwards")
 	if cfg.search.text != "" {
-		read.level, read.feature = searchLevel, "searching values"
+		read.needs, read.needsName = feature.ValueSearch, "searching values"
 	}
 	if _, err := c.do(ctx, read); err != nil {
 		return Page{}, err
@@ -172,7 +166,7 @@ func (c *Client) browse(ctx context.Context, t wire.Type, req, resp wire.Message
 }
 
 func browseCall(t wire.Type, req, resp wire.Message, op string) call {
-	return call{typ: t, req: req, want: t + 1, resp: resp, retries: unlimitedRetries, level: browseLevel, op: op}
+	return call{typ: t, req: req, want: t + 1, resp: resp, retries: unlimitedRetries, needs: feature.Browsing, op: op}
 }
 
 func storedRecordOf(m *quirev1.StoredRecord) StoredRecord {

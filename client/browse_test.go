@@ -4,6 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/status"
 )
 
@@ -11,7 +12,7 @@ import (
 func TestHeaderFilterIsNotSentToOlderBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		n.hello.Level = browseLevel - 1
+		n.hello.Level = uint32(feature.Browsing.Level() - 1)
 		c, filter := n.client(), FilterHeader("region", []byte("eu"))
 		errs := make(chan error, 3)
 		go func() {

@@ -4,12 +4,10 @@ import (
 	"context"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
-
-// bucketLevel is the feature level that a broker needs to check a bucket and to adopt its objects.
-const bucketLevel = 7
 
 // BucketReport is the result of [Admin.CheckBucket].
 type BucketReport struct {
@@ -68,7 +66,7 @@ func (a *Admin) CheckBucket(ctx context.Context, options BucketCheck) (BucketRep
 	var m quirev1.CheckBucketResponse
 	err := a.callBucket(ctx, &call{
 		typ: wire.TypeCheckBucketRequest, req: &quirev1.CheckBucketRequest{DeleteOrphans: options.DeleteOrphans},
-		want: wire.TypeCheckBucketResponse, resp: &m, level: bucketLevel, op: "checking the bucket",
+		want: wire.TypeCheckBucketResponse, resp: &m, needs: feature.Tiering, op: "checking the bucket",
 	})
 	if err != nil {
 		return BucketReport{}, err
@@ -105,7 +103,7 @@ func (a *Admin) AdoptBucket(ctx context.Context, options BucketAdoption) ([]stri
 	var m quirev1.AdoptBucketResponse
 	err := a.callBucket(ctx, &call{
 		typ: wire.TypeAdoptBucketRequest, req: &quirev1.AdoptBucketRequest{Owners: options.Owners, Force: options.Force},
-		want: wire.TypeAdoptBucketResponse, resp: &m, level: bucketLevel, op: "adopting the bucket's objects",
+		want: wire.TypeAdoptBucketResponse, resp: &m, needs: feature.Tiering, op: "adopting the bucket's objects",
 	})
 	return m.Adopted, err
 }

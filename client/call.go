@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -35,10 +36,10 @@ type call struct {
 	longPoll bool
 	// cancel makes the client send a Cancel frame when the caller's context is done.
 	cancel bool
-	// level is the feature level that the broker must support. See HelloResponse.
-	level uint32
-	// feature, if not empty, names the feature that requires level. It appears in the error if the broker is too old.
-	feature string
+	// needs is the newest feature that the request uses. The broker must support it; see HelloResponse.
+	needs feature.Feature
+	// needsName, if not empty, describes needs in the error if the broker is too old.
+	needsName string
 	// op describes the call in error messages, for example "opening a producer". Any %s in it is replaced by
 	// topic when an error is built, so that successful calls do not pay for formatting.
 	op, topic string
@@ -116,9 +117,9 @@ func (c *Client) doWithRetries(ctx context.Context, call *call) ([]byte, error) 
 
 // roundTrip makes a single attempt on cn.
 func (call *call) roundTrip(ctx context.Context, cn *conn) ([]byte, error) {
-	if err := cn.requireLevel(call.level); err != nil {
-		if call.feature != "" {
-			err = status.New(status.NotSupported, "broker at %s is too old to support %s: upgrade it", cn.addrs[0], call.feature)
+	if err := cn.require(call.needs); err != nil {
+		if call.needsName != "" {
+			err = status.New(status.NotSupported, "broker at %s is too old to support %s: upgrade it", cn.addrs[0], call.needsName)
 		}
 		return nil, err
 	}

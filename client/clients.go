@@ -4,13 +4,10 @@ import (
 	"context"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
-
-// operatorLevel is the feature level that a broker needs to list and close connections, export and apply access
-// files, and answer Whoami.
-const operatorLevel = 6
 
 // Connection describes a client's connection to a broker.
 type Connection struct {
@@ -67,7 +64,7 @@ func (a *Admin) Connections(ctx context.Context, q ConnectionQuery) (ConnectionP
 		req: &quirev1.ListClientsRequest{
 			After: q.Cursor, Limit: uint32(min(q.Limit, 1000)), Identity: q.Identity, Topic: q.Topic, Protocol: q.Protocol,
 		},
-		level: operatorLevel, retries: unlimitedRetries, op: "listing connections",
+		needs: feature.Inspection, retries: unlimitedRetries, op: "listing connections",
 	})
 	page := ConnectionPage{Next: m.Next, Unreachable: m.Unreachable}
 	for _, c := range m.Clients {
@@ -87,7 +84,7 @@ func (a *Admin) CloseConnection(ctx context.Context, id string) error {
 	_, err := a.c.do(ctx, call{
 		typ: wire.TypeCloseClientRequest, req: &quirev1.CloseClientRequest{Id: id},
 		want: wire.TypeCloseClientResponse, resp: &quirev1.CloseClientResponse{},
-		level: operatorLevel, op: "closing connection " + id,
+		needs: feature.Inspection, op: "closing connection " + id,
 	})
 	return err
 }

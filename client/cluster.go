@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
@@ -134,7 +135,7 @@ func (a *Admin) removeNode(ctx context.Context, req *quirev1.RemoveNodeRequest) 
 		req:     req,
 		want:    wire.TypeRemoveNodeResponse,
 		resp:    &resp,
-		level:   2,
+		needs:   feature.ClusterPlans,
 		retries: unlimitedRetries,
 		op:      "removing node " + req.Name,
 	})
@@ -166,7 +167,7 @@ func (a *Admin) CancelRebalance(ctx context.Context) error {
 func (a *Admin) plan(ctx context.Context, req *quirev1.PlanRequest, doing string) error {
 	var resp quirev1.PlanResponse
 	_, err := a.c.do(ctx, call{
-		typ: wire.TypePlanRequest, req: req, want: wire.TypePlanResponse, resp: &resp, level: 2, retries: unlimitedRetries, op: doing,
+		typ: wire.TypePlanRequest, req: req, want: wire.TypePlanResponse, resp: &resp, needs: feature.ClusterPlans, retries: unlimitedRetries, op: doing,
 	})
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/eventloop"
@@ -31,7 +32,7 @@ type conn struct {
 	// addrs holds the dialed and the advertised address of the broker.
 	addrs []string
 	// level is the highest feature level that the broker supports.
-	level uint32
+	level feature.Level
 	// learn is called with the broker addresses that the broker advertises.
 	learn func(*quirev1.Brokers)
 	// onSuspect is called when the broker may be partitioned from its cluster.
@@ -98,7 +99,7 @@ func newConn(g *dialedConn, l *link) *conn {
 		reader:       g.reader,
 		activity:     g.activity,
 		addrs:        []string{g.addr, g.hello.GetBrokers().GetSelf()},
-		level:        g.hello.Level,
+		level:        feature.Level(g.hello.Level),
 		learn:        l.learn,
 		slots:        make(chan struct{}, inFlight),
 		ended:        make(chan struct{}),

@@ -4,12 +4,10 @@ import (
 	"context"
 	"math/rand/v2"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
-
-// controlLevel is the feature level from which brokers can pause, purge, reset and inspect queues and groups.
-const controlLevel = 6
 
 // Pause stops all deliveries of the queue, including redeliveries, until [Queue.Resume]. Claims return no jobs or keep
 // waiting. Leases continue, and their records can still be acknowledged. Pause is idempotent.
@@ -40,7 +38,7 @@ func (c *Client) setPaused(ctx context.Context, m *quirev1.PauseRequest) error {
 	}
 	_, err := c.do(ctx, call{
 		typ: wire.TypePauseRequest, req: m, want: wire.TypePauseResponse, resp: &quirev1.PauseResponse{},
-		retries: unlimitedRetries, level: controlLevel, op: verb + m.Group + m.Queue + " of " + m.Topic,
+		retries: unlimitedRetries, needs: feature.ReaderControl, op: verb + m.Group + m.Queue + " of " + m.Topic,
 	})
 	return err
 }
@@ -82,7 +80,7 @@ func (q *Queue) reset(ctx context.Context, m *quirev1.ResetQueueRequest, doing s
 	var res quirev1.ResetQueueResponse
 	_, err := q.c.do(ctx, call{
 		typ: wire.TypeResetQueueRequest, req: m, want: wire.TypeResetQueueResponse, resp: &res,
-		retries: unlimitedRetries, level: controlLevel, op: doing + " queue " + q.name + " of " + q.topic,
+		retries: unlimitedRetries, needs: feature.ReaderControl, op: doing + " queue " + q.name + " of " + q.topic,
 	})
 	return effectOf(res.Effect), err
 }
@@ -106,7 +104,7 @@ func (c *Client) previewReset(ctx context.Context, m *quirev1.PreviewResetReques
 	var res quirev1.PreviewResetResponse
 	_, err := c.do(ctx, call{
 		typ: wire.TypePreviewResetRequest, req: m, want: wire.TypePreviewResetResponse, resp: &res,
-		retries: unlimitedRetries, level: controlLevel, op: "previewing a reset of " + m.Group + m.Queue + " of " + m.Topic,
+		retries: unlimitedRetries, needs: feature.ReaderControl, op: "previewing a reset of " + m.Group + m.Queue + " of " + m.Topic,
 	})
 	return effectOf(res.Effect), err
 }

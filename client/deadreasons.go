@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -28,7 +29,7 @@ func (q *Queue) DeadReasons(ctx context.Context) (reasons []DeadReason, other ui
 		var page quirev1.CountDeadReasonsResponse
 		if _, err := q.c.do(ctx, call{
 			typ: wire.TypeCountDeadReasonsRequest, req: m, want: wire.TypeCountDeadReasonsResponse, resp: &page,
-			retries: unlimitedRetries, level: controlLevel, op: "counting dead letters of queue " + q.name + " of " + q.topic,
+			retries: unlimitedRetries, needs: feature.ReaderControl, op: "counting dead letters of queue " + q.name + " of " + q.topic,
 		}); err != nil {
 			return nil, 0, err
 		}
@@ -72,7 +73,7 @@ func (q *Queue) settleByReason(ctx context.Context, m *quirev1.SettleDeadByReaso
 		var page quirev1.SettleDeadByReasonResponse
 		_, err = q.c.do(ctx, call{
 			typ: wire.TypeSettleDeadByReasonRequest, req: m, want: wire.TypeSettleDeadByReasonResponse, resp: &page,
-			retries: settleTries, level: controlLevel, op: "redriving or discarding dead letters of queue " + q.name + " of " + q.topic,
+			retries: settleTries, needs: feature.ReaderControl, op: "redriving or discarding dead letters of queue " + q.name + " of " + q.topic,
 		})
 		settled, m.After = settled+page.Settled, page.Next
 	}

@@ -61,7 +61,7 @@ func (p *Producer) divide(k *producerBatch) *producerBatch {
 // partOf returns an empty batch that will receive those records of batch k that belong to one key range. The
 // lane parameter is the index of that key range.
 func (p *Producer) partOf(k *producerBatch, lane int, first uint64) *producerBatch {
-	part := &producerBatch{p: p, routingEpoch: k.routingEpoch, state: batchRetrying, first: first, since: k.since, ambiguousSince: k.ambiguousSince, level: k.level}
+	part := &producerBatch{p: p, routingEpoch: k.routingEpoch, state: batchRetrying, first: first, since: k.since, ambiguousSince: k.ambiguousSince, needs: k.needs}
 	part.keyRange, _ = p.keyRangeOf(lane).Intersect(k.keyRange)
 	part.builder = batch.NewBuilder(p.cfg.batchOptions(&part.fields))
 	return part

@@ -5,12 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
-
-// eraseLevel is the feature level from which brokers erase deleted data on request.
-const eraseLevel = 9
 
 // The values of [NodeErasure.State].
 const (
@@ -75,7 +73,7 @@ func (a *Admin) Erase(ctx context.Context, options EraseOptions) (e Erasure, err
 		}
 		_, err := a.c.doWithRetries(ctx, &call{
 			typ: wire.TypeEraseRequest, req: req, want: wire.TypeEraseResponse, resp: m,
-			retries: unlimitedRetries, longPoll: true, cancel: true, level: eraseLevel, op: "erasing deleted data",
+			retries: unlimitedRetries, longPoll: true, cancel: true, needs: feature.Erasure, op: "erasing deleted data",
 		})
 		if err != nil {
 			return e, err

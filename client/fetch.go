@@ -102,7 +102,7 @@ func fetchCall(topic string, from From, cfg fetchConfig, resp *quirev1.Delivery)
 		retries:  unlimitedRetries,
 		longPoll: cfg.wait > 0,
 		cancel:   true,
-		level:    levelOfFilter(cfg.filter),
+		needs:    featureOfFilter(cfg.filter),
 		op:       "fetching from " + topic,
 	}
 }

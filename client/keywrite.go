@@ -53,7 +53,7 @@ func (c *Client) writeKey(ctx context.Context, change keyChange, opts []WriteOpt
 		}
 		return call{
 			typ: wire.TypeWriteKeyRequest, req: m, payload: change.value, want: wire.TypeWriteKeyResponse, resp: &w.response,
-			conditionFinal: m.IfVersion != "", op: "writing to %s; the change may have been made", topic: m.Topic, level: levelOf(m),
+			conditionFinal: m.IfVersion != "", op: "writing to %s; the change may have been made", topic: m.Topic, needs: featureOfWrite(m),
 		}, nil
 	})
 	c.reportShortWindow(m.Topic, w.response.ShortWindowUs)

@@ -3,12 +3,10 @@ package client
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
-
-// clearMissedLevel is the feature level from which a broker can clear a queue's count of missed records.
-const clearMissedLevel = 9
 
 // ClearMissed sets [QueueDescription.Missed] to zero, which ends the problem that [Queue.Why] and the alerts report. Call it
 // once you have dealt with the loss. It removes no job, and does not create a missing queue.
@@ -16,7 +14,7 @@ func (q *Queue) ClearMissed(ctx context.Context) error {
 	_, err := q.c.do(ctx, call{
 		typ: wire.TypeAlterQueueRequest, req: &quirev1.AlterQueueRequest{Topic: q.topic, Queue: q.name, ClearMissed: true},
 		want: wire.TypeAlterQueueResponse, resp: new(quirev1.AlterQueueResponse), retries: unlimitedRetries,
-		level: clearMissedLevel, op: "clearing the missed records of queue " + q.name + " of " + q.topic,
+		needs: feature.ClearMissed, op: "clearing the missed records of queue " + q.name + " of " + q.topic,
 	})
 	return err
 }

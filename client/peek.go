@@ -5,6 +5,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -38,7 +39,7 @@ func (q *Queue) peek(ctx context.Context, delayed bool) iter.Seq2[PeekedJob, err
 	return paged(func(after string) (jobs []PeekedJob, next string, err error) {
 		var page quirev1.PeekQueueResponse
 		_, err = q.c.do(ctx, call{
-			typ: wire.TypePeekQueueRequest, want: wire.TypePeekQueueResponse, resp: &page, retries: unlimitedRetries, level: controlLevel,
+			typ: wire.TypePeekQueueRequest, want: wire.TypePeekQueueResponse, resp: &page, retries: unlimitedRetries, needs: feature.ReaderControl,
 			req: &quirev1.PeekQueueRequest{Topic: q.topic, Queue: q.name, Delayed: delayed, After: after},
 			op:  "listing records of queue " + q.name + " of " + q.topic,
 		})

@@ -43,7 +43,7 @@ func (c *Client) Produce(ctx context.Context, topic string, recs ...record.Recor
 	_, err = c.do(ctx, call{
 		typ:     wire.TypeProduceRequest,
 		req:     &quirev1.ProduceRequest{Topic: topic},
-		payload: payload, level: levelOfRecords(recs),
+		payload: payload, needs: featureOfRecords(recs),
 		want:    wire.TypeProduceResponse,
 		resp:    &resp,
 		retries: c.cfg.produceRetries,

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -239,8 +240,8 @@ func (p *Producer) add(rec *record.Record, size int, done func(error)) error {
 		return recordError(0, 1, err)
 	}
 	p.trackRecord(k, k.builder.Size()-before, done)
-	if len(rec.Headers) > 0 && k.level == 0 {
-		k.level = levelOfRecords([]record.Record{*rec})
+	if len(rec.Headers) > 0 && k.needs == feature.Initial {
+		k.needs = featureOfRecords([]record.Record{*rec})
 	}
 	if !k.fits(1) {
 		p.closeLane(lane)

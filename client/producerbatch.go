@@ -3,6 +3,7 @@ package client
 import (
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -21,8 +22,8 @@ type producerBatch struct {
 	payload []byte
 
 	records int
-	// level is the feature level that the records require.
-	level uint32
+	// needs is the newest feature that the records use.
+	needs feature.Feature
 	// bytes is the amount charged against the producer's buffer limit.
 	bytes int
 	// first and last are the sequence numbers of the first and last record.

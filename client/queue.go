@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -219,9 +220,6 @@ func (q *Queue) Release(ctx context.Context, receipts ...string) error {
 	return q.settle(ctx, &quirev1.SettleRequest{Verdict: quirev1.SettleRequest_VERDICT_RELEASE, Receipts: receipts})
 }
 
-// releaseLevel is the feature level from which a broker knows the release verdict.
-const releaseLevel = 9
-
 // Extend resets the leases to expire after the given duration, which has the same limits as [ClaimLease]. It returns
 // the same errors as [Queue.Ack].
 func (q *Queue) Extend(ctx context.Context, lease time.Duration, receipts ...string) error {
@@ -243,7 +241,7 @@ func (q *Queue) settle(ctx context.Context, m *quirev1.SettleRequest) error {
 		op:      "settling records of queue " + q.name + " of " + q.topic,
 	}
 	if m.Verdict == quirev1.SettleRequest_VERDICT_RELEASE {
-		settle.level, settle.feature = releaseLevel, "releasing jobs"
+		settle.needs, settle.needsName = feature.Release, "releasing jobs"
 	}
 	_, err := q.c.do(ctx, settle)
 	if err != nil || len(res.Refused) == 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
@@ -31,7 +32,7 @@ func (a *Admin) Readers(ctx context.Context, topic string) iter.Seq2[ReaderInfo,
 		var page quirev1.ListReaderLagResponse
 		_, err = a.c.do(ctx, call{
 			typ: wire.TypeListReaderLagRequest, req: &quirev1.ListReaderLagRequest{Topic: topic, After: after},
-			want: wire.TypeListReaderLagResponse, resp: &page, retries: unlimitedRetries, level: controlLevel, op: "listing groups and queues",
+			want: wire.TypeListReaderLagResponse, resp: &page, retries: unlimitedRetries, needs: feature.ReaderControl, op: "listing groups and queues",
 		})
 		for _, r := range page.Readers {
 			list = append(list, ReaderInfo{r.Topic, r.Name, r.IsQueue, lagOf(r.Lag), r.Paused, int(r.Members), r.Dead, r.Error})

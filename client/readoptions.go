@@ -5,6 +5,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 )
@@ -116,12 +117,12 @@ func checkFilter(f *quirev1.Filter) error {
 	return nil
 }
 
-// levelOfFilter returns the feature level that a broker needs to apply all of a filter.
-func levelOfFilter(f *quirev1.Filter) uint32 {
+// featureOfFilter returns the feature that a broker needs to apply all of a filter.
+func featureOfFilter(f *quirev1.Filter) feature.Feature {
 	if len(f.GetHeaders()) > 0 {
-		return browseLevel
+		return feature.Browsing
 	}
-	return 0
+	return feature.Initial
 }
 
 // FilterOption filters records by key or header on the broker. It can be passed to [Client.Fetch],

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
@@ -62,7 +63,7 @@ func (a *Admin) rotate(ctx context.Context, req *quirev1.RotationRequest, doing 
 	resp := new(quirev1.AccessResponse)
 	_, err := a.c.do(ctx, call{
 		typ: wire.TypeAccessRequest, req: &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_ROTATE, Rotation: req},
-		want: wire.TypeAccessResponse, resp: resp, level: 9, op: doing,
+		want: wire.TypeAccessResponse, resp: resp, needs: feature.Rotation, op: doing,
 	})
 	return resp.Rotation, err
 }

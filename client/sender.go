@@ -169,7 +169,7 @@ func (p *Producer) send(cn *conn) {
 	}
 	err := p.finish(k)
 	if err == nil {
-		err = cn.requireLevel(k.level)
+		err = cn.require(k.needs)
 	}
 	if err != nil {
 		p.completeBatch(k, err)

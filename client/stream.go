@@ -108,7 +108,7 @@ func (s *Subscription) subscribe() (*stream, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := cn.requireLevel(levelOfFilter(s.cfg.filter)); err != nil {
+		if err := cn.require(featureOfFilter(s.cfg.filter)); err != nil {
 			return nil, err
 		}
 		st := &stream{cn: cn, since: time.Now(), limit: s.cfg.bytes + wire.MaxFrame, more: make(chan struct{}, 1)}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/producers"
@@ -62,8 +63,8 @@ func (c *Client) commit(ctx context.Context, tx *Tx, req *quirev1.CommitRequest)
 	}
 	var res quirev1.CommitResponse
 	call := call{
-		typ: wire.TypeCommitRequest, req: req, want: wire.TypeCommitResponse, resp: &res, level: wire.TxLevel,
-		feature: "transactions", transaction: true, op: "committing a transaction; it may have been committed",
+		typ: wire.TypeCommitRequest, req: req, want: wire.TypeCommitResponse, resp: &res, needs: feature.Transactions,
+		needsName: "transactions", transaction: true, op: "committing a transaction; it may have been committed",
 	}
 	if !tx.empty() {
 		call.payload = tx.buf.payload

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -20,7 +21,7 @@ func commitInBackground(t *testing.T, c *Client) <-chan error {
 func TestCommitIsNotSentToOlderBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t)
-		n.hello.Level = wire.TxLevel - 1
+		n.hello.Level = uint32(feature.Transactions.Level() - 1)
 		done := commitInBackground(t, n.client())
 		n.accept()
 		err := <-done
@@ -37,7 +38,7 @@ func TestCommitRepeatsSameRequestAndReportsTrueOutcome(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newNetwork(t)
-			n.hello.Level = wire.TxLevel
+			n.hello.Level = uint32(feature.Transactions.Level())
 			done := commitInBackground(t, n.client())
 			p := n.accept()
 			first := p.next(wire.TypeCommitRequest)

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -26,7 +27,7 @@ func (a *Admin) PauseTransactions(ctx context.Context, d time.Duration) (unfinis
 		req:     &quirev1.BackupCatalogRequest{PauseTransactionsMs: new(uint32(min(d.Milliseconds(), math.MaxUint32)))},
 		want:    wire.TypeBackupCatalogResponse,
 		resp:    &resp,
-		level:   7,
+		needs:   feature.Transactions,
 		retries: unlimitedRetries,
 		op:      "pausing transactions",
 	})

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
@@ -40,7 +41,7 @@ func (a *Admin) GrowVnodes(ctx context.Context, to int) error {
 func (a *Admin) SplitVnode(ctx context.Context, number int) error {
 	_, err := a.c.do(ctx, call{
 		typ: wire.TypePlanRequest, req: &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_SPLIT_VNODE, Number: int64(number)},
-		want: wire.TypePlanResponse, resp: &quirev1.PlanResponse{}, level: 2, op: "splitting a vnode",
+		want: wire.TypePlanResponse, resp: &quirev1.PlanResponse{}, needs: feature.ClusterPlans, op: "splitting a vnode",
 	})
 	return err
 }

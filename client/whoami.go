@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
@@ -51,7 +52,7 @@ func (a *Admin) Whoami(ctx context.Context, topics ...string) (Login, error) {
 	var m quirev1.WhoamiResponse
 	_, err := a.c.do(ctx, call{
 		typ: wire.TypeWhoamiRequest, req: &quirev1.WhoamiRequest{Topics: topics}, want: wire.TypeWhoamiResponse, resp: &m,
-		level: operatorLevel, retries: unlimitedRetries, op: "describing the client's identity",
+		needs: feature.Inspection, retries: unlimitedRetries, op: "describing the client's identity",
 	})
 	l := Login{
 		Name: m.Name, Tenant: m.Tenant, Method: m.Method, Node: m.Node, Cluster: m.Cluster,

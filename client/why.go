@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/diagnosis"
@@ -112,7 +113,7 @@ func (q *Queue) Why(ctx context.Context) (Diagnosis, error) {
 		}
 		// Ignore the error: a broker that is too old for Whoami is also too old to list a queue's consumers.
 		login, _ := q.c.Admin().Whoami(ctx)
-		return diagnosis.QueueState{DescribeQueueResponse: res, ListsConsumers: login.FeatureLevel >= diagnosis.ConsumersLevel}, nil
+		return diagnosis.QueueState{DescribeQueueResponse: res, ListsConsumers: feature.Level(login.FeatureLevel).Has(feature.ReaderControl)}, nil
 	})
 	return diagnosisOf(&r), err
 }

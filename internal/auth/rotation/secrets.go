@@ -19,8 +19,6 @@ const (
 	RetiredEntry = "retired-secrets"
 	// NextSuffix turns the path of secret-file into the path of the file with its successor.
 	NextSuffix = ".next"
-	// Level is the feature level from which all nodes support the steps.
-	Level = 9
 	// maxRetired is the number of retired secrets that a cluster remembers.
 	maxRetired = 256
 )

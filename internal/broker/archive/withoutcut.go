@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// This file backs up a cluster that is below cut.Level. Each topic is copied as of a different moment, in an order in which a
+// This file backs up a cluster that is below feature.Cuts. Each topic is copied as of a different moment, in an order in which a
 // restore may repeat records but skips none.
 
 // ledgers lists the internal topics that hold the state of groups and queues, the scheduled records and the

@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -40,10 +41,6 @@ const (
 
 // changeTimeout limits a split, merge or leadership transfer.
 const changeTimeout = 10 * time.Second
-
-// level is the cluster feature level at which the catalog starts to record which splits were caused by write
-// load.
-const level = 2
 
 // Config configures a Balancer.
 type Config struct {
@@ -124,7 +121,7 @@ func (b *Balancer) tick(ctx context.Context) {
 	changed := false
 	for _, l := range list {
 		switch {
-		case l.topic.Info().Name.IsInternal() || b.cfg.Topics.Level() < level:
+		case l.topic.Info().Name.IsInternal() || !b.cfg.Topics.Level().Has(feature.LoadSettings):
 		case l.load.Busy >= busySamples:
 			changed = (l.load.Busy-busySamples)%splitRetrySamples == 0 && b.split(ctx, l, "high write rate") || changed
 		case b.samples%splitRetrySamples == 0 && l.load.Rate > 0 && planner.Large(&l.topic.Info().Settings, l.r.Catalog()):

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/queuesettings"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -58,13 +59,13 @@ func (q *queue) changedSettings(values map[string]string) (rq.Settings, error) {
 }
 
 // applySettings returns next with the given values set, or an error if a value is invalid or needs a higher feature level.
-func applySettings(next rq.Settings, values map[string]string, level int) (rq.Settings, error) {
+func applySettings(next rq.Settings, values map[string]string, level feature.Level) (rq.Settings, error) {
 	for name, value := range values {
 		if err := queuesettings.Set(&next, name, value); err != nil {
 			return next, err
 		}
 	}
-	if next.Backoff > 0 && level < 2 {
+	if next.Backoff > 0 && !level.Has(feature.QueueState2) {
 		return next, status.New(status.NotSupported,
 			"queue setting %s requires a newer version on all nodes: finish the upgrade, see `quire cluster nodes`", queuesettings.Backoff)
 	}

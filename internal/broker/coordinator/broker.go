@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -25,7 +26,7 @@ type Broker interface {
 	Log() *slog.Logger
 	Registry() prometheus.Registerer
 	Now() ident.Timestamp
-	Level() int
+	Level() feature.Level
 	health
 	peers
 	nodes

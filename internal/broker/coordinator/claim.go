@@ -9,6 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
@@ -185,7 +186,7 @@ func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func
 func (q *queue) lease(
 	holder rq.ConsumerID, now time.Duration, n int, lease time.Duration, fits func(keyindex.Place) bool,
 ) []rq.Lease {
-	q.state.NameSlots = q.c.b.Level() >= shardingLevel
+	q.state.NameSlots = q.c.b.Level().Has(feature.ShardedQueues)
 	return q.state.ClaimFor(holder, now, n, lease, fits)
 }
 

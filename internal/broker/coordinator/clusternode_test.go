@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/kv"
@@ -55,7 +56,9 @@ func (n *clusterNode) PlanMove([]string, int) func(context.Context) {
 	return nil
 }
 
-func (n *clusterNode) Level() int { return cmp.Or(int(n.cluster.level.Load()), n.Broker.Level()) }
+func (n *clusterNode) Level() feature.Level {
+	return cmp.Or(feature.Level(n.cluster.level.Load()), n.Broker.Level())
+}
 
 func (n *clusterNode) BusyQueueRate() int {
 	if n.cluster.busy.Load() {

@@ -5,16 +5,13 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
 )
-
-// controlLevel is the feature level from which all brokers serve the requests of readers.proto, and can read the state
-// of a queue or group that is paused or was purged.
-const controlLevel = 6
 
 // prepareControl validates a request before it is sent to the coordinator. This must happen first because a claim,
 // a join, a reset and a change of settings create the group or queue if it is missing, and an invalid request must not
@@ -35,9 +32,9 @@ func (c *Coordinator) prepareControl(ctx context.Context, s *requestTarget, m wi
 		return c.checkCreation(ctx, s)
 	case *quirev1.PauseRequest, *quirev1.ResetQueueRequest, *quirev1.PreviewResetRequest, *quirev1.PeekQueueRequest,
 		*quirev1.CountDeadReasonsRequest, *quirev1.SettleDeadByReasonRequest:
-		if level := c.b.Level(); level < controlLevel {
+		if level := c.b.Level(); !level.Has(feature.ReaderControl) {
 			return status.New(status.NotSupported, "this operation requires feature level %d, but the cluster has level %d: "+
-				"finish the upgrade, see `quire cluster nodes`", controlLevel, level)
+				"finish the upgrade, see `quire cluster nodes`", feature.ReaderControl.Level(), level)
 		}
 	}
 	if preview, ok := m.(*quirev1.PreviewResetRequest); ok {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -44,7 +45,7 @@ type deltaWriter struct {
 // the full state. The caller must not hold h.mu.
 func (h *ownedState) shrink(v *statestore.Value, version string, last bool) {
 	d, state := &h.delta, v.State
-	if d.skip--; d.skip >= 0 || last || len(state) < h.c.cfg.MinBaseBytes || h.c.b.Level() < spreadLevel {
+	if d.skip--; d.skip >= 0 || last || len(state) < h.c.cfg.MinBaseBytes || !h.c.b.Level().Has(feature.SpreadReaders) {
 		d.base = nil
 		return
 	}

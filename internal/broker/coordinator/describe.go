@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -77,7 +78,7 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 	q.describeHeld(out)
 	q.describeRemovals(ctx, out)
 	out.Stuck = q.stuckTransactions()
-	if name := q.c.b.NodeName(); name != "" && q.c.b.Level() >= shardingLevel {
+	if name := q.c.b.NodeName(); name != "" && q.c.b.Level().Has(feature.ShardedQueues) {
 		out.Brokers = []string{name}
 	}
 	records, err := q.readRecords(ctx, oldest, 0)

@@ -9,6 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -86,14 +87,11 @@ func (g *group) reconcile(ctx context.Context) error {
 	return err
 }
 
-// partsLevel is the feature level from which all brokers can serve a reader of only some of a range's keys.
-const partsLevel = 2
-
 // canShareRanges reports whether several members may read the same range.
-func (g *group) canShareRanges() bool { return g.c.b.Level() >= partsLevel }
+func (g *group) canShareRanges() bool { return g.c.b.Level().Has(feature.PartialRanges) }
 
 func (g *group) encode(b []byte) []byte {
-	if g.c.b.Level() >= spreadLevel {
+	if g.c.b.Level().Has(feature.SpreadReaders) {
 		return g.state.AppendCompact(b)
 	}
 	return g.state.Append(b)

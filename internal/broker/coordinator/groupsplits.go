@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/broker/kv"
@@ -21,7 +22,7 @@ const groupSplitKind kind = 's'
 // rangesFor returns how many ranges a topic's consumer groups need. One is enough if members can share a range.
 // While some brokers are too old for that, it is two per member of the largest group.
 func (c *Coordinator) rangesFor(topic ident.TopicID) (n int, err error) {
-	if c.b.Level() >= partsLevel {
+	if c.b.Level().Has(feature.PartialRanges) {
 		return 1, nil
 	}
 	err = c.scanStates(c.ctx, prefixOf(groupKind, topic), func(key, state []byte) error {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/statestore"
 )
 
@@ -78,7 +79,7 @@ func (c *Coordinator) forgetHints() {
 // needsLookup reports whether a located request would go to the directory's leader only for lack of a hint. Unless
 // this broker is that leader, the group or queue is looked up first, because a lookup can do without the directory.
 func (c *Coordinator) needsLookup(s *requestTarget) bool {
-	return !s.hinted && s.store.LeaderEpoch(s.key) == 0 && c.b.Level() >= spreadLevel && c.b.NodeCount() > 1
+	return !s.hinted && s.store.LeaderEpoch(s.key) == 0 && c.b.Level().Has(feature.SpreadReaders) && c.b.NodeCount() > 1
 }
 
 // searchStores asks all state stores, except the directory and the given one, whether they host a group or queue. It

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -14,9 +15,7 @@ import (
 // other records, so the letters that it writes have the record's append time in their ID as well.
 
 const (
-	// timedLetterLevel is the feature level from which all nodes accept an ID with an append time.
-	timedLetterLevel = 9
-	letterTimeSize   = 8
+	letterTimeSize = 8
 )
 
 func encodeLetterID(b []byte) string { return "d" + base64.RawURLEncoding.EncodeToString(b) }
@@ -26,7 +25,7 @@ func letterPosition(key []byte) string { return encodeLetterID(key[len(key)-plac
 
 // letterID returns the user-visible ID of a stored dead letter.
 func (q *queue) letterID(stored *kv.KeyValue) string {
-	if v, _ := keyindex.ParseVersion(stored.Version); v.Epoch < catalog.MinRestoreEpochs || q.c.b.Level() < timedLetterLevel {
+	if v, _ := keyindex.ParseVersion(stored.Version); v.Epoch < catalog.MinRestoreEpochs || !q.c.b.Level().Has(feature.RestoredIDs) {
 		return letterPosition(stored.Key)
 	}
 	letter := &quirev1.DeadLetter{}

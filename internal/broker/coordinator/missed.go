@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -22,8 +23,6 @@ import (
 const (
 	// nearRetention is the used fraction of a retention setting from which a backlog is reported as at risk.
 	nearRetention = 0.75
-	// clearMissedLevel is the feature level from which all nodes can clear a queue's count of missed records.
-	clearMissedLevel = 9
 )
 
 // remover tells which records of a topic are removed, and which will be soon.
@@ -100,7 +99,7 @@ func (q *queue) describeRemovals(ctx context.Context, out *quirev1.DescribeQueue
 
 // clearMissed sets the count of missed records to zero in all shards. It is safe to retry.
 func (q *queue) clearMissed(ctx context.Context) error {
-	if q.c.b.Level() < clearMissedLevel {
+	if !q.c.b.Level().Has(feature.ClearMissed) {
 		return status.New(status.NotSupported,
 			"clearing missed records requires a newer version on all nodes: finish the upgrade, see `quire cluster nodes`")
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/status"
 )
@@ -20,8 +21,6 @@ import (
 // Whichever broker loads the state next performs the missing steps, so a crash at any point loses nothing.
 
 const (
-	// spreadLevel is the feature level from which all brokers can find a state outside the directory.
-	spreadLevel = 7
 	// moveCheckTimeout limits the check that the stores of a move are available.
 	moveCheckTimeout = 2 * time.Second
 )
@@ -32,7 +31,7 @@ var errMoveRefused = status.New(status.Overloaded, "the group or queue is too bu
 // that store, or if the queue is sharded and so cannot move. After a move it returns errNotCoordinator, so that the
 // request is retried at the destination, which then loads the state.
 func (h *ownedState) moveTo(ctx context.Context, number int) error {
-	if number >= statestore.MaxStores || h.c.b.Level() < spreadLevel {
+	if number >= statestore.MaxStores || !h.c.b.Level().Has(feature.SpreadReaders) {
 		return errUnexpectedRequest
 	}
 	if q, ok := h.session.(*queue); ok && q.state.IsSharded() || number == h.storeNumber {

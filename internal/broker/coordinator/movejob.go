@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -46,7 +47,7 @@ const (
 // it moves them, because otherwise the next coordinator could deliver a record that has also been moved. The
 // caller must hold q.mu.
 func (q *queue) submitMove(e *moveJob, places []keyindex.Place) {
-	if len(e.postponed) > 0 && q.c.b.Level() >= 2 {
+	if len(e.postponed) > 0 && q.c.b.Level().Has(feature.LargeCopies) {
 		places, e.postponed = append(places, e.postponed...), nil
 	}
 	e.submitted += uint64(len(places))
@@ -85,7 +86,7 @@ func (q *queue) submitMove(e *moveJob, places []keyindex.Place) {
 // store writes a batch of dead letters or delayed records. Once all nodes support it, the write is fenced, so
 // that it cannot bring back an acknowledged record if it is applied late.
 func (q *queue) store(l *statestore.Store, changes []kv.Change) error {
-	if q.c.b.Level() < statestore.FencedLevel {
+	if !q.c.b.Level().Has(feature.FencedCopies) {
 		return l.Write(changes...)
 	}
 	return l.WriteFenced(q.c.ctx, q.confirmOwnership, changes...)

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -29,7 +30,7 @@ type message interface {
 func (c *Coordinator) encodeStored(key []byte, m message, r *quirev1.QueueRecord, values, changes *[]kv.Change) (bool, error) {
 	b, err := m.MarshalVT()
 	if err == nil && len(b) > c.cfg.MaxStored {
-		if c.b.Level() < 2 {
+		if !c.b.Level().Has(feature.LargeCopies) {
 			return false, nil
 		}
 		*values = append(*values, kv.Change{Key: overflowKey(key), Value: r.Value})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -146,7 +147,7 @@ func (q *queue) encode(b []byte) []byte {
 	if q.shardCount > 0 {
 		return q.encodeSharded(b)
 	}
-	if q.last && q.c.b.Level() >= 2 {
+	if q.last && q.c.b.Level().Has(feature.QueueState2) {
 		return q.state.HandOver(b, q.now(), q.c.b.Now(), q.nonce)
 	}
 	return q.state.Store(b, q.now(), q.c.b.Now(), q.c.b.Level())

@@ -7,6 +7,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -312,7 +313,7 @@ func (q *queue) ingest(d *logreader.Delivery, from cursors.Cursor) error {
 	if err != nil {
 		return err
 	}
-	if q.state.MaxPerKey = 0; q.c.b.Level() >= 2 { // older nodes cannot read a cursor that leaves the backlog of some keys in the log
+	if q.state.MaxPerKey = 0; q.c.b.Level().Has(feature.PartialRanges) { // older nodes cannot read a cursor that leaves the backlog of some keys in the log
 		q.state.MaxPerKey = q.c.cfg.MaxLine
 	}
 	if len(d.Slices) == 0 {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -37,10 +38,6 @@ import (
 // producer slots for a week.
 
 const (
-	// markerLevel is the feature level from which all nodes support redrive markers. A marker stores where the
-	// topic ended before a dead letter was redriven, so that a retry can check whether the record was already
-	// appended.
-	markerLevel = 4
 	// maxSearchBytes limits how much of the topic a retried redrive searches for the record of an earlier
 	// attempt. That attempt saved the topic's end just before it appended, so a record that is not found within
 	// this distance was almost certainly never appended.
@@ -65,7 +62,7 @@ func (q *queue) markerKey(letterKey []byte) []byte {
 func (q *queue) loadMarkers(ctx context.Context, dead *statestore.Store) (map[string]string, error) {
 	markers := map[string]string{}
 	list := pageIterator{store: dead, prefix: q.markerPrefix()}
-	for more := q.c.b.Level() >= markerLevel; more; {
+	for more := q.c.b.Level().Has(feature.RedriveMarkers); more; {
 		var items []kv.KeyValue
 		var err error
 		if items, more, err = list.next(ctx, maxPageKeys); err != nil {
@@ -180,7 +177,7 @@ func (q *queue) appendAgain(
 // retry knows where to search for the record. An existing marker is kept, because the append that followed it
 // may still be applied.
 func (q *queue) writeMarkers(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {
-	if q.c.b.Level() < markerLevel {
+	if !q.c.b.Level().Has(feature.RedriveMarkers) {
 		return nil
 	}
 	end, err := q.c.b.Resolve(ctx, q.topic, logreader.Start{Kind: logreader.StartEnd})

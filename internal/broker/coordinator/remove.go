@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	rq "github.com/quirelog/quire/internal/state/queue"
@@ -65,7 +66,7 @@ func (c *Coordinator) erase(ctx context.Context, key []byte, parts int) error {
 		if err := store.Delete(ctx, key); err != nil {
 			return err
 		}
-		if c.b.Level() >= spreadLevel {
+		if c.b.Level().Has(feature.SpreadReaders) {
 			c.removeBasesOf(ctx, number, key)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -20,9 +21,6 @@ import (
 // One atomic write replaces the dead letter with a redriven record, which the queue loads, delivers and deletes like a
 // delayed record that is due; see rq.RedrivenDue. It stays in the store of dead letters instead of moving to the
 // schedule, so that neither a crash nor a backup can find it in both places or in none.
-
-// keyedQueueLevel is the feature level from which all nodes support redriven and rescued records.
-const keyedQueueLevel = 9
 
 // The first byte after the queue's prefix divides its keys in the store of dead letters.
 const (
@@ -47,7 +45,7 @@ func storeOfDue(due ident.Timestamp) string {
 }
 
 // requeues reports whether a redrive returns records to the queue instead of appending them to the topic.
-func (q *queue) requeues() bool { return q.c.b.Level() >= keyedQueueLevel }
+func (q *queue) requeues() bool { return q.c.b.Level().Has(feature.Requeue) }
 
 // requeue replaces dead letters with redriven records.
 func (q *queue) requeue(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {

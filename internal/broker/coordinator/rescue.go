@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -116,7 +117,7 @@ func (s *rescuedRecords) dropFinished(ctx context.Context) error {
 // rescueOpenJobs implements topics.RescueFunc.
 func (c *Coordinator) rescueOpenJobs(ctx context.Context, topic ident.TopicID, before keyindex.Place) error {
 	name, known := c.b.TopicName(topic)
-	if !known || c.b.Level() < keyedQueueLevel || !c.b.HasStateStore(stateTopic) {
+	if !known || !c.b.Level().Has(feature.Requeue) || !c.b.HasStateStore(stateTopic) {
 		return nil
 	}
 	var failed error

@@ -4,19 +4,17 @@ import (
 	"context"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
 )
 
-// releaseLevel is the feature level from which all brokers can release a lease.
-const releaseLevel = 9
-
 // checkVerdict rejects a verdict that the coordinator of the queue may be too old to know.
-func checkVerdict(v quirev1.SettleRequest_Verdict, level int) error {
-	if v == quirev1.SettleRequest_VERDICT_RELEASE && level < releaseLevel {
+func checkVerdict(v quirev1.SettleRequest_Verdict, level feature.Level) error {
+	if v == quirev1.SettleRequest_VERDICT_RELEASE && !level.Has(feature.Release) {
 		return status.New(status.NotSupported, "releasing a job requires feature level %d, but the cluster has level %d: "+
-			"nack the job, or finish the upgrade", releaseLevel, level)
+			"nack the job, or finish the upgrade", feature.Release.Level(), level)
 	}
 	return nil
 }

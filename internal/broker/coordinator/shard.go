@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	rq "github.com/quirelog/quire/internal/state/queue"
@@ -17,9 +18,6 @@ import (
 //	route.go      routing claims and settle requests to parts
 //	firstpart.go  queue-wide operations, run by the first part
 //	part.go       loading a part and serving requests from other brokers
-
-// shardingLevel is the feature level from which all brokers support sharded queues.
-const shardingLevel = 3
 
 // measure counts the records of a claim, and samples their keys, to decide whether the queue is busy enough to
 // shard. The caller must hold q.mu.
@@ -36,7 +34,7 @@ func (q *queue) measure(leases []rq.Lease, out []*quirev1.QueueRecord) {
 // caller must hold q.mu.
 func (q *queue) shardIfBusy() {
 	b := q.c.b
-	if q.state.IsSharded() || q.sharding || b.Level() < shardingLevel || !q.meter.Busy(q.now(), b.BusyQueueRate(), q.c.cfg.BusyFor) {
+	if q.state.IsSharded() || q.sharding || !b.Level().Has(feature.ShardedQueues) || !q.meter.Busy(q.now(), b.BusyQueueRate(), q.c.cfg.BusyFor) {
 		return
 	}
 	parts := min(b.NodeCount(), rq.MaxParts)
@@ -93,7 +91,7 @@ func (q *queue) encodeSharded(b []byte) []byte {
 	cut, err := q.state.Shard(b, q.now(), q.c.b.Now(), q.nonce, id, q.shardCount)
 	if err != nil {
 		q.c.log.Error("failed to shard queue, leaving it unsharded", "topic", q.topic, "queue", q.name, "err", err)
-		return q.state.Store(b, q.now(), q.c.b.Now(), shardingLevel)
+		return q.state.Store(b, q.now(), q.c.b.Now(), feature.ShardedQueues.Level())
 	}
 	return cut
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -93,7 +94,7 @@ func (s *spreader) tick() {
 // move to other state stores.
 func (s *spreader) active() bool {
 	c := s.c
-	if c.b.Level() < spreadLevel || !c.b.KnowsStateStore(stateTopic) {
+	if !c.b.Level().Has(feature.SpreadReaders) || !c.b.KnowsStateStore(stateTopic) {
 		return false
 	}
 	directory, err := c.mainStore(c.ctx)

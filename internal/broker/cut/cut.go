@@ -25,9 +25,6 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 )
 
-// Level is the feature level from which nodes take part in cuts.
-const Level = 9
-
 // ID identifies one attempt to take a cut.
 type ID = ident.Incarnation
 

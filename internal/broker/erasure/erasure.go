@@ -25,9 +25,6 @@ import (
 	"github.com/quirelog/quire/internal/broker/redisstreams"
 )
 
-// Level is the cluster feature level that an erasure on request requires. The deadline applies at every level.
-const Level = 9
-
 // Config configures an Eraser. Only Deadline is optional.
 type Config struct {
 	Node *node.Broker

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/base/timeofday"
@@ -53,7 +54,7 @@ func (e *Eraser) Erase(ctx context.Context, q *quirev1.EraseRequest) (*quirev1.E
 		return nil, status.New(status.InvalidArgument, "an erasure can be continued only with the time from an earlier response, got %s",
 			cutoff.Time().UTC().Format(time.RFC3339Nano))
 	}
-	if err := e.node.RequireFeatureLevel(Level, "erasing deleted data on request"); err != nil {
+	if err := e.node.RequireFeature(feature.Erasure, "erasing deleted data on request"); err != nil {
 		return nil, err
 	}
 	if err := e.node.SyncCatalog(ctx); err != nil {

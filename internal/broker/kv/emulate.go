@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// A remote leader below topics.KeyBatchLevel accepts only single puts, deletes and adds. During an upgrade,
+// A remote leader below feature.KeyBatches accepts only single puts, deletes and adds. During an upgrade,
 // other operations are emulated with a read and a compare-and-set.
 
 // emulate executes ops one at a time in a new goroutine, and then calls done with their outcomes. It stops
@@ -35,7 +35,7 @@ func (k *Store) emulateOne(t *topics.Topic, w *leader.KeyWrite, s *sequence) (ou
 	if err := k.check(t, w); err != nil {
 		return leader.KeyOutcome{Err: err}
 	}
-	if !w.NeedsLevel5(t.Info().Type) {
+	if !w.NeedsBatch(t.Info().Type) {
 		out.Stored = len(w.Key) + len(w.Value)
 		k.writeAndWait(t, *w, s, &out)
 		return out

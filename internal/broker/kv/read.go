@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
@@ -164,7 +165,7 @@ func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 // continueRead reads the remaining keys in the background. Reads for a remote leader are combined.
 func (k *Store) continueRead(b *ReadBatch) {
 	r := b.next()
-	if b.By == topics.ByLease && b.version.Epoch == 0 && k.manager.Level() >= topics.KeyBatchLevel && !r.RemoteLeader().IsZero() {
+	if b.By == topics.ByLease && b.version.Epoch == 0 && k.manager.Level().Has(feature.KeyBatches) && !r.RemoteLeader().IsZero() {
 		k.queuesOf(r).addRead(b)
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -178,7 +179,7 @@ func (k *Store) handleReads(m *peer.Message, answer func(peer.Message, error)) {
 // readResponse returns the response for finished lookups, and the payload that holds their values.
 func (k *Store) readResponse(keys []Lookup) (*peerpb.ReadKeysResponse, []byte) {
 	res, payload := encodeReadResults(keys)
-	res.Snapshot = k.manager.Level() >= leader.AtomicLevel && IsSnapshot(keys)
+	res.Snapshot = k.manager.Level().Has(feature.AtomicKeys) && IsSnapshot(keys)
 	return res, payload
 }
 

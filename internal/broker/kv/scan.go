@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -151,7 +152,7 @@ func (k *Store) scan(ctx context.Context, t *topics.Topic, q KeyScan) (KeyPage, 
 	of := KeyRead{Topic: q.Topic, Sum: q.Sums}
 	err := of.checkTopic(t.Info())
 	if err == nil && q.Sums {
-		err = k.manager.RequireFeatureLevel(2, "listing counters")
+		err = k.manager.RequireFeature(feature.CounterLifecycle, "listing counters")
 	}
 	if err != nil {
 		return KeyPage{}, err

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -105,7 +106,7 @@ func (k *Store) checkGroup(t *topics.Topic, ops []leader.KeyWrite) error {
 	if !ops[0].WithNext && ops[0].Change != leader.KeyCheck {
 		return nil
 	}
-	if err := k.manager.RequireFeatureLevel(leader.AtomicLevel, "an atomic write of several keys"); err != nil {
+	if err := k.manager.RequireFeature(feature.AtomicKeys, "an atomic write of several keys"); err != nil {
 		return err
 	}
 	return leader.CheckGroup(ops)
@@ -115,8 +116,8 @@ func (k *Store) checkGroup(t *topics.Topic, ops []leader.KeyWrite) error {
 func (k *Store) check(t *topics.Topic, w *leader.KeyWrite) error {
 	info := t.Info()
 	err := w.Check(info.Type, &info.Settings)
-	if what := w.NeedsLevel2(info.Type); err == nil && what != "" {
-		err = k.manager.RequireFeatureLevel(2, what)
+	if needs, what := w.Needs(info.Type); err == nil {
+		err = k.manager.RequireFeature(needs, what)
 	}
 	if err != nil {
 		return err
@@ -136,7 +137,7 @@ func (k *Store) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
 		done(KeyResult{}, err)
 		return
 	}
-	if w.Number != nil || k.manager.Level() < topics.KeyBatchLevel || t.ActiveRange(keyspace.PositionOf(w.Key)).RemoteLeader().IsZero() {
+	if w.Number != nil || !k.manager.Level().Has(feature.KeyBatches) || t.ActiveRange(keyspace.PositionOf(w.Key)).RemoteLeader().IsZero() {
 		k.writeKey(t, w, done)
 		return
 	}
@@ -152,7 +153,7 @@ func (k *Store) writeKey(t *topics.Topic, w leader.KeyWrite, done func(KeyResult
 		done(KeyResult{}, err)
 		return
 	}
-	if w.NeedsLevel5(t.Info().Type) {
+	if w.NeedsBatch(t.Info().Type) {
 		original, respond := w, done
 		done = func(res KeyResult, err error) {
 			if !errors.Is(err, topics.ErrOldLeader) {

@@ -36,6 +36,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -56,7 +57,7 @@ type Host interface {
 	Local(ident.SegmentID) (*storage.Segment, bool)
 	Remote(ident.SegmentID, ident.StoreID) Replica
 	// Level returns the feature level that all nodes support.
-	Level() int
+	Level() feature.Level
 	// View runs a function on the local catalog. Barrier blocks until that catalog includes all changes
 	// committed before the call, and BarrierOf does so for one topic.
 	View(func(*catalog.Catalog))

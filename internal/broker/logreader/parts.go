@@ -3,19 +3,16 @@ package logreader
 import (
 	"sort"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// partsLevel is the feature level from which all brokers can serve a reader that wants only some of a range's
-// keys.
-const partsLevel = 2
-
 // graph returns the topic's range lineage, configured for the cluster's feature level.
 func (l *Log) graph(s *State) *cursors.Graph {
 	g := s.Graph
-	g.Whole = l.host.Level() < partsLevel
+	g.Whole = !l.host.Level().Has(feature.PartialRanges)
 	return &g
 }
 

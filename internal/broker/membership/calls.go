@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -107,7 +108,7 @@ func (c *Cluster) SendReplica(m *quorum.Message) {
 	if c == nil {
 		return
 	}
-	if c.Members.Level() < batch.ReserveLevel {
+	if !c.Members.Level().Has(feature.DiskReserve) {
 		m.Priority = batch.Ordinary
 	}
 	lane := peer.Small

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/timeofday"
 	"github.com/quirelog/quire/internal/replication/replica"
@@ -108,12 +109,9 @@ func (c *Clock) OffsetOf(store ident.StoreID) time.Duration {
 	return c.agreement.Offset(store)
 }
 
-// clusterTimeLevel is the feature level from which nodes send each other their cluster time.
-const clusterTimeLevel = 8
-
 // report returns what other nodes pass to observe.
-func (c *Clock) report(level int) (clock, cluster ident.Timestamp) {
-	if level >= clusterTimeLevel && c.state.Load().known {
+func (c *Clock) report(level feature.Level) (clock, cluster ident.Timestamp) {
+	if level.Has(feature.ClusterTime) && c.state.Load().known {
 		cluster = c.Timestamp()
 	}
 	return ident.TimestampOf(c.now()), cluster

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/auth/rotation"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -451,7 +452,7 @@ func (c *Cluster) maintain() {
 		if c.monitor.tick(leading); !leading || c.Members.Degraded() {
 			continue
 		}
-		if time.Since(noted) >= noteWrittenInterval && c.Members.Level() >= 2 {
+		if time.Since(noted) >= noteWrittenInterval && c.Members.Level().Has(feature.WrittenSegments) {
 			noted = time.Now()
 			c.Go(c.noteWritten)
 		}

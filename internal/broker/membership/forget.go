@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -25,7 +26,7 @@ func (c *Cluster) forgetLoop() {
 		lost := slices.DeleteFunc(c.Nodes(), func(n *catalog.Node) bool { return !n.Lost || c.leavers.connected(n) })
 		due := slices.DeleteFunc(before, func(n *catalog.Node) bool { return !slices.ContainsFunc(lost, n.SameRegistration) })
 		before = lost
-		if len(due) == 0 || !c.control.Root().Leading() || c.Members.Level() < catalog.ForgetLevel {
+		if len(due) == 0 || !c.control.Root().Leading() || !c.Members.Level().Has(feature.ForgetNodes) {
 			continue
 		}
 		if err := c.forget(ctx, due); err != nil && ctx.Err() == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -146,7 +147,7 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 	if lost != nil {
 		return nil, lost
 	}
-	if len(c.control.Vnodes()) > 1 && node.Level() < catalog.VnodeLevel {
+	if len(c.control.Vnodes()) > 1 && !node.Level().Has(feature.Vnodes) {
 		return nil, status.New(status.NotSupported,
 			"node %s runs a version without vnode support, which this cluster requires: upgrade it", node.Name)
 	}

@@ -4,8 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
 // lowKeyMemory tracks which nodes reject new keys or soon may. Each node reports its state in its lease renewals.
@@ -35,5 +35,5 @@ func (m *Members) SomeKeyMemoryLow() bool { return m.keyMemory.count.Load() > 0 
 
 // reportsKeyMemoryLow returns the value for this node's lease renewals.
 func (m *Members) reportsKeyMemoryLow() bool {
-	return m.keyMemory.here() && m.Level() >= catalog.CacheSettingsLevel
+	return m.keyMemory.here() && m.Level().Has(feature.CacheSettings)
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/liveness"
@@ -53,11 +54,11 @@ func (m *Members) Reachability() uint64 { return m.generation.Load() + m.connect
 
 // Level returns the feature level that all nodes support. Data that needs a higher level must be neither stored
 // nor sent. A standalone broker has the newest level.
-func (m *Members) Level() int {
+func (m *Members) Level() feature.Level {
 	if m.alone {
-		return catalog.Level
+		return feature.Latest
 	}
-	return max(int(m.level.Load()), 1)
+	return max(feature.Level(m.level.Load()), 1)
 }
 
 // Alive reports whether a store's node is running and in service.

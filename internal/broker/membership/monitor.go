@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/liveness"
@@ -61,7 +62,7 @@ func (r received[T]) current() *T {
 
 // examine returns this node's report on itself. It is empty until all nodes understand reports.
 func (m *monitor) examine(nodes []*catalog.Node) (r liveness.Report) {
-	if m.c.Members.Level() < liveness.Level {
+	if !m.c.Members.Level().Has(feature.NodeHealth) {
 		return r
 	}
 	r.DiskStalled = m.c.Store.CommitPending() >= overdueCommit
@@ -126,7 +127,7 @@ func (m *monitor) tick(leading bool) {
 func (m *monitor) decide() {
 	c, nodes := m.c, m.c.Nodes()
 	var v liveness.Verdict
-	if c.Members.Level() < liveness.Level {
+	if !c.Members.Level().Has(feature.NodeHealth) {
 		v.Live = c.Present(nodes)
 	} else {
 		if m.detector == nil {

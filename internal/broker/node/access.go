@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/auth/rotation"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
@@ -27,7 +28,7 @@ func isNodeEntry(e *catalog.Access) bool { return isLastBackup(e) || e.Name == r
 // PutAccess changes an access control entry with a compare-and-set. The caller passes the change token from
 // AccessEntries, and gets catalog.ErrConflict if any entry has changed since.
 func (b *Broker) PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error {
-	if err := b.Topics.RequireFeatureLevel(2, "access control"); err != nil {
+	if err := b.Topics.RequireFeature(feature.AccessControl, "access control"); err != nil {
 		return err
 	}
 	_, err := b.Topics.Propose(ctx, catalog.PutAccess{Entry: entry, Before: before, Token: ident.NewIncarnation()})

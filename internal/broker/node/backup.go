@@ -7,12 +7,11 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/cut"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/state/redisstream"
 	"github.com/quirelog/quire/status"
 )
 
@@ -38,7 +37,7 @@ func (b *Broker) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequ
 			return nil, err
 		}
 	}
-	if q.Cut && b.Level() >= cut.Level {
+	if q.Cut && b.Level().Has(feature.Cuts) {
 		return b.backupCut(ctx, q.CutId, name)
 	}
 	if err := b.control.Barrier(ctx); err != nil {
@@ -149,7 +148,7 @@ func (b *Broker) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequ
 	// would assume that a missing sealed segment had expired, and its backup would silently lack those entries.
 	// A request without an end offset is safe: it is for an open segment, and every client restarts if that is
 	// gone.
-	if s.Gone && q.End > 0 && !q.FollowsRewrites && !t.Gone() && t.Info().RewritesStreams() && b.Level() >= redisstream.RewriteLevel {
+	if s.Gone && q.End > 0 && !q.FollowsRewrites && !t.Gone() && t.Info().RewritesStreams() && b.Level().Has(feature.RedisStreamRewrites) {
 		return nil, status.New(status.NotSupported, "entries of Redis streams were moved during the backup, and this version of "+
 			"`quire backup` would miss them: run it again, or upgrade it to the version of the brokers")
 	}

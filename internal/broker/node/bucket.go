@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/tier"
@@ -35,7 +36,7 @@ func (b *Broker) bucketReferences(ctx context.Context) (*archive.References, err
 	if b.cfg.Bucket == nil {
 		return nil, status.New(status.InvalidArgument, "this broker has no bucket: start it with --bucket s3://BUCKET/PREFIX")
 	}
-	if err := b.Topics.RequireFeatureLevel(catalog.TierLevel, "a bucket"); err != nil {
+	if err := b.Topics.RequireFeature(feature.Tiering, "a bucket"); err != nil {
 		return nil, err
 	}
 	if err := b.control.Barrier(ctx); err != nil {

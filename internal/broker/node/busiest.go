@@ -1,16 +1,14 @@
 package node
 
 import (
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/balancer"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
-// busiestLevel is the feature level from which every node reports its busiest topics.
-const busiestLevel = 7
-
 // addBusiestTopics adds the load of the ranges that this node leads to its usage.
 func (b *Broker) addBusiestTopics(u *quirev1.NodeUsage) {
-	if b.Level() < busiestLevel {
+	if !b.Level().Has(feature.BusiestTopics) {
 		return
 	}
 	for _, l := range b.balancer.Busiest() {
@@ -20,7 +18,7 @@ func (b *Broker) addBusiestTopics(u *quirev1.NodeUsage) {
 
 // busiestTopics merges the rankings of the nodes. It returns nil only if the feature level is too low.
 func (b *Broker) busiestTopics(nodes []*quirev1.NodeUsage) []balancer.TopicLoad {
-	if b.Level() < busiestLevel {
+	if !b.Level().Has(feature.BusiestTopics) {
 		return nil
 	}
 	var loads []balancer.TopicLoad

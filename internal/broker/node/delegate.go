@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/replication/leader"
 )
@@ -10,12 +11,12 @@ import (
 // This file has the Broker methods that only delegate to topics.Manager, for the coordinator and package authz.
 
 // Level returns the cluster's feature level.
-func (b *Broker) Level() int { return b.Topics.Level() }
+func (b *Broker) Level() feature.Level { return b.Topics.Level() }
 
-// RequireFeatureLevel returns an error unless all nodes support the given feature level. The string argument
+// RequireFeature returns an error unless all nodes support the given feature level. The string argument
 // names the feature in the error message.
-func (b *Broker) RequireFeatureLevel(level int, what string) error {
-	return b.Topics.RequireFeatureLevel(level, what)
+func (b *Broker) RequireFeature(f feature.Feature, what string) error {
+	return b.Topics.RequireFeature(f, what)
 }
 
 // Produce appends a batch; see topics.Manager.Produce.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/kv"
@@ -183,7 +184,7 @@ func TestBindEffectsChecksTopicsAndPinsLevel(t *testing.T) {
 	if err := b.Topics.BindEffects([]outbox.Effect{valid}); err != nil {
 		t.Fatal(err)
 	}
-	if res, err := b.Topics.Propose(t.Context(), catalog.PinLevel{Level: outbox.Level}); err != nil || !res.Repeated {
+	if res, err := b.Topics.Propose(t.Context(), catalog.PinLevel{Level: feature.Transactions.Level()}); err != nil || !res.Repeated {
 		t.Errorf("the first transaction did not pin the feature level: %+v, %v", res, err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -21,7 +22,7 @@ func (b *Broker) DrainNode(ctx context.Context, name string, drain bool) error {
 	if b.cluster == nil {
 		return errNoNodes
 	}
-	if err := b.Topics.RequireFeatureLevel(2, "draining a node"); err != nil {
+	if err := b.Topics.RequireFeature(feature.ClusterPlans, "draining a node"); err != nil {
 		return err
 	}
 	if err := b.control.Root().Barrier(ctx); err != nil {
@@ -48,7 +49,7 @@ func (b *Broker) Rebalance(ctx context.Context, begin bool) error {
 	if b.cluster == nil {
 		return errNoNodes
 	}
-	if err := b.Topics.RequireFeatureLevel(2, "rebalancing"); err != nil {
+	if err := b.Topics.RequireFeature(feature.ClusterPlans, "rebalancing"); err != nil {
 		return err
 	}
 	if err := b.control.Barrier(ctx); err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -15,16 +16,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// inspectLevel is the feature level from which all nodes answer the requests for state that only one node has: its usage
-// and its client connections. These requests carry messages of the native protocol.
-const inspectLevel = 6
-
 // Directory lists the nodes of a cluster. On a single-node broker, only Level is set.
 type Directory struct {
 	// ID is the cluster ID, and Self the name of this node.
 	ID, Self string
 	// Level is the cluster's feature level.
-	Level int
+	Level feature.Level
 	// Nodes is sorted by name.
 	Nodes []DirectoryEntry
 }
@@ -83,7 +80,7 @@ func (b *Broker) CloseClientOn(ctx context.Context, node string, q *quirev1.Clos
 }
 
 func (b *Broker) callNode(ctx context.Context, name string, lane peer.Lane, t peer.Type, req, res wire.Message) error {
-	if err := b.RequireFeatureLevel(inspectLevel, "access to the clients of other nodes"); err != nil {
+	if err := b.RequireFeature(feature.Inspection, "access to the clients of other nodes"); err != nil {
 		return err
 	}
 	nodes := b.Topics.Nodes()

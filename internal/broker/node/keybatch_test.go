@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -55,7 +56,7 @@ func TestKeyBatchesWorkThroughEveryNode(t *testing.T) {
 	for i := range catalog.MaxAttributes {
 		full[fmt.Sprint("a", i)] = "b"
 	}
-	for level, attributes := range map[int]map[string]string{1: full, catalog.Level: nil} {
+	for level, attributes := range map[feature.Level]map[string]string{1: full, feature.Latest: nil} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				nodes := openWithAttributes(t, attributes)

@@ -3,23 +3,21 @@ package node
 import (
 	"fmt"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
 const (
-	// keyMemoryLevel is the feature level from which nodes report the size of their key indexes.
-	keyMemoryLevel = 8
 	// keyMemoryWarning is the percentage of the key indexes' share from which the status warns.
 	keyMemoryWarning = 80
 )
 
 func (b *Broker) addKeyMemory(u *quirev1.NodeUsage) {
 	memory := b.Topics.KeyMemory()
-	if b.Level() >= keyMemoryLevel {
+	if b.Level().Has(feature.KeyMemory) {
 		u.KeyIndexBytes, u.KeyIndexLimitBytes = uint64(max(memory.Committed(), 0)), uint64(memory.Limit())
 	}
-	if b.Level() >= catalog.CacheSettingsLevel {
+	if b.Level().Has(feature.CacheSettings) {
 		u.KeyIndexTenant = memory.LargestTenant()
 	}
 }

@@ -201,7 +201,7 @@ func TestCountersAreListedDeletedAndExpire(t *testing.T) {
 }
 
 // Writes that a broker of the first release would ignore are rejected until all nodes support them.
-func TestKeyWritesRequireFeatureLevel(t *testing.T) {
+func TestKeyWritesRequireFeature(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

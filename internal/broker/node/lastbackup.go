@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
@@ -16,8 +17,6 @@ const (
 	// epoch, as 8 bytes in big-endian order. It is stored with the access entries because every node has a durable copy
 	// of them that it can read without a quorum. AccessEntries hides it, so it is not itself backed up.
 	lastBackupEntry = "last-backup"
-	// lastBackupLevel is the feature level from which the time of the last backup may be stored in the catalog.
-	lastBackupLevel = 6
 	// recordBackupAttempts limits the attempts to store the time of the last backup. It is stored among the
 	// access control entries, so a concurrent change to any of them causes a conflict.
 	recordBackupAttempts = 10
@@ -27,7 +26,7 @@ func isLastBackup(e *catalog.Access) bool { return e.Name == lastBackupEntry }
 
 // recordBackup stores the current time as the time of the last backup.
 func (b *Broker) recordBackup(ctx context.Context) error {
-	if err := b.Topics.RequireFeatureLevel(lastBackupLevel, "recording the time of a backup"); err != nil {
+	if err := b.Topics.RequireFeature(feature.LastBackup, "recording the time of a backup"); err != nil {
 		return err
 	}
 	entry := catalog.Access{Name: lastBackupEntry, Value: binary.BigEndian.AppendUint64(nil, uint64(b.Now()))}

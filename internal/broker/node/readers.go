@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -16,18 +17,15 @@ import (
 
 // This file contains the read and metadata methods that the servers and the group and queue coordinators use.
 
-// compactedQueueLevel is the feature level from which every node can coordinate the queue of a cache or counter.
-const compactedQueueLevel = 9
-
 // QueueTopic returns the ID of a topic, with not_supported if some nodes are too old to read it as a queue.
 func (b *Broker) QueueTopic(name string) (ident.TopicID, error) {
 	t, err := b.Topics.Lookup(name)
 	if err != nil {
 		return ident.TopicID{}, err
 	}
-	if typ := t.Info().Type; typ.Compacts() && b.Level() < compactedQueueLevel {
+	if typ := t.Info().Type; typ.Compacts() && !b.Level().Has(feature.CompactedQueues) {
 		return t.ID(), status.New(status.NotSupported, "topic %q is a %v topic, and queues on it need feature level %d: upgrade all nodes",
-			name, typ, compactedQueueLevel)
+			name, typ, feature.CompactedQueues.Level())
 	}
 	return t.ID(), nil
 }

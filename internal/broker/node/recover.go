@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -88,8 +89,8 @@ func Recover(fs vfs.FS, dir string, lost []string) (out RecoveryReport, err erro
 // effects of transactions are numbered by their store's epoch, and a range skips numbers below the last that it has
 // applied (T7).
 func skipStateStoreEpochs(ctx context.Context, plane *controlplane.Control) error {
-	level := 0
-	if plane.ViewRoot(func(s *catalog.State) { level = s.Level() }); level < catalog.SkipEpochsLevel {
+	var level feature.Level
+	if plane.ViewRoot(func(s *catalog.State) { level = s.Level() }); !level.Has(feature.SkipEpochs) {
 		return nil // the cluster cannot have run transactions
 	}
 	for _, t := range plane.Topics() {
@@ -108,12 +109,12 @@ func skipStateStoreEpochs(ctx context.Context, plane *controlplane.Control) erro
 // the cluster must not delete any existing object.
 func renewOwner(ctx context.Context, plane *controlplane.Control) (old string, err error) {
 	var record catalog.Bucket
-	level := 0
+	var level feature.Level
 	if plane.ViewRoot(func(s *catalog.State) { record, level = s.Bucket(), s.Level() }); record.Owner.IsZero() {
 		return "", nil
 	}
 	next := catalog.Bucket{Location: record.Location, Token: ident.NewIncarnation()}
-	if level >= catalog.FenceLevel {
+	if level.Has(feature.BucketFence) {
 		next.Predecessors = record.Lineage()
 	}
 	_, err = plane.Propose(ctx, catalog.PutBucket{Bucket: next, Before: record.Token})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/cut"
@@ -69,7 +70,7 @@ func (w *RecoveryManifests) Catalog(ctx context.Context, topic string) (state *c
 
 // Cut implements archive.Source.
 func (w *RecoveryManifests) Cut(ctx context.Context) (*cut.Cut, error) {
-	if w.b.Level() < cut.Level {
+	if !w.b.Level().Has(feature.Cuts) {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)

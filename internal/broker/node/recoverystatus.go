@@ -10,11 +10,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/tier"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
 const (
@@ -84,7 +84,7 @@ func (b *Broker) recoveryStatus() *quirev1.RecoveryStatus {
 	record, now, level, r := b.bucketRecord(), b.Now(), b.Level(), &b.recovery
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.interval == 0 || !r.writer && level < catalog.FenceLevel {
+	if r.interval == 0 || !r.writer && !level.Has(feature.BucketFence) {
 		return nil
 	}
 	complete, age := cmp.Or(r.complete, record.RecoveryPoint), time.Since(r.since)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -52,7 +53,7 @@ func (b *Broker) removeNode(ctx context.Context, name string, acceptLoss bool) e
 			return err
 		}
 	}
-	if err := b.Topics.RequireFeatureLevel(2, "removing a node"); err != nil {
+	if err := b.Topics.RequireFeature(feature.ClusterPlans, "removing a node"); err != nil {
 		return err
 	}
 	if topic := b.topicDependingOn(ctx, nodes, nodes[at].Store); topic != "" && !acceptLoss {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/auth/rotation"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/tlsconf"
@@ -14,7 +15,7 @@ import (
 
 // addCredentials adds this node's secrets and certificate authorities to its usage.
 func (b *Broker) addCredentials(u *quirev1.NodeUsage) {
-	if b.Level() < rotation.Level {
+	if !b.Level().Has(feature.Rotation) {
 		return
 	}
 	u.Credentials = new(quirev1.NodeCredentials)

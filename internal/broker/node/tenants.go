@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -38,7 +39,7 @@ func (b *Broker) checkTenantOf(ctx context.Context, topic string) error {
 }
 
 func (b *Broker) checkTenant(ctx context.Context, tenant string) error {
-	if err := b.Topics.RequireFeatureLevel(3, "creating a topic in a non-default tenant or namespace"); err != nil || tenant == catalog.DefaultTenant {
+	if err := b.Topics.RequireFeature(feature.Tenants, "creating a topic in a non-default tenant or namespace"); err != nil || tenant == catalog.DefaultTenant {
 		return err
 	}
 	if err := b.SyncCatalog(ctx); err != nil {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -51,7 +52,7 @@ const maxTransactionPause = time.Minute
 // pauseTransactions rejects new transactions for ms milliseconds, and reports how many are still unfinished, so that a
 // backup can wait for them (T16).
 func (b *Broker) pauseTransactions(ctx context.Context, ms uint32) (*quirev1.BackupCatalogResponse, error) {
-	if err := b.RequireFeatureLevel(outbox.Level, "pausing transactions"); err != nil {
+	if err := b.RequireFeature(feature.Transactions, "pausing transactions"); err != nil {
 		return nil, err
 	}
 	if d := time.Duration(ms) * time.Millisecond; d > maxTransactionPause {
@@ -81,7 +82,7 @@ func (b *Broker) pauseTransactions(ctx context.Context, ms uint32) (*quirev1.Bac
 // stuckTargets returns the topics that transactions are waiting for, according to the relays that respond in time.
 func (b *Broker) stuckTargets(ctx context.Context) (stuck []*peerpb.StuckTarget) {
 	h := b.coordinator.Load()
-	if h == nil || h.AskRelays == nil || b.Level() < outbox.Level {
+	if h == nil || h.AskRelays == nil || !b.Level().Has(feature.Transactions) {
 		return nil
 	}
 	relays, _ := h.AskRelays(ctx, nil) // the status reports a store without a leader as a blocked topic

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/outbox"
@@ -15,7 +16,7 @@ import (
 // It contacts the leaders only while the key memory of some node is nearly full. Effects that pass the check just before it
 // is full use the margin of membudget.KeyShare.AdmitsEffects.
 func (b *Broker) CheckNewKeys(ctx context.Context, effects []outbox.Effect) error {
-	if !b.members.SomeKeyMemoryLow() || b.Level() < leader.DryRunLevel {
+	if !b.members.SomeKeyMemoryLow() || !b.Level().Has(feature.KeyDryRuns) {
 		return nil
 	}
 	batches := b.dryRuns(effects)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer"
@@ -32,7 +33,7 @@ func (b *Broker) usage() *quirev1.NodeUsage {
 // dead node has no figures instead of old ones.
 func (b *Broker) clusterUsage(ctx context.Context) []*quirev1.NodeUsage {
 	all := []*quirev1.NodeUsage{b.usage()}
-	if b.cluster == nil || b.Level() < inspectLevel {
+	if b.cluster == nil || !b.Level().Has(feature.Inspection) {
 		return all
 	}
 	var mu sync.Mutex

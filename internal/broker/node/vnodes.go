@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -121,7 +122,7 @@ func (b *Broker) addVnodes(ctx context.Context, choose func(catalog.Table) ([]ca
 
 // checkCanAddVnodes returns an error if the feature level is too low, a disk is full, or a vnode has no leader.
 func (b *Broker) checkCanAddVnodes(ctx context.Context) error {
-	if err := b.Topics.RequireFeatureLevel(catalog.VnodeLevel, "adding a vnode"); err != nil {
+	if err := b.Topics.RequireFeature(feature.Vnodes, "adding a vnode"); err != nil {
 		return err
 	}
 	if b.store.Full() || slices.ContainsFunc(b.Topics.Nodes(), func(n *catalog.Node) bool { return b.members.Alive(n.Store) && b.members.Full(n.Store) }) {

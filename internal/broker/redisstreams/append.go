@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -110,7 +111,7 @@ const (
 // requestTurn asks the other brokers to let this one append next. Errors are ignored: the broker then simply
 // competes for the next append as before.
 func (q *Queue) requestTurn() {
-	if q.store.broker.Level() >= redisstream.RewriteLevel && q.state.Exists {
+	if q.store.broker.Level().Has(feature.RedisStreamRewrites) && q.state.Exists {
 		q.servedTurn, _ = q.produce([]redisstream.Event{redisstream.Turn()}, leader.Condition{})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -38,7 +39,7 @@ const rewriteStepBytes = 256 << 10
 
 // mayRewrite reports whether the streams of a topic may be rewritten with their entries.
 func (s *Store) mayRewrite(t *topics.Topic) bool {
-	return t.Info().RewritesStreams() && s.broker.Level() >= redisstream.RewriteLevel
+	return t.Info().RewritesStreams() && s.broker.Level().Has(feature.RedisStreamRewrites)
 }
 
 // rewrite appends a stream's current state to the log again, in steps. Each step is an ordinary operation on

@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -30,7 +31,7 @@ import (
 // Broker is the subset of node.Broker that a Store uses.
 type Broker interface {
 	Now() ident.Timestamp
-	Level() int
+	Level() feature.Level
 	Degraded() bool
 	Lookup(name string) (*topics.Topic, error)
 	ChangesSince(v controlplane.Version) controlplane.Delta

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -47,7 +48,7 @@ type Config struct {
 // Members is the part of membership.Members that a Repairer needs.
 type Members interface {
 	Alive(store ident.StoreID) bool
-	Level() int
+	Level() feature.Level
 	// Generation changes whenever the set of live nodes or the catalog's node list changes.
 	Generation() uint64
 	// Reachability changes with Generation, and also whenever a connection to a node is established.

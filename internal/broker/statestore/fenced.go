@@ -12,10 +12,6 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// FencedLevel is the feature level from which WriteFenced may be used, because all nodes then treat its
-// placeholder values (reservations) as absent keys.
-const FencedLevel = 4
-
 // reservation is the value of a key between the two steps of WriteFenced. Get and Scan treat it as no value. No
 // protobuf message starts with its first byte.
 const reservation = "\x01quire: reserved key"

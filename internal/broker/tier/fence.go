@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/tiering"
@@ -39,7 +40,7 @@ func (f *Fence) Check(ctx context.Context) error {
 }
 
 // Move is like Check, but also supersedes all copies of the cluster that were taken before the call. Below
-// catalog.FenceLevel it only checks.
+// feature.BucketFence it only checks.
 func (f *Fence) Move(ctx context.Context) error {
 	state, current, err := f.compare(ctx)
 	if err != nil || !f.t.hasFenceLevel() {
@@ -150,7 +151,7 @@ func (f *Fence) update(ctx context.Context, change func(*catalog.Bucket) error) 
 	}
 }
 
-func (t *Tier) hasFenceLevel() bool { return t.cfg.Members.Level() >= catalog.FenceLevel }
+func (t *Tier) hasFenceLevel() bool { return t.cfg.Members.Level().Has(feature.BucketFence) }
 
 // readShort returns the contents of a heartbeat or fence object, or "" if it does not exist.
 func (t *Tier) readShort(ctx context.Context, key string) (string, error) {

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/timeofday"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -45,7 +46,7 @@ func (s *sweeper) run(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		if !s.control.Root().Leading() || s.cfg.Members.Level() < catalog.TierLevel {
+		if !s.control.Root().Leading() || !s.cfg.Members.Level().Has(feature.Tiering) {
 			retry = backoff{}
 			s.setHeirs(nil)
 			continue

@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
@@ -51,7 +52,7 @@ type Config struct {
 // Members is the part of membership.Members that a Tier needs.
 type Members interface {
 	Alive(store ident.StoreID) bool
-	Level() int
+	Level() feature.Level
 	// Generation changes whenever the set of live nodes changes.
 	Generation() uint64
 }

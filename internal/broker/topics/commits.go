@@ -3,6 +3,7 @@ package topics
 import (
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/storage"
 )
@@ -45,7 +46,7 @@ func (b *Manager) saveCommits() {
 				continue
 			}
 		}
-		if b.Level() < 4 || b.store.Err() != nil {
+		if !b.Level().Has(feature.SavedCommits) || b.store.Err() != nil {
 			continue
 		}
 		if now := (activity{b.metrics.Rounds(), b.members.Generation()}); now != before || failing || stopping {

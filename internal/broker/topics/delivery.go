@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer"
@@ -20,14 +21,14 @@ import (
 // a range reject them, because nothing can be rejected once the transaction is committed (T2). It does not check
 // permissions or quotas. It may block to sync or change the catalog.
 func (b *Manager) BindEffects(effects []outbox.Effect) error {
-	if err := b.RequireFeatureLevel(outbox.Level, "a transaction"); err != nil {
+	if err := b.RequireFeature(feature.Transactions, "a transaction"); err != nil {
 		return err
 	}
 	if err := outbox.Check(effects); err != nil {
 		return err
 	}
 	// Look up each topic name once, so that all its effects get the same topic ID even if the topic is being recreated.
-	bound, level := make(map[string]*catalog.Topic, 4), outbox.Level
+	bound, needs := make(map[string]*catalog.Topic, 4), feature.Transactions
 	for i := range effects {
 		e := &effects[i]
 		info := bound[e.Topic.Name]
@@ -41,7 +42,7 @@ func (b *Manager) BindEffects(effects []outbox.Effect) error {
 		}
 		err := leader.CheckEffect(info, e)
 		if err == nil && e.Kind != outbox.Append && info.Type == catalog.Log {
-			level, err = leader.LogKeysLevel, b.CheckLogKeyWrites(info)
+			needs, err = feature.LogKeys, b.CheckLogKeyWrites(info)
 		}
 		if err != nil {
 			return outbox.EffectError(i, e, err)
@@ -55,20 +56,20 @@ func (b *Manager) BindEffects(effects []outbox.Effect) error {
 			return err
 		}
 	}
-	return b.pinTransactionLevel(level)
+	return b.pinTransactionLevel(needs)
 }
 
 // pinTransactionLevel locks older nodes out of the cluster before its first transaction (T15). Such nodes would ignore
-// unfinished outbox entries, and omit the record of applied effects from their snapshots. Nodes below
-// leader.LogKeysLevel could never apply a committed put or delete to a log.
-func (b *Manager) pinTransactionLevel(level int) error {
-	pinned := 0
-	if b.control.View(func(c *catalog.Catalog) { pinned = c.Root().PinnedLevel() }); pinned >= level {
+// unfinished outbox entries, and omit the record of applied effects from their snapshots. Nodes without
+// feature.LogKeys could never apply a committed put or delete to a log.
+func (b *Manager) pinTransactionLevel(needs feature.Feature) error {
+	var pinned feature.Level
+	if b.control.View(func(c *catalog.Catalog) { pinned = c.Root().PinnedLevel() }); pinned.Has(needs) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(b.ctx, leader.AppendTimeout)
 	defer cancel()
-	_, err := b.Propose(ctx, catalog.PinLevel{Level: uint32(level)})
+	_, err := b.Propose(ctx, catalog.PinLevel{Level: needs.Level()})
 	if err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied {
 		// The outcome of PinLevel is unknown, but the transaction itself has certainly had no effect.
 		return status.New(status.Unavailable, "cannot enable transactions in the catalog: %s", err.Error())

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -47,9 +48,9 @@ func (t *Topic) AppendFenced(a leader.Append) {
 // from expiring. It schedules them itself, so they are always sent if the cluster's feature level allows it.
 func (t *Topic) needsFence(id batch.ProducerID, session uint64) bool {
 	if session == producers.UploadSession {
-		return t.b.Level() >= producers.Level
+		return t.b.Level().Has(feature.ProducerFences)
 	}
-	return session > 1 && !producers.IsRandomID(id) && t.b.Level() >= producers.Level &&
+	return session > 1 && !producers.IsRandomID(id) && t.b.Level().Has(feature.ProducerFences) &&
 		!t.b.fenced.has(fencedSession{t.id, id, session}, t.b.clock.Timestamp())
 }
 

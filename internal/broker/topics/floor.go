@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -88,7 +89,7 @@ func (t *Topic) checkCanTrim() error {
 	case info.Name.Topic == durablestream.Topic && info.Settings.KeyIndex:
 		return status.New(status.WrongTopicType, "cannot trim topic %q, which holds Durable Streams: delete streams instead", t.Name())
 	}
-	return t.b.RequireFeatureLevel(catalog.FloorLevel, "trimming a topic")
+	return t.b.RequireFeature(feature.Trimming, "trimming a topic")
 }
 
 // sealBelow reports whether all records that a trim would remove are in sealed segments. If not, it tries to

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -85,7 +86,7 @@ func (d rangeDisk) Check(p batch.Priority, bytes int64) error {
 	}
 	need, open := b.store.ReserveFor(p, bytes), d.r.catalogRange().Open
 	local := b.cluster == nil || open != nil && len(open.Replicas) == 1 && open.Replicas[0] == b.owner.Store
-	if !local && b.Level() < batch.ReserveLevel {
+	if !local && !b.Level().Has(feature.DiskReserve) {
 		p = batch.Ordinary // the other replicas would reject the append
 	}
 	switch {

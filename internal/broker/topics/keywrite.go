@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/base/tasks"
@@ -24,11 +25,8 @@ import (
 
 // This file forwards key operations to a remote leader, and handles them there.
 
-// KeyBatchLevel is the feature level from which nodes exchange batches of key operations and of key reads.
-const KeyBatchLevel = 5
-
 // ErrOldLeader is the error for key operations that cannot be forwarded to a remote leader because the
-// cluster's feature level is below KeyBatchLevel.
+// cluster's feature level is below feature.KeyBatches.
 var ErrOldLeader = sentinel.New(status.NotSupported, "the range's leader may run an older version that does not support this operation")
 
 // ValueStore supplies the current values of keys to operations that must read a value before they write.
@@ -79,8 +77,8 @@ func (r *Range) loadValues(a leader.Append) {
 
 // keyRequest encodes an append's key operations for forwarding.
 func (r *Range) keyRequest(a *leader.Append) (peer.Type, wire.Message, error) {
-	single := a.Single && !a.Ops[0].NeedsLevel5(r.t.Info().Type)
-	if !single && r.b.Level() < KeyBatchLevel {
+	single := a.Single && !a.Ops[0].NeedsBatch(r.t.Info().Type)
+	if !single && !r.b.Level().Has(feature.KeyBatches) {
 		return 0, nil, ErrOldLeader
 	}
 	ops, list := make([]peerpb.WriteKeyRequest, len(a.Ops)), make([]*peerpb.WriteKeyRequest, len(a.Ops))
@@ -90,7 +88,7 @@ func (r *Range) keyRequest(a *leader.Append) (peer.Type, wire.Message, error) {
 		m.TtlUs, m.KeepTtl, m.ExpireAtUs = w.TTL.Microseconds(), w.KeepTTL, int64(w.ExpireAt)
 		m.IfAbsent, m.IfVersion, m.Conditions, m.ReturnOld = w.IfAbsent, w.IfVersion, uint32(w.If), w.ReturnOld
 		m.WithNext = w.WithNext
-		if w.TTLMicros > 0 && r.b.Level() >= producers.Level {
+		if w.TTLMicros > 0 && r.b.Level().Has(feature.LongTTLs) {
 			m.TtlUs = w.TTLMicros
 		}
 		if w.ID != (producers.MessageID{}) {

@@ -1,8 +1,8 @@
 package topics
 
 import (
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/durablestream"
 	"github.com/quirelog/quire/status"
 )
@@ -17,5 +17,5 @@ func (b *Manager) CheckLogKeyWrites(t *catalog.Topic) error {
 		return status.New(status.WrongTopicType,
 			"cannot write the keys of topic %q, which holds streams: change them through their own protocol", t.Name.Short())
 	}
-	return b.RequireFeatureLevel(leader.LogKeysLevel, "a put, touch or delete in a log")
+	return b.RequireFeature(feature.LogKeys, "a put, touch or delete in a log")
 }

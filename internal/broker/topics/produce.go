@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/status"
@@ -82,7 +83,7 @@ func (t *Topic) Accept(raw []byte, done func(leader.Result, error)) (leader.Appe
 	state := t.state.Load()
 	a, err := leader.Accept(state.Info, len(state.activeRanges) > 1, raw, t.b.replicas.Now(), done)
 	if err == nil && a.HasMessageIDs() {
-		err = t.b.RequireFeatureLevel(2, "setting a message ID")
+		err = t.b.RequireFeature(feature.MessageIDs, "setting a message ID")
 	}
 	return a, err
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/base/membudget"
@@ -149,7 +150,7 @@ func (s leaderEnv) Outdated(id ident.SegmentID) bool {
 }
 
 // Level returns the cluster's feature level.
-func (s leaderEnv) Level() int { return s.r.b.Level() }
+func (s leaderEnv) Level() feature.Level { return s.r.b.Level() }
 
 // Refusal returns the reason why the local replica last rejected a write.
 func (s leaderEnv) Refusal() error { return s.r.localReplica.Load().LastRejection() }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/producers"
@@ -59,15 +60,11 @@ func (t *Topic) nextSession() (session uint64, err error) {
 	return 0, status.New(status.Unavailable, "too many producer sessions are starting concurrently: %w", err)
 }
 
-// sessionBaseLevel is the feature level from which all nodes add sessionBase. An older node would issue sessions that
-// are fenced from the start.
-const sessionBaseLevel = 8
-
 // sessionBase returns the number from which a topic's sessions count: its creation time in microseconds. A producer
 // addresses its topic by name, so it keeps its session if the topic is deleted and then created or restored. If the new
 // topic issued that number again, the successor's records would be acknowledged as duplicates.
 func (b *Manager) sessionBase(t *catalog.Topic) uint64 {
-	if b.Level() < sessionBaseLevel {
+	if !b.Level().Has(feature.SessionBase) {
 		return 0
 	}
 	return uint64(max(t.Created, 0))

@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
@@ -12,5 +13,5 @@ func (b *Manager) validateTiering(s catalog.Settings) error {
 	if err := s.CheckBucket(b.maps.HasBucket()); err != nil {
 		return err
 	}
-	return b.RequireFeatureLevel(catalog.TierLevel, "setting local-age or local-bytes")
+	return b.RequireFeature(feature.Tiering, "setting local-age or local-bytes")
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -143,7 +144,7 @@ func (b *Manager) CreateRestoredTopic(ctx context.Context, name string, typ cata
 		return TopicInfo{}, err
 	}
 	var jump ident.Epoch
-	if b.Level() >= catalog.RestoredTopicLevel {
+	if b.Level().Has(feature.RestoredIDs) {
 		jump = catalog.EpochJump(ident.NewIncarnation())
 	}
 	return b.create(ctx, n, typ, settings, jump)
@@ -164,7 +165,7 @@ func (b *Manager) create(ctx context.Context, n catalog.Name, typ catalog.TopicT
 	}
 	cmd := catalog.CreateTopic{
 		ID: ident.NewIncarnation(), Name: n, Type: typ, Settings: parsed, Created: b.clock.Timestamp(), Owner: b.owner,
-		OwnEpochs: b.Level() >= 2, SkippedEpochs: jump, AnyNamespace: !n.InDefault() && b.Level() >= 3,
+		OwnEpochs: b.Level().Has(feature.TopicEpochs), SkippedEpochs: jump, AnyNamespace: !n.InDefault() && b.Level().Has(feature.Tenants),
 	}
 	nodes, key := b.Nodes(), binary.LittleEndian.Uint64(cmd.ID[:])
 	cmd.Owner = b.members.FirstOwner(nodes, b.owner, key)
@@ -189,7 +190,7 @@ func (b *Manager) validateSettings(typ catalog.TopicType, s catalog.Settings) er
 	if err := b.validateTiering(s); err != nil {
 		return err
 	}
-	if err := b.RequireFeatureLevel(s.Level(), "setting duplicate-window, split-rate, split-bytes, compact-after or when-full"); err != nil {
+	if err := b.RequireFeature(s.Needs(), "setting duplicate-window, split-rate, split-bytes, compact-after or when-full"); err != nil {
 		return err
 	}
 	return s.CheckFor(typ)
@@ -317,7 +318,7 @@ func (b *Manager) DeleteTopic(ctx context.Context, name string) error {
 		return err
 	}
 	cmd := catalog.DeleteTopic{Topic: t.id, Deleted: b.clock.Timestamp()}
-	if b.Level() >= catalog.TombstoneExpiryLevel {
+	if b.Level().Has(feature.TombstoneExpiry) {
 		cmd.TombstoneSeconds = uint32(catalog.TombstoneLifetime.Seconds())
 	}
 	if _, err := b.Propose(ctx, cmd); err != nil {

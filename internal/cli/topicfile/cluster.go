@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
@@ -13,7 +14,7 @@ import (
 type Cluster struct {
 	// Tenant is the user's tenant, and Level the cluster's feature level.
 	Tenant string
-	Level  int
+	Level  feature.Level
 	// Topics holds the existing topics.
 	Topics map[catalog.Name]*Existing
 	// Unmanaged holds the topics of the file that the user has no permission to manage.
@@ -74,7 +75,7 @@ func (c *Cluster) checkCreation(name catalog.Name, created uint64) error {
 // the cause. If the user may not see enough to decide that, it reports that the change is unverified.
 func (c *Cluster) checkSettings(t *Topic, old catalog.Settings) (unverified bool, line int, err error) {
 	s := t.Settings
-	if s.Level() > c.Level {
+	if !c.Level.Has(s.Needs()) {
 		return false, t.Line, status.New(status.NotSupported,
 			"its settings require a newer version on all nodes: finish the upgrade, see `quire cluster nodes`")
 	}

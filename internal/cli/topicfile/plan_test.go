@@ -5,13 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
 
 // clusterWith returns a standalone broker that has the topics of a file.
 func clusterWith(t *testing.T, text string) *Cluster {
-	c := &Cluster{Tenant: "default", Level: catalog.Level, Topics: map[catalog.Name]*Existing{}, Nodes: &Nodes{}}
+	c := &Cluster{Tenant: "default", Level: feature.Latest, Topics: map[catalog.Name]*Existing{}, Nodes: &Nodes{}}
 	for _, topic := range parse(t, text) {
 		c.Topics[c.Resolve(topic.Name)] = &Existing{Topic: topic}
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/cli/topicfile"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/queuesettings"
@@ -83,7 +84,7 @@ func (s Syncer) cluster(ctx context.Context) (*topicfile.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &topicfile.Cluster{Tenant: login.Tenant, Level: login.FeatureLevel, Tenants: map[string]bool{}}
+	c := &topicfile.Cluster{Tenant: login.Tenant, Level: feature.Level(login.FeatureLevel), Tenants: map[string]bool{}}
 	monitors := !login.Lacks("monitor", "")
 	for t, err := range s.Client.Admin().Tenants(ctx) {
 		if status.CodeOf(err) == status.NotSupported { // an embedded broker has no tenants

@@ -18,6 +18,3 @@ const (
 	// Essential appends are control records, without which a range cannot be read or trimmed.
 	Essential
 )
-
-// ReserveLevel is the feature level from which nodes exchange priorities.
-const ReserveLevel = 9

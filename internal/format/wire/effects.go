@@ -10,9 +10,6 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// TxLevel is the feature level that transactions require.
-const TxLevel = 7
-
 // Limits of a transaction.
 const (
 	// MaxTxBytes limits the sum of EffectSize over the effects.

@@ -17,10 +17,6 @@ const (
 	MaxHeartbeats = 8
 )
 
-// FenceLevel is the cluster feature level that the fields Fence, Superseded, RecoveryPoint and Predecessors of a Bucket
-// require.
-const FenceLevel = 9
-
 // Fence is a value of the object that protects a cluster's recovery manifests from outdated copies of the cluster.
 type Fence struct {
 	// Sequence grows by one with each value. Token is random, so two copies of a cluster never write the same value.

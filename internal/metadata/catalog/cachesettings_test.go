@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/status"
 )
 
@@ -24,7 +25,7 @@ func TestCacheSettingsApplyOnlyToTheirTypes(t *testing.T) {
 		if err := checkSettings(c.typ, s); (err == nil) != c.valid || err != nil && status.CodeOf(err) != status.InvalidArgument {
 			t.Errorf("%+v: got %v", c, err)
 		}
-		equal(t, s.Level(), CacheSettingsLevel)
+		equal(t, s.Needs(), feature.CacheSettings)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	pb "github.com/quirelog/quire/internal/metadata/catalog/catalogpb"
 	"github.com/quirelog/quire/status"
@@ -257,7 +258,7 @@ func commandToPB(c Command) (*pb.Command, error) {
 	case SkipEpochs:
 		m.Command = &pb.Command_SkipEpochs{SkipEpochs: &pb.SkipEpochs{Topic: idBytes(c.Topic), Token: idBytes(c.Token)}}
 	case PinLevel:
-		m.Command = &pb.Command_PinLevel{PinLevel: &pb.PinLevel{Level: c.Level}}
+		m.Command = &pb.Command_PinLevel{PinLevel: &pb.PinLevel{Level: uint32(c.Level)}}
 	case ForgetNode:
 		m.Command = &pb.Command_ForgetNode{ForgetNode: &pb.ForgetNode{Store: idBytes(c.Store)}}
 	case NoteLoss:
@@ -381,7 +382,7 @@ func commandFromPB(m *pb.Command) (Command, error) {
 	case *pb.Command_SkipEpochs:
 		c = SkipEpochs{Topic: d.id(m.SkipEpochs.Topic), Token: d.id(m.SkipEpochs.Token)}
 	case *pb.Command_PinLevel:
-		c = PinLevel{Level: m.PinLevel.Level}
+		c = PinLevel{Level: feature.Level(m.PinLevel.Level)}
 	case *pb.Command_ForgetNode:
 		c = ForgetNode{Store: d.id(m.ForgetNode.Store)}
 	case *pb.Command_NoteLoss:

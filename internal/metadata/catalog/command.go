@@ -81,7 +81,7 @@ type DeleteTopic struct {
 	Topic   ident.TopicID
 	Deleted ident.Timestamp
 	// TombstoneSeconds, if not zero, is the age from which the tombstones of earlier deletions are dropped. It requires
-	// TombstoneExpiryLevel.
+	// feature.TombstoneExpiry.
 	TombstoneSeconds uint32
 }
 

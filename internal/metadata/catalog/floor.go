@@ -6,9 +6,6 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// FloorLevel is the cluster feature level that is required to remove a topic's oldest records with RaiseFloors.
-const FloorLevel = 6
-
 // MaxFloors limits the number of ranges in one RaiseFloors command, so that it stays within the maximum command
 // size.
 const MaxFloors = 1_000

@@ -8,9 +8,6 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// ForgetLevel is the cluster feature level that ForgetNode requires.
-const ForgetLevel = 7
-
 // MaxLosses limits the number of lost nodes whose store IDs the catalog keeps, forgotten or not.
 const MaxLosses = 100_000
 

@@ -4,16 +4,12 @@ import (
 	"maps"
 	"strconv"
 	"time"
+
+	"github.com/quirelog/quire/internal/base/feature"
 )
 
-// Level is the feature level of this build: the newest set of formats and requests that it supports. The first
-// release is level 1. Each node advertises its level in an attribute, which level 1 nodes treat as an ordinary
-// attribute. Data that a lower level would reject or ignore is neither stored nor sent until all nodes
-// advertise support for it.
-const Level = 9
-
 // levelAttribute is the node attribute that holds the feature level. It has the reserved prefix, so it cannot
-// collide with a user's attribute.
+// collide with a user's attribute. Nodes of the first release treat it as an ordinary one.
 const levelAttribute = reserved + ".level"
 
 // WithLevel returns attrs plus this build's feature level, without modifying attrs. If attrs is already at
@@ -26,7 +22,7 @@ func WithLevel(attrs map[string]string) map[string]string {
 	if all == nil {
 		all = map[string]string{}
 	}
-	all[levelAttribute] = strconv.Itoa(Level)
+	all[levelAttribute] = strconv.Itoa(int(feature.Latest))
 	return all
 }
 
@@ -50,12 +46,12 @@ func WithExposed(attrs map[string]string) map[string]string {
 func (n *Node) Exposed() bool { return n.Attrs[exposedAttribute] != "" }
 
 // Level returns the feature level that the node's latest process advertised, or 1 if it advertised none.
-func (n *Node) Level() int {
-	level, err := strconv.Atoi(n.Attrs[levelAttribute])
-	if err != nil || level < 1 {
+func (n *Node) Level() feature.Level {
+	level, err := strconv.ParseUint(n.Attrs[levelAttribute], 10, 32)
+	if err != nil {
 		return 1
 	}
-	return level
+	return max(feature.Level(level), 1)
 }
 
 // UserAttrs returns a copy of the node's attributes without the internal ones.
@@ -67,8 +63,8 @@ func (n *Node) UserAttrs() map[string]string {
 }
 
 // Level returns the cluster's feature level: the minimum over this build and all nodes that are not lost.
-func (s *State) Level() int {
-	level := Level
+func (s *State) Level() feature.Level {
+	level := feature.Latest
 	for _, n := range s.nodes {
 		if !n.Lost {
 			level = min(level, n.Level())
@@ -77,25 +73,19 @@ func (s *State) Level() int {
 	return level
 }
 
-// CacheSettingsLevel is the cluster feature level that the settings compact-after and when-full require.
-const CacheSettingsLevel = 9
-
-// Level returns the cluster feature level that these settings require.
-func (s Settings) Level() int {
-	if minSettingsVersion(s) == 10 {
-		return CacheSettingsLevel
+// Needs returns the newest feature that these settings use.
+func (s Settings) Needs() feature.Feature {
+	switch version := minSettingsVersion(s); {
+	case version == 10:
+		return feature.CacheSettings
+	case s.Tiered():
+		return feature.Tiering
+	case s.DuplicateWindow > time.Hour:
+		return feature.ScopedMessageIDs
+	case version == 7:
+		return feature.SplitBytes
+	case version == 6:
+		return feature.LoadSettings
 	}
-	if s.Tiered() {
-		return TierLevel
-	}
-	if s.DuplicateWindow > time.Hour { // brokers below level 4 allow at most one hour
-		return 4
-	}
-	switch minSettingsVersion(s) {
-	case 7:
-		return 3
-	case 6:
-		return 2
-	}
-	return 1
+	return feature.Initial
 }

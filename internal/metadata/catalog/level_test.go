@@ -9,6 +9,7 @@ import (
 
 	pb "github.com/quirelog/quire/internal/metadata/catalog/catalogpb"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
@@ -16,11 +17,11 @@ import (
 // replaced.
 func TestClusterLevelIsMinimumOfNodes(t *testing.T) {
 	s := New()
-	equal(t, s.Level(), Level)
+	equal(t, s.Level(), feature.Latest)
 	attrs := map[string]string{"zone": "a"}
 	upgraded := PutNode{Node: Node{Store: store1, Process: identity(1), Name: "n1", Attrs: WithLevel(attrs)}}
 	apply(t, s, upgraded)
-	equal(t, s.Level(), Level)
+	equal(t, s.Level(), feature.Latest)
 	released := PutNode{Node: Node{Store: store2, Process: identity(2), Name: "n2", Attrs: attrs}}
 	apply(t, s, released)
 	equal(t, s.Level(), 1)
@@ -28,12 +29,12 @@ func TestClusterLevelIsMinimumOfNodes(t *testing.T) {
 	again := released
 	again.Before, again.Node.Process, again.Node.Attrs = identity(2), identity(3), WithLevel(attrs)
 	apply(t, s, again)
-	equal(t, s.Level(), Level)
+	equal(t, s.Level(), feature.Latest)
 
 	apply(t, s, PutNode{Node: Node{Store: ident.StoreID{9}, Process: identity(4), Name: "n3"}})
 	equal(t, s.Level(), 1)
 	apply(t, s, PutNode{Node: Node{Store: ident.StoreID{10}, Process: identity(5), Name: "n3", Attrs: WithLevel(nil)}, Replaces: ident.StoreID{9}})
-	equal(t, s.Level(), Level)
+	equal(t, s.Level(), feature.Latest)
 }
 
 func TestUserAttrsOmitInternalAttributes(t *testing.T) {
@@ -64,7 +65,7 @@ func TestEncodingUsesOldestPossibleVersion(t *testing.T) {
 		if err := m.UnmarshalVT(encode(t, old)); err != nil || m.Version != c.version {
 			t.Errorf("%s is written in version %d, want %d: %v", name, m.Version, c.version, err)
 		}
-		if level := old.Settings.Level(); (level > 1) != (c.version > 5) {
+		if level := old.Settings.Needs().Level(); (level > 1) != (c.version > 5) {
 			t.Errorf("%s needs level %d", name, level)
 		}
 	}

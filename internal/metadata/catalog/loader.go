@@ -7,6 +7,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	pb "github.com/quirelog/quire/internal/metadata/catalog/catalogpb"
 	"github.com/quirelog/quire/status"
@@ -134,7 +135,7 @@ func (l *Loader) addItem(item *pb.SnapshotItem) (*pb.SnapshotItem, error) {
 	switch m := item.Item.(type) {
 	case *pb.SnapshotItem_Header:
 		l.state.cluster, l.state.rebalance = d.id(m.Header.Cluster), ident.SegmentID(m.Header.Rebalance)
-		l.state.pinnedLevel = m.Header.PinnedLevel
+		l.state.pinnedLevel = feature.Level(m.Header.PinnedLevel)
 		l.state.accessToken = d.id(m.Header.Access)
 		for _, loss := range m.Header.Losses {
 			l.state.losses = append(l.state.losses, d.loss(loss))

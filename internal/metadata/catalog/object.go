@@ -11,9 +11,6 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// TierLevel is the cluster feature level that is required to store segments in a bucket.
-const TierLevel = 7
-
 // MaxRetiredObjects limits the objects of one vnode that await deletion. They are counted apart from retired
 // replicas, so that an unreachable bucket does not block the retention of other topics.
 const MaxRetiredObjects = 1 << 20

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/status"
 )
@@ -150,8 +151,8 @@ func TestTopicsIndexedByKeyCannotBeTiered(t *testing.T) {
 			t.Errorf("%+v: got %v, want invalid_argument", c, err)
 		}
 	}
-	if level := tieredSettings().Level(); level != TierLevel {
-		t.Errorf("tiered settings need level %d, want %d", level, TierLevel)
+	if needs := tieredSettings().Needs(); needs != feature.Tiering {
+		t.Errorf("tiered settings need feature %d, want %d", needs, feature.Tiering)
 	}
 }
 

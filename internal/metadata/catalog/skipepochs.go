@@ -6,9 +6,6 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// SkipEpochsLevel is the cluster feature level that SkipEpochs requires.
-const SkipEpochsLevel = 7
-
 // skippedEpochs is the amount by which SkipEpochs raises a range's epoch. It is more than the number of failovers that
 // a catalog can have missed, and far less than the number of epochs that a restore skips.
 const skippedEpochs = 1 << 32

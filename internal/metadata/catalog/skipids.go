@@ -31,9 +31,6 @@ const (
 	randomSessionsWithoutClock = 1 << 40
 )
 
-// RestoredTopicLevel is the cluster feature level that CreateTopic.SkippedEpochs requires.
-const RestoredTopicLevel = 9
-
 // EpochJump returns the number of epochs that a restored cluster or topic skips, given a random ID.
 func EpochJump(random ident.Incarnation) ident.Epoch {
 	return MinRestoreEpochs + ident.Epoch(binary.LittleEndian.Uint64(random[:])%randomEpochs)

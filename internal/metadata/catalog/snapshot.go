@@ -29,7 +29,7 @@ func (s *State) minVersion() uint32 {
 	if s.sharded() {
 		version = 7
 	}
-	if s.usesBucket() || s.hasForgottenNodes() || s.pinnedLevel > 0 {
+	if s.usesBucket() || s.hasForgottenNodes() || s.pinnedLevel != 0 {
 		version = 9
 	}
 	for _, t := range s.ordered {
@@ -150,7 +150,7 @@ func (s *State) headerItem(version uint32) *pb.SnapshotItem {
 		Version: version, NextRange: uint64(s.nextRange), NextSegment: uint64(s.nextSegment),
 		Deletions: s.deletions, Cluster: idBytes(s.cluster), Rebalance: uint64(s.rebalance), Access: idBytes(s.accessToken),
 		Vnode: uint32(s.vnode), Depth: uint32(s.depth), Table: numbers[uint32](s.table), Bucket: bucketToPB(s.bucket),
-		PinnedLevel: s.pinnedLevel,
+		PinnedLevel: uint32(s.pinnedLevel),
 	}
 	losses, _ := s.splitLosses()
 	for _, l := range losses {

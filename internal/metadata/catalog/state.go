@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
@@ -24,7 +25,7 @@ type State struct {
 	nodes      []*Node     // sorted by store ID
 	rebalance  ident.SegmentID
 	// pinnedLevel is the feature level below which nodes are rejected; see PinLevel.
-	pinnedLevel uint32
+	pinnedLevel feature.Level
 	bucket      *Bucket // nil if the cluster never had one
 	// access holds the access-control entries sorted by name, and accessToken is the token of their last
 	// change.

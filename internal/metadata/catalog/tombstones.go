@@ -9,8 +9,6 @@ import (
 const (
 	// TombstoneLifetime is how long a deleted topic is remembered, unless there are more than MaxTombstones.
 	TombstoneLifetime = 7 * 24 * time.Hour
-	// TombstoneExpiryLevel is the cluster feature level from which tombstones are dropped by age.
-	TombstoneExpiryLevel = 9
 )
 
 // addTombstone records a deleted topic and drops the oldest tombstones beyond MaxTombstones.

@@ -20,8 +20,6 @@ const (
 	maxDepth = 6
 	// MaxVnodes is the maximum number of vnodes.
 	MaxVnodes = 1 << maxDepth
-	// VnodeLevel is the cluster feature level required to create a second vnode.
-	VnodeLevel = 3
 )
 
 // firstDepth returns the number of low bits of a name hash that select the vnode when it is first created. Each

@@ -14,9 +14,6 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// Level is the feature level from which nodes report their health.
-const Level = 8
-
 // Links lists the failed connections of one node. Each pair of nodes needs a connection in both directions.
 type Links struct {
 	// Outbound holds the nodes that it cannot connect to, and Inbound those that cannot connect to it.

@@ -20,9 +20,6 @@ import (
 // Atomic groups are submitted in a KeyBatch like other key operations, and so are forwarded, deduplicated and committed
 // in the same way.
 
-// AtomicLevel is the feature level from which leaders understand atomic groups.
-const AtomicLevel = 7
-
 // The limits of an atomic group, which must fit into one log batch. AtomicSize gives the size of an operation.
 const (
 	MaxAtomicOps   = batch.MaxRecords

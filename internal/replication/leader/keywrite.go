@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -56,12 +57,9 @@ const (
 	IfLater
 	IfEarlier
 	// DryRun is not a condition: the operation writes nothing, and fails only if the leader would reject it. It needs
-	// DryRunLevel.
+	// feature.KeyDryRuns.
 	DryRun
 )
-
-// DryRunLevel is the cluster feature level from which leaders understand DryRun.
-const DryRunLevel = 9
 
 // KeyWrite is an operation on one key of a cache, a counter or a log with a key index.
 type KeyWrite struct {
@@ -91,7 +89,7 @@ type KeyWrite struct {
 	Uncached bool
 	// WithNext links the operation with the next one into an atomic group, which takes effect entirely or not at all.
 	// A group consists of checks, puts and deletes, whose only conditions are IfAbsent and IfVersion. It needs
-	// AtomicLevel.
+	// feature.AtomicKeys.
 	WithNext bool
 	// Delta is the amount to add. In an atomic group it is instead zero or a random ID that identifies the caller. A
 	// group that uses an ID must also set it in its last operation. If the condition of an operation with an ID fails,
@@ -108,7 +106,7 @@ type KeyWrite struct {
 // Identify gives the write a message ID: within the duplicate window, a later write with the same key, kind of
 // change and ID changes nothing and returns the result of this one. The Key and Change fields must be set.
 //
-// Older nodes (below feature level producers.Level) deduplicate only by producer ID. For them, Identify also
+// Older nodes (without feature.ScopedMessageIDs) deduplicate only by producer ID. For them, Identify also
 // sets the Number field to a single-use producer derived from the message ID, unless the caller has set it.
 // Newer leaders do not store this producer.
 func (w *KeyWrite) Identify(id []byte) error {
@@ -161,25 +159,21 @@ func (w *KeyWrite) valueTooLarge(limit uint64) error {
 	return status.New(status.RecordTooLarge, "value must be at most %d bytes, got %d", limit, len(w.Value))
 }
 
-// LogKeysLevel is the feature level from which a log with a key index accepts key operations. An older leader rejects
-// them, and an older replica would return a value after it has expired.
-const LogKeysLevel = 9
-
-// NeedsLevel2 describes the feature of the write that requires feature level 2, or returns "" if there is none.
-func (w *KeyWrite) NeedsLevel2(typ catalog.TopicType) string {
+// Needs returns the feature without which the write must be rejected, and describes it for the error message.
+func (w *KeyWrite) Needs(typ catalog.TopicType) (f feature.Feature, what string) {
 	switch {
 	case w.KeepTTL:
-		return "keeping a key's TTL"
+		return feature.KeepTTL, "keeping a key's TTL"
 	case typ == catalog.Counter && w.Change == KeyDelete:
-		return "deleting a counter"
+		return feature.CounterLifecycle, "deleting a counter"
 	case typ == catalog.Counter && (w.Change == KeyTouch || w.TTL > 0):
-		return "setting a TTL on a counter"
+		return feature.CounterLifecycle, "setting a TTL on a counter"
 	}
-	return ""
+	return feature.Initial, ""
 }
 
-// NeedsLevel5 reports whether a leader below feature level 5 would reject or misread the operation.
-func (w *KeyWrite) NeedsLevel5(typ catalog.TopicType) bool {
+// NeedsBatch reports whether a leader without feature.KeyBatches would reject or misread the operation.
+func (w *KeyWrite) NeedsBatch(typ catalog.TopicType) bool {
 	return w.Change > KeyTouch || w.Change == KeyTouch && typ != catalog.Counter || w.ExpireAt != 0 || w.If != 0 || w.ReturnOld
 }
 

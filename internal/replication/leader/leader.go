@@ -36,6 +36,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/base/timeofday"
@@ -91,7 +92,7 @@ type Env interface {
 	// one.
 	Outdated(ident.SegmentID) bool
 	// Level returns the cluster's feature level.
-	Level() int
+	Level() feature.Level
 	// Refusal returns the error with which the local store rejected the last append. The Failure method returns
 	// the error that stopped the store permanently.
 	Refusal() error

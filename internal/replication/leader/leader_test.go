@@ -4,6 +4,7 @@ import (
 	"iter"
 	"testing"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -70,7 +71,7 @@ func (w *fakeEnv) KeyPressure() KeyPressure      { return KeyPressure{} }
 func (w *fakeEnv) Evicted(int)                   {}
 func (w *fakeEnv) RoomForKeys() error            { return nil }
 func (w *fakeEnv) Outdated(ident.SegmentID) bool { return false }
-func (w *fakeEnv) Level() int                    { return catalog.Level }
+func (w *fakeEnv) Level() feature.Level          { return feature.Latest }
 func (w *fakeEnv) Refusal() error                { return nil }
 func (w *fakeEnv) Failure() error                { return nil }
 func (w *fakeEnv) Limit(string)                  {}

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -30,7 +31,7 @@ type Backend interface {
 	WriteLoops() *eventloop.Loops
 	Ready() error
 	CheckInService() error
-	RequireFeatureLevel(level int, what string) error
+	RequireFeature(f feature.Feature, what string) error
 	Brokers() (Brokers, <-chan struct{})
 }
 

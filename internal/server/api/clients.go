@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -35,7 +36,6 @@ const (
 )
 
 const (
-	clientsLevel = 6
 	// clientsTimeout is how long a request waits for another node.
 	clientsTimeout = 2 * time.Second
 )
@@ -104,7 +104,7 @@ func (a Admin) ListClients(ctx context.Context, m *quirev1.ListClientsRequest) (
 	if len(cluster.Nodes) == 0 {
 		return service.ListLocalClients(m)
 	}
-	if err := a.s.backend.RequireFeatureLevel(clientsLevel, "listing clients"); err != nil {
+	if err := a.s.backend.RequireFeature(feature.Inspection, "listing clients"); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, clientsTimeout)

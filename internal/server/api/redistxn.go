@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -73,7 +74,7 @@ func IsSnapshot(keys []KeyLookup) bool { return kv.IsSnapshot(keys) }
 
 // CheckTxnLevel returns a not_supported error if the cluster's feature level is too low for Redis transactions.
 func (r *Redis) CheckTxnLevel() error {
-	return r.s.backend.RequireFeatureLevel(leader.AtomicLevel, "a Redis transaction or script")
+	return r.s.backend.RequireFeature(feature.AtomicKeys, "a Redis transaction or script")
 }
 
 // IsAtomic reports whether several keys of a topic can be read and written atomically. That depends on the topic's

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/server/streamstore"
 	"github.com/quirelog/quire/internal/state/durablestream"
@@ -78,7 +79,7 @@ func (st Streams) open(ctx context.Context, p Permission, use Use, name string) 
 		err = streamstore.NotFound(name)
 	}
 	if err == nil {
-		err = st.s.backend.RequireFeatureLevel(2, "a stream")
+		err = st.s.backend.RequireFeature(feature.DurableStreams, "a stream")
 	}
 	if err == nil {
 		err = st.s.admit(ctx, use)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -38,7 +39,7 @@ func (t Transactions) Commit(ctx context.Context, req *quirev1.CommitRequest) (*
 			return nil, err
 		}
 	}
-	if err := s.backend.RequireFeatureLevel(wire.TxLevel, "committing a transaction"); err != nil {
+	if err := s.backend.RequireFeature(feature.Transactions, "committing a transaction"); err != nil {
 		return nil, err
 	}
 	use, size, err := t.bindEffects(req)

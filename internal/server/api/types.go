@@ -42,9 +42,6 @@ const (
 // DefaultTenant is the tenant of all clients of a broker without authentication.
 const DefaultTenant = catalog.DefaultTenant
 
-// FeatureLevel is the highest feature level that this program supports.
-const FeatureLevel = catalog.Level
-
 // Aliases for the types that Log uses.
 type (
 	// AppendResult is the result of a successful append.

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -47,7 +48,7 @@ type Upload struct {
 	firstSequence uint64
 	// lineKey, if set, is the key from which a message ID is derived for each input line. Those IDs deduplicate
 	// retries while the cluster is too old to use sequence numbers for that (its feature level is below
-	// producers.Level).
+	// feature.ScopedMessageIDs).
 	lineKey string
 
 	// These fields belong to the appending goroutine. producer is nil if the lines have no sequence numbers.
@@ -103,7 +104,7 @@ func (u *Upload) chooseProducer(req *UploadRequest, window time.Duration) {
 	switch u.producer = req.Producer.fields(); {
 	case u.producer != nil:
 		u.firstSequence, u.sender.Request.Fence = u.producer.First, true
-	case u.s.backend.RequireFeatureLevel(producers.Level, "") != nil:
+	case u.s.backend.RequireFeature(feature.ScopedMessageIDs, "") != nil:
 		u.lineKey = key
 	case key != "":
 		u.producer = newProducer(producers.UploadID(key), producers.UploadSession, 1)

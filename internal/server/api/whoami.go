@@ -8,6 +8,7 @@ import (
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/base/buildinfo"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -81,7 +82,7 @@ func (s *Service) directory() (d Directory) {
 	if s.cfg.Cluster != nil {
 		d = s.cfg.Cluster.Directory()
 	}
-	d.Level = cmp.Or(d.Level, FeatureLevel)
+	d.Level = cmp.Or(d.Level, feature.Latest)
 	return d
 }
 

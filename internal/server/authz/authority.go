@@ -3,6 +3,7 @@ package authz
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/status"
@@ -24,9 +25,9 @@ func (g *Guard) Sync(ctx context.Context) error {
 	return err
 }
 
-// RequireFeatureLevel returns an error if the cluster's feature level is below the given one.
-func (g *Guard) RequireFeatureLevel(level int, what string) error {
-	return g.catalog.RequireFeatureLevel(level, what)
+// RequireFeature returns an error if the cluster's feature level is below the given one.
+func (g *Guard) RequireFeature(f feature.Feature, what string) error {
+	return g.catalog.RequireFeature(f, what)
 }
 
 // ChangeAuthorities stores the certificate authorities that change computes from the current ones. After a conflict, it

@@ -7,13 +7,11 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
-
-// backupLevel is the feature level from which all nodes support the backup role and the backup key.
-const backupLevel = 4
 
 // requireBackupRole returns an error unless the client is authorized to take backups.
 func (s *Session) requireBackupRole() error {
@@ -60,7 +58,7 @@ func (g *Guard) setBackupKey(ctx context.Context, key []byte) error {
 			return err
 		}
 	}
-	if err := g.catalog.RequireFeatureLevel(backupLevel, "a backup key"); err != nil {
+	if err := g.catalog.RequireFeature(feature.BackupAccess, "a backup key"); err != nil {
 		return err
 	}
 	return g.updateEntry(ctx, func(*aclSnapshot) (catalog.Access, error) {

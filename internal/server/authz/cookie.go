@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/readtoken"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/status"
 )
 
@@ -12,7 +13,6 @@ import (
 // that token is revoked.
 
 const (
-	cookieLevel   = 6
 	cookiePurpose = "quire login cookie"
 )
 
@@ -33,7 +33,7 @@ func (s *Session) NewCookie() (value string, expires time.Time, err error) {
 	if s.Scope != nil || s.byCookie {
 		return "", expires, status.New(status.NotPermitted, "logging in requires a token of the identity, not a read token or a cookie")
 	}
-	if err := s.guard.catalog.RequireFeatureLevel(cookieLevel, "logging in to the console"); err != nil {
+	if err := s.guard.catalog.RequireFeature(feature.ConsoleLogin, "logging in to the console"); err != nil {
 		return "", expires, err
 	}
 	key, err := s.guard.acl.Load().signingKey(cookiePurpose)

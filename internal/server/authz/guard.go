@@ -19,6 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/auth/oidc"
 	"github.com/quirelog/quire/internal/auth/quota"
 	"github.com/quirelog/quire/internal/auth/readtoken"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -37,9 +38,9 @@ type Catalog interface {
 	PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error
 	// SyncCatalog waits until this node has applied all changes made before the call.
 	SyncCatalog(ctx context.Context) error
-	// RequireFeatureLevel returns an error if the cluster's feature level is below the given one. The string
+	// RequireFeature returns an error if the cluster's feature level is below the given one. The string
 	// names the feature in the error message.
-	RequireFeatureLevel(level int, what string) error
+	RequireFeature(f feature.Feature, what string) error
 	// TopicsOf lists a tenant's topics, and StoredBytes returns the total size of the given topics.
 	TopicsOf(tenant string) []*catalog.Topic
 	StoredBytes(ctx context.Context, list []*catalog.Topic) uint64

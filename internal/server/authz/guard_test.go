@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -49,7 +50,7 @@ func (s *shared) PutAccess(_ context.Context, entry catalog.Access, before ident
 	return nil
 }
 
-func (s *shared) RequireFeatureLevel(_ int, what string) error {
+func (s *shared) RequireFeature(_ feature.Feature, what string) error {
 	if s.old {
 		return status.New(status.NotSupported, "%s", what)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/auth/readtoken"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/durablestream"
 	"github.com/quirelog/quire/status"
@@ -52,7 +53,7 @@ func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token 
 	if s.Scope != nil {
 		return "", expires, status.New(status.NotPermitted, "a read token cannot create another one")
 	}
-	if err := g.catalog.RequireFeatureLevel(4, "a read token"); err != nil {
+	if err := g.catalog.RequireFeature(feature.ReadTokens, "a read token"); err != nil {
 		return "", expires, err
 	}
 	reader := restrict(who, &scope)

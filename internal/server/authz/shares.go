@@ -11,9 +11,6 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// delegationLevel is the feature level from which all nodes support shares and tenant administrators.
-const delegationLevel = 5
-
 // sharesOf implements acl.SharesOf. A share grants another tenant access to a tenant's topics. Shares are
 // stored in the owning tenant's catalog entry, so they are deleted, backed up and restored with it.
 func (b *aclSnapshot) sharesOf(owner string) []acl.TopicShare {

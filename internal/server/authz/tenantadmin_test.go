@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
@@ -184,11 +185,11 @@ func TestDelegationRequiresUpgrade(t *testing.T) {
 	wantCode(t, g, nil, &accessRequest{Action: actionShare, Topic: "orders", Tenant: "acme"}, status.NotSupported)
 }
 
-// previousLevel is a catalog whose cluster is one level short of delegationLevel.
+// previousLevel is a catalog whose cluster is one level short of feature.Delegation.
 type previousLevel struct{ *shared }
 
-func (previousLevel) RequireFeatureLevel(level int, what string) error {
-	if level >= delegationLevel {
+func (previousLevel) RequireFeature(f feature.Feature, what string) error {
+	if !(feature.Delegation.Level() - 1).Has(f) {
 		return status.New(status.NotSupported, "%s", what)
 	}
 	return nil

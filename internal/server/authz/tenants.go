@@ -6,16 +6,11 @@ import (
 	"strings"
 
 	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
-
-// tenantLevel is the feature level from which all nodes support tenants, quotas and the audit topic.
-const tenantLevel = 3
-
-// scriptLevel is the feature level from which all nodes can read rules that grant acl.Script.
-const scriptLevel = 7
 
 func (b *aclSnapshot) hasTenant(name string) bool {
 	return name == acl.DefaultTenant || b.entries[tenantPrefix+name] != nil
@@ -33,16 +28,16 @@ func (g *Guard) encodeEntry(name string, i *acl.Identity) (catalog.Access, error
 		err = i.CheckScope()
 	}
 	if err == nil && (i.TenantAdmin || len(i.Shares) > 0) {
-		err = g.catalog.RequireFeatureLevel(delegationLevel, "a tenant administrator or a shared topic")
+		err = g.catalog.RequireFeature(feature.Delegation, "a tenant administrator or a shared topic")
 	}
 	if err == nil && slices.ContainsFunc(i.Rules, acl.Rule.GrantsScript) {
-		err = g.catalog.RequireFeatureLevel(scriptLevel, "the permission script")
+		err = g.catalog.RequireFeature(feature.AtomicKeys, "the permission script")
 	}
 	if err == nil && i.Backup {
-		err = g.catalog.RequireFeatureLevel(backupLevel, "the backup role")
+		err = g.catalog.RequireFeature(feature.BackupAccess, "the backup role")
 	}
 	if err == nil && (i.Version() > 1 || strings.HasPrefix(name, tenantPrefix)) {
-		err = g.catalog.RequireFeatureLevel(tenantLevel, "a tenant, a namespace or a quota")
+		err = g.catalog.RequireFeature(feature.Tenants, "a tenant, a namespace or a quota")
 	}
 	value := i.Encode()
 	if err == nil && len(value) > catalog.MaxAccessValue {

@@ -6,10 +6,10 @@ import (
 	"os"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -52,7 +52,7 @@ func (c *conn) handshake() error {
 		MaxInFlight:   uint32(c.srv.cfg.MaxInFlight),
 		MaxBatchBytes: batch.MaxSize,
 		Pings:         true,
-		Level:         api.FeatureLevel,
+		Level:         uint32(feature.Latest),
 	}, hello.Notices)
 }
 

@@ -12,11 +12,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/testing/protocmp"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/status"
 )
@@ -28,7 +28,7 @@ func TestHandshakeReportsLimits(t *testing.T) {
 		p.send(wire.TypeHelloRequest, 1, &quirev1.HelloRequest{MinVersion: 1, MaxVersion: 9})
 		p.expect(wire.TypeHelloResponse, 1, &quirev1.HelloResponse{
 			Version: 1, Broker: "quire test", MaxFrameBytes: 16 << 20, MaxInFlight: 7, MaxBatchBytes: 8 << 20,
-			Pings: true, Level: catalog.Level,
+			Pings: true, Level: uint32(feature.Latest),
 		})
 	})
 }

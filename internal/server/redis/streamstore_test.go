@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
@@ -187,7 +188,7 @@ func TestNativeQueueDelaysTrim(t *testing.T) {
 // levelFourBroker is a broker of a cluster that is being upgraded.
 type levelFourBroker struct{ *testBroker }
 
-func (levelFourBroker) Level() int { return 4 }
+func (levelFourBroker) Level() feature.Level { return 4 }
 
 func TestSomeLogsAreNeverTrimmed(t *testing.T) {
 	for _, reason := range []string{"mapped topic", "feature level", "record without a key"} {

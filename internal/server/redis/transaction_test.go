@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/server/api"
@@ -461,8 +462,8 @@ type upgradingBroker struct {
 	upgraded atomic.Bool
 }
 
-func (b *upgradingBroker) RequireFeatureLevel(level int, what string) error {
-	if level > 6 && !b.upgraded.Load() {
+func (b *upgradingBroker) RequireFeature(f feature.Feature, what string) error {
+	if !feature.Level(6).Has(f) && !b.upgraded.Load() {
 		return status.New(status.NotSupported, "%s requires a newer version", what)
 	}
 	return nil

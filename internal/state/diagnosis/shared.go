@@ -8,9 +8,6 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
-// ConsumersLevel is the feature level from which the description of a queue lists its consumers.
-const ConsumersLevel = 6
-
 // Group diagnoses the members of a consumer group.
 func Group(
 	ctx context.Context, topic, group string, src Source, describe func() (*quirev1.DescribeGroupResponse, error),

@@ -19,9 +19,6 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Level is the feature level that transactions require.
-const Level = 7
-
 // The limits of one transaction.
 const (
 	// MaxBytes limits the total Size of the effects.

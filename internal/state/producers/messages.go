@@ -19,9 +19,6 @@ const (
 	maxUnscoped = 100_000
 	// MinKeyWriteWindow is the shortest duplicate window for puts, deletes, adds and touches.
 	MinKeyWriteWindow = 2 * time.Hour
-	// Level is the feature level that added per-key message IDs, message IDs on key writes, idempotent uploads
-	// and producer fences.
-	Level = 4
 )
 
 // Policy holds the deduplication settings that come from the topic's configuration and the cluster's feature

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -22,9 +23,6 @@ const (
 	version3
 	version4
 )
-
-// level2 is the feature level from which all nodes can read format version 2.
-const level2 = 2
 
 // Per-record flags, stored in the low bits of the varint that holds the attempt count.
 const (
@@ -49,15 +47,15 @@ const (
 //
 // Leases are not stored, so a coordinator that loads the state redelivers leased records; use HandOver to keep
 // them. Call MarkDurable once the write is durable.
-func (s *State) Store(b []byte, now time.Duration, day ident.Timestamp, level int) []byte {
+func (s *State) Store(b []byte, now time.Duration, day ident.Timestamp, level feature.Level) []byte {
 	return s.store(s.appendHeaders(b), now, day, level)
 }
 
 // store appends the encoded state, excluding the header of a sharded queue.
-func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level int) []byte {
+func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level feature.Level) []byte {
 	s.ackedWriting, s.ackedUnwritten = append(s.ackedWriting, s.ackedUnwritten...), nil
 	version, flags := byte(version1), byte(0)
-	if level >= level2 {
+	if level.Has(feature.QueueState2) {
 		version = version2
 	}
 	if s.Ordered {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -50,7 +51,7 @@ func TestStatesOfAllVersionsAreRead(t *testing.T) {
 		if level == 2 {
 			s.Backoff = 10 * time.Second
 		}
-		got := s.Store(nil, 1, day, level)
+		got := s.Store(nil, 1, day, feature.Level(level))
 		if *update && level == 2 {
 			if err := os.WriteFile(file, []byte(hex.EncodeToString(got)+"\n"), 0o600); err != nil {
 				t.Fatal(err)
@@ -130,7 +131,7 @@ func TestAckHistorySurvivesTwoTakeovers(t *testing.T) {
 
 func FuzzLoad(f *testing.F) {
 	for _, level := range []int{1, 2} {
-		f.Add(example().Store(nil, 1, day, level))
+		f.Add(example().Store(nil, 1, day, feature.Level(level)))
 	}
 	cut, _ := shardedExample(f, 1)
 	f.Add(cut)

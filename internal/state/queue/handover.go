@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
 )
@@ -18,7 +19,7 @@ const leaseTrailerSize = 16
 func (s *State) HandOver(b []byte, now time.Duration, day ident.Timestamp, seal [8]byte) []byte {
 	b = s.appendHeaders(b)
 	flags := len(b) + 1
-	b = s.store(b, now, day, level2)
+	b = s.store(b, now, day, feature.QueueState2.Level())
 	b[flags] |= hasLeases
 	b = binary.AppendUvarint(b, uint64(s.leased))
 	i, next := 0, 0

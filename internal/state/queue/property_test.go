@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -297,7 +298,7 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 				}
 				const day = 1_000_000
 				level := rapid.IntRange(1, 2).Draw(t, "level")
-				b := s.Store(nil, now, day, level)
+				b := s.Store(nil, now, day, feature.Level(level))
 				n.stored()
 				if level == 1 { // version 1 stores neither the backoff nor reasons
 					n.Backoff = 0

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -27,7 +28,7 @@ func TestStateWithDuplicatesIsRepaired(t *testing.T) {
 			if err != nil || !repaired {
 				t.Fatalf("repaired = %v, %v", repaired, err)
 			}
-			if s, err = Load(s.Store(nil, 1, 1000, level2), 1, 1000); err != nil {
+			if s, err = Load(s.Store(nil, 1, 1000, feature.QueueState2.Level()), 1, 1000); err != nil {
 				t.Fatal(err)
 			}
 			if want := (Settings{MaxAttempts: 7, Ordered: name == "ordered", Backoff: 3 * time.Second}); s.Settings != want {
@@ -47,7 +48,7 @@ func TestStateWithDuplicatesIsRepaired(t *testing.T) {
 
 func TestRepairLosesNoRecord(t *testing.T) {
 	whole := example()
-	stored := whole.Store(nil, 1, day, level2)
+	stored := whole.Store(nil, 1, day, feature.QueueState2.Level())
 	for n := range len(stored) {
 		s, _, err := LoadOrRepair(stored[:n], 1, day)
 		for p := range whole.records {
@@ -66,7 +67,7 @@ func TestRecordFromScheduleAndLogIsHeldOnce(t *testing.T) {
 	if leases := s.Claim(2, 10, time.Minute, anything); len(leases) != 2 {
 		t.Errorf("leased %+v, want each record once", leases)
 	}
-	if _, err := Load(s.Store(nil, 2, day, level2), 2, day); err != nil {
+	if _, err := Load(s.Store(nil, 2, day, feature.QueueState2.Level()), 2, day); err != nil {
 		t.Error(err)
 	}
 }

@@ -22,7 +22,7 @@ const (
 //
 // The zero value rewrites only the metadata and the groups, with events that every feature level reads.
 type Rewrite struct {
-	// Entries makes the rewrite copy the stream's entries too, which requires feature level RewriteLevel. Token
+	// Entries makes the rewrite copy the stream's entries too, which requires feature.RedisStreamRewrites. Token
 	// must then distinguish this rewrite from all others of the stream.
 	Entries bool
 	Token   string
@@ -35,10 +35,6 @@ type Rewrite struct {
 	// group and consumer are the names at which copying resumes. Groups and consumers are copied in name order.
 	group, consumer string
 }
-
-// RewriteLevel is the feature level from which a stream's entries can be rewritten to shorten its history. The
-// Turn event and BaseHeader require it too.
-const RewriteLevel = 5
 
 type phase uint8
 
