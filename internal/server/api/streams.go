@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/broker/durablestreams"
 	"github.com/quirelog/quire/internal/broker/topics"
-	"github.com/quirelog/quire/internal/server/streamstore"
 	"github.com/quirelog/quire/internal/state/durablestream"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
@@ -16,7 +16,7 @@ import (
 // Aliases for the types that Streams uses, so that servers need not import the packages that define them.
 type (
 	// Stream is the state of a Durable Stream.
-	Stream = streamstore.Stream
+	Stream = durablestreams.Stream
 	// StreamConfig is the configuration of a new stream or fork.
 	StreamConfig = durablestream.Config
 	// StreamAppend holds the options of an append.
@@ -28,14 +28,14 @@ type (
 	// StreamRejection is the error for a change that conflicts with the stream's state.
 	StreamRejection = durablestream.Rejection
 	// StreamPrecondition is evaluated atomically with a change.
-	StreamPrecondition = streamstore.Precondition
+	StreamPrecondition = durablestreams.Precondition
 )
 
 const (
 	// StreamTopic holds a tenant's streams. Permissions on it apply to all of them.
 	StreamTopic = durablestream.Topic
 	// MaxStreamAppendBytes limits the data of an append.
-	MaxStreamAppendBytes = streamstore.MaxAppendBytes
+	MaxStreamAppendBytes = durablestreams.MaxAppendBytes
 )
 
 // The reasons for a StreamRejection that the protocol maps to specific responses.
@@ -47,10 +47,10 @@ const (
 
 // The causes of stream errors, for errors.Is.
 var (
-	ErrStreamNotFound = streamstore.ErrNotFound
-	ErrStreamHasForks = streamstore.ErrHasForks
-	ErrNotAStream     = streamstore.ErrNotAStream
-	ErrStreamTrimmed  = streamstore.ErrTrimmed
+	ErrStreamNotFound = durablestreams.ErrNotFound
+	ErrStreamHasForks = durablestreams.ErrHasForks
+	ErrNotAStream     = durablestreams.ErrNotAStream
+	ErrStreamTrimmed  = durablestreams.ErrTrimmed
 )
 
 // ParseStreamOffset parses the result of StreamOffset.String.
@@ -72,11 +72,11 @@ type Streams struct{ s *Session }
 func (s *Session) Streams() Streams { return Streams{s} }
 
 // open checks a permission and the quota, and returns the store of the client's tenant.
-func (st Streams) open(ctx context.Context, p Permission, use Use, name string) (streamstore.Store, error) {
+func (st Streams) open(ctx context.Context, p Permission, use Use, name string) (durablestreams.Store, error) {
 	t := streamTopic{s: st.s, name: StreamTopic, charged: p == MayWrite}
 	err := st.s.resolveStream(p, &t.name, name)
 	if status.CodeOf(err) == status.TopicNotFound {
-		err = streamstore.NotFound(name)
+		err = durablestreams.NotFound(name)
 	}
 	if err == nil {
 		err = st.s.backend.RequireFeature(feature.DurableStreams, "a stream")
@@ -84,7 +84,7 @@ func (st Streams) open(ctx context.Context, p Permission, use Use, name string) 
 	if err == nil {
 		err = st.s.admit(ctx, use)
 	}
-	return streamstore.Store{Topic: t, Now: st.s.Now}, err
+	return durablestreams.Store{Topic: t, Now: st.s.Now}, err
 }
 
 // Create creates a stream, and reports whether it already existed with the same configuration. A fork also needs
@@ -138,7 +138,7 @@ func (st Streams) Open(ctx context.Context, name string) (*StreamReader, error) 
 
 // StreamReader reads a stream and charges the data to the client. It is not safe for concurrent use.
 type StreamReader struct {
-	*streamstore.Reader
+	*durablestreams.Reader
 	s *Session
 }
 
@@ -155,7 +155,7 @@ func (r *StreamReader) Next(ctx context.Context, maxBytes int) ([][]byte, error)
 	return data, err
 }
 
-// streamTopic implements streamstore.Topic for an authorized request.
+// streamTopic implements durablestreams.Topic for an authorized request.
 type streamTopic struct {
 	s    *Session
 	name string

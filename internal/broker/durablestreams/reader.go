@@ -1,4 +1,4 @@
-package streamstore
+package durablestreams
 
 import (
 	"bytes"

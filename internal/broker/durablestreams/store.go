@@ -1,10 +1,10 @@
-// Package streamstore stores Durable Streams in a log topic. Package durablestream defines their semantics, and package
+// Package durablestreams stores Durable Streams in a log topic. Package durablestream defines their semantics, and package
 // api checks permissions and quotas before it calls this one.
 //
 // Each stream is one key of the topic. A change appends its data records and the resulting state as one batch, on the
 // condition that the key still has the version that was read. No state is kept in memory, so any broker can serve any
 // request.
-package streamstore
+package durablestreams
 
 import (
 	"cmp"
