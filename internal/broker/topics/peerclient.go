@@ -20,7 +20,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// This file contains the requests that this broker sends to other brokers. The handlers are in serve.go.
+// This file contains the requests that this broker sends to other brokers. The handlers are in peerserver.go.
 
 // PeerCallTimeout is the timeout of a call to another broker, in addition to any wait that the request itself
 // specifies.
