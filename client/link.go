@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/status"
 )
@@ -183,7 +184,7 @@ func (l *link) run(r *dialRound, wait time.Duration) {
 		l.pause = minPause
 		l.conn = cn
 	} else {
-		l.pause = min(max(2*l.pause, minPause), maxPause)
+		l.pause = backoff.Policy{Min: minPause, Max: maxPause}.Next(l.pause)
 		l.pause -= time.Duration(rand.Int64N(int64(l.pause) / 4))
 	}
 	r.conn, r.err, l.failure = cn, err, err

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/status"
 )
@@ -129,7 +130,7 @@ func (p *retryState) wait(ctx context.Context, err error, timeout reconnectTimeo
 	if isUnavailable(err) {
 		last = min(max(maxFailoverDelay, p.waited/30), maxRetryDelay)
 	}
-	d := min(minRetryDelay<<min(p.rejections-1, 10), last)
+	d := backoff.Policy{Min: minRetryDelay, Max: last}.Delay(p.rejections)
 	tasks.Pause(ctx, d-time.Duration(rand.Int64N(int64(d)/4)))
 	return true
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/status"
 )
@@ -174,7 +175,7 @@ func (w *worker) pause(held context.Context, cause error, earlier int) bool {
 		return false
 	}
 	w.reportWait(cause)
-	d := min(firstWaitPause<<min(earlier, 10), maxWaitPause)
+	d := backoff.Policy{Min: firstWaitPause, Max: maxWaitPause}.Delay(earlier + 1)
 	timer := deadlineIn(max(d-rand.N(d/2), min(status.RetryAfterOf(cause), maxWaitPause)))
 	defer timer.stop()
 	select {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/base/pacer"
 	"github.com/quirelog/quire/internal/format/batch"
 )
 
@@ -144,13 +145,18 @@ func expect(f vfs.File, name string, at int64, want []byte, what string) error {
 	return nil
 }
 
-// newPacer returns a function that sleeps for as long as n bytes take at rate bytes per second.
+// scrubBurst is how much lost time a scrub makes up for. It is short, because a slow read means that the disk is busy.
+const scrubBurst = 10 * time.Millisecond
+
+// newPacer returns a function that sleeps after n bytes, to keep to rate bytes per second.
 func newPacer(ctx context.Context, closed <-chan struct{}, rate int64) func(int64) error {
+	pace := pacer.New(rate, scrubBurst)
 	return func(n int64) error {
-		if rate <= 0 {
+		pause := pace.Reserve(int(n))
+		if pause == 0 {
 			return ctx.Err()
 		}
-		t := time.NewTimer(time.Duration(float64(n) / float64(rate) * float64(time.Second)))
+		t := time.NewTimer(pause)
 		defer t.Stop()
 		select {
 		case <-t.C:

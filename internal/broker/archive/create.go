@@ -11,6 +11,7 @@ import (
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/pacer"
 	"github.com/quirelog/quire/internal/broker/cut"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -83,7 +84,7 @@ func (d *Repository) Create(ctx context.Context, from Source, cfg Config) (Creat
 		return Created{}, WrapOSError("back up to "+d.String(), err)
 	}
 	defer c.to.Close()
-	c.pace.Begin(cfg.Rate)
+	c.pace = pacer.New(cfg.Rate, time.Second)
 	done, err := c.run(ctx)
 	return done, WrapOSError("back up to "+d.String(), err)
 }
@@ -95,7 +96,7 @@ type backupJob struct {
 	to    destination
 	cfg   Config
 	began time.Time
-	pace  Pacer
+	pace  *pacer.Pacer
 
 	// have records how much of each segment is known to be durably stored, according to the last backup's
 	// manifest or because this job copied it.

@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"syscall"
@@ -197,4 +198,18 @@ func checkFreeSpace(fsys vfs.FS, path string, bytes uint64) error {
 		return status.New(status.DiskFull, "%s has %s free, but %s are needed", path, formatBytes(usage.AvailBytes), formatBytes(need))
 	}
 	return nil
+}
+
+// formatBytes formats a byte count with a binary unit, such as "1.5 MiB".
+func formatBytes(n uint64) string {
+	const unit = 1024
+	if n < unit {
+		return fmt.Sprintf("%d B", n)
+	}
+	v, units := float64(n), "KMGTPE"
+	i := -1
+	for ; v >= unit && i < len(units)-1; i++ {
+		v /= unit
+	}
+	return fmt.Sprintf("%.1f %ciB", v, units[i])
 }

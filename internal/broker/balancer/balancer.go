@@ -19,6 +19,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -91,14 +92,7 @@ func New(cfg Config) *Balancer {
 
 // Run samples the load and rebalances every Config.Interval until ctx is done.
 func (b *Balancer) Run(ctx context.Context) {
-	ticker := time.NewTicker(b.cfg.Interval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range tasks.Every(ctx, b.cfg.Interval) {
 		b.tick(ctx)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -65,7 +66,7 @@ func (all *followers) follow(ctx context.Context, f *follower, b Broker, topic s
 		if len(changed) > 0 {
 			pause = 0
 		} else if d.AtEnd {
-			pause = min(2*pause+time.Millisecond, maxFollowPause)
+			pause = backoff.Policy{Min: time.Millisecond, Max: maxFollowPause}.Next(pause)
 			tasks.Pause(ctx, pause)
 		}
 	}, func() {

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -93,7 +94,7 @@ func (s *Store) runReclaimer() {
 			if l := value.(*logState); l.topic.Gone() {
 				s.logs.Delete(id)
 			} else if err := s.reclaim(l); err != nil && s.ctx.Err() == nil {
-				l.retryPause = min(max(2*l.retryPause, minRetryPause), maxRetryPause)
+				l.retryPause = backoff.Policy{Min: minRetryPause, Max: maxRetryPause}.Next(l.retryPause)
 				if status.CodeOf(err) == status.DiskFull {
 					l.retryPause = reclaimInterval // no write succeeds until space is freed
 				}

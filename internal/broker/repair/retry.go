@@ -1,12 +1,13 @@
 package repair
 
-import "time"
+import (
+	"time"
 
-// The delay after a failed copy doubles from minRetryDelay to maxRetryDelay.
-const (
-	minRetryDelay = time.Second
-	maxRetryDelay = time.Minute
+	"github.com/quirelog/quire/internal/base/backoff"
 )
+
+// retryBackoff is the delay after a failed copy.
+var retryBackoff = backoff.Policy{Min: time.Second, Max: time.Minute}
 
 // missingSegment is the schedule for copying a segment that this store lacks.
 type missingSegment struct {
@@ -26,9 +27,9 @@ func (m missingSegment) ready(now time.Time, members uint64) bool {
 
 // failed returns the segment's retry state after a failed copy, with a longer backoff.
 func (m missingSegment) failed(now time.Time, members uint64) missingSegment {
-	delay := min(max(2*m.delay, minRetryDelay), maxRetryDelay)
+	delay := retryBackoff.Next(m.delay)
 	if members != m.members {
-		delay = minRetryDelay
+		delay = retryBackoff.Min
 	}
 	return missingSegment{due: now.Add(delay), delay: delay, members: members}
 }

@@ -20,7 +20,7 @@ func TestFailedCopyBacksOffUntilNodesChange(t *testing.T) {
 	if !m.ready(now, 2) {
 		t.Error("the copy waits although a node has come back")
 	}
-	if m = m.failed(now, 2); m.ready(now, 2) || !m.ready(now.Add(minRetryDelay), 2) {
-		t.Errorf("the delay after a change of nodes is %v, want %v", m.delay, minRetryDelay)
+	if m = m.failed(now, 2); m.ready(now, 2) || !m.ready(now.Add(retryBackoff.Min), 2) {
+		t.Errorf("the delay after a change of nodes is %v, want %v", m.delay, retryBackoff.Min)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
@@ -32,22 +33,22 @@ type job struct {
 	tiering.Job
 	topic   ident.TopicID
 	running bool
-	retry   backoff
+	retry   retryState
 	err     error
 }
 
-// backoff is a pause that doubles with each failure.
-type backoff struct {
+// retryState is the pause after the latest failure, and when it ends.
+type retryState struct {
 	pause time.Duration
 	until time.Time
 }
 
-func (b *backoff) fail(interval time.Duration) {
-	b.pause = min(max(2*b.pause, interval), maxBackoffIntervals*interval)
+func (b *retryState) fail(interval time.Duration) {
+	b.pause = backoff.Policy{Min: interval, Max: maxBackoffIntervals * interval}.Next(b.pause)
 	b.until = time.Now().Add(b.pause)
 }
 
-func (b *backoff) waiting() bool { return time.Now().Before(b.until) }
+func (b *retryState) waiting() bool { return time.Now().Before(b.until) }
 
 // scheduler keeps a plan (the segments to upload or release) for each tiered topic, and runs a job for each such
 // segment, oldest first. It examines only the topics that have changed. One goroutine owns it.
@@ -64,7 +65,7 @@ type scheduler struct {
 	running  int
 	finished chan *job
 	// retry pauses all jobs after the bucket has failed.
-	retry backoff
+	retry retryState
 	// basis holds the cluster-wide inputs of the plans; when it changes, all plans are recomputed. until is the
 	// earliest time at which a plan expires, or 0.
 	basis basis
@@ -202,7 +203,7 @@ func (s *scheduler) finish(j *job) {
 	// The job may have ended because the topic or the nodes changed, so make a new plan at the next tick.
 	s.stale[j.topic] = true
 	if j.err == nil {
-		s.retry = backoff{}
+		s.retry = retryState{}
 		delete(s.jobs, j.Segment)
 		s.tasks[j.topic] = slices.DeleteFunc(s.tasks[j.topic], func(t tiering.Task) bool { return t.Segment == j.Segment })
 		return

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/base/timeofday"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/tiering"
@@ -37,17 +38,10 @@ type sweeper struct {
 }
 
 func (s *sweeper) run(ctx context.Context) {
-	ticker := time.NewTicker(s.cfg.Interval)
-	defer ticker.Stop()
-	var retry backoff
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	var retry retryState
+	for range tasks.Every(ctx, s.cfg.Interval) {
 		if !s.control.Root().Leading() || !s.cfg.Members.Level().Has(feature.Tiering) {
-			retry = backoff{}
+			retry = retryState{}
 			s.setHeirs(nil)
 			continue
 		}
@@ -55,7 +49,7 @@ func (s *sweeper) run(ctx context.Context) {
 			continue
 		}
 		if err := s.round(ctx); err == nil {
-			retry = backoff{until: time.Now().Add(sweepIntervals * s.cfg.Interval)}
+			retry = retryState{until: time.Now().Add(sweepIntervals * s.cfg.Interval)}
 		} else if retry.fail(s.cfg.Interval); ctx.Err() == nil && !errors.Is(err, catalog.ErrConflict) {
 			s.cfg.Log.Warn("failed to maintain the bucket", "bucket", s.cfg.Bucket.String(), "err", err)
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/base/pacer"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/server/api"
@@ -84,7 +85,7 @@ func (d *Dir) RestoreTopics(ctx context.Context, to TopicTarget) (done Copies, e
 	if done.Deleted, err = deleteIncomplete(ctx, to.Client, r.pending); err != nil {
 		return done, err
 	}
-	r.pace.Begin(to.Rate)
+	r.pace = pacer.New(to.Rate, time.Second)
 	for _, t := range topics {
 		r.all += topicBytes(t)
 	}
@@ -113,7 +114,7 @@ type topicRestore struct {
 	to      TopicTarget
 	about   *archive.Summary
 	pending *archive.PendingTopics
-	pace    archive.Pacer
+	pace    *pacer.Pacer
 	done    uint64
 	all     uint64
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/tasks"
 )
 
@@ -31,7 +32,7 @@ func Accept(serving context.Context, ln net.Listener, log *slog.Logger, admit fu
 		default:
 			// The process has most likely run out of file descriptors. Existing connections keep working, and
 			// some will eventually close.
-			pause = min(max(2*pause, 5*time.Millisecond), maxAcceptBackoff)
+			pause = backoff.Policy{Min: 5 * time.Millisecond, Max: maxAcceptBackoff}.Next(pause)
 			log.Error("accept failed", "listener", ln.Addr().String(), "error", err, "retry_in", pause)
 			tasks.Pause(serving, pause)
 		}

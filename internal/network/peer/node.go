@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/syserr"
 	"github.com/quirelog/quire/internal/network/eventloop"
@@ -82,7 +83,7 @@ func (n *node) dialLoop(ctx context.Context, addr string) {
 			pause = 0
 			continue
 		}
-		pause = min(max(2*pause, minPause), maxPause)
+		pause = backoff.Policy{Min: minPause, Max: maxPause}.Next(pause)
 		select {
 		case <-ctx.Done():
 			return

@@ -3,6 +3,8 @@ package api
 import (
 	"context"
 	"time"
+
+	"github.com/quirelog/quire/internal/base/tasks"
 )
 
 // outOfServiceGrace is how long a connection may stay open on a node that is out of service. Most requests that the node
@@ -17,14 +19,8 @@ func (s *Service) OutOfService() bool { return s.cfg.Backend.CheckInService() !=
 // is blocked in a system call on a hung disk can neither fail nor be canceled, so nothing else would release its client.
 // Native clients leave when they are told that the node is degraded.
 func (s *Service) ShedConnections(ctx context.Context) {
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
-	for inService := time.Now(); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	inService := time.Now()
+	for range tasks.Every(ctx, time.Second) {
 		if !s.OutOfService() {
 			inService = time.Now()
 		} else if time.Since(inService) >= outOfServiceGrace {

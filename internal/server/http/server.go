@@ -24,6 +24,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/api"
@@ -106,7 +107,7 @@ type Server struct {
 	throttle    *tlsconf.Throttle
 	metrics     *prometheus.CounterVec
 	// memory is Config.MemoryBytes, and deliveries the half of it that event streams and claims may use.
-	memory, deliveries *budget
+	memory, deliveries *membudget.Semaphore
 	// serving is canceled when the server drains, which ends long polls and event streams.
 	serving  context.Context
 	drain    context.CancelCauseFunc
@@ -140,7 +141,7 @@ func New(cfg Config) (*Server, error) {
 	cfg.MemoryBytes = cmp.Or(cfg.MemoryBytes, MemoryBytes)
 	s := &Server{
 		ready: cfg.Ready, service: cfg.Service, log: cfg.Log, browsers: b, routes: table(), connections: cfg.MaxConnections,
-		memory: newBudget(cfg.MemoryBytes), deliveries: newBudget(cfg.MemoryBytes / 2), local: cfg.Local, stall: cfg.Stall,
+		memory: membudget.NewSemaphore(cfg.MemoryBytes), deliveries: membudget.NewSemaphore(cfg.MemoryBytes / 2), local: cfg.Local, stall: cfg.Stall,
 		metrics: newMetrics(), tls: cfg.TLS, throttle: cfg.Throttle, inSync: cfg.InSync,
 	}
 	if s.console, err = newConsoleFiles(cfg.Console); err != nil {
@@ -180,7 +181,7 @@ func New(cfg Config) (*Server, error) {
 }
 
 // MemoryInUse returns the part of Config.MemoryBytes that requests have reserved.
-func (s *Server) MemoryInUse() int64 { return s.memory.inUse.Load() }
+func (s *Server) MemoryInUse() int64 { return s.memory.InUse() }
 
 // trackConn updates the connection count and unusedConns when a connection changes state.
 func (s *Server) trackConn(c net.Conn, now http.ConnState) {

@@ -42,7 +42,7 @@ const unreservedStructBytes = maxMessage
 // the additional amount. It fails instead of waiting for memory, because requests that each hold a payload could
 // otherwise deadlock.
 func (c *conn) reserveDecoded(structBytes, held int64) (int64, error) {
-	extra := min(structBytes, min(c.produces.own.size, c.produces.shared.size)-held)
+	extra := min(structBytes, min(c.produces.own.Size(), c.produces.shared.Size())-held)
 	switch {
 	case structBytes <= unreservedStructBytes || extra <= 0:
 		return 0, nil

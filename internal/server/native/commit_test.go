@@ -3,6 +3,7 @@ package native
 import (
 	"testing"
 
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/status"
 )
 
@@ -12,7 +13,7 @@ func TestDecodedEffectsAreChargedWithoutWaiting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &conn{srv: srv, produces: allowance{newBudget(size), newBudget(2 * size)}}
+	c := &conn{srv: srv, produces: allowance{membudget.NewSemaphore(size), membudget.NewSemaphore(2 * size)}}
 	// A transaction that is larger than the whole budget can still run alone.
 	if extra, err := c.reserveDecoded(5*size, 0); extra != size || err != nil {
 		t.Fatalf("got %d, %v; want the whole budget", extra, err)

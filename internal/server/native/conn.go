@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/server/api"
@@ -61,8 +62,8 @@ func newConn(s *Server, nc net.Conn) *conn {
 		srv:       s,
 		nc:        nc,
 		reader:    wire.NewReader(eventloop.ReaderOf(nc), wire.MaxHandshakeFrame),
-		produces:  allowance{newBudget(s.cfg.ProduceBytes), s.produces},
-		responses: allowance{newBudget(s.cfg.QueuedBytes), s.responses},
+		produces:  allowance{membudget.NewSemaphore(s.cfg.ProduceBytes), s.produces},
+		responses: allowance{membudget.NewSemaphore(s.cfg.QueuedBytes), s.responses},
 		requests:  requests{limit: s.cfg.MaxInFlight},
 		topics:    make(chan struct{}, topicRequests),
 	}

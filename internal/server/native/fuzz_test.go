@@ -50,8 +50,8 @@ func FuzzConnection(f *testing.F) {
 		_ = client.Close()
 		srv.tasks.Wait()
 		<-read
-		if srv.produces.reserved != 0 || srv.responses.reserved != 0 {
-			t.Errorf("%d and %d bytes are still reserved", srv.produces.reserved, srv.responses.reserved)
+		if srv.produces.InUse() != 0 || srv.responses.InUse() != 0 {
+			t.Errorf("%d and %d bytes are still reserved", srv.produces.InUse(), srv.responses.InUse())
 		}
 	})
 }

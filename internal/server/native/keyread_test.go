@@ -73,16 +73,16 @@ func TestKeyReadWaitsForResponseBudget(t *testing.T) {
 	testKeyReads(t, func(t *testing.T, s *Server, p *peer, read func(uint64) func(kv.KeyValue, error)) {
 		small, large := []byte("v"), make([]byte, maxPoll+1)
 		for _, c := range []struct{ value, want []byte }{{small, small}, {large, []byte("read again")}, {large, nil}} {
-			s.responses.try(s.responses.size)
+			s.responses.TryAcquire(s.responses.Size())
 			read(2)(kv.KeyValue{Found: true, Value: c.value}, nil)
-			if synctest.Wait(); !s.responses.hasWaiters() {
+			if synctest.Wait(); !s.responses.HasWaiters() {
 				t.Fatalf("a value of %d bytes did not wait for the budget", len(c.value))
 			}
 			if c.want == nil {
 				p.send(wire.TypeCancel, 2, &quirev1.Cancel{})
 				p.expectError(2, status.Canceled)
 			}
-			if s.responses.release(s.responses.size); c.want != nil {
+			if s.responses.Release(s.responses.Size()); c.want != nil {
 				p.expectValue(2, c.want)
 			}
 			synctest.Wait()

@@ -131,8 +131,8 @@ func TestStalledClientIsBoundedAndDisconnected(t *testing.T) {
 				if reads.Load() != before {
 					t.Errorf("%d more reads after the client was disconnected", reads.Load()-before)
 				}
-				if s.srv.responses.reserved != 0 {
-					t.Errorf("%d bytes are still reserved for the client", s.srv.responses.reserved)
+				if s.srv.responses.InUse() != 0 {
+					t.Errorf("%d bytes are still reserved for the client", s.srv.responses.InUse())
 				}
 				if p.closedAfter() != 0 {
 					t.Error("client was not disconnected")
@@ -268,8 +268,8 @@ func TestProduceBytesAreBounded(t *testing.T) {
 		waiting[2](leader.Result{}, nil)
 		p.expect(wire.TypeProduceResponse, 3, nil)
 		p.expect(wire.TypeProduceResponse, 4, nil)
-		if s.srv.produces.reserved != 0 {
-			t.Errorf("%d bytes are still reserved", s.srv.produces.reserved)
+		if s.srv.produces.InUse() != 0 {
+			t.Errorf("%d bytes are still reserved", s.srv.produces.InUse())
 		}
 	})
 }

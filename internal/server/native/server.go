@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
@@ -18,8 +19,8 @@ type Server struct {
 	metrics *metrics
 	// produces and responses are the memory budgets, shared by all connections, for incoming writes and for
 	// unsent responses.
-	produces  *budget
-	responses *budget
+	produces  *membudget.Semaphore
+	responses *membudget.Semaphore
 	// producing is the number of produces and key writes in flight in the broker.
 	producing atomic.Int64
 	roster    roster
@@ -60,8 +61,8 @@ func New(service *api.Service, cfg Config) (*Server, error) {
 		service:   service,
 		cfg:       cfg,
 		metrics:   m,
-		produces:  newBudget(cfg.ProduceBytesInAll),
-		responses: newBudget(cfg.QueuedBytesInAll),
+		produces:  membudget.NewSemaphore(cfg.ProduceBytesInAll),
+		responses: membudget.NewSemaphore(cfg.QueuedBytesInAll),
 		roster:    roster{clients: map[*conn]struct{}{}},
 		rejecting: make(chan struct{}, maxRejections),
 		listeners: map[net.Listener]struct{}{},
@@ -115,10 +116,10 @@ func (s *Server) admit(nc net.Conn) {
 }
 
 // RequestBytes returns the memory that is reserved for incoming writes.
-func (s *Server) RequestBytes() int64 { return s.produces.inUse() }
+func (s *Server) RequestBytes() int64 { return s.produces.InUse() }
 
 // ResponseBytes returns the memory that is reserved for responses.
-func (s *Server) ResponseBytes() int64 { return s.responses.inUse() }
+func (s *Server) ResponseBytes() int64 { return s.responses.InUse() }
 
 // forget unregisters a connection that has ended.
 func (s *Server) forget(c *conn) {

@@ -107,8 +107,8 @@ func TestShutdownAbortsAfterDeadline(t *testing.T) {
 		p.expectEnd()
 		// A late completion from the broker is dropped.
 		late(leader.Result{}, nil)
-		if s.srv.produces.reserved != 0 {
-			t.Errorf("%d bytes are still reserved", s.srv.produces.reserved)
+		if s.srv.produces.InUse() != 0 {
+			t.Errorf("%d bytes are still reserved", s.srv.produces.InUse())
 		}
 	})
 }

@@ -100,7 +100,7 @@ func (c *conn) writeAll(bufs *net.Buffers) error {
 // checkStall returns an error if the client has read nothing for longer than the stall limit.
 func (c *conn) checkStall(stalled time.Duration) error {
 	limit := c.srv.cfg.WriteStall
-	if c.responses.shared.hasWaiters() {
+	if c.responses.shared.HasWaiters() {
 		limit = min(limit, contendedStall)
 	}
 	if stalled < limit {

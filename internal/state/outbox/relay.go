@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -221,7 +222,7 @@ func (r *Relay) Delivered(d *Delivery, receipt Receipt, err error, now time.Dura
 		receipt = Receipt{}
 	case err != nil:
 		t.inFlight, t.err = nil, err
-		t.nextAttempt = now + min(minRetryDelay<<min(t.attempts-1, 10), maxRetryDelay)
+		t.nextAttempt = now + backoff.Policy{Min: minRetryDelay, Max: maxRetryDelay}.Delay(t.attempts)
 		return
 	}
 	t.inFlight, t.attempts, t.err = nil, 0, nil

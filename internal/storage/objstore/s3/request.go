@@ -13,6 +13,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/storage/objstore"
 )
@@ -77,9 +78,9 @@ func (b *Bucket) retry(ctx context.Context, op objstore.Op, key string, send fun
 		if failures++; !transient || failures >= minAttempts && time.Since(since) >= b.cfg.RetryFor {
 			return b.failure(op, key, kind, err)
 		}
-		backoff := min(firstBackoff<<min(failures-1, 16), maxBackoff)
-		jitter := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 0)).Int64N(int64(backoff / 2))
-		tasks.Pause(ctx, backoff/2+time.Duration(jitter))
+		delay := backoff.Policy{Min: firstBackoff, Max: maxBackoff}.Delay(failures)
+		jitter := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 0)).Int64N(int64(delay / 2))
+		tasks.Pause(ctx, delay/2+time.Duration(jitter))
 	}
 }
 

@@ -1,4 +1,4 @@
-package archive
+package pacer
 
 import (
 	"testing"
@@ -9,8 +9,7 @@ import (
 // The pacer enforces its rate, and does not make up for a slow period with a burst.
 func TestPacerLimitsRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var p Pacer
-		p.Begin(1 << 20)
+		p := New(1<<20, time.Second)
 		copied := func(mib int) time.Duration {
 			began := time.Now()
 			for range mib {
@@ -26,6 +25,17 @@ func TestPacerLimitsRate(t *testing.T) {
 		time.Sleep(time.Minute) // a slow disk, in simulated time
 		if took := copied(10); took < 9*time.Second {
 			t.Errorf("copying 10 MiB after a pause took %v, want at least 9s", took)
+		}
+	})
+}
+
+func TestPacerAcceptsMoreThanItsBurstAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if pause := New(1000, 10*time.Millisecond).Reserve(2500); pause != 2500*time.Millisecond {
+			t.Errorf("2,500 bytes at 1,000 a second pause for %v", pause)
+		}
+		if pause := New(0, time.Second).Reserve(1 << 30); pause != 0 {
+			t.Errorf("a pacer without a rate pauses for %v", pause)
 		}
 	})
 }
