@@ -56,6 +56,12 @@ func (w *KeyWrite) IsBlind() bool {
 	return w.Change <= KeyDelete && !w.IfAbsent && w.IfVersion == "" && w.If == 0 && !w.KeepTTL && !w.ReturnOld
 }
 
+// ReturnsValue reports whether the outcome holds the key's existing value.
+func (w *KeyWrite) ReturnsValue() bool { return w.Change == KeyGet || w.ReturnOld }
+
+// Size returns the size of the operation's key and value.
+func (w *KeyWrite) Size() int { return len(w.Key) + len(w.Value) }
+
 // needsValue reports whether the operation uses the key's current value, and not just its index entry.
 func (w *KeyWrite) needsValue() bool {
 	return w.Change > KeyDelete && w.Change != KeyCheck || w.ReturnOld

@@ -111,7 +111,7 @@ func (s *Session) limitBatch(ctx context.Context, b *WriteBatch) error {
 	if err := authorizeKey(&b.Ops[0], func(p Permission) error { return s.resolve(p, &b.Topic) }); err != nil {
 		return err
 	}
-	if returnsValue(&b.Ops[0]) {
+	if b.Ops[0].ReturnsValue() {
 		if err := s.admit(ctx, Read); err != nil {
 			return err
 		}
@@ -124,7 +124,7 @@ func (s *Session) limitBatch(ctx context.Context, b *WriteBatch) error {
 		return nil
 	}
 	if i := slices.IndexFunc(b.Ops[1:], func(w KeyWrite) bool {
-		return needsRead(&w) && !mayRead || w.Change != KeyGet && !mayWrite || returnsValue(&w) && throttled
+		return needsRead(&w) && !mayRead || w.Change != KeyGet && !mayWrite || w.ReturnsValue() && throttled
 	}); i >= 0 {
 		b.Ops = b.Ops[:1+i]
 	}
@@ -134,20 +134,15 @@ func (s *Session) limitBatch(ctx context.Context, b *WriteBatch) error {
 func (b *WriteBatch) charge() {
 	for i := range b.Outcomes {
 		w, out := &b.Ops[i], &b.Outcomes[i]
-		if b.s.chargeExcess(out.Stored, sizeOf(w)); returnsValue(w) {
+		if b.s.chargeExcess(out.Stored, w.Size()); w.ReturnsValue() {
 			b.s.meter.CountRead(len(w.Key) + len(out.Bytes))
 		}
 	}
 }
 
-func sizeOf(w *KeyWrite) int { return len(w.Key) + len(w.Value) }
-
-// returnsValue reports whether w returns the key's existing value to the client.
-func returnsValue(w *KeyWrite) bool { return w.Change == KeyGet || w.ReturnOld }
-
 // needsRead reports whether the result of w reveals stored data, so that w requires the read permission.
 func needsRead(w *KeyWrite) bool {
-	return returnsValue(w) || w.Change == KeyIncrement || w.Change == KeyIncrementFloat
+	return w.ReturnsValue() || w.Change == KeyIncrement || w.Change == KeyIncrementFloat
 }
 
 // rewritesValue reports whether w computes its new value from the existing one, and so can store many more

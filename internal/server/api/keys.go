@@ -47,7 +47,7 @@ func (k Keys) Submit(ctx context.Context, w KeyWrite, done func(KeyResult, error
 }
 
 func (k Keys) submit(w *KeyWrite, done func(KeyResult, error)) {
-	size := sizeOf(w)
+	size := w.Size()
 	if k.s.meter.CountWrite(1, size); k.s.HasQuota() && rewritesValue(w) {
 		respond := done
 		done = func(res KeyResult, err error) {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/kv/optimistic"
 	"github.com/quirelog/quire/internal/broker/redisstreams"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
@@ -49,7 +50,7 @@ type RedisStore struct {
 	backend  Backend
 	prefixes []RedisPrefix
 	streams  *redisstreams.Store
-	lanes    lanes
+	txns     *optimistic.Engine
 	log      *slog.Logger
 }
 
@@ -63,10 +64,14 @@ func (s *Service) NewRedisStore(ctx context.Context, cfg RedisConfig) *RedisStor
 	if s.cfg.Eraser != nil {
 		s.cfg.Eraser.UseStreams(store)
 	}
-	return &RedisStore{
+	st := &RedisStore{
 		backend: s.cfg.Backend, prefixes: cfg.Prefixes, streams: store,
-		lanes: lanes{byKey: map[laneKey]laneRef{}}, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
+		log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
+	st.txns = optimistic.New(st.backend, func(ctx context.Context, at *RedisKey) (stream, hidden bool, err error) {
+		return st.inspect(ctx, at, false)
+	})
+	return st
 }
 
 // Run reclaims the space of streams in the background. It returns when the store has stopped.
@@ -156,12 +161,7 @@ func (r *Redis) EvictsStrings() bool {
 }
 
 // RedisKey identifies where a Redis key is stored.
-type RedisKey struct {
-	// Strings and Streams are the topics that hold the key if it has that type. One of them may be empty, which means
-	// that the key cannot have that type.
-	Strings, Streams string
-	Key              []byte
-}
+type RedisKey = optimistic.Location
 
 // Locate returns the topics that can store a Redis key, and the key with any configured prefix removed.
 func (r *Redis) Locate(key []byte) RedisKey {
@@ -174,11 +174,11 @@ func (r *Redis) Locate(key []byte) RedisKey {
 		switch {
 		case err != nil:
 			// Ignore the lookup error here. The command fails with it when it accesses the topic.
-			return RedisKey{p.Topic, p.Topic, rest}
+			return RedisKey{Strings: p.Topic, Streams: p.Topic, Key: rest}
 		case t.Type == LogTopic:
-			return RedisKey{"", p.Topic, rest}
+			return RedisKey{Streams: p.Topic, Key: rest}
 		}
-		return RedisKey{p.Topic, "", rest}
+		return RedisKey{Strings: p.Topic, Key: rest}
 	}
-	return RedisKey{r.Topics.Strings, r.Topics.Streams, key}
+	return RedisKey{Strings: r.Topics.Strings, Streams: r.Topics.Streams, Key: key}
 }

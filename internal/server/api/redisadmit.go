@@ -155,7 +155,7 @@ func (r *Redis) AddKey(ctx context.Context, req *KeyRequest, at *RedisKey, w *Ke
 		return err
 	}
 	if w.Change != KeyGet {
-		*req = KeyRequest{useOf(w), req.records + 1, req.bytes + sizeOf(w), req.rewrites || rewritesValue(w)}
+		*req = KeyRequest{useOf(w), req.records + 1, req.bytes + w.Size(), req.rewrites || rewritesValue(w)}
 	}
 	return r.prepare(ctx, cmp.Or(at.Strings, at.Streams))
 }

@@ -23,10 +23,14 @@ func (r *Redis) FindStreams(b *ReadBatch) (finished bool) {
 // key holds a stream. The second is true instead if a string with the same key exists and takes precedence over
 // the stream. The caller sets noString if it already knows that there is no such string.
 func (r *Redis) Inspect(ctx context.Context, at *RedisKey, noString bool) (stream, hidden bool, err error) {
-	if stream, err = r.store.streams.Exists(ctx, at.Streams, at.Key); !stream || noString {
+	return r.store.inspect(ctx, at, noString)
+}
+
+func (st *RedisStore) inspect(ctx context.Context, at *RedisKey, noString bool) (stream, hidden bool, err error) {
+	if stream, err = st.streams.Exists(ctx, at.Streams, at.Key); !stream || noString {
 		return stream, false, err
 	}
-	v, err := r.s.backend.ReadKey(ctx, KeyRead{Topic: at.Strings, Key: at.Key})
+	v, err := st.backend.ReadKey(ctx, KeyRead{Topic: at.Strings, Key: at.Key})
 	return !v.Found, v.Found, err
 }
 

@@ -6,17 +6,11 @@ import (
 	"sync"
 
 	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/kv/optimistic"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/status"
 )
-
-// A Redis transaction or script runs on the broker that the client is connected to, against a RedisView of the keys.
-// Its writes are then sent to the range's leader as one atomic group, together with the versions of the keys that it
-// has read. If one of those keys has changed, the transaction runs again (redisround.go). Transactions that use the
-// same key wait in a queue, called a lane, and share one atomic group (redislane.go). Decision 051 gives the reasons.
 
 // The limits of a transaction. Each key that it reads or watches is one operation, and so is each key that it changes.
 const (
@@ -26,45 +20,25 @@ const (
 
 // The errors of a transaction that had no effect.
 var (
-	ErrWatchFailed = status.New(status.ConditionFailed, "a watched key has changed")
-	ErrCrossSlot   = sentinel.New(status.NotAtomic, "the keys are in different topics, or in a topic that may have several ranges")
-	ErrTxnTooLarge = status.New(status.BatchTooLarge,
-		"a transaction or script can read and change at most %d keys in total, and write %d bytes", MaxAtomicOps, MaxAtomicBytes)
+	ErrWatchFailed = optimistic.ErrWatchFailed
+	ErrCrossSlot   = optimistic.ErrCrossSlot
 )
 
-// RedisTransaction is a unit of Redis commands that commits atomically, such as a MULTI/EXEC block or a script.
-type RedisTransaction struct {
-	// Keys lists the keys that are known in advance. Run may use others too.
-	Keys    []RedisTxnKey
-	Watches []RedisWatch
-	// Reads is set if Run may return stored data. Writes is set if Run may change keys or publish messages.
-	Reads, Writes bool
-	// IgnoresStreams is set if Run only reads, and treats a stream like a missing key.
-	IgnoresStreams bool
-	// Run executes the commands. It may be called several times and from other goroutines, and must have no effect
-	// except through the view. If it returns an error, its changes are discarded.
-	Run func(*RedisView) error
+// Aliases for the types of Redis transactions, so that servers need not import the package that defines them.
+type (
+	// RedisTransaction is a unit of Redis commands that commits atomically, such as a MULTI/EXEC block or a script.
+	RedisTransaction = optimistic.Transaction
+	// RedisView is the database as one run of a transaction sees it.
+	RedisView = optimistic.View
+	// RedisTxnKey is a key that a transaction declares in advance.
+	RedisTxnKey = optimistic.DeclaredKey
+	// RedisWatch is a key that must not change before a transaction commits.
+	RedisWatch = optimistic.Watch
+)
 
-	view RedisView
-	err  error
-	// wake is used while the transaction waits in a lane. It receives true if the transaction's goroutine must run the
-	// lane's next round, and false once another goroutine has finished the transaction.
-	wake      chan bool
-	laneKeys  []laneKey
-	published sync.WaitGroup
-}
-
-// RedisTxnKey is a key of a transaction. Blind is set if the transaction only overwrites it.
-type RedisTxnKey struct {
-	RedisKey
-	Blind bool
-}
-
-// RedisWatch is a key that must not change before a transaction commits.
-type RedisWatch struct {
-	RedisKey
-	check KeyWrite
-}
+// KeyExists is a KeyChange for RedisView.Apply that only sets Existed in the outcome. Conditional writes such as MSETNX
+// use it to test their condition, so it requires write permission.
+const KeyExists = leader.KeyCheck
 
 // AtomicSize returns the number of bytes that a write of key and value counts against MaxAtomicBytes.
 func AtomicSize(key, value []byte) int { return leader.AtomicSize(key, value) }
@@ -73,16 +47,10 @@ func AtomicSize(key, value []byte) int { return leader.AtomicSize(key, value) }
 func IsSnapshot(keys []KeyLookup) bool { return kv.IsSnapshot(keys) }
 
 // CheckTxnLevel returns a not_supported error if the cluster's feature level is too low for Redis transactions.
-func (r *Redis) CheckTxnLevel() error {
-	return r.s.backend.RequireFeature(feature.AtomicKeys, "a Redis transaction or script")
-}
+func (r *Redis) CheckTxnLevel() error { return r.store.txns.CheckSupported() }
 
-// IsAtomic reports whether several keys of a topic can be read and written atomically. That depends on the topic's
-// settings and not just on its present ranges, so that a program does not begin to fail when load splits the topic.
-func (r *Redis) IsAtomic(topic string) bool {
-	t, err := r.s.backend.Topic(topic)
-	return err == nil && t.Settings.MaxRanges == 1 && t.ActiveRanges() == 1 && r.CheckTxnLevel() == nil
-}
+// IsAtomic reports whether several keys of a topic can be read and written atomically.
+func (r *Redis) IsAtomic(topic string) bool { return r.store.txns.IsAtomic(topic) }
 
 // AuthorizeScripts returns nil if the client may run and manage scripts. It records a rejection in the audit log.
 func (r *Redis) AuthorizeScripts(ctx context.Context) error {
@@ -104,47 +72,26 @@ func (r *Redis) AuthorizePublish(ctx context.Context) error {
 // WatchKeys implements WATCH. It returns the current versions of string keys, which a later transaction checks when it
 // commits. The result refers to the keys' bytes, so the caller must not reuse them.
 func (r *Redis) WatchKeys(ctx context.Context, keys []RedisKey) ([]RedisWatch, error) {
-	watches := make([]RedisWatch, len(keys))
 	for i := range keys {
 		if err := r.AddKey(ctx, &KeyRequest{}, &keys[i], &KeyWrite{Change: KeyGet}, false); err != nil {
 			return nil, err
 		}
-		if keys[i].Strings == "" {
-			return nil, errWatchStream
+		if err := optimistic.CheckWatch(&keys[0], &keys[i]); err != nil {
+			return nil, err
 		}
-		if keys[i].Strings != keys[0].Strings {
-			return nil, ErrCrossSlot
-		}
-		watches[i] = RedisWatch{keys[i], KeyWrite{Topic: keys[i].Strings, Key: keys[i].Key, Change: leader.KeyCheck}}
 	}
 	if err := r.AdmitTxn(ctx, &RedisTransaction{Reads: true}); err != nil {
 		return nil, err
 	}
-	rd, ops := newRound(ctx, r), make([]KeyWrite, len(keys))
-	if err := rd.bind(&keys[0]); err != nil {
+	watches, err := r.store.txns.Watch(ctx, keys)
+	for i := range watches {
+		r.s.meter.CountRead(len(watches[i].Key))
+	}
+	if err != nil {
 		return nil, err
-	}
-	for i := range keys {
-		ops[i] = watches[i].check
-		rd.entry(keys[i].Key)
-	}
-	if err := rd.findStreams(rd.entries); err != nil {
-		return nil, err
-	}
-	for i, out := range rd.write(ops, false) {
-		if out.Err != nil {
-			return nil, out.Err
-		}
-		if e := rd.entry(keys[i].Key); e.stream {
-			return nil, errWatchStream
-		}
-		r.s.meter.CountRead(len(keys[i].Key))
-		watches[i].check.IfAbsent, watches[i].check.IfVersion = !out.Found, out.Version.String()
 	}
 	return watches, nil
 }
-
-var errWatchStream = status.New(status.InvalidArgument, "WATCH is not supported for streams")
 
 // AdmitTxn waits until the client's rate quotas allow the transaction, or returns an error. RunTxn charges the commands
 // to the quotas after they have run.
@@ -162,32 +109,34 @@ func (r *Redis) AdmitTxn(ctx context.Context, t *RedisTransaction) error {
 // RunTxn runs a transaction that has passed AdmitTxn, and blocks until it is committed and its messages are published.
 // If RunTxn fails, the transaction had no effect, unless the error code means that the outcome is unknown.
 func (r *Redis) RunTxn(ctx context.Context, t *RedisTransaction) error {
-	t.view = RedisView{r: r, txn: t}
-	if err := t.view.declare(); err != nil {
-		return err
-	}
-	if t.Writes && len(t.Keys) > 0 && len(t.Watches) == 0 {
-		r.store.lanes.run(ctx, t)
-	} else {
-		runRound(ctx, []*RedisTransaction{t})
-	}
-	// The commands that have run are charged even without a commit, like a conditional write whose condition fails.
-	r.s.meter.CountRead(t.view.used.readBytes)
-	r.s.meter.CountRates(t.view.used.records, t.view.used.writtenBytes)
-	t.published.Wait()
-	return t.err
+	return r.store.txns.Run(ctx, txnClient{r}, t)
 }
 
-// finish starts publishing the messages of a committed transaction.
-func (t *RedisTransaction) finish() {
-	v := &t.view
-	for _, m := range v.messages {
-		t.published.Add(1)
-		v.r.Publish(m.channel, m.text, func(_ AppendResult, err error) {
-			if err != nil && !errors.Is(err, context.Canceled) {
-				v.r.store.log.Warn("redis message was lost after its transaction committed", "error", err)
-			}
-			t.published.Done()
-		})
-	}
+// txnClient implements optimistic.Client with the permissions and quotas of a session.
+type txnClient struct{ r *Redis }
+
+func (c txnClient) Authorize(at *RedisKey, w *KeyWrite, anyType bool) error {
+	return c.r.authorizeOp(at, w, anyType)
+}
+
+func (c txnClient) AuthorizePublish() error { return c.r.authorize(RedisWrite, c.r.Topics.Messages) }
+
+func (c txnClient) Publish(channel, text []byte, done *sync.WaitGroup) {
+	c.r.Publish(channel, text, func(_ AppendResult, err error) {
+		if err != nil && !errors.Is(err, context.Canceled) {
+			c.r.store.log.Warn("redis message was lost after its transaction committed", "error", err)
+		}
+		done.Done()
+	})
+}
+
+func (c txnClient) HasQuota() bool { return c.r.s.HasQuota() }
+
+func (c txnClient) ReserveStorage(ctx context.Context, bytes int) error {
+	return c.r.s.meter.ReserveTransaction(ctx, bytes)
+}
+
+func (c txnClient) Charge(u optimistic.Usage) {
+	c.r.s.meter.CountRead(u.ReadBytes)
+	c.r.s.meter.CountRates(u.Records, u.WrittenBytes)
 }

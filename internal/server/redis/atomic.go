@@ -212,7 +212,7 @@ func (k *call) declare(t *api.RedisTransaction) {
 	t.Writes = t.Writes || k.command.access == writes
 	t.Reads = t.Reads || k.command.access == reads || k.command.isScripting()
 	_ = k.eachKey(func(at *api.RedisKey, w *api.KeyWrite) error { // the callback does not fail
-		t.Keys, t.Reads = append(t.Keys, api.RedisTxnKey{RedisKey: *at, Blind: w.IsBlind()}), t.Reads || w.ReturnOld
+		t.Keys, t.Reads = append(t.Keys, api.RedisTxnKey{Location: *at, Blind: w.IsBlind()}), t.Reads || w.ReturnOld
 		return nil
 	})
 }

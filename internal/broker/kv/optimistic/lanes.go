@@ -1,4 +1,4 @@
-package api
+package optimistic
 
 import (
 	"context"
@@ -16,7 +16,7 @@ const (
 	maxRoundTxns = 1024
 )
 
-// lanes queues this broker's Redis transactions that use the same key, which would otherwise conflict. Each queue runs
+// lanes queues this broker's transactions that use the same key, which would otherwise conflict. Each queue runs
 // its transactions in batches called rounds. One round is in flight at a time, and the transactions that arrive
 // meanwhile form the next round, so a busy key costs one write per commit. Correctness does not depend on the queues.
 //
@@ -38,11 +38,11 @@ type laneRef struct {
 }
 
 // lane is a queue of transactions. Those of the running round come first, followed by the waiting ones.
-type lane struct{ txns []*RedisTransaction }
+type lane struct{ txns []*Transaction }
 
 // run queues t and blocks until it has finished. If t reaches the front of its queue, the calling goroutine runs the
-// round.
-func (ls *lanes) run(ctx context.Context, t *RedisTransaction) {
+// round on e.
+func (ls *lanes) run(ctx context.Context, e *Engine, t *Transaction) {
 	l, first := ls.join(t)
 	if !first && !<-t.wake {
 		return
@@ -50,7 +50,7 @@ func (ls *lanes) run(ctx context.Context, t *RedisTransaction) {
 	ls.mu.Lock()
 	txns := slices.Clone(l.txns[:min(len(l.txns), maxRoundTxns)])
 	ls.mu.Unlock()
-	txns = txns[:runRound(ctx, txns)]
+	txns = txns[:e.runRound(ctx, txns)]
 	if next := ls.leave(l, txns); next != nil {
 		next.wake <- true
 	}
@@ -60,7 +60,7 @@ func (ls *lanes) run(ctx context.Context, t *RedisTransaction) {
 }
 
 // join adds a transaction to the queue of one of its keys, or to a new queue, in which case it returns true.
-func (ls *lanes) join(t *RedisTransaction) (l *lane, first bool) {
+func (ls *lanes) join(t *Transaction) (l *lane, first bool) {
 	keys := make([]laneKey, min(len(t.Keys), maxLaneKeys))
 	for i := range keys {
 		keys[i] = laneKey{t.Keys[i].Strings, keyspace.PositionOf(t.Keys[i].Key)}
@@ -85,7 +85,7 @@ func (ls *lanes) join(t *RedisTransaction) (l *lane, first bool) {
 }
 
 // leave removes finished transactions from the front of a queue, and returns the next transaction, if any.
-func (ls *lanes) leave(l *lane, finished []*RedisTransaction) *RedisTransaction {
+func (ls *lanes) leave(l *lane, finished []*Transaction) *Transaction {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for _, t := range finished {

@@ -1,4 +1,4 @@
-package api
+package optimistic
 
 import (
 	"context"
@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// txnTimeout limits how long a transaction is retried while other writers keep changing its keys.
-	txnTimeout = 10 * time.Second
+	// retryTimeout limits how long a transaction is retried while other writers keep changing its keys.
+	retryTimeout = 10 * time.Second
 	// maxPrefetchBytes limits the total size of the values that a round prefetches. It reads the others on first use.
 	maxPrefetchBytes = 2 << 20
 	// maxSharedBytes is the size of a round's atomic group beyond which no further transaction joins the round.
@@ -29,8 +29,8 @@ var errContended = status.New(status.Overloaded, "other clients changed the keys
 // combined effects. It logs only the last value of each key.
 type round struct {
 	ctx     context.Context
-	redis   *Redis
-	topics  RedisKey
+	engine  *Engine
+	topics  Location
 	byKey   map[string]*roundEntry
 	entries []*roundEntry
 	// ops and bytes are the size of the atomic group that would commit the round.
@@ -54,7 +54,7 @@ type roundEntry struct {
 	// stream, and hidesStream if it holds a string that takes precedence over a stream with the same key.
 	searched, stream, hidesStream bool
 	// user is the last transaction that used the key, and writer the last one that changed it.
-	user, writer *RedisView
+	user, writer *View
 }
 
 // keyChanges is the part of a key's state that transactions change.
@@ -67,24 +67,24 @@ type keyChanges struct {
 	ttlMicros int64
 }
 
-func newRound(ctx context.Context, r *Redis) *round {
-	return &round{ctx: ctx, redis: r, byKey: map[string]*roundEntry{}, done: make(chan struct{}, 1)}
+func newRound(ctx context.Context, e *Engine) *round {
+	return &round{ctx: ctx, engine: e, byKey: map[string]*roundEntry{}, done: make(chan struct{}, 1)}
 }
 
 // runRound runs as many of txns as fit into one round, in order, and commits them together. It retries the round if
 // another writer has changed a key that the round read. It stores each outcome in the transaction's err field, and
 // returns the number of transactions that it handled. A transaction with watched keys must be alone in txns.
-func runRound(ctx context.Context, txns []*RedisTransaction) int {
+func (e *Engine) runRound(ctx context.Context, txns []*Transaction) int {
 	began, claimant := time.Now(), rand.Int64()|1
 	for attempt := 0; ; attempt++ {
-		rd := newRound(ctx, txns[0].view.r)
+		rd := newRound(ctx, e)
 		err := rd.prefetch(txns)
 		if err == nil {
 			txns = txns[:rd.run(txns)]
 			err = rd.commit(txns[0].Watches, claimant, attempt > 0)
 		}
 		if err == leader.ErrKeyChanged {
-			if time.Since(began) < txnTimeout && ctx.Err() == nil {
+			if time.Since(began) < retryTimeout && ctx.Err() == nil {
 				// The leader has reserved the keys, so the second attempt rarely fails.
 				tasks.Pause(ctx, time.Duration(min(attempt, 20))*time.Millisecond)
 				continue
@@ -104,7 +104,7 @@ func runRound(ctx context.Context, txns []*RedisTransaction) int {
 
 // run runs the transactions in order until the round is full, and skips those that have already failed. It returns the
 // number of transactions that it ran or skipped.
-func (rd *round) run(txns []*RedisTransaction) int {
+func (rd *round) run(txns []*Transaction) int {
 	for i, t := range txns {
 		if rd.bytes > maxSharedBytes && i > 0 {
 			return i
@@ -112,7 +112,7 @@ func (rd *round) run(txns []*RedisTransaction) int {
 		if t.err != nil {
 			continue
 		}
-		if t.err = t.view.run(rd); t.err == ErrTxnTooLarge && i > 0 {
+		if t.err = t.view.run(rd); t.err == ErrTooLarge && i > 0 {
 			t.err = nil // it may fit into a round of its own
 			return i
 		}
@@ -121,11 +121,11 @@ func (rd *round) run(txns []*RedisTransaction) int {
 }
 
 // bind sets the round's string and stream topics to the topics of the given key, unless they are already set.
-func (rd *round) bind(at *RedisKey) error {
+func (rd *round) bind(at *Location) error {
 	if rd.topics.Strings != "" {
 		return nil
 	}
-	t, err := rd.redis.s.backend.Topic(at.Strings)
+	t, err := rd.engine.store.Topic(at.Strings)
 	if err == nil {
 		rd.topics, rd.maxValueBytes = *at, int(t.Settings.MaxValueBytes)
 	}
@@ -145,10 +145,10 @@ func (rd *round) entry(key []byte) *roundEntry {
 func (rd *round) change(e *roundEntry, c keyChanges) {
 	count := func(sign int) {
 		if e.read {
-			rd.ops, rd.bytes = rd.ops+sign, rd.bytes+sign*AtomicSize(e.key, nil)
+			rd.ops, rd.bytes = rd.ops+sign, rd.bytes+sign*leader.AtomicSize(e.key, nil)
 		}
 		if e.dirty {
-			rd.ops, rd.bytes = rd.ops+sign, rd.bytes+sign*AtomicSize(e.key, e.value.Bytes)
+			rd.ops, rd.bytes = rd.ops+sign, rd.bytes+sign*leader.AtomicSize(e.key, e.value.Bytes)
 		}
 	}
 	count(-1)
@@ -157,14 +157,14 @@ func (rd *round) change(e *roundEntry, c keyChanges) {
 }
 
 func (rd *round) checkSize() error {
-	if rd.ops > MaxAtomicOps || rd.bytes > MaxAtomicBytes {
-		return ErrTxnTooLarge
+	if rd.ops > leader.MaxAtomicOps || rd.bytes > leader.MaxAtomicBytes {
+		return ErrTooLarge
 	}
 	return nil
 }
 
 // prefetch reads the keys that the transactions have declared, in as few requests as possible.
-func (rd *round) prefetch(txns []*RedisTransaction) error {
+func (rd *round) prefetch(txns []*Transaction) error {
 	first := txns[0]
 	if first.view.first == nil {
 		return nil
@@ -184,26 +184,26 @@ func (rd *round) prefetch(txns []*RedisTransaction) error {
 	for i := range first.Watches {
 		key := first.Watches[i].Key
 		rd.entry(key)
-		rd.ops, rd.bytes = rd.ops+1, rd.bytes+AtomicSize(key, nil)
+		rd.ops, rd.bytes = rd.ops+1, rd.bytes+leader.AtomicSize(key, nil)
 	}
 	if !first.IgnoresStreams {
 		if err := rd.findStreams(rd.entries); err != nil {
 			return err
 		}
 	}
-	if slices.ContainsFunc(first.Watches, func(w RedisWatch) bool { return rd.entry(w.Key).stream }) {
+	if slices.ContainsFunc(first.Watches, func(w Watch) bool { return rd.entry(w.Key).stream }) {
 		return ErrWatchFailed
 	}
 	return rd.load(needed)
 }
 
 // read reads a prefix of the entries' keys from a topic.
-func (rd *round) read(topic string, entries []*roundEntry, noValue bool) []KeyLookup {
-	b := &kv.ReadBatch{Topic: topic, Keys: make([]KeyLookup, min(len(entries), MaxKeyOps)), Done: rd.signal}
+func (rd *round) read(topic string, entries []*roundEntry, noValue bool) []kv.Lookup {
+	b := &kv.ReadBatch{Topic: topic, Keys: make([]kv.Lookup, min(len(entries), leader.MaxKeyOps)), Done: rd.signal}
 	for i := range b.Keys {
 		b.Keys[i].Key, b.Keys[i].NoValue = entries[i].key, noValue
 	}
-	if !rd.redis.s.backend.ReadKeys(b) {
+	if !rd.engine.store.ReadKeys(b) {
 		<-rd.done
 	}
 	return b.Keys[:b.Read]
@@ -240,8 +240,8 @@ func (rd *round) findStreams(entries []*roundEntry) error {
 		for i := range found {
 			e, err := entries[i], found[i].Err
 			if err == nil && found[i].Found {
-				ctx, cancel := context.WithTimeout(rd.ctx, txnTimeout)
-				e.stream, e.hidesStream, err = rd.redis.Inspect(ctx, &RedisKey{rd.topics.Strings, rd.topics.Streams, e.key}, false)
+				ctx, cancel := context.WithTimeout(rd.ctx, retryTimeout)
+				e.stream, e.hidesStream, err = rd.engine.inspect(ctx, &Location{rd.topics.Strings, rd.topics.Streams, e.key})
 				cancel()
 			}
 			if err != nil {
@@ -256,26 +256,26 @@ func (rd *round) findStreams(entries []*roundEntry) error {
 
 // group returns the atomic group that commits the round: version checks for the watched keys and for the keys that were
 // read, followed by the writes. writes reports whether the group contains any write.
-func (rd *round) group(watches []RedisWatch, claimant int64) (ops []KeyWrite, writes bool) {
-	ops = make([]KeyWrite, 0, rd.ops)
+func (rd *round) group(watches []Watch, claimant int64) (ops []leader.KeyWrite, writes bool) {
+	ops = make([]leader.KeyWrite, 0, rd.ops)
 	for i := range watches {
 		ops = append(ops, watches[i].check)
 	}
 	for _, e := range rd.entries {
 		if e.read {
 			absent := e.version == keyindex.Version{}
-			ops = append(ops, KeyWrite{Key: e.key, Change: leader.KeyCheck, IfAbsent: absent, IfVersion: e.version.String(), Delta: claimant})
+			ops = append(ops, leader.KeyWrite{Key: e.key, Change: leader.KeyCheck, IfAbsent: absent, IfVersion: e.version.String(), Delta: claimant})
 		}
 	}
 	for _, e := range rd.entries {
-		w := KeyWrite{Key: e.key, Value: e.value.Bytes, Delta: claimant}
+		w := leader.KeyWrite{Key: e.key, Value: e.value.Bytes, Delta: claimant}
 		switch {
 		case !e.dirty:
 			continue
 		case !e.value.Found:
-			w.Change = KeyDelete
+			w.Change = leader.KeyDelete
 		case e.ttlMicros > 0:
-			w.TTLMicros, w.TTL = e.ttlMicros, time.Duration(min(e.ttlMicros, MaxTTLMicros))*time.Microsecond
+			w.TTLMicros, w.TTL = e.ttlMicros, time.Duration(min(e.ttlMicros, leader.MaxTTLMicros))*time.Microsecond
 		default:
 			w.ExpireAt = e.value.Expiry
 		}
@@ -290,13 +290,13 @@ func (rd *round) group(watches []RedisWatch, claimant int64) (ops []KeyWrite, wr
 // commit sends the round's atomic group to the range's leader. It returns leader.ErrKeyChanged if a key that the round
 // read has changed, in which case the round must be retried. After such a conflict the leader reserves the keys for
 // claimant, an ID that all attempts share. claimed is set if an earlier attempt may have left such a reservation.
-func (rd *round) commit(watches []RedisWatch, claimant int64, claimed bool) error {
+func (rd *round) commit(watches []Watch, claimant int64, claimed bool) error {
 	ops, writes := rd.group(watches, claimant)
 	if len(ops) == 0 || !writes && !claimed && len(watches) == 0 && rd.snapshots == 1 {
 		return nil // a single read is linearizable by itself
 	}
 	outcomes := rd.write(ops, claimed)
-	switch i := slices.IndexFunc(outcomes, func(out KeyOutcome) bool { return out.Err == leader.ErrKeyChanged }); {
+	switch i := slices.IndexFunc(outcomes, func(out leader.KeyOutcome) bool { return out.Err == leader.ErrKeyChanged }); {
 	case i >= len(watches):
 		return leader.ErrKeyChanged
 	case i >= 0:
@@ -308,9 +308,9 @@ func (rd *round) commit(watches []RedisWatch, claimant int64, claimed bool) erro
 }
 
 // write executes operations that return no values, and waits for their outcomes.
-func (rd *round) write(ops []KeyWrite, claimed bool) []KeyOutcome {
+func (rd *round) write(ops []leader.KeyWrite, claimed bool) []leader.KeyOutcome {
 	b := &kv.WriteBatch{Topic: rd.topics.Strings, Ops: ops, Claimant: claimed, Done: rd.signal}
-	rd.redis.s.backend.WriteKeys(b)
+	rd.engine.store.WriteKeys(b)
 	<-rd.done
 	return b.Outcomes
 }

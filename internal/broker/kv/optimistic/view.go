@@ -1,4 +1,4 @@
-package api
+package optimistic
 
 import (
 	"bytes"
@@ -10,26 +10,29 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// RedisView is the database as one run of a transaction sees it: the stored keys, overlaid with uncommitted changes. If
+// View is the database as one run of a transaction sees it: the stored keys, overlaid with uncommitted changes. If
 // one of its methods returns an error, the transaction's Run function must stop and return that error.
-type RedisView struct {
-	r     *Redis
-	txn   *RedisTransaction
-	round *round
-	now   ident.Timestamp
+type View struct {
+	engine *Engine
+	client Client
+	txn    *Transaction
+	round  *round
+	now    ident.Timestamp
 	// first is the first key that the transaction has used. atomic is set once the topic of that key is known to
 	// support transactions on several keys.
-	first  *RedisKey
+	first  *Location
 	atomic bool
 	// undo holds the state of each key before the transaction first used it.
 	undo     []undoEntry
-	messages []redisMessage
-	used     txnUsage
+	messages []message
+	used     Usage
+	// heldBytes is the memory that the commands hold.
+	heldBytes int
 	// reserved is the number of bytes that the transaction's runs have charged to the storage quota.
 	reserved int
 	// expected lists the keys that the transaction will probably use next, which are prefetched. readAhead holds the
 	// entries that the latest prefetch requested.
-	expected  []RedisTxnKey
+	expected  []DeclaredKey
 	readAhead []*roundEntry
 }
 
@@ -38,27 +41,27 @@ type undoEntry struct {
 	before keyChanges
 }
 
-type redisMessage struct{ channel, text []byte }
+type message struct{ channel, text []byte }
 
-// txnUsage counts the records and bytes that a transaction charges to the client's rate limits, which are the same as if
-// its commands had run separately. heldBytes is the memory that the commands hold.
-type txnUsage struct{ records, writtenBytes, readBytes, heldBytes int }
+// Usage counts the records and bytes that a transaction charges to the client's rate limits, which are the same as if
+// its commands had run separately.
+type Usage struct{ Records, WrittenBytes, ReadBytes int }
 
 // Now returns the time at which this run of the transaction started. It does not advance during the run.
-func (v *RedisView) Now() ident.Timestamp { return v.now }
+func (v *View) Now() ident.Timestamp { return v.now }
 
 // HeldBytes returns the total size of the keys and values that the transaction has read and of its queued messages.
-func (v *RedisView) HeldBytes() int { return v.used.heldBytes }
+func (v *View) HeldBytes() int { return v.heldBytes }
 
 // declare checks that the keys which are known in advance can be used together.
-func (v *RedisView) declare() error {
+func (v *View) declare() error {
 	for i := range v.txn.Keys {
-		if err := v.admitKey(&v.txn.Keys[i].RedisKey); err != nil {
+		if err := v.admitKey(&v.txn.Keys[i].Location); err != nil {
 			return err
 		}
 	}
 	for i := range v.txn.Watches {
-		if err := v.admitKey(&v.txn.Watches[i].RedisKey); err != nil {
+		if err := v.admitKey(&v.txn.Watches[i].Location); err != nil {
 			return err
 		}
 	}
@@ -66,7 +69,7 @@ func (v *RedisView) declare() error {
 }
 
 // admitKey returns an error if the transaction cannot use a key together with its other keys.
-func (v *RedisView) admitKey(at *RedisKey) error {
+func (v *View) admitKey(at *Location) error {
 	switch {
 	case len(at.Key) > record.MaxKey:
 		return status.New(status.RecordTooLarge, "key must be at most %d bytes, got %d", record.MaxKey, len(at.Key))
@@ -77,10 +80,10 @@ func (v *RedisView) admitKey(at *RedisKey) error {
 	case at.Strings != v.first.Strings:
 		return ErrCrossSlot
 	case !v.atomic && !bytes.Equal(at.Key, v.first.Key):
-		if _, err := v.r.s.backend.Topic(at.Strings); err != nil {
+		if _, err := v.engine.store.Topic(at.Strings); err != nil {
 			return err
 		}
-		if v.atomic = v.r.IsAtomic(at.Strings); !v.atomic {
+		if v.atomic = v.engine.IsAtomic(at.Strings); !v.atomic {
 			return ErrCrossSlot
 		}
 	}
@@ -89,16 +92,16 @@ func (v *RedisView) admitKey(at *RedisKey) error {
 
 // Apply executes the operation w on the view as the range's leader would, and stores the outcome in out. The view
 // retains the key and value of w. anyType is set if w also applies to a stream, which affects the permission check. If
-// the key holds a stream, Apply changes nothing and returns true.
-func (v *RedisView) Apply(at *RedisKey, w *KeyWrite, anyType bool, out *KeyOutcome) (stream bool, err error) {
-	if *out = (KeyOutcome{Err: v.r.authorizeOp(at, w, anyType)}); out.Err != nil {
+// the key holds a stream, Apply changes nothing and returns true. A leader.KeyCheck only sets Existed in the outcome.
+func (v *View) Apply(at *Location, w *leader.KeyWrite, anyType bool, out *leader.KeyOutcome) (stream bool, err error) {
+	if *out = (leader.KeyOutcome{Err: v.client.Authorize(at, w, anyType)}); out.Err != nil {
 		return false, nil
 	}
 	e, err := v.use(at, !w.IsBlind())
 	if err != nil {
 		return false, err
 	}
-	if e.stream || e.hidesStream && w.Change != KeyGet {
+	if e.stream || e.hidesStream && w.Change != leader.KeyGet {
 		return true, nil
 	}
 	if w.Change == leader.KeyCheck {
@@ -109,11 +112,11 @@ func (v *RedisView) Apply(at *RedisKey, w *KeyWrite, anyType bool, out *KeyOutco
 	if len(w.Value) > v.round.maxValueBytes {
 		return false, out.Err
 	}
-	if returnsValue(w) {
-		v.used.readBytes += len(w.Key) + len(out.Bytes)
+	if w.ReturnsValue() {
+		v.used.ReadBytes += len(w.Key) + len(out.Bytes)
 	}
-	if w.Change != KeyGet {
-		v.used.records, v.used.writtenBytes = v.used.records+1, v.used.writtenBytes+max(sizeOf(w), out.Stored)
+	if w.Change != leader.KeyGet {
+		v.used.Records, v.used.WrittenBytes = v.used.Records+1, v.used.WrittenBytes+max(w.Size(), out.Stored)
 	}
 	if write {
 		v.round.change(e, e.after(w, next, v.now))
@@ -122,12 +125,8 @@ func (v *RedisView) Apply(at *RedisKey, w *KeyWrite, anyType bool, out *KeyOutco
 	return false, v.round.checkSize()
 }
 
-// KeyExists is a KeyChange for RedisView.Apply that only sets Existed in the outcome. Conditional writes such as MSETNX
-// use it to test their condition, so it requires write permission.
-const KeyExists = leader.KeyCheck
-
 // after returns the state of a key after the write w has changed its value to next.
-func (c keyChanges) after(w *KeyWrite, next cache.Value, now ident.Timestamp) keyChanges {
+func (c keyChanges) after(w *leader.KeyWrite, next cache.Value, now ident.Timestamp) keyChanges {
 	if w.TTLMicros > 0 && next.Expiry == now+ident.Timestamp(w.TTLMicros) {
 		c.ttlMicros = w.TTLMicros
 	} else if next.Expiry != c.value.Expiry {
@@ -139,7 +138,7 @@ func (c keyChanges) after(w *KeyWrite, next cache.Value, now ident.Timestamp) ke
 
 // use returns a key's entry in the current round, and saves its state for a rollback. If read is set, it first
 // loads the stored value, unless the round has already loaded or overwritten it.
-func (v *RedisView) use(at *RedisKey, read bool) (*roundEntry, error) {
+func (v *View) use(at *Location, read bool) (*roundEntry, error) {
 	rd := v.round
 	if err := v.admitKey(at); err != nil {
 		return nil, err
@@ -154,7 +153,7 @@ func (v *RedisView) use(at *RedisKey, read bool) (*roundEntry, error) {
 	}
 	if e.user != v {
 		e.user, v.undo = v, append(v.undo, undoEntry{e, e.keyChanges})
-		v.used.heldBytes += len(e.key) + len(e.value.Bytes)
+		v.heldBytes += len(e.key) + len(e.value.Bytes)
 	}
 	if read && !e.read {
 		c := e.keyChanges
@@ -166,8 +165,8 @@ func (v *RedisView) use(at *RedisKey, read bool) (*roundEntry, error) {
 
 // reserveStorage charges the storage quota for the messages of a finished run, and for the last value of each key that
 // it wrote. Deletions are free. A repeated run is charged only for the bytes by which it exceeds the earlier ones.
-func (v *RedisView) reserveStorage() error {
-	if !v.r.s.HasQuota() {
+func (v *View) reserveStorage() error {
+	if !v.client.HasQuota() {
 		return nil
 	}
 	size := 0
@@ -182,7 +181,7 @@ func (v *RedisView) reserveStorage() error {
 	if size <= v.reserved {
 		return nil
 	}
-	err := v.r.s.meter.ReserveTransaction(v.round.ctx, size-v.reserved)
+	err := v.client.ReserveStorage(v.round.ctx, size-v.reserved)
 	if err == nil {
 		v.reserved = size
 	}
@@ -191,23 +190,23 @@ func (v *RedisView) reserveStorage() error {
 
 // Publish queues a Pub/Sub message, which is sent once the transaction has committed. The view retains channel and
 // text. The error rejected fails only this command, whereas err fails the whole transaction.
-func (v *RedisView) Publish(channel, text []byte) (rejected, err error) {
-	if err := v.r.authorize(RedisWrite, v.r.Topics.Messages); err != nil {
+func (v *View) Publish(channel, text []byte) (rejected, err error) {
+	if err := v.client.AuthorizePublish(); err != nil {
 		return err, nil
 	}
-	if len(v.messages) == MaxAtomicOps {
-		return nil, status.New(status.BatchTooLarge, "a transaction or script can publish at most %d messages", MaxAtomicOps)
+	if len(v.messages) == leader.MaxAtomicOps {
+		return nil, status.New(status.BatchTooLarge, "a transaction or script can publish at most %d messages", leader.MaxAtomicOps)
 	}
 	size := len(channel) + len(text)
-	v.messages = append(v.messages, redisMessage{channel, text})
-	v.used.records, v.used.writtenBytes, v.used.heldBytes = v.used.records+1, v.used.writtenBytes+size, v.used.heldBytes+size
+	v.messages = append(v.messages, message{channel, text})
+	v.used.Records, v.used.WrittenBytes, v.heldBytes = v.used.Records+1, v.used.WrittenBytes+size, v.heldBytes+size
 	return nil, nil
 }
 
 // run runs the transaction against the round's keys. If the transaction fails, run rolls back its changes.
-func (v *RedisView) run(rd *round) error {
-	v.round, v.now, v.undo, v.messages, v.used = rd, v.r.store.Now(), v.undo[:0], nil, txnUsage{}
-	v.expected, v.readAhead = v.txn.Keys, nil
+func (v *View) run(rd *round) error {
+	v.round, v.now, v.undo, v.messages, v.used = rd, v.engine.store.Now(), v.undo[:0], nil, Usage{}
+	v.expected, v.readAhead, v.heldBytes = v.txn.Keys, nil, 0
 	err := v.txn.Run(v)
 	if err == nil {
 		err = v.reserveStorage()
