@@ -3,7 +3,7 @@
 #
 #   tools/apidiff.sh
 #
-# The released commits are the archives in testdata/released. A package is public if it is importable and not internal.
+# The released commits are the archives in internal/testing/compat/testdata/released. A package is public if it is importable and not internal.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -20,7 +20,7 @@ trap 'rm -rf "$dir"' EXIT
 go -C tools build -o "$dir/apidiff" golang.org/x/exp/cmd/apidiff
 module=$(go list -m)
 
-for archive in testdata/released/*.tar.gz; do
+for archive in internal/testing/compat/testdata/released/*.tar.gz; do
 	commit=$(basename "$archive" .tar.gz)
 	mkdir "$dir/$commit"
 	git archive "$commit" | tar -x -C "$dir/$commit"

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Writes a small data directory with a released build, to test that later builds can open it:
 #
-#   tools/released.sh COMMIT          writes testdata/released/COMMIT.tar.gz
-#   tools/released.sh COMMIT formats  writes testdata/formats/COMMIT.tar.gz, for a format between releases
+#   tools/released.sh COMMIT          writes internal/testing/compat/testdata/released/COMMIT.tar.gz
+#   tools/released.sh COMMIT formats  writes internal/testing/compat/testdata/formats/COMMIT.tar.gz, for a format between releases
 #
 # A release with a Redis server also gets Redis data, Durable Streams, tenants, identities and idempotent writes, and
 # writes a backup to internal/cli/backup/testdata/released/COMMIT. No token is kept. A build that can use a bucket gets
@@ -30,7 +30,7 @@ port=$((42000 + RANDOM % 300 * 3))
 export QUIRE_ADDR=127.0.0.1:$port
 servers=(--http off)
 files=(data kept)
-if [[ $out == testdata/released && $("$dir/quire" serve --help) == *--redis* ]]; then
+if [[ $out == internal/testing/compat/testdata/released && $("$dir/quire" serve --help) == *--redis* ]]; then
 	servers=(--http "127.0.0.1:$((port + 1))" --redis "127.0.0.1:$((port + 2))")
 	files+=(servers)
 fi

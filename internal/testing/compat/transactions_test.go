@@ -1,4 +1,4 @@
-package quire_test
+package compat
 
 import (
 	"context"
@@ -35,7 +35,7 @@ func TestReleasedTransactionsAndDelayedJobsSurvive(t *testing.T) {
 			case "backup in a bucket":
 				_, err = archive.InBucket(cfg.Bucket).Restore(t.Context(), target)
 			case "backup in a directory":
-				_, err = archive.InDirectory(vfs.Default, "internal/cli/backup/testdata/released/dae24d8e").Restore(t.Context(), target)
+				_, err = archive.InDirectory(vfs.Default, "../../cli/backup/testdata/released/dae24d8e").Restore(t.Context(), target)
 			}
 			if err != nil {
 				t.Fatal(err)
