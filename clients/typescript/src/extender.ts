@@ -1,6 +1,6 @@
 import { hasCode } from './errors.js';
-import type { Settle } from './lease.js';
 import { repeat } from './time.js';
+import type { Settle } from './verdicts.js';
 
 /** With four extensions per lease, two in a row can be lost without losing the lease. */
 const extensionsPerLease = 4;

@@ -1,5 +1,5 @@
 import { onAbort } from './abort.js';
-import type { GroupRecord } from './group.js';
+import type { GroupRecord } from './grouprecord.js';
 import { isWaitError, type Outcome, type Worker, type WorkerOptions } from './worker.js';
 
 /** Works on one record of a group. */

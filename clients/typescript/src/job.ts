@@ -3,10 +3,18 @@ import { checkOptions } from './check.js';
 import { describeError, QuireError } from './errors.js';
 import { Lease } from './lease.js';
 import type { Line } from './ndjson.js';
-import type { Queue } from './queue.js';
 import { QuireRecord } from './records.js';
 import type { RequestLimits } from './request.js';
+import type { Tracing } from './tracing.js';
 import { Transaction } from './transaction.js';
+import type { Verdicts } from './verdicts.js';
+
+/** What a job needs from its queue. */
+interface JobQueue {
+	readonly tracing: Tracing | undefined;
+	settle(verdicts: Verdicts): Promise<void>;
+	sendCommit(tx: Transaction, receipts: string[], limits: RequestLimits): Promise<void>;
+}
 
 /** Without a delay, a loop would claim the same job again at once and never reach the jobs behind it. */
 const loopNackDelay = '1s';
@@ -21,12 +29,12 @@ export class Job extends QuireRecord {
 	readonly redriven: boolean;
 	readonly #line: Line;
 	readonly #lease: Lease;
-	readonly #queue: Queue;
+	readonly #queue: JobQueue;
 	/** Aborts when the handler that got this object must stop working on it. */
 	readonly #canceled: AbortSignal | undefined;
 	#tx: Transaction | undefined;
 
-	constructor(queue: Queue, line: Line, lease = new Lease((verdicts) => queue.settle(verdicts), line.receipt ?? ''), canceled?: AbortSignal) {
+	constructor(queue: JobQueue, line: Line, lease = new Lease((verdicts) => queue.settle(verdicts), line.receipt ?? ''), canceled?: AbortSignal) {
 		super(line);
 		this.#line = line;
 		this.#lease = lease;

@@ -2,26 +2,8 @@ import { hasCode } from './errors.js';
 import type { Extender } from './extender.js';
 import type { RequestLimits } from './request.js';
 import { milliseconds } from './time.js';
+import type { Settle, Verdicts } from './verdicts.js';
 import { isWaitError } from './worker.js';
-
-/** What to do with claimed jobs, each named by its receipt. */
-export interface Verdicts {
-	ack?: string[];
-	nack?: string[];
-	reject?: string[];
-	extend?: string[];
-	/** Returns jobs to the queue without using an attempt. It needs feature level 9. */
-	release?: string[];
-	/** For `nack`: how long to wait before the next delivery. */
-	delay?: string | undefined;
-	/** For `extend`: the new duration of the leases. */
-	lease?: string | undefined;
-	/** For `nack` and `reject`: the reason that a dead letter keeps. */
-	reason?: string | undefined;
-}
-
-/** Sends verdicts to the job's queue. */
-export type Settle = (verdicts: Verdicts, limits: RequestLimits) => Promise<void>;
 
 /** The duration of a lease, in milliseconds, unless the queue's options set another. */
 export const defaultLease = 30_000;

@@ -5,7 +5,7 @@ import { hasCode, QuireError } from './errors.js';
 import { Extender } from './extender.js';
 import { Gate } from './gate.js';
 import { Job } from './job.js';
-import { defaultLease, Lease, type Settle, type Verdicts } from './lease.js';
+import { defaultLease, Lease } from './lease.js';
 import { listAll } from './listing.js';
 import { type Line, parseLines } from './ndjson.js';
 import { withQuery } from './paths.js';
@@ -15,6 +15,7 @@ import { encodeSettings, type TopicSettings } from './settings.js';
 import { milliseconds } from './time.js';
 import type { Tracing } from './tracing.js';
 import { sendCommit, type Transaction } from './transaction.js';
+import type { Settle, Verdicts } from './verdicts.js';
 import { Worker } from './worker.js';
 import { defaultWorkerName } from './workername.js';
 

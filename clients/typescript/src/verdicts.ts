@@ -1,0 +1,20 @@
+import type { RequestLimits } from './request.js';
+
+/** What to do with claimed jobs, each named by its receipt. */
+export interface Verdicts {
+	ack?: string[];
+	nack?: string[];
+	reject?: string[];
+	extend?: string[];
+	/** Returns jobs to the queue without using an attempt. It needs feature level 9. */
+	release?: string[];
+	/** For `nack`: how long to wait before the next delivery. */
+	delay?: string | undefined;
+	/** For `extend`: the new duration of the leases. */
+	lease?: string | undefined;
+	/** For `nack` and `reject`: the reason that a dead letter keeps. */
+	reason?: string | undefined;
+}
+
+/** Sends verdicts to the job's queue. */
+export type Settle = (verdicts: Verdicts, limits: RequestLimits) => Promise<void>;
