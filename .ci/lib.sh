@@ -84,7 +84,7 @@ run_tests() {
 # not whether they overlap.
 run_race() { CGO_ENABLED=1 run_tests -race -cpu 1 "$@"; }
 
-# released_commits prints the released commits, newest first. Each has an archive in internal/testing/compat/testdata/released.
+# released_commits prints the released commits, newest first. Each has an archive of test data.
 released_commits() { basename -s .tar.gz internal/testing/compat/testdata/released/*.tar.gz | xargs git rev-list --no-walk --abbrev-commit; }
 
 # upgrade_from COMMIT PATTERN builds a released commit, and runs the upgrade tests that match the pattern.

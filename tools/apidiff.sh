@@ -3,7 +3,7 @@
 #
 #   tools/apidiff.sh
 #
-# The released commits are the archives in internal/testing/compat/testdata/released. A package is public if it is importable and not internal.
+# Each released commit has an archive of test data. A package is public if it is importable and not internal.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

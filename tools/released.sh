@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Writes a small data directory with a released build, to test that later builds can open it:
 #
-#   tools/released.sh COMMIT          writes internal/testing/compat/testdata/released/COMMIT.tar.gz
-#   tools/released.sh COMMIT formats  writes internal/testing/compat/testdata/formats/COMMIT.tar.gz, for a format between releases
+#   tools/released.sh COMMIT          adds a release to internal/testing/compat/testdata
+#   tools/released.sh COMMIT formats  adds a format between releases
 #
 # A release with a Redis server also gets Redis data, Durable Streams, tenants, identities and idempotent writes, and
 # writes a backup to internal/cli/backup/testdata/released/COMMIT. No token is kept. A build that can use a bucket gets
@@ -13,7 +13,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 commit=$(git rev-parse --short "$1")
-out=testdata/${2:-released}
+out=internal/testing/compat/testdata/${2:-released}
 dir=$(mktemp -d)
 broker='' store=''
 finish() {
