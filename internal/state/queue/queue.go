@@ -28,6 +28,11 @@
 // head unblocks its successor only once the ack is durable. Otherwise a crash could redeliver the head after
 // its successor.
 //
+// # Waiting claims
+//
+// State knows which records can be claimed. A Dispatcher decides when a claim gets them, and asks the caller to read the
+// log (ReadAhead) or to scan the schedule of delayed records (ScanTimer) while too few are ready.
+//
 // # Invariants
 //
 // A record has at most one lease, an attempt number is issued again only after a release, and a settled record
