@@ -6,8 +6,6 @@ import (
 	"iter"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/status"
@@ -158,18 +156,7 @@ func (a *Admin) Authority(ctx context.Context) ([]byte, error) {
 }
 
 func (a *Admin) access(ctx context.Context, req *quirev1.AccessRequest, doing string) (*quirev1.AccessResponse, error) {
-	resp, needs := new(quirev1.AccessResponse), feature.AccessControl
-	if req.Action >= quirev1.AccessRequest_ACTION_SET_QUOTA || req.Tenant != "" || len(req.Quota) > 0 {
-		needs = feature.Tenants
-	}
-	if req.TenantAdmin {
-		needs = feature.Delegation
-	}
-	if req.IfAbsent { // an older broker would ignore it, and replace the permissions
-		needs = feature.CreateIdentity
-	}
-	_, err := a.c.do(ctx, call{
-		typ: wire.TypeAccessRequest, req: req, want: wire.TypeAccessResponse, resp: resp, needs: needs, op: doing,
-	})
+	resp := new(quirev1.AccessResponse)
+	err := a.c.request(ctx, req, resp, doing)
 	return resp, err
 }

@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -41,10 +39,7 @@ type AccessChange struct {
 // configuration always yields the same bytes. A tenant's administrator gets only that tenant.
 func (a *Admin) ExportAccess(ctx context.Context) ([]byte, error) {
 	var m quirev1.AccessFileResponse
-	_, err := a.c.do(ctx, call{
-		typ: wire.TypeAccessFileRequest, req: &quirev1.AccessFileRequest{}, want: wire.TypeAccessFileResponse, resp: &m,
-		needs: feature.Inspection, retries: unlimitedRetries, op: "exporting the access rules",
-	})
+	err := a.c.request(ctx, &quirev1.AccessFileRequest{}, &m, "exporting the access rules")
 	return m.File, err
 }
 
@@ -56,11 +51,9 @@ func (a *Admin) ExportAccess(ctx context.Context) ([]byte, error) {
 // at a time, so after any other failure, apply the file again.
 func (a *Admin) ApplyAccess(ctx context.Context, file []byte, opts ApplyOptions) (AccessPlan, error) {
 	var m quirev1.AccessFileResponse
-	_, err := a.c.do(ctx, call{
-		typ: wire.TypeAccessFileRequest, payload: file, want: wire.TypeAccessFileResponse, resp: &m,
-		req:   &quirev1.AccessFileRequest{Apply: true, DryRun: opts.DryRun, Prune: opts.Prune, Plan: opts.Plan},
-		needs: feature.Inspection, op: "applying the access file",
-	})
+	call := newCall(&quirev1.AccessFileRequest{Apply: true, DryRun: opts.DryRun, Prune: opts.Prune, Plan: opts.Plan}, &m, "applying the access file")
+	call.payload = file
+	_, err := a.c.do(ctx, call)
 	return AccessPlan{ID: m.Plan, Changes: accessChanges(m.Changes), Unlisted: accessChanges(m.Unlisted)}, err
 }
 

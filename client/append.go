@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 )
@@ -36,15 +35,10 @@ func (c *Client) AppendIf(ctx context.Context, topic string, recs []record.Recor
 	var resp quirev1.ProduceResponse
 	err = c.write(ctx, topic, len(recs), func(as *batch.Producer) (call, error) {
 		payload, err := encode(recs, as)
-		return call{
-			typ:     wire.TypeProduceRequest,
-			req:     &quirev1.ProduceRequest{Topic: topic, IfAbsent: p.m.IfAbsent, IfVersion: p.m.IfVersion},
-			payload: payload, needs: featureOfRecords(recs),
-			want:           wire.TypeProduceResponse,
-			resp:           &resp,
-			conditionFinal: true,
-			op:             "appending to " + topic + "; the records may have been written",
-		}, err
+		call := newCall(&quirev1.ProduceRequest{Topic: topic, IfAbsent: p.m.IfAbsent, IfVersion: p.m.IfVersion}, &resp,
+			"appending to "+topic+"; the records may have been written")
+		call.payload, call.traits.Feature, call.conditionFinal = payload, featureOfRecords(recs), true
+		return call, err
 	})
 	c.reportShortWindow(topic, resp.ShortWindowUs)
 	return resp.Version, err

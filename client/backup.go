@@ -6,8 +6,6 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
@@ -38,15 +36,7 @@ func (a *Admin) BackupCatalog(ctx context.Context, topic, after string) (BackupC
 // backupCatalog sends a request for a page of the catalog, and decompresses the response.
 func (a *Admin) backupCatalog(ctx context.Context, req *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error) {
 	var resp quirev1.BackupCatalogResponse
-	_, err := a.c.do(ctx, call{
-		typ:     wire.TypeBackupCatalogRequest,
-		req:     req,
-		want:    wire.TypeBackupCatalogResponse,
-		resp:    &resp,
-		needs:   feature.Backups,
-		retries: unlimitedRetries,
-		op:      "reading topic metadata for a backup",
-	})
+	err := a.c.request(ctx, req, &resp, "reading topic metadata for a backup")
 	if err != nil {
 		return nil, err
 	}
@@ -68,16 +58,8 @@ func (a *Admin) backupCatalog(ctx context.Context, req *quirev1.BackupCatalogReq
 // other means can too. It requires the backup or admin role, and fails with not_supported below feature level
 // 6.
 func (a *Admin) RecordBackup(ctx context.Context) error {
-	_, err := a.c.do(ctx, call{
-		typ:     wire.TypeBackupCatalogRequest,
-		req:     &quirev1.BackupCatalogRequest{Completed: true},
-		want:    wire.TypeBackupCatalogResponse,
-		resp:    &quirev1.BackupCatalogResponse{},
-		needs:   feature.LastBackup,
-		retries: unlimitedRetries,
-		op:      "recording the time of a backup",
-	})
-	return err
+	return a.c.request(ctx, &quirev1.BackupCatalogRequest{Completed: true}, &quirev1.BackupCatalogResponse{},
+		"recording the time of a backup")
 }
 
 // BackupPart identifies a span of a topic's stored data, using the IDs from [BackupCatalog].
@@ -107,17 +89,9 @@ type BackupRecords struct {
 // BackupRecords reads stored batches from the span p.
 func (a *Admin) BackupRecords(ctx context.Context, p BackupPart) (BackupRecords, error) {
 	var resp quirev1.BackupRecordsResponse
-	_, err := a.c.do(ctx, call{
-		typ: wire.TypeBackupRecordsRequest,
-		req: &quirev1.BackupRecordsRequest{
-			Topic: p.Topic, Log: p.Log, File: p.File, From: p.From, End: p.End, FollowsRewrites: p.FollowsRewrites,
-		},
-		want:    wire.TypeBackupRecordsResponse,
-		resp:    &resp,
-		needs:   feature.Backups,
-		retries: unlimitedRetries,
-		op:      "reading records for a backup",
-	})
+	err := a.c.request(ctx, &quirev1.BackupRecordsRequest{
+		Topic: p.Topic, Log: p.Log, File: p.File, From: p.From, End: p.End, FollowsRewrites: p.FollowsRewrites,
+	}, &resp, "reading records for a backup")
 	return BackupRecords{resp.Gone, resp.End, resp.Batches, resp.Lost}, err
 }
 
@@ -126,15 +100,8 @@ func (a *Admin) BackupRecords(ctx context.Context, p BackupPart) (BackupRecords,
 // are included only if [Admin.SetBackupKey] has set a key, and then only encrypted.
 func (a *Admin) BackupAccess(ctx context.Context, after string) (page []byte, next string, err error) {
 	var resp quirev1.AccessResponse
-	_, err = a.c.do(ctx, call{
-		typ:     wire.TypeAccessRequest,
-		req:     &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_EXPORT, Name: after},
-		want:    wire.TypeAccessResponse,
-		resp:    &resp,
-		needs:   feature.BackupAccess,
-		retries: unlimitedRetries,
-		op:      "reading tenants and identities for a backup",
-	})
+	err = a.c.request(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_EXPORT, Name: after}, &resp,
+		"reading tenants and identities for a backup")
 	return resp.Export, resp.Next, err
 }
 
@@ -156,13 +123,6 @@ func (a *Admin) SetBackupKey(ctx context.Context, secret string) (id string, err
 func (a *Admin) RemoveBackupKey(ctx context.Context) error { return a.putBackupKey(ctx, nil) }
 
 func (a *Admin) putBackupKey(ctx context.Context, key []byte) error {
-	_, err := a.c.do(ctx, call{
-		typ:   wire.TypeAccessRequest,
-		req:   &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_SET_BACKUP_KEY, BackupKey: key},
-		want:  wire.TypeAccessResponse,
-		resp:  new(quirev1.AccessResponse),
-		needs: feature.BackupAccess,
-		op:    "changing the backup key",
-	})
-	return err
+	return a.c.request(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_SET_BACKUP_KEY, BackupKey: key}, new(quirev1.AccessResponse),
+		"changing the backup key")
 }

@@ -4,9 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 )
@@ -103,11 +101,7 @@ func (c *Client) FetchBackward(ctx context.Context, topic string, before From, n
 		ValueContains: []byte(cfg.search.text), IgnoreCase: cfg.search.ignoreCase,
 	}
 	var resp quirev1.ReadBackwardResponse
-	read := browseCall(wire.TypeReadBackwardRequest, req, &resp, "reading "+topic+" backwards")
-	if cfg.search.text != "" {
-		read.needs, read.needsName = feature.ValueSearch, "searching values"
-	}
-	if _, err := c.do(ctx, read); err != nil {
+	if err := c.request(ctx, req, &resp, "reading "+topic+" backwards"); err != nil {
 		return Page{}, err
 	}
 	page := Page{
@@ -124,7 +118,7 @@ func (c *Client) FetchBackward(ctx context.Context, topic string, before From, n
 // [status.RecordNotFound] if the record has been removed or belongs to another topic.
 func (c *Client) Record(ctx context.Context, topic, id string) (StoredRecord, error) {
 	var resp quirev1.GetRecordResponse
-	err := c.browse(ctx, wire.TypeGetRecordRequest, &quirev1.GetRecordRequest{Topic: topic, Id: id}, &resp, "looking up a record of "+topic)
+	err := c.request(ctx, &quirev1.GetRecordRequest{Topic: topic, Id: id}, &resp, "looking up a record of "+topic)
 	if err != nil {
 		return StoredRecord{}, err
 	}
@@ -148,25 +142,13 @@ func (c *Client) Histogram(ctx context.Context, topic string, from, to From, ste
 	}
 	req := &quirev1.HistogramRequest{Topic: topic, From: startOf(from), To: startOf(to), Steps: uint32(steps)}
 	var resp quirev1.HistogramResponse
-	if err := c.browse(ctx, wire.TypeHistogramRequest, req, &resp, "counting the records of "+topic); err != nil {
+	if err := c.request(ctx, req, &resp, "counting the records of "+topic); err != nil {
 		return Histogram{}, err
 	}
 	return Histogram{
 		From: time.UnixMicro(resp.FromUs).UTC(), To: time.UnixMicro(resp.ToUs).UTC(),
 		Step: time.Duration(resp.StepUs) * time.Microsecond, Counts: resp.Counts,
 	}, nil
-}
-
-// browse sends a backward-read, record look-up, histogram or trim request and decodes the response into resp.
-// It fails if the broker is too old for these requests. They are safe to repeat, so it retries after a lost
-// response.
-func (c *Client) browse(ctx context.Context, t wire.Type, req, resp wire.Message, op string) error {
-	_, err := c.do(ctx, browseCall(t, req, resp, op))
-	return err
-}
-
-func browseCall(t wire.Type, req, resp wire.Message, op string) call {
-	return call{typ: t, req: req, want: t + 1, resp: resp, retries: unlimitedRetries, needs: feature.Browsing, op: op}
 }
 
 func storedRecordOf(m *quirev1.StoredRecord) StoredRecord {

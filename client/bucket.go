@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -64,10 +62,7 @@ type BucketCheck struct {
 // bucket for every 1,000 objects. It requires the admin role.
 func (a *Admin) CheckBucket(ctx context.Context, options BucketCheck) (BucketReport, error) {
 	var m quirev1.CheckBucketResponse
-	err := a.callBucket(ctx, &call{
-		typ: wire.TypeCheckBucketRequest, req: &quirev1.CheckBucketRequest{DeleteOrphans: options.DeleteOrphans},
-		want: wire.TypeCheckBucketResponse, resp: &m, needs: feature.Tiering, op: "checking the bucket",
-	})
+	err := a.callBucket(ctx, newCall(&quirev1.CheckBucketRequest{DeleteOrphans: options.DeleteOrphans}, &m, "checking the bucket"))
 	if err != nil {
 		return BucketReport{}, err
 	}
@@ -101,16 +96,14 @@ type BucketAdoption struct {
 // admin role.
 func (a *Admin) AdoptBucket(ctx context.Context, options BucketAdoption) ([]string, error) {
 	var m quirev1.AdoptBucketResponse
-	err := a.callBucket(ctx, &call{
-		typ: wire.TypeAdoptBucketRequest, req: &quirev1.AdoptBucketRequest{Owners: options.Owners, Force: options.Force},
-		want: wire.TypeAdoptBucketResponse, resp: &m, needs: feature.Tiering, op: "adopting the bucket's objects",
-	})
+	err := a.callBucket(ctx, newCall(&quirev1.AdoptBucketRequest{Owners: options.Owners, Force: options.Force}, &m,
+		"adopting the bucket's objects"))
 	return m.Adopted, err
 }
 
 // callBucket sends a request that makes the broker access the cluster's bucket. It returns a timeout error unchanged,
 // because the cause may be the bucket and not the broker.
-func (a *Admin) callBucket(ctx context.Context, q *call) error {
-	_, err := a.c.doWithRetries(ctx, q)
+func (a *Admin) callBucket(ctx context.Context, q call) error {
+	_, err := a.c.doWithRetries(ctx, &q)
 	return err
 }

@@ -8,21 +8,20 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
-	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
 
-// call is a request with a single response, together with its retry policy and retry state.
+// call is a request with a single response, together with its retry state. Create it with newCall.
 type call struct {
-	typ     wire.Type
 	req     wire.Message
 	payload []byte
-	// want is the expected response type. The response is decoded into resp.
-	want wire.Type
+	// resp receives the response.
 	resp wire.Message
-	// retries is the number of retries allowed after an ambiguous failure, or unlimitedRetries.
+	// row and traits describe req.
+	row    *wire.Request
+	traits wire.Traits
+	// retries is the number of retries that remain after an ambiguous failure, if they are limited.
 	retries int
 	// idempotent indicates that the broker deduplicates the request, so it may be retried for up to retryTime
 	// after a connection failure.
@@ -30,16 +29,6 @@ type call struct {
 	// conditionFinal indicates that once the condition of this conditional write has failed, it can never hold
 	// again. An earlier attempt that is still in transit therefore cannot succeed later.
 	conditionFinal bool
-	// transaction indicates that the call commits a transaction, so canRetryCommit decides whether it is retried.
-	transaction bool
-	// longPoll indicates that the broker may hold the request until an event occurs.
-	longPoll bool
-	// cancel makes the client send a Cancel frame when the caller's context is done.
-	cancel bool
-	// needs is the newest feature that the request uses. The broker must support it; see HelloResponse.
-	needs feature.Feature
-	// needsName, if not empty, describes needs in the error if the broker is too old.
-	needsName string
 	// op describes the call in error messages, for example "opening a producer". Any %s in it is replaced by
 	// topic when an error is built, so that successful calls do not pay for formatting.
 	op, topic string
@@ -54,7 +43,26 @@ type call struct {
 	lastRejection error
 }
 
-const unlimitedRetries = -1
+// boundedRetries is the number of retries for an ack, nack or similar request whose outcome is unknown.
+const boundedRetries = 10
+
+// newCall returns a call for req, which must be complete, because its fields can decide the call's traits.
+func newCall(req, resp wire.Message, op string) call {
+	c := call{req: req, resp: resp, row: wire.RequestOf(req), traits: wire.TraitsOf(req), op: op}
+	if c.traits.Retry == wire.RetryBounded {
+		c.retries = boundedRetries
+	}
+	return c
+}
+
+// repeatable reports whether repeating the call is harmless.
+func (call *call) repeatable() bool { return call.traits.Retry == wire.RetryAlways }
+
+// request performs a call that has no payload in either direction.
+func (c *Client) request(ctx context.Context, req, resp wire.Message, op string) error {
+	_, err := c.do(ctx, newCall(req, resp, op))
+	return err
+}
 
 // maxBrokerWait is the longest that a broker waits for its peers before it rejects a request.
 const maxBrokerWait = 5 * time.Second
@@ -63,7 +71,7 @@ const maxBrokerWait = 5 * time.Second
 func (c *Client) do(ctx context.Context, call call) ([]byte, error) {
 	payload, err := c.doWithRetries(ctx, &call)
 	if call.lastRejection != nil && errors.Is(err, context.DeadlineExceeded) {
-		switch call.typ {
+		switch call.row.Type {
 		case wire.TypeFetchRequest, wire.TypeReadBackwardRequest, wire.TypeClaimRequest:
 			err = explainReadTimeout(err, call.lastRejection)
 		default:
@@ -71,7 +79,7 @@ func (c *Client) do(ctx context.Context, call call) ([]byte, error) {
 		}
 	}
 	// For a write that is safe to repeat, the response to the retry is the result. Only an outage leaves it unknown.
-	if call.ambiguous && (call.retries != unlimitedRetries || status.CodeOf(err) == status.Unavailable) {
+	if call.ambiguous && (!call.repeatable() || status.CodeOf(err) == status.Unavailable) {
 		err = afterUnknown(err)
 	}
 	return payload, err
@@ -79,7 +87,7 @@ func (c *Client) do(ctx context.Context, call call) ([]byte, error) {
 
 func (c *Client) doWithRetries(ctx context.Context, call *call) ([]byte, error) {
 	p, link := newRetryState(ctx), c.link
-	if call.longPoll {
+	if call.traits.LongPoll {
 		var leave func()
 		link, leave = c.longPolls.acquire()
 		defer leave()
@@ -110,22 +118,22 @@ func (c *Client) doWithRetries(ctx context.Context, call *call) ([]byte, error) 
 			}
 		}
 		if !call.canRetry(err) || !broken && !p.wait(ctx, err, c.cfg.reconnectTimeout) {
-			return nil, outcome(err, call.retries != unlimitedRetries)
+			return nil, outcome(err, !call.repeatable())
 		}
 	}
 }
 
 // roundTrip makes a single attempt on cn.
 func (call *call) roundTrip(ctx context.Context, cn *conn) ([]byte, error) {
-	if err := cn.require(call.needs); err != nil {
-		if call.needsName != "" {
-			err = status.New(status.NotSupported, "broker at %s is too old to support %s: upgrade it", cn.addrs[0], call.needsName)
+	if err := cn.require(call.traits.Feature); err != nil {
+		if call.traits.FeatureName != "" {
+			err = status.New(status.NotSupported, "broker at %s is too old to support %s: upgrade it", cn.addrs[0], call.traits.FeatureName)
 		}
 		return nil, err
 	}
 	proto.Reset(call.resp)
-	r := cn.newReply(call.want, call.resp)
-	id, err := cn.start(ctx, call.typ, call.req, call.payload, r)
+	r := cn.newReply(call.row.Response, call.resp)
+	id, err := cn.start(ctx, call.row.Type, call.req, call.payload, r)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +141,7 @@ func (call *call) roundTrip(ctx context.Context, cn *conn) ([]byte, error) {
 		return cn.takeResult(r)
 	}
 	r.abandon()
-	if call.cancel {
+	if call.traits.Cancels {
 		cn.cancel(id)
 	}
 	return nil, contextError(ctx, strings.Replace(call.op, "%s", call.topic, 1))
@@ -143,15 +151,15 @@ func (call *call) roundTrip(ctx context.Context, cn *conn) ([]byte, error) {
 // because a duplicate is acceptable. It updates the call's retry state.
 func (call *call) canRetry(err error) bool {
 	broken, is := asBroken(err)
-	if call.retries == unlimitedRetries && isAmbiguous(err) && call.changesState() {
+	if call.repeatable() && isAmbiguous(err) && (call.traits.Mutates || call.traits.SavesPosition) {
 		call.ambiguous = true
 	}
 	switch {
-	case call.transaction:
+	case call.traits.Retry == wire.RetryTransaction:
 		return call.canRetryCommit(err)
 	case is && isPermanent(broken.cause):
 		return false
-	case !isAmbiguous(err) || call.retries == unlimitedRetries:
+	case !isAmbiguous(err) || call.repeatable():
 		return true
 	case call.idempotent && status.CodeOf(err) != status.NoQuorum:
 		if !call.ambiguous {
@@ -164,15 +172,4 @@ func (call *call) canRetry(err error) bool {
 		return true
 	}
 	return false
-}
-
-// changesState reports whether a call that is safe to repeat is a write, such as a group's commit or a change of settings.
-func (call *call) changesState() bool {
-	switch req := call.req.(type) {
-	case *quirev1.SyncGroupRequest:
-		return req.Cursor != ""
-	case *quirev1.AlterTopicRequest, *quirev1.RestripeTopicRequest, *quirev1.PlanRequest, *quirev1.RemoveNodeRequest:
-		return true
-	}
-	return call.typ.IsCoordinatedWrite()
 }

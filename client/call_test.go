@@ -59,10 +59,9 @@ func TestLateResponseIsDiscarded(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var resp quirev1.WriteKeyResponse
 		done := background(func() error {
-			_, err := c.do(ctx, call{
-				typ: wire.TypeWriteKeyRequest, req: &quirev1.WriteKeyRequest{}, want: wire.TypeWriteKeyResponse, resp: &resp,
-				op: "writing to %s", topic: "visits",
-			})
+			call := newCall(&quirev1.WriteKeyRequest{}, &resp, "writing to %s")
+			call.topic = "visits"
+			_, err := c.do(ctx, call)
 			return err
 		})
 		p := n.accept()

@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -59,13 +57,9 @@ func (a *Admin) Connections(ctx context.Context, q ConnectionQuery) (ConnectionP
 		return ConnectionPage{}, invalid("limit must not be negative, got %d", q.Limit)
 	}
 	var m quirev1.ListClientsResponse
-	_, err := a.c.do(ctx, call{
-		typ: wire.TypeListClientsRequest, want: wire.TypeListClientsResponse, resp: &m,
-		req: &quirev1.ListClientsRequest{
-			After: q.Cursor, Limit: uint32(min(q.Limit, 1000)), Identity: q.Identity, Topic: q.Topic, Protocol: q.Protocol,
-		},
-		needs: feature.Inspection, retries: unlimitedRetries, op: "listing connections",
-	})
+	err := a.c.request(ctx, &quirev1.ListClientsRequest{
+		After: q.Cursor, Limit: uint32(min(q.Limit, 1000)), Identity: q.Identity, Topic: q.Topic, Protocol: q.Protocol,
+	}, &m, "listing connections")
 	page := ConnectionPage{Next: m.Next, Unreachable: m.Unreachable}
 	for _, c := range m.Clients {
 		page.Connections = append(page.Connections, Connection{
@@ -81,10 +75,5 @@ func (a *Admin) Connections(ctx context.Context, q ConnectionQuery) (ConnectionP
 // prevent that. It requires the admin role, and fails with [github.com/quirelog/quire/status.InvalidArgument]
 // if there is no such connection.
 func (a *Admin) CloseConnection(ctx context.Context, id string) error {
-	_, err := a.c.do(ctx, call{
-		typ: wire.TypeCloseClientRequest, req: &quirev1.CloseClientRequest{Id: id},
-		want: wire.TypeCloseClientResponse, resp: &quirev1.CloseClientResponse{},
-		needs: feature.Inspection, op: "closing connection " + id,
-	})
-	return err
+	return a.c.request(ctx, &quirev1.CloseClientRequest{Id: id}, &quirev1.CloseClientResponse{}, "closing connection "+id)
 }

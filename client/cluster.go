@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -129,17 +127,7 @@ func (a *Admin) ForceRemoveNode(ctx context.Context, name string) error {
 }
 
 func (a *Admin) removeNode(ctx context.Context, req *quirev1.RemoveNodeRequest) error {
-	var resp quirev1.RemoveNodeResponse
-	_, err := a.c.do(ctx, call{
-		typ:     wire.TypeRemoveNodeRequest,
-		req:     req,
-		want:    wire.TypeRemoveNodeResponse,
-		resp:    &resp,
-		needs:   feature.ClusterPlans,
-		retries: unlimitedRetries,
-		op:      "removing node " + req.Name,
-	})
-	return err
+	return a.c.request(ctx, req, &quirev1.RemoveNodeResponse{}, "removing node "+req.Name)
 }
 
 // DrainNode starts moving a node's leaderships and replicas to other nodes, so that it can be removed. Use
@@ -165,24 +153,13 @@ func (a *Admin) CancelRebalance(ctx context.Context) error {
 }
 
 func (a *Admin) plan(ctx context.Context, req *quirev1.PlanRequest, doing string) error {
-	var resp quirev1.PlanResponse
-	_, err := a.c.do(ctx, call{
-		typ: wire.TypePlanRequest, req: req, want: wire.TypePlanResponse, resp: &resp, needs: feature.ClusterPlans, retries: unlimitedRetries, op: doing,
-	})
-	return err
+	return a.c.request(ctx, req, &quirev1.PlanResponse{}, doing)
 }
 
 // ClusterStatus returns the state of the nodes and the replication health of the topics.
 func (a *Admin) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	var m quirev1.ClusterStatusResponse
-	_, err := a.c.do(ctx, call{
-		typ:     wire.TypeClusterStatusRequest,
-		req:     &quirev1.ClusterStatusRequest{},
-		want:    wire.TypeClusterStatusResponse,
-		resp:    &m,
-		retries: unlimitedRetries,
-		op:      "reading the cluster status",
-	})
+	err := a.c.request(ctx, &quirev1.ClusterStatusRequest{}, &m, "reading the cluster status")
 	s := ClusterStatus{
 		Cluster: m.Cluster, Led: m.Led, VotersWanted: int(m.VotersWanted),
 		Topics: int(m.Topics), UnhealthyTopics: int(m.AilingTopics), AilingTopics: int(m.AilingTopics),

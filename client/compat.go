@@ -2,7 +2,6 @@ package client
 
 import (
 	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -15,18 +14,6 @@ func (cn *conn) require(f feature.Feature) error {
 		return nil
 	}
 	return status.New(status.NotSupported, "broker at %s is too old to support this request: upgrade it", cn.addrs[0])
-}
-
-// featureOfWrite returns the feature that a broker must support to apply a key write correctly. For example, a
-// broker of the first release would treat a touch as a put of an empty value, and would ignore KeepTTL.
-func featureOfWrite(m *quirev1.WriteKeyRequest) feature.Feature {
-	if m.MessageId != nil {
-		return feature.ScopedMessageIDs
-	}
-	if m.KeepTtl || m.Change == quirev1.WriteKeyRequest_CHANGE_TOUCH {
-		return feature.KeepTTL
-	}
-	return feature.Initial
 }
 
 // featureOfRecords returns the feature that the records require. A broker of the first release does not

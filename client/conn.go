@@ -193,7 +193,7 @@ func (cn *conn) start(
 		return 0, &brokenError{cause: cn.cause}
 	}
 	id = cn.lastID + 1
-	r := &request{handler: h, began: cn.ticks, due: cn.ticks + expectedWaitTicks(typ, msg)}
+	r := &request{handler: h, began: cn.ticks, due: cn.ticks + expectedWaitTicks(msg)}
 	// If the previous request overlapped with others, more requests are likely to follow at once. Leave this
 	// frame to the writer goroutine in that case, so that they can share one socket write.
 	alone := len(cn.waiting) == 0 && !cn.overlapped

@@ -4,8 +4,6 @@ import (
 	"context"
 	"math/rand/v2"
 
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -36,11 +34,7 @@ func (c *Client) setPaused(ctx context.Context, m *quirev1.PauseRequest) error {
 	if m.Resume {
 		verb = "resuming "
 	}
-	_, err := c.do(ctx, call{
-		typ: wire.TypePauseRequest, req: m, want: wire.TypePauseResponse, resp: &quirev1.PauseResponse{},
-		retries: unlimitedRetries, needs: feature.ReaderControl, op: verb + m.Group + m.Queue + " of " + m.Topic,
-	})
-	return err
+	return c.request(ctx, m, &quirev1.PauseResponse{}, verb+m.Group+m.Queue+" of "+m.Topic)
 }
 
 // ResetEffect describes what a reset or purge changes.
@@ -78,10 +72,7 @@ func (q *Queue) Reset(ctx context.Context, to From) (ResetEffect, error) {
 func (q *Queue) reset(ctx context.Context, m *quirev1.ResetQueueRequest, doing string) (ResetEffect, error) {
 	m.Topic, m.Queue, m.Id = q.topic, q.name, rand.Uint64()|1
 	var res quirev1.ResetQueueResponse
-	_, err := q.c.do(ctx, call{
-		typ: wire.TypeResetQueueRequest, req: m, want: wire.TypeResetQueueResponse, resp: &res,
-		retries: unlimitedRetries, needs: feature.ReaderControl, op: doing + " queue " + q.name + " of " + q.topic,
-	})
+	err := q.c.request(ctx, m, &res, doing+" queue "+q.name+" of "+q.topic)
 	return effectOf(res.Effect), err
 }
 
@@ -102,9 +93,6 @@ func (g *Group) PreviewReset(ctx context.Context, to From) (ResetEffect, error) 
 
 func (c *Client) previewReset(ctx context.Context, m *quirev1.PreviewResetRequest) (ResetEffect, error) {
 	var res quirev1.PreviewResetResponse
-	_, err := c.do(ctx, call{
-		typ: wire.TypePreviewResetRequest, req: m, want: wire.TypePreviewResetResponse, resp: &res,
-		retries: unlimitedRetries, needs: feature.ReaderControl, op: "previewing a reset of " + m.Group + m.Queue + " of " + m.Topic,
-	})
+	err := c.request(ctx, m, &res, "previewing a reset of "+m.Group+m.Queue+" of "+m.Topic)
 	return effectOf(res.Effect), err
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -34,11 +33,8 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 	return func(yield func(DeadLetter, error) bool) {
 		for after := ""; ; {
 			var page quirev1.ListDeadLettersResponse
-			_, err := q.c.do(ctx, call{
-				typ: wire.TypeListDeadLettersRequest, want: wire.TypeListDeadLettersResponse, resp: &page, retries: unlimitedRetries,
-				req: &quirev1.ListDeadLettersRequest{Topic: q.topic, Queue: q.name, After: after},
-				op:  "listing dead letters of queue " + q.name + " of " + q.topic,
-			})
+			err := q.c.request(ctx, &quirev1.ListDeadLettersRequest{Topic: q.topic, Queue: q.name, After: after}, &page,
+				"listing dead letters of queue "+q.name+" of "+q.topic)
 			if err != nil {
 				yield(DeadLetter{}, err)
 				return
@@ -77,10 +73,7 @@ func (q *Queue) settleDead(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 	m.Topic, m.Queue = q.topic, q.name
 	ids := m.Ids
 	var res quirev1.SettleDeadLettersResponse
-	request := call{
-		typ: wire.TypeSettleDeadLettersRequest, want: wire.TypeSettleDeadLettersResponse, resp: &res, retries: settleTries,
-		req: m, op: "redriving or discarding dead letters of queue " + q.name + " of " + q.topic,
-	}
+	request := newCall(m, &res, "redriving or discarding dead letters of queue "+q.name+" of "+q.topic)
 	_, err := q.c.doWithRetries(ctx, &request)
 	if request.ambiguous {
 		err = afterUnknown(err)

@@ -4,9 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/queue"
 )
@@ -27,10 +25,7 @@ func (q *Queue) DeadReasons(ctx context.Context) (reasons []DeadReason, other ui
 	m := &quirev1.CountDeadReasonsRequest{Topic: q.topic, Queue: q.name}
 	for more := true; more; more = m.After != "" {
 		var page quirev1.CountDeadReasonsResponse
-		if _, err := q.c.do(ctx, call{
-			typ: wire.TypeCountDeadReasonsRequest, req: m, want: wire.TypeCountDeadReasonsResponse, resp: &page,
-			retries: unlimitedRetries, needs: feature.ReaderControl, op: "counting dead letters of queue " + q.name + " of " + q.topic,
-		}); err != nil {
+		if err := q.c.request(ctx, m, &page, "counting dead letters of queue "+q.name+" of "+q.topic); err != nil {
 			return nil, 0, err
 		}
 		for _, r := range page.Reasons {
@@ -71,10 +66,7 @@ func (q *Queue) settleByReason(ctx context.Context, m *quirev1.SettleDeadByReaso
 	m.Topic, m.Queue = q.topic, q.name
 	for more := true; more && err == nil; more = m.After != "" {
 		var page quirev1.SettleDeadByReasonResponse
-		_, err = q.c.do(ctx, call{
-			typ: wire.TypeSettleDeadByReasonRequest, req: m, want: wire.TypeSettleDeadByReasonResponse, resp: &page,
-			retries: settleTries, needs: feature.ReaderControl, op: "redriving or discarding dead letters of queue " + q.name + " of " + q.topic,
-		})
+		err = q.c.request(ctx, m, &page, "redriving or discarding dead letters of queue "+q.name+" of "+q.topic)
 		settled, m.After = settled+page.Settled, page.Next
 	}
 	return settled, err

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -71,10 +69,7 @@ func (a *Admin) Erase(ctx context.Context, options EraseOptions) (e Erasure, err
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 2*margin { // get a report before the deadline
 			req.WaitMs = uint32(min(wait, time.Until(deadline)-margin).Milliseconds())
 		}
-		_, err := a.c.doWithRetries(ctx, &call{
-			typ: wire.TypeEraseRequest, req: req, want: wire.TypeEraseResponse, resp: m,
-			retries: unlimitedRetries, longPoll: true, cancel: true, needs: feature.Erasure, op: "erasing deleted data",
-		})
+		_, err := a.c.doWithRetries(ctx, new(newCall(req, m, "erasing deleted data")))
 		if err != nil {
 			return e, err
 		}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/cursors"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 )
@@ -86,25 +85,15 @@ func (c *Client) fetchEnd(ctx context.Context, topic string, optional bool) (del
 }
 
 func fetchCall(topic string, from From, cfg fetchConfig, resp *quirev1.Delivery) call {
-	return call{
-		typ: wire.TypeFetchRequest,
-		req: &quirev1.FetchRequest{
-			Topic:      topic,
-			Start:      startOf(from),
-			Filter:     cfg.filter,
-			MaxRecords: uint32(cfg.maxRecords),
-			MaxBytes:   uint32(cfg.maxBytes),
-			WaitMs:     uint32((cfg.wait + time.Millisecond - 1) / time.Millisecond),
-			ForGroup:   cfg.forGroup,
-		},
-		want:     wire.TypeDelivery,
-		resp:     resp,
-		retries:  unlimitedRetries,
-		longPoll: cfg.wait > 0,
-		cancel:   true,
-		needs:    featureOfFilter(cfg.filter),
-		op:       "fetching from " + topic,
-	}
+	return newCall(&quirev1.FetchRequest{
+		Topic:      topic,
+		Start:      startOf(from),
+		Filter:     cfg.filter,
+		MaxRecords: uint32(cfg.maxRecords),
+		MaxBytes:   uint32(cfg.maxBytes),
+		WaitMs:     uint32((cfg.wait + time.Millisecond - 1) / time.Millisecond),
+		ForGroup:   cfg.forGroup,
+	}, resp, "fetching from "+topic)
 }
 
 // all returns the delivery's records and the position (epoch and offset) just after the last one.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/format/cursors"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
@@ -158,10 +157,7 @@ func (m *Member) sync(ctx context.Context, req *quirev1.SyncGroupRequest) (*quir
 	}
 	began := time.Now()
 	var res quirev1.SyncGroupResponse
-	_, err := m.c.do(ctx, call{
-		typ: wire.TypeSyncGroupRequest, req: req, want: wire.TypeSyncGroupResponse, resp: &res,
-		retries: unlimitedRetries, longPoll: req.WaitMs > 0, cancel: true, op: "reading " + m.topic + " as group " + m.group,
-	})
+	err := m.c.request(ctx, req, &res, "reading "+m.topic+" as group "+m.group)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err == nil && began.After(m.lastSync) {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -61,10 +60,8 @@ type MemberInfo struct {
 // Describe returns the members of the group and their lag.
 func (g *Group) Describe(ctx context.Context) (GroupDescription, error) {
 	var res quirev1.DescribeGroupResponse
-	_, err := g.c.do(ctx, call{
-		typ: wire.TypeDescribeGroupRequest, req: &quirev1.DescribeGroupRequest{Topic: g.topic, Group: g.name},
-		want: wire.TypeDescribeGroupResponse, resp: &res, retries: unlimitedRetries, op: "describing group " + g.name + " of " + g.topic,
-	})
+	err := g.c.request(ctx, &quirev1.DescribeGroupRequest{Topic: g.topic, Group: g.name}, &res,
+		"describing group "+g.name+" of "+g.topic)
 	info := GroupDescription{Cursor: res.Cursor, Lag: lagOf(res.Lag), Paused: res.Paused}
 	for _, m := range res.Members {
 		info.Members = append(info.Members, MemberInfo{m.Member, m.Name, int(m.Parts), lagOf(m.Lag)})
@@ -76,10 +73,8 @@ func (g *Group) Describe(ctx context.Context) (GroupDescription, error) {
 // continue from there. Reset creates a missing group, unless the topic has a queue with that name.
 func (g *Group) Reset(ctx context.Context, to From) (cursor string, err error) {
 	var res quirev1.ResetGroupResponse
-	_, err = g.c.do(ctx, call{
-		typ: wire.TypeResetGroupRequest, req: &quirev1.ResetGroupRequest{Topic: g.topic, Group: g.name, Start: startOf(to)},
-		want: wire.TypeResetGroupResponse, resp: &res, retries: unlimitedRetries, op: "resetting group " + g.name + " of " + g.topic,
-	})
+	err = g.c.request(ctx, &quirev1.ResetGroupRequest{Topic: g.topic, Group: g.name, Start: startOf(to)}, &res,
+		"resetting group "+g.name+" of "+g.topic)
 	return res.Cursor, err
 }
 
@@ -94,12 +89,7 @@ func (q *Queue) Delete(ctx context.Context) error {
 }
 
 func (c *Client) deleteReader(ctx context.Context, m *quirev1.DeleteReaderRequest) error {
-	var res quirev1.DeleteReaderResponse
-	_, err := c.do(ctx, call{
-		typ: wire.TypeDeleteReaderRequest, req: m, want: wire.TypeDeleteReaderResponse, resp: &res,
-		retries: unlimitedRetries, op: "deleting " + m.Group + m.Queue + " of " + m.Topic,
-	})
-	return err
+	return c.request(ctx, m, &quirev1.DeleteReaderResponse{}, "deleting "+m.Group+m.Queue+" of "+m.Topic)
 }
 
 // Groups returns an iterator over the names of a topic's groups. The iteration stops after an error.
@@ -117,10 +107,8 @@ func (a *Admin) readers(ctx context.Context, topic string, queues bool) iter.Seq
 		after := ""
 		for more := true; more; {
 			var res quirev1.ListReadersResponse
-			_, err := a.c.do(ctx, call{
-				typ: wire.TypeListReadersRequest, req: &quirev1.ListReadersRequest{Topic: topic, Queues: queues, After: after},
-				want: wire.TypeListReadersResponse, resp: &res, retries: unlimitedRetries, op: "listing the groups or queues of " + topic,
-			})
+			err := a.c.request(ctx, &quirev1.ListReadersRequest{Topic: topic, Queues: queues, After: after}, &res,
+				"listing the groups or queues of "+topic)
 			if err != nil {
 				yield("", err)
 				return

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -100,9 +99,8 @@ func (c *Client) readKey(ctx context.Context, m *quirev1.ReadKeyRequest, opts ..
 	}
 	m.By = cfg.by
 	var res quirev1.ReadKeyResponse
-	value, err := c.do(ctx, call{
-		typ: wire.TypeReadKeyRequest, req: m, want: wire.TypeReadKeyResponse, resp: &res, retries: unlimitedRetries,
-		op: "reading %s", topic: m.Topic,
-	})
+	call := newCall(m, &res, "reading %s")
+	call.topic = m.Topic
+	value, err := c.do(ctx, call)
 	return &res, value, err
 }

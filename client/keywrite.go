@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -51,10 +50,9 @@ func (c *Client) writeKey(ctx context.Context, change keyChange, opts []WriteOpt
 			w.number = quirev1.WriteNumber{Producer: as.ID[:], Session: as.Session, Sequence: as.First, Floor: as.Floor}
 			m.Number = &w.number
 		}
-		return call{
-			typ: wire.TypeWriteKeyRequest, req: m, payload: change.value, want: wire.TypeWriteKeyResponse, resp: &w.response,
-			conditionFinal: m.IfVersion != "", op: "writing to %s; the change may have been made", topic: m.Topic, needs: featureOfWrite(m),
-		}, nil
+		call := newCall(m, &w.response, "writing to %s; the change may have been made")
+		call.payload, call.topic, call.conditionFinal = change.value, m.Topic, m.IfVersion != ""
+		return call, nil
 	})
 	c.reportShortWindow(m.Topic, w.response.ShortWindowUs)
 	return w.response.Version, w.response.Sum, err

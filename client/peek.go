@@ -5,9 +5,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 )
@@ -38,11 +36,8 @@ func (q *Queue) Delayed(ctx context.Context) iter.Seq2[PeekedJob, error] { retur
 func (q *Queue) peek(ctx context.Context, delayed bool) iter.Seq2[PeekedJob, error] {
 	return paged(func(after string) (jobs []PeekedJob, next string, err error) {
 		var page quirev1.PeekQueueResponse
-		_, err = q.c.do(ctx, call{
-			typ: wire.TypePeekQueueRequest, want: wire.TypePeekQueueResponse, resp: &page, retries: unlimitedRetries, needs: feature.ReaderControl,
-			req: &quirev1.PeekQueueRequest{Topic: q.topic, Queue: q.name, Delayed: delayed, After: after},
-			op:  "listing records of queue " + q.name + " of " + q.topic,
-		})
+		err = q.c.request(ctx, &quirev1.PeekQueueRequest{Topic: q.topic, Queue: q.name, Delayed: delayed, After: after}, &page,
+			"listing records of queue "+q.name+" of "+q.topic)
 		for _, p := range page.Records {
 			jobs = append(jobs, PeekedJob{
 				Record: recordOf(p.Record), ID: p.Record.Id, Attempts: int(p.Record.Attempt), Until: ident.Timestamp(p.UntilUs).Time(),

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/tasks"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
@@ -63,10 +62,7 @@ func (l *link) probe(cn *conn) {
 func (cn *conn) reportsDead(ctx context.Context, suspect *conn) bool {
 	for !suspect.broken() {
 		var m quirev1.ClusterStatusResponse
-		ask := call{
-			typ: wire.TypeClusterStatusRequest, req: &quirev1.ClusterStatusRequest{LivenessOnly: true},
-			want: wire.TypeClusterStatusResponse, resp: &m, cancel: true, op: "checking the health of another broker",
-		}
+		ask := newCall(&quirev1.ClusterStatusRequest{LivenessOnly: true}, &m, "checking the health of another broker")
 		if _, err := ask.roundTrip(ctx, cn); err != nil {
 			return false
 		}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -40,15 +39,9 @@ func (c *Client) Produce(ctx context.Context, topic string, recs ...record.Recor
 		return time.Time{}, err
 	}
 	var resp quirev1.ProduceResponse
-	_, err = c.do(ctx, call{
-		typ:     wire.TypeProduceRequest,
-		req:     &quirev1.ProduceRequest{Topic: topic},
-		payload: payload, needs: featureOfRecords(recs),
-		want:    wire.TypeProduceResponse,
-		resp:    &resp,
-		retries: c.cfg.produceRetries,
-		op:      "writing to " + topic + "; the records may have been written",
-	})
+	call := newCall(&quirev1.ProduceRequest{Topic: topic}, &resp, "writing to "+topic+"; the records may have been written")
+	call.payload, call.traits.Feature, call.retries = payload, featureOfRecords(recs), c.cfg.produceRetries
+	_, err = c.do(ctx, call)
 	c.reportShortWindow(topic, resp.ShortWindowUs)
 	return ident.Timestamp(resp.AppendTimeUs).Time(), err
 }

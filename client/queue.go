@@ -9,9 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/record"
@@ -135,10 +133,7 @@ func (q *Queue) Claim(ctx context.Context, n int, opts ...ClaimOption) ([]Job, e
 		Consumer: cmp.Or(cfg.consumer, defaultConsumer()),
 	}
 	var res quirev1.ClaimResponse
-	_, err := q.c.do(ctx, call{
-		typ: wire.TypeClaimRequest, req: m, want: wire.TypeClaimResponse, resp: &res,
-		retries: unlimitedRetries, longPoll: cfg.wait > 0, cancel: true, op: "claiming from queue " + q.name + " of " + q.topic,
-	})
+	err := q.c.request(ctx, m, &res, "claiming from queue "+q.name+" of "+q.topic)
 	jobs := make([]Job, len(res.Records))
 	for i, r := range res.Records {
 		jobs[i] = Job{Record: recordOf(r), Receipt: r.Receipt, Attempt: int(r.Attempt), ID: r.Id, Counter: counterChangeOf(r), Redriven: r.Redriven, queue: q}
@@ -229,21 +224,10 @@ func (q *Queue) Extend(ctx context.Context, lease time.Duration, receipts ...str
 	return q.settle(ctx, &quirev1.SettleRequest{Verdict: quirev1.SettleRequest_VERDICT_EXTEND, LeaseMs: millis(lease), Receipts: receipts})
 }
 
-// settleTries is the number of retries for an ack, nack or similar request whose outcome is unknown.
-const settleTries = 10
-
 func (q *Queue) settle(ctx context.Context, m *quirev1.SettleRequest) error {
 	m.Topic, m.Queue = q.topic, q.name
 	var res quirev1.SettleResponse
-	settle := call{
-		typ: wire.TypeSettleRequest, req: m, want: wire.TypeSettleResponse, resp: &res,
-		retries: settleTries, // the broker deduplicates recently acknowledged receipts
-		op:      "settling records of queue " + q.name + " of " + q.topic,
-	}
-	if m.Verdict == quirev1.SettleRequest_VERDICT_RELEASE {
-		settle.needs, settle.needsName = feature.Release, "releasing jobs"
-	}
-	_, err := q.c.do(ctx, settle)
+	err := q.c.request(ctx, m, &res, "settling records of queue "+q.name+" of "+q.topic)
 	if err != nil || len(res.Refused) == 0 {
 		return err
 	}
@@ -309,10 +293,8 @@ type ConsumerInfo struct {
 // Describe returns the state of the queue.
 func (q *Queue) Describe(ctx context.Context) (QueueDescription, error) {
 	var res quirev1.DescribeQueueResponse
-	_, err := q.c.do(ctx, call{
-		typ: wire.TypeDescribeQueueRequest, req: &quirev1.DescribeQueueRequest{Topic: q.topic, Queue: q.name},
-		want: wire.TypeDescribeQueueResponse, resp: &res, retries: unlimitedRetries, op: "describing queue " + q.name + " of " + q.topic,
-	})
+	err := q.c.request(ctx, &quirev1.DescribeQueueRequest{Topic: q.topic, Queue: q.name}, &res,
+		"describing queue "+q.name+" of "+q.topic)
 	info := QueueDescription{
 		Settings: res.GetSettings().GetValues(), Depth: res.Depth, InFlight: res.InFlight, Delayed: res.Delayed, Dead: res.Dead, Missed: res.Missed,
 		Full: res.Full, Brokers: res.Brokers, OverQuota: res.OverQuota, QuotaError: res.QuotaError, Paused: res.Paused,
@@ -339,10 +321,7 @@ func (q *Queue) Describe(ctx context.Context) (QueueDescription, error) {
 //     "10s", or "0" for none. It doubles with each attempt, up to one hour.
 func (q *Queue) Alter(ctx context.Context, values map[string]string) (map[string]string, error) {
 	var res quirev1.AlterQueueResponse
-	_, err := q.c.do(ctx, call{
-		typ: wire.TypeAlterQueueRequest, want: wire.TypeAlterQueueResponse, resp: &res, retries: unlimitedRetries,
-		req: &quirev1.AlterQueueRequest{Topic: q.topic, Queue: q.name, Settings: &quirev1.QueueSettings{Values: values}},
-		op:  "changing queue " + q.name + " of " + q.topic,
-	})
+	err := q.c.request(ctx, &quirev1.AlterQueueRequest{Topic: q.topic, Queue: q.name, Settings: &quirev1.QueueSettings{Values: values}}, &res,
+		"changing queue "+q.name+" of "+q.topic)
 	return res.GetSettings().GetValues(), err
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"iter"
 
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -30,10 +28,7 @@ type ReaderInfo struct {
 func (a *Admin) Readers(ctx context.Context, topic string) iter.Seq2[ReaderInfo, error] {
 	return paged(func(after string) (list []ReaderInfo, next string, err error) {
 		var page quirev1.ListReaderLagResponse
-		_, err = a.c.do(ctx, call{
-			typ: wire.TypeListReaderLagRequest, req: &quirev1.ListReaderLagRequest{Topic: topic, After: after},
-			want: wire.TypeListReaderLagResponse, resp: &page, retries: unlimitedRetries, needs: feature.ReaderControl, op: "listing groups and queues",
-		})
+		err = a.c.request(ctx, &quirev1.ListReaderLagRequest{Topic: topic, After: after}, &page, "listing groups and queues")
 		for _, r := range page.Readers {
 			list = append(list, ReaderInfo{r.Topic, r.Name, r.IsQueue, lagOf(r.Lag), r.Paused, int(r.Members), r.Dead, r.Error})
 		}

@@ -5,7 +5,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
 )
@@ -115,14 +114,6 @@ func checkFilter(f *quirev1.Filter) error {
 		return invalid("header filters are limited to %d headers and %d bytes, got %d and %d", record.MaxHeaders, record.MaxHeaderBytes, n, size)
 	}
 	return nil
-}
-
-// featureOfFilter returns the feature that a broker needs to apply all of a filter.
-func featureOfFilter(f *quirev1.Filter) feature.Feature {
-	if len(f.GetHeaders()) > 0 {
-		return feature.Browsing
-	}
-	return feature.Initial
 }
 
 // FilterOption filters records by key or header on the broker. It can be passed to [Client.Fetch],

@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -61,10 +59,7 @@ func (a *Admin) Rotate(ctx context.Context, step RotationStep, opts RotateOption
 
 func (a *Admin) rotate(ctx context.Context, req *quirev1.RotationRequest, doing string) (*quirev1.RotationStatus, error) {
 	resp := new(quirev1.AccessResponse)
-	_, err := a.c.do(ctx, call{
-		typ: wire.TypeAccessRequest, req: &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_ROTATE, Rotation: req},
-		want: wire.TypeAccessResponse, resp: resp, needs: feature.Rotation, op: doing,
-	})
+	err := a.c.request(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_ROTATE, Rotation: req}, resp, doing)
 	return resp.Rotation, err
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
@@ -73,9 +72,7 @@ func (c *Client) scanPage(
 		}
 	}
 	page = new(quirev1.ScanKeysResponse)
-	_, err = c.do(ctx, call{
-		typ: wire.TypeScanKeysRequest, req: req, want: wire.TypeScanKeysResponse, resp: page, retries: unlimitedRetries, op: "scanning " + req.Topic,
-	})
+	err = c.request(ctx, req, page, "scanning "+req.Topic)
 	if err != nil {
 		return nil, "", err
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/record"
@@ -54,14 +53,8 @@ func (p *Producer) ensureSession() error {
 // open starts a new session for a named producer.
 func (p *Producer) open() (id batch.ProducerID, session uint64, err error) {
 	var resp quirev1.OpenProducerResponse
-	_, err = p.c.do(withLongRunning(p.ctx, 0), call{
-		typ:     wire.TypeOpenProducerRequest,
-		req:     &quirev1.OpenProducerRequest{Topic: p.topic.Topic, Name: p.cfg.name},
-		want:    wire.TypeOpenProducerResponse,
-		resp:    &resp,
-		retries: unlimitedRetries, // a retry may open a second producer session, which is harmless
-		op:      "opening a producer",
-	})
+	_, err = p.c.do(withLongRunning(p.ctx, 0), newCall(&quirev1.OpenProducerRequest{Topic: p.topic.Topic, Name: p.cfg.name}, &resp,
+		"opening a producer"))
 	if err != nil {
 		return id, 0, err
 	}
@@ -169,12 +162,7 @@ func (p *Producer) releaseSession(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
 	defer cancel()
-	bye := call{
-		typ:  wire.TypeCloseProducerRequest,
-		req:  &quirev1.CloseProducerRequest{Topic: p.topic.Topic, Producer: p.id[:], Session: p.session},
-		want: wire.TypeCloseProducerResponse,
-		resp: &quirev1.CloseProducerResponse{},
-		op:   "closing a producer",
-	}
+	bye := newCall(&quirev1.CloseProducerRequest{Topic: p.topic.Topic, Producer: p.id[:], Session: p.session}, &quirev1.CloseProducerResponse{},
+		"closing a producer")
 	_, _ = bye.roundTrip(ctx, cn)
 }

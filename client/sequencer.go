@@ -7,7 +7,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
@@ -115,13 +114,8 @@ func (s *sequencer) releaseSession(ctx context.Context, l *link) {
 	ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
 	defer cancel()
 	for _, topic := range topics {
-		bye := call{
-			typ:  wire.TypeCloseProducerRequest,
-			req:  &quirev1.CloseProducerRequest{Topic: topic, Producer: by.id[:], Session: 1},
-			want: wire.TypeCloseProducerResponse,
-			resp: &quirev1.CloseProducerResponse{},
-			op:   "closing a producer",
-		}
+		bye := newCall(&quirev1.CloseProducerRequest{Topic: topic, Producer: by.id[:], Session: 1}, &quirev1.CloseProducerResponse{},
+			"closing a producer")
 		if _, err := bye.roundTrip(ctx, cn); err != nil && status.CodeOf(err) != status.TopicNotFound {
 			return
 		}

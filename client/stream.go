@@ -108,11 +108,12 @@ func (s *Subscription) subscribe() (*stream, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := cn.require(featureOfFilter(s.cfg.filter)); err != nil {
+		req := s.request()
+		if err := cn.require(wire.TraitsOf(req).Feature); err != nil {
 			return nil, err
 		}
 		st := &stream{cn: cn, since: time.Now(), limit: s.cfg.bytes + wire.MaxFrame, more: make(chan struct{}, 1)}
-		st.id, err = cn.start(s.open, wire.TypeSubscribeRequest, s.request(), nil, st)
+		st.id, err = cn.start(s.open, wire.TypeSubscribeRequest, req, nil, st)
 		if _, broken := asBroken(err); broken {
 			continue
 		}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -133,13 +132,8 @@ func (a *Admin) CreateRestoredTopic(ctx context.Context, name string, cfg TopicC
 
 func (a *Admin) createTopic(ctx context.Context, name string, cfg TopicConfig, restored bool) (Topic, error) {
 	var resp quirev1.CreateTopicResponse
-	_, err := a.c.do(ctx, call{
-		typ:  wire.TypeCreateTopicRequest,
-		req:  &quirev1.CreateTopicRequest{Name: name, Type: cfg.Type, Settings: settings(cfg.Settings), Restored: restored},
-		want: wire.TypeCreateTopicResponse,
-		resp: &resp,
-		op:   "creating topic " + name,
-	})
+	err := a.c.request(ctx, &quirev1.CreateTopicRequest{Name: name, Type: cfg.Type, Settings: settings(cfg.Settings), Restored: restored}, &resp,
+		"creating topic "+name)
 	return topicOf(resp.Topic), err
 }
 
@@ -168,14 +162,8 @@ func (a *Admin) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic,
 		after := ""
 		for more := true; more; {
 			var resp quirev1.ListTopicsResponse
-			_, err := a.c.do(ctx, call{
-				typ:     wire.TypeListTopicsRequest,
-				req:     &quirev1.ListTopicsRequest{Internal: l.internal, After: after, Limit: topicPageSize, SharedSettings: true},
-				want:    wire.TypeListTopicsResponse,
-				resp:    &resp,
-				retries: unlimitedRetries,
-				op:      "listing topics",
-			})
+			err := a.c.request(ctx, &quirev1.ListTopicsRequest{Internal: l.internal, After: after, Limit: topicPageSize, SharedSettings: true}, &resp,
+				"listing topics")
 			if err != nil {
 				yield(Topic{}, err)
 				return
@@ -198,14 +186,7 @@ func (a *Admin) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic,
 // DescribeTopic returns the details of a topic, including its ranges and segments.
 func (a *Admin) DescribeTopic(ctx context.Context, name string) (TopicDescription, error) {
 	var resp quirev1.DescribeTopicResponse
-	_, err := a.c.do(ctx, call{
-		typ:     wire.TypeDescribeTopicRequest,
-		req:     &quirev1.DescribeTopicRequest{Name: name},
-		want:    wire.TypeDescribeTopicResponse,
-		resp:    &resp,
-		retries: unlimitedRetries,
-		op:      "describing topic " + name,
-	})
+	err := a.c.request(ctx, &quirev1.DescribeTopicRequest{Name: name}, &resp, "describing topic "+name)
 	if err != nil {
 		return TopicDescription{}, err
 	}
@@ -223,29 +204,14 @@ func (a *Admin) DescribeTopic(ctx context.Context, name string) (TopicDescriptio
 // changes from typed values.
 func (a *Admin) AlterTopic(ctx context.Context, name string, changes map[string]string) (Topic, error) {
 	var resp quirev1.AlterTopicResponse
-	_, err := a.c.do(ctx, call{
-		typ:     wire.TypeAlterTopicRequest,
-		req:     &quirev1.AlterTopicRequest{Name: name, Settings: settings(changes)},
-		want:    wire.TypeAlterTopicResponse,
-		resp:    &resp,
-		retries: unlimitedRetries, // setting values is idempotent
-		op:      "altering topic " + name,
-	})
+	err := a.c.request(ctx, &quirev1.AlterTopicRequest{Name: name, Settings: settings(changes)}, &resp, "altering topic "+name)
 	return topicOf(resp.Topic), err
 }
 
 // DeleteTopic deletes a topic and its records. If the connection fails during the call, the outcome may be
 // unknown.
 func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
-	var resp quirev1.DeleteTopicResponse
-	_, err := a.c.do(ctx, call{
-		typ:  wire.TypeDeleteTopicRequest,
-		req:  &quirev1.DeleteTopicRequest{Name: name},
-		want: wire.TypeDeleteTopicResponse,
-		resp: &resp,
-		op:   "deleting topic " + name,
-	})
-	return err
+	return a.c.request(ctx, &quirev1.DeleteTopicRequest{Name: name}, &quirev1.DeleteTopicResponse{}, "deleting topic "+name)
 }
 
 // SplitTopic splits a range in two, so that the halves can be written and read in parallel. It splits at the
@@ -254,60 +220,26 @@ func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
 // Records, cursors and per-key ordering are unaffected. If the connection fails during the call, the outcome
 // may be unknown.
 func (a *Admin) SplitTopic(ctx context.Context, name string, key []byte) error {
-	var resp quirev1.SplitTopicResponse
-	_, err := a.c.do(ctx, call{
-		typ:  wire.TypeSplitTopicRequest,
-		req:  &quirev1.SplitTopicRequest{Name: name, AtKey: key},
-		want: wire.TypeSplitTopicResponse,
-		resp: &resp,
-		op:   "splitting topic " + name,
-	})
-	return err
+	return a.c.request(ctx, &quirev1.SplitTopicRequest{Name: name, AtKey: key}, &quirev1.SplitTopicResponse{}, "splitting topic "+name)
 }
 
 // MergeTopic merges the smallest pair of adjacent ranges of a topic. If the connection fails during the call,
 // the outcome may be unknown.
 func (a *Admin) MergeTopic(ctx context.Context, name string) error {
-	var resp quirev1.MergeTopicResponse
-	_, err := a.c.do(ctx, call{
-		typ:  wire.TypeMergeTopicRequest,
-		req:  &quirev1.MergeTopicRequest{Name: name},
-		want: wire.TypeMergeTopicResponse,
-		resp: &resp,
-		op:   "merging ranges of topic " + name,
-	})
-	return err
+	return a.c.request(ctx, &quirev1.MergeTopicRequest{Name: name}, &quirev1.MergeTopicResponse{}, "merging ranges of topic "+name)
 }
 
 // ReassignTopic starts a new segment in each active range of a topic, with replicas chosen by the current
 // placement. Existing data is not moved.
 func (a *Admin) ReassignTopic(ctx context.Context, name string) error {
-	var resp quirev1.RestripeTopicResponse
-	_, err := a.c.do(ctx, call{
-		typ:     wire.TypeRestripeTopicRequest,
-		req:     &quirev1.RestripeTopicRequest{Name: name},
-		want:    wire.TypeRestripeTopicResponse,
-		resp:    &resp,
-		retries: unlimitedRetries, // extra segments are harmless
-		op:      "reassigning the replicas of topic " + name,
-	})
-	return err
+	return a.c.request(ctx, &quirev1.RestripeTopicRequest{Name: name}, &quirev1.RestripeTopicResponse{}, "reassigning the replicas of topic "+name)
 }
 
 // CompactTopic starts compacting a cache or counter topic, however little space that reclaims. It returns once
 // compaction has started; use [Admin.DescribeTopic] to follow the progress. Brokers compact automatically when
 // a log holds more dead than live data. Changes that the settings compact-after and retention-hold-bytes keep stay.
 func (a *Admin) CompactTopic(ctx context.Context, name string) error {
-	var resp quirev1.CompactTopicResponse
-	_, err := a.c.do(ctx, call{
-		typ:     wire.TypeCompactTopicRequest,
-		req:     &quirev1.CompactTopicRequest{Name: name},
-		want:    wire.TypeCompactTopicResponse,
-		resp:    &resp,
-		retries: unlimitedRetries,
-		op:      "compacting topic " + name,
-	})
-	return err
+	return a.c.request(ctx, &quirev1.CompactTopicRequest{Name: name}, &quirev1.CompactTopicResponse{}, "compacting topic "+name)
 }
 
 func settings(values map[string]string) *quirev1.TopicSettings {

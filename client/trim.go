@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -44,7 +43,7 @@ func (a *Admin) TrimTopic(ctx context.Context, topic string, before From) (Trim,
 
 func (a *Admin) trim(ctx context.Context, req *quirev1.TrimTopicRequest) (Trim, error) {
 	var resp quirev1.TrimTopicResponse
-	if err := a.c.browse(ctx, wire.TypeTrimTopicRequest, req, &resp, "trimming topic "+req.Topic); err != nil {
+	if err := a.c.request(ctx, req, &resp, "trimming topic "+req.Topic); err != nil {
 		return Trim{}, err
 	}
 	return Trim{Before: resp.Before, Records: resp.Records, Bytes: resp.Bytes, Unconfirmed: resp.UnconfirmedNodes}, nil

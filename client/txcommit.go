@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/status"
@@ -62,10 +60,7 @@ func (c *Client) commit(ctx context.Context, tx *Tx, req *quirev1.CommitRequest)
 		return nil, err
 	}
 	var res quirev1.CommitResponse
-	call := call{
-		typ: wire.TypeCommitRequest, req: req, want: wire.TypeCommitResponse, resp: &res, needs: feature.Transactions,
-		needsName: "transactions", transaction: true, op: "committing a transaction; it may have been committed",
-	}
+	call := newCall(req, &res, "committing a transaction; it may have been committed")
 	if !tx.empty() {
 		call.payload = tx.buf.payload
 	}

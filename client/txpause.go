@@ -5,8 +5,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
@@ -22,14 +20,7 @@ func (a *Admin) PauseTransactions(ctx context.Context, d time.Duration) (unfinis
 		return 0, "", status.New(status.InvalidArgument, "the pause must not be negative, got %v", d)
 	}
 	var resp quirev1.BackupCatalogResponse
-	_, err = a.c.do(ctx, call{
-		typ:     wire.TypeBackupCatalogRequest,
-		req:     &quirev1.BackupCatalogRequest{PauseTransactionsMs: new(uint32(min(d.Milliseconds(), math.MaxUint32)))},
-		want:    wire.TypeBackupCatalogResponse,
-		resp:    &resp,
-		needs:   feature.Transactions,
-		retries: unlimitedRetries,
-		op:      "pausing transactions",
-	})
+	err = a.c.request(ctx, &quirev1.BackupCatalogRequest{PauseTransactionsMs: new(uint32(min(d.Milliseconds(), math.MaxUint32)))}, &resp,
+		"pausing transactions")
 	return resp.UnfinishedTransactions, string(resp.TransactionActivity), err
 }

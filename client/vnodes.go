@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -39,9 +37,6 @@ func (a *Admin) GrowVnodes(ctx context.Context, to int) error {
 
 // SplitVnode moves half of the topics of a vnode (a shard of the catalog) to a new vnode.
 func (a *Admin) SplitVnode(ctx context.Context, number int) error {
-	_, err := a.c.do(ctx, call{
-		typ: wire.TypePlanRequest, req: &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_SPLIT_VNODE, Number: int64(number)},
-		want: wire.TypePlanResponse, resp: &quirev1.PlanResponse{}, needs: feature.ClusterPlans, op: "splitting a vnode",
-	})
-	return err
+	return a.c.request(ctx, &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_SPLIT_VNODE, Number: int64(number)}, &quirev1.PlanResponse{},
+		"splitting a vnode")
 }

@@ -145,15 +145,9 @@ func (cn *conn) overdue() (late int, idle bool) {
 }
 
 // expectedWaitTicks returns the number of ticks for which the broker may legitimately hold a request.
-func expectedWaitTicks(typ wire.Type, msg wire.Message) int {
-	switch typ {
-	case wire.TypeSubscribeRequest:
-		return 1 << 30 // a subscription is never overdue
-	case wire.TypeFetchRequest, wire.TypeClaimRequest, wire.TypeSyncGroupRequest:
-		wait := msg.(interface{ GetWaitMs() uint32 }).GetWaitMs()
-		return int(time.Duration(wait) * time.Millisecond / tickInterval)
-	}
-	return 0
+func expectedWaitTicks(msg wire.Message) int {
+	const never = 1 << 30
+	return int(min(wire.TraitsOf(msg).Wait/tickInterval, never))
 }
 
 // abandonedError indicates that the client closed the connection because the broker was not serving it. Other

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -50,10 +48,7 @@ type PermissionCheck struct {
 // exist. Every client may call it.
 func (a *Admin) Whoami(ctx context.Context, topics ...string) (Login, error) {
 	var m quirev1.WhoamiResponse
-	_, err := a.c.do(ctx, call{
-		typ: wire.TypeWhoamiRequest, req: &quirev1.WhoamiRequest{Topics: topics}, want: wire.TypeWhoamiResponse, resp: &m,
-		needs: feature.Inspection, retries: unlimitedRetries, op: "describing the client's identity",
-	})
+	err := a.c.request(ctx, &quirev1.WhoamiRequest{Topics: topics}, &m, "describing the client's identity")
 	l := Login{
 		Name: m.Name, Tenant: m.Tenant, Method: m.Method, Node: m.Node, Cluster: m.Cluster,
 		Version: m.Version, FeatureLevel: int(m.Level), HTTP: m.Http,

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/diagnosis"
 	"github.com/quirelog/quire/status"
@@ -91,10 +90,8 @@ func nextGap(g *Gap) diagnosis.Next {
 func (g *Group) Why(ctx context.Context) (Diagnosis, error) {
 	r, err := diagnosis.Group(ctx, g.topic, g.name, topicFacts{g.c, g.topic}, func() (*quirev1.DescribeGroupResponse, error) {
 		res := new(quirev1.DescribeGroupResponse)
-		_, err := g.c.do(ctx, call{
-			typ: wire.TypeDescribeGroupRequest, req: &quirev1.DescribeGroupRequest{Topic: g.topic, Group: g.name},
-			want: wire.TypeDescribeGroupResponse, resp: res, retries: unlimitedRetries, op: "diagnosing group " + g.name + " of " + g.topic,
-		})
+		err := g.c.request(ctx, &quirev1.DescribeGroupRequest{Topic: g.topic, Group: g.name}, res,
+			"diagnosing group "+g.name+" of "+g.topic)
 		return res, err
 	})
 	return diagnosisOf(&r), err
@@ -104,10 +101,8 @@ func (g *Group) Why(ctx context.Context) (Diagnosis, error) {
 func (q *Queue) Why(ctx context.Context) (Diagnosis, error) {
 	r, err := diagnosis.Queue(ctx, q.topic, q.name, topicFacts{q.c, q.topic}, func() (diagnosis.QueueState, error) {
 		res := new(quirev1.DescribeQueueResponse)
-		_, err := q.c.do(ctx, call{
-			typ: wire.TypeDescribeQueueRequest, req: &quirev1.DescribeQueueRequest{Topic: q.topic, Queue: q.name},
-			want: wire.TypeDescribeQueueResponse, resp: res, retries: unlimitedRetries, op: "diagnosing queue " + q.name + " of " + q.topic,
-		})
+		err := q.c.request(ctx, &quirev1.DescribeQueueRequest{Topic: q.topic, Queue: q.name}, res,
+			"diagnosing queue "+q.name+" of "+q.topic)
 		if err != nil {
 			return diagnosis.QueueState{}, err
 		}

@@ -32,7 +32,7 @@ func (a *coordinatorRequest) explain(err error) error {
 	switch {
 	case a.ctx.Err() == nil:
 		return err
-	case a.typ.IsCoordinatedWrite() && status.Lookup(status.CodeOf(err)).Outcome == status.MaybeApplied:
+	case wire.Lookup(a.typ).Mutates && status.Lookup(status.CodeOf(err)).Outcome == status.MaybeApplied:
 		return status.New(status.Unknown, "the request was interrupted and may have been applied: %w", context.Cause(a.ctx))
 	}
 	return context.Cause(a.ctx)

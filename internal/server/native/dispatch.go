@@ -16,15 +16,14 @@ const pageReservation = 4 << 20
 // It returns the response and the number of bytes reserved for it; if that is 0, the caller must reserve them.
 func (c *conn) dispatch(ctx context.Context, t wire.Type, m wire.Message) (answer wire.Message, held int64, err error) {
 	s := c.session
-	switch t {
-	case wire.TypeReadBackwardRequest, wire.TypeGetRecordRequest, wire.TypeScanKeysRequest, wire.TypeListDeadLettersRequest,
-		wire.TypePeekQueueRequest:
+	switch {
+	case wire.Lookup(t).Paged:
 		if s, err = s.Admit(ctx, api.Read); err == nil {
 			held, err = c.reserveResponse(ctx, pageReservation)
 		}
-	case wire.TypeSyncGroupRequest:
+	case t == wire.TypeSyncGroupRequest:
 		c.members.noteHeartbeat(m.(*quirev1.SyncGroupRequest).Topic)
-	case wire.TypeClaimRequest:
+	case t == wire.TypeClaimRequest:
 		answer, held, err = c.claim(ctx, m.(*quirev1.ClaimRequest))
 	}
 	if err == nil && answer == nil {

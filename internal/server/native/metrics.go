@@ -53,8 +53,8 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 		}, []string{"limit"}),
 		succeeded: map[wire.Type]prometheus.Counter{},
 	}
-	for t := range requestTypes {
-		m.succeeded[t] = m.requests.WithLabelValues(t.String(), "ok")
+	for row := range wire.Requests() {
+		m.succeeded[row.Type] = m.requests.WithLabelValues(row.Type.String(), "ok")
 	}
 	if r == nil {
 		return m, nil

@@ -15,28 +15,6 @@ import (
 // cursors, keys and settings.
 const maxMessage = 64 << 10
 
-// requestTypes is the set of frame types that a client may send after the handshake.
-var requestTypes = func() map[wire.Type]bool {
-	all := map[wire.Type]bool{}
-	for _, t := range []wire.Type{
-		wire.TypePingRequest, wire.TypeCredit, wire.TypeCancel, wire.TypeAccessRequest, wire.TypeWhoamiRequest,
-		wire.TypeProduceRequest, wire.TypeOpenProducerRequest, wire.TypeCloseProducerRequest,
-		wire.TypeFetchRequest, wire.TypeSubscribeRequest,
-		wire.TypeWriteKeyRequest, wire.TypeReadKeyRequest, wire.TypeScanKeysRequest,
-		wire.TypeClaimRequest, wire.TypeSettleRequest, wire.TypeDescribeQueueRequest,
-		wire.TypeListDeadLettersRequest, wire.TypeSettleDeadLettersRequest,
-		wire.TypeSyncGroupRequest, wire.TypeListReadersRequest, wire.TypeDescribeGroupRequest,
-		wire.TypeListReaderLagRequest, wire.TypePeekQueueRequest, wire.TypeCountDeadReasonsRequest, wire.TypeSettleDeadByReasonRequest,
-		wire.TypeCommitRequest,
-	} {
-		all[t] = true
-	}
-	for _, op := range api.Operations {
-		all[op.Frame] = true
-	}
-	return all
-}()
-
 // readRequests reads and starts requests until the connection ends. It does not wait for them to finish.
 func (c *conn) readRequests() error {
 	defer c.flushStaged()
@@ -110,7 +88,7 @@ func (c *conn) flushStaged() {
 // checkHeader rejects an invalid frame before its body is read.
 func checkHeader(h wire.Header) error {
 	switch {
-	case !requestTypes[h.Type]:
+	case wire.Lookup(h.Type) == nil:
 		return status.New(status.ProtocolViolation, "%v is not a request", h.Type)
 	case h.ID == 0:
 		return status.New(status.ProtocolViolation, "%v uses request id 0, which is reserved", h.Type)
@@ -167,10 +145,8 @@ func (c *conn) begin(f wire.Frame, held int64) error {
 		return c.accessFile(f, held)
 	case wire.TypeCommitRequest:
 		return c.commitTransaction(f, held)
-	case wire.TypeListClientsRequest, wire.TypeCloseClientRequest, wire.TypeWhoamiRequest:
-		return c.topic(f)
 	}
-	if f.Type >= wire.TypeClaimRequest && f.Type != wire.TypeAccessRequest {
+	if wire.Lookup(f.Type).Class == wire.Interruptible {
 		return c.coordinate(f)
 	}
 	return c.topic(f)
