@@ -10,7 +10,9 @@ import (
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/state/cache"
@@ -200,27 +202,40 @@ func (k *Store) readInBackground(b *ReadBatch) {
 
 // readNext blocks until at least one more key has a result or an error.
 func (k *Store) readNext(ctx context.Context, b *ReadBatch) {
-	for before := b.Read; ; {
-		r := b.next()
-		if b.By == topics.Stale && k.readStale(ctx, r, b) {
-			return
-		}
-		var err error
-		if to := r.RemoteLeader(); to.IsZero() {
-			err = k.readLocal(ctx, r, b)
-		} else {
-			err = k.readRemote(ctx, r, to, b)
-		}
-		if b.Read > before {
-			return
-		}
-		if err == nil {
-			err = refresh(b.topic)
-		}
-		if err != nil {
-			b.fail(err)
-			return
-		}
+	before, r := b.Read, b.next()
+	readFromFollower := func() bool { return b.By == topics.Stale && k.readStale(ctx, r, b) }
+	if readFromFollower() {
+		return
+	}
+	err := rpc.ReadKey.OnLeader(ctx, k.rpc, rpc.LeaderCall[*peerpb.ReadKeyRequest, *peerpb.KeyValue]{
+		Range: r,
+		Local: func(ctx context.Context) (bool, error) {
+			err := k.readLocal(ctx, r, b)
+			return b.Read > before, err
+		},
+		Request: func() *peerpb.ReadKeyRequest {
+			return &peerpb.ReadKeyRequest{
+				Topic: topicIDBytes(r), Range: uint64(r.ID()), Key: b.Keys[b.Read].Key, Version: b.version.String(), By: uint32(b.By),
+			}
+		},
+		Response: func(_ context.Context, res *peerpb.KeyValue) error {
+			v := valueFromPB(res)
+			b.add(new(v.state()))
+			return nil
+		},
+		Retry: rpc.RetryTransient,
+		Resolve: func() (rpc.Range, error) {
+			if err := refresh(b.topic); err != nil {
+				return nil, err
+			}
+			if r = b.next(); readFromFollower() {
+				return nil, nil
+			}
+			return r, nil
+		},
+	})
+	if b.Read == before {
+		b.fail(err)
 	}
 }
 

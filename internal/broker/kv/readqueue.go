@@ -7,9 +7,8 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/keyspace"
-	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/topics"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -109,12 +108,9 @@ func (q *rangeQueues) sendReads() {
 		q.completeReads(batches, counts, &m, err)
 		q.sendReads()
 	}
-	body, err := membership.Marshal(&req)
-	if err != nil {
+	if err := rpc.ReadKeys.Start(q.store.rpc, q.r.RemoteLeader(), &req, nil, done); err != nil {
 		done(peer.Message{}, err)
-		return
 	}
-	q.store.manager.Cluster().Start(q.r.RemoteLeader(), peer.Small, peer.Message{Type: membership.TypeReadKeys, Body: body}, done)
 }
 
 // completeReads copies the results in a leader's response to the batches that made up the request. The response
@@ -147,7 +143,7 @@ func (q *rangeQueues) completeReads(batches []*ReadBatch, counts []int, m *peer.
 
 // handleReads answers a batch of key reads from another broker. It responds on the calling goroutine if the
 // values are in memory.
-func (k *Store) handleReads(m *peer.Message, answer func(peer.Message, error)) {
+func (k *Store) handleReads(m peer.Message, reply rpc.Reply) {
 	var q peerpb.ReadKeysRequest
 	keys, err := decodeReadRequest(m.Body, &q)
 	var r *topics.Range
@@ -155,17 +151,15 @@ func (k *Store) handleReads(m *peer.Message, answer func(peer.Message, error)) {
 		r, err = k.manager.ActiveRange(q.Topic, q.Range)
 	}
 	if err != nil {
-		answer(peer.Message{}, err)
+		reply.Fail(err)
 		return
 	}
 	b := &ReadBatch{Keys: keys, written: q.Written}
 	if b.reset(r.Topic()); k.readMemory(b) {
-		res, payload := k.readResponse(b.Keys[:b.Read])
-		body, err := membership.Marshal(res)
-		answer(peer.Message{Type: m.Type, Body: body, Payload: payload}, err)
+		reply.Send(k.readResponse(b.Keys[:b.Read]))
 		return
 	}
-	k.manager.RespondAsync(k.manager.Context(), m, answer, func(ctx context.Context) (wire.Message, []byte, error) {
+	reply.Go(func(ctx context.Context) (rpc.Message, []byte, error) {
 		ctx, cancel := context.WithTimeoutCause(ctx, topics.LeaderReadTimeout, leader.ErrNoLeader)
 		defer cancel()
 		if err := k.readAsLeader(ctx, r, b); b.Read == 0 {

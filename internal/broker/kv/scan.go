@@ -11,8 +11,10 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/storage"
@@ -182,11 +184,7 @@ func (k *Store) scanKeys(ctx context.Context, t *topics.Topic, q *KeyScan) (page
 	asked.SetLimit(16)
 	for i, r := range activeRanges {
 		asked.Go(func() (err error) {
-			if to := r.RemoteLeader(); to.IsZero() {
-				pages[i], oks[i], err = k.scanLocal(ctx, r, q)
-			} else {
-				pages[i], oks[i], err = k.scanRemote(ctx, r, to, q)
-			}
+			pages[i], oks[i], err = k.scanRange(ctx, r, q)
 			return err
 		})
 	}
@@ -215,6 +213,33 @@ func (k *Store) scanKeys(ctx context.Context, t *topics.Topic, q *KeyScan) (page
 		}
 	}
 	return page, true, nil
+}
+
+// scanRange returns a page from the leader of a range. It returns false if the scan must be retried.
+func (k *Store) scanRange(ctx context.Context, r *topics.Range, q *KeyScan) (page KeyPage, ok bool, err error) {
+	err = rpc.ScanKeys.OnLeader(ctx, k.rpc, rpc.LeaderCall[*peerpb.ScanKeysRequest, *peerpb.ScanKeysResponse]{
+		Range: r,
+		Local: func(ctx context.Context) (_ bool, err error) {
+			page, ok, err = k.scanLocal(ctx, r, q)
+			return ok, err
+		},
+		Request: func() *peerpb.ScanKeysRequest {
+			return &peerpb.ScanKeysRequest{
+				Topic: topicIDBytes(r), Range: uint64(r.ID()), Prefix: q.Prefix, After: q.After, Limit: uint32(q.Limit), KeysOnly: q.KeysOnly,
+			}
+		},
+		Response: func(_ context.Context, res *peerpb.ScanKeysResponse) error {
+			page.Next, ok = res.Next, true
+			for _, m := range res.Items {
+				page.Items = append(page.Items, valueFromPB(m))
+			}
+			return nil
+		},
+		Retry: rpc.RetryTransient,
+		// The range may have been split or merged, so the caller starts again with the topic's current ranges.
+		Resolve: func() (rpc.Range, error) { return nil, nil },
+	})
+	return page, ok, err
 }
 
 // scanLocal returns a page of a locally led range. It returns false if the scan must be retried.

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -27,6 +28,7 @@ import (
 // Store provides key-value access to a broker's topics. It is safe for concurrent use.
 type Store struct {
 	manager *topics.Manager
+	rpc     *rpc.Endpoint
 	values  valueCache
 	// diskReads limits the memory of concurrent reads from the log, each of which holds a whole batch.
 	diskReads *semaphore.Weighted
@@ -41,9 +43,10 @@ const minDiskReadBytes = 16 << 20
 
 // New returns a Store that caches up to valueBytes of values in memory.
 func New(base *topics.Manager, valueBytes int64) *Store {
-	k := &Store{manager: base, values: valueCache{limit: valueBytes}, sequences: sync.Pool{New: func() any { return new(sequence) }}}
+	k := &Store{manager: base, rpc: base.RPC(), values: valueCache{limit: valueBytes}, sequences: sync.Pool{New: func() any { return new(sequence) }}}
 	k.diskReads = semaphore.NewWeighted(max(valueBytes, minDiskReadBytes))
 	base.SetValueStore(k)
+	k.registerHandlers()
 	return k
 }
 

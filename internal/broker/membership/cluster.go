@@ -1,6 +1,6 @@
 // Package membership connects a broker to its cluster. It joins or bootstraps the cluster, registers the
-// broker's process, tracks which nodes are alive and which disks are full, renews read leases, and carries
-// calls between nodes. It also places new segments based on that information.
+// broker's process, tracks which nodes are alive and which disks are full, renews read leases, and keeps the
+// connections between nodes. It also places new segments based on that information.
 package membership
 
 import (
@@ -21,6 +21,7 @@ import (
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/metadata/liveness"
@@ -85,26 +86,18 @@ type Broker struct {
 	Go      func(f func())
 	// Propose commits a catalog command.
 	Propose func(context.Context, catalog.Command) (catalog.Result, error)
-	// Requests handles the messages from other brokers that this package does not handle itself.
-	Requests Requests
+	// RPC sends and serves the requests between brokers. New connects it to the other nodes.
+	RPC *rpc.Endpoint
+	// Coalesce must call dispatch, which delivers several requests that arrived together. Work that they share,
+	// such as a disk sync, can be deferred until dispatch returns.
+	Coalesce func(dispatch func())
 	// Loops serves the connections from other brokers that carry many small writes.
 	Loops *eventloop.Loops
 	// WakeReaders wakes the reads that are waiting for records. It is called periodically while the node is degraded.
 	WakeReaders func()
 }
 
-// Requests handles messages and requests from other brokers. Its methods must not block.
-type Requests interface {
-	Message(from peer.Remote, m *peer.Message) error
-	Request(from peer.Remote, m peer.Message, answer func(peer.Message, error))
-	// Coalesce must call dispatch, which delivers several requests that arrived together. Work that they share,
-	// such as a disk sync, can be deferred until dispatch returns.
-	Coalesce(dispatch func())
-	// Down reports that the connection to a broker was lost.
-	Down(ident.StoreID)
-}
-
-// Cluster is a broker's link to the other nodes: membership, liveness, leases and calls. A standalone broker
+// Cluster is a broker's link to the other nodes: membership, liveness, leases and connections. A standalone broker
 // has a nil Cluster.
 type Cluster struct {
 	Broker
@@ -158,8 +151,12 @@ func New(b Broker, cfg Config, changed func()) (*Cluster, error) {
 			"attributes", len(cfg.Attributes), "most", catalog.MaxAttributes-1)
 	}
 	var err error
-	c.mesh, err = peer.New(c.peerConfig())
-	return c, err
+	if c.mesh, err = peer.New(c.peerConfig()); err != nil {
+		return nil, err
+	}
+	c.RPC.Connect(c.mesh)
+	c.registerHandlers()
+	return c, nil
 }
 
 func (c *Cluster) peerConfig() peer.Config {
@@ -169,7 +166,7 @@ func (c *Cluster) peerConfig() peer.Config {
 		Written: c.Store.Written, Admit: c.progress.admit, Refused: c.onConnectError,
 		Vacant: c.empty, Sought: c.sightings.dialed, FoundVacant: c.invite, BulkBytes: c.cfg.SendQueueBytes,
 		Secret: c.cfg.Secret, Keyring: c.secrets.keyring, Secure: c.cfg.Secure, Handler: handler{c}, Dial: c.cfg.Dial, Log: c.Log, Registerer: c.Registry,
-		Coalesce: func(dispatch func()) { c.Requests.Coalesce(dispatch) }, Loops: c.Loops,
+		Coalesce: c.Coalesce, Loops: c.Loops,
 	}
 }
 
@@ -238,7 +235,7 @@ func (c *Cluster) Run() {
 }
 
 // ErrClosed is returned for requests to a closed broker.
-var ErrClosed = status.New(status.Unavailable, "the broker is closed")
+var ErrClosed = rpc.ErrClosed
 
 // Joined blocks until the broker is registered in its cluster. It returns an error if the cluster rejects it,
 // the store fails, the broker closes or ctx is done.
@@ -346,7 +343,7 @@ func (c *Cluster) join(ctx context.Context) error {
 	last := error(status.New(status.Unavailable, "this node is not in a cluster and has no address to join"))
 	var fromMember, fromEmpty, wrongSecret error
 	for _, addr := range slices.Concat(c.cfg.Join, c.sightings.invitations()) {
-		res, id, err := requestJoin(ctx, c.peerConfig(), addr, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
+		res, id, err := rpc.Join.CallAddress(ctx, c.peerConfig(), addr, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
 		if !id.IsZero() {
 			c.sightings.saw(addr)
 		}

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -103,14 +103,13 @@ func (c *Cluster) checkSeeds(ctx context.Context) (clients []string, err error) 
 func (c *Cluster) probe(ctx context.Context, addr string) (seed planner.Seed, client string) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	answer, id, err := peer.Join(ctx, c.peerConfig(), addr, peer.Message{Type: typeFounding})
-	var res peerpb.FoundingResponse
+	res, id, err := rpc.Founding.CallAddress(ctx, c.peerConfig(), addr, &peerpb.Done{})
 	switch {
 	case errors.Is(err, peer.ErrSelf):
 		return planner.Seed{Addr: addr, State: planner.SeedSelf, Store: c.Owner.Store}, ""
 	case errors.Is(err, peer.ErrNoResponse), status.CodeOf(err) == status.Unauthorized:
 		return planner.Seed{Addr: addr, State: planner.SeedUnreachable}, ""
-	case err != nil || !id.IsZero() || res.UnmarshalVT(answer.Body) != nil:
+	case err != nil || !id.IsZero():
 		return planner.Seed{Addr: addr, State: planner.SeedOccupied}, ""
 	}
 	return planner.Seed{Addr: addr, State: planner.SeedEmpty, Store: StoreOf(res.Node.GetStore()), Founder: res.Founder}, res.Node.GetListen()
@@ -118,7 +117,7 @@ func (c *Cluster) probe(ctx context.Context, addr string) (seed planner.Seed, cl
 
 // confirmEmpty responds to a node that wants to create a cluster and asks whether this node belongs to one
 // already.
-func (c *Cluster) confirmEmpty() (wire.Message, error) {
+func (c *Cluster) confirmEmpty(context.Context, *peerpb.Done) (*peerpb.FoundingResponse, error) {
 	if _, exists := c.sightings.cluster(); exists || !c.empty() {
 		return nil, status.New(status.ConditionFailed, "node %s belongs to a cluster or has detected one", c.cfg.Name)
 	}

@@ -2,11 +2,10 @@ package membership
 
 import (
 	"context"
-	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
 	"github.com/quirelog/quire/internal/network/peer"
@@ -22,16 +21,16 @@ type handler struct{ *Cluster }
 func (c handler) Message(from peer.Remote, m peer.Message) {
 	var err error
 	switch m.Type {
-	case typeRaft:
+	case rpc.TypeRaft:
 		err = c.control.Receive(from.Store, m.Payload)
-	case typeReplica:
+	case rpc.TypeReplica:
 		err = c.replica(from, &m)
-	case typePresence:
+	case rpc.TypePresence:
 		err = c.presence(&m)
-	case typeRenewal, typeGrant:
+	case rpc.TypeRenewal, rpc.TypeGrant:
 		err = c.lease(from, &m)
 	default:
-		err = c.Requests.Message(from, &m)
+		err = c.RPC.Message(from, m)
 	}
 	if err != nil {
 		c.Log.Warn("dropped peer message", "peer", from.Name, "type", m.Type, "err", err)
@@ -71,59 +70,29 @@ func (c handler) Up(r peer.Remote) {
 func (c handler) Down(s ident.StoreID) {
 	c.Log.Info("peer disconnected", "store", s)
 	c.progress.disconnected(s)
-	c.Requests.Down(s)
+	c.RPC.Down(s)
 }
 
 // Request implements peer.Handler.
 func (c handler) Request(from peer.Remote, m peer.Message, answer func(peer.Message, error)) {
-	aboutJoining := m.Type == typeJoin || m.Type == typeFounding || m.Type == typeInvite
-	switch {
-	case from.Joining && !aboutJoining:
-		answer(peer.Message{}, status.New(status.ProtocolViolation, "a node must join the cluster before sending other requests"))
-	case aboutJoining, m.Type == typePropose:
-		c.Go(func() {
-			res, err := c.serve(from, &m)
-			if err != nil {
-				answer(peer.Message{}, err)
-				return
-			}
-			body, err := Marshal(res)
-			answer(peer.Message{Type: m.Type, Body: body}, err)
-		})
-	default:
-		c.Requests.Request(from, m, answer)
-	}
+	c.RPC.Request(from, m, answer)
 }
 
-// serveTimeout limits the handling of a request from another broker.
-const serveTimeout = 10 * time.Second
+// registerHandlers registers the methods for joining, founding and proposing.
+func (c *Cluster) registerHandlers() {
+	rpc.Join.HandleFrom(c.RPC, c.admit)
+	rpc.Founding.Handle(c.RPC, c.confirmEmpty)
+	rpc.Invite.Handle(c.RPC, c.acceptInvitation)
+	rpc.Propose.Handle(c.RPC, c.handlePropose)
+}
 
-// serve handles a join, bootstrap, invitation or forwarded proposal request. It may block.
-func (c *Cluster) serve(from peer.Remote, m *peer.Message) (wire.Message, error) {
-	ctx, cancel := context.WithTimeout(c.Context, serveTimeout)
-	defer cancel()
-	switch m.Type {
-	case typeFounding:
-		return c.confirmEmpty()
-	case typeInvite:
-		return c.acceptInvitation(m.Body)
-	case typeJoin:
-		var q peerpb.JoinRequest
-		if err := q.UnmarshalVT(m.Body); err != nil {
-			return nil, err
-		}
-		return c.admit(ctx, from, &q)
-	}
-	var q peerpb.ProposeRequest
-	if err := q.UnmarshalVT(m.Body); err != nil {
-		return nil, err
-	}
+func (c *Cluster) handlePropose(ctx context.Context, q *peerpb.ProposeRequest) (*peerpb.Done, error) {
 	return &peerpb.Done{}, c.control.Vnode(catalog.Vnode(q.Vnode)).Forwarded(ctx, multiraft.Token(ident.Incarnation(StoreOf(q.Token))), q.Command)
 }
 
 // admit registers a joining node in the catalog and returns the list of members. Any member can handle the
 // request, because the proposal is forwarded to the leader.
-func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinRequest) (wire.Message, error) {
+func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinRequest) (*peerpb.JoinResponse, error) {
 	if c.id.Load().IsZero() {
 		return nil, status.New(status.Unavailable, "node %s cannot accept joins: it is not in a cluster yet", c.cfg.Name)
 	}
@@ -169,7 +138,7 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 
 // forward sends a catalog command to the leader of a vnode. It implements controlplane.Config.Forward.
 func (c *Cluster) forward(ctx context.Context, leader ident.StoreID, v catalog.Vnode, token multiraft.Token, command []byte) error {
-	_, err := c.Call(ctx, leader, peer.Small, typePropose, &peerpb.ProposeRequest{Token: token[:], Command: command, Vnode: uint32(v)}, &peerpb.Done{})
+	_, err := rpc.Propose.Call(ctx, c.RPC, leader, &peerpb.ProposeRequest{Token: token[:], Command: command, Vnode: uint32(v)})
 	return err
 }
 
@@ -183,5 +152,5 @@ func (t raftTransport) Send(to ident.StoreID, frame []byte) {
 	if len(frame) > small {
 		lane = peer.Bulk
 	}
-	t.c.mesh.Send(to, lane, peer.Message{Type: typeRaft, Payload: frame})
+	t.c.mesh.Send(to, lane, peer.Message{Type: rpc.TypeRaft, Payload: frame})
 }

@@ -5,9 +5,8 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/status"
 )
@@ -23,14 +22,13 @@ func (c *Cluster) invite(member ident.StoreID) {
 		defer c.inviting.Delete(member)
 		nodes := c.Nodes()
 		at := slices.IndexFunc(nodes, func(n *catalog.Node) bool { return n.Store == member && !n.Lost })
-		body, err := Marshal(c.roster())
-		if at < 0 || err != nil {
+		if at < 0 {
 			return
 		}
 		ctx, cancel := context.WithTimeout(c.Context, probeTimeout)
 		defer cancel()
 		// If the invitation fails, it is sent again the next time that this node dials the address.
-		_, _, _ = peer.Join(ctx, c.peerConfig(), nodes[at].Peer, peer.Message{Type: typeInvite, Body: body})
+		_, _, _ = rpc.Invite.CallAddress(ctx, c.peerConfig(), nodes[at].Peer, c.roster())
 	})
 }
 
@@ -48,11 +46,7 @@ func (c *Cluster) roster() *peerpb.JoinResponse {
 // acceptInvitation handles a cluster's invitation to this empty node by storing the member addresses at which
 // it can join. It accepts the invitation only if the cluster has a member with this node's name, because a node
 // with another name may be meant for a different cluster.
-func (c *Cluster) acceptInvitation(body []byte) (wire.Message, error) {
-	var roster peerpb.JoinResponse
-	if err := roster.UnmarshalVT(body); err != nil {
-		return nil, err
-	}
+func (c *Cluster) acceptInvitation(_ context.Context, roster *peerpb.JoinResponse) (*peerpb.Done, error) {
 	var others []string
 	for _, n := range roster.Nodes {
 		if n.Name != c.cfg.Name {

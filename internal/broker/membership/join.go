@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/status"
 )
@@ -24,23 +24,6 @@ func StandaloneError(members int) error {
 		"this data directory belongs to a cluster with %d members: start the node with the cluster's secret-file", members)
 }
 
-// requestJoin asks the broker at addr to admit this node. It returns that broker's cluster ID even if the
-// request is rejected after the handshake.
-func requestJoin(ctx context.Context, cfg peer.Config, addr string, q *peerpb.JoinRequest) (*peerpb.JoinResponse, ident.Incarnation, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	res := &peerpb.JoinResponse{}
-	body, err := q.MarshalVT()
-	if err != nil {
-		return res, ident.Incarnation{}, err
-	}
-	answer, id, err := peer.Join(ctx, cfg, addr, peer.Message{Type: typeJoin, Body: body})
-	if err == nil {
-		err = res.UnmarshalVT(answer.Body)
-	}
-	return res, id, err
-}
-
 // checkSameCluster returns an error if this node is a single-node cluster but its join list leads to a
 // different cluster. The operator would otherwise assume that its records are replicated. Unreachable addresses
 // are ignored, because the cluster's first node may have the same join list as the others.
@@ -53,7 +36,7 @@ func (c *Cluster) checkSameCluster(ctx context.Context, id ident.Incarnation) er
 	cfg.Cluster = nil // present no cluster ID, or the handshake would fail without returning the other node's
 	for _, addr := range c.cfg.Join {
 		// An empty join request is always rejected, so it has no side effects.
-		if _, theirs, _ := requestJoin(ctx, cfg, addr, &peerpb.JoinRequest{}); !theirs.IsZero() && theirs != id {
+		if _, theirs, _ := rpc.Join.CallAddress(ctx, cfg, addr, &peerpb.JoinRequest{}); !theirs.IsZero() && theirs != id {
 			return status.New(status.InvalidArgument, "join via %s: %w", addr, errForeign)
 		}
 	}
@@ -103,7 +86,7 @@ func (c *Cluster) replaced(ctx context.Context) error {
 		if n.Store == c.Owner.Store || n.Lost || n.Peer == "" {
 			continue
 		}
-		_, _, err := requestJoin(ctx, c.peerConfig(), n.Peer, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
+		_, _, err := rpc.Join.CallAddress(ctx, c.peerConfig(), n.Peer, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
 		if status.CodeOf(err) == status.NodeLost {
 			return err
 		}

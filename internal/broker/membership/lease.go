@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/liveness"
 	"github.com/quirelog/quire/internal/network/peer"
@@ -42,7 +43,7 @@ func (c *Cluster) renew() {
 				continue
 			}
 			r := leases.Renewal(c.replicas.Now(), n.Store)
-			c.notify(n.Store, typeRenewal, &peerpb.Renewal{
+			c.notify(n.Store, rpc.TypeRenewal, &peerpb.Renewal{
 				Sent: int64(r.Sent), Dropped: exceptionsToPB(r.Dropped), ClockUs: int64(clock), ClusterTimeUs: int64(clusterTime), DiskFull: full,
 				ReserveBytes: reserve, Written: c.Store.Written(), Load: c.Members.Load(c.Owner.Store), KeyMemoryLow: c.Members.reportsKeyMemoryLow(),
 				DiskStalled: report.DiskStalled, FailedOutbound: outbound, FailedInbound: inbound, Excluded: faultToPB(verdict.Exclusion(n.Store)),
@@ -55,7 +56,7 @@ func (c *Cluster) renew() {
 func (c *Cluster) lease(from peer.Remote, m *peer.Message) error {
 	leases, now := c.replicas.Leases(), c.replicas.Now()
 	other := catalog.Owner{Store: from.Store, Process: from.Process}
-	if m.Type == typeGrant {
+	if m.Type == rpc.TypeGrant {
 		var g peerpb.Grant
 		if err := g.UnmarshalVT(m.Body); err != nil {
 			return err
@@ -80,7 +81,7 @@ func (c *Cluster) lease(from peer.Remote, m *peer.Message) error {
 	}
 	g, ok := leases.Grant(now, quorum.Renewal{Holder: other, Sent: quorum.Instant(r.Sent), Dropped: exceptionsFromPB(r.Dropped)})
 	if ok {
-		c.notify(from.Store, typeGrant, &peerpb.Grant{Sent: int64(g.Sent), Except: exceptionsToPB(g.Except)})
+		c.notify(from.Store, rpc.TypeGrant, &peerpb.Grant{Sent: int64(g.Sent), Except: exceptionsToPB(g.Except)})
 	}
 	return nil
 }

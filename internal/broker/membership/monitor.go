@@ -6,6 +6,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/liveness"
 	"github.com/quirelog/quire/status"
@@ -143,7 +144,7 @@ func (m *monitor) decide() {
 	presence := verdictToPB(v)
 	for _, n := range nodes {
 		if n.Store != c.Owner.Store {
-			c.notify(n.Store, typePresence, presence)
+			c.notify(n.Store, rpc.TypePresence, presence)
 		}
 	}
 }

@@ -5,17 +5,15 @@ import (
 	"errors"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire"
-	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/queue"
-	"github.com/quirelog/quire/status"
 )
 
 // CoordinatorHooks are the callbacks through which the broker uses its group and queue coordinator.
@@ -61,24 +59,21 @@ func messagesOf(t wire.Type) (request, answer wire.Message) {
 // selects the shard of a sharded queue. If ctx is done or the call times out, the request is canceled on the
 // other broker.
 func (b *Broker) Forward(ctx context.Context, to ident.StoreID, part queue.Part, t wire.Type, request wire.Message) (wire.Message, error) {
-	message, err := membership.Marshal(request)
+	message, err := rpc.Marshal(request)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout+topics.PeerCallTimeout)
-	defer cancel()
 	_, answer := messagesOf(t)
 	q := &peerpb.CoordinateRequest{Type: uint32(t), Message: message, Part: uint32(part.Number), Parts: uint32(part.Of)}
-	number := b.forwarded.nextID()
-	_, err = b.cluster.Call(ctx, to, peer.Bulk, membership.TypeCoordinate, q, answer, number)
-	if ctx.Err() != nil {
-		b.cluster.Send(to, peer.Bulk, peer.Message{Type: membership.TypeGiveUp, Body: number})
+	res, err := rpc.Coordinate.Call(ctx, b.rpc, to, q)
+	if err == nil {
+		err = answer.UnmarshalVT(*res)
 	}
 	return answer, err
 }
 
 // handleCoordinate passes a forwarded request to the local coordinator.
-func (b *Broker) handleCoordinate(ctx context.Context, q *peerpb.CoordinateRequest) (wire.Message, error) {
+func (b *Broker) handleCoordinate(ctx context.Context, q *peerpb.CoordinateRequest) (*rpc.Encoded, error) {
 	h := b.coordinator.Load()
 	request, _ := messagesOf(wire.Type(q.Type))
 	if h == nil || request == nil {
@@ -87,7 +82,12 @@ func (b *Broker) handleCoordinate(ctx context.Context, q *peerpb.CoordinateReque
 	if err := request.UnmarshalVT(q.Message); err != nil {
 		return nil, err
 	}
-	return h.Handle(ctx, queue.Part{Number: int(q.Part), Of: int(q.Parts)}, request)
+	res, err := h.Handle(ctx, queue.Part{Number: int(q.Part), Of: int(q.Parts)}, request)
+	if err != nil {
+		return nil, err
+	}
+	body, err := rpc.Marshal(res)
+	return (*rpc.Encoded)(&body), err
 }
 
 var errNoCoordinator = errors.New("the group and queue coordinator has not started yet")
@@ -121,49 +121,4 @@ func (b *Broker) StateStore(ctx context.Context, name string) (*statestore.Store
 		return nil, err
 	}
 	return statestore.New(keys), nil
-}
-
-// peerHandler implements membership.Requests by dispatching messages from other brokers.
-type peerHandler struct{ b *Broker }
-
-// Message handles a one-way message. The only valid kind cancels a forwarded request.
-func (q peerHandler) Message(from peer.Remote, m *peer.Message) error {
-	if m.Type != membership.TypeGiveUp {
-		return status.New(status.ProtocolViolation, "unexpected peer message type %d", m.Type)
-	}
-	q.b.forwarded.cancelFrom(from.Store, m.Body)
-	return nil
-}
-
-// Coalesce lets forwarded writes that arrive together share their replication messages and syncs.
-func (q peerHandler) Coalesce(dispatch func()) { q.b.Topics.BatchWrites(dispatch) }
-
-// Down cancels all requests forwarded by a store whose connection was lost.
-func (q peerHandler) Down(s ident.StoreID) { q.b.forwarded.cancelFrom(s, nil) }
-
-// Request routes a request from another broker to the repairer, the coordinator, package kv or package topics.
-func (q peerHandler) Request(from peer.Remote, m peer.Message, answer func(peer.Message, error)) {
-	b := q.b
-	if b.handleInspection(&m, answer) || b.handleEraseStep(&m, answer) {
-		return
-	}
-	if m.Type == membership.TypeMissing {
-		b.Topics.RespondAsync(b.Topics.Context(), &m, answer, b.handleMissing)
-		return
-	}
-	if m.Type != membership.TypeCoordinate {
-		if !b.Keys.HandlePeerRequest(&m, answer) {
-			b.Topics.HandlePeerRequest(&m, answer)
-		}
-		return
-	}
-	ctx, end := b.forwarded.register(b.Topics.Context(), from.Store, &m)
-	b.Topics.RespondAsync(ctx, &m, func(m peer.Message, err error) { end(); answer(m, err) }, func(ctx context.Context) (wire.Message, []byte, error) {
-		var q peerpb.CoordinateRequest
-		if err := q.UnmarshalVT(m.Body); err != nil {
-			return nil, nil, err
-		}
-		res, err := b.handleCoordinate(ctx, &q)
-		return res, nil, err
-	})
 }

@@ -11,8 +11,8 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -21,9 +21,9 @@ import (
 // sendHold sends b a request of a cut, as another node would.
 func sendHold(t *testing.T, b *node.Broker, typ peer.Type, res wire.Message) {
 	t.Helper()
-	body, _ := membership.Marshal(&peerpb.HoldRequest{Cut: []byte{1}, LimitUs: time.Second.Microseconds()})
+	body, _ := rpc.Marshal(&peerpb.HoldRequest{Cut: []byte{1}, LimitUs: time.Second.Microseconds()})
 	done := make(chan error)
-	b.Topics.HandlePeerRequest(&peer.Message{Type: typ, Body: body}, func(m peer.Message, err error) {
+	b.Topics.RPC().Request(peer.Remote{}, peer.Message{Type: typ, Body: body}, func(m peer.Message, err error) {
 		if err == nil {
 			err = res.UnmarshalVT(m.Body)
 		}
@@ -40,7 +40,7 @@ func TestHoldDelaysAppendsAndReportsRangeThatIsSplit(t *testing.T) {
 		create(t, b, "t", nil)
 		produceAll(t, b, "t", []string{"a"})
 		parent := topicT(t, b).Info().Ranges[0].ID
-		sendHold(t, b, membership.TypeHold, &peerpb.HoldResponse{})
+		sendHold(t, b, rpc.HoldAppends.Number, &peerpb.HoldResponse{})
 		appended := make(chan error, 1)
 		go func() { appended <- produce(b, "t", "b") }()
 		if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
@@ -50,7 +50,7 @@ func TestHoldDelaysAppendsAndReportsRangeThatIsSplit(t *testing.T) {
 			t.Fatal("an append completed during the hold")
 		}
 		var report peerpb.ReleaseResponse
-		sendHold(t, b, membership.TypeRelease, &report)
+		sendHold(t, b, rpc.ReleaseAppends.Number, &report)
 		sealed, _ := topicT(t, b).Info().Range(parent)
 		if i := slices.Index(report.Ranges, uint64(parent)); i < 0 || report.Ends[i] != uint64(sealed.End()) {
 			t.Errorf("the report %v lacks the end %d of range %d", &report, sealed.End(), parent)

@@ -7,11 +7,9 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
-	"github.com/quirelog/quire/internal/broker/membership"
-	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/status"
 )
 
@@ -52,28 +50,15 @@ func (s *ClusterStatus) erasureProblems() (all []*problem) {
 	return all
 }
 
-// handleEraseStep handles a request from another node for a step of an erasure. It returns false for any other request.
-func (b *Broker) handleEraseStep(m *peer.Message, answer func(peer.Message, error)) bool {
-	if m.Type != membership.TypeErase {
-		return false
-	}
-	b.Topics.RespondAsync(b.Topics.Context(), m, answer, func(ctx context.Context) (wire.Message, []byte, error) {
-		var q quirev1.EraseStepRequest
-		if err := q.UnmarshalVT(m.Body); err != nil {
-			return nil, nil, err
-		}
-		return b.EraseStepOn(ctx, b.owner.Store, &q)
-	})
-	return true
-}
-
 // EraseStepOn passes a request to the Eraser of a node, which may be this one.
 func (b *Broker) EraseStepOn(ctx context.Context, store ident.StoreID, q *quirev1.EraseStepRequest) (*quirev1.EraseStepResponse, []byte, error) {
 	if store != b.owner.Store {
-		res := new(quirev1.EraseStepResponse)
-		payload, err := b.cluster.Call(ctx, store, peer.Bulk, membership.TypeErase, q, res)
-		return res, payload, err
+		return rpc.EraseStep.CallForPayload(ctx, b.rpc, store, q)
 	}
+	return b.handleEraseStep(ctx, q)
+}
+
+func (b *Broker) handleEraseStep(ctx context.Context, q *quirev1.EraseStepRequest) (*quirev1.EraseStepResponse, []byte, error) {
 	e, ok := b.eraser.Load().(Eraser)
 	if !ok {
 		return nil, nil, status.New(status.Unavailable, "the node is still starting")

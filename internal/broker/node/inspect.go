@@ -6,11 +6,10 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/broker/membership"
-	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/status"
@@ -70,58 +69,55 @@ func (b *Broker) SetClientHandler(h ClientHandler) { b.clients.Store(h) }
 
 // ListClientsOn returns a page of the client connections of another node.
 func (b *Broker) ListClientsOn(ctx context.Context, node string, q *quirev1.ListClientsRequest) (*quirev1.ListClientsResponse, error) {
-	page := new(quirev1.ListClientsResponse)
-	return page, b.callNode(ctx, node, peer.Bulk, membership.TypeListClients, q, page)
+	store, err := b.inspectedStore(node)
+	if err != nil {
+		return nil, err
+	}
+	return rpc.ListClients.Call(ctx, b.rpc, store, q)
 }
 
 // CloseClientOn closes a client connection of another node.
 func (b *Broker) CloseClientOn(ctx context.Context, node string, q *quirev1.CloseClientRequest) error {
-	return b.callNode(ctx, node, peer.Small, membership.TypeCloseClient, q, &peerpb.Done{})
+	store, err := b.inspectedStore(node)
+	if err == nil {
+		_, err = rpc.CloseClient.Call(ctx, b.rpc, store, q)
+	}
+	return err
 }
 
-func (b *Broker) callNode(ctx context.Context, name string, lane peer.Lane, t peer.Type, req, res wire.Message) error {
-	if err := b.RequireFeature(feature.Inspection, "access to the clients of other nodes"); err != nil {
-		return err
+// inspectedStore returns the store of the named node, if the cluster lets other nodes access its clients.
+func (b *Broker) inspectedStore(name string) (ident.StoreID, error) {
+	if err := b.RequireFeature(feature.Inspection, rpc.ListClients.Name); err != nil {
+		return ident.StoreID{}, err
 	}
 	nodes := b.Topics.Nodes()
 	i := slices.IndexFunc(nodes, func(n *catalog.Node) bool { return n.Name == name && !n.Lost })
 	if i < 0 {
-		return status.New(status.InvalidArgument, "node %q not found: see `quire cluster nodes`", name)
+		return ident.StoreID{}, status.New(status.InvalidArgument, "node %q not found: see `quire cluster nodes`", name)
 	}
-	_, err := b.cluster.Call(ctx, nodes[i].Store, lane, t, req, res)
-	return err
+	return nodes[i].Store, nil
 }
 
-// handleInspection handles a request from another node to report this node's disk and traffic figures, or to
-// list or close its client connections. It returns false for any other request.
-func (b *Broker) handleInspection(m *peer.Message, answer func(peer.Message, error)) bool {
-	if m.Type != membership.TypeUsage && m.Type != membership.TypeListClients && m.Type != membership.TypeCloseClient {
-		return false
-	}
-	b.Topics.RespondAsync(b.Topics.Context(), m, answer, func(context.Context) (wire.Message, []byte, error) {
-		res, err := b.inspect(m)
-		return res, nil, err
-	})
-	return true
-}
-
-func (b *Broker) inspect(m *peer.Message) (wire.Message, error) {
-	clients, _ := b.clients.Load().(ClientHandler)
-	switch {
-	case m.Type == membership.TypeUsage:
-		return b.usage(), nil
-	case clients == nil:
-		return nil, status.New(status.Unavailable, "node %s is starting and serves no clients yet", b.name())
-	case m.Type == membership.TypeListClients:
-		var q quirev1.ListClientsRequest
-		if err := q.UnmarshalVT(m.Body); err != nil {
-			return nil, err
-		}
-		return clients.ListLocalClients(&q)
-	}
-	var q quirev1.CloseClientRequest
-	if err := q.UnmarshalVT(m.Body); err != nil {
+func (b *Broker) handleListClients(_ context.Context, q *quirev1.ListClientsRequest) (*quirev1.ListClientsResponse, error) {
+	clients, err := b.localClients()
+	if err != nil {
 		return nil, err
 	}
-	return &peerpb.Done{}, clients.CloseLocalClient(&q)
+	return clients.ListLocalClients(q)
+}
+
+func (b *Broker) handleCloseClient(_ context.Context, q *quirev1.CloseClientRequest) (*peerpb.Done, error) {
+	clients, err := b.localClients()
+	if err != nil {
+		return nil, err
+	}
+	return &peerpb.Done{}, clients.CloseLocalClient(q)
+}
+
+func (b *Broker) localClients() (ClientHandler, error) {
+	clients, ok := b.clients.Load().(ClientHandler)
+	if !ok {
+		return nil, status.New(status.Unavailable, "node %s is starting and serves no clients yet", b.name())
+	}
+	return clients, nil
 }

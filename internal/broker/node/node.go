@@ -26,6 +26,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/metrics"
 	"github.com/quirelog/quire/internal/broker/repair"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/tier"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -191,7 +192,7 @@ type Broker struct {
 
 	// coordinator is nil until SetCoordinator is called.
 	coordinator atomic.Pointer[CoordinatorHooks]
-	forwarded   forwardedRequests
+	rpc         *rpc.Endpoint
 	clients     atomic.Value // the ClientHandler that SetClientHandler installs
 	eraser      atomic.Value // the Eraser that SetEraser installs
 	started     time.Time    // when the traffic counters began
@@ -228,6 +229,8 @@ func Open(cfg Config) (*Broker, error) {
 		StateTopics: statestore.StateTopics(), MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
 		HistoryBytes: cfg.Memory.Positions, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
 	})
+	b.rpc = b.Topics.RPC()
+	b.registerHandlers()
 	b.writeLoops.Commit = b.Topics.CommitInLoop
 	b.Topics.ReadCache().LimitShared(cfg.Memory.SharedReads)
 	b.tier = b.newTier()
@@ -287,13 +290,24 @@ func Open(cfg Config) (*Broker, error) {
 	return b, nil
 }
 
+// registerHandlers registers the methods that other nodes call on the broker as a whole.
+func (b *Broker) registerHandlers() {
+	rpc.Coordinate.Handle(b.rpc, b.handleCoordinate)
+	rpc.MissingSegments.HandleWithPayload(b.rpc, b.handleMissing)
+	rpc.EraseStep.HandleWithPayload(b.rpc, b.handleEraseStep)
+	rpc.Usage.Handle(b.rpc, b.handleUsage)
+	rpc.ListClients.Handle(b.rpc, b.handleListClients)
+	rpc.CloseClient.Handle(b.rpc, b.handleCloseClient)
+}
+
 // newCluster creates the broker's cluster membership. Open starts it later.
 func (b *Broker) newCluster(cfg ClusterConfig) (*membership.Cluster, error) {
 	cfg.SendQueueBytes = int(b.cfg.Memory.PeerQueue)
 	return membership.New(membership.Broker{
 		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
-		Context: b.Topics.Context(), Go: func(f func()) { b.Topics.Spawn(f) }, Propose: b.Topics.Propose, Requests: peerHandler{b},
-		Loops: &b.writeLoops, WakeReaders: b.Topics.WakeReaders,
+		Context: b.Topics.Context(), Go: func(f func()) { b.Topics.Spawn(f) }, Propose: b.Topics.Propose, RPC: b.rpc,
+		Coalesce: b.Topics.BatchWrites,
+		Loops:    &b.writeLoops, WakeReaders: b.Topics.WakeReaders,
 	}, cfg, b.brokersChanged.Notify)
 }
 

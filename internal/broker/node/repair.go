@@ -6,10 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/repair"
-	"github.com/quirelog/quire/internal/format/wire"
-	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 )
 
@@ -36,11 +34,12 @@ func (b *Broker) startRepairer() {
 
 // fetchMissing asks another broker which of its assigned segments it lacks.
 func (b *Broker) fetchMissing(ctx context.Context, store ident.StoreID) ([]byte, error) {
-	return b.cluster.Call(ctx, store, peer.Bulk, membership.TypeMissing, &peerpb.Done{}, &peerpb.Done{})
+	_, list, err := rpc.MissingSegments.CallForPayload(ctx, b.rpc, store, &peerpb.Done{})
+	return list, err
 }
 
 // handleMissing returns the list of segments that this store lacks.
-func (b *Broker) handleMissing(ctx context.Context) (wire.Message, []byte, error) {
+func (b *Broker) handleMissing(ctx context.Context, _ *peerpb.Done) (*peerpb.Done, []byte, error) {
 	// Sync first, so that the response covers every segment that the caller knows of.
 	if err := b.control.Barrier(ctx); err != nil {
 		return nil, nil, err

@@ -7,9 +7,8 @@ import (
 	"sync"
 
 	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 )
 
@@ -29,6 +28,10 @@ func (b *Broker) usage() *quirev1.NodeUsage {
 	return u
 }
 
+func (b *Broker) handleUsage(context.Context, *peerpb.Done) (*quirev1.NodeUsage, error) {
+	return b.usage(), nil
+}
+
 // clusterUsage returns the usage of the nodes that respond before ctx is done, sorted by name. Nothing is cached, so a
 // dead node has no figures instead of old ones.
 func (b *Broker) clusterUsage(ctx context.Context) []*quirev1.NodeUsage {
@@ -43,8 +46,7 @@ func (b *Broker) clusterUsage(ctx context.Context) []*quirev1.NodeUsage {
 			continue
 		}
 		calls.Go(func() {
-			u := new(quirev1.NodeUsage)
-			if _, err := b.cluster.Call(ctx, store, peer.Small, membership.TypeUsage, &peerpb.Done{}, u); err == nil {
+			if u, err := rpc.Usage.Call(ctx, b.rpc, store, &peerpb.Done{}); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				all = append(all, u)

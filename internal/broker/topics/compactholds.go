@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
@@ -29,7 +30,7 @@ func (t *Topic) compactionHolds(ctx context.Context) (leader.Holds, error) {
 	if t.Info().Settings.RetentionHoldBytes == 0 {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 	defer cancel()
 	behind, open, err := t.b.cfg.RetentionHolds(ctx, t.id)
 	if err != nil {
@@ -95,7 +96,7 @@ func (r *Range) rescueOpenJobs(ctx context.Context, before keyindex.Place) bool 
 	if rescue == nil || r.t.name.IsInternal() {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 	defer cancel()
 	began, failing := time.Now(), &r.compaction.rescueFailingSince
 	err := rescue(ctx, r.t.id, before)

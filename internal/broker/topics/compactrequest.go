@@ -9,9 +9,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -63,7 +62,7 @@ func (t *Topic) trimSegments(ctx context.Context, info *catalog.Topic, cr *catal
 // offset. After a split, several ranges depend on that log, so it asks each of the others how much it still
 // needs. The request also makes them copy out their live records, and the last one to finish trims the log.
 func (r *Range) safeTrimOffset(ctx context.Context, info *catalog.Topic, id ident.RangeID, to ident.Offset) (ident.Offset, error) {
-	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 	defer cancel()
 	activeRanges := r.t.state.Load().activeRanges
 	for _, other := range r.Sharers(info, id) {
@@ -81,15 +80,21 @@ func (r *Range) safeTrimOffset(ctx context.Context, info *catalog.Topic, id iden
 }
 
 // requestCompaction sends q to the range's leader, which may be this process.
-func (r *Range) requestCompaction(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
+func (r *Range) requestCompaction(ctx context.Context, q *peerpb.CompactRequest) (res *peerpb.CompactResponse, err error) {
 	q.Topic, q.Range = r.t.id[:], uint64(r.id)
-	to := r.RemoteLeader()
-	if to.IsZero() {
-		return r.handleCompact(ctx, q)
-	}
-	var res peerpb.CompactResponse
-	_, err := r.b.cluster.Call(ctx, to, peer.Small, membership.TypeCompact, q, &res)
-	return &res, err
+	err = rpc.Compact.OnLeader(ctx, r.b.rpc, rpc.LeaderCall[*peerpb.CompactRequest, *peerpb.CompactResponse]{
+		Range: r,
+		Local: func(ctx context.Context) (_ bool, err error) {
+			res, err = r.handleCompact(ctx, q)
+			return true, err
+		},
+		Request: func() *peerpb.CompactRequest { return q },
+		Response: func(_ context.Context, remote *peerpb.CompactResponse) error {
+			res = remote
+			return nil
+		},
+	})
+	return res, err
 }
 
 // handleCompact handles a compaction request on the range's leader. The response always has the range's space
@@ -153,7 +158,7 @@ func (t *Topic) keyUsage(ctx context.Context, all uint64) *KeyUsage {
 	if !t.Info().Type.Compacts() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 	defer cancel()
 	var live, open atomic.Uint64
 	var asked errgroup.Group

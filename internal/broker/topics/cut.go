@@ -8,8 +8,8 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/cut"
 	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/status"
@@ -134,12 +134,12 @@ func (r *Range) lastCommit(late func(leader.Position, error)) (leader.Position, 
 	return at, r.AwaitAcknowledged(late)
 }
 
-func (h *cutHolds) handleHold(q *peerpb.HoldRequest) *peerpb.HoldResponse {
+func (h *cutHolds) handleHold(_ context.Context, q *peerpb.HoldRequest) (*peerpb.HoldResponse, error) {
 	h.begin(membership.StoreOf(q.Cut), time.Duration(q.LimitUs)*time.Microsecond)
-	return &peerpb.HoldResponse{Process: h.b.owner.Process[:]}
+	return &peerpb.HoldResponse{Process: h.b.owner.Process[:]}, nil
 }
 
-func (h *cutHolds) handleRelease(q *peerpb.HoldRequest) (*peerpb.ReleaseResponse, error) {
+func (h *cutHolds) handleRelease(_ context.Context, q *peerpb.HoldRequest) (*peerpb.ReleaseResponse, error) {
 	commits, err := h.end(membership.StoreOf(q.Cut))
 	res := &peerpb.ReleaseResponse{}
 	for id, at := range commits {
@@ -164,8 +164,7 @@ func (c cutCluster) Hold(ctx context.Context, at ident.StoreID, id cut.ID, limit
 	if !c.Running(at) {
 		return ident.Incarnation{}, leader.ErrNoLeader
 	}
-	var res peerpb.HoldResponse
-	_, err := c.b.cluster.Call(ctx, at, peer.Small, membership.TypeHold, &peerpb.HoldRequest{Cut: id[:], LimitUs: limit.Microseconds()}, &res)
+	res, err := rpc.HoldAppends.Call(ctx, c.b.rpc, at, &peerpb.HoldRequest{Cut: id[:], LimitUs: limit.Microseconds()})
 	return membership.StoreOf(res.Process), err
 }
 
@@ -174,8 +173,8 @@ func (c cutCluster) Release(ctx context.Context, at ident.StoreID, id cut.ID) (c
 		commits, err := c.b.cutHolds.end(id)
 		return cut.Report{Commits: commits}, err
 	}
-	var res peerpb.ReleaseResponse
-	if _, err := c.b.cluster.Call(ctx, at, peer.Small, membership.TypeRelease, &peerpb.HoldRequest{Cut: id[:]}, &res); err != nil {
+	res, err := rpc.ReleaseAppends.Call(ctx, c.b.rpc, at, &peerpb.HoldRequest{Cut: id[:]})
+	if err != nil {
 		return cut.Report{}, err
 	}
 	if len(res.Segments) != len(res.Ranges) || len(res.Ends) != len(res.Ranges) {

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -146,7 +146,7 @@ func (t *Topic) logOverflows(d *outbox.Delivery, skipped []outbox.ID) {
 }
 
 // handleDelivery handles a delivery forwarded by another broker.
-func (b *Manager) handleDelivery(m *peer.Message, answer func(peer.Message, error)) {
+func (b *Manager) handleDelivery(m peer.Message, reply rpc.Reply) {
 	var q peerpb.ProduceRequest
 	var r *Range
 	var d *outbox.Delivery
@@ -158,15 +158,15 @@ func (b *Manager) handleDelivery(m *peer.Message, answer func(peer.Message, erro
 		d, err = outbox.DecodeDelivery(m.Payload, outbox.Target{Name: r.t.Name(), ID: r.t.id})
 	}
 	if err != nil {
-		answer(peer.Message{}, err)
+		reply.Fail(err)
 		return
 	}
 	a := leader.Deliver(d, b.replicas.Now(), func(res leader.Result, err error) {
 		if err != nil {
-			answer(peer.Message{}, err)
+			reply.Fail(err)
 			return
 		}
-		answer(peer.Message{Type: membership.TypeDeliver, Body: res.Receipt.Encode()}, nil)
+		reply.SendEncoded(res.Receipt.Encode())
 	})
 	if err = r.SubmitFromPeer(a); err != nil {
 		b.RejectAppend(&a, err)

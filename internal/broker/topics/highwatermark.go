@@ -10,7 +10,9 @@ import (
 
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/replication/replica"
@@ -252,23 +254,22 @@ func (r *Range) IsLedLocally() bool {
 
 // syncWatermark blocks until the range's high watermark includes every append acknowledged before the call.
 func (r *Range) syncWatermark(ctx context.Context) error {
-	for {
-		cr := r.catalogRange()
-		if cr.Open == nil || cr.Open.OnlyOn(r.b.owner.Store) {
-			return nil
-		}
-		var ok bool
-		var err error
-		if to := r.remoteLeaderOf(cr); to.IsZero() {
-			ok, err = r.confirmLeadership(ctx)
-		} else {
-			ok, err = r.fetchHighWatermark(ctx, to)
-		}
-		if ok || err != nil {
-			return err
-		}
-		r.t.Refresh()
+	needsLeader := func() bool {
+		open := r.catalogRange().Open
+		return open != nil && !open.OnlyOn(r.b.owner.Store)
 	}
+	if !needsLeader() {
+		return nil
+	}
+	return rpc.HighWatermark.OnLeader(ctx, r.b.rpc, rpc.LeaderCall[*peerpb.ReachRequest, *peerpb.ReachResponse]{
+		Range: r, Local: r.confirmLeadership, Request: r.highWatermarkRequest, Response: r.applyHighWatermark, Retry: rpc.RetryAlways,
+		Resolve: func() (rpc.Range, error) {
+			if r.t.Refresh(); !needsLeader() {
+				return nil, nil
+			}
+			return r, nil
+		},
+	})
 }
 
 // confirmLeadership reports whether this process is still the leader. If it should be the leader but is not

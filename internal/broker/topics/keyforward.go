@@ -2,7 +2,6 @@ package topics
 
 import (
 	"context"
-	"errors"
 	"math"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -76,10 +76,10 @@ func (r *Range) loadValues(a leader.Append) {
 }
 
 // keyRequest encodes an append's key operations for forwarding.
-func (r *Range) keyRequest(a *leader.Append) (peer.Type, wire.Message, error) {
+func (r *Range) keyRequest(a *leader.Append) (*rpc.Ordered, wire.Message, error) {
 	single := a.Single && !a.Ops[0].NeedsBatch(r.t.Info().Type)
 	if !single && !r.b.Level().Has(feature.KeyBatches) {
-		return 0, nil, ErrOldLeader
+		return nil, nil, ErrOldLeader
 	}
 	ops, list := make([]peerpb.WriteKeyRequest, len(a.Ops)), make([]*peerpb.WriteKeyRequest, len(a.Ops))
 	for i := range ops {
@@ -102,16 +102,16 @@ func (r *Range) keyRequest(a *leader.Append) (peer.Type, wire.Message, error) {
 		first.Producer, first.Session, first.Sequence, first.Floor = n.ID[:], n.Session, n.First, n.Floor
 	}
 	if single {
-		return membership.TypeWriteKey, first, nil
+		return rpc.WriteKey, first, nil
 	}
-	return membership.TypeWriteKeys, &peerpb.WriteKeysRequest{Operations: list}, nil
+	return rpc.WriteKeys, &peerpb.WriteKeysRequest{Operations: list}, nil
 }
 
 // handleKeyWrites handles one key write, or a batch of key operations, forwarded by another broker.
-func (b *Manager) handleKeyWrites(m *peer.Message, answer func(peer.Message, error)) {
+func (b *Manager) handleKeyWrites(m peer.Message, reply rpc.Reply) {
 	var q peerpb.WriteKeysRequest
 	typ, req := m.Type, wire.Message(&q)
-	if typ == membership.TypeWriteKey {
+	if typ == rpc.WriteKey.Number {
 		q.Operations = []*peerpb.WriteKeyRequest{{}}
 		req = q.Operations[0]
 	}
@@ -128,14 +128,17 @@ func (b *Manager) handleKeyWrites(m *peer.Message, answer func(peer.Message, err
 		ops, err = r.parseKeyOps(q.Operations)
 	}
 	if err != nil {
-		answer(peer.Message{}, err)
+		reply.Fail(err)
 		return
 	}
 	a := leader.KeyAppendOf(ops, ops[0].Number, b.replicas.Now(), func(res leader.Result, err error) {
-		body, merr := membership.Marshal(keyResponse(typ, &res))
-		answer(peer.Message{Type: typ, Body: body}, errors.Join(err, merr))
+		if err != nil {
+			reply.Fail(err)
+			return
+		}
+		reply.Send(keyResponse(typ, &res), nil)
 	})
-	a.Single = typ == membership.TypeWriteKey
+	a.Single = typ == rpc.WriteKey.Number
 	if err = r.SubmitFromPeer(a); err != nil {
 		b.RejectAppend(&a, err)
 	}
@@ -180,7 +183,7 @@ func keyResponse(typ peer.Type, res *leader.Result) wire.Message {
 		}
 		list[i] = m
 	}
-	if all[0].ShortWindowUs = res.ShortWindow.Microseconds(); typ == membership.TypeWriteKey {
+	if all[0].ShortWindowUs = res.ShortWindow.Microseconds(); typ == rpc.WriteKey.Number {
 		return &all[0]
 	}
 	return &peerpb.WriteKeysResponse{Outcomes: list, Ambiguous: res.Ambiguous}
@@ -190,7 +193,7 @@ func keyResponse(typ peer.Type, res *leader.Result) wire.Message {
 func parseKeyResponse(a *leader.Append, typ peer.Type, body []byte) (res leader.Result, err error) {
 	var all peerpb.WriteKeysResponse
 	into := wire.Message(&all)
-	if typ == membership.TypeWriteKey {
+	if typ == rpc.WriteKey.Number {
 		// An older leader does not report the stored size.
 		all.Outcomes = []*peerpb.WriteKeyResponse{{Stored: uint32(len(a.Ops[0].Key) + len(a.Ops[0].Value))}}
 		into = all.Outcomes[0]

@@ -3,19 +3,19 @@ package topics
 import (
 	"testing"
 
-	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/replication/leader"
 )
 
 // A former leader forwards a group again and loses a response. The node that sent the group must learn that the
 // operations without an outcome may be in the log.
 func TestAmbiguityReachesTheForwardingNode(t *testing.T) {
-	body, err := membership.Marshal(keyResponse(membership.TypeWriteKeys, &leader.Result{Keys: make([]leader.KeyOutcome, 1), Ambiguous: true}))
+	body, err := rpc.Marshal(keyResponse(rpc.WriteKeys.Number, &leader.Result{Keys: make([]leader.KeyOutcome, 1), Ambiguous: true}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := leader.Completion{Append: leader.KeyAppendOf(make([]leader.KeyWrite, 2), nil, 0, nil)}
-	c.Result, c.Err = parseKeyResponse(&c.Append, membership.TypeWriteKeys, body)
+	c.Result, c.Err = parseKeyResponse(&c.Append, rpc.WriteKeys.Number, body)
 	if res, err, _ := c.Finish(); err != nil || !res.Ambiguous {
 		t.Errorf("got %+v and error %v, want an ambiguous result", res, err)
 	}

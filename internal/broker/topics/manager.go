@@ -55,6 +55,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/metrics"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
@@ -110,6 +111,7 @@ type Manager struct {
 	control *controlplane.Control
 	// cluster is nil on a single-node broker.
 	cluster *membership.Cluster
+	rpc     *rpc.Endpoint
 	// replicas holds this store's replica of each range.
 	replicas *replica.Host
 
@@ -170,6 +172,8 @@ func New(cfg Config) *Manager {
 	}
 	b.ctx, b.stop = context.WithCancel(context.Background())
 	b.cuts, b.cutHolds = cut.NewTaker(cutCluster{host{b}}), newCutHolds(b)
+	b.rpc = rpc.New(rpc.Config{Context: b.ctx, Go: b.Spawn, Level: b.members.Level, MapError: peerError})
+	b.registerHandlers()
 	b.members.ReportKeyMemory(b.keyMemory.NearlyFull)
 	return b
 }
@@ -356,8 +360,8 @@ func (b *Manager) Propose(ctx context.Context, cmd catalog.Command) (catalog.Res
 	return res, err
 }
 
-// Cluster returns the broker's cluster, or nil on a single-node broker.
-func (b *Manager) Cluster() *membership.Cluster { return b.cluster }
+// RPC returns the broker's endpoint for requests between nodes.
+func (b *Manager) RPC() *rpc.Endpoint { return b.rpc }
 
 // Clock returns the broker's wall clock.
 func (b *Manager) Clock() *membership.Clock { return b.clock }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -22,10 +22,6 @@ import (
 
 // This file contains the requests that this broker sends to other brokers. The handlers are in peerserver.go.
 
-// PeerCallTimeout is the timeout of a call to another broker, in addition to any wait that the request itself
-// specifies.
-const PeerCallTimeout = 5 * time.Second
-
 // RemoteLeader returns the store that leads the range or is expected to take it over. It returns zero if that
 // is the local store or if there is no candidate.
 func (r *Range) RemoteLeader() ident.StoreID { return r.remoteLeaderOf(r.catalogRange()) }
@@ -39,16 +35,15 @@ func (r *Range) remoteLeaderOf(cr *catalog.Range) ident.StoreID {
 
 // forward sends an append to the range's remote leader, without waiting for the response.
 func (r *Range) forward(to ident.StoreID, a leader.Append) {
-	typ, produce := membership.TypeProduce, &peerpb.ProduceRequest{Topic: r.t.id[:], Range: uint64(r.id)}
+	method, produce := rpc.Produce, &peerpb.ProduceRequest{Topic: r.t.id[:], Range: uint64(r.id)}
 	req := wire.Message(produce)
-	var body []byte
 	var err error
 	payload := a.Batch
 	switch {
 	case a.Delivery != nil:
-		typ, payload = membership.TypeDeliver, a.Delivery.Encode()
+		method, payload = rpc.Deliver, a.Delivery.Encode()
 	case len(a.Ops) > 0:
-		typ, req, err = r.keyRequest(&a)
+		method, req, err = r.keyRequest(&a)
 	case a.Fences:
 		produce.FenceProducer, produce.FenceSession = a.Producer().ID[:], a.Producer().Session
 	default:
@@ -56,18 +51,16 @@ func (r *Range) forward(to ident.StoreID, a leader.Append) {
 		produce.Priority = uint32(a.Priority)
 	}
 	if err == nil {
-		body, err = membership.Marshal(req)
-	}
-	if err != nil {
-		r.b.continueAppend(&a, func() { r.b.RejectAppend(&a, err) })
-		return
-	}
-	// The leader modifies only its own copy of the batch, so a.Batch can be sent again.
-	r.b.cluster.Start(to, peer.Bulk, peer.Message{Type: typ, Body: body, Payload: payload},
-		func(m peer.Message, err error) {
+		// The leader modifies only its own copy of the batch, so a.Batch can be sent again.
+		typ := method.Number
+		err = method.Start(r.b.rpc, to, req, payload, func(m peer.Message, err error) {
 			m.Type = typ
 			r.onForwardResponse(a, m, err)
 		})
+	}
+	if err != nil {
+		r.b.continueAppend(&a, func() { r.b.RejectAppend(&a, err) })
+	}
 }
 
 // onForwardResponse handles the response to a forwarded append. The append is retried if it certainly had no
@@ -116,17 +109,9 @@ func parseForwardResponse(a *leader.Append, m *peer.Message) (leader.Result, err
 	}, err
 }
 
-// fetchHighWatermark requests the high watermark from the remote leader. If the call fails, for example because
-// that broker is no longer the leader, it waits for one retry interval and returns false.
-func (r *Range) fetchHighWatermark(ctx context.Context, to ident.StoreID) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
-	defer cancel()
-	var res peerpb.ReachResponse
-	_, err := r.b.cluster.Call(ctx, to, peer.Small, membership.TypeReach, &peerpb.ReachRequest{Topic: r.t.id[:], Range: uint64(r.id)}, &res)
-	if err != nil {
-		return false, r.WaitForChange(ctx, nil)
-	}
-	return true, r.applyHighWatermark(ctx, &res)
+// highWatermarkRequest returns a request that the leader answers without waiting.
+func (r *Range) highWatermarkRequest() *peerpb.ReachRequest {
+	return &peerpb.ReachRequest{Topic: r.t.id[:], Range: uint64(r.id)}
 }
 
 // applyHighWatermark records the high watermark and load from a leader's response. If the response refers to a
@@ -163,12 +148,9 @@ type remoteReplica struct {
 
 // Read implements logreader.Replica.
 func (c *remoteReplica) Read(from ident.Offset, l storage.Limit) (storage.Batches, error) {
-	ctx, cancel := context.WithTimeout(c.b.ctx, PeerCallTimeout)
-	defer cancel()
-	var done peerpb.Done
-	payload, err := c.b.cluster.Call(ctx, c.store, peer.Bulk, membership.TypeRead, &peerpb.ReadRequest{
+	_, payload, err := rpc.ReadSegment.CallForPayload(c.b.ctx, c.b.rpc, c.store, &peerpb.ReadRequest{
 		Segment: uint64(c.id), Offset: uint64(from), MaxBytes: uint32(min(l.Bytes, logreader.MaxFetchBytes)), MaxRecords: uint32(min(l.Records, 1<<30)),
-	}, &done)
+	})
 	if err != nil {
 		return storage.Batches{}, err
 	}
@@ -186,19 +168,13 @@ func (c *remoteReplica) Read(from ident.Offset, l storage.Limit) (storage.Batche
 
 // SeekTime implements logreader.Replica.
 func (c *remoteReplica) SeekTime(at ident.Timestamp, end ident.Offset) (ident.Offset, error) {
-	ctx, cancel := context.WithTimeout(c.b.ctx, PeerCallTimeout)
-	defer cancel()
-	var res peerpb.SeekResponse
-	_, err := c.b.cluster.Call(ctx, c.store, peer.Small, membership.TypeSeek, &peerpb.SeekRequest{Segment: uint64(c.id), TimeUs: int64(at), End: uint64(end)}, &res)
+	res, err := rpc.SeekSegment.Call(c.b.ctx, c.b.rpc, c.store, &peerpb.SeekRequest{Segment: uint64(c.id), TimeUs: int64(at), End: uint64(end)})
 	return ident.Offset(res.Offset), err
 }
 
 // UserBefore implements logreader.Replica.
 func (c *remoteReplica) UserBefore(at ident.Offset) (uint64, error) {
-	ctx, cancel := context.WithTimeout(c.b.ctx, PeerCallTimeout)
-	defer cancel()
-	var res peerpb.CountResponse
-	_, err := c.b.cluster.Call(ctx, c.store, peer.Small, membership.TypeCount, &peerpb.CountRequest{Segment: uint64(c.id), Offset: uint64(at)}, &res)
+	res, err := rpc.CountRecords.Call(c.b.ctx, c.b.rpc, c.store, &peerpb.CountRequest{Segment: uint64(c.id), Offset: uint64(at)})
 	return res.Users, err
 }
 
@@ -217,10 +193,7 @@ func (b *Manager) abdicate(r *Range) {
 			if s.IsZero() || s == b.owner.Store || !b.members.Alive(s) {
 				continue
 			}
-			ctx, cancel := context.WithTimeout(b.ctx, PeerCallTimeout)
-			_, err := b.cluster.Call(ctx, s, peer.Small, membership.TypeTake, &peerpb.TakeRequest{Topic: r.t.id[:], Range: uint64(r.id)}, &peerpb.Done{})
-			cancel()
-			if err == nil {
+			if _, err := rpc.TakeOver.Call(b.ctx, b.rpc, s, &peerpb.TakeRequest{Topic: r.t.id[:], Range: uint64(r.id)}); err == nil {
 				r.abdicated.Store(uint64(cr.Epoch))
 				return
 			}

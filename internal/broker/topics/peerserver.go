@@ -9,8 +9,8 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -20,119 +20,79 @@ import (
 
 // This file contains the handlers for requests from other brokers.
 
-// HandlePeerRequest handles a request from another broker. Appends are submitted on the calling goroutine,
-// without blocking, which preserves their order. Other requests run in their own goroutine.
-func (b *Manager) HandlePeerRequest(m *peer.Message, answer func(peer.Message, error)) {
-	switch m.Type {
-	case membership.TypeProduce:
-		b.handleProduce(m, answer)
-		return
-	case membership.TypeDeliver:
-		b.handleDelivery(m, answer)
-		return
-	case membership.TypeWriteKey, membership.TypeWriteKeys:
-		b.handleKeyWrites(m, answer)
-		return
-	}
-	b.RespondAsync(b.ctx, m, answer, func(ctx context.Context) (wire.Message, []byte, error) { return b.handleBlockingRequest(ctx, m) })
+func (b *Manager) registerHandlers() {
+	rpc.Produce.Handle(b.rpc, b.handleProduce)
+	rpc.Deliver.Handle(b.rpc, b.handleDelivery)
+	rpc.WriteKey.Handle(b.rpc, b.handleKeyWrites)
+	rpc.WriteKeys.Handle(b.rpc, b.handleKeyWrites)
+	rpc.HighWatermark.Handle(b.rpc, b.handleHighWatermark)
+	rpc.Reshape.Handle(b.rpc, func(ctx context.Context, q *peerpb.ReshapeRequest) (*peerpb.Done, error) {
+		return &peerpb.Done{}, b.handleReshape(ctx, q)
+	})
+	rpc.Compact.Handle(b.rpc, b.handleCompact)
+	rpc.TakeOver.Handle(b.rpc, b.handleTakeOver)
+	rpc.CloseProducer.Handle(b.rpc, b.handleCloseProducer)
+	rpc.ReadSegment.HandleWithPayload(b.rpc, b.handleRead)
+	rpc.SeekSegment.Handle(b.rpc, b.handleSeek)
+	rpc.CountRecords.Handle(b.rpc, b.handleCount)
+	rpc.RefreshTopic.Handle(b.rpc, b.handleRefresh)
+	rpc.WrittenTopics.Handle(b.rpc, func(context.Context, *peerpb.Done) (*peerpb.WrittenTopics, error) { return b.takeWritten(), nil })
+	rpc.HoldAppends.Handle(b.rpc, b.cutHolds.handleHold)
+	rpc.ReleaseAppends.Handle(b.rpc, b.cutHolds.handleRelease)
 }
 
-// RespondAsync runs serve in a goroutine, under the leader's append timeout, and sends its result as the
-// response to m.
-func (b *Manager) RespondAsync(
-	ctx context.Context, m *peer.Message, answer func(peer.Message, error), serve func(context.Context) (wire.Message, []byte, error),
-) {
-	b.SpawnOr(func() {
-		ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout)
-		defer cancel()
-		res, payload, err := serve(ctx)
-		if errors.Is(err, logreader.ErrShortReplica) || errors.Is(err, storage.ErrOutOfRange) {
-			err = status.New(status.Unavailable, "%w", err)
-		}
-		if err != nil {
-			answer(peer.Message{}, err)
-			return
-		}
-		body, err := membership.Marshal(res)
-		answer(peer.Message{Type: m.Type, Body: body, Payload: payload}, err)
-	}, func() { answer(peer.Message{}, errClosed) })
+// peerError reports a replica that lacks the requested records as unavailable, so that the caller tries another or retries.
+func peerError(err error) error {
+	if errors.Is(err, logreader.ErrShortReplica) || errors.Is(err, storage.ErrOutOfRange) {
+		return status.New(status.Unavailable, "%w", err)
+	}
+	return err
 }
 
-// handleBlockingRequest handles the request types that may block.
-func (b *Manager) handleBlockingRequest(ctx context.Context, m *peer.Message) (wire.Message, []byte, error) {
-	switch m.Type {
-	case membership.TypeReach:
-		return decodeAndHandle(m, &peerpb.ReachRequest{}, func(q *peerpb.ReachRequest) (wire.Message, error) { return b.handleHighWatermark(ctx, q) })
-	case membership.TypeRefresh:
-		return decodeAndHandle(m, &peerpb.ReachRequest{}, func(q *peerpb.ReachRequest) (wire.Message, error) { return b.handleRefresh(ctx, q) })
-	case membership.TypeWritten:
-		return b.takeWritten(), nil, nil
-	case membership.TypeHold:
-		return decodeAndHandle(m, &peerpb.HoldRequest{}, func(q *peerpb.HoldRequest) (wire.Message, error) { return b.cutHolds.handleHold(q), nil })
-	case membership.TypeRelease:
-		return decodeAndHandle(m, &peerpb.HoldRequest{}, func(q *peerpb.HoldRequest) (wire.Message, error) { return b.cutHolds.handleRelease(q) })
-	case membership.TypeRead:
-		return b.handleRead(m)
-	case membership.TypeSeek:
-		return decodeAndHandle(m, &peerpb.SeekRequest{}, func(q *peerpb.SeekRequest) (wire.Message, error) {
-			seg, err := b.segment(q.Segment)
-			if err != nil {
-				return nil, err
-			}
-			at, err := logreader.LocalReplica{Segment: seg}.SeekTime(ident.Timestamp(q.TimeUs), ident.Offset(q.End))
-			return &peerpb.SeekResponse{Offset: uint64(at)}, err
-		})
-	case membership.TypeCount:
-		return decodeAndHandle(m, &peerpb.CountRequest{}, func(q *peerpb.CountRequest) (wire.Message, error) {
-			seg, err := b.segment(q.Segment)
-			if err != nil {
-				return nil, err
-			}
-			n, err := logreader.LocalReplica{Segment: seg}.UserBefore(ident.Offset(q.Offset))
-			return &peerpb.CountResponse{Users: n}, err
-		})
-	case membership.TypeReshape:
-		return decodeAndHandle(m, &peerpb.ReshapeRequest{}, func(q *peerpb.ReshapeRequest) (wire.Message, error) {
-			return &peerpb.Done{}, b.handleReshape(ctx, q)
-		})
-	case membership.TypeCompact:
-		return decodeAndHandle(m, &peerpb.CompactRequest{}, func(q *peerpb.CompactRequest) (wire.Message, error) {
-			r, err := b.ActiveRange(q.Topic, q.Range)
-			if err == nil && !r.RemoteLeader().IsZero() {
-				err = leader.ErrNotLeader
-			}
-			if err != nil {
-				return nil, err
-			}
-			return r.handleCompact(ctx, q)
-		})
-	case membership.TypeTake:
-		return decodeAndHandle(m, &peerpb.TakeRequest{}, func(q *peerpb.TakeRequest) (wire.Message, error) {
-			r, err := b.ActiveRange(q.Topic, q.Range)
-			if err != nil {
-				return nil, err
-			}
-			return &peerpb.Done{}, r.ensureLeader(ctx)
-		})
-	case membership.TypeCloseProducer:
-		return decodeAndHandle(m, &peerpb.CloseProducerRequest{}, func(q *peerpb.CloseProducerRequest) (wire.Message, error) {
-			r, err := b.ActiveRange(q.Topic, q.Range)
-			if err == nil {
-				r.closeProducer(batch.ProducerID(membership.StoreOf(q.Producer)), q.Session)
-			}
-			return &peerpb.Done{}, err
-		})
+func (b *Manager) handleSeek(_ context.Context, q *peerpb.SeekRequest) (*peerpb.SeekResponse, error) {
+	seg, err := b.segment(q.Segment)
+	if err != nil {
+		return nil, err
 	}
-	return nil, nil, status.New(status.ProtocolViolation, "unexpected peer request type %d", m.Type)
+	at, err := logreader.LocalReplica{Segment: seg}.SeekTime(ident.Timestamp(q.TimeUs), ident.Offset(q.End))
+	return &peerpb.SeekResponse{Offset: uint64(at)}, err
 }
 
-// decodeAndHandle decodes the body of m into q and passes it to f.
-func decodeAndHandle[M wire.Message](m *peer.Message, q M, f func(M) (wire.Message, error)) (wire.Message, []byte, error) {
-	if err := q.UnmarshalVT(m.Body); err != nil {
-		return nil, nil, err
+func (b *Manager) handleCount(_ context.Context, q *peerpb.CountRequest) (*peerpb.CountResponse, error) {
+	seg, err := b.segment(q.Segment)
+	if err != nil {
+		return nil, err
 	}
-	res, err := f(q)
-	return res, nil, err
+	n, err := logreader.LocalReplica{Segment: seg}.UserBefore(ident.Offset(q.Offset))
+	return &peerpb.CountResponse{Users: n}, err
+}
+
+func (b *Manager) handleCompact(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
+	r, err := b.ActiveRange(q.Topic, q.Range)
+	if err != nil {
+		return nil, err
+	}
+	if !r.RemoteLeader().IsZero() {
+		return nil, leader.ErrNotLeader
+	}
+	return r.handleCompact(ctx, q)
+}
+
+func (b *Manager) handleTakeOver(ctx context.Context, q *peerpb.TakeRequest) (*peerpb.Done, error) {
+	r, err := b.ActiveRange(q.Topic, q.Range)
+	if err != nil {
+		return nil, err
+	}
+	return &peerpb.Done{}, r.ensureLeader(ctx)
+}
+
+func (b *Manager) handleCloseProducer(_ context.Context, q *peerpb.CloseProducerRequest) (*peerpb.Done, error) {
+	r, err := b.ActiveRange(q.Topic, q.Range)
+	if err != nil {
+		return nil, err
+	}
+	r.closeProducer(batch.ProducerID(membership.StoreOf(q.Producer)), q.Session)
+	return &peerpb.Done{}, nil
 }
 
 // ActiveRange returns the active range that a peer request refers to. If the range is unknown, it refreshes the
@@ -159,27 +119,29 @@ func (b *Manager) ActiveRange(topic []byte, id uint64) (*Range, error) {
 }
 
 // handleProduce handles an append or producer fence forwarded by another broker.
-func (b *Manager) handleProduce(m *peer.Message, answer func(peer.Message, error)) {
+func (b *Manager) handleProduce(m peer.Message, reply rpc.Reply) {
 	var q peerpb.ProduceRequest
 	if err := q.UnmarshalVT(m.Body); err != nil {
-		answer(peer.Message{}, err)
+		reply.Fail(err)
 		return
 	}
 	r, err := b.ActiveRange(q.Topic, q.Range)
 	if err != nil {
-		answer(peer.Message{}, err)
+		reply.Fail(err)
 		return
 	}
 	done := func(res leader.Result, err error) {
-		out := &peerpb.ProduceResponse{
-			AppendTimeUs: int64(res.AppendTime), Repeated: res.Duplicate, ShortWindowUs: res.ShortWindow.Microseconds(),
-			Epoch: uint64(res.Version.Epoch), Offset: uint64(res.Version.Offset),
+		switch {
+		case err == nil:
+			reply.Send(&peerpb.ProduceResponse{
+				AppendTimeUs: int64(res.AppendTime), Repeated: res.Duplicate, ShortWindowUs: res.ShortWindow.Microseconds(),
+				Epoch: uint64(res.Version.Epoch), Offset: uint64(res.Version.Offset),
+			}, nil)
+		case leader.AsRejection(err) != nil:
+			reply.Send(rejectionToPB(err), nil)
+		default:
+			reply.Fail(err)
 		}
-		if leader.AsRejection(err) != nil {
-			out, err = rejectionToPB(err), nil
-		}
-		body, merr := membership.Marshal(out)
-		answer(peer.Message{Type: membership.TypeProduce, Body: body}, errors.Join(err, merr))
 	}
 	var a leader.Append
 	if len(q.FenceProducer) > 0 {
@@ -220,11 +182,7 @@ func (b *Manager) segment(id uint64) (*storage.Segment, error) {
 	return seg, nil
 }
 
-func (b *Manager) handleRead(m *peer.Message) (wire.Message, []byte, error) {
-	var q peerpb.ReadRequest
-	if err := q.UnmarshalVT(m.Body); err != nil {
-		return nil, nil, err
-	}
+func (b *Manager) handleRead(_ context.Context, q *peerpb.ReadRequest) (*peerpb.Done, []byte, error) {
 	seg, err := b.segment(q.Segment)
 	if err != nil {
 		return nil, nil, err
@@ -239,7 +197,7 @@ func (b *Manager) handleRead(m *peer.Message) (wire.Message, []byte, error) {
 
 // handleHighWatermark returns the high watermark of a locally led range to another broker. If q.WaitMs is set,
 // it waits up to that long for the high watermark to pass the one that the caller knows.
-func (b *Manager) handleHighWatermark(ctx context.Context, q *peerpb.ReachRequest) (wire.Message, error) {
+func (b *Manager) handleHighWatermark(ctx context.Context, q *peerpb.ReachRequest) (*peerpb.ReachResponse, error) {
 	r, err := b.ActiveRange(q.Topic, q.Range)
 	if err != nil {
 		return nil, err

@@ -8,10 +8,9 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/timeofday"
-	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
-	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/replica"
@@ -220,24 +219,30 @@ func (t *Topic) producerStateSurvivesTrim(info *catalog.Topic, cr *catalog.Range
 
 // leaderHasSnapshot asks the leader of an active range whether its open segment contains a snapshot of the
 // producer state. It returns false on any error.
-func (t *Topic) leaderHasSnapshot(cr *catalog.Range) bool {
+func (t *Topic) leaderHasSnapshot(cr *catalog.Range) (has bool) {
 	r := t.state.Load().activeRange(cr.KeyRange.First)
 	if r.id != cr.ID {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(t.b.ctx, PeerCallTimeout)
+	ctx, cancel := context.WithTimeout(t.b.ctx, rpc.CallTimeout)
 	defer cancel()
-	if to := r.RemoteLeader(); !to.IsZero() {
-		var res peerpb.ReachResponse
-		_, err := t.b.cluster.Call(ctx, to, peer.Small, membership.TypeReach, &peerpb.ReachRequest{Topic: t.id[:], Range: uint64(r.id)}, &res)
-		return err == nil && res.Carried
-	}
-	part, err := r.lockServing(ctx)
-	if err != nil {
-		return false
-	}
-	part.FlushAndUnlock()
-	return r.hasSnapshot()
+	err := rpc.HighWatermark.OnLeader(ctx, t.b.rpc, rpc.LeaderCall[*peerpb.ReachRequest, *peerpb.ReachResponse]{
+		Range: r,
+		Local: func(ctx context.Context) (bool, error) {
+			part, err := r.lockServing(ctx)
+			if err == nil {
+				part.FlushAndUnlock()
+				has = r.hasSnapshot()
+			}
+			return true, err
+		},
+		Request: r.highWatermarkRequest,
+		Response: func(_ context.Context, res *peerpb.ReachResponse) error {
+			has = res.Carried
+			return nil
+		},
+	})
+	return err == nil && has
 }
 
 // bytes returns the size of one replica of all the topic's segments.

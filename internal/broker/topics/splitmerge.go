@@ -9,10 +9,9 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/base/timeofday"
-	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
-	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
@@ -35,10 +34,8 @@ func (b *Manager) SplitTopic(ctx context.Context, name string, key []byte) error
 	if key != nil {
 		r = t.state.Load().activeRange(keyspace.PositionOf(key))
 	}
-	if to := r.RemoteLeader(); !to.IsZero() {
-		return t.forwardReshape(ctx, to, &peerpb.ReshapeRequest{Topic: name, Change: peerpb.ReshapeRequest_CHANGE_SPLIT, AtKey: key})
-	}
-	return t.split(ctx, key)
+	q := &peerpb.ReshapeRequest{Topic: name, Change: peerpb.ReshapeRequest_CHANGE_SPLIT, AtKey: key}
+	return r.reshapeOnLeader(ctx, q, func(ctx context.Context) error { return t.split(ctx, key) })
 }
 
 func (t *Topic) split(ctx context.Context, key []byte) error {
@@ -138,20 +135,19 @@ func (b *Manager) RestripeTopic(ctx context.Context, name string) error {
 
 // rollOnLeader makes the range's leader, local or remote, roll the open segment.
 func (r *Range) rollOnLeader(ctx context.Context) error {
-	if to := r.RemoteLeader(); !to.IsZero() {
-		return r.t.forwardReshape(ctx, to, &peerpb.ReshapeRequest{
-			Topic: r.t.name.String(), Change: peerpb.ReshapeRequest_CHANGE_ROLL, Range: uint64(r.id),
-		})
-	}
-	return r.rollNow(ctx)
+	q := &peerpb.ReshapeRequest{Topic: r.t.name.String(), Change: peerpb.ReshapeRequest_CHANGE_ROLL, Range: uint64(r.id)}
+	return r.reshapeOnLeader(ctx, q, r.rollNow)
 }
 
-// forwardReshape asks another broker to split, merge or roll ranges of the topic.
-func (t *Topic) forwardReshape(ctx context.Context, to ident.StoreID, q *peerpb.ReshapeRequest) error {
-	if _, err := t.b.cluster.Call(ctx, to, peer.Small, membership.TypeReshape, q, &peerpb.Done{}); err != nil {
-		return err
-	}
-	return t.barrier(ctx) // make the result visible in the local catalog
+// reshapeOnLeader calls local if this broker leads the range, and otherwise sends q to the leader, once.
+func (r *Range) reshapeOnLeader(ctx context.Context, q *peerpb.ReshapeRequest, local func(context.Context) error) error {
+	return rpc.Reshape.OnLeader(ctx, r.b.rpc, rpc.LeaderCall[*peerpb.ReshapeRequest, *peerpb.Done]{
+		Range:   r,
+		Local:   func(ctx context.Context) (bool, error) { return true, local(ctx) },
+		Request: func() *peerpb.ReshapeRequest { return q },
+		// The barrier makes the result visible in the local catalog.
+		Response: func(ctx context.Context, _ *peerpb.Done) error { return r.t.barrier(ctx) },
+	})
 }
 
 // handleReshape handles a split, merge or roll requested by another broker.

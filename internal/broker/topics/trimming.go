@@ -10,9 +10,8 @@ import (
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
-	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/durablestream"
@@ -127,8 +126,6 @@ func (t *Topic) sealBelow(ctx context.Context, floors []catalog.RangeFloor) (sea
 // refreshOtherNodes makes all other nodes catch up with the topic's catalog entry, and returns the names of those that
 // did not confirm it.
 func (t *Topic) refreshOtherNodes(ctx context.Context) (unconfirmed []string) {
-	ctx, cancel := context.WithTimeout(ctx, PeerCallTimeout)
-	defer cancel()
 	nodes := t.b.Nodes()
 	failed := make([]bool, len(nodes))
 	var asked errgroup.Group
@@ -137,7 +134,7 @@ func (t *Topic) refreshOtherNodes(ctx context.Context) (unconfirmed []string) {
 			continue
 		}
 		asked.Go(func() error {
-			_, err := t.b.cluster.Call(ctx, n.Store, peer.Small, membership.TypeRefresh, &peerpb.ReachRequest{Topic: t.id[:]}, &peerpb.Done{})
+			_, err := rpc.RefreshTopic.Call(ctx, t.b.rpc, n.Store, &peerpb.ReachRequest{Topic: t.id[:]})
 			failed[i] = err != nil
 			return nil
 		})
@@ -152,7 +149,7 @@ func (t *Topic) refreshOtherNodes(ctx context.Context) (unconfirmed []string) {
 }
 
 // handleRefresh returns once this broker's readers see all changes to a topic that were committed before the request.
-func (b *Manager) handleRefresh(ctx context.Context, q *peerpb.ReachRequest) (wire.Message, error) {
+func (b *Manager) handleRefresh(ctx context.Context, q *peerpb.ReachRequest) (*peerpb.Done, error) {
 	if err := b.control.Barrier(ctx); err != nil {
 		return nil, err
 	}

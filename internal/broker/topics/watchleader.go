@@ -6,9 +6,8 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
-	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 )
@@ -77,13 +76,13 @@ func (r *Range) pollLeader(to ident.StoreID, open *catalog.OpenSegment) error {
 		Topic: r.t.id[:], Range: uint64(r.id), WaitMs: uint32(leaderPollWait.Milliseconds()),
 		KnownSegment: uint64(known.Open), KnownEnd: uint64(known.End),
 	}
-	ctx, cancel := context.WithTimeout(r.b.ctx, leaderPollWait+PeerCallTimeout)
+	ctx, cancel := context.WithTimeout(r.b.ctx, leaderPollWait+rpc.CallTimeout)
 	defer cancel()
-	var res peerpb.ReachResponse
-	if _, err := r.b.cluster.Call(ctx, to, peer.Small, membership.TypeReach, req, &res); err != nil {
+	res, err := rpc.HighWatermark.LongPoll(leaderPollWait).Call(ctx, r.b.rpc, to, req)
+	if err != nil {
 		return err
 	}
-	return r.applyHighWatermark(ctx, &res)
+	return r.applyHighWatermark(ctx, res)
 }
 
 // WakeReaders wakes the waiting readers of all topics.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/membership"
-	"github.com/quirelog/quire/internal/network/peer"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 )
 
@@ -116,8 +116,7 @@ func (b *Manager) askWritten(ctx context.Context) (responses map[ident.StoreID]*
 			continue
 		}
 		calls.Go(func() {
-			res := new(peerpb.WrittenTopics)
-			if _, err := b.cluster.Call(ctx, n.Store, peer.Small, membership.TypeWritten, &peerpb.Done{}, res); err == nil {
+			if res, err := rpc.WrittenTopics.Call(ctx, b.rpc, n.Store, &peerpb.Done{}); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				responses[n.Store] = res
