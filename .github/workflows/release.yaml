@@ -1,4 +1,4 @@
-# Publishes a release when a tag such as v1.2.3 is pushed. docs/start/install.md lists the variables and secrets.
+# Publishes a release when a tag such as v1.2.3 is pushed. docs/internals/releasing.md lists the variables and secrets.
 # Each destination has its own job, so that a failed upload can be repeated alone.
 name: release
 

@@ -52,7 +52,7 @@ func commands(page string) (lines []string, prints []string) {
 	return lines, prints
 }
 
-// The commands in docs/use/http.md run verbatim in one shell, which exits at the first failed request.
+// The commands of the pages about HTTP run verbatim in one shell, which exits at the first failed request.
 func TestDocumentedCommandsWork(t *testing.T) {
 	t.Parallel()
 	if !found(t, "curl") {
@@ -63,7 +63,11 @@ func TestDocumentedCommandsWork(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, ".curlrc"), []byte("fail-with-body\nsilent\nshow-error\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	lines, prints := commands(page(t, "use/http.md"))
+	var text string
+	for _, name := range []string{"use/http.md", "use/browsers.md", "use/durable-streams.md", "reference/http-api.md"} {
+		text += page(t, name)
+	}
+	lines, prints := commands(text)
 	const end = "\x1e"
 	cmd := exec.CommandContext(t.Context(), "sh", "-eu", "-c", strings.Join(lines, "\nprintf '\\036'\n"))
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CURL_HOME="+dir, "Q="+s.url)

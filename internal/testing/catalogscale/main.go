@@ -1,6 +1,6 @@
 // Command catalogscale measures the memory and time that a large catalog costs. It creates nodes, topics, ranges
 // and segments with the same commands that brokers propose, and then runs the planners over the result.
-// docs/internals/scaling.md reports the figures.
+// docs/reference/performance.md reports the figures.
 package main
 
 import (

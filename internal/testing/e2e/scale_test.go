@@ -20,7 +20,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// These tests run large clusters and print their cost. docs/internals/scaling.md has the commands and the results.
+// These tests run large clusters and print their cost. docs/reference/performance.md has the commands and the results.
 
 var (
 	scaleNodes   = flag.Int("nodes", 25, "number of processes in TestLargeCluster")

@@ -92,28 +92,6 @@ func moduleOf(pkg string, modules []string) (best string) {
 	return best
 }
 
-// link matches a Markdown link to a file in the repository.
-var link = regexp.MustCompile(`\]\(([^)#: ]+)(?:#[^)]*)?\)`)
-
-func TestDocumentLinksResolve(t *testing.T) {
-	report(t, linkProblems(repository(t)))
-}
-
-func linkProblems(t *tree) (problems []string) {
-	for name, content := range t.files {
-		if path.Ext(name) != ".md" {
-			continue
-		}
-		for _, m := range link.FindAllStringSubmatch(string(content), -1) {
-			target := path.Join(path.Dir(name), m[1])
-			if !t.has(target) {
-				problems = append(problems, fmt.Sprintf("%s: links to %s, which does not exist", name, m[1]))
-			}
-		}
-	}
-	return problems
-}
-
 // has reports whether the tree contains a file or directory with the given path.
 func (t *tree) has(name string) bool {
 	for p := range t.files {

@@ -98,9 +98,9 @@ func TestCitedRuleIDsAreDefined(t *testing.T) {
 	}
 }
 
-// TestSecurityPageCitesExistingTests checks that the tests cited in docs/operate/security.md exist.
-func TestSecurityPageCitesExistingTests(t *testing.T) {
-	const page = "docs/operate/security.md"
+// TestThreatModelCitesExistingTests checks that the tests cited in docs/internals/threat-model.md exist.
+func TestThreatModelCitesExistingTests(t *testing.T) {
+	const page = "docs/internals/threat-model.md"
 	tree := repository(t)
 	exists := map[string]bool{}
 	for _, s := range tree.ofModule() {

@@ -59,7 +59,7 @@ func TestMetricsPageListsAllMetrics(t *testing.T) {
 			}
 		}
 	}
-	for _, file := range []string{alertsFile, dashboardFile, runbookFile} {
+	for _, file := range []string{alertsFile, dashboardFile, runbookFile, "docs/operate/monitoring.md"} {
 		check(file, alertMetric)
 	}
 	for _, s := range repository(t).ofModule() {

@@ -16,7 +16,7 @@ import (
 const (
 	alertsFile    = "packaging/alerts.yaml"
 	dashboardFile = "packaging/dashboard.json"
-	runbookFile   = "docs/operate/monitoring.md"
+	runbookFile   = "docs/operate/alerts.md"
 )
 
 // runbookSection matches the heading of an alert's section, and the severity at the start of its text.

@@ -42,20 +42,20 @@ func errorTable(rows []status.Row) string {
 	return b.String()
 }
 
-func TestCommandLinePageListsAllCommands(t *testing.T) {
+func TestCommandsPageListsAllCommands(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("| command | what it does |\n|---|---|\n")
 	for _, c := range cli.Commands() {
 		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.ReplaceAll(c.Usage, "|", "\\|"), c.Short)
 	}
-	checkTable(t, "docs/use/command-line.md", "commands", b.String())
+	checkTable(t, "docs/reference/commands.md", "commands", b.String())
 }
 
-func TestLimitsPageListsTopicSettings(t *testing.T) {
-	checkTable(t, "docs/reference/limits.md", "settings", settingsTable(catalog.SettingsTable()))
+func TestSettingsPageListsTopicSettings(t *testing.T) {
+	checkTable(t, "docs/reference/settings.md", "topic-settings", settingsTable(catalog.SettingsTable()))
 }
 
-// settingsTable renders the topic settings for docs/reference/limits.md.
+// settingsTable renders the topic settings for docs/reference/settings.md.
 func settingsTable(rows []catalog.Setting) string {
 	var b strings.Builder
 	b.WriteString("| setting | default | allowed | meaning |\n|---|---|---|---|\n")
