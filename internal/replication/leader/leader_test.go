@@ -27,7 +27,7 @@ type fakeEnv struct {
 var self = catalog.Owner{Store: ident.StoreID{1}, Process: ident.Incarnation{1}}
 
 // serve returns a serving leader for the only range of a new topic.
-func serve(t *testing.T, typ catalog.TopicType) (*Leader, *fakeEnv) {
+func serve(t testing.TB, typ catalog.TopicType) (*Leader, *fakeEnv) {
 	t.Helper()
 	cr := &catalog.Range{ID: 1, KeyRange: keyspace.Full(), Epoch: 1, Owner: self, Open: &catalog.OpenSegment{ID: 1, Epoch: 1}}
 	w := &fakeEnv{topic: &catalog.Topic{Type: typ, Settings: catalog.DefaultSettings(), Ranges: []*catalog.Range{cr}}, wallTime: 1000}
