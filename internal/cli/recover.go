@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
-	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/clusterops"
 )
 
 func (a *app) clusterRecoverCommand() *cobra.Command {
@@ -39,7 +39,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 				"including acknowledged ones.", strings.Join(lost, ", ")); err != nil {
 				return err
 			}
-			out, err := node.Recover(vfs.Default, args[0], lost)
+			out, err := clusterops.Recover(vfs.Default, args[0], lost)
 			if err != nil {
 				return err
 			}
@@ -60,7 +60,7 @@ type recoveredOut struct {
 	Topics []string `json:"topics"`
 }
 
-func (a *app) printRecovered(dir string, r *node.RecoveryReport) error {
+func (a *app) printRecovered(dir string, r *clusterops.RecoveryReport) error {
 	if r.OldOwner != "" {
 		fmt.Fprintf(a.stderr, "the cluster deletes none of its existing objects in the bucket until you run `quire bucket adopt %s`\n", r.OldOwner)
 	}

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/backups"
 	"github.com/quirelog/quire/internal/broker/rpc"
-	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -21,7 +21,7 @@ type CoordinatorHooks struct {
 	// Handle handles a group or queue request that another broker sent with Forward.
 	Handle func(ctx context.Context, part queue.Part, request wire.Message) (wire.Message, error)
 	// AskRelays reports on unfinished transactions, and can pause new ones.
-	AskRelays AskRelaysFunc
+	AskRelays backups.AskRelaysFunc
 	// RetentionHolds reports which records groups and queues still need.
 	RetentionHolds topics.RetentionHoldFunc
 	// Rescue copies the open jobs of queues that compaction is about to remove from the log.
@@ -108,17 +108,4 @@ func (b *Broker) rescueOpenJobs(ctx context.Context, topic ident.TopicID, before
 		return h.Rescue(ctx, topic, before)
 	}
 	return nil
-}
-
-// HasStateStore reports whether the named state store, an internal topic that holds the state of groups and
-// queues, exists.
-func (b *Broker) HasStateStore(name string) bool { return b.Keys.HasInternalCache(name) }
-
-// StateStore returns the named state store, creating its internal topic if necessary.
-func (b *Broker) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
-	keys, err := b.Keys.OpenInternalCache(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	return statestore.New(keys), nil
 }

@@ -68,7 +68,7 @@ func TestUnavailableTopicMakesBackupPartial(t *testing.T) {
 		// Each of these topics has its only replica on the node that creates it.
 		create(t, last, "t", map[string]string{"replicas": "1"})
 		produceAll(t, last, "t", []string{"copied"})
-		repository, source := archive.InDirectory(vfs.NewMem(), "b"), first.NewRecoveryManifests()
+		repository, source := archive.InDirectory(vfs.NewMem(), "b"), first.Manifests
 		backUp := func() archive.Created {
 			t.Helper()
 			done, err := repository.Create(t.Context(), source, archive.Config{})

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/testing/faultfs"
@@ -20,7 +21,7 @@ func big(n int) (values []string) {
 }
 
 // nodeOf returns the status of the named node and of the cluster.
-func nodeOf(t *testing.T, b *node.Broker, name string) (n node.NodeStatus, s node.ClusterStatus) {
+func nodeOf(t *testing.T, b *node.Broker, name string) (n health.NodeStatus, s node.ClusterStatus) {
 	t.Helper()
 	s, err := b.ClusterStatus(t.Context())
 	if err != nil {

@@ -26,30 +26,6 @@ type Eraser struct {
 // SetEraser installs the eraser. Until then, the steps that other nodes request fail.
 func (b *Broker) SetEraser(e Eraser) { b.eraser.Store(e) }
 
-func (b *Broker) addErasureDelay(u *quirev1.NodeUsage) {
-	if e, ok := b.eraser.Load().(Eraser); ok {
-		u.ErasureDelay = e.Delay()
-	}
-}
-
-// erasureProblems returns a problem for each node that is behind with erasing deleted data.
-func (s *ClusterStatus) erasureProblems() (all []*problem) {
-	for _, u := range s.Usage {
-		if u.ErasureDelay == "" {
-			continue
-		}
-		subject := "the broker"
-		if u.Node != "" {
-			subject = "node " + u.Node
-		}
-		all = append(all, &problem{
-			Kind: "erasure_delayed", Node: u.Node, Summary: subject + " may keep deleted data on disk for more than a day", Cause: u.ErasureDelay,
-			Remedy: "fix that cause, and free disk space if it is low; `quire cluster erase` then shows the progress",
-		})
-	}
-	return all
-}
-
 // EraseStepOn passes a request to the Eraser of a node, which may be this one.
 func (b *Broker) EraseStepOn(ctx context.Context, store ident.StoreID, q *quirev1.EraseStepRequest) (*quirev1.EraseStepResponse, []byte, error) {
 	if store != b.owner.Store {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/testing/testscale"
 )
@@ -87,7 +88,7 @@ func TestRandomStartsAndDiskLossesKeepOneCluster(t *testing.T) {
 						t.Fatalf("%s is in sync after losing its disk, but cluster %s has the status %+v", name, cluster, status)
 					}
 					for _, n := range status.Nodes {
-						if n.Role < node.RoleVoter {
+						if n.Role < health.RoleVoter {
 							t.Fatalf("%s is in sync, but %s has the role %v", name, n.Name, n.Role)
 						}
 					}

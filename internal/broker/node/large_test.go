@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 )
@@ -73,7 +74,7 @@ func (s *largeSite) awaitHealthy(through *node.Broker) node.ClusterStatus {
 	s.t.Helper()
 	for began := time.Now(); ; tasks.Pause(s.t.Context(), 500*time.Millisecond) {
 		status, err := through.ClusterStatus(s.t.Context())
-		joining := slices.ContainsFunc(status.Nodes, func(n node.NodeStatus) bool { return !n.Alive || n.Role == node.RoleNone })
+		joining := slices.ContainsFunc(status.Nodes, func(n health.NodeStatus) bool { return !n.Alive || n.Role == health.RoleNone })
 		if err == nil && status.Led && len(status.Nodes) == len(s.names) && !joining && status.UnhealthyTopics == 0 {
 			s.t.Logf("healthy after %v of simulated time", time.Since(began))
 			return status
@@ -105,11 +106,11 @@ func TestManyBrokersSurviveLossOfSeveral(t *testing.T) {
 		}
 		status := s.awaitHealthy(s.brokers["n0"])
 		var victims, survivors []int
-		leader := slices.IndexFunc(status.Nodes, func(n node.NodeStatus) bool { return n.Role == node.RoleLeader })
+		leader := slices.IndexFunc(status.Nodes, func(n health.NodeStatus) bool { return n.Role == health.RoleLeader })
 		zone := status.Nodes[leader].Attributes["zone"]
 		for i, n := range status.Nodes {
 			at := slices.Index(s.names, n.Name)
-			if i == leader || n.Attributes["zone"] == zone && n.Role == node.RoleLearner && len(victims) < len(s.names)/10 {
+			if i == leader || n.Attributes["zone"] == zone && n.Role == health.RoleLearner && len(victims) < len(s.names)/10 {
 				victims = append(victims, at)
 			} else {
 				survivors = append(survivors, at)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/health"
 )
 
 // The catalog cannot commit while the syncs hang, so every range that has started a roll stays frozen.
@@ -49,7 +49,7 @@ func TestDeadNodeFreezesFewRangesAtOnce(t *testing.T) {
 		resume2()
 		eventually(t, "three live replicas of every open segment", func() bool {
 			s, err := b.ClusterStatus(t.Context())
-			return err == nil && !slices.ContainsFunc(s.Unhealthy, func(h node.TopicHealth) bool { return h.UnderReplicated > 0 })
+			return err == nil && !slices.ContainsFunc(s.Unhealthy, func(h health.TopicHealth) bool { return h.UnderReplicated > 0 })
 		})
 	})
 }

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/quirelog/quire/internal/broker/clusterops"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/status"
@@ -38,7 +38,7 @@ func loseMostNodes(t *testing.T, vnodes int) {
 		put(t, b, "c", "k", "v")
 		eventually(t, "all copies", func() bool {
 			s, err := c.nodes[2].ClusterStatus(t.Context())
-			return err == nil && len(s.Nodes) == 3 && s.UnhealthyTopics == 0 && !slices.ContainsFunc(s.Vnodes, func(v node.VnodeStatus) bool { return !v.Led })
+			return err == nil && len(s.Nodes) == 3 && s.UnhealthyTopics == 0 && !slices.ContainsFunc(s.Vnodes, func(v clusterops.VnodeStatus) bool { return !v.Led })
 		})
 		sealed := uint64(0) // only sealed segments have a known record count after the loss
 		eventually(t, "a sealed segment", func() bool {
@@ -57,11 +57,11 @@ func loseMostNodes(t *testing.T, vnodes int) {
 			}
 		}
 		for _, lost := range [][]string{{"n1"}, {"n1", "n9"}, {"n1", "n2"}} {
-			if _, err := node.Recover(last.fs, "d", lost); status.CodeOf(err) != status.InvalidArgument {
+			if _, err := clusterops.Recover(last.fs, "d", lost); status.CodeOf(err) != status.InvalidArgument {
 				t.Errorf("without %v: %v", lost, err)
 			}
 		}
-		out, err := node.Recover(last.fs, "d", []string{"n0", "n1"})
+		out, err := clusterops.Recover(last.fs, "d", []string{"n0", "n1"})
 		if err != nil {
 			t.Fatal(err)
 		}

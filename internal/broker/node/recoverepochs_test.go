@@ -3,7 +3,7 @@ package node_test
 import (
 	"testing"
 
-	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/clusterops"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -42,7 +42,7 @@ func TestStateStoreVersionsIncreaseAfterRecoveryFromStaleCatalog(t *testing.T) {
 		}
 		stop(c.nodes[0], c.nodes[1])
 
-		if _, err := node.Recover(survivor.fs, "d", []string{"n0", "n1"}); err != nil {
+		if _, err := clusterops.Recover(survivor.fs, "d", []string{"n0", "n1"}); err != nil {
 			t.Fatal(err)
 		}
 		c.start(2)

@@ -12,13 +12,14 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/broker/backups"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/storage/objstore"
 )
 
 // runManifests writes recovery manifests until the returned function is called.
-func runManifests(t *testing.T, w *node.RecoveryManifests, interval time.Duration) (stop func()) {
+func runManifests(t *testing.T, w *backups.Manifests, interval time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { w.Run(ctx, interval) })
@@ -47,7 +48,7 @@ func TestRecoveryManifestsFollowChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newTieredBroker(t, map[string]string{})
 		time.Sleep(tierSettle)
-		defer runManifests(t, b.NewRecoveryManifests(), interval)()
+		defer runManifests(t, b.Manifests, interval)()
 		time.Sleep(interval / 2)
 		expectNew := func(after string, intervals time.Duration, want int) {
 			t.Helper()

@@ -35,7 +35,7 @@ func newRecoverableBroker(t *testing.T) *recoverableBroker {
 // start restarts the broker. Its heartbeat has the default period of a minute, so that it does not hide the fence.
 func (b *recoverableBroker) start() {
 	b.restart(func(c *node.Config) { c.MaintenanceInterval = time.Second })
-	b.stopManifests = runManifests(b.t, b.NewRecoveryManifests(), manifestInterval)
+	b.stopManifests = runManifests(b.t, b.Manifests, manifestInterval)
 	b.t.Cleanup(b.stopManifests)
 }
 

@@ -21,7 +21,7 @@ func TestPartialManifestsAreReportedAndKeepLastCompleteOne(t *testing.T) {
 		create(t, down.Broker, "scratch", map[string]string{"replicas": "1"})
 		produceAll(t, down.Broker, "scratch", []string{"a"})
 		for _, m := range c.nodes[:2] {
-			defer runManifests(t, m.NewRecoveryManifests(), manifestInterval)()
+			defer runManifests(t, m.Manifests, manifestInterval)()
 		}
 		<-time.After(3 * manifestInterval)
 		stopped := time.Now()

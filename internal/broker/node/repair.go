@@ -11,9 +11,9 @@ import (
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 )
 
-// startRepairer starts the background job that fetches missing and damaged segments from other nodes.
-func (b *Broker) startRepairer() {
-	b.repairer = repair.New(repair.Config{
+// newRepairer returns the background job that fetches missing and damaged segments from other nodes.
+func (b *Broker) newRepairer() *repair.Repairer {
+	r := repair.New(repair.Config{
 		Self: b.owner.Store, Store: b.store, Control: b.control, Members: b.members, Propose: b.Topics.Propose, Forget: b.replicas.Forget,
 		Ask: b.fetchMissing, Stream: b.Topics.Stream, Interval: b.cfg.MaintenanceInterval, Log: b.log,
 	})
@@ -22,14 +22,14 @@ func (b *Broker) startRepairer() {
 	}
 	gauge("quire_missing_copies",
 		"Number of sealed segments assigned to this node that it has yet to copy from other replicas.", func() float64 {
-			segments, _ := b.repairer.Backlog()
+			segments, _ := r.Backlog()
 			return float64(segments)
 		})
 	gauge("quire_missing_copies_bytes", "Total size of the sealed segments that this node has yet to copy, in bytes.", func() float64 {
-		_, bytes := b.repairer.Backlog()
+		_, bytes := r.Backlog()
 		return float64(bytes)
 	})
-	b.Topics.Spawn(func() { b.repairer.Run(b.Topics.Context()) })
+	return r
 }
 
 // fetchMissing asks another broker which of its assigned segments it lacks.

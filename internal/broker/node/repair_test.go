@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
@@ -130,7 +130,7 @@ func TestRaisedReplicaCountAppliesToOldSegments(t *testing.T) {
 		}
 		copied := func() bool {
 			s, err := b.ClusterStatus(t.Context())
-			return err == nil && s.Led && !slices.ContainsFunc(s.Unhealthy, func(h node.TopicHealth) bool { return h.UnderReplicatedSegments > 0 })
+			return err == nil && s.Led && !slices.ContainsFunc(s.Unhealthy, func(h health.TopicHealth) bool { return h.UnderReplicatedSegments > 0 })
 		}
 		for _, replicas := range []string{"2", "3"} {
 			if _, err := b.Topics.AlterTopic(t.Context(), "t", map[string]string{"replicas": replicas}); err != nil {

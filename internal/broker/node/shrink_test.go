@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/tasks"
-	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/clusterops"
+	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/status"
@@ -74,7 +75,7 @@ func TestShrinkingSurvivesFailureOfDrainingNode(t *testing.T) {
 					tasks.Pause(t.Context(), delay) // on the simulated clock
 					c.partition(c.nodes[failed])
 					eventually(t, "each vnode has one voter", func() bool {
-						return !slices.ContainsFunc(vnodesOf(t, last), func(v node.VnodeStatus) bool { return len(v.Voters) != 1 })
+						return !slices.ContainsFunc(vnodesOf(t, last), func(v clusterops.VnodeStatus) bool { return len(v.Voters) != 1 })
 					})
 					s, err := last.ClusterStatus(t.Context())
 					if err != nil || s.VotersWanted != 1 {
@@ -99,7 +100,7 @@ func TestDrainedNodeIsNotRemovedWhileItsVoteIsNeeded(t *testing.T) {
 		}
 		eventually(t, "the dead node is noticed", func() bool {
 			s, err := b.ClusterStatus(t.Context())
-			return err == nil && s.Led && slices.ContainsFunc(s.Nodes, func(n node.NodeStatus) bool { return !n.Alive })
+			return err == nil && s.Led && slices.ContainsFunc(s.Nodes, func(n health.NodeStatus) bool { return !n.Alive })
 		})
 		if err := b.ForceRemoveNode(t.Context(), "n1"); status.CodeOf(err) != status.NodeNeeded || !strings.Contains(err.Error(), "vote") {
 			t.Fatalf("ForceRemoveNode = %v, want node_needed because of the vote", err)
@@ -126,11 +127,11 @@ func TestRecoverAfterRemovalOfOnlyVoter(t *testing.T) {
 		}
 		_, _ = c.nodes[0].Close(), last.Close()
 		for _, lost := range [][]string{nil, {"n9"}, {"n0", "n9"}, {"n0", "n1"}} {
-			if _, err := node.Recover(last.fs, "d", lost); status.CodeOf(err) != status.InvalidArgument {
+			if _, err := clusterops.Recover(last.fs, "d", lost); status.CodeOf(err) != status.InvalidArgument {
 				t.Errorf("Recover(%q) = %v, want invalid_argument", lost, err)
 			}
 		}
-		report, err := node.Recover(last.fs, "d", []string{"n0"})
+		report, err := clusterops.Recover(last.fs, "d", []string{"n0"})
 		if err != nil {
 			t.Fatal(err)
 		}

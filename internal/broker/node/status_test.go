@@ -4,6 +4,7 @@ import (
 	"maps"
 	"testing"
 
+	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
@@ -20,7 +21,7 @@ func TestStatusReportsUnderReplication(t *testing.T) {
 			}
 			return s
 		}
-		if s := status(0); len(s.Nodes) != 1 || !s.Led || s.UnhealthyTopics != 0 || s.Topics != 1 || s.Nodes[0].Role != node.RoleLeader {
+		if s := status(0); len(s.Nodes) != 1 || !s.Led || s.UnhealthyTopics != 0 || s.Topics != 1 || s.Nodes[0].Role != health.RoleLeader {
 			t.Errorf("one node: %+v", s)
 		}
 		c.add(2)
@@ -28,7 +29,7 @@ func TestStatusReportsUnderReplication(t *testing.T) {
 			s := status(2)
 			voters := 0
 			for _, n := range s.Nodes {
-				if n.Alive && n.Role >= node.RoleVoter {
+				if n.Alive && n.Role >= health.RoleVoter {
 					voters++
 				}
 			}
@@ -41,7 +42,7 @@ func TestStatusReportsUnderReplication(t *testing.T) {
 		eventually(t, "a dead node", func() bool {
 			s := status(1)
 			return s.Led && len(s.Nodes) == 3 && !s.Nodes[2].Alive && s.UnhealthyTopics == 2 &&
-				s.Unhealthy[0] == node.TopicHealth{Topic: "t", Ranges: 1, UnderReplicated: 1, Copies: 2, Wanted: 3} && s.Unhealthy[1].Topic == "u"
+				s.Unhealthy[0] == health.TopicHealth{Topic: "t", Ranges: 1, UnderReplicated: 1, Copies: 2, Wanted: 3} && s.Unhealthy[1].Topic == "u"
 		})
 		if err := c.nodes[1].Close(); err != nil {
 			t.Fatal(err)

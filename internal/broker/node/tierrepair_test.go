@@ -91,7 +91,7 @@ func TestSegmentWithLostTailIsTiered(t *testing.T) {
 		b.expectProblems()
 
 		// A backup copies the surviving part, and a recovery reads or downloads it.
-		manifests, backups := b.NewRecoveryManifests(), archive.InBucket(faultbucket.New())
+		manifests, backups := b.Manifests, archive.InBucket(faultbucket.New())
 		if done, err := backups.Create(t.Context(), manifests, archive.Config{}); err != nil || len(done.Lost) != 1 {
 			t.Errorf("the backup reports the lost tails %+v and %v, want one", done.Lost, err)
 		}

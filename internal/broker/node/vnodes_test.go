@@ -9,13 +9,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quirelog/quire/internal/broker/clusterops"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/status"
 )
 
-func vnodesOf(t *testing.T, b *node.Broker) []node.VnodeStatus {
+func vnodesOf(t *testing.T, b *node.Broker) []clusterops.VnodeStatus {
 	t.Helper()
 	s, err := b.ClusterStatus(t.Context())
 	if err != nil {
@@ -64,7 +65,7 @@ func TestVnodesSplitBySize(t *testing.T) {
 		b := open(t, faultfs.New(faultfs.Config{}), func(c *node.Config) { c.VnodeTopics, c.MaintenanceInterval = 10, 10*time.Millisecond })
 		names := someTopics(t, b, 30)
 		eventually(t, "small vnodes", func() bool {
-			return !slices.ContainsFunc(vnodesOf(t, b), func(v node.VnodeStatus) bool { return v.Topics >= 10 })
+			return !slices.ContainsFunc(vnodesOf(t, b), func(v clusterops.VnodeStatus) bool { return v.Topics >= 10 })
 		})
 		if n := len(vnodesOf(t, b)); n > 8 {
 			t.Errorf("%d vnodes for 30 topics", n)
@@ -115,7 +116,7 @@ func growUnder(t *testing.T, fault faultfs.Fault, step int) (vnodes int, done bo
 	grown := func() bool {
 		list := vnodesOf(t, b)
 		vnodes = len(list)
-		return !slices.ContainsFunc(list, func(v node.VnodeStatus) bool { return v.Splitting || !v.Led })
+		return !slices.ContainsFunc(list, func(v clusterops.VnodeStatus) bool { return v.Splitting || !v.Led })
 	}
 	if fs.SetInjector(nil); !fault.Crash {
 		eventually(t, "the end of the growth without a restart", grown)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/status"
@@ -34,7 +34,7 @@ func TestTopicsRespectZoneSpread(t *testing.T) {
 		b := c.nodes[0].Broker
 		create(t, c.nodes[2].Broker, "hard", demand) // led by the node that will stop
 		create(t, b, "soft", map[string]string{"replicas": "3", "spread-min": "3", "spread-mode": "soft"})
-		unhealthy := func(topic string) (h node.TopicHealth) {
+		unhealthy := func(topic string) (h health.TopicHealth) {
 			s, err := b.ClusterStatus(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -48,7 +48,7 @@ func TestTopicsRespectZoneSpread(t *testing.T) {
 			return h
 		}
 		for _, topic := range []string{"hard", "soft"} {
-			if h := unhealthy(topic); h != (node.TopicHealth{}) {
+			if h := unhealthy(topic); h != (health.TopicHealth{}) {
 				t.Errorf("with four nodes in three zones: %+v", h)
 			}
 		}
@@ -71,7 +71,7 @@ func TestTopicsRespectZoneSpread(t *testing.T) {
 				}
 			}
 			ranges := 1 + i%2
-			want := node.TopicHealth{
+			want := health.TopicHealth{
 				Topic: "hard", Ranges: ranges, UnderReplicated: ranges, Copies: 2, Wanted: 3, TooFewZones: ranges, Zones: 2, ZonesWanted: 3,
 			}
 			eventually(t, fmt.Sprintf("%+v after change %d", want, i), func() bool { return unhealthy("hard") == want })

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
 // Readers is the name of state store 0, the directory. It has a key for each group and queue, which holds the state
@@ -74,3 +75,8 @@ func QueuePrefix(key []byte) []byte {
 // OverflowKey returns the key that holds the value of a record too large for its main key. Its prefix does not collide
 // with the keys of any queue.
 func OverflowKey(key []byte) []byte { return append([]byte{0xff}, key...) }
+
+// CatalogName returns the name under which the catalog lists one of this package's internal topics.
+func CatalogName(topic string) catalog.Name {
+	return catalog.Name{Tenant: catalog.DefaultTenant, Namespace: catalog.DefaultNamespace, Topic: topic}
+}

@@ -42,7 +42,7 @@ func openInMemory(t *testing.T, disk vfs.FS, bucket objstore.Bucket) *cluster {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		b.Node().NewRecoveryManifests().Run(ctx, time.Minute)
+		b.Node().Manifests.Run(ctx, time.Minute)
 	}()
 	c := &cluster{t: t}
 	c.Client, err = client.Dial(t.Context(), embedded.Addr, client.WithDialer(func(ctx context.Context, _, _ string) (net.Conn, error) {

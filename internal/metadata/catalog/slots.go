@@ -15,6 +15,16 @@ func (s *OpenSegment) On(store ident.StoreID) bool {
 	return !store.IsZero() && slices.Contains(s.Replicas, store)
 }
 
+// CountReplicas returns the number of the segment's replicas that satisfy match.
+func (s *OpenSegment) CountReplicas(match func(ident.StoreID) bool) (n int) {
+	for _, store := range s.Replicas {
+		if !store.IsZero() && match(store) {
+			n++
+		}
+	}
+	return n
+}
+
 // OnlyOn reports whether store is the segment's only replica. In that case, whatever is durable on the store is
 // committed, regardless of the range's leader.
 func (s *OpenSegment) OnlyOn(store ident.StoreID) bool {

@@ -167,8 +167,7 @@ func runUntilStopped(ctx context.Context, cfg Config, stopping func()) error {
 		d.workers.Go(func() { d.followAddresses(running) })
 	}
 	if err == nil {
-		manifests := broker.NewRecoveryManifests()
-		d.workers.Go(func() { manifests.Run(running, cfg.RecoveryInterval) })
+		d.workers.Go(func() { broker.Manifests.Run(running, cfg.RecoveryInterval) })
 		err = d.redisStartup.wait(ctx)
 	}
 	if err == nil && cfg.Ready != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
@@ -202,8 +203,8 @@ func (b *fakeBroker) RemoveNode(_ context.Context, name string) error {
 func (b *fakeBroker) ClusterStatus(context.Context) (node.ClusterStatus, error) {
 	return node.ClusterStatus{
 		Cluster: "c", Led: true, VotersWanted: 3, Topics: 9, UnhealthyTopics: 1,
-		Nodes:     []node.NodeStatus{{Name: "n1", Listen: "h:1", HTTP: "h:2", Peer: "h:3", Alive: true, Role: node.RoleLeader}},
-		Unhealthy: []node.TopicHealth{{Topic: "orders", Ranges: 5, Blocked: 1, UnderReplicated: 2, Segments: 4, UnderReplicatedSegments: 3, Copies: 1, Wanted: 3, TooFewZones: 1, Zones: 1, ZonesWanted: 2}},
+		Nodes:     []health.NodeStatus{{Name: "n1", Listen: "h:1", HTTP: "h:2", Peer: "h:3", Alive: true, Role: health.RoleLeader}},
+		Unhealthy: []health.TopicHealth{{Topic: "orders", Ranges: 5, Blocked: 1, UnderReplicated: 2, Segments: 4, UnderReplicatedSegments: 3, Copies: 1, Wanted: 3, TooFewZones: 1, Zones: 1, ZonesWanted: 2}},
 	}, nil
 }
 

@@ -1,0 +1,68 @@
+// Package access stores the entries that every node must be able to read without a quorum: identities, roles and tenants,
+// which package authz interprets, and the broker's own entries for the last backup and the retired cluster secrets.
+//
+// The entries are part of the root vnode's catalog. They share one change token, so every write is a compare-and-set on all
+// of them.
+package access
+
+import (
+	"context"
+	"slices"
+
+	"github.com/quirelog/quire/internal/auth/rotation"
+	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
+)
+
+// Config holds the dependencies of a Catalog.
+type Config struct {
+	Control *controlplane.Control
+	Topics  *topics.Manager
+	Members *membership.Members
+	Clock   *membership.Clock
+	// Changed must be notified whenever the entries may have changed.
+	Changed *logreader.Notifier
+}
+
+// Catalog reads and writes the access entries. It is safe for concurrent use.
+type Catalog struct{ cfg Config }
+
+// New returns a Catalog.
+func New(cfg Config) *Catalog { return &Catalog{cfg} }
+
+// AccessEntries returns the access control entries, a token that identifies their last change, and a channel
+// that is closed when they may have changed again.
+func (c *Catalog) AccessEntries() (entries []*catalog.Access, token ident.Incarnation, changed <-chan struct{}) {
+	changed = c.cfg.Changed.Watch()
+	c.cfg.Control.ViewRoot(func(s *catalog.State) { entries, token = s.Access() })
+	if slices.ContainsFunc(entries, isNodeEntry) {
+		entries = slices.DeleteFunc(slices.Clone(entries), isNodeEntry)
+	}
+	return entries, token, changed
+}
+
+// isNodeEntry reports whether an entry belongs to the broker itself. Such an entry is neither an identity nor backed up.
+func isNodeEntry(e *catalog.Access) bool { return isLastBackup(e) || e.Name == rotation.RetiredEntry }
+
+// PutAccess changes an access control entry with a compare-and-set. The caller passes the change token from
+// AccessEntries, and gets catalog.ErrConflict if any entry has changed since.
+func (c *Catalog) PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error {
+	if err := c.cfg.Members.Level().Require(feature.AccessControl, "access control"); err != nil {
+		return err
+	}
+	_, err := c.cfg.Topics.Propose(ctx, catalog.PutAccess{Entry: entry, Before: before, Token: ident.NewIncarnation()})
+	return err
+}
+
+// SyncCatalog blocks until the local catalog includes all changes committed before the call.
+func (c *Catalog) SyncCatalog(ctx context.Context) error { return c.cfg.Control.Barrier(ctx) }
+
+// RequireFeature returns not_supported unless all nodes support f. what names the rejected operation in the message.
+func (c *Catalog) RequireFeature(f feature.Feature, what string) error {
+	return c.cfg.Members.Level().Require(f, what)
+}

@@ -1,0 +1,135 @@
+package coordhost
+
+import (
+	"context"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/planner"
+	"github.com/quirelog/quire/internal/replication/leader"
+)
+
+// HasStateStore reports whether the named state store, an internal topic that holds the state of groups and
+// queues, exists.
+func (h *Host) HasStateStore(name string) bool { return h.cfg.Keys.HasInternalCache(name) }
+
+// StateStore returns the named state store, creating its internal topic if necessary.
+func (h *Host) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
+	keys, err := h.cfg.Keys.OpenInternalCache(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return statestore.New(keys), nil
+}
+
+// KnowsStateStore is like HasStateStore, but consults only the local catalog. It never blocks, and may miss a store
+// that another broker has just created.
+func (h *Host) KnowsStateStore(name string) (known bool) {
+	h.cfg.Control.View(func(s *catalog.Catalog) { _, known = s.Lookup(statestore.CatalogName(name)) })
+	return known
+}
+
+// PlanMove balances the leadership of state stores (the internal topics that hold group and queue state) across
+// nodes. It considers moving the state store with the given index. If this node leads it, and another node
+// leads at least two fewer state stores, PlanMove returns a function that transfers leadership to that node.
+// Otherwise it returns nil.
+func (h *Host) PlanMove(stores []string, which int) func(context.Context) {
+	r := h.stateStoreRange(stores[which])
+	if r == nil || !r.RemoteLeader().IsZero() {
+		return nil
+	}
+	led := map[ident.StoreID]int{}
+	for _, name := range stores {
+		if other := h.stateStoreRange(name); other != nil {
+			led[h.cfg.Members.LeaderOf(other.Catalog())]++
+		}
+	}
+	nodes, fewest := h.cfg.Control.Nodes(), led[h.cfg.Self]-2
+	usable := func(s ident.StoreID) bool {
+		return led[s] <= fewest && h.cfg.Members.Alive(s) && !h.cfg.Members.Full(s)
+	}
+	for _, n := range nodes {
+		if !n.Lost && !n.Draining && usable(n.Store) {
+			fewest = led[n.Store]
+		}
+	}
+	to, ok := planner.TransferTarget(nodes, usable, r.Catalog())
+	if !ok {
+		return nil
+	}
+	return func(ctx context.Context) {
+		if !r.RemoteLeader().IsZero() {
+			return
+		}
+		err := r.EnsureLeader(ctx) // an idle range must be acquired before it can be transferred
+		if err == nil {
+			err = r.TransferLeadership(ctx, to)
+		}
+		if err != nil {
+			h.cfg.Log.Warn("failed to transfer leadership", "topic", stores[which], "range", r.ID(), "err", err)
+			return
+		}
+		h.cfg.Log.Info("moved a state store to another node", "topic", stores[which], "to", membership.NameOf(h.cfg.Control.Nodes(), to.Store))
+	}
+}
+
+// ProtectStateStores gives the state stores as many replicas, in as many zones, as the most replicated of readTopics,
+// the topics that have groups or queues. If readTopics is nil because it is not known yet, it only lowers the settings
+// that the remaining nodes cannot satisfy. After a failure, the next call tries again.
+func (h *Host) ProtectStateStores(ctx context.Context, readTopics []ident.TopicID) {
+	var need planner.Protection
+	var stores []*catalog.Topic
+	h.cfg.Control.View(func(s *catalog.Catalog) {
+		for _, id := range readTopics {
+			if t, ok := s.Topic(id); ok {
+				need.Cover(&t.Settings)
+			}
+		}
+		for _, name := range slices.Concat(statestore.StateTopics(), []string{statestore.Dead, statestore.Schedule}) {
+			if t, ok := s.Lookup(statestore.CatalogName(name)); ok {
+				if stores = append(stores, t); readTopics == nil {
+					need.Cover(&t.Settings)
+				}
+			}
+		}
+	})
+	ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout)
+	defer cancel()
+	nodes := h.cfg.Control.Nodes()
+	for _, t := range stores {
+		settings := need.Apply(t.Settings, nodes)
+		if settings == t.Settings {
+			continue
+		}
+		_, err := h.cfg.Topics.Propose(ctx, catalog.AlterTopic{Topic: t.ID, Version: t.Version, Token: ident.NewIncarnation(), Settings: settings})
+		if err != nil {
+			h.cfg.Log.Debug("failed to change the replicas of a state store", "topic", t.Name.Short(), "err", err)
+			return
+		}
+		h.cfg.Log.Info("changed the replicas of a state store", "topic", t.Name.Short(),
+			"replicas", planner.Replicas(settings.Replicas, h.NodeCount()), "zones", settings.SpreadMin)
+		// The new settings apply when the leader rolls the open segment. This read makes an idle range acquire a
+		// leader.
+		if store, err := h.StateStore(ctx, t.Name.Short()); err == nil {
+			_, _ = store.Get(ctx, []byte{0})
+		}
+	}
+}
+
+// stateStoreRange returns the only range of a state store (an internal topic that holds group and queue state),
+// or nil if that topic is not in the local catalog.
+func (h *Host) stateStoreRange(name string) *topics.Range {
+	if !h.KnowsStateStore(name) {
+		return nil
+	}
+	t, err := h.cfg.Topics.LookupName(statestore.CatalogName(name))
+	if err != nil {
+		return nil
+	}
+	t.Refresh()
+	return t.ActiveRange(0)
+}

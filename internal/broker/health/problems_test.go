@@ -1,0 +1,21 @@
+package health
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestUnderReplicationNamesItsCause(t *testing.T) {
+	up := NodeStatus{Name: "a", Alive: true}
+	for want, other := range map[string]NodeStatus{
+		"copies on b are unavailable": {Name: "b"},
+		"the disks of b are full":     {Name: "b", Alive: true, DiskFull: true},
+		"but only 1 can hold them":    {Name: "b", Alive: true, Draining: true},
+		"still copying":               {Name: "b", Alive: true, Missing: 1},
+	} {
+		s := ClusterStatus{Nodes: []NodeStatus{up, other}, Unhealthy: []TopicHealth{{Topic: "t", Wanted: 2, UnderReplicatedSegments: 1}}}
+		if got := s.topicProblems(); len(got) != 1 || !strings.Contains(got[0].Cause, want) {
+			t.Errorf("problems = %v, want the cause %q", got, want)
+		}
+	}
+}

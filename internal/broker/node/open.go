@@ -1,0 +1,156 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/membudget"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/metrics"
+	"github.com/quirelog/quire/internal/broker/repair"
+	"github.com/quirelog/quire/internal/broker/rpc"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/broker/tier"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/replication/replica"
+	"github.com/quirelog/quire/internal/storage"
+)
+
+// Open opens the data directory, recovers its contents and starts the broker. Errors are *status.Error with the
+// codes data_locked, data_corrupt, data_newer, data_read_only and disk_full, or invalid_argument if the
+// directory belongs to a cluster member and Config.Cluster is nil.
+func Open(cfg Config) (*Broker, error) {
+	cfg = cfg.withDefaults()
+	b := &Broker{cfg: cfg, log: cfg.Log, metrics: metrics.New(cfg.Registry, cfg.Log)}
+	b.clock = membership.NewClock(cfg.Clock, cfg.Log, cfg.Cluster == nil)
+	storeConfig := cfg.Store
+	storeConfig.Observer, storeConfig.Log = b.metrics, cfg.Log
+	storeConfig.TailCacheBytes, storeConfig.QueueBytes = cfg.Memory.Tail, cfg.Memory.WriteQueue
+	store, err := storage.Open(cfg.FS, cfg.Dir, storeConfig)
+	if err != nil {
+		return nil, err
+	}
+	b.store, b.started = store, cfg.Clock()
+	b.owner = catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
+	b.members = membership.NewMembers(b.owner.Store, cfg.Cluster == nil)
+	deduplication := b.newDeduplicationPool()
+	b.Topics = topics.New(topics.Config{
+		Owner: b.owner, Store: store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics, RetentionHolds: b.retentionHolds,
+		Deduplication: deduplication, Rescue: b.rescueOpenJobs,
+		StateTopics: statestore.StateTopics(), MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
+		HistoryBytes: cfg.Memory.Positions, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
+	})
+	b.rpc = b.Topics.RPC()
+	b.registerHandlers()
+	b.writeLoops.Commit = b.Topics.CommitInLoop
+	b.Topics.ReadCache().LimitShared(cfg.Memory.SharedReads)
+	b.tier = b.newTier()
+	b.Keys = kv.New(b.Topics, cfg.Memory.Values)
+	controlConfig := controlplane.Config{Clock: cfg.Clock, Log: cfg.Log, Changed: b.catalogChanged, Voters: []ident.StoreID{store.Identity()}}
+	controlConfig.RollBytes, controlConfig.KeepBytes = cfg.CatalogLogBytes, int(min(cfg.CatalogLogBytes/4, 128<<10))
+	if cfg.Cluster != nil {
+		if b.cluster, err = b.newCluster(*cfg.Cluster); err != nil {
+			return nil, errors.Join(err, store.Close())
+		}
+		b.cluster.Connect(&controlConfig)
+	}
+	if b.control, err = controlplane.Open(store, controlConfig); err != nil {
+		return nil, errors.Join(err, b.cluster.Close(), store.Close())
+	}
+	b.Topics.SetControlPlane(b.control)
+	if n := len(b.control.Root().Membership().Members); cfg.Cluster == nil && n > 1 {
+		b.control.Close()
+		return nil, errors.Join(membership.StandaloneError(n), store.Close())
+	}
+	b.replicas, err = replica.Open(replica.Config{
+		Store: store, Self: b.owner, Clock: cfg.Clock, Send: b.cluster.SendReplica, Catalog: b.Topics.Catalog(), SingleNode: cfg.Cluster == nil, Log: cfg.Log,
+	})
+	if err != nil {
+		b.control.Close()
+		return nil, errors.Join(err, b.cluster.Close(), store.Close())
+	}
+	b.cluster.Attach(b.control, b.replicas)
+	if b.tier != nil {
+		b.tier.Start(b.control)
+	}
+	served := b.Topics.Serve(b.replicas, b.cluster)
+	b.assemble()
+	b.start(deduplication)
+	r := store.Recovery()
+	b.log.Info("store open", "store", store.Identity(), "segments", r.Segments, "topics", served,
+		"replayed_rounds", r.Rounds, "replayed_bytes", r.Replayed, "kept_bytes", r.Kept, "torn_bytes", r.Torn, "took", r.Took)
+	return b, nil
+}
+
+// registerHandlers registers the methods that other nodes call on the broker as a whole.
+func (b *Broker) registerHandlers() {
+	rpc.Coordinate.Handle(b.rpc, b.handleCoordinate)
+	rpc.MissingSegments.HandleWithPayload(b.rpc, b.handleMissing)
+	rpc.EraseStep.HandleWithPayload(b.rpc, b.handleEraseStep)
+	rpc.ListClients.Handle(b.rpc, b.handleListClients)
+	rpc.CloseClient.Handle(b.rpc, b.handleCloseClient)
+}
+
+// newCluster creates the broker's cluster membership. Open starts it later.
+func (b *Broker) newCluster(cfg ClusterConfig) (*membership.Cluster, error) {
+	cfg.SendQueueBytes = int(b.cfg.Memory.PeerQueue)
+	return membership.New(membership.Broker{
+		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
+		Context: b.Topics.Context(), Go: func(f func()) { b.Topics.Spawn(f) }, Propose: b.Topics.Propose, RPC: b.rpc,
+		Coalesce: b.Topics.BatchWrites,
+		Loops:    &b.writeLoops, WakeReaders: b.Topics.WakeReaders,
+	}, cfg, b.brokersChanged.Notify)
+}
+
+// newTier creates the component that uses the bucket, or returns nil if the broker has none.
+func (b *Broker) newTier() *tier.Tier {
+	if b.cfg.Bucket == nil {
+		return nil
+	}
+	t := tier.New(tier.Config{
+		Bucket: b.cfg.Bucket, Grace: cmp.Or(b.cfg.BucketGrace, tier.DefaultGrace), Interval: b.cfg.MaintenanceInterval,
+		CacheBytes: b.cfg.Memory.BucketReads, Uploads: b.cfg.Memory.Uploads(),
+		Self: b.owner.Store, Members: b.members, Topics: b.Topics, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
+		Pacer: func() func(context.Context) { return repair.Pacer(b.store) },
+	})
+	b.Topics.ReadCache().SetBucket(t)
+	b.ReportMemory("bucket_reads", t.CacheBytes)
+	return t
+}
+
+// catalogChanged is the control plane's callback for each command that changes the catalog.
+func (b *Broker) catalogChanged(x controlplane.Change) {
+	b.Topics.OnCatalogChange(x)
+	if x.Nodes || x.All {
+		b.accessChanged.Notify()
+	}
+}
+
+// start starts the background loops, and then accepts connections from other nodes.
+func (b *Broker) start(deduplication *membudget.Pool) {
+	loops := []func(context.Context){b.watchStoreFailure, deduplication.Run, b.Vnodes.Run, b.balancer.Run}
+	if b.cluster != nil {
+		loops = append(loops, b.repairer.Run, b.handover.Run)
+	}
+	if b.cfg.ScrubInterval > 0 {
+		loops = append(loops, b.scrub)
+	}
+	for _, loop := range loops {
+		b.spawn(loop)
+	}
+	if b.cluster != nil {
+		b.cluster.Run()
+	}
+	b.reportBudget()
+	b.registerMetrics()
+}
+
+// spawn runs f in a goroutine that Close cancels and waits for. It returns false if the broker is closed.
+func (b *Broker) spawn(f func(context.Context)) bool {
+	return b.Topics.Spawn(func() { f(b.Topics.Context()) })
+}

@@ -1,0 +1,85 @@
+// Package tenants relates topics to their tenants: it creates a topic only in a tenant that exists, lists a tenant's topics,
+// and measures the storage that counts toward its quota. It checks no permissions and enforces no quotas.
+package tenants
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+
+	"github.com/quirelog/quire/internal/auth/acl"
+	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/broker/access"
+	"github.com/quirelog/quire/internal/broker/logs"
+	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/status"
+)
+
+// Config holds the dependencies of Tenants.
+type Config struct {
+	Control     *controlplane.Control
+	Topics      *topics.Manager
+	Members     *membership.Members
+	Access      *access.Catalog
+	Log         *slog.Logger
+	Logs        *logs.Reader
+	StateStores StateStores
+}
+
+// StateStores opens the internal topics that hold the state of groups and queues.
+type StateStores interface {
+	KnowsStateStore(name string) bool
+	StateStore(ctx context.Context, name string) (*statestore.Store, error)
+}
+
+// Tenants creates, lists and measures the topics of tenants. It is safe for concurrent use.
+type Tenants struct {
+	cfg        Config
+	stateUsage statestore.Meter
+}
+
+// New returns the Tenants of a broker.
+func New(cfg Config) *Tenants { return &Tenants{cfg: cfg} }
+
+// CreateTopic extends topics.Manager.CreateTopic to fail with tenant_not_found if the topic's tenant does not
+// exist.
+func (tn *Tenants) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error) {
+	if err := tn.checkTenantOf(ctx, name); err != nil {
+		return topics.TopicInfo{}, err
+	}
+	return tn.cfg.Topics.CreateTopic(ctx, name, typ, settings)
+}
+
+// CreateRestoredTopic extends topics.Manager.CreateRestoredTopic as CreateTopic does.
+func (tn *Tenants) CreateRestoredTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error) {
+	if err := tn.checkTenantOf(ctx, name); err != nil {
+		return topics.TopicInfo{}, err
+	}
+	return tn.cfg.Topics.CreateRestoredTopic(ctx, name, typ, settings)
+}
+
+func (tn *Tenants) checkTenantOf(ctx context.Context, topic string) error {
+	if n, err := catalog.ParseName(topic); err == nil && !n.InDefault() {
+		return tn.checkTenant(ctx, n.Tenant)
+	}
+	return nil
+}
+
+func (tn *Tenants) checkTenant(ctx context.Context, tenant string) error {
+	if err := tn.cfg.Members.Level().Require(feature.Tenants, "creating a topic in a non-default tenant or namespace"); err != nil || tenant == catalog.DefaultTenant {
+		return err
+	}
+	if err := tn.cfg.Control.Barrier(ctx); err != nil {
+		return err
+	}
+	entries, _, _ := tn.cfg.Access.AccessEntries()
+	name := acl.TenantEntry + tenant
+	if !slices.ContainsFunc(entries, func(e *catalog.Access) bool { return e.Name == name }) {
+		return status.New(status.TenantNotFound, "tenant %q not found", tenant)
+	}
+	return nil
+}
