@@ -6,28 +6,27 @@ import (
 	"encoding/binary"
 
 	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/broker/coordinator/queues"
+	"github.com/quirelog/quire/internal/broker/coordinator/session"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
 )
 
 // prepareControl validates a request before it is sent to the coordinator. This must happen first because a claim,
 // a join, a reset and a change of settings create the group or queue if it is missing, and an invalid request must not
 // create anything.
-func (c *Coordinator) prepareControl(ctx context.Context, s *requestTarget, m wire.Message) error {
+func (c *Coordinator) prepareControl(ctx context.Context, s *session.Target, m wire.Message) error {
 	switch m := m.(type) {
 	case *quirev1.ClaimRequest:
-		_, _, err := parseClaim(m)
-		return err
+		return queues.CheckClaim(m)
 	case *quirev1.SyncGroupRequest:
-		return c.checkJoin(ctx, m)
+		return c.groups.CheckJoin(ctx, m)
 	case *quirev1.AlterQueueRequest:
-		_, err := applySettings(rq.Settings{}, m.GetSettings().GetValues(), c.b.Level())
-		return err
+		return queues.CheckSettings(m.GetSettings().GetValues(), c.b.Level())
 	case *quirev1.SettleRequest:
-		return checkVerdict(m.Verdict, c.b.Level())
+		return queues.CheckVerdict(m.Verdict, c.b.Level())
 	case *quirev1.ResetGroupRequest:
 		return c.checkCreation(ctx, s)
 	case *quirev1.PauseRequest, *quirev1.ResetQueueRequest, *quirev1.PreviewResetRequest, *quirev1.PeekQueueRequest,
@@ -61,52 +60,27 @@ func (c *Coordinator) prepareControl(ctx context.Context, s *requestTarget, m wi
 	if err := c.checkCreation(ctx, s); err != nil {
 		return err
 	}
-	_, err := c.resolveTarget(ctx, s.topic, reset.Start)
+	_, err := c.queues.ResolveReset(ctx, s.Topic, reset.Start)
 	return err
 }
 
-// checkJoin returns an error if m is an invalid request to join a group.
-func (c *Coordinator) checkJoin(ctx context.Context, m *quirev1.SyncGroupRequest) error {
-	if !m.Join {
-		return nil
-	}
-	_, err := parseJoin(m)
-	if err == nil && m.Cursor != "" {
-		_, err = c.b.Resolve(ctx, m.Topic, logreader.Start{Kind: logreader.StartCursor, Cursor: m.Cursor})
-	}
-	return err
-}
-
-// checkCreation sets s.missing if the requested group or queue does not exist yet. It then returns an error if
+// checkCreation sets s.Missing if the requested group or queue does not exist yet. It then returns an error if
 // a new group would take the name of an existing queue, or the reverse.
-func (c *Coordinator) checkCreation(ctx context.Context, s *requestTarget) error {
+func (c *Coordinator) checkCreation(ctx context.Context, s *session.Target) error {
 	if err := c.locate(ctx, s); err != nil {
 		return err
 	}
-	if v, err := c.readValue(ctx, 0, s.key); err != nil || v.found() {
+	if v, err := c.dir.Read(ctx, 0, s.Key); err != nil || v.Found() {
 		return err
 	}
-	s.missing = true
-	return c.checkKind(ctx, s)
-}
-
-// checkKind is called when a requested group or queue does not exist. It returns an error if the request asks
-// for a group but the name belongs to a queue, or the reverse.
-func (c *Coordinator) checkKind(ctx context.Context, s *requestTarget) error {
-	other, is, isNot := queueKind, "queue", "group"
-	if s.kind == queueKind {
-		other, is, isNot = groupKind, isNot, is
-	}
-	if v, err := c.readValue(ctx, 0, append([]byte{byte(other)}, s.key[1:]...)); err != nil || !v.found() {
-		return err
-	}
-	return status.New(status.ReaderNotFound, "%q of topic %q is a %s, not a %s: use `quire %[3]s`", s.name, s.topic, is, isNot)
+	s.Missing = true
+	return c.sessions.CheckKind(ctx, s)
 }
 
 // timeoutError returns the error for a request that was not served in time for the given cause. last is the error of
 // its last attempt.
 func timeoutError(m wire.Message, last, cause error) error {
-	if isReadFailure(last) {
+	if queues.IsReadFailure(last) {
 		return last
 	}
 	switch m.(type) {
@@ -117,21 +91,17 @@ func timeoutError(m wire.Message, last, cause error) error {
 	return cause
 }
 
-// pause stops or resumes the queue's deliveries, and responds once all its shards have done so.
-func (q *queue) pause(ctx context.Context, m *quirev1.PauseRequest) (*quirev1.PauseResponse, error) {
-	q.mu.Lock()
-	q.state.SetPaused(!m.Resume)
-	q.notify()
-	q.mu.Unlock()
-	return &quirev1.PauseResponse{}, q.publish(ctx)
-}
-
-// pause revokes or restores the assignments of all members.
-func (g *group) pause(ctx context.Context, m *quirev1.PauseRequest) (*quirev1.PauseResponse, error) {
-	g.mu.Lock()
-	g.state.SetPaused(!m.Resume)
-	g.notify()
-	done := g.save()
-	g.mu.Unlock()
-	return &quirev1.PauseResponse{}, g.awaitSave(ctx, done)
+// previewCreation returns the effect of a reset that creates the group or queue s, which skips all records before start.
+func (c *Coordinator) previewCreation(ctx context.Context, s *session.Target, start *quirev1.Start) (*quirev1.PreviewResetResponse, error) {
+	from, err := c.b.Resolve(ctx, s.Topic, logreader.Start{})
+	if err != nil {
+		return nil, err
+	}
+	to, err := c.services[s.Kind].ResolveReset(ctx, s.Topic, start)
+	if err != nil {
+		return nil, err
+	}
+	e := &quirev1.ResetEffect{Created: true}
+	e.Skipped, _, e.Estimated, err = c.backlog.Distance(ctx, s.Topic, from, to)
+	return &quirev1.PreviewResetResponse{Effect: e}, err
 }

@@ -6,6 +6,9 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/broker/coordinator/directory"
+	"github.com/quirelog/quire/internal/broker/coordinator/queues"
 	"github.com/quirelog/quire/internal/broker/statestore"
 )
 
@@ -17,17 +20,17 @@ import (
 // records. Only the leader of the directory does that; the result is false on other brokers. It covers the deletions
 // in the local catalog.
 func (c *Coordinator) SweepDeleted(ctx context.Context) (swept bool, err error) {
-	if !c.b.KnowsStateStore(stateTopic) {
+	if !c.b.KnowsStateStore(statestore.Readers) {
 		return true, nil
 	}
-	directory, err := c.mainStore(ctx)
-	if err != nil || !directory.Home(nil).IsZero() {
+	main, err := c.dir.Main(ctx)
+	if err != nil || !main.Home(nil).IsZero() {
 		return false, err
 	}
 	if err := c.sweepExclusively(ctx); err != nil {
 		return false, err
 	}
-	for _, name := range slices.Concat([]string{deadTopic, scheduleTopic}, statestore.StateTopics()[1:]) {
+	for _, name := range slices.Concat([]string{statestore.Dead, statestore.Schedule}, statestore.StateTopics()[1:]) {
 		if !c.b.KnowsStateStore(name) {
 			continue
 		}
@@ -43,7 +46,7 @@ func (c *Coordinator) sweepExclusively(ctx context.Context) error {
 	select {
 	case c.sweeping <- struct{}{}:
 	case <-ctx.Done():
-		return canceled(ctx)
+		return coord.Canceled(ctx)
 	}
 	defer func() { <-c.sweeping }()
 	return c.sweep()
@@ -99,34 +102,66 @@ func (c *Coordinator) sweepStore(ctx context.Context, name string) error {
 // if no such key must.
 func (c *Coordinator) obsoleteFilter(store string, prefix []byte) (func(key []byte) bool, error) {
 	stateKey := prefix[len(prefix)-1-len(ident.TopicID{}):]
-	if gone, err := c.topicIsGone(stateKey); gone || err != nil {
+	if gone, err := c.dir.TopicIsGone(stateKey); gone || err != nil {
 		return func([]byte) bool { return true }, err
 	}
 	name, known := c.b.TopicName(ident.TopicID(stateKey[1:]))
-	if store != scheduleTopic || !known {
+	if store != statestore.Schedule || !known {
 		return nil, nil
 	}
 	trimmed := c.b.TrimFilter(name)
 	if trimmed == nil {
 		return nil, nil
 	}
-	return func(key []byte) bool { return len(key) >= len(prefix)+placeSize && trimmed(placeOf(key)) }, nil
+	return func(key []byte) bool {
+		p, ok := queues.PlaceOfCopy(key[len(prefix):])
+		return ok && trimmed(p)
+	}, nil
 }
 
 // topicPrefixOf returns the part of a key of the named store that ends with a topic's ID, or nil if the key does not
 // belong to a group or queue. See package statestore for the layouts.
 func topicPrefixOf(store string, key []byte) []byte {
 	rest := key
-	if store == deadTopic || store == scheduleTopic {
-		if rest = bytes.TrimPrefix(rest, overflowKey(nil)); len(rest) > 0 {
+	if store == statestore.Dead || store == statestore.Schedule {
+		if rest = bytes.TrimPrefix(rest, statestore.OverflowKey(nil)); len(rest) > 0 {
 			rest = rest[1:] // the length of the queue's name
 		}
 	} else {
 		rest = bytes.TrimPrefix(bytes.TrimPrefix(rest, statestore.BasePrefix(nil)), statestore.HostedKey(nil))
 	}
 	const size = 1 + len(ident.TopicID{})
-	if len(rest) <= size || kind(rest[0]) != groupKind && kind(rest[0]) != queueKind {
+	if len(rest) <= size || directory.Kind(rest[0]) != directory.Group && directory.Kind(rest[0]) != directory.Queue {
 		return nil
 	}
 	return key[:len(key)-len(rest)+size]
+}
+
+// sweep removes the groups, queues and message IDs of deleted topics, if this broker leads the directory. It does
+// nothing unless a topic has been deleted since the last sweep.
+func (c *Coordinator) sweep() error {
+	deletions := c.b.Deletions()
+	if deletions == c.swept || !c.b.HasStateStore(statestore.Readers) {
+		return nil
+	}
+	store, err := c.dir.Main(c.env.Ctx)
+	if err != nil || !store.Home(nil).IsZero() {
+		return err
+	}
+	for _, k := range []directory.Kind{directory.Group, directory.Queue} {
+		err := c.dir.Scan(c.env.Ctx, []byte{byte(k)}, func(key []byte, entry directory.Value) error {
+			if gone, err := c.dir.TopicIsGone(key); !gone {
+				return err
+			}
+			return c.services[k].Remove(c.env.Ctx, key, entry.State)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if err := c.relays.SweepMarks(store); err != nil {
+		return err
+	}
+	c.swept = deletions
+	return nil
 }

@@ -3,7 +3,9 @@ package coordinator
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
@@ -15,22 +17,22 @@ func (c *Coordinator) list(ctx context.Context, m *quirev1.ListReadersRequest) (
 	if err != nil {
 		return nil, err
 	}
-	store, err := c.mainStore(ctx)
+	store, err := c.dir.Main(ctx)
 	if err != nil {
 		return nil, err
 	}
-	prefix := prefixOf(groupKind, id)
+	prefix := directory.PrefixOf(directory.Group, id)
 	if m.Queues {
-		prefix = prefixOf(queueKind, id)
+		prefix = directory.PrefixOf(directory.Queue, id)
 	}
-	names := pageIterator{store: store, prefix: prefix}
+	names := statestore.Pages{Store: store, Prefix: prefix}
 	if m.After != "" {
-		names.after = append(prefix[:len(prefix):len(prefix)], m.After...)
+		names.After = append(prefix[:len(prefix):len(prefix)], m.After...)
 	}
 	out := &quirev1.ListReadersResponse{More: true}
 	for out.More && len(out.Names) < page {
 		var items []kv.KeyValue
-		if items, out.More, err = names.next(ctx, page-len(out.Names)); err != nil {
+		if items, out.More, err = names.Next(ctx, page-len(out.Names)); err != nil {
 			return nil, err
 		}
 		for i := range items {

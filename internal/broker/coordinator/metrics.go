@@ -1,73 +1,193 @@
 package coordinator
 
 import (
-	"github.com/prometheus/client_golang/prometheus"
+	"context"
+	"errors"
+	"time"
 
-	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
+	"github.com/quirelog/quire/internal/broker/coordinator/directory"
+	brokermetrics "github.com/quirelog/quire/internal/broker/metrics"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/status"
 )
 
-// metrics holds the coordinator's Prometheus counters.
-type metrics struct {
-	// records counts queue records by event.
-	records *prometheus.CounterVec
-	writes  prometheus.Counter
+const (
+	// maxMeasuredReaders limits the number of groups, and the number of queues, for which a broker exports
+	// metrics.
+	maxMeasuredReaders = 1000
+	// measureConcurrency is the number of topics measured at once, so that an unavailable one does not hide the others.
+	measureConcurrency = 16
+)
+
+// backlogSource measures the groups and queues that this broker is responsible for. It reads the stored states, so it
+// also covers those without active consumers, whose backlog matters most.
+type backlogSource struct {
+	c *Coordinator
+	// These maps hold the descriptors of Prometheus metrics with one variant for consumer groups and one for queues.
+	backlog, age, paused, missed, retention map[directory.Kind]*prometheus.Desc
+	dead, unmeasured                        *prometheus.Desc
 }
 
-func newMetrics(r prometheus.Registerer, c *Coordinator) *metrics {
-	m := &metrics{
-		records: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "quire_queue_records_total",
-			Help: "Total number of queue records by event: claimed, acked, nacked, rejected, released, extended, dead-lettered, " +
-				"removed by retention, or presented with a stale receipt.",
-		}, []string{"event"}),
-		writes: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "quire_reader_writes_total", Help: "Total number of writes of group and queue state.",
-		}),
+func newBacklogCollector(c *Coordinator) prometheus.Collector {
+	var all []*prometheus.Desc
+	desc := func(name, help string, labels ...string) *prometheus.Desc {
+		all = append(all, prometheus.NewDesc(name, help, labels, nil))
+		return all[len(all)-1]
 	}
-	gauge := func(name, help string, f func(session) int) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() (sum float64) {
-			for _, d := range c.openSessions() {
-				h := d.base()
-				h.mu.Lock()
-				if h.closedErr == nil {
-					sum += float64(f(d))
-				}
-				h.mu.Unlock()
-			}
-			return sum
-		})
+	b := &backlogSource{
+		c: c,
+		backlog: map[directory.Kind]*prometheus.Desc{
+			directory.Group: desc("quire_group_lag_records", "Number of records that the consumer group has not yet committed.", "topic", "group"),
+			directory.Queue: desc("quire_queue_unsettled_records",
+				"Number of records in the queue that have not yet been acknowledged or dead-lettered.", "topic", "queue"),
+		},
+		age: map[directory.Kind]*prometheus.Desc{
+			directory.Group: desc("quire_group_oldest_record_age_seconds",
+				"Age of the oldest record that the consumer group has not yet committed, in seconds, or 0 if there is none.", "topic", "group"),
+			directory.Queue: desc("quire_queue_oldest_record_age_seconds",
+				"Age of the queue's oldest unacknowledged record, in seconds, or 0 if there is none. Records scheduled for later are excluded.",
+				"topic", "queue"),
+		},
+		paused: map[directory.Kind]*prometheus.Desc{
+			directory.Group: desc("quire_group_paused", "1 if the consumer group is paused, otherwise 0.", "topic", "group"),
+			directory.Queue: desc("quire_queue_paused", "1 if the queue is paused, otherwise 0.", "topic", "queue"),
+		},
+		missed: map[directory.Kind]*prometheus.Desc{
+			directory.Group: desc("quire_group_missed_records",
+				"Number of removed records after the consumer group's position. The cause is retention, which includes trims, or compaction.",
+				"topic", "group", "cause"),
+			directory.Queue: desc("quire_queue_missed_records",
+				"Number of records that were removed before the queue finished them, since the count was last cleared. "+
+					"The cause is retention, which includes trims, or compaction.", "topic", "queue", "cause"),
+		},
+		retention: map[directory.Kind]*prometheus.Desc{
+			directory.Group: desc("quire_group_retention_used_ratio",
+				"Fraction of the topic's retention that the consumer group's backlog has used. At 1, its records may be deleted.", "topic", "group"),
+			directory.Queue: desc("quire_queue_retention_used_ratio",
+				"Fraction of the topic's retention that the queue's backlog has used. At 1, its jobs may be deleted.", "topic", "queue"),
+		},
+		dead: desc("quire_queue_dead_letters", "Number of dead letters in the queue.", "topic", "queue"),
+		unmeasured: desc("quire_readers_unmeasured",
+			"Number of groups and queues without metrics because this broker has more than 1,000 of either."),
 	}
-	r.MustRegister(
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "quire_queue_read_ahead_bytes", Help: "Memory used by records that queues have prefetched, in bytes.",
-		}, func() float64 { return float64(c.ahead.used.Load()) }),
-		m.records, m.writes, newBacklogCollector(c),
-		gauge("quire_readers", "Number of groups and queues coordinated by this broker.", func(session) int { return 1 }),
-		gauge("quire_group_members", "Number of members in the groups coordinated by this broker.", func(d session) int {
-			if g, ok := d.(*group); ok {
-				return len(g.state.Members())
-			}
-			return 0
-		}),
-		gauge("quire_queue_open_records",
-			"Number of records that queues on this broker have read and that are not yet acknowledged.", func(d session) int {
-				if q, ok := d.(*queue); ok {
-					return q.state.Open()
-				}
-				return 0
-			}),
-	)
-	return m
+	return brokermetrics.NewSampler(brokermetrics.Source{
+		Name: "readers", Descs: all, Measure: b.measure, Log: c.env.Log,
+		Spawn: func(f func(context.Context)) bool { return c.env.Go(func() { f(c.env.Ctx) }) },
+	})
 }
 
-// count updates the metrics with the numbers of receipts that an ack, nack, reject or extend request had
-// accepted and refused.
-func (m *metrics) count(v quirev1.SettleRequest_Verdict, taken, refused int) {
-	event := map[quirev1.SettleRequest_Verdict]string{
-		quirev1.SettleRequest_VERDICT_ACK: "acked", quirev1.SettleRequest_VERDICT_NACK: "nacked",
-		quirev1.SettleRequest_VERDICT_REJECT: "rejected", quirev1.SettleRequest_VERDICT_EXTEND: "extended",
-		quirev1.SettleRequest_VERDICT_RELEASE: "released",
-	}[v]
-	m.records.WithLabelValues(event).Add(float64(taken))
-	m.records.WithLabelValues("refused").Add(float64(refused))
+// storedReader is the stored position of one group or queue.
+type storedReader struct {
+	kind directory.Kind
+	name string
+	backlog.Position
+}
+
+// measure implements metrics.Source.Measure. It batches the readers by topic, so that each topic's end is looked up
+// once.
+func (b *backlogSource) measure(ctx context.Context, s *brokermetrics.Sample) error {
+	if !b.c.b.HasStateStore(statestore.Readers) {
+		return nil
+	}
+	byTopic := map[ident.TopicID][]storedReader{}
+	groupsOver, groupErr := b.scan(ctx, directory.Group, byTopic)
+	queuesOver, queueErr := b.scan(ctx, directory.Queue, byTopic)
+	s.Add(b.unmeasured, float64(groupsOver+queuesOver))
+	var measuring errgroup.Group
+	measuring.SetLimit(measureConcurrency)
+	for id, list := range byTopic {
+		measuring.Go(func() error { return b.measureTopic(ctx, id, list, s) })
+	}
+	return errors.Join(groupErr, queueErr, measuring.Wait())
+}
+
+// scan adds this broker's groups or queues to byTopic, and returns how many exceed maxMeasuredReaders. It skips those
+// whose state cannot be loaded, and then returns the last such error.
+func (b *backlogSource) scan(ctx context.Context, k directory.Kind, byTopic map[ident.TopicID][]storedReader) (over int, err error) {
+	const nameStart = 1 + len(ident.TopicID{})
+	var loadErr error
+	total := 0
+	err = b.c.dir.Scan(ctx, []byte{byte(k)}, func(key []byte, entry directory.Value) error {
+		store, err := b.c.dir.Store(ctx, entry.Store)
+		if err != nil || len(key) <= nameStart || !store.Home(key).IsZero() {
+			return err
+		}
+		if total++; total > maxMeasuredReaders {
+			return nil
+		}
+		var r storedReader
+		l, err := b.c.dir.Follow(ctx, key, entry)
+		if err == nil && l.State() == nil {
+			return nil
+		} else if err == nil {
+			r.Position, err = b.c.services[k].Position(ctx, key, l.State())
+		}
+		if err != nil {
+			loadErr = err
+			return ctx.Err()
+		}
+		r.kind, r.name = k, string(key[nameStart:])
+		id := ident.TopicID(key[1:nameStart])
+		byTopic[id] = append(byTopic[id], r)
+		return nil
+	})
+	return max(total-maxMeasuredReaders, 0), errors.Join(err, loadErr)
+}
+
+// measureTopic adds the metrics of one topic's groups and queues to s.
+func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list []storedReader, s *brokermetrics.Sample) error {
+	if b.c.b.Deleted(id) {
+		return nil
+	}
+	readers := make([]cursors.Cursor, len(list))
+	for i := range list {
+		readers[i] = list[i].At
+	}
+	topic, behind, err := b.c.b.Behind(ctx, id, readers)
+	if err != nil {
+		return err
+	}
+	cause := "retention"
+	if b.c.b.Removals(topic).ByCompaction() {
+		cause = "compaction"
+	}
+	var corrupt error
+	for i := range list {
+		r := &list[i]
+		paused := 0.0
+		if r.Paused {
+			paused = 1
+		}
+		s.Add(b.paused[r.kind], paused, topic, r.name)
+		s.Add(b.missed[r.kind], float64(r.Missed), topic, r.name, cause)
+		if r.kind == directory.Queue {
+			s.Add(b.dead, float64(r.Dead), topic, r.name)
+		}
+		lag, err := b.c.backlog.Lag(ctx, topic, &r.Position, behind[i])
+		if err != nil && status.CodeOf(err) != status.DataCorrupt {
+			return err
+		}
+		// Corrupt data invalidates the count only if it comes from reading the records.
+		if err == nil || !r.NeedsScan {
+			s.Add(b.backlog[r.kind], float64(lag.Records+r.Open), topic, r.name)
+		}
+		if err != nil {
+			corrupt = err
+			continue
+		}
+		age := time.Duration(0)
+		if lag.Oldest > 0 {
+			age = time.Duration(max(b.c.b.Now()-lag.Oldest, 0)) * time.Microsecond
+		}
+		s.Add(b.age[r.kind], age.Seconds(), topic, r.name)
+		used, _ := b.c.backlog.RetentionUse(topic, r.OldestInLog)
+		s.Add(b.retention[r.kind], used, topic, r.name)
+	}
+	return corrupt
 }

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/statestore"
 )
 
@@ -13,7 +14,7 @@ const overloadChecks = 3
 // placementLoop balances the state stores across brokers. It hands stores over to other brokers while this one
 // leads too many, which happens after the first queue is sharded and after a node returns.
 func (c *Coordinator) placementLoop() {
-	for looks := 0; c.await(c.ctx, nil, c.cfg.MaintenanceEvery+pollInterval) == nil; {
+	for looks := 0; c.env.Await(c.env.Ctx, nil, c.cfg.MaintenanceEvery+coord.PollInterval) == nil; {
 		number, move := c.planStoreMove()
 		if looks++; move == nil {
 			looks = 0
@@ -21,8 +22,8 @@ func (c *Coordinator) placementLoop() {
 		if looks < overloadChecks {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(c.ctx, coordinatorTimeout)
-		c.handOver(ctx, func(store int) bool { return store == number }, move)
+		ctx, cancel := context.WithTimeout(c.env.Ctx, coord.Timeout)
+		c.sessions.HandOver(ctx, func(store int) bool { return store == number }, move)
 		cancel()
 	}
 }
@@ -31,14 +32,7 @@ func (c *Coordinator) placementLoop() {
 // the store's number and a function that moves it. The function is nil if no store should move. The directory is
 // never moved, because loading any state depends on it.
 func (c *Coordinator) planStoreMove() (number int, move func(context.Context)) {
-	var served [statestore.MaxStores]bool
-	c.mu.Lock()
-	for _, d := range c.sessions {
-		if h := d.base(); h.located {
-			served[h.storeNumber] = true
-		}
-	}
-	c.mu.Unlock()
+	served := c.sessions.StoresInUse()
 	for number := 1; number < len(served); number++ {
 		if !served[number] {
 			continue

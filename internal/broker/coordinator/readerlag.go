@@ -9,6 +9,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -40,18 +42,18 @@ func (c *Coordinator) ListReaderLag(
 		return nil, err
 	}
 	after, err := base64.RawURLEncoding.DecodeString(m.After)
-	if err != nil || len(after) > 0 && (len(after) <= 1+len(ident.TopicID{}) || kind(after[0]) != groupKind && kind(after[0]) != queueKind) {
-		return nil, errPageToken(m.After)
+	if err != nil || len(after) > 0 && (len(after) <= 1+len(ident.TopicID{}) || directory.Kind(after[0]) != directory.Group && directory.Kind(after[0]) != directory.Queue) {
+		return nil, coord.PageTokenError(m.After)
 	}
 	out := &quirev1.ListReaderLagResponse{}
-	if !c.b.HasStateStore(stateTopic) {
+	if !c.b.HasStateStore(statestore.Readers) {
 		return out, nil
 	}
-	store, err := c.mainStore(ctx)
+	store, err := c.dir.Main(ctx)
 	if err != nil {
 		return nil, err
 	}
-	limit := pageLimit(m.Limit)
+	limit := coord.PageLimit(m.Limit)
 	search := strings.ToLower(m.Search)
 	found, err := c.findReaders(ctx, store, prefixes, after, limit+1, func(topic, name string) bool {
 		return visible(topic) && (strings.Contains(strings.ToLower(name), search) || strings.Contains(strings.ToLower(topic), search))
@@ -83,10 +85,10 @@ func (c *Coordinator) listPrefixes(m *quirev1.ListReaderLagRequest) (prefixes []
 		topic = id[:]
 	}
 	if !m.OmitGroups {
-		prefixes = append(prefixes, append([]byte{byte(groupKind)}, topic...))
+		prefixes = append(prefixes, append([]byte{byte(directory.Group)}, topic...))
 	}
 	if !m.OmitQueues {
-		prefixes = append(prefixes, append([]byte{byte(queueKind)}, topic...))
+		prefixes = append(prefixes, append([]byte{byte(directory.Queue)}, topic...))
 	}
 	return prefixes, nil
 }
@@ -114,7 +116,7 @@ func (c *Coordinator) findReaders(
 				if !ok || !match(topic, name) {
 					continue
 				}
-				r := &quirev1.ReaderLag{Topic: topic, Name: name, IsQueue: kind(key[0]) == queueKind}
+				r := &quirev1.ReaderLag{Topic: topic, Name: name, IsQueue: directory.Kind(key[0]) == directory.Queue}
 				if found = append(found, listedReader{r, key}); len(found) == limit {
 					return found, nil
 				}
@@ -134,16 +136,16 @@ func (c *Coordinator) measureReaders(ctx context.Context, found []listedReader) 
 	measuring.SetLimit(lagConcurrency)
 	for i, r := range found {
 		measuring.Go(func() error {
-			l, err := c.lookUp(ctx, r.key)
+			l, err := c.dir.LookUp(ctx, r.key)
 			switch {
 			case err != nil:
-			case l.state() == nil:
+			case l.State() == nil:
 				deleted[i] = true
 			default:
-				err = c.measureReader(ctx, r, l.state())
+				err = c.measureReader(ctx, r, l.State())
 			}
 			if err != nil {
-				r.Lag, r.Error = nil, messageOf(err)
+				r.Lag, r.Error = nil, coord.MessageOf(err)
 			}
 			return nil
 		})
@@ -159,18 +161,18 @@ func (c *Coordinator) measureReaders(ctx context.Context, found []listedReader) 
 
 // measureReader computes the lag and other statistics of one group or queue from its stored state.
 func (c *Coordinator) measureReader(ctx context.Context, r listedReader, state []byte) error {
-	stored, err := c.loadReader(ctx, r.key, state)
+	stored, err := c.services[directory.Kind(r.key[0])].Position(ctx, r.key, state)
 	if err != nil {
 		return err
 	}
-	r.Paused, r.Members, r.Dead = stored.paused, uint32(stored.members), stored.dead
-	_, behind, err := c.b.Behind(ctx, ident.TopicID(r.key[1:]), []cursors.Cursor{stored.at})
+	r.Paused, r.Members, r.Dead = stored.Paused, uint32(stored.Members), stored.Dead
+	_, behind, err := c.b.Behind(ctx, ident.TopicID(r.key[1:]), []cursors.Cursor{stored.At})
 	if err != nil {
 		return err
 	}
-	lag, err := c.storedLag(ctx, r.Topic, &stored, behind[0])
-	r.Missed = stored.missed
-	_, r.Retention = c.retentionUse(r.Topic, stored.oldestInLog)
-	r.Lag = &quirev1.Lag{Records: lag.Records + stored.open, OldestUs: int64(lag.Oldest), Estimated: lag.Estimated}
+	lag, err := c.backlog.Lag(ctx, r.Topic, &stored, behind[0])
+	r.Missed = stored.Missed
+	_, r.Retention = c.backlog.RetentionUse(r.Topic, stored.OldestInLog)
+	r.Lag = &quirev1.Lag{Records: lag.Records + stored.Open, OldestUs: int64(lag.Oldest), Estimated: lag.Estimated}
 	return err
 }

@@ -12,7 +12,8 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -50,7 +51,7 @@ type spreader struct {
 
 func (c *Coordinator) spreadLoop() {
 	s := spreader{c: c}
-	for c.await(c.ctx, nil, c.cfg.MaintenanceEvery+pollInterval/2) == nil {
+	for c.env.Await(c.env.Ctx, nil, c.cfg.MaintenanceEvery+coord.PollInterval/2) == nil {
 		s.tick()
 	}
 }
@@ -68,9 +69,9 @@ func (s *spreader) tick() {
 	// Adjust the stores' replication first, because a store that needs more nodes than remain cannot be scanned.
 	if s.ticks++; s.ticks > len(s.topics)/topicsPerTick {
 		s.ticks = 0
-		c.b.ProtectStateStores(c.ctx, s.topics)
+		c.b.ProtectStateStores(c.env.Ctx, s.topics)
 	}
-	if now.Before(s.earliest) || !c.readerCreated.Swap(false) && stores == s.stores && now.Before(s.due) {
+	if now.Before(s.earliest) || !c.sessions.TakeCreated() && stores == s.stores && now.Before(s.due) {
 		return
 	}
 	s.stores, s.due = stores, now.Add(c.cfg.SweepEvery)
@@ -79,14 +80,14 @@ func (s *spreader) tick() {
 	if err == nil {
 		err = s.execute(moves)
 	}
-	if err == nil || c.ctx.Err() != nil {
+	if err == nil || c.env.Ctx.Err() != nil {
 		s.backoff = 0
 		return
 	}
 	s.backoff = min(max(2*s.backoff, c.cfg.MaintenanceEvery), c.cfg.SweepEvery)
 	s.due = time.Now().Add(s.backoff)
 	if s.backoff == c.cfg.SweepEvery { // earlier failures are normal during a failover
-		c.log.Warn("failed to spread groups and queues over the nodes", "err", err)
+		c.env.Log.Warn("failed to spread groups and queues over the nodes", "err", err)
 	}
 }
 
@@ -94,11 +95,11 @@ func (s *spreader) tick() {
 // move to other state stores.
 func (s *spreader) active() bool {
 	c := s.c
-	if !c.b.Level().Has(feature.SpreadReaders) || !c.b.KnowsStateStore(stateTopic) {
+	if !c.b.Level().Has(feature.SpreadReaders) || !c.b.KnowsStateStore(statestore.Readers) {
 		return false
 	}
-	directory, err := c.mainStore(c.ctx)
-	return err == nil && directory.Home(nil).IsZero()
+	main, err := c.dir.Main(c.env.Ctx)
+	return err == nil && main.Home(nil).IsZero()
 }
 
 // plannedMove is a group or queue, given by its key, and the store to which it should move.
@@ -111,18 +112,18 @@ type plannedMove struct {
 // spread separately, because they cost their coordinators very different amounts. The shards of sharded queues have
 // fixed stores.
 func (s *spreader) plan() (moves []plannedMove, err error) {
-	ctx, cancel := context.WithTimeout(s.c.ctx, time.Minute)
+	ctx, cancel := context.WithTimeout(s.c.env.Ctx, time.Minute)
 	defer cancel()
 	topics := map[ident.TopicID]bool{}
-	for _, k := range []kind{groupKind, queueKind} {
+	for _, k := range []directory.Kind{directory.Group, directory.Queue} {
 		var keys [][]byte
 		var readers []planner.Reader
-		err := s.c.scanDirectory(ctx, []byte{byte(k)}, func(key []byte, entry storedValue) error {
+		err := s.c.dir.Scan(ctx, []byte{byte(k)}, func(key []byte, entry directory.Value) error {
 			topic := ident.TopicID(key[1:])
 			if s.c.b.Deleted(topic) {
 				return nil
 			}
-			if topics[topic] = true; k == groupKind || entry.Store > 0 || !rq.LayoutOf(entry.State).IsSharded() {
+			if topics[topic] = true; k == directory.Group || entry.Store > 0 || !rq.LayoutOf(entry.State).IsSharded() {
 				keys = append(keys, slices.Clone(key))
 				readers = append(readers, planner.Reader{Hash: xxh3.Hash(key), Store: entry.Store})
 			}
@@ -156,8 +157,8 @@ func (s *spreader) execute(moves []plannedMove) error {
 			}
 		}
 	}
-	c.b.ProtectStateStores(c.ctx, s.topics)
-	moving, ctx := errgroup.WithContext(c.ctx)
+	c.b.ProtectStateStores(c.env.Ctx, s.topics)
+	moving, ctx := errgroup.WithContext(c.env.Ctx)
 	moving.SetLimit(moveConcurrency)
 	errs := make([]error, len(moves))
 	for i, m := range moves {
@@ -166,7 +167,7 @@ func (s *spreader) execute(moves []plannedMove) error {
 				errs[i] = c.requestMove(m)
 			}
 			if errs[i] == error(errNoCoordinator) {
-				return errs[i] // each further move would wait for coordinatorTimeout too
+				return errs[i] // each further move would wait for coord.Timeout too
 			}
 			return nil
 		})
@@ -178,39 +179,32 @@ func (s *spreader) execute(moves []plannedMove) error {
 // createStore creates a state store. If another broker leads fewer stores than this one, it transfers the new store
 // there while it is still empty.
 func (c *Coordinator) createStore(number int) error {
-	ctx, cancel := context.WithTimeout(c.ctx, coordinatorTimeout)
+	ctx, cancel := context.WithTimeout(c.env.Ctx, coord.Timeout)
 	defer cancel()
-	if _, err := c.partStore(ctx, number); err != nil {
+	if _, err := c.dir.Store(ctx, number); err != nil {
 		return err
 	}
 	if move := c.planMoveOf(number); move != nil {
-		c.handOver(ctx, func(store int) bool { return store == number }, move)
+		c.sessions.HandOver(ctx, func(store int) bool { return store == number }, move)
 	}
 	return nil
 }
 
 // requestMove asks the coordinator of a group or queue to move it. It ignores one that no longer exists.
 func (c *Coordinator) requestMove(m plannedMove) error {
-	s, ok := c.targetOfKey(m.key)
+	s, ok := c.sessions.TargetOf(m.key)
 	if !ok {
 		return nil
 	}
-	request := &peerpb.MoveReaderRequest{Topic: s.topic, Queue: s.name, Store: uint32(m.to)}
-	if s.kind == groupKind {
-		request.Group, request.Queue = s.name, ""
+	request := &peerpb.MoveReaderRequest{Topic: s.Topic, Queue: s.Name, Store: uint32(m.to)}
+	if s.Kind == directory.Group {
+		request.Group, request.Queue = s.Name, ""
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, 2*coordinatorTimeout)
+	ctx, cancel := context.WithTimeout(c.env.Ctx, 2*coord.Timeout)
 	defer cancel()
-	_, err := c.Handle(ctx, node.TypeMoveReader, request)
+	_, err := c.Handle(ctx, coord.TypeMoveReader, request)
 	if code := status.CodeOf(err); code == status.ReaderNotFound || code == status.TopicNotFound {
 		return nil
 	}
 	return err
-}
-
-// targetOfKey returns the group or queue with the given key. It returns false if the topic does not exist.
-func (c *Coordinator) targetOfKey(key []byte) (s requestTarget, ok bool) {
-	s = requestTarget{kind: kind(key[0]), name: string(key[1+len(ident.TopicID{}):]), key: key}
-	s.topic, ok = c.b.TopicName(ident.TopicID(key[1:]))
-	return s, ok
 }

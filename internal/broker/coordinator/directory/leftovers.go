@@ -1,0 +1,63 @@
+package directory
+
+import (
+	"errors"
+
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/statestore"
+)
+
+// Leftovers holds the versions of the hosted values that a run of RemoveLeftovers has found unused.
+type Leftovers map[leftover]string
+
+type leftover struct {
+	key   string
+	store int
+}
+
+// RemoveLeftovers deletes garbage from the state stores that this broker leads: bases that no delta refers to, and
+// hosted states that the directory does not point to. Moves, delayed writes and restores leave these behind.
+//
+// A hosted value is deleted only if two consecutive runs, an hour apart, find it unchanged, because a backup that
+// copied the directory before a move still needs the value in the old store. The result holds the versions that this
+// run found, by store and key. The caller passes it to the next run as earlier.
+func (d *Directory) RemoveLeftovers(earlier Leftovers) (found Leftovers, err error) {
+	found = Leftovers{}
+	for number, name := range statestore.StateTopics() {
+		if !d.b.KnowsStateStore(name) {
+			continue
+		}
+		store, err := d.Store(d.env.Ctx, number)
+		if err != nil {
+			return earlier, err
+		}
+		if !store.Home(nil).IsZero() {
+			continue
+		}
+		if err := removeUnusedBases(d.env.Ctx, store, nil); err != nil {
+			return earlier, err
+		}
+		err = store.Each(d.env.Ctx, statestore.HostedKey(nil), func(v *kv.KeyValue) error {
+			key := v.Key[len(statestore.HostedKey(nil)):]
+			hosted, err := parseStored(v)
+			if err != nil {
+				return err
+			}
+			entry, err := d.Read(d.env.Ctx, 0, key)
+			// If the pointer holds no state, the hosted value is the only copy and must be kept; see Follow.
+			if err != nil || entry.Role == statestore.Pointer && entry.Store == number && (len(entry.State) == 0 || hosted.Continues(entry.Placement)) {
+				return err
+			}
+			if id := (leftover{string(key), number}); earlier[id] != v.Version {
+				found[id] = v.Version
+			} else if err := store.DeleteVersion(v.Key, v.Version); !errors.Is(err, statestore.ErrDeposed) {
+				return err
+			}
+			return nil
+		})
+		if err != nil {
+			return earlier, err
+		}
+	}
+	return found, nil
+}

@@ -1,0 +1,226 @@
+package directory
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/status"
+)
+
+// Location holds the stored values of one group or queue: its directory entry and, if the state is in another state
+// store, its value there.
+type Location struct {
+	// Entry is the value in the directory. If Entry is a pointer, Hosted is the value in the store that it points to.
+	// Hosted may be absent, or left over from an earlier move.
+	Entry, Hosted Value
+}
+
+// Arrived reports whether the store that the directory points to has its own copy of the state.
+func (l *Location) Arrived() bool { return l.Hosted.Continues(l.Entry.Placement) }
+
+// State returns the latest stored state, or nil if the group or queue does not exist or is being deleted.
+func (l *Location) State() []byte {
+	state := l.Entry.State
+	if l.Arrived() {
+		state = l.Hosted.State
+	}
+	if len(state) == 0 {
+		return nil
+	}
+	return state
+}
+
+// LookUp reads the directory entry of a group or queue, and the value that it points to.
+func (d *Directory) LookUp(ctx context.Context, key []byte) (Location, error) {
+	entry, err := d.Read(ctx, 0, key)
+	if err != nil {
+		return Location{}, err
+	}
+	return d.Follow(ctx, key, entry)
+}
+
+// Follow is like LookUp, for a directory entry that the caller has read.
+func (d *Directory) Follow(ctx context.Context, key []byte, entry Value) (l Location, err error) {
+	for l.Entry = entry; l.Entry.Role == statestore.Pointer; l = (Location{Entry: entry}) {
+		if l.Hosted, err = d.Read(ctx, l.Entry.Store, statestore.HostedKey(key)); err != nil || l.Arrived() || len(l.Entry.State) > 0 {
+			return l, err
+		}
+		// The hosted value does not match the pointer. Either the pointer has changed since it was read, or the two
+		// were restored from a backup that copied them at different times.
+		if entry, err = d.Read(ctx, 0, key); err != nil {
+			return l, err
+		}
+		if entry.Version == l.Entry.Version {
+			// While the backup was taken, the state was deleted, or it came back to the same store through the
+			// directory and so got a new lineage. In the latter case the hosted value is the newer state.
+			if l.Hosted.Found() {
+				l.Entry.Lineage, l.Entry.Generation = l.Hosted.Lineage, l.Hosted.Generation
+			}
+			return l, nil
+		}
+	}
+	return l, nil
+}
+
+// finishTransition completes an interrupted move or deletion of a group or queue that is hosted outside the directory,
+// and reports whether one was pending. Any broker may call it, even concurrently or with a stale Location, because each
+// write is conditional on a version.
+func (d *Directory) finishTransition(ctx context.Context, key []byte, l *Location) (bool, error) {
+	switch {
+	case l.Entry.Role != statestore.Pointer:
+		return false, nil
+	case l.State() == nil:
+		return true, d.finishDeletion(ctx, key, l)
+	case l.Arrived() && l.Hosted.Role == statestore.Leaving:
+		next := l.Hosted.Value
+		if next.Role = statestore.Pointer; next.Store == 0 {
+			next.Role = statestore.Resident
+		}
+		return true, d.replaceEntry(ctx, key, &l.Entry, &next)
+	}
+	return false, nil
+}
+
+// finishDeletion deletes the directory's pointer to a group or queue, and then the hosted value. In the opposite order,
+// a delayed takeover write of an earlier coordinator could recreate the state.
+func (d *Directory) finishDeletion(ctx context.Context, key []byte, l *Location) error {
+	main, err := d.Main(ctx)
+	if err != nil {
+		return err
+	}
+	if err := main.DeleteVersion(key, l.Entry.Version); err != nil || !l.Arrived() {
+		return err
+	}
+	if store, err := d.Store(ctx, l.Entry.Store); err == nil {
+		_ = store.DeleteVersion(statestore.HostedKey(key), l.Hosted.Version) // else RemoveLeftovers deletes it
+	}
+	return nil
+}
+
+// replaceEntry replaces a directory entry, unless it has changed since it was read.
+func (d *Directory) replaceEntry(ctx context.Context, key []byte, entry *Value, next *statestore.Value) error {
+	main, err := d.Main(ctx)
+	if err == nil {
+		_, err = main.Put(ctx, key, next.Append(nil), entry.Version)
+	}
+	return err
+}
+
+// Settle is like LookUp, but first completes any interrupted move or deletion.
+func (d *Directory) Settle(ctx context.Context, key []byte) (Location, error) {
+	for {
+		l, err := d.LookUp(ctx, key)
+		if err != nil {
+			return l, err
+		}
+		switch pending, err := d.finishTransition(ctx, key, &l); {
+		case !pending:
+			d.rememberEntry(key, &l.Entry)
+			return l, nil
+		case err != nil && !errors.Is(err, statestore.ErrDeposed):
+			// The caller's request has had no effect and can be retried, even if this write's outcome is unknown.
+			return l, status.New(status.Unavailable, "the group or queue is being moved or deleted: %w", err)
+		case ctx.Err() != nil:
+			return l, coord.ErrNotCoordinator
+		}
+	}
+}
+
+// Delete deletes the state of a group or queue, wherever it is stored. It calls onConflict before it retries a
+// deletion that a concurrent write has prevented.
+//
+// The deletion is conditional on the version. Otherwise a delayed deletion could remove a newer directory pointer while
+// a coordinator keeps serving the hosted state.
+func (d *Directory) Delete(ctx context.Context, key []byte, onConflict func()) error {
+	for {
+		l, err := d.Settle(ctx, key)
+		if err == nil && l.Entry.Found() {
+			err = d.deleteAt(ctx, key, &l)
+		}
+		if err == nil && l.Entry.Base|l.Hosted.Base != 0 {
+			d.RemoveBases(ctx, l.Entry.Store, key, statestore.HostedKey(key))
+		}
+		switch code := status.CodeOf(err); {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil:
+			return status.New(status.Unknown, "outcome of the deletion is unknown: %w", err)
+		case errors.Is(err, statestore.ErrDeposed):
+			onConflict()
+		case !status.Lookup(code).Retryable || code == status.DiskFull:
+			return err
+		case d.env.Await(ctx, nil, coord.PollInterval) != nil:
+			return status.New(status.Unknown, "outcome of the deletion is unknown: %w", err)
+		}
+	}
+}
+
+func (d *Directory) deleteAt(ctx context.Context, key []byte, l *Location) error {
+	store, err := d.Store(ctx, l.Entry.Store)
+	if err != nil {
+		return err
+	}
+	if l.Entry.Role == statestore.Resident {
+		return store.DeleteVersion(key, l.Entry.Version)
+	}
+	l.Hosted.Value = statestore.Value{Serial: RandomSerial(), Role: statestore.Deleting, Placement: l.Entry.Placement}
+	if l.Hosted.Version, err = store.Put(ctx, statestore.HostedKey(key), l.Hosted.Append(nil), l.Hosted.Version); err != nil {
+		return err
+	}
+	return d.finishDeletion(ctx, key, l)
+}
+
+// DeleteCorrupt deletes a group or queue from the directory without decoding its value.
+func (d *Directory) DeleteCorrupt(ctx context.Context, key []byte) error {
+	main, err := d.Main(ctx)
+	if err != nil {
+		return err
+	}
+	v, err := main.Get(ctx, key)
+	if err != nil || !v.Found {
+		return err
+	}
+	return coord.Unavailable(main.DeleteVersion(key, v.Version))
+}
+
+const (
+	// moveCheckTimeout limits the check that the stores of a move are available.
+	moveCheckTimeout = 2 * time.Second
+)
+
+// CheckStores returns an error unless the given state stores respond, so that a healthy group or queue is not moved to
+// an unavailable store.
+func (d *Directory) CheckStores(ctx context.Context, key []byte, numbers ...int) error {
+	ctx, cancel := context.WithTimeout(ctx, moveCheckTimeout)
+	defer cancel()
+	for _, number := range numbers {
+		if _, err := d.Read(ctx, number, statestore.HostedKey(key)); err != nil {
+			return status.New(status.Unavailable, "state store %d does not respond: %w", number, err)
+		}
+	}
+	return nil
+}
+
+// ConfirmArrival completes a move by removing the copy of the state from the directory's pointer. It runs after the
+// first write of the state to the destination store. That write may have been delayed until after the state moved again
+// or was deleted, so ConfirmArrival returns coord.ErrNotCoordinator if the pointer's placement has changed.
+func (d *Directory) ConfirmArrival(ctx context.Context, key []byte, entry Value) error {
+	for len(entry.State) > 0 {
+		pointer := entry.Value
+		pointer.Serial, pointer.State = RandomSerial(), nil
+		err := d.replaceEntry(ctx, key, &entry, &pointer)
+		if err == nil {
+			return nil
+		}
+		if errors.Is(err, statestore.ErrDeposed) {
+			entry, err = d.Read(ctx, 0, key)
+		}
+		if err != nil || entry.Placement != pointer.Placement {
+			return coord.ErrNotCoordinator
+		}
+	}
+	return nil
+}

@@ -1,0 +1,164 @@
+package queues
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
+)
+
+// errReset is the error with which a queue shard is unloaded, so that it applies a reset when it is loaded
+// again.
+var errReset = status.New(status.Unavailable, "the queue was purged or reset while the request was in progress")
+
+// reset purges the queue or moves it to another position; see rq.Control for the steps.
+//
+// Committing a reset unloads the queue, so the first attempt always returns errReset. Handle then retries the
+// request. The reloaded queue recognizes the request's ID and waits until all shards have applied the reset.
+func (q *queue) reset(ctx context.Context, m *quirev1.ResetQueueRequest) (*quirev1.ResetQueueResponse, error) {
+	select {
+	case q.resetLock <- struct{}{}:
+		defer func() { <-q.resetLock }()
+	case <-ctx.Done():
+		return nil, coord.Canceled(ctx)
+	}
+	q.mu.Lock()
+	effect, repeated := q.state.FindReset(m.Id)
+	ending := q.state.NeedsReset(q.state)
+	q.mu.Unlock()
+	switch {
+	case ending:
+		return nil, errReset
+	case repeated:
+		return &quirev1.ResetQueueResponse{Effect: effectMessage(effect)}, q.publish(ctx)
+	}
+	to, effect, err := q.prepareReset(ctx, m.Start)
+	q.mu.Lock()
+	if err != nil {
+		defer q.mu.Unlock()
+		q.state.AbortReset()
+		q.own.MarkUnsaved()
+		q.resume()
+		q.Notify()
+		return nil, err
+	}
+	q.state.CommitReset(m.Id, to, effect, uint64(q.b.Now()))
+	done := q.own.SaveLast()
+	q.mu.Unlock()
+	if err := q.own.AwaitSave(ctx, done); err != nil {
+		return nil, err
+	}
+	return nil, errReset
+}
+
+// prepareReset stops deliveries in all shards of the queue. It then returns the cursor to which the reset moves
+// the queue, and how many records it skips or repeats.
+func (q *queue) prepareReset(ctx context.Context, start *quirev1.Start) (to cursors.Cursor, e rq.Effect, err error) {
+	q.mu.Lock()
+	q.state.Suspend()
+	q.mu.Unlock()
+	if err := q.publish(ctx); err != nil {
+		return to, e, err
+	}
+	// Finish pending dead letters first, because they may be built from stored delayed records that the reset
+	// deletes.
+	if _, err := q.awaitLetters(ctx); err != nil {
+		return to, e, err
+	}
+	return q.planReset(ctx, start)
+}
+
+// planReset returns the cursor to which a reset would move the queue, and how many records it would skip or
+// repeat. It changes nothing.
+func (q *queue) planReset(ctx context.Context, start *quirev1.Start) (to cursors.Cursor, e rq.Effect, err error) {
+	open, unread, err := q.describeParts(ctx)
+	if err != nil {
+		return to, e, err
+	}
+	if to, err = q.svc.ResolveReset(ctx, q.topic, start); err != nil {
+		return to, e, err
+	}
+	forward, back, estimated, err := q.svc.backlog.Distance(ctx, q.topic, unread.From, to)
+	e = rq.EffectOf(open.Depth, forward, back, logreader.StartOf(start) == logreader.Start{})
+	e.Leased, e.Estimated = open.InFlight, e.Estimated || estimated
+	return to, e, err
+}
+
+// ResolveReset returns the cursor to which a queue is reset.
+func (svc *Service) ResolveReset(ctx context.Context, topic string, start *quirev1.Start) (cursors.Cursor, error) {
+	to, err := svc.b.Resolve(ctx, topic, logreader.StartOf(start))
+	if err == nil && slices.ContainsFunc(to.Entries, func(e cursors.Entry) bool { return e.Unassigned() }) {
+		err = status.New(status.InvalidArgument, "the cursor covers only some keys of topic %q: use the cursor of a stream or a whole group", topic)
+	}
+	return to, err
+}
+
+func effectMessage(e rq.Effect) *quirev1.ResetEffect {
+	return &quirev1.ResetEffect{Skipped: e.Skipped, Repeated: e.Repeated, Leased: e.Leased, Estimated: e.Estimated}
+}
+
+func (q *queue) previewReset(ctx context.Context, m *quirev1.PreviewResetRequest) (*quirev1.PreviewResetResponse, error) {
+	_, effect, err := q.planReset(ctx, m.Start)
+	return &quirev1.PreviewResetResponse{Effect: effectMessage(effect)}, err
+}
+
+// startSweep starts deleting the stored delayed records that a reset has made obsolete, once all shards of the
+// queue have applied that reset. The caller must hold q.mu.
+func (q *queue) startSweep() {
+	if !q.state.Sweeping || q.state.Pending || q.sweeping {
+		return
+	}
+	q.sweeping = true
+	q.env.Go(func() {
+		err := q.sweepRecords(scheduleTopic, queuePrefix(q.key), q.schedulePrefix())
+		if err == nil && q.requeues() && q.b.HasStateStore(deadTopic) {
+			err = q.sweepRecords(deadTopic, append(queuePrefix(q.key), redrivenKind), q.redrivenPrefix())
+		}
+		if coord.IsPermanent(err) && q.env.Ctx.Err() == nil {
+			q.env.Log.Warn("failed to delete the delayed records of a purged queue", "topic", q.topic, "queue", q.name, "err", err)
+		}
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if q.sweeping = false; err == nil {
+			q.state.Sweeping = false
+			q.own.MarkUnsaved()
+		}
+	})
+}
+
+// sweepRecords is like sweepBefore, and first deletes the records' overflow entries.
+func (q *queue) sweepRecords(store string, prefix, end []byte) error {
+	if err := q.sweepBefore(store, overflowKey(prefix), overflowKey(end)); err != nil {
+		return err
+	}
+	return q.sweepBefore(store, prefix, end)
+}
+
+// sweepBefore deletes from the named store all keys that have the given prefix and sort before the given end key.
+func (q *queue) sweepBefore(store string, prefix, end []byte) error {
+	ctx := q.env.Ctx
+	schedule, err := q.b.StateStore(ctx, store)
+	if err != nil {
+		return err
+	}
+	for after := []byte(nil); ; {
+		keys, next, err := schedule.ScanKeys(ctx, prefix, after)
+		if err != nil {
+			return err
+		}
+		n, _ := slices.BinarySearchFunc(keys, end, bytes.Compare)
+		if err := q.own.ConfirmOwnership(ctx); err != nil { // the queue may have been deleted and created again
+			return err
+		}
+		if err := schedule.Delete(ctx, keys[:n]...); err != nil || next == nil || n < len(keys) {
+			return err
+		}
+		after = next
+	}
+}

@@ -1,0 +1,95 @@
+package queues
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	rq "github.com/quirelog/quire/internal/state/queue"
+)
+
+// inspectQueue decodes the stored state of a queue or shard for a caller that does not coordinate it.
+func (svc *Service) inspectQueue(key, stored []byte) (*rq.State, error) {
+	s, _, err := rq.LoadOrRepair(stored, 0, 0)
+	return s, svc.dir.ExplainCorrupt(key, err)
+}
+
+// storedParts loads the states of all shards of a queue, given the stored state of the first shard.
+func (svc *Service) storedParts(ctx context.Context, key, stored []byte) ([]*rq.State, error) {
+	first, err := svc.inspectQueue(key, stored)
+	if err == nil {
+		err = first.ApplyReset(first)
+	}
+	if err != nil {
+		return nil, err
+	}
+	parts := []*rq.State{first}
+	for number := 1; number < first.Of; number++ {
+		if stored, err = svc.dir.ReadResident(ctx, key, number); err != nil {
+			return nil, err
+		}
+		if stored = first.PartState(number, stored); stored == nil {
+			continue // the queue is being deleted
+		}
+		part, err := svc.inspectQueue(key, stored)
+		if err == nil {
+			err = part.ApplyReset(first)
+		}
+		if err != nil {
+			return nil, err
+		}
+		parts = append(parts, part)
+	}
+	return parts, nil
+}
+
+// Position decodes the stored state of a queue, and those of its other shards.
+func (svc *Service) Position(ctx context.Context, key, state []byte) (r backlog.Position, err error) {
+	topic, _ := svc.b.TopicName(ident.TopicID(key[1:]))
+	removed := svc.b.Removals(topic)
+	parts, err := svc.storedParts(ctx, key, state)
+	for i, q := range parts {
+		unread := q.Unread()
+		if i == 0 {
+			r.At, r.NeedsScan, r.Paused = unread.From, unread.NeedsScan, q.Paused
+		} else {
+			r.At, r.NeedsScan = r.At.With(unread.From), true
+		}
+		// Records that are waiting to be dead-lettered count as dead letters, not as backlog.
+		given := uint64(len(q.DrainDying()))
+		r.Open, r.Dead = r.Open+unread.Skipped+uint64(q.Open())-given+q.Scheduled, r.Dead+q.Dead+given
+		lost := unnoticedBy(q, removed)
+		r.Open, r.Missed = r.Open-uint64(len(lost.open)), r.Missed+q.Missed+lost.count()
+		if uint64(q.Open()) == given {
+			continue
+		}
+		if due := q.Due(q.Oldest()[0]); !rq.IsRedriven(due) {
+			r.FirstDue = backlog.Earlier(r.FirstDue, due)
+		}
+		if places := q.LogLocations(); len(places) > 0 {
+			r.FirstOpen = append(r.FirstOpen, places[0])
+		}
+	}
+	r.Dead = rq.DeadTotal(r.Dead)
+	return r, err
+}
+
+// Holds returns the cursors of a queue's shards and the locations of their unacknowledged records, which retention must
+// keep. It reads them from the stored states.
+func (svc *Service) Holds(ctx context.Context, key, state []byte) (behind []cursors.Cursor, open []keyindex.Place, err error) {
+	parts, err := svc.storedParts(ctx, key, state)
+	for _, q := range parts {
+		behind, open = append(behind, q.Cursor()), append(open, q.LogLocations()...)
+	}
+	return behind, open, err
+}
+
+// PlaceOfCopy returns the log location of a stored delayed record, given its key without the topic's prefix.
+func PlaceOfCopy(key []byte) (p keyindex.Place, ok bool) {
+	if len(key) < placeSize {
+		return p, false
+	}
+	return placeOf(key), true
+}

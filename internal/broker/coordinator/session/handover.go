@@ -1,0 +1,101 @@
+package session
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+)
+
+// drainTimeout is how long a handover waits for in-flight requests.
+const drainTimeout = 500 * time.Millisecond
+
+// HandOver transfers the groups and queues in the selected state stores to other brokers. It saves their states,
+// including the queues' leases so that receipts stay valid, and then calls move, which must transfer leadership of the
+// ranges that hold the states. Requests that arrive in the meantime are retried at the new coordinator.
+func (t *Table) HandOver(ctx context.Context, stores func(number int) bool, move func(context.Context)) {
+	t.handoverMu.Lock()
+	defer t.handoverMu.Unlock()
+	t.setMoving(stores)
+	defer t.setMoving(nil)
+	var writing sync.WaitGroup
+	// Include the sessions that are still loading, which may be about to take over the leases of another handover.
+	for _, s := range t.where(func(s *Session) bool { return s.located && stores(s.StoreNumber) }) {
+		writing.Go(func() {
+			if t.env.Await(ctx, s.opened, coord.Timeout) == nil && s.IsOpened() {
+				s.handOver(ctx)
+			}
+		})
+	}
+	writing.Wait()
+	move(ctx)
+}
+
+func (t *Table) setMoving(moving func(int) bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.moving = moving
+}
+
+// BeginRequest registers an in-flight request. It returns false during a handover.
+func (s *Session) BeginRequest() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.moving {
+		s.requests++
+	}
+	return !s.moving
+}
+
+// EndRequest unregisters an in-flight request.
+func (s *Session) EndRequest() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.requests--; s.moving && s.requests == 0 {
+		close(s.drained)
+	}
+}
+
+// quiesce stops accepting requests for the group or queue, and waits up to drainTimeout for those in flight. It
+// returns false if the group or queue is already unloaded or being handed over to another broker.
+func (s *Session) quiesce(ctx context.Context) bool {
+	s.mu.Lock()
+	if s.closedErr != nil || s.moving {
+		s.mu.Unlock()
+		return false
+	}
+	s.moving, s.drained = true, make(chan struct{})
+	if s.requests == 0 {
+		close(s.drained)
+	}
+	s.handler.Notify() // waiting claims retry at the next coordinator
+	s.mu.Unlock()
+	_ = s.env.Await(ctx, s.drained, drainTimeout)
+	return true
+}
+
+// handOver saves the state for the next coordinator and closes the session.
+func (s *Session) handOver(ctx context.Context) {
+	// A move to another store may be in progress. It either closes the session or is canceled.
+	for !s.quiesce(ctx) {
+		if s.isClosed() || s.env.Await(ctx, nil, coord.PollInterval) != nil {
+			return
+		}
+	}
+	if s.handler.Flush(ctx) == nil {
+		s.mu.Lock()
+		done := s.SaveLast()
+		s.mu.Unlock()
+		_ = s.AwaitSave(ctx, done) // on failure, the next coordinator redelivers the leased records
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.Close(coord.ErrNotCoordinator)
+}
+
+func (s *Session) isClosed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.closedErr != nil
+}
