@@ -61,6 +61,9 @@ func (call *call) repeatable() bool { return call.traits.Retry == wire.RetryAlwa
 // request performs a call that has no payload in either direction.
 func (c *Client) request(ctx context.Context, req, resp wire.Message, op string) error {
 	_, err := c.do(ctx, newCall(req, resp, op))
+	if err == nil {
+		wire.Received(ctx, resp)
+	}
 	return err
 }
 

@@ -156,10 +156,14 @@ func (a *Admin) plan(ctx context.Context, req *quirev1.PlanRequest, doing string
 	return a.c.request(ctx, req, &quirev1.PlanResponse{}, doing)
 }
 
+func (a *Admin) clusterStatus(ctx context.Context) (*quirev1.ClusterStatusResponse, error) {
+	m := new(quirev1.ClusterStatusResponse)
+	return m, a.c.request(ctx, &quirev1.ClusterStatusRequest{}, m, "reading the cluster status")
+}
+
 // ClusterStatus returns the state of the nodes and the replication health of the topics.
 func (a *Admin) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
-	var m quirev1.ClusterStatusResponse
-	err := a.c.request(ctx, &quirev1.ClusterStatusRequest{}, &m, "reading the cluster status")
+	m, err := a.clusterStatus(ctx)
 	s := ClusterStatus{
 		Cluster: m.Cluster, Led: m.Led, VotersWanted: int(m.VotersWanted),
 		Topics: int(m.Topics), UnhealthyTopics: int(m.AilingTopics), AilingTopics: int(m.AilingTopics),

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -73,6 +74,7 @@ func (a *Admin) Erase(ctx context.Context, options EraseOptions) (e Erasure, err
 		if err != nil {
 			return e, err
 		}
+		wire.Received(ctx, m)
 		before, e = m.BeforeUs, erasureOf(m)
 		if !slices.ContainsFunc(e.Nodes, func(n NodeErasure) bool { return n.State == ErasureWorking }) {
 			return e, nil

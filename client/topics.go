@@ -183,10 +183,14 @@ func (a *Admin) Topics(ctx context.Context, opts ...ListOption) iter.Seq2[Topic,
 	}
 }
 
+func (a *Admin) describeTopic(ctx context.Context, name string) (*quirev1.DescribeTopicResponse, error) {
+	m := new(quirev1.DescribeTopicResponse)
+	return m, a.c.request(ctx, &quirev1.DescribeTopicRequest{Name: name}, m, "describing topic "+name)
+}
+
 // DescribeTopic returns the details of a topic, including its ranges and segments.
 func (a *Admin) DescribeTopic(ctx context.Context, name string) (TopicDescription, error) {
-	var resp quirev1.DescribeTopicResponse
-	err := a.c.request(ctx, &quirev1.DescribeTopicRequest{Name: name}, &resp, "describing topic "+name)
+	resp, err := a.describeTopic(ctx, name)
 	if err != nil {
 		return TopicDescription{}, err
 	}

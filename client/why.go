@@ -3,8 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -124,43 +122,16 @@ func (f topicFacts) Health(ctx context.Context) (h diagnosis.Health, err error) 
 	if login, _ := f.c.Admin().Whoami(ctx); login.Lacks("monitor", "") {
 		return h, nil
 	}
-	s, err := f.c.Admin().ClusterStatus(ctx)
+	m, err := f.c.Admin().clusterStatus(ctx)
 	if status.CodeOf(err) == status.NotPermitted {
 		return h, nil
 	}
-	for i := range s.Unhealthy {
-		if t := &s.Unhealthy[i]; t.Topic == f.topic {
-			h.Blocked, h.Ranges = t.Blocked, t.Ranges
-		}
-	}
-	for _, p := range s.Problems {
-		h.NoteProblem(p.Kind, p.Cause, p.Remedy, p.Topic == f.topic)
-	}
-	for i := range s.Nodes {
-		if s.Nodes[i].DiskFull {
-			h.FullDisks = append(h.FullDisks, s.Nodes[i].Name)
-		}
-	}
-	return h, err
+	return diagnosis.HealthOf(m, f.topic), err
 }
 
 func (f topicFacts) Contents(ctx context.Context) (diagnosis.Contents, error) {
-	d, err := f.c.Admin().DescribeTopic(ctx, f.topic)
-	c := diagnosis.Contents{Records: d.Records(), LiveKeys: d.Keys != nil && d.Keys.Live > 0, ReleasedBytes: d.ReleasedBytes()}
-	c.Compacted, c.Bytes, c.HoldBytes = d.Type != TopicLog, d.Bytes(), settingBytes(d.Settings["retention-hold-bytes"])
-	for i := range d.Ranges {
-		if r := &d.Ranges[i]; r.HotKey != nil && len(r.Children) == 0 {
-			c.HotKeys = append(c.HotKeys, diagnosis.HotKey{Key: r.HotKey, Rate: r.Rate, Percent: r.HotPercent})
-		}
-	}
-	return c, err
-}
-
-// settingBytes returns the value of a size setting as a broker reports it, or 0 if the broker lacks the setting.
-func settingBytes(text string) uint64 {
-	digits := strings.TrimRight(text, "KMGTiB")
-	n, _ := strconv.ParseUint(digits, 10, 64)
-	return n << (10 * (1 + slices.Index([]string{"KiB", "MiB", "GiB", "TiB"}, text[len(digits):])))
+	m, err := f.c.Admin().describeTopic(ctx, f.topic)
+	return diagnosis.ContentsOf(m), err
 }
 
 // WriteObstacle implements diagnosis.ObstacleSource. It finds a tenant's quota if the topics that the client may see use it up.

@@ -9,7 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/accessfile"
 )
 
@@ -63,9 +65,13 @@ func (a *app) accessApplyCommand() *cobra.Command {
 				return err
 			}
 		}
+		ctx, response := wire.Capture[*quirev1.AccessFileResponse](ctx)
 		plan, err := a.applyAccess(ctx, file, opts)
 		if err != nil {
 			return err
+		}
+		if a.json {
+			return a.printJSON(view.AccessPlanOf(response.Last(), !opts.DryRun))
 		}
 		return a.printAccessPlan(&plan, !opts.DryRun)
 	})
@@ -110,9 +116,6 @@ func formatAccessChanges(changes []client.AccessChange) string {
 }
 
 func (a *app) printAccessPlan(plan *client.AccessPlan, applied bool) error {
-	if a.json {
-		return a.printJSON(jsonl.AccessPlan{Changes: changesOut(plan.Changes), Unlisted: changesOut(plan.Unlisted), Plan: plan.ID, Applied: applied})
-	}
 	if _, err := fmt.Fprintln(a.stdout, formatAccessChanges(plan.Changes)+planSummary(len(plan.Changes), applied)); err != nil {
 		return err
 	}
@@ -127,12 +130,4 @@ func (a *app) printAccessPlan(plan *client.AccessPlan, applied bool) error {
 			n, plan.Unlisted[0].Kind, plan.Unlisted[0].Name)
 	}
 	return nil
-}
-
-func changesOut(changes []client.AccessChange) []jsonl.AccessChange {
-	out := make([]jsonl.AccessChange, len(changes))
-	for i, c := range changes {
-		out[i] = jsonl.AccessChange{Action: c.Action, Kind: c.Kind, Name: c.Name, Details: jsonl.NonNil(c.Details)}
-	}
-	return out
 }

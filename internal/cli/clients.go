@@ -12,7 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 func (a *app) clusterClientsCommand() *cobra.Command {
@@ -54,6 +56,7 @@ func (a *app) clusterClientsCommand() *cobra.Command {
 }
 
 func (a *app) listClients(ctx context.Context, c *client.Client, query client.ConnectionQuery) error {
+	ctx, pages := wire.Capture[*quirev1.ListClientsResponse](ctx)
 	var all []client.Connection
 	unreachable := map[string]string{}
 	for more := true; more; more = query.Cursor != "" {
@@ -64,42 +67,28 @@ func (a *app) listClients(ctx context.Context, c *client.Client, query client.Co
 		maps.Copy(unreachable, page.Unreachable)
 		all, query.Cursor = append(all, page.Connections...), page.Next
 	}
+	if a.json {
+		return printLines(a, view.ClientLines(pages.Take()...))
+	}
 	if err := a.printClients(all); err != nil {
 		return err
 	}
 	for _, node := range slices.Sorted(maps.Keys(unreachable)) {
-		if !a.json {
-			fmt.Fprintf(a.stderr, "quire: warning: the clients of node %s are missing: %s\n", node, oneLine(unreachable[node]))
-		} else if err := a.printJSON(jsonl.Unreachable{Type: "unreachable", Node: node, Error: unreachable[node]}); err != nil {
-			return err
-		}
+		fmt.Fprintf(a.stderr, "quire: warning: the clients of node %s are missing: %s\n", node, oneLine(unreachable[node]))
 	}
 	return nil
 }
 
 func (a *app) printClients(all []client.Connection) error {
-	if !a.json {
-		var rows [][]string
-		for i := range all {
-			c := &all[i]
-			rows = append(rows, []string{
-				c.ID, c.Protocol, cmp.Or(c.Identity, "-"), c.Address, printable(cmp.Or(c.Name, "-")), printable(cmp.Or(c.Library, "-")),
-				max(time.Since(c.Connected), 0).Round(time.Second).String(), formatActivity(c),
-			})
-		}
-		return a.table("ID PROTOCOL IDENTITY ADDRESS NAME LIBRARY AGE TOPICS", rows)
-	}
+	var rows [][]string
 	for i := range all {
 		c := &all[i]
-		if err := a.printJSON(jsonl.Client{
-			Type: "client", ID: c.ID, Node: c.Node, Protocol: c.Protocol, Identity: c.Identity, Tenant: c.Tenant, Address: c.Address,
-			Name: c.Name, Library: c.Library, Connected: jsonTime(c.Connected),
-			Reads: jsonl.NonNil(c.Reads), Writes: jsonl.NonNil(c.Writes), Consumes: jsonl.NonNil(c.Consumes), MoreTopics: c.MoreTopics,
-		}); err != nil {
-			return err
-		}
+		rows = append(rows, []string{
+			c.ID, c.Protocol, cmp.Or(c.Identity, "-"), c.Address, printable(cmp.Or(c.Name, "-")), printable(cmp.Or(c.Library, "-")),
+			max(time.Since(c.Connected), 0).Round(time.Second).String(), formatActivity(c),
+		})
 	}
-	return nil
+	return a.table("ID PROTOCOL IDENTITY ADDRESS NAME LIBRARY AGE TOPICS", rows)
 }
 
 // formatActivity describes the topics that a connection has used.

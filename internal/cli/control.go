@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/status"
 )
 
@@ -150,13 +151,7 @@ func describeEffect(reader string, e client.ResetEffect) string {
 
 func (a *app) printEffect(e client.ResetEffect) error {
 	if a.json {
-		return a.printJSON(struct {
-			Skipped   uint64 `json:"skipped"`
-			Repeated  uint64 `json:"repeated"`
-			Leased    uint64 `json:"leased"`
-			Estimated bool   `json:"estimated,omitempty"`
-			Created   bool   `json:"created,omitempty"`
-		}(e))
+		return a.printJSON(view.ResetEffect(e))
 	}
 	suffix := ""
 	if e.Estimated {

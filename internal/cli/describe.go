@@ -13,75 +13,26 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/cli/topicfile"
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/diagnosis"
 )
 
-// topicOut is the JSON form of a topic. The keys are stable.
-type topicOut struct {
-	Name     string            `json:"name"`
-	Type     string            `json:"type"`
-	ID       string            `json:"id"`
-	Created  string            `json:"created"`
-	Settings map[string]string `json:"settings"`
+// topicJSON renders a topic that the client has assembled, possibly from several messages of a listing.
+func topicJSON(t client.Topic) view.Topic {
+	return view.Topic{Name: t.Name, Type: t.Type, ID: t.ID, Created: jsonTime(t.Created), Settings: view.Settings(t.Settings)}
 }
 
-// descriptionOut is the JSON output of `topic describe`.
-type descriptionOut struct {
-	topicOut
-	Records uint64         `json:"records"`
-	Bytes   uint64         `json:"bytes"`
-	Keys    *usageOut      `json:"key_usage,omitempty"`
-	Tiering *jsonl.Tiering `json:"tiering,omitempty"`
-	Ranges  []jsonl.Range  `json:"ranges"`
-}
-
-// usageOut is the JSON form of the space usage of a cache or counter topic.
-type usageOut struct {
-	Live        uint64 `json:"live_bytes"`
-	Dead        uint64 `json:"dead_bytes"`
-	Reclaimable uint64 `json:"reclaimable_bytes"`
-}
-
-func topicJSON(t client.Topic) topicOut {
-	return topicOut{t.Name, t.Type, t.ID, jsonTime(t.Created), settingsJSON(t.Settings)}
-}
-
-// settingsJSON returns a copy of values with the dashes in its keys replaced by underscores, like all other
-// JSON keys.
-func settingsJSON(values map[string]string) map[string]string {
-	out := make(map[string]string, len(values))
-	for k, v := range values {
-		out[strings.ReplaceAll(k, "-", "_")] = v
+// describeTopic returns the description of a topic, both as the client returns it and as its view.
+func describeTopic(ctx context.Context, c *client.Client, name string) (client.TopicDescription, view.TopicDescription, error) {
+	ctx, response := wire.Capture[*quirev1.DescribeTopicResponse](ctx)
+	d, err := c.Admin().DescribeTopic(ctx, name)
+	if err != nil {
+		return d, view.TopicDescription{}, err
 	}
-	return out
-}
-
-func descriptionJSON(d client.TopicDescription) descriptionOut {
-	out := descriptionOut{topicOut: topicJSON(d.Topic), Ranges: []jsonl.Range{}}
-	if d.Keys != nil {
-		out.Keys = &usageOut{d.Keys.Live, d.Keys.Dead, d.Keys.Reclaimable}
-	}
-	for _, r := range d.Ranges {
-		out.Records += r.Records
-		out.Bytes += r.Bytes
-		ro := jsonl.Range{
-			ID: r.ID, First: jsonl.Position(r.First), Last: jsonl.Position(r.Last), Epoch: r.Epoch, Start: r.Start, End: r.End,
-			Records: r.Records, Bytes: r.Bytes, ByLoad: r.ByLoad, Rate: r.Rate, HotKey: jsonl.Key(r.HotKey), HotPercent: r.HotPercent,
-			Segments: []jsonl.Segment{}, Parents: append([]uint64{}, r.Parents...), Children: append([]uint64{}, r.Children...),
-		}
-		ro.SetHistory(r.Leader, r.Origin, r.Created, r.Ended)
-		for _, s := range r.Segments {
-			ro.Segments = append(ro.Segments, jsonl.Segment{
-				ID: s.ID, Epoch: s.Epoch, Start: s.Start, End: s.End, Sealed: s.Sealed, Bytes: s.Bytes, Nodes: append([]string{}, s.Nodes...),
-				InBucket: s.InBucket, Released: s.Released,
-			})
-		}
-		out.Ranges = append(out.Ranges, ro)
-	}
-	out.Tiering = jsonl.TieringOf(d.Settings, out.Ranges)
-	return out
+	return d, view.TopicDescriptionOf(response.Last()), nil
 }
 
 func (a *app) topicDescribeCommand() *cobra.Command {
@@ -99,11 +50,10 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-				d, err := c.Admin().DescribeTopic(ctx, args[0])
+				d, out, err := describeTopic(ctx, c, args[0])
 				if err != nil {
 					return err
 				}
-				out := descriptionJSON(d)
 				if out.Tiering != nil {
 					out.Tiering.BucketError = bucketError(ctx, c, d.Name)
 				}
@@ -140,7 +90,7 @@ func bucketError(ctx context.Context, c *client.Client, topic string) string {
 
 // printDescription prints a heading, the settings, and a line for each range
 // and each of its segments.
-func (a *app) printDescription(d descriptionOut, from *client.TopicDescription) error {
+func (a *app) printDescription(d view.TopicDescription, from *client.TopicDescription) error {
 	// Omit the record count for compacted topics. It is misleading, because it excludes records rewritten by
 	// compaction.
 	records := func(n uint64) string {

@@ -10,7 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
 
@@ -32,11 +34,12 @@ func (a *app) clusterEraseCommand() *cobra.Command {
 	durationVar(cmd.Flags(), &wait, "wait", time.Hour, "how long to wait for the nodes")
 	cmd.RunE = a.run(func(ctx context.Context, _ []string) error {
 		return a.withClientWait(ctx, wait, func(ctx context.Context, c *client.Client) error {
+			ctx, response := wire.Capture[*quirev1.EraseResponse](ctx)
 			e, err := c.Admin().Erase(ctx, client.EraseOptions{Progress: a.erasureProgress()})
 			if len(e.Nodes) == 0 {
 				return err
 			}
-			if err := a.printErasure(e); err != nil {
+			if err := a.printErasure(view.ErasureOf(response.Last())); err != nil {
 				return err
 			}
 			if err != nil {
@@ -67,19 +70,9 @@ func (a *app) erasureProgress() func(client.Erasure) {
 	}
 }
 
-func (a *app) printErasure(e client.Erasure) error {
+func (a *app) printErasure(e view.Erasure) error {
 	if a.json {
-		out := jsonl.Erasure{Done: e.Done()}
-		if !e.Before.IsZero() {
-			out.Before = jsonTime(e.Before)
-		}
-		for _, n := range e.Nodes {
-			out.Nodes = append(out.Nodes, jsonl.NodeErasure(n))
-		}
-		for _, d := range e.Retained {
-			out.Retained = append(out.Retained, jsonl.RetainedData(d))
-		}
-		return a.printJSON(out)
+		return a.printJSON(e)
 	}
 	var lines []byte
 	for _, n := range e.Nodes {

@@ -9,6 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/format/view"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 func (a *app) groupCommand() *cobra.Command {
@@ -73,16 +76,17 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+			ctx, response := wire.Capture[*quirev1.DescribeGroupResponse](ctx)
 			info, err := c.Group(args[0], args[1]).Describe(ctx)
 			if err != nil {
 				return err
 			}
 			if a.json {
-				return a.printJSON(groupOf(&info))
+				return a.printJSON(view.GroupOf(response.Last()).ForCLI())
 			}
 			var rows [][]string
 			for _, m := range info.Members {
-				rows = append(rows, append([]string{memberName(&m), fmt.Sprint(m.Parts)}, lagCells(m.Lag)...))
+				rows = append(rows, append([]string{view.MemberName(m.ID, m.Name), fmt.Sprint(m.Parts)}, lagCells(m.Lag)...))
 			}
 			rows = append(rows, append([]string{a.either("(whole group)", "all"), ""}, lagCells(info.Lag)...))
 			if err = a.table("MEMBER PARTS LAG SECONDS", rows); err == nil && info.Paused {
@@ -97,48 +101,10 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 	return cmd
 }
 
-// memberName returns the member's name, or its ID if it has no name.
-func memberName(m *client.MemberInfo) string {
-	if m.Name != "" {
-		return m.Name
-	}
-	return fmt.Sprintf("%x", m.ID)
-}
-
 // secondsSince returns the seconds elapsed since t, or 0 if t is zero or in the future.
 func secondsSince(t time.Time) float64 {
 	if t.IsZero() {
 		return 0
 	}
 	return max(time.Since(t).Seconds(), 0)
-}
-
-type lagOut struct {
-	Records   uint64  `json:"lag_records"`
-	Seconds   float64 `json:"lag_seconds"`
-	Estimated bool    `json:"estimated,omitempty"`
-}
-
-func lagOutOf(l client.Lag) lagOut { return lagOut{l.Records, secondsSince(l.Oldest), l.Estimated} }
-
-type readerOut struct {
-	Member string `json:"member"`
-	Parts  int    `json:"parts"`
-	lagOut
-}
-
-type groupOut struct {
-	lagOut
-	Cursor  string      `json:"cursor"`
-	Members []readerOut `json:"members"`
-	Paused  bool        `json:"paused,omitempty"`
-}
-
-func groupOf(info *client.GroupDescription) groupOut {
-	out := groupOut{lagOutOf(info.Lag), info.Cursor, []readerOut{}, info.Paused}
-	for i := range info.Members {
-		m := &info.Members[i]
-		out.Members = append(out.Members, readerOut{memberName(m), m.Parts, lagOutOf(m.Lag)})
-	}
-	return out
 }

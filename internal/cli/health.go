@@ -14,39 +14,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
 
 // maxStatusRows is the number of unhealthy topics that `cluster status` lists as text, so that its warnings stay in view.
 const maxStatusRows = 20
-
-// summaryOut is the first JSON line of `cluster status`.
-type summaryOut struct {
-	Type            string              `json:"type"`
-	Cluster         string              `json:"cluster"`
-	Nodes           int                 `json:"nodes"`
-	Dead            []string            `json:"dead"`
-	Leader          string              `json:"leader"`
-	Voters          int                 `json:"voters"`
-	VotersWanted    int                 `json:"voters_wanted"`
-	Topics          int                 `json:"topics"`
-	AilingTopics    int                 `json:"ailing_topics"` // deprecated: use unhealthy_topics
-	UnhealthyTopics int                 `json:"unhealthy_topics"`
-	Rebalancing     bool                `json:"rebalancing"`
-	Exposed         []string            `json:"exposed,omitempty"`
-	Leaderless      []int               `json:"leaderless_vnodes,omitempty"`
-	Warnings        []string            `json:"warnings,omitempty"`
-	Problems        []jsonl.Problem     `json:"problems,omitempty"`
-	Usage           []jsonl.NodeUsage   `json:"usage,omitempty"`
-	Bucket          *jsonl.BucketStatus `json:"bucket,omitempty"`
-}
-
-// unhealthyOut is the JSON line that `cluster status` prints for each unhealthy topic.
-type unhealthyOut struct {
-	Type string `json:"type"`
-	jsonl.TopicHealth
-}
 
 func (a *app) clusterNodesCommand() *cobra.Command {
 	return &cobra.Command{
@@ -73,9 +48,9 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: a.run(func(ctx context.Context, _ []string) error {
 			var outage error
-			err := a.health(ctx, func(s *client.ClusterStatus) error {
-				outage = outageOf(s)
-				return a.printStatus(s)
+			err := a.health(ctx, func(s *client.ClusterStatus, v *view.Cluster) error {
+				outage = outageOf(v)
+				return a.printStatus(s, v)
 			})
 			return cmp.Or(err, outage)
 		}),
@@ -84,15 +59,15 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 
 // outageOf returns an error if part of the cluster accepts no writes. A leader election in progress is not an
 // outage if a majority of the voters is alive.
-func outageOf(s *client.ClusterStatus) error {
+func outageOf(s *view.Cluster) error {
 	const hint = "start the missing nodes, or free space on full disks"
 	if s.Cluster != "" && len(s.Nodes) == 0 {
 		return withHint(status.New(status.Unavailable, "this node has not joined a cluster yet"), "check the node's log to see what it is waiting for")
 	}
-	if len(s.Unhealthy) > 0 && s.Unhealthy[0].Blocked > 0 { // sorted worst first
+	if len(s.Unhealthy) > 0 && s.Unhealthy[0].BlockedRanges > 0 { // sorted worst first
 		return withHint(status.New(status.Unavailable, "topic %s has blocked ranges", s.Unhealthy[0].Topic), hint)
 	}
-	if out := summary(s); s.Cluster != "" && !s.Led && out.Voters <= out.VotersWanted/2 {
+	if out := s.Summary(); s.Cluster != "" && !s.Led && out.Voters <= out.VotersWanted/2 {
 		return withHint(status.New(status.Unavailable, "the control plane has no leader and no majority of live voters"), hint)
 	}
 	return nil
@@ -154,29 +129,27 @@ func (a *app) warnAfterRemoval(ctx context.Context, c *client.Client, removed st
 	}
 }
 
-func (a *app) health(ctx context.Context, show func(*client.ClusterStatus) error) error {
+// health passes the status of the cluster to show, both as the client returns it and as its view.
+func (a *app) health(ctx context.Context, show func(*client.ClusterStatus, *view.Cluster) error) error {
 	return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+		ctx, response := wire.Capture[*quirev1.ClusterStatusResponse](ctx)
 		s, err := c.Admin().ClusterStatus(ctx)
 		if err != nil {
 			return err
 		}
-		return show(&s)
+		return show(&s, new(view.ClusterOf(response.Last())))
 	})
 }
 
-func (a *app) printMembers(s *client.ClusterStatus) error {
+func (a *app) printMembers(s *client.ClusterStatus, v *view.Cluster) error {
+	if a.json {
+		for i := range v.Nodes {
+			v.Nodes[i] = v.Nodes[i].ForCLI()
+		}
+		return printLines(a, v.Nodes)
+	}
 	var rows [][]string
 	for _, n := range s.Nodes {
-		if a.json {
-			if err := a.printJSON(jsonl.Node{
-				Node: n.Name, Alive: n.Alive, Role: n.Role, Listen: n.Listen, HTTP: n.HTTP, Peer: n.Peer, Attributes: attributes(n),
-				Store: n.Store, DiskFull: n.DiskFull, Draining: n.Draining, Leads: uint64(n.Leads), Copies: uint64(n.Copies),
-				CopyBytes: uint64(n.CopyBytes), Missing: uint64(n.Missing), MissingBytes: uint64(n.MissingBytes), Written: n.Written, Fault: n.Fault,
-			}); err != nil {
-				return err
-			}
-			continue
-		}
 		state := "alive"
 		if n.Draining {
 			state = "draining"
@@ -199,87 +172,21 @@ func (a *app) printMembers(s *client.ClusterStatus) error {
 		}
 		rows = append(rows, []string{n.Name, state, n.Role, n.Listen, n.HTTP, n.Peer, strings.Join(attrs, ",")})
 	}
-	if a.json {
-		return nil
-	}
 	if s.Cluster == "" {
 		fmt.Fprintln(a.stderr, "quire: this broker is standalone")
 	}
 	return a.table("NODE STATE ROLE LISTEN HTTP PEER ATTRIBUTES", rows)
 }
 
-// attributes returns the node's attributes as a non-nil map, so that JSON shows {} instead of null.
-func attributes(n client.Node) map[string]string {
-	if n.Attributes == nil {
-		return map[string]string{}
+func (a *app) printStatus(s *client.ClusterStatus, v *view.Cluster) error {
+	if a.json {
+		return printLines(a, v.StatusLines())
 	}
-	return n.Attributes
-}
-
-func summary(s *client.ClusterStatus) summaryOut {
-	out := summaryOut{
-		Type: "cluster", Cluster: s.Cluster, Nodes: len(s.Nodes), Dead: []string{},
-		VotersWanted: s.VotersWanted, Topics: s.Topics, AilingTopics: s.UnhealthyTopics, UnhealthyTopics: s.UnhealthyTopics, Rebalancing: s.Rebalancing, Exposed: s.Exposed,
-		Leaderless: leaderless(s), Warnings: s.Warnings,
-	}
-	for _, n := range s.Nodes {
-		if !n.Alive {
-			out.Dead = append(out.Dead, n.Name)
-		}
-		if n.Role == "leader" {
-			out.Leader = n.Name
-		}
-		if n.Alive && isVoter(n) {
-			out.Voters++
-		}
-	}
-	for _, p := range s.Problems {
-		out.Problems = append(out.Problems, jsonl.Problem{
-			Kind: p.Kind, Severity: jsonl.Severity(p.Critical), Summary: p.Summary, Cause: p.Cause, Remedy: p.Remedy, Node: p.Node, Topic: p.Topic,
-		})
-	}
-	if b := s.Bucket; b != nil {
-		out.Bucket = &jsonl.BucketStatus{
-			Location: b.Location, Healthy: b.Healthy, Topics: b.Topics, LocalBytes: b.LocalBytes, BucketBytes: b.BucketBytes,
-			ReleasedBytes: b.ReleasedBytes, BacklogBytes: b.BacklogBytes, RetiredObjects: b.RetiredObjects,
-			Recovery: recoveryOut(b.Recovery),
-		}
-		if !b.BacklogSince.IsZero() {
-			out.Bucket.BacklogSince = jsonTime(b.BacklogSince)
-		}
-	}
-	for _, u := range s.Usage {
-		out.Usage = append(out.Usage, jsonl.NodeUsage{
-			Node: u.Node, Started: jsonTime(u.Started), DiskFreeBytes: u.DiskFreeBytes, DiskSizeBytes: u.DiskSizeBytes,
-			AppendedRecords: u.AppendedRecords, AppendedBytes: u.AppendedBytes, FetchedRecords: u.FetchedRecords, FetchedBytes: u.FetchedBytes,
-		})
-	}
-	return out
-}
-
-func (a *app) printStatus(s *client.ClusterStatus) error {
-	out := summary(s)
-	if !a.json {
-		return cmp.Or(a.printHealth(s, out), a.printProblems(s))
-	}
-	if err := a.printJSON(out); err != nil {
-		return err
-	}
-	for _, h := range s.Unhealthy {
-		err := a.printJSON(unhealthyOut{"topic", jsonl.TopicHealth{
-			Topic: h.Topic, Ranges: h.Ranges, BlockedRanges: h.Blocked, ThinRanges: h.UnderReplicated, Segments: h.Segments,
-			ThinSegments: h.UnderReplicatedSegments, Copies: h.Copies, CopiesWanted: h.CopiesWanted, NarrowRanges: h.TooFewZones,
-			Zones: h.Zones, ZonesWanted: h.ZonesWanted,
-		}})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return cmp.Or(a.printHealth(s, v.Summary()), a.printProblems(s))
 }
 
 // printHealth prints the cluster status as human-readable text.
-func (a *app) printHealth(s *client.ClusterStatus, out summaryOut) error {
+func (a *app) printHealth(s *client.ClusterStatus, out view.ClusterSummary) error {
 	if len(s.Exposed) > 0 {
 		fmt.Fprintf(a.stdout, "INSECURE: anyone who can reach %s over the network has full access\n", strings.Join(s.Exposed, ", "))
 	}
@@ -395,7 +302,7 @@ func (a *app) printProblems(s *client.ClusterStatus) error {
 
 // problemText formats a problem with its cause and remedy.
 func problemText(p *client.Problem) string {
-	return fmt.Sprintf("%s: %s\n  cause: %s\n  do: %s\n", jsonl.Severity(p.Critical), printable(p.Summary), printable(p.Cause), printable(p.Remedy))
+	return fmt.Sprintf("%s: %s\n  cause: %s\n  do: %s\n", view.Severity(p.Critical), printable(p.Summary), printable(p.Cause), printable(p.Remedy))
 }
 
 // fullDisks returns the names of the nodes whose disks are full.

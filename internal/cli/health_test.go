@@ -5,20 +5,21 @@ import (
 	"testing"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/format/view"
 )
 
 func TestClusterStatusFailsOnlyForOutage(t *testing.T) {
-	voter, dead := client.Node{Alive: true, Role: "voter"}, client.Node{Role: "voter"}
+	voter, dead := view.Node{Alive: true, Role: "voter"}, view.Node{Role: "voter"}
 	for name, c := range map[string]struct {
-		status client.ClusterStatus
+		status view.Cluster
 		outage bool
 	}{
-		"single broker": {client.ClusterStatus{Led: true}, false},
-		"degraded":      {client.ClusterStatus{Cluster: "c", Led: true, Nodes: []client.Node{voter, voter, dead}, Unhealthy: []client.TopicHealth{{UnderReplicated: 1}}}, false},
-		"election":      {client.ClusterStatus{Cluster: "c", VotersWanted: 3, Nodes: []client.Node{voter, voter, dead}}, false},
-		"no majority":   {client.ClusterStatus{Cluster: "c", VotersWanted: 3, Nodes: []client.Node{voter, dead, dead}}, true},
-		"blocked":       {client.ClusterStatus{Cluster: "c", Led: true, Nodes: []client.Node{voter}, Unhealthy: []client.TopicHealth{{Blocked: 1}}}, true},
-		"not joined":    {client.ClusterStatus{Cluster: "0"}, true},
+		"single broker": {view.Cluster{Led: true}, false},
+		"degraded":      {view.Cluster{Cluster: "c", Led: true, Nodes: []view.Node{voter, voter, dead}, Unhealthy: []view.TopicHealth{{ThinRanges: 1}}}, false},
+		"election":      {view.Cluster{Cluster: "c", VotersWanted: 3, Nodes: []view.Node{voter, voter, dead}}, false},
+		"no majority":   {view.Cluster{Cluster: "c", VotersWanted: 3, Nodes: []view.Node{voter, dead, dead}}, true},
+		"blocked":       {view.Cluster{Cluster: "c", Led: true, Nodes: []view.Node{voter}, Unhealthy: []view.TopicHealth{{BlockedRanges: 1}}}, true},
+		"not joined":    {view.Cluster{Cluster: "0"}, true},
 	} {
 		if err := outageOf(&c.status); (err != nil) != c.outage {
 			t.Errorf("%s: got %v, want an outage: %v", name, err, c.outage)
@@ -34,7 +35,8 @@ func TestStatusDistinguishesUnpromotedFromDeadVoters(t *testing.T) {
 		"3 of 5 voters are alive; 2 nodes must still be promoted to voter\n": {leader, voter, voter, learner, learner},
 	} {
 		var stdout strings.Builder
-		err := (&app{stdout: &stdout}).printStatus(&client.ClusterStatus{Cluster: "c", Led: true, VotersWanted: 5, Nodes: nodes})
+		status := &client.ClusterStatus{Cluster: "c", Led: true, VotersWanted: 5, Nodes: nodes}
+		err := (&app{stdout: &stdout}).printHealth(status, view.ClusterSummary{Voters: 3, VotersWanted: 5})
 		if err != nil || !strings.Contains(stdout.String(), want) {
 			t.Errorf("got %q and %v, want %q", &stdout, err, want)
 		}

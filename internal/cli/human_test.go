@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/format/view"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/record"
 )
@@ -18,7 +20,11 @@ func TestOnlyTerminalGetsOutputForPeople(t *testing.T) {
 		Topic:  client.Topic{Name: "t", Type: "log", Created: at, Settings: catalog.DefaultSettings().Values()},
 		Ranges: []client.RangeInfo{{ID: 2, Epoch: 131073, Records: 1, Bytes: 2048}},
 	}
-	describe := func(a *app) error { return a.printDescription(descriptionJSON(topic), &topic) }
+	shown := view.TopicDescriptionOf(&quirev1.DescribeTopicResponse{
+		Topic:  &quirev1.Topic{Name: "t", Type: "log"},
+		Ranges: []*quirev1.Range{{Id: 2, Epoch: 131073, Records: 1, Bytes: 2048}},
+	})
+	describe := func(a *app) error { return a.printDescription(shown, &topic) }
 	cluster := client.ClusterStatus{Cluster: "c", Led: true, VotersWanted: 1}
 	for _, tc := range []struct {
 		print           func(*app) error
@@ -28,7 +34,7 @@ func TestOnlyTerminalGetsOutputForPeople(t *testing.T) {
 		{describe, "POSITIONS START END SIZE", "POSITIONS EPOCH START END BYTES"},
 		{describe, "0000 0 0 2.0 KiB 1 record", "0000 131073 0 0 2048 1 record"},
 		{describe, "segment-bytes 1GiB", "segment-bytes 1073741824"},
-		{func(a *app) error { return a.printStatus(&cluster) }, "topics: none yet", "topics: all have their copies; there are none yet"},
+		{func(a *app) error { return a.printStatus(&cluster, &view.Cluster{}) }, "topics: none yet", "topics: all have their copies; there are none yet"},
 		{func(a *app) error { return a.printTrim("t", client.Trim{Records: 1}, false) }, "removed 1 record from", "removed 1 record from"},
 		{func(a *app) error { return a.table("A", nil) }, "A (none) $", "A $"},
 		{func(a *app) error {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/format/view"
 )
 
 func TestStatusSeparatesPendingFromUnavailableCopies(t *testing.T) {
@@ -29,7 +30,7 @@ func TestStatusListsOnlyWorstTopics(t *testing.T) {
 		s.Unhealthy = append(s.Unhealthy, client.TopicHealth{Topic: fmt.Sprint("topic-", i), Copies: 2, CopiesWanted: 3})
 	}
 	var out strings.Builder
-	if err := (&app{stdout: &out}).printStatus(s); err != nil {
+	if err := (&app{stdout: &out}).printStatus(s, &view.Cluster{}); err != nil {
 		t.Fatal(err)
 	}
 	text := out.String()

@@ -14,6 +14,9 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 func (a *app) queueCommand() *cobra.Command {
@@ -186,12 +189,17 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
+			ctx, response := wire.Capture[*quirev1.DescribeQueueResponse](ctx)
 			info, err := q.Describe(ctx)
 			if err != nil {
 				return err
 			}
 			if a.json {
-				return a.printJSON(queueJSON(&info))
+				out, err := view.QueueOf(response.Last()).ForCLI()
+				if err != nil {
+					return err
+				}
+				return a.printJSON(out)
 			}
 			text := queueText(&info)
 			if r := info.Rates; r != nil && a.terminal {
@@ -202,30 +210,6 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 		})
 	})
 	return cmd
-}
-
-func queueJSON(info *client.QueueDescription) map[string]any {
-	consumers := []map[string]any{}
-	for _, c := range info.Consumers {
-		consumers = append(consumers, map[string]any{"name": c.Name, "in_flight": c.InFlight, "idle_seconds": secondsSince(c.LastClaim)})
-	}
-	object := map[string]any{
-		"depth": info.Depth, "in_flight": info.InFlight, "delayed": info.Delayed, "dead": info.Dead, "missed": info.Missed,
-		"oldest_seconds": secondsSince(info.Oldest), "settings": settingsJSON(info.Settings), "consumers": consumers,
-	}
-	if r := info.Rates; r != nil {
-		object["rates"] = map[string]float64{"acked_per_second": r.Acked, "failed_per_second": r.Failed, "window_seconds": r.Window.Seconds()}
-	}
-	if len(info.Brokers) > 0 {
-		object["brokers"] = info.Brokers
-	}
-	if info.OverQuota > 0 {
-		object["over_quota"] = info.OverQuota
-	}
-	if info.Paused {
-		object["paused"] = true
-	}
-	return object
 }
 
 func queueText(info *client.QueueDescription) string {
@@ -279,7 +263,7 @@ func (a *app) queueSetCommand() *cobra.Command {
 				return err
 			}
 			if a.json {
-				return a.printJSON(map[string]any{"settings": settingsJSON(all)})
+				return a.printJSON(view.QueueSettings{Settings: view.Settings(all)})
 			}
 			_, err = fmt.Fprintln(a.stdout, formatSettings(all))
 			return err

@@ -10,6 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/format/view"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 func (a *app) allReadersCommand() *cobra.Command {
@@ -25,21 +28,16 @@ func (a *app) allReadersCommand() *cobra.Command {
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		return a.withPagedClient(ctx, func(c *client.Client) error {
+			topic := strings.Join(args, "")
+			if a.json {
+				return a.printReadersJSON(ctx, c, topic)
+			}
 			var rows [][]string
-			for r, err := range c.Admin().Readers(ctx, strings.Join(args, "")) {
-				if err == nil && a.json {
-					err = a.printJSON(readerLine{
-						r.Topic, kindOf(&r), r.Name, lagOutOf(r.Lag), r.Paused, r.Members, r.Dead, r.Unavailable,
-					})
-				} else {
-					rows = append(rows, readerRow(&r))
-				}
+			for r, err := range c.Admin().Readers(ctx, topic) {
 				if err != nil {
 					return err
 				}
-			}
-			if a.json {
-				return nil
+				rows = append(rows, readerRow(&r))
 			}
 			slices.SortStableFunc(rows, func(x, y []string) int { return cmp.Compare(x[0], y[0]) })
 			return a.table("TOPIC KIND NAME LAG SECONDS STATE", rows)
@@ -54,16 +52,22 @@ func (a *app) withPagedClient(ctx context.Context, requests func(*client.Client)
 	return a.withClient(ctx, func(_ context.Context, c *client.Client) error { return requests(c) })
 }
 
-// readerLine is the JSON form of a group or queue in a listing.
-type readerLine struct {
-	Topic string     `json:"topic"`
-	Kind  readerKind `json:"kind"`
-	Name  string     `json:"name"`
-	lagOut
-	Paused  bool   `json:"paused,omitempty"`
-	Members int    `json:"members,omitempty"`
-	Dead    uint64 `json:"dead,omitempty"`
-	Error   string `json:"error,omitempty"`
+// printReadersJSON prints each page of groups and queues as it arrives.
+func (a *app) printReadersJSON(ctx context.Context, c *client.Client, topic string) error {
+	ctx, pages := wire.Capture[*quirev1.ListReaderLagResponse](ctx)
+	for _, err := range c.Admin().Readers(ctx, topic) {
+		if err != nil {
+			return err
+		}
+		for _, page := range pages.Take() {
+			for _, r := range view.ReadersOf(page) {
+				if err := a.printJSON(r.ForCLI()); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
 }
 
 func kindOf(r *client.ReaderInfo) readerKind {

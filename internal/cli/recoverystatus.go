@@ -5,22 +5,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/format/jsonl"
 )
-
-func recoveryOut(r *client.RecoveryStatus) *jsonl.RecoveryStatus {
-	if r == nil {
-		return nil
-	}
-	out := &jsonl.RecoveryStatus{
-		IntervalMs: r.Interval.Milliseconds(), StaleTopicCount: r.StaleTopicCount, StaleTopics: r.StaleTopics,
-		Failures: r.Failures, Error: r.Error, Superseded: r.Superseded,
-	}
-	if !r.Complete.IsZero() {
-		out.Complete, out.AgeMs = jsonTime(r.Complete), new(r.Age.Milliseconds())
-	}
-	return out
-}
 
 // printRecoveryStatus prints a line about the recovery manifests, if the cluster writes them.
 func (a *app) printRecoveryStatus(r *client.RecoveryStatus) {

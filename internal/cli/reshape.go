@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/format/view"
 )
 
 func (a *app) topicSplitCommand() *cobra.Command {
@@ -84,14 +85,13 @@ func (a *app) topicCompactCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: a.run(func(ctx context.Context, args []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-				d, err := c.Admin().DescribeTopic(ctx, args[0])
+				d, out, err := describeTopic(ctx, c, args[0])
 				if err == nil {
 					err = c.Admin().CompactTopic(ctx, args[0])
 				}
 				if err != nil {
 					return err
 				}
-				out := descriptionJSON(d)
 				if a.json {
 					return a.printJSON(map[string]any{"compacting": args[0], "key_usage": out.Keys})
 				}
@@ -119,11 +119,11 @@ func (a *app) reshape(
 		if err := request(ctx, c); err != nil {
 			return err
 		}
-		d, err := c.Admin().DescribeTopic(ctx, name)
+		_, d, err := describeTopic(ctx, c, name)
 		if err != nil {
 			return err
 		}
-		n := activeRanges(descriptionJSON(d))
+		n := activeRanges(d)
 		if a.json {
 			return a.printJSON(map[string]any{done: name, "ranges": n})
 		}
@@ -133,7 +133,7 @@ func (a *app) reshape(
 }
 
 // activeRanges counts the ranges that accept writes, which are those without children.
-func activeRanges(d descriptionOut) int {
+func activeRanges(d view.TopicDescription) int {
 	n := 0
 	for i := range d.Ranges {
 		if len(d.Ranges[i].Children) == 0 {

@@ -17,6 +17,16 @@ func (a *app) printJSON(v any) error {
 	return enc.Encode(v)
 }
 
+// printLines writes each value to stdout as one line of JSON.
+func printLines[V any](a *app, values []V) error {
+	for _, v := range values {
+		if err := a.printJSON(v); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // table prints rows under a heading, aligned. Cells are escaped with [printable].
 func (a *app) table(heading string, rows [][]string) error {
 	w := tabwriter.NewWriter(a.stdout, 0, 8, 2, ' ', 0)

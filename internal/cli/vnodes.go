@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/status"
 )
 
@@ -78,18 +78,15 @@ func (a *app) addVnodes(ctx context.Context, add func(*client.Admin, context.Con
 	return a.health(ctx, a.printVnodes)
 }
 
-func (a *app) printVnodes(s *client.ClusterStatus) error {
+func (a *app) printVnodes(_ *client.ClusterStatus, s *view.Cluster) error {
 	if len(s.Vnodes) == 0 {
 		return status.New(status.NotSupported, "this broker does not support vnodes: upgrade it")
 	}
+	if a.json {
+		return printLines(a, s.Vnodes)
+	}
 	var rows [][]string
 	for _, v := range s.Vnodes {
-		if a.json {
-			if err := a.printJSON(jsonl.Vnode(v)); err != nil {
-				return err
-			}
-			continue
-		}
 		state := "ready"
 		if !v.Led {
 			state = "no leader"
@@ -101,18 +98,5 @@ func (a *app) printVnodes(s *client.ClusterStatus) error {
 			cmp.Or(v.Leader, "-"), cmp.Or(strings.Join(v.Voters, ","), "-"),
 		})
 	}
-	if a.json {
-		return nil
-	}
 	return a.table("VNODE SHARE TOPICS RANGES STATE LEADER VOTERS", rows)
-}
-
-// leaderless lists the vnodes (catalog shards) that have no Raft leader.
-func leaderless(s *client.ClusterStatus) (numbers []int) {
-	for _, v := range s.Vnodes {
-		if !v.Led {
-			numbers = append(numbers, v.Number)
-		}
-	}
-	return numbers
 }

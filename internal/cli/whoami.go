@@ -8,7 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -19,12 +20,13 @@ func (a *app) accessWhoamiCommand() *cobra.Command {
 		Example: "  quire access whoami\n  quire access whoami orders --json",
 		RunE: a.run(func(ctx context.Context, topics []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+				ctx, response := wire.Capture[*quirev1.WhoamiResponse](ctx)
 				login, err := c.Admin().Whoami(ctx, topics...)
 				if err != nil {
 					return err
 				}
 				if a.json {
-					return a.printJSON(whoamiOut(&login))
+					return a.printJSON(view.WhoamiOf(response.Last()))
 				}
 				return a.printLogin(&login)
 			})
@@ -50,19 +52,4 @@ func (a *app) printLogin(l *client.Login) error {
 		rows = append(rows, []string{p.Permission, cmp.Or(p.Topic, "(cluster)"), allowed})
 	}
 	return a.table("PERMISSION ON ALLOWED", rows)
-}
-
-// whoamiOut returns the same JSON as GET /v1/whoami.
-func whoamiOut(l *client.Login) jsonl.Whoami {
-	m := &quirev1.WhoamiResponse{
-		Name: l.Name, Tenant: l.Tenant, Method: l.Method, Node: l.Node, Cluster: l.Cluster,
-		Version: l.Version, Level: uint32(l.FeatureLevel), Http: l.HTTP,
-	}
-	if !l.Expires.IsZero() {
-		m.ExpiresUs = l.Expires.UnixMicro()
-	}
-	for _, p := range l.Permissions {
-		m.Permissions = append(m.Permissions, &quirev1.PermissionCheck{Permission: p.Permission, Topic: p.Topic, Allowed: p.Allowed, Needs: p.Needs})
-	}
-	return jsonl.WhoamiOf(m)
 }

@@ -37,11 +37,6 @@ func (s *Session) perform(op *Operation, target *string, do func() error) (err e
 	return s.login.Audit(op.Audit, *target, err)
 }
 
-// Run performs an operation that has no result; see Operation.IsCommand.
-func (a Admin) Run(ctx context.Context, op *Operation, c Command) error {
-	return a.s.about(c.Group, c.Queue).perform(op, &c.Target, func() error { return op.run(ctx, a.s.backend, c) })
-}
-
 // CreateTopic creates a topic within the client's quota.
 func (a Admin) CreateTopic(ctx context.Context, name string, typ TopicType, settings map[string]string) (TopicInfo, error) {
 	return a.createTopic(ctx, name, func(name string) (TopicInfo, error) { return a.s.backend.CreateTopic(ctx, name, typ, settings) })
@@ -72,15 +67,6 @@ func (a Admin) createTopic(ctx context.Context, name string, create func(name st
 	if status.CodeOf(err) == status.TopicNotFound && !s.who.CanSee(name) { // "not found" would be misleading for a create request
 		err = status.New(status.NotPermitted, "%s does not have permission to manage a topic with this name", s.who.Name)
 	}
-	return t, err
-}
-
-// AlterTopic changes the settings of a topic.
-func (a Admin) AlterTopic(ctx context.Context, name string, changes map[string]string) (t TopicInfo, err error) {
-	err = a.s.perform(AlterTopic, &name, func() (err error) {
-		t, err = a.s.backend.AlterTopic(ctx, name, changes)
-		return err
-	})
 	return t, err
 }
 
@@ -138,14 +124,6 @@ func (a Admin) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogReques
 		_ = a.s.login.Audit(BackUpCatalog.Audit, q.Topic, nil)
 	}
 	return a.s.backend.BackupCatalog(ctx, q)
-}
-
-// BackupRecords reads stored batches of a topic.
-func (a Admin) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequest) (*quirev1.BackupRecordsResponse, error) {
-	if err := a.s.Authorize(BackUpRecords.Permission, ""); err != nil {
-		return nil, err
-	}
-	return a.s.backend.BackupRecords(ctx, q)
 }
 
 // Access manages identities, roles, tenants and quotas. The required permission depends on which of them is

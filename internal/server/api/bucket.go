@@ -10,27 +10,25 @@ import (
 
 // The entries of Operations that maintain the cluster's bucket.
 var (
-	CheckBucket   = &Operation{Permission: MayAdminister, Frame: wire.TypeCheckBucketRequest}
-	DeleteOrphans = &Operation{Permission: MayAdminister, Audit: "delete orphaned objects", Frame: wire.TypeCheckBucketRequest}
-	AdoptBucket   = &Operation{Permission: MayAdminister, Audit: "adopt objects", Frame: wire.TypeAdoptBucketRequest}
+	// checkBucket compares the bucket with the catalog.
+	checkBucket = bind(Operation{Permission: MayAdminister}, handler[*quirev1.CheckBucketRequest]{
+		selects: func(m *quirev1.CheckBucketRequest) bool { return !m.DeleteOrphans },
+		run: func(ctx context.Context, s *Session, m *quirev1.CheckBucketRequest) (wire.Message, error) {
+			return s.backend.CheckBucket(ctx, m)
+		},
+	})
+	deleteOrphans = bind(Operation{Permission: MayAdminister, Audit: "delete orphaned objects"}, handler[*quirev1.CheckBucketRequest]{
+		selects: func(m *quirev1.CheckBucketRequest) bool { return m.DeleteOrphans },
+		run: func(ctx context.Context, s *Session, m *quirev1.CheckBucketRequest) (wire.Message, error) {
+			return s.backend.CheckBucket(ctx, m)
+		},
+	})
+	AdoptBucket = &Operation{Permission: MayAdminister, Audit: "adopt objects", Frame: wire.TypeAdoptBucketRequest}
 )
 
 type bucketBackend interface {
 	CheckBucket(ctx context.Context, q *quirev1.CheckBucketRequest) (*quirev1.CheckBucketResponse, error)
 	AdoptBucket(ctx context.Context, q *quirev1.AdoptBucketRequest) (*quirev1.AdoptBucketResponse, error)
-}
-
-// CheckBucket compares the bucket with the catalog, and deletes orphaned objects if q.DeleteOrphans is set.
-func (a Admin) CheckBucket(ctx context.Context, q *quirev1.CheckBucketRequest) (report *quirev1.CheckBucketResponse, err error) {
-	op := CheckBucket
-	if q.DeleteOrphans {
-		op = DeleteOrphans
-	}
-	err = a.s.perform(op, new(""), func() (err error) {
-		report, err = a.s.backend.CheckBucket(ctx, q)
-		return err
-	})
-	return report, err
 }
 
 // AdoptBucket makes the cluster responsible for deleting the objects that it has inherited.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -29,7 +28,7 @@ func (q Queues) Claim(
 	for {
 		// Once memory is reserved, accept the records that fit in it instead of waiting for a larger reservation.
 		req.MaxBytes, req.AcceptFewer = uint32(max(reserved, unreservedClaimBytes)), reserved > 0
-		res, err = coordinate[*quirev1.ClaimResponse](ctx, q.s, wire.TypeClaimRequest, req)
+		res, err = coordinate[*quirev1.ClaimResponse](ctx, q.s, req)
 		if len(res.GetRecords()) > 0 {
 			if q.s.HasQuota() {
 				q.s.meter.CountRead(res.SizeVT())

@@ -23,10 +23,16 @@ var (
 		Permission: MayMonitor, Frame: wire.TypeListClientsRequest,
 		Route: "GET /v1/cluster/clients", Summary: "List the client connections of all nodes",
 	}
-	CloseClient = &Operation{
-		Permission: MayAdminister, Audit: "close client", Frame: wire.TypeCloseClientRequest,
+	closeClient = bind(Operation{
+		Permission: MayAdminister, Audit: "close client",
 		Route: "DELETE /v1/cluster/clients/{client}", Summary: "Close a client connection of any node",
-	}
+	}, handler[*quirev1.CloseClientRequest]{
+		target:   func(m *quirev1.CloseClientRequest) *string { return new(truncated(m.Id, maxTopicNameBytes)) },
+		fromPath: func(p Path) *quirev1.CloseClientRequest { return &quirev1.CloseClientRequest{Id: p("client")} },
+		run: func(ctx context.Context, s *Session, m *quirev1.CloseClientRequest) (wire.Message, error) {
+			return nil, s.service.closeClient(ctx, m)
+		},
+	})
 )
 
 // The sizes of a page of connections.
@@ -197,33 +203,30 @@ func (c *Connection) topicsUsedWith(p Permission) (names []string) {
 	return slices.Compact(names)
 }
 
-// CloseClient closes a connection of any node. It does not keep the client from connecting again.
-func (a Admin) CloseClient(ctx context.Context, m *quirev1.CloseClientRequest) error {
-	return a.s.perform(CloseClient, new(truncated(m.Id, maxTopicNameBytes)), func() error {
-		id, err := parseClientID(m.Id)
-		if err != nil {
-			return err
-		}
-		service := a.s.service
-		if self := service.directory().Self; self == "" || id.node == "" || id.node == self {
-			return service.CloseLocalClient(m)
-		}
-		ctx, cancel := context.WithTimeout(ctx, clientsTimeout)
-		defer cancel()
-		err = service.cfg.Cluster.CloseClientOn(ctx, id.node, m)
-		if err != nil && ctx.Err() != nil {
-			return status.New(status.Timeout, "node %s did not respond within %v", id.node, clientsTimeout)
-		}
-		if status.CodeOf(err) == status.InvalidArgument { // the ID is well-formed, and a remote error has lost its cause
-			return errNoClient(m.Id)
-		}
+// closeClient closes a connection of any node. It does not keep the client from connecting again.
+func (s *Service) closeClient(ctx context.Context, m *quirev1.CloseClientRequest) error {
+	id, err := parseClientID(m.Id)
+	if err != nil {
 		return err
-	})
+	}
+	if self := s.directory().Self; self == "" || id.node == "" || id.node == self {
+		return s.CloseLocalClient(m)
+	}
+	ctx, cancel := context.WithTimeout(ctx, clientsTimeout)
+	defer cancel()
+	err = s.cfg.Cluster.CloseClientOn(ctx, id.node, m)
+	if err != nil && ctx.Err() != nil {
+		return status.New(status.Timeout, "node %s did not respond within %v", id.node, clientsTimeout)
+	}
+	if status.CodeOf(err) == status.InvalidArgument { // the ID is well-formed, and a remote error has lost its cause
+		return errNoClient(m.Id)
+	}
+	return err
 }
 
 // AuthorizeClose returns nil if the client may close all the given connections of this broker, which the caller must
 // then do. A client may close the connections of its own identity. Any other connection needs the permission of
-// CloseClient, and is audited in the same way.
+// closeClient, and is audited in the same way.
 func (a Admin) AuthorizeClose(conns []*Connection) error {
 	self := a.s.service.directory().Self
 	for _, c := range conns {
@@ -233,7 +236,7 @@ func (a Admin) AuthorizeClose(conns []*Connection) error {
 		if own {
 			continue
 		}
-		if err := a.s.perform(CloseClient, new(clientID{self, c.number}.String()), func() error { return nil }); err != nil {
+		if err := a.s.perform(closeClient, new(clientID{self, c.number}.String()), func() error { return nil }); err != nil {
 			return err
 		}
 	}

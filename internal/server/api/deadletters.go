@@ -8,13 +8,13 @@ import (
 )
 
 // settleDead authorizes, forwards and audits a request that redrives or discards dead letters.
-func settleDead[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string, redrive bool) (res R, err error) {
+func settleDead[R wire.Message](ctx context.Context, s *Session, req wire.Message, topic *string, redrive bool) (res R, err error) {
 	s = s.aboutRequest(req)
 	if err := s.resolve(MayShare, topic); err != nil {
 		return res, err
 	}
 	if err = s.admit(ctx, Free); err == nil {
-		res, err = coordinate[R](ctx, s, t, req)
+		res, err = coordinate[R](ctx, s, req)
 	}
 	// A page that only returns a cursor, as the first one always does, is neither a change nor the outcome.
 	if page, ok := any(res).(*quirev1.SettleDeadByReasonResponse); ok && err == nil && page.Settled == 0 && page.Next != "" {

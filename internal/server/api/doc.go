@@ -22,12 +22,15 @@
 //
 // # Adding an administrative operation
 //
-//  1. Add the request and response messages to native.proto, and their frame types to package wire.
-//  2. Implement the operation in the broker, and add its method to [Backend].
-//  3. Add a row to [Operations], with the permission, audit name, frame and route.
-//  4. Add the call to the Go client and the command line.
+//  1. Add the request and response messages to admin.proto, and run tools/proto.sh generate.
+//  2. In wire/requests.go, add their frame types and a row, which sets the feature, the retry policy and the scheduling.
+//     If the operation needs a new feature, add that to package feature.
+//  3. Implement the operation in the broker. If the handler cannot reach it through [Backend], add the method there.
+//  4. Add a row to [Operations] with bind: the permission, the audit name, the route and the handler.
+//  5. If it has a result, add its JSON form to package view, and name that in the row's [View].
+//  6. Add a method to the Go client, and a command to the command line.
 //
-// If the operation has no result, both servers now serve it and the OpenAPI document lists it. An operation with a
-// result has a typed method instead of Operation.run, and each server needs a function that encodes the result. The
-// conformance test in this package fails until it has a case for the new row.
+// Both servers now serve the operation, and the OpenAPI document lists it. The HTTP server needs code only if the
+// arguments are not all in the path: a function that builds the request from the query or the body, listed in its
+// adminRoutes. The conformance test in this package fails until it has a case for the new row.
 package api

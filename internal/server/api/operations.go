@@ -4,116 +4,88 @@ import (
 	"context"
 	"strconv"
 
+	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/status"
 )
 
-// Operation is an administrative operation: who may perform it, how it is audited, and how each protocol names it.
-type Operation struct {
-	Permission Permission
-	// Audit is the action in the audit log. It is empty if the operation changes nothing.
-	Audit string
-	// Frame is the request type of the native protocol. The response has the next type.
-	Frame wire.Type
-	// Route is the HTTP method and path, or empty if there is none. Summary describes it in the OpenAPI document.
-	Route, Summary string
-
-	// decode returns the arguments in a native request. It reports false if the request is another operation that
-	// shares the frame type. decode and run are nil for an operation with a result.
-	decode func(wire.Message) (Command, bool)
-	run    func(context.Context, Backend, Command) error
-}
-
-// Command holds the arguments of an operation without a result.
-type Command struct {
-	// Target is the topic, node or number that the operation applies to, as it appears in the audit log.
-	Target       string
-	Group, Queue string
-	Key          []byte
-	Number       int
-	Stop         bool
-}
-
-// NumberCommand returns the Command for an operation whose only argument is the number n.
-func NumberCommand(n int) Command { return Command{Target: strconv.Itoa(n), Number: n} }
-
-// IsCommand reports whether op has no result, and is performed with Admin.Run.
-func (op *Operation) IsCommand() bool { return op.run != nil }
-
-// DecodeCommand returns the operation and the arguments of a native request that has no result.
-func DecodeCommand(t wire.Type, m wire.Message) (*Operation, Command, error) {
-	for _, op := range Operations {
-		if op.Frame != t || !op.IsCommand() {
-			continue
-		}
-		if c, ok := op.decode(m); ok {
-			return op, c, nil
-		}
-	}
-	return nil, Command{}, status.New(status.NotSupported, "this broker does not support this kind of %v: upgrade the broker", t)
-}
-
-// Operations is the table of all administrative operations. It must not be modified.
+// Operations is the table of all administrative operations. It must not be modified. An operation is exported if it has
+// a method instead of a handler, or if the HTTP server reads its arguments from more than the path.
 var Operations = []*Operation{
 	ListTopics, DescribeTopic, CreateTopic, AlterTopic, DeleteTopic, SplitTopic,
 	ReadBackward, GetRecord, CountRecords, TrimTopic,
-	{
-		Permission: MayManage, Audit: "merge topic", Frame: wire.TypeMergeTopicRequest,
+	bind(Operation{
+		Permission: MayManage, Audit: "merge topic",
 		Route: "POST /v1/topics/{topic}/merge", Summary: "Merge the smallest pair of adjacent ranges",
-		decode: named, run: onTarget(Backend.MergeTopic),
-	},
-	{
-		Permission: MayManage, Audit: "reassign topic", Frame: wire.TypeRestripeTopicRequest,
+	}, handler[*quirev1.MergeTopicRequest]{
+		target:   func(m *quirev1.MergeTopicRequest) *string { return &m.Name },
+		fromPath: func(p Path) *quirev1.MergeTopicRequest { return &quirev1.MergeTopicRequest{Name: p("topic")} },
+		run: func(ctx context.Context, s *Session, m *quirev1.MergeTopicRequest) (wire.Message, error) {
+			return nil, s.backend.MergeTopic(ctx, m.Name)
+		},
+	}),
+	bind(Operation{
+		Permission: MayManage, Audit: "reassign topic",
 		Route: "POST /v1/topics/{topic}/reassign", Summary: "Start new segments on the nodes that the current placement selects",
-		decode: named, run: onTarget(Backend.RestripeTopic),
-	},
-	{
-		Permission: MayManage, Audit: "compact topic", Frame: wire.TypeCompactTopicRequest,
+	}, handler[*quirev1.RestripeTopicRequest]{
+		target:   func(m *quirev1.RestripeTopicRequest) *string { return &m.Name },
+		fromPath: func(p Path) *quirev1.RestripeTopicRequest { return &quirev1.RestripeTopicRequest{Name: p("topic")} },
+		run: func(ctx context.Context, s *Session, m *quirev1.RestripeTopicRequest) (wire.Message, error) {
+			return nil, s.backend.RestripeTopic(ctx, m.Name)
+		},
+	}),
+	bind(Operation{
+		Permission: MayManage, Audit: "compact topic",
 		Route: "POST /v1/topics/{topic}/compact", Summary: "Compact a cache or counter topic now",
-		decode: named, run: onTarget(Backend.CompactTopic),
-	},
+	}, handler[*quirev1.CompactTopicRequest]{
+		target:   func(m *quirev1.CompactTopicRequest) *string { return &m.Name },
+		fromPath: func(p Path) *quirev1.CompactTopicRequest { return &quirev1.CompactTopicRequest{Name: p("topic")} },
+		run: func(ctx context.Context, s *Session, m *quirev1.CompactTopicRequest) (wire.Message, error) {
+			return nil, s.backend.CompactTopic(ctx, m.Name)
+		},
+	}),
 
-	AlterQueue, ResetGroup, PurgeQueue, ResetQueue, PreviewReset, PauseQueue, ResumeQueue, PauseGroup, ResumeGroup,
-	{
-		Permission: MayManage, Audit: "delete group or queue", Frame: wire.TypeDeleteReaderRequest,
-		Route: "DELETE /v1/topics/{topic}/queues/{queue}", Summary: "Delete a queue and its dead letters",
-		decode: reader(true), run: deleteReader,
-	},
-	{
-		Permission: MayManage, Audit: "delete group or queue", Frame: wire.TypeDeleteReaderRequest,
-		Route: "DELETE /v1/topics/{topic}/groups/{group}", Summary: "Delete a group",
-		decode: reader(false), run: deleteReader,
-	},
+	AlterQueue, ResetGroup, PurgeQueue, ResetQueue, previewReset,
+	pauseOperation("queue", false, "Stop delivering the records of a queue"),
+	pauseOperation("queue", true, "Resume a paused queue"),
+	pauseOperation("group", false, "Stop the members of a group from reading"),
+	pauseOperation("group", true, "Resume a paused group"),
+	deleteOperation("queue", "Delete a queue and its dead letters"),
+	deleteOperation("group", "Delete a group"),
 
-	DescribeCluster, ListClients, CloseClient, ExportAccess, ApplyAccess,
-	{
-		Permission: MayAdminister, Audit: "remove node", Frame: wire.TypeRemoveNodeRequest,
+	DescribeCluster, ListClients, closeClient, ExportAccess, ApplyAccess,
+	bind(Operation{
+		Permission: MayAdminister, Audit: "remove node",
 		Route: "DELETE /v1/cluster/nodes/{node}", Summary: "Permanently remove a dead node",
-		decode: removal(false), run: onTarget(Backend.RemoveNode),
-	},
-	{
-		Permission: MayAdminister, Audit: "remove node and lose", Frame: wire.TypeRemoveNodeRequest,
-		decode: removal(true), run: onTarget(Backend.ForceRemoveNode),
-	},
-	{
-		Permission: MayAdminister, Audit: "drain node", Frame: wire.TypePlanRequest,
-		Route: "POST /v1/cluster/nodes/{node}/drain", Summary: "Drain a node: move its leadership and replicas to other nodes",
-		decode: drainPlan(false),
-		run:    func(ctx context.Context, b Backend, c Command) error { return b.DrainNode(ctx, c.Target, true) },
-	},
-	{
-		Permission: MayAdminister, Audit: "undrain node", Frame: wire.TypePlanRequest,
-		Route: "POST /v1/cluster/nodes/{node}/undrain", Summary: "Return a drained node to service",
-		decode: drainPlan(true),
-		run:    func(ctx context.Context, b Backend, c Command) error { return b.DrainNode(ctx, c.Target, false) },
-	},
-	Rebalance, GrowVnodes, SplitVnode, BackUpCatalog, BackUpRecords,
-	CheckBucket, DeleteOrphans, AdoptBucket, Erase,
+	}, handler[*quirev1.RemoveNodeRequest]{
+		selects:  func(m *quirev1.RemoveNodeRequest) bool { return !m.AcceptLoss },
+		target:   func(m *quirev1.RemoveNodeRequest) *string { return &m.Name },
+		fromPath: func(p Path) *quirev1.RemoveNodeRequest { return &quirev1.RemoveNodeRequest{Name: p("node")} },
+		run: func(ctx context.Context, s *Session, m *quirev1.RemoveNodeRequest) (wire.Message, error) {
+			return nil, s.backend.RemoveNode(ctx, m.Name)
+		},
+	}),
+	bind(Operation{Permission: MayAdminister, Audit: "remove node and lose"}, handler[*quirev1.RemoveNodeRequest]{
+		selects: func(m *quirev1.RemoveNodeRequest) bool { return m.AcceptLoss },
+		target:  func(m *quirev1.RemoveNodeRequest) *string { return &m.Name },
+		run: func(ctx context.Context, s *Session, m *quirev1.RemoveNodeRequest) (wire.Message, error) {
+			return nil, s.backend.ForceRemoveNode(ctx, m.Name)
+		},
+	}),
+	drainOperation("drain", false, "Drain a node: move its leadership and replicas to other nodes"),
+	drainOperation("undrain", true, "Return a drained node to service"),
+	Rebalance, GrowVnodes, SplitVnode, Erase,
+
+	BackUpCatalog,
+	bind(Operation{Permission: MayBackUp}, handler[*quirev1.BackupRecordsRequest]{
+		run: func(ctx context.Context, s *Session, m *quirev1.BackupRecordsRequest) (wire.Message, error) {
+			return s.backend.BackupRecords(ctx, m)
+		},
+	}),
+	checkBucket, deleteOrphans, AdoptBucket,
 }
 
-// These entries of Operations are named so that servers can refer to them. Each returns a result, or takes
-// arguments that are not part of its URL path.
+// The operations on topics.
 var (
 	ListTopics = &Operation{
 		Permission: MayDescribe, Frame: wire.TypeListTopicsRequest,
@@ -127,100 +99,91 @@ var (
 		Permission: MayManage, Audit: "create topic", Frame: wire.TypeCreateTopicRequest,
 		Route: "PUT /v1/topics/{topic}", Summary: "Create a topic, or return the existing one if its type and settings match",
 	}
-	AlterTopic = &Operation{
-		Permission: MayManage, Audit: "alter topic", Frame: wire.TypeAlterTopicRequest,
+	AlterTopic = bind(Operation{
+		Permission: MayManage, Audit: "alter topic",
+		View:  shownAs(func(m *quirev1.AlterTopicResponse) view.Topic { return view.TopicOf(m.Topic) }),
 		Route: "PATCH /v1/topics/{topic}", Summary: "Change topic settings",
-	}
-	DeleteTopic = &Operation{
-		Permission: MayManage, Audit: "delete topic", Frame: wire.TypeDeleteTopicRequest,
-		Route: "DELETE /v1/topics/{topic}", Summary: "Delete a topic and its records",
-		decode: named, run: onTarget(Backend.DeleteTopic),
-	}
-	SplitTopic = &Operation{
-		Permission: MayManage, Audit: "split topic", Frame: wire.TypeSplitTopicRequest,
-		Route: "POST /v1/topics/{topic}/split", Summary: "Split a range at the given key, or split the largest range",
-		decode: func(m wire.Message) (Command, bool) {
-			req := m.(*quirev1.SplitTopicRequest)
-			return Command{Target: req.Name, Key: req.AtKey}, true
+	}, handler[*quirev1.AlterTopicRequest]{
+		target: func(m *quirev1.AlterTopicRequest) *string { return &m.Name },
+		run: func(ctx context.Context, s *Session, m *quirev1.AlterTopicRequest) (wire.Message, error) {
+			t, err := s.backend.AlterTopic(ctx, m.Name, m.GetSettings().GetValues())
+			return &quirev1.AlterTopicResponse{Topic: TopicMessage(&t)}, err
 		},
-		run: func(ctx context.Context, b Backend, c Command) error { return b.SplitTopic(ctx, c.Target, c.Key) },
-	}
-	AlterQueue = &Operation{
-		Permission: MayManage, Audit: "alter queue", Frame: wire.TypeAlterQueueRequest,
-		Route: "PATCH /v1/topics/{topic}/queues/{queue}", Summary: "Change queue settings: max_attempts, order, backoff",
-	}
-	ResetGroup = &Operation{
-		Permission: MayManage, Audit: "reset group", Frame: wire.TypeResetGroupRequest,
-		Route: "POST /v1/topics/{topic}/groups/{group}/reset", Summary: "Reset a group to an earlier or later position",
-	}
+	})
+	DeleteTopic = bind(Operation{
+		Permission: MayManage, Audit: "delete topic",
+		Route: "DELETE /v1/topics/{topic}", Summary: "Delete a topic and its records",
+	}, handler[*quirev1.DeleteTopicRequest]{
+		target:   func(m *quirev1.DeleteTopicRequest) *string { return &m.Name },
+		fromPath: func(p Path) *quirev1.DeleteTopicRequest { return &quirev1.DeleteTopicRequest{Name: p("topic")} },
+		run: func(ctx context.Context, s *Session, m *quirev1.DeleteTopicRequest) (wire.Message, error) {
+			return nil, s.backend.DeleteTopic(ctx, m.Name)
+		},
+	})
+	SplitTopic = bind(Operation{
+		Permission: MayManage, Audit: "split topic",
+		Route: "POST /v1/topics/{topic}/split", Summary: "Split a range at the given key, or split the largest range",
+	}, handler[*quirev1.SplitTopicRequest]{
+		target: func(m *quirev1.SplitTopicRequest) *string { return &m.Name },
+		run: func(ctx context.Context, s *Session, m *quirev1.SplitTopicRequest) (wire.Message, error) {
+			return nil, s.backend.SplitTopic(ctx, m.Name, m.AtKey)
+		},
+	})
+)
+
+// The operations on the cluster.
+var (
 	DescribeCluster = &Operation{
 		Permission: MayMonitor, Frame: wire.TypeClusterStatusRequest,
 		Route: "GET /v1/cluster", Summary: "Describe the state of the nodes and of all topic replicas",
 	}
-	Rebalance = &Operation{
-		Permission: MayAdminister, Audit: "rebalance", Frame: wire.TypePlanRequest,
+	Rebalance = bind(Operation{
+		Permission: MayAdminister, Audit: "rebalance",
 		Route: "POST /v1/cluster/rebalance", Summary: "Rebalance sealed segments across the current nodes",
-		decode: func(m wire.Message) (Command, bool) {
-			req := m.(*quirev1.PlanRequest)
-			return Command{Stop: req.Cancel}, req.Plan == quirev1.PlanRequest_PLAN_REBALANCE
+	}, handler[*quirev1.PlanRequest]{
+		selects: func(m *quirev1.PlanRequest) bool { return m.Plan == quirev1.PlanRequest_PLAN_REBALANCE },
+		run: func(ctx context.Context, s *Session, m *quirev1.PlanRequest) (wire.Message, error) {
+			return nil, s.backend.Rebalance(ctx, !m.Cancel)
 		},
-		run: func(ctx context.Context, b Backend, c Command) error { return b.Rebalance(ctx, !c.Stop) },
-	}
-	GrowVnodes = &Operation{
-		Permission: MayAdminister, Audit: "grow vnodes", Frame: wire.TypePlanRequest,
+	})
+	GrowVnodes = bind(Operation{
+		Permission: MayAdminister, Audit: "grow vnodes",
 		Route: "POST /v1/cluster/vnodes/grow", Summary: "Split the largest vnodes until the target count is reached",
-		decode: numberPlan(quirev1.PlanRequest_PLAN_GROW_VNODES),
-		run:    func(ctx context.Context, b Backend, c Command) error { return b.GrowVnodes(ctx, c.Number) },
-	}
-	SplitVnode = &Operation{
-		Permission: MayAdminister, Audit: "split vnode", Frame: wire.TypePlanRequest,
+	}, handler[*quirev1.PlanRequest]{
+		selects: func(m *quirev1.PlanRequest) bool { return m.Plan == quirev1.PlanRequest_PLAN_GROW_VNODES },
+		target:  func(m *quirev1.PlanRequest) *string { return new(strconv.FormatInt(m.Number, 10)) },
+		run: func(ctx context.Context, s *Session, m *quirev1.PlanRequest) (wire.Message, error) {
+			return nil, s.backend.GrowVnodes(ctx, int(m.Number))
+		},
+	})
+	SplitVnode = bind(Operation{
+		Permission: MayAdminister, Audit: "split vnode",
 		Route: "POST /v1/cluster/vnodes/{vnode}/split", Summary: "Split a vnode, moving half of its topics to a new one",
-		decode: numberPlan(quirev1.PlanRequest_PLAN_SPLIT_VNODE),
-		run:    func(ctx context.Context, b Backend, c Command) error { return b.SplitVnode(ctx, c.Number) },
-	}
+	}, handler[*quirev1.PlanRequest]{
+		selects: func(m *quirev1.PlanRequest) bool { return m.Plan == quirev1.PlanRequest_PLAN_SPLIT_VNODE },
+		target:  func(m *quirev1.PlanRequest) *string { return new(strconv.FormatInt(m.Number, 10)) },
+		run: func(ctx context.Context, s *Session, m *quirev1.PlanRequest) (wire.Message, error) {
+			return nil, s.backend.SplitVnode(ctx, int(m.Number))
+		},
+	})
 	BackUpCatalog = &Operation{Permission: MayBackUp, Audit: "back up", Frame: wire.TypeBackupCatalogRequest}
-	BackUpRecords = &Operation{Permission: MayBackUp, Frame: wire.TypeBackupRecordsRequest}
 )
 
-// onTarget adapts a Backend method whose only argument is a name, so that it can be used as Operation.run.
-func onTarget(method func(Backend, context.Context, string) error) func(context.Context, Backend, Command) error {
-	return func(ctx context.Context, b Backend, c Command) error { return method(b, ctx, c.Target) }
-}
-
-// named is the Operation.decode function for a native request whose only argument is its "name" field.
-func named(m wire.Message) (Command, bool) {
-	return Command{Target: m.(interface{ GetName() string }).GetName()}, true
-}
-
-func reader(queue bool) func(wire.Message) (Command, bool) {
-	return func(m wire.Message) (Command, bool) {
-		req := m.(*quirev1.DeleteReaderRequest)
-		return Command{Target: req.Topic, Group: req.Group, Queue: req.Queue}, (req.Queue != "") == queue
-	}
-}
-
-func deleteReader(ctx context.Context, b Backend, c Command) error {
-	_, err := b.Handle(ctx, wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: c.Target, Group: c.Group, Queue: c.Queue})
-	return err
-}
-
-func removal(acceptLoss bool) func(wire.Message) (Command, bool) {
-	return func(m wire.Message) (Command, bool) {
-		req := m.(*quirev1.RemoveNodeRequest)
-		return Command{Target: req.Name}, req.AcceptLoss == acceptLoss
-	}
-}
-
-func drainPlan(cancel bool) func(wire.Message) (Command, bool) {
-	return func(m wire.Message) (Command, bool) {
-		req := m.(*quirev1.PlanRequest)
-		return Command{Target: req.Node}, req.Plan == quirev1.PlanRequest_PLAN_DRAIN && req.Cancel == cancel
-	}
-}
-
-func numberPlan(plan quirev1.PlanRequest_Plan) func(wire.Message) (Command, bool) {
-	return func(m wire.Message) (Command, bool) {
-		req := m.(*quirev1.PlanRequest)
-		return NumberCommand(int(req.Number)), req.Plan == plan
-	}
+// drainOperation returns the operation that starts or cancels the drain of a node.
+func drainOperation(verb string, cancel bool, summary string) *Operation {
+	return bind(Operation{
+		Permission: MayAdminister, Audit: verb + " node",
+		Route: "POST /v1/cluster/nodes/{node}/" + verb, Summary: summary,
+	}, handler[*quirev1.PlanRequest]{
+		selects: func(m *quirev1.PlanRequest) bool {
+			return m.Plan == quirev1.PlanRequest_PLAN_DRAIN && m.Cancel == cancel
+		},
+		target: func(m *quirev1.PlanRequest) *string { return &m.Node },
+		fromPath: func(p Path) *quirev1.PlanRequest {
+			return &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: p("node"), Cancel: cancel}
+		},
+		run: func(ctx context.Context, s *Session, m *quirev1.PlanRequest) (wire.Message, error) {
+			return nil, s.backend.DrainNode(ctx, m.Node, !cancel)
+		},
+	})
 }

@@ -16,9 +16,9 @@ type Queues struct{ s *Session }
 // Queues returns the session's operations on queues.
 func (s *Session) Queues() Queues { return Queues{s} }
 
-// coordinate sends an authorized request of type t to its coordinator.
-func coordinate[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message) (res R, err error) {
-	m, err := s.backend.Handle(ctx, t, req)
+// coordinate sends an authorized request to its coordinator.
+func coordinate[R wire.Message](ctx context.Context, s *Session, req wire.Message) (res R, err error) {
+	m, err := s.backend.Handle(ctx, wire.RequestOf(req).Type, req)
 	if err != nil {
 		return res, s.redactCursorError(err)
 	}
@@ -27,21 +27,11 @@ func coordinate[R wire.Message](ctx context.Context, s *Session, t wire.Type, re
 
 // share checks that the client may consume the topic, and forwards a group or queue request to its coordinator.
 // It charges no quota. topic must point to the topic field of req, which is replaced with the resolved name.
-func share[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string) (res R, err error) {
+func share[R wire.Message](ctx context.Context, s *Session, req wire.Message, topic *string) (res R, err error) {
 	if err := s.resolve(MayShare, topic); err != nil {
 		return res, err
 	}
-	return coordinate[R](ctx, s, t, req)
-}
-
-// manage forwards an administrative request on a group or queue to its coordinator, with the permission check
-// and auditing that op specifies.
-func manage[R wire.Message](ctx context.Context, s *Session, op *Operation, req wire.Message, topic *string) (res R, err error) {
-	err = s.aboutRequest(req).perform(op, topic, func() (err error) {
-		res, err = coordinate[R](ctx, s, op.Frame, req)
-		return err
-	})
-	return res, err
+	return coordinate[R](ctx, s, req)
 }
 
 // nameConsumer sets the consumer name in a claim request to the client's identity, unless the client has chosen
@@ -66,7 +56,7 @@ func ConsumerName(text string) string {
 
 // Settle acks, nacks, rejects or extends leases.
 func (q Queues) Settle(ctx context.Context, req *quirev1.SettleRequest) (*quirev1.SettleResponse, error) {
-	return share[*quirev1.SettleResponse](ctx, q.s, wire.TypeSettleRequest, req, &req.Topic)
+	return share[*quirev1.SettleResponse](ctx, q.s, req, &req.Topic)
 }
 
 // TryClaim starts a claim without blocking. If it returns nil, it had no effect and the caller must use Claim.
@@ -91,12 +81,12 @@ func (q Queues) try(req wire.Message, topic *string) *wire.PendingResponse {
 // List returns a page of the names of a topic's queues.
 func (q Queues) List(ctx context.Context, topic, after string) (*quirev1.ListReadersResponse, error) {
 	req := &quirev1.ListReadersRequest{Topic: topic, After: after, Queues: true}
-	return view[*quirev1.ListReadersResponse](ctx, q.s, wire.TypeListReadersRequest, req, &req.Topic)
+	return inspect[*quirev1.ListReadersResponse](ctx, q.s, req, &req.Topic)
 }
 
 // Describe returns the counts and settings of a queue.
 func (q Queues) Describe(ctx context.Context, req *quirev1.DescribeQueueRequest) (*quirev1.DescribeQueueResponse, error) {
-	res, err := view[*quirev1.DescribeQueueResponse](ctx, q.s, wire.TypeDescribeQueueRequest, req, &req.Topic)
+	res, err := inspect[*quirev1.DescribeQueueResponse](ctx, q.s, req, &req.Topic)
 	q.s.redactStuck(res.GetStuck())
 	if err == nil && res.InFlight > 0 && res.QuotaError == "" {
 		res.QuotaError = q.s.writeObstacle(ctx, req.Topic)
@@ -104,17 +94,12 @@ func (q Queues) Describe(ctx context.Context, req *quirev1.DescribeQueueRequest)
 	return res, err
 }
 
-// Alter changes the settings of a queue.
-func (q Queues) Alter(ctx context.Context, req *quirev1.AlterQueueRequest) (*quirev1.AlterQueueResponse, error) {
-	return manage[*quirev1.AlterQueueResponse](ctx, q.s, AlterQueue, req, &req.Topic)
-}
-
 // DeadLetters returns a page of a queue's dead letters.
 func (q Queues) DeadLetters(ctx context.Context, req *quirev1.ListDeadLettersRequest) (*quirev1.ListDeadLettersResponse, error) {
-	return viewRecords[*quirev1.ListDeadLettersResponse](ctx, q.s, wire.TypeListDeadLettersRequest, req, &req.Topic)
+	return inspectRecords[*quirev1.ListDeadLettersResponse](ctx, q.s, req, &req.Topic)
 }
 
 // SettleDeadLetters redrives or discards dead letters.
 func (q Queues) SettleDeadLetters(ctx context.Context, req *quirev1.SettleDeadLettersRequest) (*quirev1.SettleDeadLettersResponse, error) {
-	return settleDead[*quirev1.SettleDeadLettersResponse](ctx, q.s, wire.TypeSettleDeadLettersRequest, req, &req.Topic, req.Redrive)
+	return settleDead[*quirev1.SettleDeadLettersResponse](ctx, q.s, req, &req.Topic, req.Redrive)
 }

@@ -3,69 +3,100 @@ package api
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/queue"
 )
 
-// The entries of Operations that stop, restart and move groups and queues.
+// The entries of Operations that change groups and queues.
 var (
-	PurgeQueue = &Operation{
-		Permission: MayManage, Audit: "purge queue", Frame: wire.TypeResetQueueRequest,
+	AlterQueue = bind(Operation{
+		Permission: MayManage, Audit: "alter queue", View: shownAs(view.QueueSettingsOf),
+		Route: "PATCH /v1/topics/{topic}/queues/{queue}", Summary: "Change queue settings: max_attempts, order, backoff",
+	}, handler[*quirev1.AlterQueueRequest]{
+		target: func(m *quirev1.AlterQueueRequest) *string { return &m.Topic },
+		run:    toCoordinator[*quirev1.AlterQueueRequest],
+	})
+	ResetGroup = bind(Operation{
+		Permission: MayManage, Audit: "reset group",
+		Route: "POST /v1/topics/{topic}/groups/{group}/reset", Summary: "Reset a group to an earlier or later position",
+	}, handler[*quirev1.ResetGroupRequest]{
+		target: func(m *quirev1.ResetGroupRequest) *string { return &m.Topic },
+		run:    toCoordinator[*quirev1.ResetGroupRequest],
+	})
+	PurgeQueue = bind(Operation{
+		Permission: MayManage, Audit: "purge queue", View: shownAs(view.ResetEffectOf[*quirev1.ResetQueueResponse]),
 		Route: "POST /v1/topics/{topic}/queues/{queue}/purge", Summary: "Remove all records from a queue, except its dead letters",
-	}
-	ResetQueue = &Operation{
-		Permission: MayManage, Audit: "reset queue", Frame: wire.TypeResetQueueRequest,
+	}, handler[*quirev1.ResetQueueRequest]{
+		selects: func(m *quirev1.ResetQueueRequest) bool { return m.Purge },
+		target:  func(m *quirev1.ResetQueueRequest) *string { return &m.Topic },
+		run:     toCoordinator[*quirev1.ResetQueueRequest],
+	})
+	ResetQueue = bind(Operation{
+		Permission: MayManage, Audit: "reset queue", View: shownAs(view.ResetEffectOf[*quirev1.ResetQueueResponse]),
 		Route: "POST /v1/topics/{topic}/queues/{queue}/reset", Summary: "Reset a queue to an earlier or later position",
-	}
-	// PreviewReset is the dry run of a purge or reset. It has no HTTP route of its own: clients select it with
+	}, handler[*quirev1.ResetQueueRequest]{
+		selects: func(m *quirev1.ResetQueueRequest) bool { return !m.Purge },
+		target:  func(m *quirev1.ResetQueueRequest) *string { return &m.Topic },
+		run:     toCoordinator[*quirev1.ResetQueueRequest],
+	})
+	// previewReset is the dry run of a purge or reset. It has no HTTP route of its own: clients select it with
 	// the dry-run parameter of the purge and reset routes.
-	PreviewReset = &Operation{Permission: MayManage, Frame: wire.TypePreviewResetRequest}
-
-	PauseQueue  = pauseOperation("queue", false, "Stop delivering the records of a queue")
-	ResumeQueue = pauseOperation("queue", true, "Resume a paused queue")
-	PauseGroup  = pauseOperation("group", false, "Stop the members of a group from reading")
-	ResumeGroup = pauseOperation("group", true, "Resume a paused group")
+	previewReset = bind(Operation{
+		Permission: MayManage, View: shownAs(view.ResetEffectOf[*quirev1.PreviewResetResponse]),
+	}, handler[*quirev1.PreviewResetRequest]{
+		target: func(m *quirev1.PreviewResetRequest) *string { return &m.Topic },
+		run:    toCoordinator[*quirev1.PreviewResetRequest],
+	})
 )
 
-// pauseOperation returns the administrative operation that pauses or resumes a consumer group or a queue. The
-// kind is "group" or "queue".
+// toCoordinator is the handler.run function of an operation that the coordinator of a group or queue performs.
+func toCoordinator[Req wire.Message](ctx context.Context, s *Session, req Req) (wire.Message, error) {
+	return coordinate[wire.Message](ctx, s, req)
+}
+
+// pauseOperation returns the operation that pauses or resumes a group or a queue. The kind is "group" or "queue".
 func pauseOperation(kind string, resume bool, summary string) *Operation {
 	verb := "pause"
 	if resume {
 		verb = "resume"
 	}
-	return &Operation{
-		Permission: MayManage, Audit: verb + " " + kind, Frame: wire.TypePauseRequest,
+	return bind(Operation{
+		Permission: MayManage, Audit: verb + " " + kind,
 		Route: "POST /v1/topics/{topic}/" + kind + "s/{" + kind + "}/" + verb, Summary: summary,
-		decode: func(m wire.Message) (Command, bool) {
-			req := m.(*quirev1.PauseRequest)
-			return Command{Target: req.Topic, Group: req.Group, Queue: req.Queue}, req.Resume == resume && (req.Group != "") == (kind == "group")
+	}, handler[*quirev1.PauseRequest]{
+		selects: func(m *quirev1.PauseRequest) bool { return m.Resume == resume && (m.Group != "") == (kind == "group") },
+		target:  func(m *quirev1.PauseRequest) *string { return &m.Topic },
+		fromPath: func(p Path) *quirev1.PauseRequest {
+			return &quirev1.PauseRequest{Topic: p("topic"), Group: p("group"), Queue: p("queue"), Resume: resume}
 		},
-		run: func(ctx context.Context, b Backend, c Command) error {
-			_, err := b.Handle(ctx, wire.TypePauseRequest, &quirev1.PauseRequest{Topic: c.Target, Group: c.Group, Queue: c.Queue, Resume: resume})
-			return err
+		run: func(ctx context.Context, s *Session, m *quirev1.PauseRequest) (wire.Message, error) {
+			return s.backend.Handle(ctx, wire.TypePauseRequest, m)
 		},
-	}
+	})
 }
 
-// Reset purges a queue or moves it to another position.
-func (q Queues) Reset(ctx context.Context, req *quirev1.ResetQueueRequest) (*quirev1.ResetQueueResponse, error) {
-	op := ResetQueue
-	if req.Purge {
-		op = PurgeQueue
-	}
-	return manage[*quirev1.ResetQueueResponse](ctx, q.s, op, req, &req.Topic)
-}
-
-// PreviewReset returns what a reset of a group or queue would change.
-func (a Admin) PreviewReset(ctx context.Context, req *quirev1.PreviewResetRequest) (*quirev1.PreviewResetResponse, error) {
-	return manage[*quirev1.PreviewResetResponse](ctx, a.s, PreviewReset, req, &req.Topic)
+// deleteOperation returns the operation that deletes a group or a queue. The kind is "group" or "queue".
+func deleteOperation(kind, summary string) *Operation {
+	return bind(Operation{
+		Permission: MayManage, Audit: "delete group or queue",
+		Route: "DELETE /v1/topics/{topic}/" + kind + "s/{" + kind + "}", Summary: summary,
+	}, handler[*quirev1.DeleteReaderRequest]{
+		selects: func(m *quirev1.DeleteReaderRequest) bool { return (m.Queue != "") == (kind == "queue") },
+		target:  func(m *quirev1.DeleteReaderRequest) *string { return &m.Topic },
+		fromPath: func(p Path) *quirev1.DeleteReaderRequest {
+			return &quirev1.DeleteReaderRequest{Topic: p("topic"), Group: p("group"), Queue: p("queue")}
+		},
+		run: func(ctx context.Context, s *Session, m *quirev1.DeleteReaderRequest) (wire.Message, error) {
+			return s.backend.Handle(ctx, wire.TypeDeleteReaderRequest, m)
+		},
+	})
 }
 
 // Peek returns a page of a queue's leased or delayed records without claiming them.
 func (q Queues) Peek(ctx context.Context, req *quirev1.PeekQueueRequest) (*quirev1.PeekQueueResponse, error) {
-	return viewRecords[*quirev1.PeekQueueResponse](ctx, q.s, wire.TypePeekQueueRequest, req, &req.Topic)
+	return inspectRecords[*quirev1.PeekQueueResponse](ctx, q.s, req, &req.Topic)
 }
 
 type (
@@ -78,11 +109,11 @@ type (
 
 // CountDeadReasons counts a page of a queue's dead letters by reason.
 func (q Queues) CountDeadReasons(ctx context.Context, req *quirev1.CountDeadReasonsRequest) (*quirev1.CountDeadReasonsResponse, error) {
-	return viewRecords[*quirev1.CountDeadReasonsResponse](ctx, q.s, wire.TypeCountDeadReasonsRequest, req, &req.Topic)
+	return inspectRecords[*quirev1.CountDeadReasonsResponse](ctx, q.s, req, &req.Topic)
 }
 
 // SettleDeadByReason redrives or discards one page of a queue's dead letters. The request selects either those
 // with a given failure reason or all of them.
 func (q Queues) SettleDeadByReason(ctx context.Context, req *quirev1.SettleDeadByReasonRequest) (*quirev1.SettleDeadByReasonResponse, error) {
-	return settleDead[*quirev1.SettleDeadByReasonResponse](ctx, q.s, wire.TypeSettleDeadByReasonRequest, req, &req.Topic, req.Redrive)
+	return settleDead[*quirev1.SettleDeadByReasonResponse](ctx, q.s, req, &req.Topic, req.Redrive)
 }

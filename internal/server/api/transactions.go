@@ -59,7 +59,7 @@ func (t Transactions) Commit(ctx context.Context, req *quirev1.CommitRequest) (*
 	case len(req.MessageId) > 0:
 		req.Topic = req.Targets[0].Topic
 	}
-	return coordinate[*quirev1.CommitResponse](ctx, s, wire.TypeCommitRequest, req)
+	return coordinate[*quirev1.CommitResponse](ctx, s, req)
 }
 
 // checkInput returns an error unless req has exactly one well-formed input.

@@ -26,24 +26,24 @@ func (s *Session) resolveView(topic *string) error {
 	return err
 }
 
-// view authorizes a request that inspects groups or queues, and forwards it to its coordinator. It charges no quota.
+// inspect authorizes a request that inspects groups or queues, and forwards it to its coordinator. It charges no quota.
 // topic must point to the topic field of req, which is replaced with the resolved name.
-func view[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string) (res R, err error) {
+func inspect[R wire.Message](ctx context.Context, s *Session, req wire.Message, topic *string) (res R, err error) {
 	if err := s.resolveView(topic); err != nil {
 		return res, err
 	}
-	return coordinate[R](ctx, s, t, req)
+	return coordinate[R](ctx, s, req)
 }
 
-// viewRecords is like view for a response that contains records. It charges them to the client's read quota.
-func viewRecords[R wire.Message](ctx context.Context, s *Session, t wire.Type, req wire.Message, topic *string) (res R, err error) {
+// inspectRecords is like inspect for a response that contains records. It charges them to the client's read quota.
+func inspectRecords[R wire.Message](ctx context.Context, s *Session, req wire.Message, topic *string) (res R, err error) {
 	if err := s.resolveView(topic); err != nil {
 		return res, err
 	}
 	if err := s.admit(ctx, Read); err != nil {
 		return res, err
 	}
-	if res, err = coordinate[R](ctx, s, t, req); err == nil && s.HasQuota() {
+	if res, err = coordinate[R](ctx, s, req); err == nil && s.HasQuota() {
 		s.meter.CountRead(res.SizeVT())
 	}
 	return res, err

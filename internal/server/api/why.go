@@ -87,32 +87,12 @@ func (f topicFacts) Health(ctx context.Context) (h diagnosis.Health, err error) 
 		return h, nil
 	}
 	s, err := f.s.Admin().ClusterStatus(ctx)
-	for i := range s.Unhealthy {
-		if t := &s.Unhealthy[i]; t.Topic == f.topic {
-			h.Blocked, h.Ranges = t.Blocked, t.Ranges
-		}
-	}
-	for _, p := range s.Problems() {
-		h.NoteProblem(p.Kind, p.Cause, p.Remedy, p.Topic == f.topic)
-	}
-	for i := range s.Nodes {
-		if s.Nodes[i].DiskFull {
-			h.FullDisks = append(h.FullDisks, s.Nodes[i].Name)
-		}
-	}
-	return h, err
+	return diagnosis.HealthOf(ClusterMessage(&s), f.topic), err
 }
 
 func (f topicFacts) Contents(ctx context.Context) (diagnosis.Contents, error) {
 	d, err := f.s.Admin().DescribeTopic(ctx, f.topic)
-	c := diagnosis.Contents{Records: d.Records(), LiveKeys: d.Keys != nil && d.Keys.Live > 0, ReleasedBytes: d.ReleasedBytes()}
-	c.Compacted, c.Bytes, c.HoldBytes = d.Type.Compacts(), d.Bytes(), d.Settings.RetentionHoldBytes
-	for i := range d.Ranges {
-		if r := &d.Ranges[i]; r.HotKey != nil && len(r.Children) == 0 {
-			c.HotKeys = append(c.HotKeys, diagnosis.HotKey{Key: r.HotKey, Rate: r.Rate, Percent: r.HotPercent})
-		}
-	}
-	return c, err
+	return diagnosis.ContentsOf(DescriptionMessage(&d)), err
 }
 
 func (f topicFacts) AtCursor(cursor string) diagnosis.Read {

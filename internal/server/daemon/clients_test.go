@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/base/buildinfo"
 	"github.com/quirelog/quire/internal/cli/devcluster"
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -102,7 +102,7 @@ func TestOperatorSeesClientsAndProblemsOfAllNodes(t *testing.T) {
 	}; !slices.Equal(got, want) {
 		t.Fatalf("got %q, want %q", got, want)
 	}
-	if body := getBody(t, nodes[0], "/v1/cluster/clients?topic=orders&protocol=native"); decode[jsonl.Client](t, body).ID != all[1].ID {
+	if body := getBody(t, nodes[0], "/v1/cluster/clients?topic=orders&protocol=native"); decode[view.Client](t, body).ID != all[1].ID {
 		t.Errorf("filtered list over HTTP: %s", body)
 	}
 
@@ -124,10 +124,10 @@ func TestOperatorSeesClientsAndProblemsOfAllNodes(t *testing.T) {
 	reports := func(kind string, responding int) func() bool {
 		return func() bool {
 			s := decode[struct {
-				Problems []jsonl.Problem
-				Usage    []jsonl.NodeUsage
+				Problems []view.Problem
+				Usage    []view.NodeUsage
 			}](t, getBody(t, nodes[0], "/v1/cluster"))
-			return len(s.Usage) == responding && slices.ContainsFunc(s.Problems, func(p jsonl.Problem) bool { return p.Kind == kind })
+			return len(s.Usage) == responding && slices.ContainsFunc(s.Problems, func(p view.Problem) bool { return p.Kind == kind })
 		}
 	}
 	nodes[2].stop()

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
 )
 
 // logIn exchanges a token for the login cookie.
@@ -60,10 +60,10 @@ func TestConsoleLogin(t *testing.T) {
 		t.Errorf("the login was not audited:\n%s", audit())
 	}
 	withCookie := cookieHeaders(cookie)
-	who := decode[jsonl.Whoami](t, b.expect(200, "", "GET", "/v1/whoami?topic=orders&topic=other", "", withCookie...))
+	who := decode[view.Whoami](t, b.expect(200, "", "GET", "/v1/whoami?topic=orders&topic=other", "", withCookie...))
 	if orders := who.Topics["orders"]; who.Name != "ann" || who.Method != "cookie" || !orders["read"].Allowed ||
-		orders["write"] != (jsonl.Permission{Needs: "the write permission on orders"}) || who.Topics["other"]["read"].Allowed ||
-		who.Permissions["monitor"] != (jsonl.Permission{Needs: "the monitor or admin role"}) {
+		orders["write"] != (view.Permission{Needs: "the write permission on orders"}) || who.Topics["other"]["read"].Allowed ||
+		who.Permissions["monitor"] != (view.Permission{Needs: "the monitor or admin role"}) {
 		t.Errorf("whoami: %+v", who)
 	}
 	b.expect(200, "", "GET", "/v1/topics/orders/records", "", withCookie...)

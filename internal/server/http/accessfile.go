@@ -3,7 +3,7 @@ package httpfront
 import (
 	"cmp"
 
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
@@ -14,7 +14,7 @@ var (
 
 	exportAccessRoute = route{serve: (*request).exportAccess, responseBodies: []any{accessFile}}
 	applyAccessRoute  = route{
-		serve: (*request).applyAccess, requestBodies: []any{accessFile}, responseBodies: []any{jsonl.AccessPlan{}},
+		serve: (*request).applyAccess, requestBodies: []any{accessFile}, responseBodies: []any{view.AccessPlan{}},
 		query: []param{
 			{name: "dry-run", description: "return the changes without making them"},
 			{name: "prune", description: "delete the entries that the file does not list"},
@@ -55,13 +55,5 @@ func (q *request) applyAccess() error {
 	if err != nil {
 		return err
 	}
-	return q.writeJSON(jsonl.AccessPlan{Changes: changesOf(res.Changes), Unlisted: changesOf(res.Unlisted), Plan: res.Plan, Applied: !dryRun})
-}
-
-func changesOf(changes []*quirev1.AccessChange) []jsonl.AccessChange {
-	out := make([]jsonl.AccessChange, len(changes))
-	for i, c := range changes {
-		out[i] = jsonl.AccessChange{Action: c.Action, Kind: c.Kind, Name: c.Name, Details: jsonl.NonNil(c.Details)}
-	}
-	return out
+	return q.writeJSON(view.AccessPlanOf(res, !dryRun))
 }

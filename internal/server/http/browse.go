@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -27,7 +28,7 @@ func browseRoutes() map[*api.Operation]route {
 	return map[*api.Operation]route{
 		api.ListTopics: {serve: (*request).listTopics, responseBodies: []any{lineOf}, query: topicListParams},
 		api.DescribeTopic: {
-			serve: (*request).describeTopic, responseBodies: []any{topicDetail{}},
+			serve: (*request).describeTopic, responseBodies: []any{view.TopicDescription{}},
 			query: []param{{name: "segments", description: "false omits the segments of the ranges"}},
 		},
 		api.GetRecord: {serve: (*request).getRecord, holdsData: true, responseBodies: []any{map[string]any{}}},

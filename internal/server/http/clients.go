@@ -1,12 +1,10 @@
 package httpfront
 
 import (
-	"maps"
 	"net"
 	"net/http"
-	"slices"
 
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/network/tlsconf"
@@ -66,20 +64,5 @@ func (q *request) listClients() error {
 	if err != nil {
 		return err
 	}
-	var lines []any
-	for _, c := range page.Clients {
-		lines = append(lines, jsonl.Client{
-			Type: "client", ID: c.Id, Node: c.Node, Protocol: c.Protocol, Identity: c.Identity, Tenant: c.Tenant, Address: c.Address,
-			Name: c.Name, Library: c.Library, Connected: jsonl.Micros(c.ConnectedUs),
-			Reads: jsonl.NonNil(c.Reads), Writes: jsonl.NonNil(c.Writes), Consumes: jsonl.NonNil(c.Consumes), MoreTopics: c.MoreTopics,
-		})
-	}
-	for _, node := range slices.Sorted(maps.Keys(page.Unreachable)) {
-		lines = append(lines, jsonl.Unreachable{Type: "unreachable", Node: node, Error: page.Unreachable[node]})
-	}
-	return q.writeEntries(lines, page.Next)
-}
-
-func (q *request) closeClient() error {
-	return q.noContent(q.session.Admin().CloseClient(q.Context(), &quirev1.CloseClientRequest{Id: q.pathValue("client")}))
+	return q.writeEntries(view.ClientLines(page), page.Next)
 }

@@ -3,13 +3,12 @@ package httpfront
 import (
 	"time"
 
-	"github.com/quirelog/quire/internal/format/jsonl"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/api"
 )
 
 var eraseRoute = route{
-	serve: (*request).erase, responseBodies: []any{jsonl.Erasure{}},
+	serve: (*request).erase,
 	query: []param{
 		{name: "wait", description: "how long to work before responding with the progress, at most 10m (default: 20s)"},
 		{name: "before", description: "continue an erasure: the value of before in its last response"},
@@ -35,20 +34,5 @@ func (q *request) erase() error {
 		}
 		req.BeforeUs = before.UnixMicro()
 	}
-	res, err := q.session.Admin().Erase(q.Context(), req)
-	if err != nil {
-		return err
-	}
-	out := jsonl.Erasure{Done: true}
-	if res.BeforeUs != 0 {
-		out.Before = jsonl.Time(time.UnixMicro(res.BeforeUs))
-	}
-	for _, n := range res.Nodes {
-		out.Done = out.Done && n.State == api.ErasureDone
-		out.Nodes = append(out.Nodes, jsonl.NodeErasure{Node: n.Node, State: n.State, Detail: n.Detail})
-	}
-	for _, d := range res.Retained {
-		out.Retained = append(out.Retained, jsonl.RetainedData{Topic: d.Topic, Reason: d.Reason})
-	}
-	return q.writeJSON(out)
+	return q.run(req)
 }

@@ -2,9 +2,9 @@ package httpfront
 
 import (
 	"errors"
-	"fmt"
 	"time"
 
+	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
@@ -188,31 +188,6 @@ func (q *request) heartbeat() error {
 
 func (q *request) groups() error { return q.listNames(q.session.Groups().List) }
 
-// lag is the consumer lag of a group or member.
-type lag struct {
-	Records   uint64  `json:"lag_records"`
-	Seconds   float64 `json:"lag_seconds"`
-	Estimated bool    `json:"estimated,omitempty"`
-}
-
-type memberInfo struct {
-	Member string `json:"member"`
-	Parts  uint32 `json:"parts"`
-	lag
-}
-
-type groupInfo struct {
-	lag
-	Cursor  string       `json:"cursor"`
-	Members []memberInfo `json:"members"`
-	Paused  bool         `json:"paused,omitempty"`
-	// Missed counts the removed records after the group's position.
-	Missed    uint64         `json:"missed,omitempty"`
-	Retention *retentionRisk `json:"retention,omitempty"`
-}
-
-func lagOf(l *quirev1.Lag) lag { return lag{l.GetRecords(), since(l.GetOldestUs()), l.GetEstimated()} }
-
 func (q *request) describeGroup() error {
 	d, err := q.session.Groups().Describe(q.Context(), &quirev1.DescribeGroupRequest{
 		Topic: q.topic, Group: q.pathValue("group"),
@@ -220,16 +195,7 @@ func (q *request) describeGroup() error {
 	if err != nil {
 		return err
 	}
-	out := groupInfo{lag: lagOf(d.Lag), Cursor: d.Cursor, Members: []memberInfo{}, Paused: d.Paused}
-	out.Missed, out.Retention = d.Missed, retentionRiskOf(d.Retention)
-	for _, m := range d.Members {
-		shown := m.Name
-		if shown == "" {
-			shown = fmt.Sprintf("%x", m.Member)
-		}
-		out.Members = append(out.Members, memberInfo{shown, m.Parts, lagOf(m.Lag)})
-	}
-	return q.writeJSON(out)
+	return q.writeJSON(view.GroupOf(d))
 }
 
 // resetRequest is the body of a request that moves a group or queue to a new position.
@@ -247,7 +213,7 @@ func (q *request) resetGroup() error {
 		return err
 	}
 	if dryRun {
-		return q.previewReset(start)
+		return q.run(&quirev1.PreviewResetRequest{Topic: q.topic, Group: q.pathValue("group"), Start: start})
 	}
 	res, err := q.session.Groups().Reset(q.Context(), &quirev1.ResetGroupRequest{
 		Topic: q.topic, Group: q.pathValue("group"), Start: start,

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/quirelog/quire/internal/format/view"
 )
 
 const auditGroup = "/v1/topics/log/groups/audit"
@@ -17,7 +19,7 @@ func (s *site) appendKeyed(n int) {
 	}
 }
 
-func (s *site) auditInfo() (info groupInfo) {
+func (s *site) auditInfo() (info view.Group) {
 	s.t.Helper()
 	if err := json.Unmarshal([]byte(s.must("GET", auditGroup, "").text), &info); err != nil {
 		s.t.Fatal(err)

@@ -8,7 +8,6 @@ import (
 	"io"
 	"reflect"
 	"strings"
-	"time"
 
 	"github.com/quirelog/quire/status"
 )
@@ -134,25 +133,11 @@ func list[T any](q *request, next func() (page []T, more bool, err error)) error
 	}
 }
 
-// since returns the seconds elapsed since a Unix time in microseconds, or 0 if that time is zero.
-func since(us int64) float64 {
-	if us == 0 {
-		return 0
-	}
-	return max(time.Since(time.UnixMicro(us)).Seconds(), 0)
-}
-
-// toJSONNames converts setting names from the broker's kebab-case to the snake_case used in JSON.
-func toJSONNames(values map[string]string) map[string]string {
-	return renamed(values, "-", "_")
-}
-
-func fromJSONNames(values map[string]string) map[string]string { return renamed(values, "_", "-") }
-
-func renamed(values map[string]string, from, to string) map[string]string {
+// fromJSONNames converts setting names from the snake_case used in JSON to the broker's kebab-case.
+func fromJSONNames(values map[string]string) map[string]string {
 	out := make(map[string]string, len(values))
 	for name, value := range values {
-		out[strings.ReplaceAll(name, from, to)] = value
+		out[strings.ReplaceAll(name, "_", "-")] = value
 	}
 	return out
 }

@@ -51,24 +51,15 @@ func inspectionRoutes() []route {
 // resetRoutes returns the handlers of the operations that move a consumer group or queue to another position in
 // its topic.
 func resetRoutes() map[*api.Operation]route {
-	dryRun, effect := []param{dryRunParam}, []any{resetEffect{}}
+	dryRun := []param{dryRunParam}
 	return map[*api.Operation]route{
-		api.PurgeQueue: {serve: (*request).purgeQueue, query: dryRun, responseBodies: effect},
-		api.ResetQueue: {serve: (*request).resetQueue, query: dryRun, requestBodies: []any{resetRequest{}}, responseBodies: effect},
+		api.PurgeQueue: {serve: (*request).purgeQueue, query: dryRun},
+		api.ResetQueue: {serve: (*request).resetQueue, query: dryRun, requestBodies: []any{resetRequest{}}},
 		api.ResetGroup: {serve: (*request).resetGroup, query: dryRun, requestBodies: []any{resetRequest{}}, responseBodies: []any{groupReset{}}},
 	}
 }
 
-// resetEffect is the response to a purge or reset of a queue, and to any dry run.
-type resetEffect struct {
-	Skipped   uint64 `json:"skipped"`
-	Repeated  uint64 `json:"repeated"`
-	Leased    uint64 `json:"leased"`
-	Estimated bool   `json:"estimated,omitempty"`
-	Created   bool   `json:"created,omitempty"`
-}
-
-// groupReset documents the response to a reset of a group: its new cursor or, for a dry run, a resetEffect.
+// groupReset documents the response to a reset of a group: its new cursor or, for a dry run, a view.ResetEffect.
 type groupReset struct {
 	Cursor    string `json:"cursor,omitempty"`
 	Skipped   uint64 `json:"skipped,omitempty"`
@@ -76,13 +67,6 @@ type groupReset struct {
 	Leased    uint64 `json:"leased,omitempty"`
 	Estimated bool   `json:"estimated,omitempty"`
 	Created   bool   `json:"created,omitempty"`
-}
-
-func (q *request) writeEffect(e *quirev1.ResetEffect, err error) error {
-	if err != nil {
-		return err
-	}
-	return q.writeJSON(resetEffect{e.Skipped, e.Repeated, e.Leased, e.Estimated, e.Created})
 }
 
 // resetTarget decodes the position in the body of a reset request.
@@ -95,14 +79,6 @@ func (q *request) resetTarget() (*quirev1.Start, error) {
 		return nil, invalid(`field "to" is required: use start, end, a time or a cursor`)
 	}
 	return q.parseGroupStart(p.To)
-}
-
-// previewReset responds with what a reset of the request's consumer group would change, without performing it.
-func (q *request) previewReset(to *quirev1.Start) error {
-	res, err := q.session.Admin().PreviewReset(q.Context(), &quirev1.PreviewResetRequest{
-		Topic: q.topic, Group: q.pathValue("group"), Start: to,
-	})
-	return q.writeEffect(res.GetEffect(), err)
 }
 
 func (q *request) purgeQueue() error {
@@ -129,10 +105,7 @@ func (q *request) moveQueue(to *quirev1.Start, purge bool) error {
 		return err
 	}
 	if dryRun {
-		res, err := q.session.Admin().PreviewReset(q.Context(), &quirev1.PreviewResetRequest{
-			Topic: q.topic, Queue: q.pathValue("queue"), Start: to, Purge: purge,
-		})
-		return q.writeEffect(res.GetEffect(), err)
+		return q.run(&quirev1.PreviewResetRequest{Topic: q.topic, Queue: q.pathValue("queue"), Start: to, Purge: purge})
 	}
 	req := &quirev1.ResetQueueRequest{Topic: q.topic, Queue: q.pathValue("queue"), Start: to, Purge: purge}
 	identity, err := q.idempotency()
@@ -142,8 +115,7 @@ func (q *request) moveQueue(to *quirev1.Start, purge bool) error {
 	if identity.MessageID != "" {
 		req.Id = xxh3.HashString(q.route.path+"\x00"+identity.MessageID) | 1
 	}
-	res, err := q.session.Queues().Reset(q.Context(), req)
-	return q.writeEffect(res.GetEffect(), err)
+	return q.run(req)
 }
 
 // peek responds with one page of a queue's leased or delayed records.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/record"
@@ -180,44 +181,6 @@ func settledSoFar(err error, n int) error {
 	return &httpError{err: coded, extra: map[string]any{"settled": n}}
 }
 
-// queueInfo is the response that describes a queue.
-type queueInfo struct {
-	Depth      uint64            `json:"depth"`
-	InFlight   uint64            `json:"in_flight"`
-	Delayed    uint64            `json:"delayed"`
-	Dead       uint64            `json:"dead"`
-	Missed     uint64            `json:"missed"`
-	Retention  *retentionRisk    `json:"retention,omitempty"`
-	Oldest     float64           `json:"oldest_seconds"`
-	Settings   map[string]string `json:"settings"`
-	Brokers    []string          `json:"brokers,omitempty"`
-	OverQuota  uint64            `json:"over_quota,omitempty"`
-	QuotaError string            `json:"quota_error,omitempty"`
-	Paused     bool              `json:"paused,omitempty"`
-	Consumers  []consumerInfo    `json:"consumers"`
-	Rates      *queueRates       `json:"rates,omitempty"`
-}
-
-// queueRates are the recent results of a queue's deliveries.
-type queueRates struct {
-	Acked  float64 `json:"acked_per_second"`
-	Failed float64 `json:"failed_per_second"`
-	Window float64 `json:"window_seconds"`
-}
-
-func queueRatesOf(m *quirev1.QueueRates) *queueRates {
-	if m == nil {
-		return nil
-	}
-	return &queueRates{m.Acked, m.Failed, float64(m.WindowMs) / 1000}
-}
-
-type consumerInfo struct {
-	Name     string  `json:"name"`
-	InFlight uint64  `json:"in_flight"`
-	Idle     float64 `json:"idle_seconds"`
-}
-
 func (q *request) describeQueue() error {
 	d, err := q.session.Queues().Describe(q.Context(), &quirev1.DescribeQueueRequest{
 		Topic: q.topic, Queue: q.pathValue("queue"),
@@ -225,19 +188,14 @@ func (q *request) describeQueue() error {
 	if err != nil {
 		return err
 	}
-	consumers := []consumerInfo{}
-	for _, c := range d.Consumers {
-		consumers = append(consumers, consumerInfo{c.Name, c.InFlight, since(c.LastClaimUs)})
-	}
-	return q.writeJSON(queueInfo{
-		d.Depth, d.InFlight, d.Delayed, d.Dead, d.Missed, retentionRiskOf(d.Retention), since(d.OldestUs),
-		toJSONNames(d.GetSettings().GetValues()), d.Brokers, d.OverQuota, d.QuotaError, d.Paused, consumers, queueRatesOf(d.Rates),
-	})
+	return q.writeJSON(view.QueueOf(d))
 }
 
-// settingsResponse holds a queue's settings after a change.
-type settingsResponse struct {
-	Settings map[string]string `json:"settings"`
+// queueChanges is the body of a request that changes a queue.
+type queueChanges struct {
+	Settings settingValues `json:"settings,omitempty"`
+	// ClearMissed sets the queue's count of missed records to zero.
+	ClearMissed bool `json:"clear_missed,omitempty"`
 }
 
 func (q *request) alterQueue() error {
@@ -245,14 +203,10 @@ func (q *request) alterQueue() error {
 	if err := q.decodeJSON(&c); err != nil {
 		return err
 	}
-	res, err := q.session.Queues().Alter(q.Context(), &quirev1.AlterQueueRequest{
+	return q.run(&quirev1.AlterQueueRequest{
 		Topic: q.topic, Queue: q.pathValue("queue"), Settings: &quirev1.QueueSettings{Values: fromJSONNames(c.Settings)},
 		ClearMissed: c.ClearMissed,
 	})
-	if err != nil {
-		return err
-	}
-	return q.writeJSON(settingsResponse{toJSONNames(res.GetSettings().GetValues())})
 }
 
 func (q *request) queues() error { return q.listNames(q.session.Queues().List) }

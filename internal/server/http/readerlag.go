@@ -1,27 +1,16 @@
 package httpfront
 
-import "github.com/quirelog/quire/internal/format/wire/quirev1"
+import (
+	"github.com/quirelog/quire/internal/format/view"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
 
 // readerPage is a page of the list of all groups and queues.
 type readerPage struct {
-	Readers []readerInfo `json:"readers"`
-	Cursor  string       `json:"cursor,omitempty"`
+	Readers []view.Reader `json:"readers"`
+	Cursor  string        `json:"cursor,omitempty"`
 	// Partial is set if the client's permissions may have kept groups or queues off the page.
 	Partial bool `json:"partial,omitempty"`
-}
-
-type readerInfo struct {
-	Topic string `json:"topic"`
-	Kind  string `json:"kind"`
-	Name  string `json:"name"`
-	lag
-	Paused  bool   `json:"paused,omitempty"`
-	Members uint32 `json:"members,omitempty"`
-	Dead    uint64 `json:"dead,omitempty"`
-	Error   string `json:"error,omitempty"`
-	// Missed counts the records that were removed before the reader had finished them.
-	Missed    uint64         `json:"missed,omitempty"`
-	Retention *retentionRisk `json:"retention,omitempty"`
 }
 
 func (q *request) listReaderLag() error {
@@ -49,15 +38,5 @@ func (q *request) listReaderLag() error {
 	if err != nil {
 		return err
 	}
-	out := readerPage{Readers: []readerInfo{}, Cursor: res.Next, Partial: partial}
-	for _, r := range res.Readers {
-		kind := "group"
-		if r.IsQueue {
-			kind = "queue"
-		}
-		out.Readers = append(out.Readers, readerInfo{
-			r.Topic, kind, r.Name, lagOf(r.Lag), r.Paused, r.Members, r.Dead, r.Error, r.Missed, retentionRiskOf(r.Retention),
-		})
-	}
-	return q.writeJSON(out)
+	return q.writeJSON(readerPage{Readers: view.ReadersOf(res), Cursor: res.Next, Partial: partial})
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/quirelog/quire/internal/format/view"
 )
 
 func TestQueueClaimAndMixedSettle(t *testing.T) {
@@ -67,7 +69,7 @@ func TestQueueClaimAndMixedSettle(t *testing.T) {
 	if p := s.expectProblem(404, "dead_letter_not_found", "POST", mail+"/dead/discard", ids); len(p["refused"].([]any)) != 1 {
 		t.Errorf("discard of a missing dead letter: %v", p)
 	}
-	var info queueInfo
+	var info view.Queue
 	if err := json.Unmarshal([]byte(s.must("GET", mail, "").text), &info); err != nil || info.Depth != 2 || info.Dead != 0 {
 		t.Errorf("the queue is %+v, %v", info, err)
 	}
@@ -126,7 +128,7 @@ func TestGroupMembersShareTopicAndCommit(t *testing.T) {
 	if got := a.next(`,"max":2`); !slices.Equal(got, []string{"2", "3"}) {
 		t.Fatalf("retry returned %q, want [2 3]", got)
 	}
-	var info groupInfo
+	var info view.Group
 	if err := json.Unmarshal([]byte(s.must("GET", group, "").text), &info); err != nil || info.Records != 4 || info.Members[0].Member != "a" {
 		t.Errorf("the group is %+v, %v", info, err)
 	}

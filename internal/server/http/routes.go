@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/internal/server/api"
 )
 
@@ -182,7 +183,7 @@ func queueRoutes() []route {
 			summary: "Ack, nack, reject, release or extend claimed records by receipt",
 		},
 		{method: http.MethodGet, path: topicPath + "/queues", access: reads, serve: (*request).queues, responseBodies: []any{lineOf}, summary: "List the queues of a topic"},
-		{method: http.MethodGet, path: queuePath, access: reads, serve: (*request).describeQueue, responseBodies: []any{queueInfo{}}, summary: "Describe a queue"},
+		{method: http.MethodGet, path: queuePath, access: reads, serve: (*request).describeQueue, responseBodies: []any{view.Queue{}}, summary: "Describe a queue"},
 		{
 			method: http.MethodGet, path: deadLettersPath, access: reads, serve: (*request).deadLetters, responseBodies: []any{lineOf},
 			summary: "List the dead letters of a queue",
@@ -218,7 +219,7 @@ func groupRoutes() []route {
 		},
 		{method: http.MethodGet, path: topicPath + "/groups", access: reads, serve: (*request).groups, responseBodies: []any{lineOf}, summary: "List the groups of a topic"},
 		{
-			method: http.MethodGet, path: groupPath, access: reads, serve: (*request).describeGroup, responseBodies: []any{groupInfo{}},
+			method: http.MethodGet, path: groupPath, access: reads, serve: (*request).describeGroup, responseBodies: []any{view.Group{}},
 			summary: "Describe a group, including its members and their lag",
 		},
 	}
@@ -255,20 +256,19 @@ func streamRoutes() []route {
 
 // adminRoutes returns the routes of api.Operations.
 func adminRoutes() (all []route) {
-	// An administrative operation needs an entry in this map only if it has a request body, a result or query
-	// parameters. The others share a generic handler.
+	// An administrative operation needs an entry in this map only if it has arguments outside its path, or a result
+	// without a view. The others share a generic handler.
 	custom := map[*api.Operation]route{
 		api.CreateTopic: {
 			serve: (*request).createTopic, conditional: true, status: http.StatusCreated,
-			requestBodies: []any{createTopicRequest{}}, responseBodies: []any{topicInfo{}},
+			requestBodies: []any{createTopicRequest{}}, responseBodies: []any{view.Topic{}},
 		},
-		api.AlterTopic:      {serve: (*request).alterTopic, requestBodies: []any{settingChanges{}}, responseBodies: []any{topicInfo{}}},
+		api.AlterTopic:      {serve: (*request).alterTopic, requestBodies: []any{settingChanges{}}},
 		api.DeleteTopic:     {serve: (*request).deleteTopic, query: []param{{name: "confirm", description: "the topic name, repeated as confirmation"}}},
 		api.SplitTopic:      {serve: (*request).splitTopic, query: keyParams},
-		api.AlterQueue:      {serve: (*request).alterQueue, requestBodies: []any{queueChanges{}}, responseBodies: []any{settingsResponse{}}},
-		api.DescribeCluster: {serve: (*request).describeCluster, responseBodies: []any{clusterInfo{}}},
+		api.AlterQueue:      {serve: (*request).alterQueue, requestBodies: []any{queueChanges{}}},
+		api.DescribeCluster: {serve: (*request).describeCluster, responseBodies: []any{view.Cluster{}}},
 		api.ListClients:     listClientsRoute,
-		api.CloseClient:     {serve: (*request).closeClient},
 		api.ExportAccess:    exportAccessRoute,
 		api.ApplyAccess:     applyAccessRoute,
 		api.Rebalance:       {serve: (*request).rebalance, query: []param{{name: "stop", description: "stop rebalancing"}}},
@@ -284,7 +284,13 @@ func adminRoutes() (all []route) {
 		}
 		r, ok := custom[op]
 		if !ok {
+			if op.FromPath == nil {
+				panic("http: no handler for the route " + op.Route)
+			}
 			r.serve = (*request).runNamed
+		}
+		if op.View != nil {
+			r.responseBodies = []any{op.View.Example}
 		}
 		r.admin, r.summary, r.access = op, op.Summary, administers
 		if r.method, r.path, _ = strings.Cut(op.Route, " "); r.method == http.MethodGet {

@@ -1,6 +1,9 @@
 package httpfront
 
-import "github.com/quirelog/quire/internal/server/api"
+import (
+	"github.com/quirelog/quire/internal/format/view"
+	"github.com/quirelog/quire/internal/server/api"
+)
 
 const (
 	defaultTopicPage = 100
@@ -17,7 +20,7 @@ var topicListParams = []param{
 
 // listedTopic is one JSON line in a paginated topic listing.
 type listedTopic struct {
-	topicInfo
+	view.Topic
 	*topicStats
 }
 
@@ -41,7 +44,7 @@ func (q *request) listTopicPage() (err error) {
 	return list(q, func() (lines []any, _ bool, _ error) {
 		page, more, err := q.session.Admin().FindTopics(q.Context(), query)
 		for i := range page {
-			line := listedTopic{topicInfo: infoOf(&page[i].TopicInfo)}
+			line := listedTopic{Topic: infoOf(&page[i].TopicInfo)}
 			if s := page[i].Stats; s != nil {
 				line.topicStats = &topicStats{s.Records, s.Bytes, s.Ranges, s.Rate, s.Stale}
 			}

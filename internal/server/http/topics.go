@@ -1,44 +1,17 @@
 package httpfront
 
 import (
-	"cmp"
 	"maps"
 	"net/http"
 
-	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
-// topicInfo is the JSON form of a topic, as in `quire topic list --json`.
-type topicInfo struct {
-	Name     string            `json:"name"`
-	Type     string            `json:"type"`
-	ID       string            `json:"id"`
-	Created  string            `json:"created"`
-	Settings map[string]string `json:"settings"`
-}
-
-func infoOf(t *api.TopicInfo) topicInfo {
-	return topicInfo{t.Name, t.Type.String(), t.ID.String(), jsonl.Time(t.Created.Time()), toJSONNames(t.Settings.Values())}
-}
-
-// topicDetail is the operator's view of a topic, as in `quire topic describe --json`.
-type topicDetail struct {
-	topicInfo
-	Records uint64         `json:"records"`
-	Bytes   uint64         `json:"bytes"`
-	Keys    *usage         `json:"key_usage,omitempty"`
-	Tiering *jsonl.Tiering `json:"tiering,omitempty"`
-	Ranges  []jsonl.Range  `json:"ranges"`
-}
-
-type usage struct {
-	Live        uint64 `json:"live_bytes"`
-	Dead        uint64 `json:"dead_bytes"`
-	Reclaimable uint64 `json:"reclaimable_bytes"`
-}
+func infoOf(t *api.TopicInfo) view.Topic { return view.TopicOf(api.TopicMessage(t)) }
 
 func (q *request) describeTopic() error {
 	withSegments, err := q.flag("segments")
@@ -49,42 +22,13 @@ func (q *request) describeTopic() error {
 	if err != nil {
 		return err
 	}
-	out := topicDetail{topicInfo: infoOf(&d.TopicInfo), Records: d.Records(), Bytes: d.Bytes(), Ranges: []jsonl.Range{}}
-	if d.Keys != nil {
-		out.Keys = &usage{d.Keys.Live, d.Keys.Dead, d.Keys.Reclaimable}
-	}
-	for i := range d.Ranges {
-		r := &d.Ranges[i]
-		row := jsonl.Range{
-			ID: uint64(r.ID), First: jsonl.Position(uint64(r.First)), Last: jsonl.Position(uint64(r.Last)), Epoch: uint64(r.Epoch),
-			Start: uint64(r.Start), End: uint64(r.End), Records: r.Records, Bytes: r.Bytes,
-			ByLoad: r.ByLoad, Rate: r.Rate, HotKey: jsonl.Key(r.HotKey), HotPercent: r.HotPercent,
-			Segments: []jsonl.Segment{}, Parents: numbers(r.Parents), Children: numbers(r.Children),
-		}
-		row.SetHistory(r.Leader, r.Origin, r.Created.Time(), r.Ended.Time())
-		for _, s := range r.Segments {
-			row.Segments = append(row.Segments, jsonl.Segment{
-				ID: uint64(s.ID), Epoch: uint64(s.Epoch), Start: uint64(s.Start), End: uint64(s.End), Sealed: s.Sealed, Bytes: s.Bytes,
-				Nodes: append([]string{}, s.Nodes...), InBucket: s.InBucket, Released: s.Released,
-			})
-		}
-		out.Ranges = append(out.Ranges, row)
-	}
-	out.Tiering = jsonl.TieringOf(d.Settings.Values(), out.Ranges)
+	out := view.TopicDescriptionOf(api.DescriptionMessage(&d))
 	if q.query.Has("segments") && !withSegments {
 		for i := range out.Ranges {
-			out.Ranges[i].Segments = []jsonl.Segment{}
+			out.Ranges[i].Segments = []view.Segment{}
 		}
 	}
 	return q.writeJSON(out)
-}
-
-func numbers(ids []ident.RangeID) []uint64 {
-	out := make([]uint64, len(ids))
-	for i, id := range ids {
-		out[i] = uint64(id)
-	}
-	return out
 }
 
 // listTopics lists the topics of the namespace in the path, or all topics if the path names none. A request with
@@ -94,7 +38,7 @@ func (q *request) listTopics() error {
 		return q.listTopicPage()
 	}
 	after := ""
-	return list(q, func() (out []topicInfo, more bool, err error) {
+	return list(q, func() (out []view.Topic, more bool, err error) {
 		page, more, err := q.session.Admin().ListTopics(q.Context(), false, after, 0)
 		for i := range page {
 			if after = page[i].Name; api.InNamespace(&page[i], q.scope) {
@@ -177,11 +121,7 @@ func (q *request) alterTopic() error {
 	if len(c.Settings) == 0 {
 		return invalid(`request body has no settings: expected an object such as {"settings":{"retention-age":"7d"}}`)
 	}
-	t, err := q.session.Admin().AlterTopic(q.Context(), q.topic, fromJSONNames(c.Settings))
-	if err != nil {
-		return err
-	}
-	return q.writeJSON(infoOf(&t))
+	return q.run(&quirev1.AlterTopicRequest{Name: q.topic, Settings: &quirev1.TopicSettings{Values: fromJSONNames(c.Settings)}})
 }
 
 // deleteTopic deletes a topic, whose name must be repeated in ?confirm. Browsers and proxies normalize paths,
@@ -196,14 +136,27 @@ func (q *request) deleteTopic() error {
 	return q.runNamed()
 }
 
-// run performs the route's administrative operation.
-func (q *request) run(c api.Command) error {
-	return q.noContent(q.session.Admin().Run(q.Context(), q.route.admin, c))
+// run performs an administrative operation, and responds with the view of its result, or with 204 if it has none.
+func (q *request) run(req wire.Message) error {
+	op, err := api.OperationOf(req)
+	if err != nil {
+		return err
+	}
+	res, err := op.Do(q.Context(), q.session, req)
+	if err != nil || op.View == nil {
+		return q.noContent(err)
+	}
+	return q.writeJSON(op.View.Render(res))
 }
 
 // runNamed performs an administrative operation whose only arguments are the names in its path.
 func (q *request) runNamed() error {
-	return q.run(api.Command{Target: cmp.Or(q.topic, q.pathValue("node")), Group: q.pathValue("group"), Queue: q.pathValue("queue")})
+	return q.run(q.route.admin.FromPath(func(wildcard string) string {
+		if wildcard == "topic" {
+			return q.topic // includes the tenant and the namespace
+		}
+		return q.pathValue(wildcard)
+	}))
 }
 
 // noContent responds with 204 if err is nil, and returns err.
@@ -219,7 +172,7 @@ func (q *request) splitTopic() error {
 	if err != nil {
 		return err
 	}
-	return q.run(api.Command{Target: q.topic, Key: key})
+	return q.run(&quirev1.SplitTopicRequest{Name: q.topic, AtKey: key})
 }
 
 // describeError explains an error code. The "type" URI of a problem document points to this route.

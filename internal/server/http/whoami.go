@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/status"
 )
@@ -33,13 +33,13 @@ var (
 func loginRoutes() []route {
 	return []route{
 		{
-			method: http.MethodGet, path: "/v1/whoami", access: reads, serve: (*request).whoami, responseBodies: []any{jsonl.Whoami{}},
+			method: http.MethodGet, path: "/v1/whoami", access: reads, serve: (*request).whoami, responseBodies: []any{view.Whoami{}},
 			summary: "Describe the client's identity and permissions",
 			query:   []param{{name: "topic", description: "a topic to check the permissions on; repeat for up to 100 topics", repeatable: true}},
 		},
 		{
 			method: http.MethodPost, path: loginPath, access: reads, serve: (*request).logIn,
-			requestBodies: []any{loginRequest{}}, responseBodies: []any{jsonl.Whoami{}},
+			requestBodies: []any{loginRequest{}}, responseBodies: []any{view.Whoami{}},
 			summary: "Exchange a token for the console's login cookie; requires the header Quire-Console: 1",
 		},
 		{
@@ -55,7 +55,7 @@ func (q *request) whoami() error {
 		return err
 	}
 	q.w.Header().Set("Cache-Control", "no-store")
-	return q.writeJSON(jsonl.WhoamiOf(m))
+	return q.writeJSON(view.WhoamiOf(m))
 }
 
 // loginRequest is the body of POST /v1/login.
@@ -107,7 +107,7 @@ func (q *request) logIn() error {
 	}
 	m.Method, m.ExpiresUs = "cookie", expires.UnixMicro()
 	q.s.setCookie(q.w, value, max(int(math.Ceil(time.Until(expires).Seconds())), 1))
-	return q.writeJSON(jsonl.WhoamiOf(m))
+	return q.writeJSON(view.WhoamiOf(m))
 }
 
 func (q *request) logOut() error {

@@ -27,7 +27,7 @@ func (c *conn) dispatch(ctx context.Context, t wire.Type, m wire.Message) (answe
 		answer, held, err = c.claim(ctx, m.(*quirev1.ClaimRequest))
 	}
 	if err == nil && answer == nil {
-		answer, err = dispatch(ctx, s, t, m)
+		answer, err = dispatch(ctx, s, m)
 	}
 	if err != nil || held == 0 {
 		c.responses.release(held)
@@ -50,8 +50,9 @@ func (c *conn) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Message
 	return res, int64(reserved), err
 }
 
-// dispatch serves a request that has one response and may block.
-func dispatch(ctx context.Context, s *api.Session, t wire.Type, m wire.Message) (wire.Message, error) {
+// dispatch serves a request that has one response and may block. It translates the requests on records and keys, for which
+// package api has its own types, and passes on all others as they are.
+func dispatch(ctx context.Context, s *api.Session, m wire.Message) (wire.Message, error) {
 	switch m := m.(type) {
 	case *quirev1.OpenProducerRequest:
 		id, session, err := s.Log().OpenProducer(m.Topic, m.Name)
@@ -61,75 +62,18 @@ func dispatch(ctx context.Context, s *api.Session, t wire.Type, m wire.Message) 
 	case *quirev1.ScanKeysRequest:
 		page, err := s.Keys().Scan(ctx, api.KeyScan{Topic: m.Topic, Prefix: m.Prefix, After: m.After, Limit: bounded(m.Limit), Sums: m.Sum})
 		return keyPage(&page), err
-	case *quirev1.ReadBackwardRequest, *quirev1.GetRecordRequest, *quirev1.HistogramRequest, *quirev1.TrimTopicRequest:
-		return dispatchRecords(ctx, s, m)
-	case *quirev1.SettleRequest:
-		return s.Queues().Settle(ctx, m)
-	case *quirev1.DescribeQueueRequest:
-		return s.Queues().Describe(ctx, m)
-	case *quirev1.ListDeadLettersRequest:
-		return s.Queues().DeadLetters(ctx, m)
-	case *quirev1.SettleDeadLettersRequest:
-		return s.Queues().SettleDeadLetters(ctx, m)
-	case *quirev1.SyncGroupRequest:
-		return s.Groups().Sync(ctx, m)
-	case *quirev1.DescribeGroupRequest:
-		return s.Groups().Describe(ctx, m)
-	case *quirev1.ListReadersRequest:
-		if m.Queues {
-			return s.Queues().List(ctx, m.Topic, m.After)
-		}
-		return s.Groups().List(ctx, m.Topic, m.After)
+	case *quirev1.ReadBackwardRequest:
+		page, err := s.Log().ReadBackward(ctx, api.BackwardRequest{
+			Topic: m.Topic, From: api.StartOf(m.From), Before: endOf(m.Before), Filter: filterOf(m.Filter), MaxRecords: bounded(m.MaxRecords),
+			Search: api.ValueSearch{Text: m.ValueContains, IgnoreCase: m.IgnoreCase},
+		})
+		return recordPage(&page), err
+	case *quirev1.GetRecordRequest:
+		r, err := s.Log().Record(ctx, m.Topic, m.Id)
+		return &quirev1.GetRecordResponse{Record: storedRecord(&r)}, err
+	case *quirev1.HistogramRequest:
+		h, err := s.Log().Histogram(ctx, api.HistogramRequest{Topic: m.Topic, From: api.StartOf(m.From), To: endOf(m.To), Steps: bounded(m.Steps)})
+		return &quirev1.HistogramResponse{FromUs: int64(h.From), ToUs: int64(h.To), StepUs: int64(h.Step), Counts: h.Counts}, err
 	}
-	return dispatchReaders(ctx, s, t, m)
-}
-
-// dispatchAdmin serves an administrative request. Only operations with a result need a case.
-func dispatchAdmin(ctx context.Context, s *api.Session, t wire.Type, m wire.Message) (wire.Message, error) {
-	admin := s.Admin()
-	switch m := m.(type) {
-	case *quirev1.CreateTopicRequest:
-		return createTopic(ctx, admin, m)
-	case *quirev1.ListTopicsRequest:
-		return listTopics(ctx, admin, m)
-	case *quirev1.DescribeTopicRequest:
-		d, err := admin.DescribeTopic(ctx, m.Name)
-		return description(&d), err
-	case *quirev1.AlterTopicRequest:
-		t, err := admin.AlterTopic(ctx, m.Name, m.GetSettings().GetValues())
-		return &quirev1.AlterTopicResponse{Topic: topicInfo(&t)}, err
-	case *quirev1.AlterQueueRequest:
-		return s.Queues().Alter(ctx, m)
-	case *quirev1.ResetGroupRequest:
-		return s.Groups().Reset(ctx, m)
-	case *quirev1.ClusterStatusRequest:
-		if m.LivenessOnly {
-			return s.Liveness(ctx), nil
-		}
-		cluster, err := admin.ClusterStatus(ctx)
-		return clusterStatus(&cluster), err
-	case *quirev1.ListClientsRequest:
-		return admin.ListClients(ctx, m)
-	case *quirev1.CloseClientRequest:
-		return &quirev1.CloseClientResponse{}, admin.CloseClient(ctx, m)
-	case *quirev1.WhoamiRequest:
-		return s.Whoami(m.Topics)
-	case *quirev1.AccessRequest:
-		return admin.Access(ctx, m)
-	case *quirev1.BackupCatalogRequest:
-		return admin.BackupCatalog(ctx, m)
-	case *quirev1.BackupRecordsRequest:
-		return admin.BackupRecords(ctx, m)
-	case *quirev1.CheckBucketRequest:
-		return admin.CheckBucket(ctx, m)
-	case *quirev1.AdoptBucketRequest:
-		return admin.AdoptBucket(ctx, m)
-	case *quirev1.EraseRequest:
-		return admin.Erase(ctx, m)
-	}
-	op, command, err := api.DecodeCommand(t, m)
-	if err != nil {
-		return nil, err
-	}
-	return wire.New(t + 1), admin.Run(ctx, op, command)
+	return s.Serve(ctx, m)
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/testscale"
@@ -252,7 +252,7 @@ func TestErasureOverHTTPContinuesOnAnotherNode(t *testing.T) {
 		c.put("cache", "k", "secret")
 		c.put("cache", "k", "new")
 		web := &http.Client{Transport: &http.Transport{DialContext: c.net.Dial, DisableKeepAlives: true}}
-		post := func(node int, query string) (e jsonl.Erasure, code int) {
+		post := func(node int, query string) (e view.Erasure, code int) {
 			res, err := web.Post("http://"+c.nodes[node].name+httpPort+"/v1/cluster/erase?"+query, "", nil)
 			must(t, err)
 			defer res.Body.Close()
@@ -260,7 +260,7 @@ func TestErasureOverHTTPContinuesOnAnotherNode(t *testing.T) {
 			return e, res.StatusCode
 		}
 		first, _ := post(0, "wait=3s")
-		if first.Done || first.Before == "" || !slices.ContainsFunc(first.Nodes, func(n jsonl.NodeErasure) bool { return n.Detail == "compacting topic cache" }) {
+		if first.Done || first.Before == "" || !slices.ContainsFunc(first.Nodes, func(n view.NodeErasure) bool { return n.Detail == "compacting topic cache" }) {
 			t.Fatalf("during the readers' grace period, the progress is %+v", first)
 		}
 		if e, _ := post(1, "wait=1m&before="+url.QueryEscape(first.Before)); !e.Done || e.Before != first.Before {

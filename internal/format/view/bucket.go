@@ -1,4 +1,9 @@
-package jsonl
+package view
+
+import (
+	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
 
 // BucketStatus is the JSON form of the state of the cluster's bucket and of its tiered topics.
 type BucketStatus struct {
@@ -29,36 +34,27 @@ type RecoveryStatus struct {
 	Superseded      bool     `json:"superseded"`
 }
 
-// Tiering is the JSON form of where a topic's data is stored. A segment can be both local and in the bucket.
-type Tiering struct {
-	LocalBytes  uint64 `json:"local_bytes"`
-	BucketBytes uint64 `json:"bucket_bytes"`
-	// BacklogBytes is the size of the sealed segments that wait for their upload.
-	BacklogBytes uint64 `json:"backlog_bytes"`
-	// BucketError is the cause if nodes cannot use the bucket, or have found one of the topic's objects damaged. Only
-	// `quire topic describe` sets it.
-	BucketError string `json:"bucket_error,omitempty"`
-}
-
-// TieringOf sums up the segments of a topic with the given settings. It returns nil if the topic has no local limit
-// and nothing in the bucket.
-func TieringOf(settings map[string]string, ranges []Range) *Tiering {
-	limited := func(name string) bool { return settings[name] != "" && settings[name] != "0" }
-	tiered, t := limited("local-age") || limited("local-bytes"), &Tiering{}
-	for i := range ranges {
-		for _, s := range ranges[i].Segments {
-			if !s.Released {
-				t.LocalBytes += s.Bytes
-			}
-			if s.InBucket {
-				t.BucketBytes += s.Bytes
-			} else if s.Sealed && tiered {
-				t.BacklogBytes += s.Bytes
-			}
-		}
-	}
-	if !tiered && t.BucketBytes == 0 {
+func bucketStatusOf(m *quirev1.BucketStatus) *BucketStatus {
+	if m == nil {
 		return nil
 	}
-	return t
+	return &BucketStatus{
+		Location: m.Location, Healthy: m.Healthy, Topics: int(m.Topics), LocalBytes: m.LocalBytes, BucketBytes: m.BucketBytes,
+		ReleasedBytes: m.ReleasedBytes, BacklogBytes: m.BacklogBytes, BacklogSince: jsonl.Micros(m.BacklogSinceUs),
+		RetiredObjects: m.RetiredObjects, Recovery: recoveryStatusOf(m.Recovery),
+	}
+}
+
+func recoveryStatusOf(m *quirev1.RecoveryStatus) *RecoveryStatus {
+	if m == nil {
+		return nil
+	}
+	out := &RecoveryStatus{
+		IntervalMs: m.IntervalUs / 1000, StaleTopicCount: int(m.StaleTopicCount), StaleTopics: m.StaleTopics,
+		Failures: int(m.Failures), Error: m.Error, Superseded: m.Superseded,
+	}
+	if m.CompleteUs != 0 {
+		out.Complete, out.AgeMs = jsonl.Micros(m.CompleteUs), new(m.AgeUs/1000)
+	}
+	return out
 }

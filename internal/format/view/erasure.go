@@ -1,4 +1,9 @@
-package jsonl
+package view
+
+import (
+	"github.com/quirelog/quire/internal/format/jsonl"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
 
 // Erasure is the JSON form of the result or the progress of erasing deleted data.
 type Erasure struct {
@@ -21,4 +26,17 @@ type NodeErasure struct {
 type RetainedData struct {
 	Topic  string `json:"topic,omitempty"`
 	Reason string `json:"reason"`
+}
+
+// ErasureOf renders the response to an erasure.
+func ErasureOf(m *quirev1.EraseResponse) Erasure {
+	out := Erasure{Done: len(m.Nodes) > 0, Before: jsonl.Micros(m.BeforeUs)}
+	for _, n := range m.Nodes {
+		out.Done = out.Done && n.State == "done"
+		out.Nodes = append(out.Nodes, NodeErasure{n.Node, n.State, n.Detail})
+	}
+	for _, d := range m.Retained {
+		out.Retained = append(out.Retained, RetainedData{d.Topic, d.Reason})
+	}
+	return out
 }
