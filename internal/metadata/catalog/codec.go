@@ -145,26 +145,6 @@ func minCommandVersion(c Command) uint32 {
 	return first
 }
 
-// minSettingsVersion returns the oldest format version that can represent s.
-func minSettingsVersion(s Settings) uint32 {
-	if s.CompactAfter != 0 || s.Evict {
-		return 10
-	}
-	if s.Tiered() {
-		return 9
-	}
-	if s.SplitBytes != defaultSplitBytes {
-		return 7
-	}
-	if s.DuplicateWindow != defaultDuplicateWindow || s.SplitRate != defaultSplitRate {
-		return 6
-	}
-	if s.Spread != defaultSpread || s.SpreadMin > 0 || s.SpreadSoft {
-		return 5
-	}
-	return 1
-}
-
 func commandToPB(c Command) (*pb.Command, error) {
 	m := &pb.Command{}
 	switch c := c.(type) {

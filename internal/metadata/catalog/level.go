@@ -3,7 +3,6 @@ package catalog
 import (
 	"maps"
 	"strconv"
-	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
 )
@@ -71,21 +70,4 @@ func (s *State) Level() feature.Level {
 		}
 	}
 	return level
-}
-
-// Needs returns the newest feature that these settings use.
-func (s Settings) Needs() feature.Feature {
-	switch version := minSettingsVersion(s); {
-	case version == 10:
-		return feature.CacheSettings
-	case s.Tiered():
-		return feature.Tiering
-	case s.DuplicateWindow > time.Hour:
-		return feature.ScopedMessageIDs
-	case version == 7:
-		return feature.SplitBytes
-	case version == 6:
-		return feature.LoadSettings
-	}
-	return feature.Initial
 }
