@@ -14,10 +14,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// prepareControl validates a request before it is sent to the coordinator. This must happen first because a claim,
-// a join, a reset and a change of settings create the group or queue if it is missing, and an invalid request must not
-// create anything.
-func (c *Coordinator) prepareControl(ctx context.Context, s *session.Target, m wire.Message) error {
+// validate checks a request before it reaches its group or queue, because an invalid request must not create one. It
+// therefore refuses a request with the trait Creates for which it has no case.
+func (c *Coordinator) validate(ctx context.Context, m wire.Message) error {
 	switch m := m.(type) {
 	case *quirev1.ClaimRequest:
 		return queues.CheckClaim(m)
@@ -27,26 +26,40 @@ func (c *Coordinator) prepareControl(ctx context.Context, s *session.Target, m w
 		return queues.CheckSettings(m.GetSettings().GetValues(), c.b.Level())
 	case *quirev1.SettleRequest:
 		return queues.CheckVerdict(m.Verdict, c.b.Level())
+	case *quirev1.ResetGroupRequest, *quirev1.ResetQueueRequest:
+		return nil // their only argument is a position: a new group resolves it first, and prepareReset does so for a queue
+	}
+	if wire.TraitsOf(m).Creates {
+		return status.New(status.Internal, "a %T can create a group or queue, but is not validated", m)
+	}
+	return nil
+}
+
+// prepare validates a client's request, and completes it before it is sent to the coordinator.
+func (c *Coordinator) prepare(ctx context.Context, s *session.Target, m wire.Message) error {
+	if level := c.b.Level(); wire.TraitsOf(m).Feature == feature.ReaderControl && !level.Has(feature.ReaderControl) {
+		return status.New(status.NotSupported, "this operation requires feature level %d, but the cluster has level %d: "+
+			"finish the upgrade, see `quire cluster nodes`", feature.ReaderControl.Level(), level)
+	}
+	if err := c.validate(ctx, m); err != nil {
+		return err
+	}
+	switch m := m.(type) {
 	case *quirev1.ResetGroupRequest:
 		return c.checkCreation(ctx, s)
-	case *quirev1.PauseRequest, *quirev1.ResetQueueRequest, *quirev1.PreviewResetRequest, *quirev1.PeekQueueRequest,
-		*quirev1.CountDeadReasonsRequest, *quirev1.SettleDeadByReasonRequest:
-		if level := c.b.Level(); !level.Has(feature.ReaderControl) {
-			return status.New(status.NotSupported, "this operation requires feature level %d, but the cluster has level %d: "+
-				"finish the upgrade, see `quire cluster nodes`", feature.ReaderControl.Level(), level)
+	case *quirev1.ResetQueueRequest:
+		return c.prepareReset(ctx, s, m)
+	case *quirev1.PreviewResetRequest:
+		if !m.Purge {
+			return c.checkCreation(ctx, s)
 		}
+		m.Start = &quirev1.Start{At: &quirev1.Start_End{End: true}}
 	}
-	if preview, ok := m.(*quirev1.PreviewResetRequest); ok {
-		if preview.Purge {
-			preview.Start = &quirev1.Start{At: &quirev1.Start_End{End: true}}
-			return nil
-		}
-		return c.checkCreation(ctx, s)
-	}
-	reset, ok := m.(*quirev1.ResetQueueRequest)
-	if !ok {
-		return nil
-	}
+	return nil
+}
+
+// prepareReset gives the reset of a queue its ID and its position, and checks that the position is valid.
+func (c *Coordinator) prepareReset(ctx context.Context, s *session.Target, reset *quirev1.ResetQueueRequest) error {
 	// Give the reset a random ID, so that the coordinator recognizes this broker's retries of it.
 	if reset.Id == 0 {
 		var drawn [8]byte
@@ -83,9 +96,7 @@ func timeoutError(m wire.Message, last, cause error) error {
 	if queues.IsReadFailure(last) {
 		return last
 	}
-	switch m.(type) {
-	case *quirev1.PauseRequest, *quirev1.ResetQueueRequest:
-		// The first shard of the queue may have stored the change before the others received it.
+	if wire.TraitsOf(m).Shards == wire.AllShards {
 		return status.New(status.Unknown, "the change may still take effect: %w", cause)
 	}
 	return cause

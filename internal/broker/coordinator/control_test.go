@@ -286,6 +286,12 @@ func TestInvalidRequestsCreateNothing(t *testing.T) {
 			if code := status.CodeOf(err); code != status.InvalidArgument && code != status.CursorInvalid {
 				t.Errorf("%T %v: error %v, want invalid_argument or cursor_invalid", m, m, err)
 			}
+			// Every release that has the reset of a queue checks its position before forwarding it.
+			if _, reset := m.(*quirev1.ResetQueueRequest); !reset {
+				if _, err := d.HandleForwarded(t.Context(), m); err == nil {
+					t.Errorf("%T %v was accepted when forwarded", m, m)
+				}
+			}
 			if got := d.listLag(""); len(got) != 0 {
 				t.Fatalf("%T %v created %q", m, m, got)
 			}

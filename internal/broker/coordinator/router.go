@@ -49,18 +49,12 @@ func targetOf(m wire.Message) (s session.Target, ok bool) {
 	default:
 		return s, false
 	}
-	s.Topic = topic.GetTopic()
+	s.Topic, s.Creates = topic.GetTopic(), wire.TraitsOf(m).Creates
 	switch m := m.(type) {
 	case *quirev1.SyncGroupRequest:
-		s.Creates, s.Start = m.Join, logreader.StartOf(m.Start)
+		s.Start = logreader.StartOf(m.Start)
 	case *quirev1.ResetGroupRequest:
-		s.Creates, s.Start = true, logreader.StartOf(m.Start)
-	case *quirev1.ResetQueueRequest:
-		s.Creates = !m.Purge
-	case *quirev1.AlterQueueRequest:
-		s.Creates = !m.ClearMissed
-	case *quirev1.ClaimRequest:
-		s.Creates = true
+		s.Start = logreader.StartOf(m.Start)
 	}
 	return s, true
 }
@@ -102,13 +96,14 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 	if !ok {
 		return nil, coord.ErrUnexpectedRequest
 	}
-	if err := c.prepareControl(ctx, &s, m); err != nil {
+	if err := c.prepare(ctx, &s, m); err != nil {
 		return nil, err
 	}
 	if preview, ok := m.(*quirev1.PreviewResetRequest); ok && s.Missing {
 		return c.previewCreation(ctx, &s, preview.Start)
 	}
-	if poll, ok := m.(interface{ GetWaitMs() uint32 }); ok && poll.GetWaitMs() > 0 {
+	traits := wire.TraitsOf(m)
+	if traits.LongPoll {
 		end, err := c.beginWait(&s)
 		if err != nil {
 			return nil, err
@@ -124,7 +119,7 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 	if status.CodeOf(err) == status.Canceled && ctx.Err() == nil && bounded.Err() != nil {
 		interrupted, err = true, timeoutError(m, err, cmp.Or(c.b.CheckInService(), errDegraded))
 	}
-	if interrupted && t.IsCoordinatedWrite() && status.CodeOf(err) == status.Unavailable {
+	if interrupted && traits.Mutates && status.CodeOf(err) == status.Unavailable {
 		err = status.New(status.Unknown, "an attempt got no response and may have been applied: %w", err)
 	}
 	return answer, err
@@ -220,6 +215,11 @@ func (c *Coordinator) handleForwarded(ctx context.Context, part rq.Part, m wire.
 	s.Part, s.Creates = part, s.Creates && !part.IsSharded()
 	if err := c.locate(ctx, &s); err != nil {
 		return nil, err
+	}
+	if s.Creates { // a broker of an earlier release forwards requests without validating them
+		if err := c.validate(ctx, m); err != nil {
+			return nil, err
+		}
 	}
 	return c.sessions.Serve(ctx, &s, m)
 }
