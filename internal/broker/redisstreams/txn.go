@@ -46,6 +46,11 @@ func (t *Txn) Topic() string { return t.queue.topic }
 // Key returns the stream's key, which the caller must not modify.
 func (t *Txn) Key() []byte { return t.queue.key }
 
+// Commands returns the Redis commands on the stream, which emit their events to t.
+func (t *Txn) Commands() redisstream.Commands {
+	return redisstream.Commands{Stream: t.Stream, Writer: t, Now: t.Now}
+}
+
 // Emit applies an event to the state and queues it to be appended to the log.
 func (t *Txn) Emit(e redisstream.Event) {
 	t.Apply(&e, keyindex.Version{})

@@ -13,8 +13,8 @@ import (
 type (
 	// RedisTxn is the context in which a RedisHandler runs.
 	RedisTxn = redisstreams.Txn
-	// RedisStream is the state of a stream.
-	RedisStream = redisstream.Stream
+	// RedisCommands is the state of a stream, with the commands that change it.
+	RedisCommands = redisstream.Commands
 	// RedisEntry is an entry of a stream.
 	RedisEntry = redisstream.Entry
 	// RedisID identifies a RedisEntry.
@@ -23,40 +23,33 @@ type (
 	RedisGroup = redisstream.Group
 	// RedisPending is an entry that has been delivered but not acknowledged.
 	RedisPending = redisstream.Pending
-	// RedisClaim identifies a stream entry that a consumer has claimed, with its new delivery count.
-	RedisClaim = redisstream.Claim
-	// RedisEvent is one change to a stream.
-	RedisEvent = redisstream.Event
+	// RedisMember names a consumer of a group.
+	RedisMember = redisstream.Member
+	// RedisAddOptions are the options of XADD.
+	RedisAddOptions = redisstream.AddOptions
+	// RedisClaimOptions are the options of XCLAIM and XAUTOCLAIM.
+	RedisClaimOptions = redisstream.ClaimOptions
+	// RedisClaimer collects the changes of one XCLAIM or XAUTOCLAIM.
+	RedisClaimer = redisstream.Claimer
 	// RedisStreamLimits limits the memory of streams.
 	RedisStreamLimits = redisstreams.Limits
 )
 
-// The highest RedisID, the parser of IDs, and the constructors of each RedisEvent.
+// The highest RedisID, and the parser of IDs.
 var (
 	MaxRedisID   = redisstream.MaxID
 	ParseRedisID = redisstream.ParseID
-
-	TrimEvent         = redisstream.Trim
-	RemoveEvent       = redisstream.Remove
-	SetLastEvent      = redisstream.SetLast
-	SetGroupEvent     = redisstream.SetGroup
-	DropGroupEvent    = redisstream.DropGroup
-	AddConsumerEvent  = redisstream.AddConsumer
-	DropConsumerEvent = redisstream.DropConsumer
-	DeliverEvent      = redisstream.Deliver
-	ActivateEvent     = redisstream.Activate
-	AssignEvent       = redisstream.Assign
-	AcknowledgeEvent  = redisstream.Acknowledge
 )
 
-// AddEvent returns an event that appends an entry with the given field names and values.
-func AddEvent(id RedisID, fields [][]byte) RedisEvent {
-	return redisstream.Add(id, redisstream.AppendStrings(nil, fields...))
-}
+// The limit on the entries that a consumer receives at once, and the error of a command that needs an existing stream.
+const (
+	MaxRedisDelivered = redisstream.MaxDelivered
+	ErrNoRedisStream  = redisstream.ErrNoStream
+)
 
 // RedisHandler implements an operation on one stream.
 type RedisHandler interface {
-	// Run reads the stream, emits an event for each change that it wants to make, and returns the size of its
+	// Run reads the stream, changes it through RedisTxn.Commands, and returns the size of its
 	// reply in bytes. It may be called several times, and only the last call takes effect.
 	Run(t *RedisTxn) (resultBytes int)
 	// Accepted may be called before Done, once the operation's changes are ordered in the log ahead of any

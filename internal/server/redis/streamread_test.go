@@ -89,8 +89,8 @@ func TestFullStreamCanBeDrained(t *testing.T) {
 		broker := openBroker(t)
 		writer := newServer(t, Config{Service: serviceOf(broker)})
 		c := newServer(t, Config{Service: serviceOf(broker), StreamLimits: api.RedisStreamLimits{MaxStreamBytes: 1000}})
-		go func() { _, _ = writer.nc.Write([]byte(strings.Repeat("xadd s 1-* f v\r\n", maxDelivered+1))) }()
-		for range maxDelivered + 1 {
+		go func() { _, _ = writer.nc.Write([]byte(strings.Repeat("xadd s 1-* f v\r\n", api.MaxRedisDelivered+1))) }()
+		for range api.MaxRedisDelivered + 1 {
 			writer.read()
 		}
 		c.expect("xgroup create other g 0 mkstream", "OK")

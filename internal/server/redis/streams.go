@@ -1,8 +1,6 @@
 package redis
 
 import (
-	"fmt"
-
 	"github.com/quirelog/quire/internal/server/api"
 )
 
@@ -49,7 +47,7 @@ func (o *streamOp) reset(k *call, run func(*streamTxn), out *reply) {
 // Run implements api.RedisHandler.
 func (o *streamOp) Run(t *api.RedisTxn) (replyBytes int) {
 	o.discardReply()
-	o.view = streamTxn{RedisStream: t.Stream, streamOp: o, txn: t, now: t.Now}
+	o.view = streamTxn{RedisCommands: t.Commands(), streamOp: o, txn: t}
 	o.run(&o.view)
 	if t.Fault == nil {
 		t.Fault = o.view.fault
@@ -71,20 +69,15 @@ func (o *streamOp) Done(changed bool, err error) {
 	o.call.completePart()
 }
 
-// streamTxn is the context in which a command handler runs: the stream's state and the operation.
+// streamTxn is the context in which a command handler runs: the stream with its commands, and the operation.
 type streamTxn struct {
-	*api.RedisStream
+	api.RedisCommands
 	*streamOp
 	txn *api.RedisTxn
-	// now is the current Unix time in milliseconds.
-	now int64
 	// fault, if set, is the error that the client receives instead of the reply. The command's changes to the
 	// stream are then discarded.
 	fault error
 }
-
-// emit applies one change to the in-memory stream and queues it to be appended to the log.
-func (t *streamTxn) emit(e api.RedisEvent) { t.txn.Emit(e) }
 
 // fields returns the encoded fields of an entry. On failure it sets t.fault and returns nil.
 func (t *streamTxn) fields(e *api.RedisEntry) []byte {
@@ -95,12 +88,10 @@ func (t *streamTxn) fields(e *api.RedisEntry) []byte {
 	return fields
 }
 
-// full reports whether the stream has reached its memory limit, and if so writes the error reply.
-func (t *streamTxn) full() bool {
-	limit, full := t.txn.Full()
-	if full {
-		t.out.fail(fmt.Sprintf("OOM the stream's entries and pending lists have reached the memory limit of %d bytes: "+
-			"trim the stream or acknowledge its pending entries", limit))
+// rejected reports whether a stream command returned an error, and if so writes it as the reply.
+func (t *streamTxn) rejected(err error) bool {
+	if err != nil {
+		t.out.fail(err.Error())
 	}
-	return full
+	return err != nil
 }

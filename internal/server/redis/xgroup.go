@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/quirelog/quire/internal/server/api"
@@ -52,8 +51,7 @@ func xgroup(t *streamTxn, a xgroupArgs) {
 			"option to create an empty stream automatically.")
 		return
 	}
-	g := t.Group(group)
-	if g == nil && sub != "create" && sub != "destroy" {
+	if t.Group(group) == nil && sub != "create" && sub != "destroy" {
 		t.out.fail("NOGROUP No such consumer group '" + group + "' for key name '" + string(args[2]) + "'")
 		return
 	}
@@ -61,26 +59,13 @@ func xgroup(t *streamTxn, a xgroupArgs) {
 	case "create", "setid":
 		t.setGroup(a)
 	case "destroy":
-		if g != nil {
-			t.emit(api.DropGroupEvent(group))
-		}
-		t.out.bool(g != nil)
+		t.out.bool(t.DestroyGroup(group))
 	case "createconsumer":
-		made := g.Consumer(string(args[4])) == nil
-		if made && t.full() {
-			return
+		if created, err := t.CreateConsumer(api.RedisMember{Group: group, Consumer: string(args[4])}); !t.rejected(err) {
+			t.out.bool(created)
 		}
-		if made {
-			t.emit(api.AddConsumerEvent(group, string(args[4]), t.now))
-		}
-		t.out.bool(made)
 	case "delconsumer":
-		pending := 0
-		if c := g.Consumer(string(args[4])); c != nil {
-			pending = c.Pending
-			t.emit(api.DropConsumerEvent(group, string(args[4])))
-		}
-		t.out.int(int64(pending))
+		t.out.int(int64(t.DeleteConsumer(api.RedisMember{Group: group, Consumer: string(args[4])})))
 	}
 }
 
@@ -102,19 +87,17 @@ func (t *streamTxn) setGroup(a xgroupArgs) {
 		t.out.fail(subcommandSyntaxError(args))
 	case !ok:
 		t.out.fail(errStreamID)
-	case a.sub == "create" && t.Group(group) != nil:
-		t.out.fail("BUSYGROUP Consumer Group name already exists")
-	case a.sub == "create" && len(t.Groups()) > 0 && t.full(): // the first group may be needed to drain the stream
-	default:
-		t.emit(api.SetGroupEvent(group, last, a.read))
+	case a.sub == "setid":
+		t.SeekGroup(group, last, a.read)
+		t.out.ok()
+	case !t.rejected(t.CreateGroup(group, last, a.read)):
 		t.out.ok()
 	}
 }
 
 func xack(t *streamTxn) {
 	group := string(t.call.args[2])
-	g := t.Group(group)
-	if g == nil {
+	if t.Group(group) == nil {
 		t.out.int(0)
 		return
 	}
@@ -123,10 +106,5 @@ func xack(t *streamTxn) {
 		t.out.fail(errStreamID)
 		return
 	}
-	slices.SortFunc(list, api.RedisID.Compare)
-	list = slices.DeleteFunc(slices.Compact(list), func(id api.RedisID) bool { return g.Pending(id) == nil })
-	if len(list) > 0 {
-		t.emit(api.AcknowledgeEvent(group, list))
-	}
-	t.out.int(int64(len(list)))
+	t.out.int(int64(t.Acknowledge(group, list)))
 }

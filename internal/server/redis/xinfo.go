@@ -19,7 +19,7 @@ func xinfo(t *streamTxn) {
 	sub := strings.ToLower(string(args[1]))
 	switch {
 	case !t.Exists:
-		t.out.fail(errNoSuchKey)
+		t.rejected(api.ErrNoRedisStream)
 	case sub == "groups":
 		t.groups()
 	case sub == "consumers":
@@ -119,12 +119,12 @@ func (t *streamTxn) consumers(group string) {
 		t.out.text("name")
 		t.out.text(name)
 		t.out.intField("pending", int64(c.Pending))
-		t.out.intField("idle", max(t.now-c.Seen, 0))
+		t.out.intField("idle", max(t.Now-c.Seen, 0))
 		t.out.text("inactive")
 		if c.Active == 0 {
 			t.out.int(-1)
 		} else {
-			t.out.int(max(t.now-c.Active, 0))
+			t.out.int(max(t.Now-c.Active, 0))
 		}
 	}
 }

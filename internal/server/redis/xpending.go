@@ -53,7 +53,7 @@ func xpending(t *streamTxn, a pendingArgs) {
 	}
 	n := 0
 	g.EachPending(a.from, a.to, func(id api.RedisID, p *api.RedisPending) bool {
-		idle := max(t.now-p.Delivered, 0)
+		idle := p.Idle(t.Now)
 		if a.count > 0 && idle >= a.idle && (a.consumer == nil || p.Consumer == *a.consumer) {
 			t.out.array(4)
 			t.out.id(id)

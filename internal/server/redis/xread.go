@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"math"
-	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -89,12 +88,12 @@ func xrange(t *streamTxn, r rangeArgs) {
 
 // xreadArgs holds the parsed arguments and the progress of XREAD or XREADGROUP.
 type xreadArgs struct {
-	group, consumer string
-	grouped, noack  bool
-	count           int64
-	block           int64 // timeout in milliseconds; 0 blocks forever, negative does not block
-	waited          bool  // the first read found no entries and the command has blocked
-	keys, ids       [][]byte
+	member         api.RedisMember
+	grouped, noack bool
+	count          int64
+	block          int64 // timeout in milliseconds; 0 blocks forever, negative does not block
+	waited         bool  // the first read found no entries and the command has blocked
+	keys, ids      [][]byte
 	// from holds, for each stream, the ID after which to read. It is nil for ">", and for "$" until that is
 	// resolved.
 	from []*api.RedisID
@@ -129,7 +128,7 @@ func parseXRead(args [][]byte, grouped bool) (r *xreadArgs, fault string) {
 			if !grouped {
 				return nil, "ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead."
 			}
-			r.group, r.consumer, r.grouped = string(args[i+1]), string(args[i+2]), true
+			r.member, r.grouped = api.RedisMember{Group: string(args[i+1]), Consumer: string(args[i+2])}, true
 			i += 2
 		case option == "noack":
 			if !grouped {
@@ -231,9 +230,9 @@ func (r *xreadArgs) readAfter(t *streamTxn, i int, after api.RedisID, count int6
 // findGroup returns the consumer group that XREADGROUP names, in the command's i-th stream. If there is none,
 // it writes an error and returns nil.
 func (r *xreadArgs) findGroup(t *streamTxn, i int) *api.RedisGroup {
-	g := t.Group(r.group)
+	g := t.Group(r.member.Group)
 	if g == nil {
-		fault := "NOGROUP No such key '" + string(r.keys[i]) + "' or consumer group '" + r.group + "' in XREADGROUP with GROUP option"
+		fault := "NOGROUP No such key '" + string(r.keys[i]) + "' or consumer group '" + r.member.Group + "' in XREADGROUP with GROUP option"
 		if r.waited && !t.Exists {
 			fault += ": the stream key no longer exists"
 		}
@@ -242,12 +241,10 @@ func (r *xreadArgs) findGroup(t *streamTxn, i int) *api.RedisGroup {
 	return g
 }
 
-// admitGroup returns the group like findGroup. It also rejects the read if the stream is at its memory limit
-// and the group already has many pending entries. A short pending list may still grow, because otherwise
-// consumers could not drain the stream.
+// admitGroup returns the group like findGroup. It also rejects a read that would add to a pending list at its limit.
 func (r *xreadArgs) admitGroup(t *streamTxn, i int) *api.RedisGroup {
 	g := r.findGroup(t, i)
-	if g != nil && r.from[i] == nil && !r.noack && g.PendingLen() >= maxDelivered && t.full() {
+	if g != nil && r.from[i] == nil && !r.noack && t.rejected(t.CheckPendingLimit(g)) {
 		return nil
 	}
 	return g
@@ -267,64 +264,32 @@ func (r *xreadArgs) readGroup(t *streamTxn, i int) {
 		return
 	}
 	if r.from[i] != nil {
-		r.readPending(t, i, g)
+		r.readPending(t, i)
 		return
 	}
-	list := r.readAfter(t, i, g.Last, min(cmp.Or(r.count, maxDelivered), maxDelivered))
-	switch {
-	case t.fault != nil:
-	case t.none:
-		t.touchConsumer(g, r.group, r.consumer)
-	default:
-		t.emit(api.DeliverEvent(r.group, r.consumer, t.now, list, !r.noack))
+	list := r.readAfter(t, i, g.Last, min(cmp.Or(r.count, api.MaxRedisDelivered), api.MaxRedisDelivered))
+	if t.fault == nil {
+		t.Deliver(r.member, list, r.noack)
 	}
 }
 
-// maxDelivered limits the entries delivered to a consumer at once, so that their IDs fit into one record. Fewer
-// are delivered if the entries are large.
-const maxDelivered = 10_000
-
-// touchConsumer updates a consumer's last-seen time in memory, or creates the consumer if it does not exist.
-func (t *streamTxn) touchConsumer(g *api.RedisGroup, group, consumer string) {
-	if c := g.Consumer(consumer); c != nil {
-		c.Seen = t.now
-		return
-	}
-	t.emit(api.AddConsumerEvent(group, consumer, t.now))
-}
-
-// readPending writes the consumer's unacknowledged entries of the i-th stream, including those deleted from the
-// stream. As in Redis, this counts as another delivery of each entry that still exists.
-func (r *xreadArgs) readPending(t *streamTxn, i int, g *api.RedisGroup) {
-	var claims []api.RedisClaim
+// readPending writes the consumer's unacknowledged entries of the i-th stream, including those deleted from the stream.
+func (r *xreadArgs) readPending(t *streamTxn, i int) {
 	n, full := 0, r.setSize(i, 0) > maxStreamReplyBytes
-	if from, more := r.from[i].Next(); more {
-		g.EachPending(from, api.MaxRedisID, func(id api.RedisID, p *api.RedisPending) bool {
-			if p.Consumer != r.consumer {
-				return true
-			}
-			// The reply has no room for this entry. Fail, because an empty list would tell the client that no
-			// entries are pending.
-			if full {
-				t.fault = errStreamReplyTooLarge
-			}
-			e := t.Entry(id)
-			if n > 0 && !t.hasMemoryFor(e) {
-				return false
-			}
-			if t.entry(id, e); e != nil {
-				claims = append(claims, api.RedisClaim{ID: id, Count: p.Count + 1})
-			}
-			n++
-			return r.setSize(i, len(t.out.buf)) < replyPageBytes && int64(n) != r.count && t.fault == nil
-		})
-	}
-	t.out.insertArray(0, n)
-	if t.fault != nil {
-		return
-	}
-	t.touchConsumer(g, r.group, r.consumer)
-	for part := range slices.Chunk(claims, maxDelivered) {
-		t.emit(api.AssignEvent(r.group, r.consumer, t.now, part))
+	claims := t.SelectPending(r.member, *r.from[i], func(id api.RedisID, e *api.RedisEntry) (taken, more bool) {
+		// The reply has no room for this entry. Fail, because an empty list would tell the client that no entries are
+		// pending.
+		if full {
+			t.fault = errStreamReplyTooLarge
+		}
+		if n > 0 && !t.hasMemoryFor(e) {
+			return false, false
+		}
+		t.entry(id, e)
+		n++
+		return true, r.setSize(i, len(t.out.buf)) < replyPageBytes && int64(n) != r.count && t.fault == nil
+	})
+	if t.out.insertArray(0, n); t.fault == nil {
+		t.Redeliver(r.member, claims)
 	}
 }

@@ -28,6 +28,9 @@ type Pending struct {
 	Count     int64
 }
 
+// Idle returns the milliseconds from the last delivery until now, which is never negative.
+func (p *Pending) Idle(now int64) int64 { return max(now-p.Delivered, 0) }
+
 // Group returns the named group, or nil.
 func (s *Stream) Group(name string) *Group { return s.groups[name] }
 

@@ -4,7 +4,7 @@
 // Every change is an [Event], and every event is stored as a log record with the stream's key, so all brokers
 // derive the same state from the same log. A writer chooses events based on the current state and applies them
 // tentatively. It then appends them on the condition that the key has no newer records, and commits them if the
-// append succeeds or rolls them back if it fails.
+// append succeeds or rolls them back if it fails. [Commands] chooses the events of each Redis command.
 package redisstream
 
 import "github.com/quirelog/quire/internal/state/keyindex"
