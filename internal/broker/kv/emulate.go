@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/sequencer"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -20,7 +21,7 @@ import (
 // early once the returned values reach leader.MaxReturnedBytes, so there may be fewer outcomes than operations.
 func (k *Store) emulate(t *topics.Topic, ops []leader.KeyWrite, done func([]leader.KeyOutcome)) {
 	k.manager.SpawnOr(func() {
-		s := k.sequences.Get().(*sequence)
+		s := k.sequences.Get().(*sequencer.Serial)
 		defer k.sequences.Put(s)
 		var outcomes []leader.KeyOutcome
 		for returned := 0; len(outcomes) < len(ops) && returned < leader.MaxReturnedBytes; {
@@ -31,7 +32,7 @@ func (k *Store) emulate(t *topics.Topic, ops []leader.KeyWrite, done func([]lead
 	}, func() { done(slices.Repeat([]leader.KeyOutcome{{Err: membership.ErrClosed}}, len(ops))) })
 }
 
-func (k *Store) emulateOne(t *topics.Topic, w *leader.KeyWrite, s *sequence) (out leader.KeyOutcome) {
+func (k *Store) emulateOne(t *topics.Topic, w *leader.KeyWrite, s *sequencer.Serial) (out leader.KeyOutcome) {
 	if err := k.check(t, w); err != nil {
 		return leader.KeyOutcome{Err: err}
 	}
@@ -76,9 +77,9 @@ func (k *Store) emulateOne(t *topics.Topic, w *leader.KeyWrite, s *sequence) (ou
 }
 
 // writeAndWait executes a single write idempotently and adds its result to out.
-func (k *Store) writeAndWait(t *topics.Topic, w leader.KeyWrite, s *sequence, out *leader.KeyOutcome) {
+func (k *Store) writeAndWait(t *topics.Topic, w leader.KeyWrite, s *sequencer.Serial, out *leader.KeyOutcome) {
 	if w.Number == nil {
-		w.Number = s.next(1)
+		w.Number = s.Next(1)
 	}
 	done := make(chan struct{})
 	k.writeKey(t, w, func(res KeyResult, err error) {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/rpc"
+	"github.com/quirelog/quire/internal/broker/sequencer"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -43,7 +44,7 @@ const minDiskReadBytes = 16 << 20
 
 // New returns a Store that caches up to valueBytes of values in memory.
 func New(base *topics.Manager, valueBytes int64) *Store {
-	k := &Store{manager: base, rpc: base.RPC(), values: valueCache{limit: valueBytes}, sequences: sync.Pool{New: func() any { return new(sequence) }}}
+	k := &Store{manager: base, rpc: base.RPC(), values: valueCache{limit: valueBytes}, sequences: sync.Pool{New: func() any { return new(sequencer.Serial) }}}
 	k.diskReads = semaphore.NewWeighted(max(valueBytes, minDiskReadBytes))
 	base.SetValueStore(k)
 	k.registerHandlers()

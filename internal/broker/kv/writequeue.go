@@ -1,17 +1,15 @@
 package kv
 
 import (
-	"crypto/rand"
 	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/broker/sequencer"
 	"github.com/quirelog/quire/internal/broker/topics"
-	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/status"
 )
 
@@ -30,7 +28,7 @@ type rangeQueues struct {
 	// writing is set while a group of writes is being sent or is in flight. Its sender is then responsible for
 	// sending the queued writes too, and has exclusive use of the sequence field.
 	writing  bool
-	sequence sequence
+	sequence sequencer.Serial
 	reads    []*ReadBatch
 	reading  int // requests in flight
 }
@@ -39,24 +37,6 @@ func (k *Store) queuesOf(r *topics.Range) *rangeQueues {
 	return r.KeyQueues(func(r *topics.Range) any {
 		return &rangeQueues{store: k, r: r, claimants: &rangeQueues{store: k, r: r}}
 	}).(*rangeQueues)
-}
-
-// sequence is an idempotent producer of this process with at most one request in flight.
-type sequence struct {
-	id   batch.ProducerID
-	last uint64
-}
-
-// next reserves n sequence numbers and returns the producer fields for a batch that uses them. The fields tell
-// the leader that no earlier sequence number will be sent again.
-func (s *sequence) next(n int) *batch.Producer {
-	if s.last == 0 {
-		_, _ = rand.Read(s.id[:]) // rand.Read never fails
-		s.id = producers.RandomID(s.id)
-	}
-	floor := s.last
-	s.last += uint64(n)
-	return leader.NumberOf(s.id, 1, floor+1, floor)
 }
 
 // addWrite queues a batch and reports whether the caller must call sendWrites.
@@ -93,7 +73,7 @@ type writeGroup struct {
 func (q *rangeQueues) sendWrites() {
 	for g := q.nextGroup(); g != nil; g = q.nextGroup() {
 		if !q.r.RemoteLeader().IsZero() {
-			g.Number = q.sequence.next(len(g.Ops))
+			g.Number = q.sequence.Next(len(g.Ops))
 		}
 		g.Submit, g.Done = q.r.Topic().Append, g.complete
 		if q.store.manager.Elapsed() < g.Began.Add(leader.AppendTimeout) {

@@ -46,8 +46,8 @@ func (q *Queue) append(events []redisstream.Event) error {
 // produce appends events as one idempotent batch and returns the version of the last.
 func (q *Queue) produce(events []redisstream.Event, condition leader.Condition) (keyindex.Version, error) {
 	s := q.store
-	by, as := s.sequencer.next(uint64(len(events)))
-	defer s.sequencer.complete(by, as.First)
+	as := s.sequencer.Next(len(events))
+	defer s.sequencer.Done(as.ID, as.First)
 	b := batch.Acquire(batch.Options{Producer: as})
 	defer b.Release()
 	now := time.Now()

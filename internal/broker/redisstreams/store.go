@@ -22,6 +22,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/sequencer"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -70,7 +71,7 @@ type Store struct {
 	broker Broker
 	// ctx is done when the store stops.
 	ctx       context.Context
-	sequencer sequencer
+	sequencer sequencer.Concurrent
 	followers followers
 	// replays limits the number of concurrent log reads that load streams into memory.
 	replays *semaphore.Weighted
