@@ -121,7 +121,7 @@ func (k *Store) readMemory(b *ReadBatch) bool {
 			break
 		}
 		part.Lock()
-		if r.Keys() != nil && r.Ended() == nil && part.Leased() {
+		if r.Leader().Keys() != nil && r.Leader().Ended() == nil && part.Leased() {
 			k.lookUp(r, b)
 		}
 		part.Unlock()
@@ -140,24 +140,24 @@ const maxLockedLookups = maxRequestKeys
 func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 	for n := 0; n < maxLockedLookups && !b.finished() && b.next() == r; n++ {
 		if ahead := b.Keys[b.Read:]; n%keyindex.PrefetchKeys == 0 {
-			r.Keys().Prefetch(len(ahead), func(i int) []byte { return ahead[i].Key })
-			if len(ahead) > 1 && !ahead[0].NoValue && r.Keys().Cache.Index != nil {
+			r.Leader().Keys().Prefetch(len(ahead), func(i int) []byte { return ahead[i].Key })
+			if len(ahead) > 1 && !ahead[0].NoValue && r.Leader().Keys().Cache.Index != nil {
 				k.values.prefetch(b.topic, ahead)
 			}
 		}
 		l := &b.Keys[b.Read]
-		f := r.FindKey(l.Key, b.version)
+		f := r.Leader().FindKey(l.Key, b.version)
 		v := cache.Value{Found: f.Found, Version: f.Version, Sum: f.Sum, Expiry: f.Expiry}
 		switch {
 		case f.Tick:
 			return f
-		case !f.Found || l.NoValue || r.Keys().Counter.Index != nil:
+		case !f.Found || l.NoValue || r.Leader().Keys().Counter.Index != nil:
 		case f.Short != 0 && !b.written:
 			v.Bytes = f.Short.Append(nil)
 		case b.version.Epoch != 0 || !k.GetCached(b.topic, l.Key, &v):
 			return f
 		}
-		v.Expiry = r.ExpiryLead().FromLog(v.Expiry)
+		v.Expiry = r.Leader().ExpiryLead().FromLog(v.Expiry)
 		b.add(&v)
 		l.WithPrevious = n > 0
 	}
@@ -248,7 +248,7 @@ func (k *Store) readLocal(ctx context.Context, r *topics.Range, b *ReadBatch) er
 	}
 	read, bytes := b.Read, b.bytes
 	f := k.lookUp(r, b)
-	lead := r.ExpiryLead()
+	lead := r.Leader().ExpiryLead()
 	switch {
 	case b.By == topics.Stale:
 		// The index holds committed writes only, so a leader that has lost its majority can still use it.

@@ -248,11 +248,11 @@ func (k *Store) scanLocal(ctx context.Context, r *topics.Range, q *KeyScan) (out
 	if part == nil || err != nil {
 		return out, false, err
 	}
-	page := r.RetainedKeys().Scan(q.Prefix, q.After, q.Limit, r.LogTime())
+	page := r.Leader().RetainedKeys().Scan(q.Prefix, q.After, q.Limit, r.Leader().LogTime())
 	if page.Tick {
 		return out, false, r.TickAndWait(ctx, part.FlushAndUnlock)
 	}
-	lead := r.ExpiryLead()
+	lead := r.Leader().ExpiryLead()
 	defer func() {
 		for i := range out.Items {
 			out.Items[i].Expiry = lead.FromLog(out.Items[i].Expiry)
@@ -260,7 +260,7 @@ func (k *Store) scanLocal(ctx context.Context, r *topics.Range, q *KeyScan) (out
 	}()
 	// Note the topic's type now. Confirming the read releases the range lock, after which a split may move the
 	// key index to another range.
-	counters := r.Keys().Counter.Index != nil
+	counters := r.Leader().Keys().Counter.Index != nil
 	if current, err := r.ConfirmReadAndUnlock(ctx, part, topics.ByLease); !current || err != nil {
 		return out, false, err
 	}

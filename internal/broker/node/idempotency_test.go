@@ -136,7 +136,7 @@ func TestNewSessionFencesEveryRange(t *testing.T) {
 		}
 		var old batch.Producer
 		for i := range 2 {
-			id, session, err := c.nodes[1].Topics.OpenProducer("t", "billing")
+			id, session, err := c.nodes[1].Topics.Sessions().OpenProducer("t", "billing")
 			if err != nil {
 				t.Fatal(err)
 			}

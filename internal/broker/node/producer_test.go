@@ -350,7 +350,7 @@ func TestInvalidProducerBatchesAreRejected(t *testing.T) {
 	narrow := batch.Producer{ID: randomProducerID(2), Session: 1, KeyRange: keyspace.KeyRange{First: 1, Last: 1}}
 	expectProduce(t, b, "t", sequences(narrow, 1, 1), "invalid_argument")
 
-	if err := b.Topics.CloseProducer("no", randomProducerID(100), 1); status.CodeOf(err) != status.TopicNotFound {
+	if err := b.Topics.Sessions().CloseProducer("no", randomProducerID(100), 1); status.CodeOf(err) != status.TopicNotFound {
 		t.Errorf("CloseProducer on a missing topic = %v, want topic_not_found", err)
 	}
 }
@@ -362,11 +362,11 @@ func TestClosedProducerStaysClosedAfterRestart(t *testing.T) {
 	create(t, b, "t", nil)
 	h := batch.Producer{ID: randomProducerID(1), Session: 1}
 	expectProduce(t, b, "t", sequences(h, 1, 1), "appended")
-	if err := b.Topics.CloseProducer("t", h.ID, 1); err != nil {
+	if err := b.Topics.Sessions().CloseProducer("t", h.ID, 1); err != nil {
 		t.Fatal(err)
 	}
 	expectProduce(t, b, "t", sequences(h, 1, 1), "appended") // violates the protocol, but shows that the state is gone
-	if err := b.Topics.CloseProducer("t", h.ID, 1); err != nil {
+	if err := b.Topics.Sessions().CloseProducer("t", h.ID, 1); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.Close(); err != nil {

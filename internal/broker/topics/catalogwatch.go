@@ -9,8 +9,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// pendingChanges accumulates the catalog changes that catalogLoop has not processed yet.
-type pendingChanges struct {
+// catalogWatcher applies catalog changes in the background. It accumulates those that it has not processed yet.
+type catalogWatcher struct {
+	b *Manager
+
 	mu     sync.Mutex
 	topics map[ident.TopicID]struct{}
 	nodes  bool
@@ -18,9 +20,9 @@ type pendingChanges struct {
 	wake   chan struct{}
 }
 
-// add records a change and wakes catalogLoop. It must be fast, because the control plane calls it
+// add records a change and wakes run. It must be fast, because the control plane calls it
 // synchronously.
-func (c *pendingChanges) add(x controlplane.Change) {
+func (c *catalogWatcher) add(x controlplane.Change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !x.Topic.IsZero() {
@@ -33,7 +35,7 @@ func (c *pendingChanges) add(x controlplane.Change) {
 	}
 }
 
-func (c *pendingChanges) drain() (topics []ident.TopicID, nodes, all bool) {
+func (c *catalogWatcher) drain() (topics []ident.TopicID, nodes, all bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for id := range c.topics {
@@ -54,18 +56,19 @@ func (b *Manager) OnCatalogChange(x controlplane.Change) {
 	b.changes.add(x)
 }
 
-// catalogLoop applies catalog changes to this broker's topics and cluster state, regardless of which broker
+// run applies catalog changes to this broker's topics and cluster state, regardless of which broker
 // proposed them.
-func (b *Manager) catalogLoop() {
+func (c *catalogWatcher) run() {
+	b := c.b
 	for {
 		select {
 		case <-b.ctx.Done():
 			return
-		case <-b.changes.wake:
+		case <-c.wake:
 		}
-		topics, nodes, all := b.changes.drain()
+		topics, nodes, all := c.drain()
 		if all {
-			topics = b.allTopicIDs()
+			topics = c.allTopicIDs()
 		}
 		for _, id := range topics {
 			b.syncTopic(id)
@@ -78,7 +81,8 @@ func (b *Manager) catalogLoop() {
 
 // allTopicIDs returns the IDs of the topics in the catalog and of the topics that this broker serves. It may
 // contain duplicates.
-func (b *Manager) allTopicIDs() []ident.TopicID {
+func (c *catalogWatcher) allTopicIDs() []ident.TopicID {
+	b := c.b
 	var ids []ident.TopicID
 	for _, t := range b.control.Topics() {
 		ids = append(ids, t.ID)
@@ -115,7 +119,7 @@ func (b *Manager) getOrAddTopic(info *catalog.Topic) (t *Topic, added bool) {
 	if t = b.topics[info.ID]; t == nil {
 		t, added = newTopic(b, info), true
 		b.topics[t.id] = t
-		b.needsMaintenance.add(t)
+		b.scheduler.due.add(t)
 	}
 	return t, added
 }
@@ -137,6 +141,6 @@ func (b *Manager) markDeleted(t *Topic) {
 	for _, cr := range t.Info().Ranges { // sealed ranges have replicas too
 		b.releaseRange(cr)
 	}
-	b.needsMaintenance.add(t) // cancels its deadline
+	b.scheduler.due.add(t) // cancels its deadline
 	t.log.Notifier.Notify()
 }

@@ -1,11 +1,10 @@
 package topics
 
 import (
-	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/topics/deleter"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
@@ -19,7 +18,7 @@ const releaseInterval = time.Minute
 func (t *Topic) releaseEnded(before, next *topicState) {
 	for _, r := range before.activeRanges {
 		if cr, ok := next.Info.Range(r.id); !ok || cr.Sealed() {
-			r.keyAccount.Close()
+			r.memory.keyAccount.Close()
 			t.b.Spawn(r.releaseState) // followerIndex.mu cannot be locked during a refresh
 		}
 	}
@@ -46,7 +45,7 @@ func (r *Range) releaseState() {
 	r.followerIndex.unlock()
 	part := r.lock()
 	defer part.FlushAndUnlock()
-	r.DropEndedState()
+	r.leader.DropEndedState()
 }
 
 // releaseRange frees the replica and the cached key maps of a range that has left the catalog.
@@ -58,29 +57,11 @@ func (b *Manager) releaseRange(cr *catalog.Range) {
 }
 
 // releaseLoop frees what no single change of the catalog makes obsolete.
-func (b *Manager) releaseLoop() {
+func (b *Manager) releaseLoop(segments *deleter.Deleter) {
 	for tasks.Pause(b.ctx, releaseInterval); b.ctx.Err() == nil; tasks.Pause(b.ctx, releaseInterval) {
-		b.fenced.expire(b.clock.Timestamp())
-		if err := b.releaseReplicas(); err != nil {
+		b.sessions.fenced.expire(b.clock.Timestamp())
+		if err := segments.DropDeletedRanges(b.ctx); err != nil {
 			b.log.Debug("postponed the release of deleted ranges", "err", err)
 		}
 	}
-}
-
-// releaseReplicas drops the replicas and the stored promises of deleted ranges. A range enters the catalog before any store
-// knows it, so the catalog must be synced after the ranges are listed, and not before.
-func (b *Manager) releaseReplicas() error {
-	exists := func(id ident.RangeID) (ok bool) {
-		b.control.View(func(c *catalog.Catalog) { _, ok = c.TopicOf(id) })
-		return ok
-	}
-	if unknown := slices.DeleteFunc(b.replicas.KnownRanges(), exists); len(unknown) > 0 {
-		if err := b.control.Barrier(b.ctx); err != nil {
-			return err
-		}
-		for _, id := range slices.DeleteFunc(unknown, exists) {
-			b.replicas.Drop(id)
-		}
-	}
-	return b.replicas.CompactPromises()
 }

@@ -91,23 +91,24 @@ func firstNeeded(cr *catalog.Range, at cursors.Place, wantsCopies bool) ident.Of
 
 // rescueOpenJobs lets the topic's queues save their open jobs before the given location, and reports whether the trim
 // may proceed. Only the range's compaction job calls it.
-func (r *Range) rescueOpenJobs(ctx context.Context, before keyindex.Place) bool {
+func (c *rangeCompaction) rescueOpenJobs(ctx context.Context, before keyindex.Place) bool {
+	r := c.r
 	rescue := r.b.cfg.Rescue
 	if rescue == nil || r.t.name.IsInternal() {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.CallTimeout)
 	defer cancel()
-	began, failing := time.Now(), &r.compaction.rescueFailingSince
+	began, failing := time.Now(), &c.rescueFailingSince
 	err := rescue(ctx, r.t.id, before)
 	if err == nil {
 		*failing = time.Time{}
 		return true
 	}
-	if failing.IsZero() || began.Sub(r.compaction.lastRescue) > 10*rescueTimeout {
+	if failing.IsZero() || began.Sub(c.lastRescue) > 10*rescueTimeout {
 		*failing = began
 	}
-	r.compaction.lastRescue = time.Now()
+	c.lastRescue = time.Now()
 	if time.Since(*failing) < rescueTimeout {
 		return false
 	}

@@ -31,7 +31,7 @@ func (g rangeGate) Closed() bool {
 func (r *Range) resumeAppends() {
 	part := r.lock()
 	defer part.FlushAndUnlock()
-	r.OnGateOpen()
+	r.leader.OnGateOpen()
 }
 
 // cutHolds is a broker's part in the cuts that any broker takes.
@@ -127,11 +127,11 @@ func (h *cutHolds) end(id cut.ID) (map[ident.RangeID]leader.Position, error) {
 func (r *Range) lastCommit(late func(leader.Position, error)) (leader.Position, bool) {
 	part := r.lock()
 	defer part.Unlock() // an idle range stays idle
-	at := r.LastCommit()
+	at := r.leader.LastCommit()
 	if open, _, serving := part.Committed(); serving && open.ID == at.Segment && open.OnlyOn(r.b.owner.Store) {
 		at.End = max(at.End, r.t.highWatermarkOf(&catalog.Range{Open: &open}).End) // readers ask the store directly
 	}
-	return at, r.AwaitAcknowledged(late)
+	return at, r.leader.AwaitAcknowledged(late)
 }
 
 func (h *cutHolds) handleHold(_ context.Context, q *peerpb.HoldRequest) (*peerpb.HoldResponse, error) {

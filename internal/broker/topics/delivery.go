@@ -146,13 +146,13 @@ func (t *Topic) logOverflows(d *outbox.Delivery, skipped []outbox.ID) {
 }
 
 // handleDelivery handles a delivery forwarded by another broker.
-func (b *Manager) handleDelivery(m peer.Message, reply rpc.Reply) {
+func (s peerServer) handleDelivery(m peer.Message, reply rpc.Reply) {
 	var q peerpb.ProduceRequest
 	var r *Range
 	var d *outbox.Delivery
 	err := q.UnmarshalVT(m.Body)
 	if err == nil {
-		r, err = b.ActiveRange(q.Topic, q.Range)
+		r, err = s.b.ActiveRange(q.Topic, q.Range)
 	}
 	if err == nil {
 		d, err = outbox.DecodeDelivery(m.Payload, outbox.Target{Name: r.t.Name(), ID: r.t.id})
@@ -161,7 +161,7 @@ func (b *Manager) handleDelivery(m peer.Message, reply rpc.Reply) {
 		reply.Fail(err)
 		return
 	}
-	a := leader.Deliver(d, b.replicas.Now(), func(res leader.Result, err error) {
+	a := leader.Deliver(d, s.b.replicas.Now(), func(res leader.Result, err error) {
 		if err != nil {
 			reply.Fail(err)
 			return
@@ -169,6 +169,6 @@ func (b *Manager) handleDelivery(m peer.Message, reply rpc.Reply) {
 		reply.SendEncoded(res.Receipt.Encode())
 	})
 	if err = r.SubmitFromPeer(a); err != nil {
-		b.RejectAppend(&a, err)
+		s.b.RejectAppend(&a, err)
 	}
 }

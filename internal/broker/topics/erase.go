@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// This file removes the obsolete records of caches and counters for package erasure. See leader.Leader.PlanErasure.
+// This file removes the obsolete records of caches and counters for package erasure. See leader.leader.PlanErasure.
 
 // erasureResultLifetime is how long a failure of an erasure, or a hold, is reported before the range checks again.
 const erasureResultLifetime = 30 * time.Second
@@ -29,8 +29,11 @@ const (
 	Trimming
 )
 
-// rangeErasure is what a range remembers between calls of Erase. It is protected by the range lock.
+// rangeErasure removes the obsolete records of one range, and remembers the outcome between calls of Range.Erase. Its
+// state is protected by the range lock.
 type rangeErasure struct {
+	r *Range
+
 	// inspected is the open segment that the range had when its log was replayed without a leader, and firstObsolete
 	// is the result. Every new leader opens another segment.
 	inspected     ident.SegmentID
@@ -45,9 +48,14 @@ type rangeErasure struct {
 // the cutoff. If so, and start is set, it starts the next step in the background. The caller polls it. It returns
 // the error of a recent step instead of trying again at once.
 func (r *Range) Erase(cutoff ident.Timestamp, start bool) (ErasureState, error) {
+	return r.erasure.poll(cutoff, start)
+}
+
+func (e *rangeErasure) poll(cutoff ident.Timestamp, start bool) (ErasureState, error) {
+	r := e.r
 	attached := r.localReplica.Load() != nil
 	part := r.lock()
-	state, err := r.erasureState(cutoff)
+	state, err := e.state(cutoff)
 	if start = start && state == Erasing && err == nil; attached && !start {
 		defer part.Unlock() // a flush would make an idle range need maintenance
 	} else {
@@ -56,11 +64,10 @@ func (r *Range) Erase(cutoff ident.Timestamp, start bool) (ErasureState, error) 
 	if !start {
 		return state, err
 	}
-	r.runCompactionJob(func(ctx context.Context) error {
-		held, err := r.eraseStep(ctx, cutoff)
+	r.compaction.runJob(func(ctx context.Context) error {
+		held, err := e.step(ctx, cutoff)
 		part := r.lock()
 		defer part.FlushAndUnlock()
-		e := &r.compaction.erasure
 		if e.ended, e.err, e.heldThrough = time.Now(), err, 0; held {
 			e.heldThrough = cutoff
 		}
@@ -72,11 +79,12 @@ func (r *Range) Erase(cutoff ident.Timestamp, start bool) (ErasureState, error) 
 	return Erasing, nil
 }
 
-// erasureState is Erase without any new work. The caller must hold the range lock.
-func (r *Range) erasureState(cutoff ident.Timestamp) (ErasureState, error) {
-	e, state := &r.compaction.erasure, Erasing
-	if r.Serves() && r.Keys() != nil {
-		switch r.PlanErasure(cutoff, nil).Do {
+// state is Range.Erase without any new work. The caller must hold the range lock.
+func (e *rangeErasure) state(cutoff ident.Timestamp) (ErasureState, error) {
+	r := e.r
+	state := Erasing
+	if r.leader.Serves() && r.leader.Keys() != nil {
+		switch r.leader.PlanErasure(cutoff, nil).Do {
 		case leader.ErasureDone:
 			return Erased, nil
 		case leader.ErasureHeld:
@@ -86,7 +94,7 @@ func (r *Range) erasureState(cutoff ident.Timestamp) (ErasureState, error) {
 				state = Trimming
 			}
 		}
-	} else if open := r.catalogRange().Open; open != nil && open.ID == e.inspected && (e.firstObsolete == 0 || e.firstObsolete > cutoff) {
+	} else if open := r.Catalog().Open; open != nil && open.ID == e.inspected && (e.firstObsolete == 0 || e.firstObsolete > cutoff) {
 		return Erased, nil
 	}
 	switch {
@@ -100,28 +108,28 @@ func (r *Range) erasureState(cutoff ident.Timestamp) (ErasureState, error) {
 
 var errErasureNeedsSpace = status.New(status.DiskFull, "the disk has no space for a copy of the live records")
 
-// eraseStep runs one compaction of an erasure, and reports whether the records that are left are held for readers.
-func (r *Range) eraseStep(ctx context.Context, cutoff ident.Timestamp) (held bool, err error) {
-	if due, err := r.inspectIdle(cutoff); err != nil || !due {
+// step runs one compaction of an erasure, and reports whether the records that are left are held for readers.
+func (e *rangeErasure) step(ctx context.Context, cutoff ident.Timestamp) (held bool, err error) {
+	if due, err := e.inspectIdle(cutoff); err != nil || !due {
 		return false, err
 	}
-	if err := r.wake(ctx); err != nil {
+	if err := e.wake(ctx); err != nil {
 		return false, err
 	}
 	for ticked := false; err == nil; {
 		var plan leader.ErasurePlan
-		switch plan, err = r.planErasure(ctx, cutoff); {
+		switch plan, err = e.plan(ctx, cutoff); {
 		case err != nil:
 		case plan.Do == leader.ErasureRoll:
-			err = r.rollOpen(ctx)
+			err = e.r.rollOpen(ctx)
 		case plan.Do == leader.ErasureTick && !ticked:
-			ticked, err = true, r.logTime(ctx)
+			ticked, err = true, e.logTime(ctx)
 		case plan.Do != leader.ErasureCompact:
 			return plan.Do == leader.ErasureHeld, nil
-		case r.t.DiskFull():
+		case e.r.t.DiskFull():
 			err = errErasureNeedsSpace
 		default:
-			return false, r.compactThrough(ctx, plan.Through)
+			return false, e.r.compaction.compactThrough(ctx, plan.Through)
 		}
 	}
 	return false, err
@@ -130,7 +138,8 @@ func (r *Range) eraseStep(ctx context.Context, cutoff ident.Timestamp) (held boo
 // inspectIdle reports whether a range may have records that were obsolete at the cutoff. If the range has had no leader since
 // the broker started, it replays the log to find out, so that the range stays unloaded. That needs the only replica of the open
 // segment, because one of several can lack committed records.
-func (r *Range) inspectIdle(cutoff ident.Timestamp) (due bool, err error) {
+func (e *rangeErasure) inspectIdle(cutoff ident.Timestamp) (due bool, err error) {
+	r := e.r
 	r.t.Refresh()
 	x := r.recovery()
 	open := x.Range.Open
@@ -147,25 +156,26 @@ func (r *Range) inspectIdle(cutoff ident.Timestamp) (due bool, err error) {
 	}
 	part := r.lock()
 	defer part.FlushAndUnlock()
-	r.compaction.erasure.inspected, r.compaction.erasure.firstObsolete = open.ID, first
+	e.inspected, e.firstObsolete = open.ID, first
 	return first != 0 && first <= cutoff, nil
 }
 
 // wake acquires the leadership of an idle range.
-func (r *Range) wake(ctx context.Context) error {
+func (e *rangeErasure) wake(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, leader.AppendTimeout, leader.ErrNoLeader)
 	defer cancel()
-	part, err := r.lockServing(ctx)
+	part, err := e.r.lockServing(ctx)
 	switch {
 	case err == nil:
 		part.FlushAndUnlock()
-	case !r.RemoteLeader().IsZero():
+	case !e.r.RemoteLeader().IsZero():
 		return leader.ErrInterrupted
 	}
 	return err
 }
 
-func (r *Range) planErasure(ctx context.Context, cutoff ident.Timestamp) (leader.ErasurePlan, error) {
+func (e *rangeErasure) plan(ctx context.Context, cutoff ident.Timestamp) (leader.ErasurePlan, error) {
+	r := e.r
 	holds, err := r.t.compactionHolds(ctx)
 	if err != nil {
 		return leader.ErasurePlan{}, err
@@ -175,21 +185,21 @@ func (r *Range) planErasure(ctx context.Context, cutoff ident.Timestamp) (leader
 		return leader.ErasurePlan{}, err
 	}
 	defer part.FlushAndUnlock()
-	plan := r.PlanErasure(cutoff, holds)
+	plan := r.leader.PlanErasure(cutoff, holds)
 	if plan.Do == leader.ErasureCompact && r.t.name.IsInternal() {
-		r.SkipGrace() // no reader follows the log of a state store
+		r.leader.SkipGrace() // no reader follows the log of a state store
 	}
 	return plan, nil
 }
 
 // logTime commits a record with the current time.
-func (r *Range) logTime(ctx context.Context) error {
-	part, err := r.lockWritable(ctx, 0)
+func (e *rangeErasure) logTime(ctx context.Context) error {
+	part, err := e.r.lockWritable(ctx, 0)
 	if err != nil {
 		return err
 	}
 	committed := make(chan error, 1)
-	err = r.Tick(func(err error) { committed <- err })
+	err = e.r.leader.Tick(func(err error) { committed <- err })
 	if part.FlushAndUnlock(); err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/base/timeofday"
+	"github.com/quirelog/quire/internal/broker/topics/savedcommits"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -16,6 +17,7 @@ import (
 // followerIndex is a key index built from the local replica while another store leads the range. It serves
 // stale reads, and shortens recovery if this store becomes the leader.
 type followerIndex struct {
+	r       *Range
 	account *membudget.KeyAccount
 
 	mu sync.Mutex
@@ -31,12 +33,16 @@ type followerIndex struct {
 // has no memory for the index, or cannot read the log. The same holds for a key that expires if the log is ahead of the
 // cluster time, because only the leader knows by how much.
 func (r *Range) FindStale(key []byte, version keyindex.Version) (f leader.Found, isCounter, ok bool) {
-	s := &r.followerIndex
+	return r.followerIndex.find(key, version)
+}
+
+func (s *followerIndex) find(key []byte, version keyindex.Version) (f leader.Found, isCounter, ok bool) {
+	r := s.r
 	s.mu.Lock()
 	defer s.unlock()
 	x := r.recovery()
-	end, ok := r.followerCommit(x.Range)
-	if !ok && r.awaitsOpenSegment(x.Range) {
+	end, ok := s.committedEnd(x.Range)
+	if !ok && s.awaitsOpenSegment(x.Range) {
 		end, ok = x.Range.Open.Base, true
 	}
 	if !ok || !s.fits(r.b.keyMemory) || s.Follow(&x, end, r.b.maps) != nil {
@@ -51,11 +57,12 @@ func (r *Range) FindStale(key []byte, version keyindex.Version) (f leader.Found,
 	return f, keys.Counter.Index != nil, f.Expiry == 0 || !timeofday.IsAhead(keys.Clock(), now)
 }
 
-// catchUpFollowerIndex applies newly committed records to the follower index in the background, and removes its dead
+// catchUp applies newly committed records to the follower index in the background, and removes its dead
 // and trimmed keys. It does nothing on the leader, and drops the index if this store is no longer a replica. It returns
 // false if it must be called again even if the range does not change.
-func (r *Range) catchUpFollowerIndex() (done bool) {
-	s, cr := &r.followerIndex, r.catalogRange()
+func (s *followerIndex) catchUp() (done bool) {
+	r := s.r
+	cr := r.Catalog()
 	if cr.Open == nil || cr.Owner.Store == r.b.owner.Store {
 		return true // this store is not a follower
 	}
@@ -72,7 +79,7 @@ func (r *Range) catchUpFollowerIndex() (done bool) {
 		s.unlock()
 		return true
 	}
-	end, readable := r.followerCommit(cr)
+	end, readable := s.committedEnd(cr)
 	if fits := !readable || s.fits(r.b.keyMemory); !fits || !(readable && s.Behind(cr, end)) && !s.NeedsTidy(r.t.Info()) {
 		s.unlock()
 		return fits
@@ -117,29 +124,29 @@ func (s *followerIndex) unlock() {
 
 // promote returns the key index for a new leader. It reuses the follower index if possible, and replays the log
 // otherwise.
-func (s *followerIndex) promote(r *Range, x *leader.Recovery) (*leader.KeyIndex, error) {
+func (s *followerIndex) promote(x *leader.Recovery) (*leader.KeyIndex, error) {
 	s.mu.Lock()
 	defer s.unlock()
-	keys, spared, err := s.Promote(x, r.b.maps)
+	keys, spared, err := s.Promote(x, s.r.b.maps)
 	if keys != nil {
 		from := "log"
 		if spared {
 			from = "memory"
 		}
-		r.b.metrics.KeyIndexRecoveries.WithLabelValues(from).Inc()
+		s.r.b.metrics.KeyIndexRecoveries.WithLabelValues(from).Inc()
 	}
 	return keys, err
 }
 
-// followerCommit returns the offset up to which the local replica of the open segment is known to be committed.
+// committedEnd returns the offset up to which the local replica of the open segment is known to be committed.
 // It returns false if this process is the leader or has no readable replica.
-func (r *Range) followerCommit(cr *catalog.Range) (ident.Offset, bool) {
+func (s *followerIndex) committedEnd(cr *catalog.Range) (ident.Offset, bool) {
 	if cr.Open == nil {
 		return 0, false
 	}
-	saved := r.b.savedCommit(cr.Open.ID)
-	attached := r.localReplica.Load() != nil
-	part := r.lock()
+	saved := savedcommits.Of(s.r.b.store, cr.Open.ID)
+	attached := s.r.localReplica.Load() != nil
+	part := s.r.lock()
 	if attached {
 		defer part.Unlock() // nothing changes, and a flush would make the range need maintenance again
 	} else {
@@ -154,15 +161,15 @@ func (r *Range) followerCommit(cr *catalog.Range) (ident.Offset, bool) {
 
 // awaitsOpenSegment reports whether this store is a follower of the open segment but has not received any of
 // its data yet. The store can then read only the range's sealed segments.
-func (r *Range) awaitsOpenSegment(cr *catalog.Range) bool {
-	self := r.b.owner.Store
+func (s *followerIndex) awaitsOpenSegment(cr *catalog.Range) bool {
+	self := s.r.b.owner.Store
 	if cr.Open == nil || !cr.Open.On(self) || cr.Open.OnlyOn(self) {
 		return false
 	}
-	if _, here := r.b.store.Segment(cr.Open.ID); here {
+	if _, here := s.r.b.store.Segment(cr.Open.ID); here {
 		return false
 	}
-	part := r.lock()
+	part := s.r.lock()
 	defer part.FlushAndUnlock()
 	_, _, serving := part.Committed()
 	return !serving
@@ -170,8 +177,8 @@ func (r *Range) awaitsOpenSegment(cr *catalog.Range) bool {
 
 // BatchAt reads the batch that contains a record which FindStale has located in a follower's key index.
 func (r *Range) BatchAt(p keyindex.Place) (storage.Batches, error) {
-	cr := r.catalogRange()
-	end, ok := r.followerCommit(cr)
+	cr := r.Catalog()
+	end, ok := r.followerIndex.committedEnd(cr)
 	if !ok || p.Range != cr.ID || p.Offset < cr.Open.Base {
 		r.t.Refresh() // the record may be in a segment that was just opened
 		return r.t.log.BatchAt(p)

@@ -15,15 +15,19 @@ import (
 // copySpaceTicks is the number of maintenance intervals between two adjustments of the disk reserve.
 const copySpaceTicks = 5
 
-// diskLoop keeps the disk reserve large enough for compaction. While disks are full, it also wakes the idle ranges that may be able
+// diskGuard keeps the broker able to free space when its disks fill up.
+type diskGuard struct{ b *Manager }
+
+// run keeps the disk reserve large enough for compaction. While disks are full, it also wakes the idle ranges that may be able
 // to free space.
-func (b *Manager) diskLoop() {
+func (g diskGuard) run() {
+	b := g.b
 	ticker := time.NewTicker(copySpaceTicks * b.cfg.MaintenanceInterval)
 	defer ticker.Stop()
 	for {
-		b.store.ReserveCopySpace(b.isCompacted)
+		b.store.ReserveCopySpace(g.isCompacted)
 		if b.store.KnownFull() || b.members.SomeFull() {
-			b.wakeFullRanges()
+			g.wakeFullRanges()
 		}
 		select {
 		case <-b.ctx.Done():
@@ -35,8 +39,8 @@ func (b *Manager) diskLoop() {
 
 // wakeFullRanges schedules maintenance for the ranges that this broker should lead and cannot append to. A cache or counter may
 // have garbage that was not worth compacting before, and a log may exceed a retention limit that was just lowered.
-func (b *Manager) wakeFullRanges() {
-	for _, t := range b.AllTopics() {
+func (g diskGuard) wakeFullRanges() {
+	for _, t := range g.b.AllTopics() {
 		info := t.Info()
 		size, limit := t.bytes(info), info.Settings.RetentionBytes
 		if !info.Type.Compacts() && limit == 0 {
@@ -47,26 +51,16 @@ func (b *Manager) wakeFullRanges() {
 				continue
 			}
 			part := r.lock() // any use of the lock ends a range's idle state
-			r.DispatchQueued()
-			r.RollIfLarge()
+			r.leader.DispatchQueued()
+			r.leader.RollIfLarge()
 			part.FlushAndUnlock()
 		}
 	}
 }
 
-// openBytes returns the size of the local replica of the open segment, which is known even if the range has no leader.
-func (r *Range) openBytes() uint64 {
-	if open := r.catalogRange().Open; open != nil {
-		if seg, ok := r.b.store.Segment(open.ID); ok {
-			return uint64(seg.Info().Bytes)
-		}
-	}
-	return 0
-}
-
 // isCompacted reports whether a segment belongs to a cache or counter.
-func (b *Manager) isCompacted(seg *storage.Info) (compacted bool) {
-	b.control.View(func(c *catalog.Catalog) {
+func (g diskGuard) isCompacted(seg *storage.Info) (compacted bool) {
+	g.b.control.View(func(c *catalog.Catalog) {
 		t, ok := c.TopicOf(seg.Range)
 		compacted = ok && t.Type.Compacts()
 	})
@@ -84,7 +78,7 @@ func (d rangeDisk) Check(p batch.Priority, bytes int64) error {
 	if !localFull && !b.members.SomeFull() && p != batch.Compacting {
 		return nil
 	}
-	need, open := b.store.ReserveFor(p, bytes), d.r.catalogRange().Open
+	need, open := b.store.ReserveFor(p, bytes), d.r.Catalog().Open
 	local := b.cluster == nil || open != nil && len(open.Replicas) == 1 && open.Replicas[0] == b.owner.Store
 	if !local && !b.Level().Has(feature.DiskReserve) {
 		p = batch.Ordinary // the other replicas would reject the append
@@ -111,7 +105,7 @@ func (d rangeDisk) full() bool { return d.Check(batch.Ordinary, 0) != nil }
 
 // Stalled reports whether the open segment has several replicas, of which too few have space.
 func (d rangeDisk) Stalled() bool {
-	return d.r.b.members.SomeFull() && d.r.b.members.Stalled(d.r.catalogRange().Open)
+	return d.r.b.members.SomeFull() && d.r.b.members.Stalled(d.r.Catalog().Open)
 }
 
 // PutPriority lets the state of groups and queues use the reserve, because acknowledgements free space. The other internal

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/rpc"
@@ -16,12 +17,13 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/replication/replica"
-	"github.com/quirelog/quire/status"
 )
 
-// highWatermark is this broker's view of the committed end of a range. It has its own lock so that readers and
-// appends do not block each other.
+// highWatermark is this broker's view of the committed end of a range, which it learns from the leader or from the local
+// replica. It has its own lock so that readers and appends do not block each other.
 type highWatermark struct {
+	r *Range
+
 	mu sync.Mutex
 	logreader.HighWatermark
 	// written is the total number of committed bytes that this broker has observed.
@@ -126,14 +128,15 @@ const LeaderReadTimeout = 4 * time.Second
 // this broker cannot get a new leader elected, so waiting longer would not help.
 const partitionedReadTimeout = 500 * time.Millisecond
 
-// syncWatermarks blocks until the high watermarks of all ranges include every append acknowledged before the
+// SyncWatermarks blocks until the high watermarks of all ranges include every append acknowledged before the
 // call. A read that follows it is linearizable.
-func (t *Topic) syncWatermarks(ctx context.Context) error {
-	return t.syncWatermarksIn(ctx, []keyspace.KeyRange{keyspace.Full()})
+func (s topicReads) SyncWatermarks(ctx context.Context) error {
+	return s.SyncWatermarksIn(ctx, []keyspace.KeyRange{keyspace.Full()})
 }
 
-// syncWatermarksIn is like syncWatermarks, but contacts only the leaders of ranges that overlap the key ranges.
-func (t *Topic) syncWatermarksIn(ctx context.Context, keyRanges []keyspace.KeyRange) error {
+// SyncWatermarksIn is like SyncWatermarks, but contacts only the leaders of ranges that overlap the key ranges.
+func (s topicReads) SyncWatermarksIn(ctx context.Context, keyRanges []keyspace.KeyRange) error {
+	t := s.t
 	t.Refresh()
 	if t.b.cluster == nil {
 		return nil
@@ -148,8 +151,8 @@ func (t *Topic) syncWatermarksIn(ctx context.Context, keyRanges []keyspace.KeyRa
 		activeRanges := t.state.Load().activeRanges
 		var asked errgroup.Group
 		for _, r := range activeRanges {
-			if r.replicatedIn(keyRanges) {
-				asked.Go(func() error { return r.syncWatermark(ctx) })
+			if r.highWatermark.replicatedIn(keyRanges) {
+				asked.Go(func() error { return r.highWatermark.sync(ctx) })
 			}
 		}
 		if err := asked.Wait(); err != nil {
@@ -162,17 +165,18 @@ func (t *Topic) syncWatermarksIn(ctx context.Context, keyRanges []keyspace.KeyRa
 	}
 }
 
-// leasedIn reports whether the local high watermarks for the given key ranges are current without contacting
+// LeasedIn reports whether the local high watermarks for the given key ranges are current without contacting
 // other brokers. That is so if this broker holds the lease or the only replica of every range that overlaps
 // them.
-func (t *Topic) leasedIn(keyRanges []keyspace.KeyRange) bool {
+func (s topicReads) LeasedIn(keyRanges []keyspace.KeyRange) bool {
+	t := s.t
 	if t.b.cluster == nil {
 		return true
 	}
 	t.Refresh()
 	state := t.state.Load()
 	for _, r := range state.activeRanges {
-		if r.replicatedIn(keyRanges) && !r.leased() {
+		if r.highWatermark.replicatedIn(keyRanges) && !r.highWatermark.leased() {
 			return false
 		}
 	}
@@ -180,51 +184,52 @@ func (t *Topic) leasedIn(keyRanges []keyspace.KeyRange) bool {
 }
 
 // replicatedIn reports whether the range overlaps one of the key ranges and has an open segment on another store.
-func (r *Range) replicatedIn(keyRanges []keyspace.KeyRange) bool {
+func (x *highWatermark) replicatedIn(keyRanges []keyspace.KeyRange) bool {
 	overlaps := slices.ContainsFunc(keyRanges, func(k keyspace.KeyRange) bool {
-		_, ok := k.Intersect(r.keyRange)
+		_, ok := k.Intersect(x.r.keyRange)
 		return ok
 	})
 	if !overlaps {
 		return false
 	}
-	open := r.catalogRange().Open
-	return open != nil && !open.OnlyOn(r.b.owner.Store)
+	open := x.r.Catalog().Open
+	return open != nil && !open.OnlyOn(x.r.b.owner.Store)
 }
 
 // leased reports whether this process leads the range with a valid read lease, and is writing to the same open
 // segment that this broker's readers see.
-func (r *Range) leased() bool {
-	part := r.localReplica.Load()
+func (x *highWatermark) leased() bool {
+	part := x.r.localReplica.Load()
 	if part == nil {
 		return false
 	}
-	seen := r.catalogRange().Open
+	seen := x.r.Catalog().Open
 	part.Lock()
 	defer part.Unlock()
 	open, _, serving := part.Committed()
 	return serving && seen != nil && seen.ID == open.ID && part.Leased()
 }
 
-// learnFromReplicas raises the high watermarks to the commit offsets of this store's replicas.
+// LearnFromReplicas raises the high watermarks to the commit offsets of this store's replicas.
 // It needs no other broker. A replica shows only records that a leader has declared
 // committed (R8), so the result is safe to read but may be behind.
-func (t *Topic) learnFromReplicas() {
+func (s topicReads) LearnFromReplicas() {
 	moved := false
-	for _, r := range t.state.Load().activeRanges {
-		if now, ok := r.replicaWatermark(); ok && r.highWatermark.advance(now) {
+	for _, r := range s.t.state.Load().activeRanges {
+		if now, ok := r.highWatermark.fromReplica(); ok && r.highWatermark.advance(now) {
 			moved = true
 		}
 	}
 	if moved {
-		t.log.Notifier.Notify()
+		s.t.log.Notifier.Notify()
 	}
 }
 
-// replicaWatermark returns the committed end of this store's replica of the open segment, if that is
+// fromReplica returns the committed end of this store's replica of the open segment, if that is
 // past the known high watermark.
-func (r *Range) replicaWatermark() (now logreader.HighWatermark, ok bool) {
-	cr := r.catalogRange()
+func (x *highWatermark) fromReplica() (now logreader.HighWatermark, ok bool) {
+	r := x.r
+	cr := r.Catalog()
 	if cr.Open == nil || cr.Open.OnlyOn(r.b.owner.Store) {
 		return now, false
 	}
@@ -232,8 +237,8 @@ func (r *Range) replicaWatermark() (now logreader.HighWatermark, ok bool) {
 	if !ok {
 		return now, false
 	}
-	end, ok := r.followerCommit(cr)
-	if !ok || end <= r.highWatermark.forSegment(cr.Open).End {
+	end, ok := r.followerIndex.committedEnd(cr)
+	if !ok || end <= x.forSegment(cr.Open).End {
 		return now, false
 	}
 	users, err := logreader.LocalReplica{Segment: seg}.UserBefore(end)
@@ -244,25 +249,18 @@ func (r *Range) replicaWatermark() (now logreader.HighWatermark, ok bool) {
 	return now, err == nil
 }
 
-// IsLedLocally reports whether the range still accepts appends and no other broker is its leader. A forwarded
-// request is retried only while that holds; after a split or merge, its sender must route it again.
-func (r *Range) IsLedLocally() bool {
-	r.t.Refresh()
-	cr := r.catalogRange()
-	return cr.Open != nil && !r.t.Gone() && r.remoteLeaderOf(cr).IsZero()
-}
-
-// syncWatermark blocks until the range's high watermark includes every append acknowledged before the call.
-func (r *Range) syncWatermark(ctx context.Context) error {
+// sync blocks until the range's high watermark includes every append acknowledged before the call.
+func (x *highWatermark) sync(ctx context.Context) error {
+	r := x.r
 	needsLeader := func() bool {
-		open := r.catalogRange().Open
+		open := r.Catalog().Open
 		return open != nil && !open.OnlyOn(r.b.owner.Store)
 	}
 	if !needsLeader() {
 		return nil
 	}
 	return rpc.HighWatermark.OnLeader(ctx, r.b.rpc, rpc.LeaderCall[*peerpb.ReachRequest, *peerpb.ReachResponse]{
-		Range: r, Local: r.confirmLeadership, Request: r.highWatermarkRequest, Response: r.applyHighWatermark, Retry: rpc.RetryAlways,
+		Range: r, Local: r.confirmLeadership, Request: x.request, Response: x.apply, Retry: rpc.RetryAlways,
 		Resolve: func() (rpc.Range, error) {
 			if r.t.Refresh(); !needsLeader() {
 				return nil, nil
@@ -272,91 +270,57 @@ func (r *Range) syncWatermark(ctx context.Context) error {
 	})
 }
 
-// confirmLeadership reports whether this process is still the leader. If it should be the leader but is not
-// yet, it starts to acquire leadership. After a false result the caller should refresh the topic and retry.
-func (r *Range) confirmLeadership(ctx context.Context) (bool, error) {
-	return r.ConfirmReadAndUnlock(ctx, r.lock(), ByLease)
-}
-
-// ConfirmReadAndUnlock reports whether a lookup that the caller made under the range lock is linearizable,
-// using the lease or a quorum round trip. It always releases the lock. After a false result the caller must
-// repeat the lookup.
-//
-// The lock must be held continuously from the lookup to this call. Otherwise leadership could move to another
-// process and back in between, and a stale result would be confirmed.
-func (r *Range) ConfirmReadAndUnlock(ctx context.Context, part *replica.Driver, by Freshness) (bool, error) {
-	switch r.CheckRead(by == ByQuorum) {
-	case leader.NotLeading:
-		moved := r.watchState()
-		r.DispatchQueued()
-		part.FlushAndUnlock()
-		return false, r.WaitForChange(ctx, moved)
-	case leader.Linearizable:
-		part.FlushAndUnlock()
-		return true, nil
-	}
-	id, answer := r.highWatermark.registerRead()
-	err := part.Confirm(id)
-	part.FlushAndUnlock()
-	if err != nil {
-		return false, r.WaitForChange(ctx, nil)
-	}
-	select {
-	case ok := <-answer:
-		return ok, nil
-	case <-ctx.Done():
-		return false, WaitError(ctx)
-	case <-r.b.ctx.Done():
-		return false, errClosed
-	}
-}
-
-// Freshness is the consistency level of a read.
-type Freshness uint8
-
-const (
-	// ByLease reads are served under the leader's lease. They see every write acknowledged before the read,
-	// provided that no broker's clock runs much faster than the others.
-	ByLease Freshness = iota
-	// ByQuorum reads do not depend on clocks: a majority confirms that no other broker can have written.
-	ByQuorum
-	// Stale reads are served from the local replica, if there is one, without a leader. They may miss recent
-	// writes.
-	Stale
-)
-
-// LockForRead locks the range if this process is the leader and its key index is ready. Otherwise it waits
-// briefly and returns nil without the lock, and the caller should retry unless there is an error.
-func (r *Range) LockForRead(ctx context.Context) (*replica.Driver, error) {
-	part := r.lock()
-	if r.Keys() != nil && r.Ended() == nil {
-		if _, _, serving := part.Committed(); serving {
-			return part, nil
+// apply records the high watermark and load from a leader's response. If the response refers to a
+// segment that is not in the local catalog yet, it syncs the catalog first, because the segment cannot be read
+// without its entry.
+func (x *highWatermark) apply(ctx context.Context, m *peerpb.ReachResponse) error {
+	r := x.r
+	now := logreader.HighWatermark{Open: ident.SegmentID(m.Segment), End: ident.Offset(m.End), Users: m.Users, Bytes: m.Bytes}
+	if !x.catalogHasSegment(now.Open) {
+		if err := r.t.barrier(ctx); err != nil {
+			return err
 		}
+		r.t.Refresh()
 	}
-	moved := r.watchState()
-	r.DispatchQueued()
-	part.FlushAndUnlock()
-	return nil, r.WaitForChange(ctx, moved)
+	r.loadFromPB(m)
+	if x.advance(now) {
+		r.t.log.Notifier.Notify()
+	}
+	return nil
 }
 
-// TickAndWait appends a record that advances the range's log clock, by which keys expire, to the current time.
-// It then calls the unlock callback and waits for the append to complete. The caller must hold the range lock,
-// and should repeat its key lookup afterwards.
-func (r *Range) TickAndWait(ctx context.Context, unlock func()) error {
-	done := make(chan error, 1)
-	err := r.Tick(func(err error) { done <- err })
-	unlock()
-	if status.CodeOf(err) == status.DiskFull {
-		return err
+// catalogHasSegment reports whether the local catalog has caught up with the creation of the given segment.
+func (x *highWatermark) catalogHasSegment(id ident.SegmentID) bool {
+	x.r.t.Refresh()
+	cr := x.r.Catalog()
+	return cr.Open == nil || cr.Open.ID >= id
+}
+
+// SyncRange blocks until this broker's view of a range includes every append acknowledged before the call. For
+// a range that was split or merged, it only brings the catalog up to date.
+func (t *Topic) SyncRange(ctx context.Context, id ident.RangeID) error {
+	if t.Refresh(); t.b.cluster == nil {
+		return nil
 	}
-	if err != nil {
-		return r.WaitForChange(ctx, nil)
+	ctx, cancel := context.WithTimeoutCause(ctx, LeaderReadTimeout, leader.ErrNoLeader)
+	defer cancel()
+	for asked := false; ; asked = true {
+		for _, r := range t.ActiveRanges() {
+			if r.id == id {
+				return r.highWatermark.sync(ctx)
+			}
+		}
+		if asked {
+			return nil
+		}
+		if err := t.barrier(ctx); err != nil { // this broker may not know the range yet
+			return err
+		}
+		t.Refresh()
 	}
-	select {
-	case <-done:
-		return nil // the caller retries whether or not the append succeeded
-	case <-ctx.Done():
-		return WaitError(ctx)
-	}
+}
+
+// request returns a request that the leader answers without waiting.
+func (x *highWatermark) request() *peerpb.ReachRequest {
+	return &peerpb.ReachRequest{Topic: x.r.t.id[:], Range: uint64(x.r.id)}
 }

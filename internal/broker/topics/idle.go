@@ -11,7 +11,7 @@ import (
 // unlocked. Skipping idle ranges matters because a broker may have thousands, and checking them would dominate
 // its idle CPU use.
 type idleState struct {
-	// topic and generation are the topic's catalog entry and the result of Manager.generation when
+	// topic and generation are the topic's catalog entry and the result of scheduler.generation when
 	// the range was found to be idle. If either changes, the range needs maintenance again.
 	topic      *catalog.Topic
 	generation uint64
@@ -20,44 +20,56 @@ type idleState struct {
 }
 
 // isIdle reports whether nothing has changed or become due since the range was last maintained.
-func (r *Range) isIdle(topic *catalog.Topic, now ident.Timestamp) bool {
-	l := r.idleState.Load()
-	return l != nil && l.topic == topic && l.generation == r.b.generation() && now < l.until
+func (m *rangeMaintenance) isIdle(topic *catalog.Topic, now ident.Timestamp) bool {
+	l := m.idle.Load()
+	return l != nil && l.topic == topic && l.generation == m.r.b.scheduler.generation() && now < l.until
 }
 
-// maintenanceDeadline returns the time at which the range next needs maintenance if nothing changes. It need not
+// deadline returns the time at which the range next needs maintenance if nothing changes. It need not
 // account for a range that is in use, because Release has already scheduled maintenance for such a range.
-func (r *Range) maintenanceDeadline(s catalog.Settings) ident.Timestamp {
-	if l := r.idleState.Load(); l != nil {
+func (m *rangeMaintenance) deadline(s catalog.Settings) ident.Timestamp {
+	if l := m.idle.Load(); l != nil {
 		return l.until
 	}
-	return r.openSegmentExpiry(s)
+	return m.openSegmentExpiry(s)
 }
 
 // markIdle marks the range as idle, unless it has pending work, and frees its spare buffers. The mark takes
 // effect when the lock is released. The caller must hold the range lock.
-func (r *Range) markIdle(part *replica.Driver, topic *catalog.Topic, generation uint64) {
+func (m *rangeMaintenance) markIdle(part *replica.Driver, topic *catalog.Topic, generation uint64) {
+	r := m.r
 	s := topic.Settings
 	l := &idleState{topic: topic, generation: generation, until: never}
 	_, _, serving := part.Committed()
 	switch {
-	case r.Busy():
+	case r.leader.Busy():
 		return
 	case !serving && part.State() != quorum.Idle:
 		return // the leader is changing
 	case !serving:
-		l.until = r.openSegmentExpiry(s) // the open segment may hold records from a previous process
+		l.until = m.openSegmentExpiry(s) // the open segment may hold records from a previous process
 	default:
-		if due, ok := r.RollDeadline(&s); ok {
+		if due, ok := r.leader.RollDeadline(&s); ok {
 			l.until = due
 		}
-		if due := r.NextExpiry(); due != 0 {
+		if due := r.leader.NextExpiry(); due != 0 {
 			l.until = min(l.until, due)
 		}
 	}
-	if again := r.Shrink(); again != 0 {
+	if again := r.leader.Shrink(); again != 0 {
 		l.until = min(l.until, again)
 	}
-	r.pendingIdle = l
+	m.pendingIdle = l
 	part.Shrink()
+}
+
+// beforeUnlock publishes the idle mark, or else schedules maintenance. The caller must hold the range lock.
+func (m *rangeMaintenance) beforeUnlock() {
+	if m.pendingIdle != nil || m.idle.Load() != nil {
+		m.idle.Store(m.pendingIdle)
+		m.pendingIdle = nil
+	}
+	if m.idle.Load() == nil {
+		m.r.b.scheduler.due.add(m.r.t)
+	}
 }

@@ -37,7 +37,7 @@ func TestIdleRangeSkipsMaintenance(t *testing.T) {
 	}
 	now := b.clock.Timestamp()
 	idle := func(after time.Duration) bool {
-		return topic.state.Load().activeRanges[0].isIdle(topic.Info(), now+ident.Timestamp(after.Microseconds()))
+		return topic.state.Load().activeRanges[0].maintenance.isIdle(topic.Info(), now+ident.Timestamp(after.Microseconds()))
 	}
 	maintained := func(what string) {
 		t.Helper()

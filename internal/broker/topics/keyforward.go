@@ -108,7 +108,7 @@ func (r *Range) keyRequest(a *leader.Append) (*rpc.Ordered, wire.Message, error)
 }
 
 // handleKeyWrites handles one key write, or a batch of key operations, forwarded by another broker.
-func (b *Manager) handleKeyWrites(m peer.Message, reply rpc.Reply) {
+func (s peerServer) handleKeyWrites(m peer.Message, reply rpc.Reply) {
 	var q peerpb.WriteKeysRequest
 	typ, req := m.Type, wire.Message(&q)
 	if typ == rpc.WriteKey.Number {
@@ -122,7 +122,7 @@ func (b *Manager) handleKeyWrites(m peer.Message, reply rpc.Reply) {
 	var r *Range
 	var ops []leader.KeyWrite
 	if err == nil {
-		r, err = b.ActiveRange(q.Operations[0].Topic, q.Operations[0].Range)
+		r, err = s.b.ActiveRange(q.Operations[0].Topic, q.Operations[0].Range)
 	}
 	if err == nil {
 		ops, err = r.parseKeyOps(q.Operations)
@@ -131,7 +131,7 @@ func (b *Manager) handleKeyWrites(m peer.Message, reply rpc.Reply) {
 		reply.Fail(err)
 		return
 	}
-	a := leader.KeyAppendOf(ops, ops[0].Number, b.replicas.Now(), func(res leader.Result, err error) {
+	a := leader.KeyAppendOf(ops, ops[0].Number, s.b.replicas.Now(), func(res leader.Result, err error) {
 		if err != nil {
 			reply.Fail(err)
 			return
@@ -140,7 +140,7 @@ func (b *Manager) handleKeyWrites(m peer.Message, reply rpc.Reply) {
 	})
 	a.Single = typ == rpc.WriteKey.Number
 	if err = r.SubmitFromPeer(a); err != nil {
-		b.RejectAppend(&a, err)
+		s.b.RejectAppend(&a, err)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/status"
 )
 
@@ -50,7 +51,7 @@ func (b *Manager) keyMemoryError() error {
 // RoomForKeys returns limit_reached if the range may not add a key. The state of groups and queues is exempt, because a
 // failed write would end their leases.
 func (s leaderEnv) RoomForKeys() error {
-	if b := s.r.b; !s.r.keyAccount.Admits() && !slices.Contains(b.cfg.StateTopics, s.r.t.name.Short()) {
+	if b := s.r.b; !s.r.memory.keyAccount.Admits() && !slices.Contains(b.cfg.StateTopics, s.r.t.name.Short()) {
 		return b.keyMemoryError()
 	}
 	return nil
@@ -58,7 +59,7 @@ func (s leaderEnv) RoomForKeys() error {
 
 // RoomForEffects is like RoomForKeys, for the effects of committed transactions.
 func (s leaderEnv) RoomForEffects() error {
-	if s.r.keyAccount.Admits() || s.r.b.keyMemory.AdmitsEffects() {
+	if s.r.memory.keyAccount.Admits() || s.r.b.keyMemory.AdmitsEffects() {
 		return nil
 	}
 	return s.r.b.keyMemoryError()
@@ -66,34 +67,50 @@ func (s leaderEnv) RoomForEffects() error {
 
 // KeyPressure returns what the range must do to relieve the key memory.
 func (s leaderEnv) KeyPressure() leader.KeyPressure {
-	return leader.KeyPressure{Short: s.r.b.keyMemory.Short(), Evict: s.r.keyAccount.EvictionFraction()}
+	return leader.KeyPressure{Short: s.r.b.keyMemory.Short(), Evict: s.r.memory.keyAccount.EvictionFraction()}
 }
 
 // Evicted counts evicted keys in the metrics.
 func (s leaderEnv) Evicted(keys int) { s.r.b.metrics.EvictedKeys.Add(float64(keys)) }
 
+// rangeMemory charges the key index and the deduplication state of one range to the broker's budgets, and frees keys when
+// memory is short. Its fields, except for keyAccount, are protected by the range lock.
+type rangeMemory struct {
+	r *Range
+	// keyAccount is charged with keyBytes and the size of the follower index.
+	keyAccount *membudget.KeyAccount
+
+	// keyBytes is the estimated size of the leader's key index at the last commit or maintenance.
+	keyBytes int64
+	// purging is set while a goroutine removes dead keys from the index.
+	purging bool
+	// chargedProducers is the deduplication state whose memory is charged to the broker's budget, or nil.
+	chargedProducers *producers.State
+}
+
 // measureKeys records the current size of the range's key index. The caller must hold the range lock.
-func (r *Range) measureKeys() {
+func (m *rangeMemory) measureKeys() {
 	n := int64(0)
-	if keys := r.Keys(); keys != nil {
+	if keys := m.r.leader.Keys(); keys != nil {
 		n = keys.Memory()
 	}
-	if n != r.keyMemory {
-		r.keyAccount.Add(n - r.keyMemory)
-		r.keyMemory = n
+	if n != m.keyBytes {
+		m.keyAccount.Add(n - m.keyBytes)
+		m.keyBytes = n
 	}
 }
 
 // purgeKeys removes dead keys from the leader's index and evicts keys in the background, and reports whether there may
 // be more such work. It does not wait for compaction, which can take long. The caller must hold the range lock.
-func (r *Range) purgeKeys() bool {
-	if r.purging {
+func (m *rangeMemory) purgeKeys() bool {
+	r := m.r
+	if m.purging {
 		return true
 	}
-	state := r.PlanPurge(r.b.keyMemory.Short())
-	evicting := r.Evict(r.keyAccount.EvictionFraction())
-	r.purging = (state == leader.PurgeNow || evicting) && r.b.Spawn(func() {
-		for r.purgeStep() {
+	state := r.leader.PlanPurge(r.b.keyMemory.Short())
+	evicting := r.leader.Evict(m.keyAccount.EvictionFraction())
+	m.purging = (state == leader.PurgeNow || evicting) && r.b.Spawn(func() {
+		for m.purgeStep() {
 		}
 	})
 	return state != leader.NoPurge || evicting
@@ -101,17 +118,18 @@ func (r *Range) purgeKeys() bool {
 
 // purgeStep continues the passes that purgeKeys has begun, and reports whether they have more to do. It waits for the
 // tombstones of an eviction to commit, so that they cannot crowd out the appends of clients.
-func (r *Range) purgeStep() bool {
+func (m *rangeMemory) purgeStep() bool {
+	r := m.r
 	part := r.lock()
-	purging := r.Purge()
-	evicting := !purging && r.Evict(0)
+	purging := r.leader.Purge()
+	evicting := !purging && r.leader.Evict(0)
 	committed := make(chan error, 1)
 	if evicting {
-		r.OnceCommitted(func(err error) { committed <- err })
+		r.leader.OnceCommitted(func(err error) { committed <- err })
 	}
 	more := (purging || evicting) && r.b.ctx.Err() == nil
-	r.purging = more
-	r.measureKeys()
+	m.purging = more
+	m.measureKeys()
 	part.FlushAndUnlock()
 	if evicting {
 		_ = waitFor(r.b.ctx, committed) // after a failure, the next step finds that the range is not served
@@ -121,19 +139,19 @@ func (r *Range) purgeStep() bool {
 
 // maintainKeyMemory refreshes the division of the key memory, and wakes the idle caches that must evict. It runs at each
 // maintenance tick.
-func (b *Manager) maintainKeyMemory() {
-	s := b.keyMemory
-	s.Refresh()
-	b.metrics.KeyIndexes(s.Used(), s.Committed(), s.Limit())
-	if !s.NeedsEviction() {
+func (s *scheduler) maintainKeyMemory() {
+	share := s.b.keyMemory
+	share.Refresh()
+	s.b.metrics.KeyIndexes(share.Used(), share.Committed(), share.Limit())
+	if !share.NeedsEviction() {
 		return
 	}
-	for _, t := range b.AllTopics() {
+	for _, t := range s.b.AllTopics() {
 		state := t.state.Load()
 		for i := 0; state.Info.Settings.Evict && i < len(state.activeRanges); i++ {
-			if r := state.activeRanges[i]; r.keyAccount.EvictionFraction() > 0 && r.RemoteLeader().IsZero() {
-				r.idleState.Store(nil)
-				b.needsMaintenance.add(t)
+			if r := state.activeRanges[i]; r.memory.keyAccount.EvictionFraction() > 0 && r.RemoteLeader().IsZero() {
+				r.maintenance.idle.Store(nil)
+				s.due.add(t)
 			}
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 )
@@ -43,15 +42,12 @@ func (r *Range) SetLoad(l Load) {
 func (r *Range) WrittenBytes() uint64 { return r.highWatermark.writtenBytes() }
 
 // RefreshLoad fetches the high watermark and the load from the range's leader.
-func (r *Range) RefreshLoad(ctx context.Context) error { return r.syncWatermark(ctx) }
-
-// Catalog returns the range's catalog entry.
-func (r *Range) Catalog() *catalog.Range { return r.catalogRange() }
+func (r *Range) RefreshLoad(ctx context.Context) error { return r.highWatermark.sync(ctx) }
 
 // SplitByLoad splits r at the position that halves its recent writes. If one key dominates so that a split
 // would not help, it returns that key and its percentage of the writes instead.
 func (t *Topic) SplitByLoad(ctx context.Context, r *Range) (hotKey []byte, percent int, err error) {
-	cr := r.catalogRange()
+	cr := r.Catalog()
 	if cr.Open == nil {
 		return nil, 0, nil
 	}

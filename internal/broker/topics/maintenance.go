@@ -3,16 +3,16 @@ package topics
 import (
 	"container/heap"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/metadata/controlplane"
 )
 
 // A topic is maintained when one of these happens, so that an idle topic costs no CPU time:
 //
 //   - Its catalog entry changes, or one of its ranges is locked and unlocked. Both add it to
-//     Manager.needsMaintenance.
+//     scheduler.due.
 //   - The deadline that Topic.maintain last returned passes.
 //   - The nodes of the cluster or their liveness change, or the cluster time steps. Then all topics are visited.
 //
@@ -33,23 +33,27 @@ const never = ident.Timestamp(math.MaxInt64)
 const overdue = ident.Timestamp(1)
 
 // generation returns a number that changes whenever all topics need maintenance.
-func (b *Manager) generation() uint64 { return b.members.Generation() + b.clock.Generation() }
+func (s *scheduler) generation() uint64 { return s.b.members.Generation() + s.b.clock.Generation() }
 
-// maintenance is the state of maintenanceLoop.
-type maintenance struct {
-	b         *Manager
+// scheduler decides when each topic is maintained. Any goroutine may add to due; only run uses the other fields.
+type scheduler struct {
+	b *Manager
+	// due holds the topics to visit on the next tick.
+	due topicSet
+
 	deadlines deadlines
-	// generation is the result of Manager.generation at the last scan of all topics, and untilScan the number
-	// of ticks until the next one.
-	generation uint64
-	untilScan  int
+	// scanned is the result of generation at the last scan of all topics, and untilScan the number of ticks until the
+	// next one.
+	scanned   uint64
+	untilScan int
 }
 
-// maintenanceLoop periodically checks the clock for jumps and maintains the topics that need it.
-func (b *Manager) maintenanceLoop() {
+// run periodically checks the clock for jumps and maintains the topics that need it.
+func (s *scheduler) run() {
+	b := s.b
 	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
 	defer ticker.Stop()
-	m, steps := maintenance{b: b}, uint64(0)
+	steps := uint64(0)
 	for {
 		select {
 		case <-b.ctx.Done():
@@ -62,46 +66,46 @@ func (b *Manager) maintenanceLoop() {
 		for ; steps < b.clock.Steps(); steps++ {
 			b.metrics.Limit("clock_jump")
 		}
-		m.tick(now, clockOK)
+		s.tick(now, clockOK)
 	}
 }
 
 // tick maintains the topics that are due, and returns their number.
-func (m *maintenance) tick(now ident.Timestamp, clockOK bool) int {
-	b := m.b
-	for len(m.deadlines) > 0 && m.deadlines[0].deadline <= now {
-		b.needsMaintenance.add(heap.Pop(&m.deadlines).(*Topic))
+func (s *scheduler) tick(now ident.Timestamp, clockOK bool) int {
+	b := s.b
+	for len(s.deadlines) > 0 && s.deadlines[0].deadline <= now {
+		s.due.add(heap.Pop(&s.deadlines).(*Topic))
 	}
-	m.untilScan--
-	if generation := b.generation(); m.untilScan <= 0 || generation != m.generation {
+	s.untilScan--
+	if generation := s.generation(); s.untilScan <= 0 || generation != s.scanned {
 		all := b.AllTopics()
 		for _, t := range all {
-			b.needsMaintenance.add(t)
+			s.due.add(t)
 		}
-		m.generation, m.untilScan = generation, max(minScanTicks, len(all)/scannedPerTick)
+		s.scanned, s.untilScan = generation, max(minScanTicks, len(all)/scannedPerTick)
 	}
-	b.maintainKeyMemory()
-	topics := b.needsMaintenance.drain()
+	s.maintainKeyMemory()
+	topics := s.due.drain()
 	for _, t := range topics {
-		m.schedule(t, t.maintain(now, clockOK), now)
+		s.schedule(t, t.maintain(now, clockOK), now)
 	}
 	return len(topics)
 }
 
 // schedule sets the time of t's next maintenance, replacing any earlier deadline.
-func (m *maintenance) schedule(t *Topic, deadline, now ident.Timestamp) {
+func (s *scheduler) schedule(t *Topic, deadline, now ident.Timestamp) {
 	if t.deadline == deadline {
 		return
 	}
 	if t.deadline != 0 {
-		heap.Remove(&m.deadlines, int(t.deadlineIndex))
+		heap.Remove(&s.deadlines, int(t.deadlineIndex))
 	}
 	switch {
 	case deadline <= now:
-		m.b.needsMaintenance.add(t) // not through the heap, because the clock may go back
+		s.due.add(t) // not through the heap, because the clock may go back
 	case deadline != never:
 		t.deadline = deadline
-		heap.Push(&m.deadlines, t)
+		heap.Push(&s.deadlines, t)
 	}
 }
 
@@ -129,16 +133,43 @@ func (d *deadlines) Pop() any {
 	return t
 }
 
-// ChangesSince returns the topics that have changed in the local catalog; see controlplane.Control.ChangesSince.
-func (b *Manager) ChangesSince(v controlplane.Version) controlplane.Delta {
-	return b.control.ChangesSince(v)
-}
-
-// Served returns the handle of the topic with the given ID, brought up to date with the local catalog. It returns
-// nil if the catalog has no such topic. Unlike Lookup, it does not contact other nodes.
-func (b *Manager) Served(id ident.TopicID) *Topic {
-	b.syncTopic(id)
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	return b.topics[id]
+// maintain runs the maintenance of the topic's ranges and applies retention. Only the leader of the first range trims
+// the topic. If clockOK is false, because the time is not known yet, nothing is deleted by age. It returns when the topic
+// needs maintenance again even if nothing changes: now while work is pending, a later time, or never.
+func (t *Topic) maintain(now ident.Timestamp, clockOK bool) (next ident.Timestamp) {
+	next = never
+	if t.Gone() {
+		return next
+	}
+	state := t.state.Load()
+	s := state.Info.Settings
+	for _, r := range state.activeRanges {
+		if !r.maintenance.isIdle(state.Info, now) &&
+			(r.localReplica.Load() != nil || clockOK && now >= r.maintenance.openSegmentExpiry(s) || r.placement.isUnderReplicated(state.Info)) {
+			r.maintenance.run(state.Info, now, clockOK)
+		}
+		next = min(next, r.maintenance.deadline(s))
+		// Catch up the follower index after the range was marked idle, so that records that arrive meanwhile trigger
+		// maintenance again.
+		if t.b.cluster != nil && state.Info.ReadByKey() && !r.followerIndex.catchUp() {
+			next = now
+		}
+	}
+	if s.RetentionAge > 0 {
+		t.ages.dateAll(state.Info) // on every node, since any may become the leader
+	}
+	if !state.activeRanges[0].RemoteLeader().IsZero() {
+		return next
+	}
+	if slices.ContainsFunc(state.Info.Ranges, hasSegmentBelowFloor) {
+		t.retention.deleteBelowFloors(state.Info)
+		next = now
+	}
+	if s.RetentionBytes == 0 && s.RetentionAge == 0 {
+		return next
+	}
+	if t.retention.deleteExpired(state.Info, now, clockOK) {
+		return now
+	}
+	return min(next, t.retention.deadline(state, now))
 }

@@ -16,7 +16,8 @@ import (
 func TestTopicIsVisitedOnlyWhenDue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newManager(t)
-		m := maintenance{b: b, generation: b.generation(), untilScan: 1 << 30}
+		m := &b.scheduler
+		m.scanned, m.untilScan = m.generation(), 1<<30
 		// run simulates ticks of one second, and returns the number of visits.
 		run := func(seconds int) (visits int) {
 			for range seconds {

@@ -5,16 +5,24 @@
 // entry, and one [Range] per range that accepts appends. Every broker has these objects, whether or not it
 // leads or replicates the range.
 //
+// Manager, Topic and Range route appends and give access to their parts. Each other job has a type that owns its state:
+//
+//   - Per broker: [Sessions], peerServer, cutHolds, and one type for each background loop (scheduler, retryTimer,
+//     placer, catalogWatcher and diskGuard, and packages deleter and savedcommits).
+//   - Per topic: retention, segmentAges and topicReads.
+//   - Per range: highWatermark, leaderWatcher, followerIndex, rangeMemory, rangeMaintenance, rangePlacement,
+//     rangeCompaction and rangeErasure.
+//
 // # Driving a leader
 //
-// Each Range embeds a state machine from package leader, which does no I/O and starts no goroutines. Every
+// Each Range has a state machine from package leader, which does no I/O and starts no goroutines. Every
 // interaction with it has the same three steps:
 //
 //   - Lock the range. The first lock attaches the state machine to the local replica.
 //   - Deliver an event, such as an append, a timer or the result of a background job.
 //   - Unlock the range, which carries out whatever the event made necessary.
 //
-// On unlock, the replica issues its pending disk writes and messages and then calls [Range.Release]. Release
+// On unlock, the replica issues its pending disk writes and messages and then calls primary.Release. Release
 // starts the work that the state machine requested (recovery, forwarding to a remote leader, retries) and
 // publishes the new high watermark. Work that can block runs in a goroutine, which locks the range again to
 // report its result. The callbacks of completed appends run after the mutex has been released, and readers are
@@ -23,8 +31,8 @@
 // # Lock order
 //
 // The range lock is the mutex of the local replica. It protects the replication state, the leader state machine
-// and the non-atomic fields of Range. Topic.refreshMu and followerIndex.mu are acquired before a range lock.
-// Manager.mu, highWatermark.mu and the catalog's lock are acquired after it.
+// and the non-atomic fields of Range and of those of its parts that have no mutex. Topic.refreshMu and followerIndex.mu are
+// acquired before a range lock. Manager.mu, highWatermark.mu, segmentAges.mu and the catalog's lock are acquired after it.
 //
 // Code that holds a range lock must therefore not call [Topic.Refresh], and uses refreshLater instead. Splits
 // and merges lock their ranges one at a time, never two at once.
@@ -56,6 +64,8 @@ import (
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/metrics"
 	"github.com/quirelog/quire/internal/broker/rpc"
+	"github.com/quirelog/quire/internal/broker/topics/deleter"
+	"github.com/quirelog/quire/internal/broker/topics/savedcommits"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
@@ -127,32 +137,31 @@ type Manager struct {
 	// names maps topic names, as spelled in requests, to topics. It avoids parsing the name for each request.
 	names map[string]*Topic
 
-	ambiguousProducers ambiguousProducers
-	// fenced records the producer sessions for which this node has already told all ranges of the topic to
-	// reject the producer's earlier sessions.
-	fenced fenceCache
-	// written holds the topics with new writes, and needsMaintenance the topics to visit on the next
-	// maintenance tick.
-	written, needsMaintenance topicSet
-	// writeReports is the state of takeWritten.
-	writeReports writeReports
 	// cuts takes consistent cuts, and cutHolds holds this broker's appends for them.
 	cuts     *cut.Taker
 	cutHolds *cutHolds
 	// maps caches, for logs with a key index, the per-segment filters that tell which batches may contain a
 	// key.
 	maps *logreader.Cache
+
+	// written holds the topics with new writes, for the balancer.
+	written      topicSet
+	writeReports writeReports
+	sessions     Sessions
 	// compactionSem allows one compaction job at a time on this broker.
 	compactionSem *semaphore.Weighted
 	pace          compactionPace
-	changes       pendingChanges
-	// retrying holds the ranges that need a retry timer, because they are waiting for a leader or for unresponsive
-	// replicas. misplaced holds those whose next segment would get a better replica set.
-	retrying, misplaced *rangeSet
-	retired             chan struct{}
-	ctx                 context.Context
-	stop                context.CancelFunc
-	tasks               tasks.Group
+
+	// These parts each run one background loop.
+	scheduler scheduler
+	retries   retryTimer
+	placer    placer
+	changes   catalogWatcher
+	// retired wakes the segment deleter.
+	retired chan struct{}
+	ctx     context.Context
+	stop    context.CancelFunc
+	tasks   tasks.Group
 }
 
 // New returns a Manager. Call SetControlPlane and then Serve to start it.
@@ -161,19 +170,20 @@ func New(cfg Config) *Manager {
 		cfg: cfg, owner: cfg.Owner, store: cfg.Store, members: cfg.Members, clock: cfg.Clock, log: cfg.Log, metrics: cfg.Metrics,
 		queueBudget: leader.NewBudget(cfg.WaitingBytes), maps: logreader.NewCache(cfg.HistoryBytes),
 		topics: map[ident.TopicID]*Topic{}, names: map[string]*Topic{}, retired: make(chan struct{}, 1),
-		keyMemory:        membudget.NewKeyShare(cfg.KeyIndexBytes),
-		retrying:         newRangeSet(),
-		misplaced:        newRangeSet(),
-		changes:          pendingChanges{topics: map[ident.TopicID]struct{}{}, wake: make(chan struct{}, 1)},
-		compactionSem:    semaphore.NewWeighted(1),
-		pace:             compactionPace{fixed: cfg.CompactRate},
-		written:          topicSet{flag: func(t *Topic) *atomic.Bool { return &t.written }},
-		needsMaintenance: topicSet{flag: func(t *Topic) *atomic.Bool { return &t.needsMaintenance }},
+		keyMemory:     membudget.NewKeyShare(cfg.KeyIndexBytes),
+		compactionSem: semaphore.NewWeighted(1),
+		pace:          compactionPace{fixed: cfg.CompactRate},
+		written:       topicSet{flag: func(t *Topic) *atomic.Bool { return &t.written }},
 	}
 	b.ctx, b.stop = context.WithCancel(context.Background())
+	b.writeReports.b, b.sessions.b = b, b
+	b.scheduler = scheduler{b: b, due: topicSet{flag: func(t *Topic) *atomic.Bool { return &t.needsMaintenance }}}
+	b.retries = retryTimer{b: b, waiting: newRangeSet()}
+	b.placer = placer{b: b, misplaced: newRangeSet()}
+	b.changes = catalogWatcher{b: b, topics: map[ident.TopicID]struct{}{}, wake: make(chan struct{}, 1)}
 	b.cuts, b.cutHolds = cut.NewTaker(cutCluster{host{b}}), newCutHolds(b)
 	b.rpc = rpc.New(rpc.Config{Context: b.ctx, Go: b.Spawn, Level: b.members.Level, MapError: peerError})
-	b.registerHandlers()
+	peerServer{b}.register()
 	b.members.ReportKeyMemory(b.keyMemory.NearlyFull)
 	return b
 }
@@ -198,11 +208,25 @@ func (b *Manager) Serve(replicas *replica.Host, cluster *membership.Cluster) int
 		defer b.mu.RUnlock()
 		return len(b.topics)
 	})
-	for _, task := range []func(){b.maintenanceLoop, b.retryLoop, b.placementLoop, b.catalogLoop, newDeleter(b).run, b.saveCommits, b.diskLoop} {
-		b.tasks.Go(task)
-	}
-	b.tasks.Go(b.releaseLoop)
+	b.startLoops()
 	return topics
+}
+
+func (b *Manager) startLoops() {
+	segments := deleter.New(deleter.Config{
+		Store: b.store, Catalog: b.control, Replicas: b.replicas, Log: b.log, SingleNode: b.cluster == nil, Retired: b.retired,
+	})
+	loops := []func(){
+		b.scheduler.run, b.retries.run, b.placer.run, b.changes.run, diskGuard{b}.run,
+		func() { segments.Run(b.ctx) }, func() { b.releaseLoop(segments) },
+	}
+	if b.cluster != nil {
+		saver := savedcommits.Saver{Store: b.store, Members: b.members, Replicas: b.replicas, Rounds: b.metrics.Rounds, Log: b.log}
+		loops = append(loops, func() { saver.Run(b.ctx) })
+	}
+	for _, loop := range loops {
+		b.tasks.Go(loop)
+	}
 }
 
 // Stream returns the reader of a topic's log, or nil if the topic is deleted or not yet known to this broker.
@@ -223,7 +247,7 @@ func (b *Manager) Stop() {
 	b.mu.Lock()
 	b.stop()
 	b.mu.Unlock()
-	tasks.RepeatDuring(stopTimeout, func() { b.expireAppends(stopTimeout) }, b.tasks.Stop)
+	tasks.RepeatDuring(stopTimeout, func() { b.retries.expireAppends(stopTimeout) }, b.tasks.Stop)
 	b.eachRange(func(r *Range) { r.close(errClosed) })
 }
 
@@ -231,22 +255,11 @@ func (b *Manager) Stop() {
 // complete only when the store is closed, which a caller that waits for them would prevent.
 func (b *Manager) Abort() {
 	b.Stop()
-	b.expireAppends(0)
+	b.retries.expireAppends(0)
 }
 
 // stopTimeout is how long an append may wait for a leader or a quorum once the broker is stopping.
 const stopTimeout = 500 * time.Millisecond
-
-// expireAppends times out appends in place of the background loops, which have stopped. The remaining goroutines may
-// be waiting for an append that will never get a quorum.
-func (b *Manager) expireAppends(limit time.Duration) {
-	b.eachRange(b.retrying.add)
-	for _, r := range b.retrying.drain() {
-		part := r.lock()
-		r.ExpireAppends(limit)
-		part.FlushAndUnlock()
-	}
-}
 
 // FailRanges fails all outstanding appends with err, and makes the ranges reject further ones.
 func (b *Manager) FailRanges(err error) { b.eachRange(func(r *Range) { r.end(err) }) }
@@ -289,7 +302,7 @@ func (b *Manager) OwnedRanges() (owned []*Range) {
 	defer b.mu.RUnlock()
 	for _, t := range b.topics {
 		for _, r := range t.state.Load().activeRanges {
-			if b.members.LeaderOf(r.catalogRange()) == b.owner.Store {
+			if b.members.LeaderOf(r.Catalog()) == b.owner.Store {
 				owned = append(owned, r)
 			}
 		}
@@ -372,11 +385,6 @@ func (b *Manager) Elapsed() quorum.Instant { return b.replicas.Now() }
 // Nodes returns the nodes registered in the catalog.
 func (b *Manager) Nodes() []*catalog.Node { return b.control.Nodes() }
 
-// placeReplicas chooses the stores for the next segment of a range, given the first position of its key range.
-func (b *Manager) placeReplicas(t *catalog.Topic, id ident.RangeID, version uint64, from ident.Position) []ident.StoreID {
-	return b.members.Place(b.Nodes(), t, id, version, from, b.owner.Store)
-}
-
 // SpawnOr is like Spawn, but if the broker is closed, it calls the fallback function instead of f.
 func (b *Manager) SpawnOr(f, otherwise func()) {
 	if !b.Spawn(f) {
@@ -386,3 +394,11 @@ func (b *Manager) SpawnOr(f, otherwise func()) {
 
 // Spawn runs f in a goroutine that Stop waits for. If the broker is closed, it returns false without running f.
 func (b *Manager) Spawn(f func()) bool { return b.tasks.Go(f) }
+
+// wakeDeleter notifies the deleter that the catalog has retired more segments. It does not block.
+func (b *Manager) wakeDeleter() {
+	select {
+	case b.retired <- struct{}{}:
+	default:
+	}
+}

@@ -1,7 +1,6 @@
 package topics
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -20,23 +19,28 @@ import (
 
 // This file contains the handlers for requests from other brokers.
 
-func (b *Manager) registerHandlers() {
-	rpc.Produce.Handle(b.rpc, b.handleProduce)
-	rpc.Deliver.Handle(b.rpc, b.handleDelivery)
-	rpc.WriteKey.Handle(b.rpc, b.handleKeyWrites)
-	rpc.WriteKeys.Handle(b.rpc, b.handleKeyWrites)
-	rpc.HighWatermark.Handle(b.rpc, b.handleHighWatermark)
+// peerServer handles the requests about topics and ranges that other brokers send.
+type peerServer struct{ b *Manager }
+
+func (s peerServer) register() {
+	b := s.b
+	replicas := replicaServer{b.store}
+	rpc.Produce.Handle(b.rpc, s.handleProduce)
+	rpc.Deliver.Handle(b.rpc, s.handleDelivery)
+	rpc.WriteKey.Handle(b.rpc, s.handleKeyWrites)
+	rpc.WriteKeys.Handle(b.rpc, s.handleKeyWrites)
+	rpc.HighWatermark.Handle(b.rpc, s.handleHighWatermark)
 	rpc.Reshape.Handle(b.rpc, func(ctx context.Context, q *peerpb.ReshapeRequest) (*peerpb.Done, error) {
-		return &peerpb.Done{}, b.handleReshape(ctx, q)
+		return &peerpb.Done{}, s.handleReshape(ctx, q)
 	})
-	rpc.Compact.Handle(b.rpc, b.handleCompact)
-	rpc.TakeOver.Handle(b.rpc, b.handleTakeOver)
-	rpc.CloseProducer.Handle(b.rpc, b.handleCloseProducer)
-	rpc.ReadSegment.HandleWithPayload(b.rpc, b.handleRead)
-	rpc.SeekSegment.Handle(b.rpc, b.handleSeek)
-	rpc.CountRecords.Handle(b.rpc, b.handleCount)
-	rpc.RefreshTopic.Handle(b.rpc, b.handleRefresh)
-	rpc.WrittenTopics.Handle(b.rpc, func(context.Context, *peerpb.Done) (*peerpb.WrittenTopics, error) { return b.takeWritten(), nil })
+	rpc.Compact.Handle(b.rpc, s.handleCompact)
+	rpc.TakeOver.Handle(b.rpc, s.handleTakeOver)
+	rpc.CloseProducer.Handle(b.rpc, s.handleCloseProducer)
+	rpc.ReadSegment.HandleWithPayload(b.rpc, replicas.handleRead)
+	rpc.SeekSegment.Handle(b.rpc, replicas.handleSeek)
+	rpc.CountRecords.Handle(b.rpc, replicas.handleCount)
+	rpc.RefreshTopic.Handle(b.rpc, s.handleRefresh)
+	rpc.WrittenTopics.Handle(b.rpc, func(context.Context, *peerpb.Done) (*peerpb.WrittenTopics, error) { return b.writeReports.take(), nil })
 	rpc.HoldAppends.Handle(b.rpc, b.cutHolds.handleHold)
 	rpc.ReleaseAppends.Handle(b.rpc, b.cutHolds.handleRelease)
 }
@@ -49,45 +53,27 @@ func peerError(err error) error {
 	return err
 }
 
-func (b *Manager) handleSeek(_ context.Context, q *peerpb.SeekRequest) (*peerpb.SeekResponse, error) {
-	seg, err := b.segment(q.Segment)
-	if err != nil {
-		return nil, err
-	}
-	at, err := logreader.LocalReplica{Segment: seg}.SeekTime(ident.Timestamp(q.TimeUs), ident.Offset(q.End))
-	return &peerpb.SeekResponse{Offset: uint64(at)}, err
-}
-
-func (b *Manager) handleCount(_ context.Context, q *peerpb.CountRequest) (*peerpb.CountResponse, error) {
-	seg, err := b.segment(q.Segment)
-	if err != nil {
-		return nil, err
-	}
-	n, err := logreader.LocalReplica{Segment: seg}.UserBefore(ident.Offset(q.Offset))
-	return &peerpb.CountResponse{Users: n}, err
-}
-
-func (b *Manager) handleCompact(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
-	r, err := b.ActiveRange(q.Topic, q.Range)
+func (s peerServer) handleCompact(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
+	r, err := s.b.ActiveRange(q.Topic, q.Range)
 	if err != nil {
 		return nil, err
 	}
 	if !r.RemoteLeader().IsZero() {
 		return nil, leader.ErrNotLeader
 	}
-	return r.handleCompact(ctx, q)
+	return r.compaction.handleRequest(ctx, q)
 }
 
-func (b *Manager) handleTakeOver(ctx context.Context, q *peerpb.TakeRequest) (*peerpb.Done, error) {
-	r, err := b.ActiveRange(q.Topic, q.Range)
+func (s peerServer) handleTakeOver(ctx context.Context, q *peerpb.TakeRequest) (*peerpb.Done, error) {
+	r, err := s.b.ActiveRange(q.Topic, q.Range)
 	if err != nil {
 		return nil, err
 	}
-	return &peerpb.Done{}, r.ensureLeader(ctx)
+	return &peerpb.Done{}, r.EnsureLeader(ctx)
 }
 
-func (b *Manager) handleCloseProducer(_ context.Context, q *peerpb.CloseProducerRequest) (*peerpb.Done, error) {
-	r, err := b.ActiveRange(q.Topic, q.Range)
+func (s peerServer) handleCloseProducer(_ context.Context, q *peerpb.CloseProducerRequest) (*peerpb.Done, error) {
+	r, err := s.b.ActiveRange(q.Topic, q.Range)
 	if err != nil {
 		return nil, err
 	}
@@ -119,13 +105,13 @@ func (b *Manager) ActiveRange(topic []byte, id uint64) (*Range, error) {
 }
 
 // handleProduce handles an append or producer fence forwarded by another broker.
-func (b *Manager) handleProduce(m peer.Message, reply rpc.Reply) {
+func (s peerServer) handleProduce(m peer.Message, reply rpc.Reply) {
 	var q peerpb.ProduceRequest
 	if err := q.UnmarshalVT(m.Body); err != nil {
 		reply.Fail(err)
 		return
 	}
-	r, err := b.ActiveRange(q.Topic, q.Range)
+	r, err := s.b.ActiveRange(q.Topic, q.Range)
 	if err != nil {
 		reply.Fail(err)
 		return
@@ -145,7 +131,7 @@ func (b *Manager) handleProduce(m peer.Message, reply rpc.Reply) {
 	}
 	var a leader.Append
 	if len(q.FenceProducer) > 0 {
-		a = leader.Fence(batch.ProducerID(membership.StoreOf(q.FenceProducer)), q.FenceSession, r.catalogRange().KeyRange, b.replicas.Now(), done)
+		a = leader.Fence(batch.ProducerID(membership.StoreOf(q.FenceProducer)), q.FenceSession, r.Catalog().KeyRange, s.b.replicas.Now(), done)
 	} else if a, err = r.t.acceptTrusted(m.Payload, done); err == nil {
 		a.UploadKey, a.Priority = string(q.UploadKey), batch.Priority(min(q.Priority, uint32(batch.Freeing)))
 		err = a.SetCondition(r.t.Info(), leader.Condition{IfAbsent: q.IfAbsent, IfVersion: q.IfVersion})
@@ -154,7 +140,7 @@ func (b *Manager) handleProduce(m peer.Message, reply rpc.Reply) {
 		err = r.SubmitFromPeer(a)
 	}
 	if err != nil {
-		b.RejectAppend(&a, err)
+		s.b.RejectAppend(&a, err)
 	}
 }
 
@@ -163,7 +149,7 @@ func (b *Manager) handleProduce(m peer.Message, reply rpc.Reply) {
 func (r *Range) SubmitFromPeer(a leader.Append) error {
 	part := r.lock()
 	defer part.UnlockAfterAppend()
-	return r.AppendForwarded(a)
+	return r.leader.AppendForwarded(a)
 }
 
 // hasSnapshot reports whether the open segment of a locally led range contains a snapshot of the producer
@@ -171,41 +157,20 @@ func (r *Range) SubmitFromPeer(a leader.Append) error {
 func (r *Range) hasSnapshot() bool {
 	part := r.lock()
 	defer part.FlushAndUnlock()
-	return r.HasSnapshot()
-}
-
-func (b *Manager) segment(id uint64) (*storage.Segment, error) {
-	seg, ok := b.store.Segment(ident.SegmentID(id))
-	if !ok {
-		return nil, status.New(status.Unavailable, "segment %d not found on this node", id)
-	}
-	return seg, nil
-}
-
-func (b *Manager) handleRead(_ context.Context, q *peerpb.ReadRequest) (*peerpb.Done, []byte, error) {
-	seg, err := b.segment(q.Segment)
-	if err != nil {
-		return nil, nil, err
-	}
-	list, err := seg.Read(ident.Offset(q.Offset), storage.Limit{Bytes: int(q.MaxBytes), Records: int(q.MaxRecords)})
-	if err != nil {
-		return nil, nil, err
-	}
-	defer list.Release()
-	return &peerpb.Done{}, bytes.Join(list.List, nil), nil
+	return r.leader.HasSnapshot()
 }
 
 // handleHighWatermark returns the high watermark of a locally led range to another broker. If q.WaitMs is set,
 // it waits up to that long for the high watermark to pass the one that the caller knows.
-func (b *Manager) handleHighWatermark(ctx context.Context, q *peerpb.ReachRequest) (*peerpb.ReachResponse, error) {
-	r, err := b.ActiveRange(q.Topic, q.Range)
+func (s peerServer) handleHighWatermark(ctx context.Context, q *peerpb.ReachRequest) (*peerpb.ReachResponse, error) {
+	r, err := s.b.ActiveRange(q.Topic, q.Range)
 	if err != nil {
 		return nil, err
 	}
 	until := time.Now().Add(min(time.Duration(q.WaitMs)*time.Millisecond, leader.AppendTimeout))
 	for {
 		changed := r.t.log.Notifier.Watch()
-		cr := r.catalogRange()
+		cr := r.Catalog()
 		if cr.Open == nil || !r.remoteLeaderOf(cr).IsZero() {
 			return nil, leader.ErrNotLeader
 		}

@@ -3,10 +3,12 @@ package topics
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/status"
 )
 
@@ -118,7 +120,7 @@ func (t *Topic) Append(a leader.Append) {
 
 func (t *Topic) appendPart(r *Range, a *leader.Append) {
 	part := r.lock()
-	err := r.Append(*a)
+	err := r.leader.Append(*a)
 	part.UnlockAfterAppend()
 	switch {
 	case errors.Is(err, leader.ErrMoved):
@@ -133,7 +135,7 @@ func (t *Topic) appendPart(r *Range, a *leader.Append) {
 // retryAppend queues an append again, to be retried once the range has a leader.
 func (r *Range) retryAppend(a leader.Append) {
 	part := r.lock()
-	err := r.QueueForRetry(a)
+	err := r.leader.QueueForRetry(a)
 	part.FlushAndUnlock()
 	switch {
 	case errors.Is(err, leader.ErrMoved):
@@ -155,7 +157,7 @@ func (t *Topic) migrateQueuedAppends(before, next *topicState) (then func()) {
 			continue
 		}
 		part := r.lock()
-		waiting := r.Moved()
+		waiting := r.leader.Moved()
 		part.FlushAndUnlock()
 		for _, a := range waiting {
 			parts, err := next.routes.Route(&a, 0)
@@ -165,7 +167,7 @@ func (t *Topic) migrateQueuedAppends(before, next *topicState) (then func()) {
 			}
 			for i := range parts {
 				to := next.activeRanges[parts[i].To]
-				to.QueueFromParent(parts[i].Append)
+				to.leader.QueueFromParent(parts[i].Append)
 				toDispatch[to] = true
 			}
 		}
@@ -173,7 +175,7 @@ func (t *Topic) migrateQueuedAppends(before, next *topicState) (then func()) {
 	return func() {
 		for r := range toDispatch {
 			part := r.lock()
-			r.DispatchQueued()
+			r.leader.DispatchQueued()
 			part.FlushAndUnlock()
 		}
 		for _, f := range refused {
@@ -204,11 +206,11 @@ func (t *Topic) inheritState(before, next *topicState) (initialized map[*Range]b
 			parent, ok := next.Info.Range(id)
 			if p := ended[id]; ok && p != nil {
 				part := p.lock()
-				p.ExportState(&known, parent)
+				p.leader.ExportState(&known, parent)
 				part.FlushAndUnlock()
 			}
 		}
-		if r.Inherit(&known, cr) {
+		if r.leader.Inherit(&known, cr) {
 			initialized[r] = true
 		}
 	}
@@ -223,4 +225,45 @@ func waitFor(ctx context.Context, done <-chan error) error {
 	case <-ctx.Done():
 		return status.New(status.Canceled, "the append was canceled while waiting for its result: %w", ctx.Err())
 	}
+}
+
+// continueAppend runs f in a goroutine, or rejects the append if the broker is closed. The caller may hold the
+// range lock, so even the rejection needs a goroutine: its callback may submit another append.
+func (b *Manager) continueAppend(a *leader.Append, f func()) {
+	b.SpawnOr(f, func() { go b.RejectAppend(a, errClosed) })
+}
+
+// completeAppend updates the produce metrics and calls the append's callback. It does nothing if the append has
+// already been completed.
+//
+// Pass the topic only if this broker wrote the append as the leader, and nil otherwise. That keeps a forwarded
+// append from being counted in the topic's traffic on both brokers.
+func (b *Manager) completeAppend(a *leader.Completion, now quorum.Instant, led *Topic) {
+	m := b.metrics
+	a.Err = b.ExplainNoLeader(a.Err)
+	res, err, due := a.Finish()
+	switch {
+	case !due:
+		return
+	case a.Internal && a.Records == 0, a.Fences:
+	case err != nil:
+		m.ProduceFailed(err)
+	case res.Duplicate:
+		m.ProduceRepeated.Inc()
+	default:
+		m.Produce.Observe(time.Duration(now - a.Began).Seconds())
+		records := a.Appended(&res)
+		m.ProduceRecords.Add(float64(records))
+		m.ProduceBytes.Add(float64(a.AppendedBytes()))
+		if led != nil {
+			m.Traffic.Appended(led.id, led.name, records, a.AppendedBytes())
+		}
+	}
+	a.Done(res, err)
+}
+
+// RejectAppend completes an append that was never written, with the given error.
+func (b *Manager) RejectAppend(a *leader.Append, err error) {
+	refused := leader.Reject(a, err)
+	b.completeAppend(&refused, b.replicas.Now(), nil)
 }

@@ -27,12 +27,12 @@ const (
 // append as Append does. It does not block, so a later append may overtake this one.
 func (t *Topic) AppendFenced(a leader.Append) {
 	p := a.Producer()
-	if p == nil || !t.needsFence(p.ID, p.Session) {
+	if p == nil || !t.b.sessions.needsFence(t, p.ID, p.Session) {
 		t.Append(a)
 		return
 	}
 	t.b.SpawnOr(func() {
-		if err := t.fence(p.ID, p.Session); err != nil {
+		if err := t.b.sessions.fence(t, p.ID, p.Session); err != nil {
 			t.b.RejectAppend(&a, err)
 			return
 		}
@@ -46,26 +46,26 @@ func (t *Topic) AppendFenced(a leader.Append) {
 //
 // An Upload (a stream of batches with an idempotency key) also sends fences, to keep its deduplication state
 // from expiring. It schedules them itself, so they are always sent if the cluster's feature level allows it.
-func (t *Topic) needsFence(id batch.ProducerID, session uint64) bool {
+func (s *Sessions) needsFence(t *Topic, id batch.ProducerID, session uint64) bool {
 	if session == producers.UploadSession {
-		return t.b.Level().Has(feature.ProducerFences)
+		return s.b.Level().Has(feature.ProducerFences)
 	}
-	return session > 1 && !producers.IsRandomID(id) && t.b.Level().Has(feature.ProducerFences) &&
-		!t.b.fenced.has(fencedSession{t.id, id, session}, t.b.clock.Timestamp())
+	return session > 1 && !producers.IsRandomID(id) && s.b.Level().Has(feature.ProducerFences) &&
+		!s.fenced.has(fencedSession{t.id, id, session}, s.b.clock.Timestamp())
 }
 
 // fence makes every range reject a producer's sessions before the given one, and returns once all have
 // committed that. Ranges created by a later split or merge inherit the fence.
-func (t *Topic) fence(id batch.ProducerID, session uint64) error {
-	if !t.needsFence(id, session) {
+func (s *Sessions) fence(t *Topic, id batch.ProducerID, session uint64) error {
+	if !s.needsFence(t, id, session) {
 		return nil
 	}
-	began := t.b.replicas.Now()
+	began := s.b.replicas.Now()
 	for {
 		ranges := t.state.Load().routes.Ranges()
 		results := make(chan error, len(ranges))
 		for _, cr := range ranges {
-			t.Append(leader.Fence(id, session, cr.KeyRange, t.b.replicas.Now(), func(_ leader.Result, err error) { results <- err }))
+			t.Append(leader.Fence(id, session, cr.KeyRange, s.b.replicas.Now(), func(_ leader.Result, err error) { results <- err }))
 		}
 		var failed error
 		for range ranges {
@@ -73,10 +73,10 @@ func (t *Topic) fence(id batch.ProducerID, session uint64) error {
 				failed = err
 			}
 		}
-		switch now := t.b.replicas.Now(); {
+		switch now := s.b.replicas.Now(); {
 		case failed == nil:
 			if session != producers.UploadSession {
-				t.b.fenced.add(fencedSession{t.id, id, session}, t.b.clock.Timestamp())
+				s.fenced.add(fencedSession{t.id, id, session}, s.b.clock.Timestamp())
 			}
 			return nil
 		case status.CodeOf(failed) != status.RangeMoved:

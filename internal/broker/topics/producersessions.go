@@ -14,12 +14,24 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
+// Sessions opens, fences and closes the sessions of idempotent producers. It is safe for concurrent use.
+type Sessions struct {
+	b *Manager
+	// fenced records the sessions for which this node has already told all ranges of the topic to reject the producer's
+	// earlier sessions.
+	fenced    fenceCache
+	ambiguous ambiguousProducers
+}
+
+// Sessions returns the broker's producer sessions.
+func (b *Manager) Sessions() *Sessions { return &b.sessions }
+
 // OpenProducer starts a new session of a named producer and returns the producer's ID and the session number.
 // From then on every range of the topic rejects the producer's earlier sessions. The errors are
 // topic_not_found, invalid_name, disk_full, limit_reached, and unavailable if too many sessions start at once
 // or a range has no leader.
-func (b *Manager) OpenProducer(topic, name string) (id batch.ProducerID, session uint64, err error) {
-	t, err := b.Lookup(topic)
+func (s *Sessions) OpenProducer(topic, name string) (id batch.ProducerID, session uint64, err error) {
+	t, err := s.b.Lookup(topic)
 	if err != nil {
 		return id, 0, err
 	}
@@ -28,30 +40,30 @@ func (b *Manager) OpenProducer(topic, name string) (id batch.ProducerID, session
 			"producer name must be between 1 and %d bytes, got %d", MaxProducerName, len(name))
 	}
 	id = producers.NamedID(xxh3.HashString128(name).Bytes())
-	if session, err = t.nextSession(); err != nil {
+	if session, err = s.nextSession(t); err != nil {
 		return id, 0, err
 	}
-	if err = t.fence(id, session); err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied {
+	if err = s.fence(t, id, session); err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied {
 		err = status.New(status.Unavailable, "fence the producer's earlier sessions: %w", err) // safe to retry: no user record was written
 	}
 	return id, session, err
 }
 
 // nextSession increments the topic's session counter in the catalog.
-func (t *Topic) nextSession() (session uint64, err error) {
-	b := t.b
+func (s *Sessions) nextSession(t *Topic) (session uint64, err error) {
+	b := s.b
 	t.sessionMu.Lock() // avoid conflicts between this process's own proposals
 	defer t.sessionMu.Unlock()
 	const attempts = 10
 	for range attempts {
 		var info *catalog.Topic
-		b.control.View(func(s *catalog.Catalog) { info, _ = s.Topic(t.id) })
+		b.control.View(func(c *catalog.Catalog) { info, _ = c.Topic(t.id) })
 		if info == nil {
 			return 0, cmp.Or(t.deletedErr(), error(status.New(status.TopicNotFound, "topic %q was deleted", t.name.Short())))
 		}
 		var res catalog.Result
 		if res, err = b.Propose(b.ctx, catalog.OpenSession{Topic: t.id, Sessions: info.Sessions}); err == nil {
-			return b.sessionBase(res.Topic) + res.Topic.Sessions, nil
+			return s.sessionBase(res.Topic) + res.Topic.Sessions, nil
 		}
 		if !errors.Is(err, catalog.ErrConflict) {
 			return 0, err
@@ -63,8 +75,8 @@ func (t *Topic) nextSession() (session uint64, err error) {
 // sessionBase returns the number from which a topic's sessions count: its creation time in microseconds. A producer
 // addresses its topic by name, so it keeps its session if the topic is deleted and then created or restored. If the new
 // topic issued that number again, the successor's records would be acknowledged as duplicates.
-func (b *Manager) sessionBase(t *catalog.Topic) uint64 {
-	if !b.Level().Has(feature.SessionBase) {
+func (s *Sessions) sessionBase(t *catalog.Topic) uint64 {
+	if !s.b.Level().Has(feature.SessionBase) {
 		return 0
 	}
 	return uint64(max(t.Created, 0))
@@ -75,12 +87,12 @@ const MaxProducerName = 255
 
 // CloseProducer discards the deduplication state of a producer with a random ID, which must send nothing
 // further. It does not wait for the result, and ignores unknown producers.
-func (b *Manager) CloseProducer(topic string, id batch.ProducerID, session uint64) error {
-	t, err := b.Lookup(topic)
+func (s *Sessions) CloseProducer(topic string, id batch.ProducerID, session uint64) error {
+	t, err := s.b.Lookup(topic)
 	if err != nil {
 		return err
 	}
-	if b.ambiguousProducers.remove(id) {
+	if s.ambiguous.remove(id) {
 		return nil // a forwarded batch may still arrive, so let the producer's state expire instead
 	}
 	for _, r := range t.state.Load().activeRanges {
@@ -124,5 +136,5 @@ func (r *Range) closeProducer(id batch.ProducerID, session uint64) {
 	}
 	part := r.lock()
 	defer part.FlushAndUnlock()
-	r.CloseProducer(id, session)
+	r.leader.CloseProducer(id, session)
 }

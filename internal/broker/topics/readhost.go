@@ -5,7 +5,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/storage"
@@ -38,19 +37,14 @@ func (h host) Remote(id ident.SegmentID, s ident.StoreID) logreader.Replica {
 	return &remoteReplica{h.b, id, s}
 }
 
-// streamTopic implements logreader.Topic.
-type streamTopic struct{ t *Topic }
+// topicReads implements logreader.Topic: it keeps the topic's high watermarks current for readers.
+type topicReads struct{ t *Topic }
 
-func (s streamTopic) State() *logreader.State { return s.t.state.Load().State }
-func (s streamTopic) Refresh() bool           { return s.t.Refresh() }
-func (s streamTopic) Err() error              { return s.t.deletedErr() }
-func (s streamTopic) HighWatermark(cr *catalog.Range) logreader.HighWatermark {
+func (t *Topic) reads() topicReads { return topicReads{t} }
+
+func (s topicReads) State() *logreader.State { return s.t.state.Load().State }
+func (s topicReads) Refresh() bool           { return s.t.Refresh() }
+func (s topicReads) Err() error              { return s.t.deletedErr() }
+func (s topicReads) HighWatermark(cr *catalog.Range) logreader.HighWatermark {
 	return s.t.highWatermarkOf(cr)
-}
-func (s streamTopic) SyncWatermarks(ctx context.Context) error { return s.t.syncWatermarks(ctx) }
-func (s streamTopic) WatchLeaders()                            { s.t.watchLeaders() }
-func (s streamTopic) LearnFromReplicas()                       { s.t.learnFromReplicas() }
-func (s streamTopic) LeasedIn(k []keyspace.KeyRange) bool      { return s.t.leasedIn(k) }
-func (s streamTopic) SyncWatermarksIn(ctx context.Context, k []keyspace.KeyRange) error {
-	return s.t.syncWatermarksIn(ctx, k)
 }

@@ -29,7 +29,7 @@ func (r *Range) recover(epoch ident.Epoch) {
 				r.b.log.Error("failed to recover range, appends are blocked until its log is readable", "topic", r.t.name, "range", r.id, "err", err)
 			}
 			part := r.lock()
-			over := r.Recovered(epoch, known, err) // appends the queued batches, so the state must still be charged
+			over := r.leader.Recovered(epoch, known, err) // appends the queued batches, so the state must still be charged
 			charges.release()
 			part.FlushAndUnlock()
 			if over {
@@ -69,13 +69,13 @@ func (r *Range) recoverState(charges *recoveryCharges) (known leader.RecoveredSt
 	if known.Producers, err = x.Producers(); err != nil {
 		return known, err
 	}
-	known.Keys, err = r.followerIndex.promote(r, &x)
+	known.Keys, err = r.followerIndex.promote(&x)
 	return known, err
 }
 
 // recovery returns a reader that recovers state from the range's log, using the current catalog snapshot.
 func (r *Range) recovery() leader.Recovery {
-	return r.Recovery(r.t.Info(), segmentReader{r.t}, &leader.Workers{Count: runtime.GOMAXPROCS(0), Each: runParallel})
+	return r.leader.Recovery(r.t.Info(), segmentReader{r.t}, &leader.Workers{Count: runtime.GOMAXPROCS(0), Each: runParallel})
 }
 
 // runParallel calls work(0) to work(count-1) concurrently, waits for all of them, and returns the first error.

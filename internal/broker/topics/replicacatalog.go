@@ -3,12 +3,9 @@ package topics
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/status"
@@ -120,40 +117,7 @@ func (r *Range) onSettingsChanged() {
 	}
 	part := r.lock()
 	defer part.FlushAndUnlock()
-	r.CheckDurability()
-}
-
-// retryLoop delivers a timer event to the ranges in b.retrying. All ranges share this one timer, which runs
-// only when a retry has been scheduled.
-func (b *Manager) retryLoop() {
-	timer := time.NewTimer(leader.RetryInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-b.ctx.Done():
-			return
-		case <-b.retrying.wake:
-		}
-		timer.Reset(leader.RetryInterval)
-		select {
-		case <-b.ctx.Done():
-			return
-		case <-timer.C:
-		}
-		for _, r := range b.retrying.drain() {
-			part := r.lock()
-			r.OnRetryTimer(b.appendTimeout())
-			part.FlushAndUnlock()
-		}
-	}
-}
-
-// appendTimeout returns how long an append may wait for a leader or for its replicas.
-func (b *Manager) appendTimeout() time.Duration {
-	if b.members.Degraded() {
-		return membership.CutOffAfter // fail early, so that the client can try another broker
-	}
-	return leader.AppendTimeout
+	r.leader.CheckDurability()
 }
 
 // refreshLater refreshes the topic in another goroutine. Unlike Refresh, it may be called with a range lock

@@ -6,10 +6,11 @@ import (
 	"github.com/quirelog/quire/internal/metadata/planner"
 )
 
-// applyRetentionHolds filters the segments that retention has expired, and returns those that may be deleted. A
+// applyHolds filters the segments that retention has expired, and returns those that may be deleted. A
 // segment is kept while a consumer group or queue still needs it, unless keeping it would exceed the topic's
 // limit on data held for consumers. The second list argument names the segments beyond that limit.
-func (t *Topic) applyRetentionHolds(info *catalog.Topic, gone, over []planner.Expiry) ([]planner.Expiry, error) {
+func (rt *retention) applyHolds(info *catalog.Topic, gone, over []planner.Expiry) ([]planner.Expiry, error) {
+	t := rt.t
 	behind, open, err := t.b.cfg.RetentionHolds(t.b.ctx, t.id)
 	if err != nil {
 		return nil, err

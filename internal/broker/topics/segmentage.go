@@ -10,6 +10,8 @@ import (
 
 // segmentAges dates the segments of a topic that has an age limit. No other lock is taken while mu is held.
 type segmentAges struct {
+	t *Topic
+
 	mu sync.Mutex
 	timeofday.Ages[segmentEnd]
 }
@@ -29,30 +31,30 @@ func (b *Manager) SegmentWritten(topic ident.TopicID, g *catalog.SealedSegment) 
 	if t == nil {
 		return b.clock.Timestamp()
 	}
-	return t.segmentWritten(g)
+	return t.ages.written(g)
 }
 
-func (t *Topic) segmentWritten(g *catalog.SealedSegment) ident.Timestamp {
-	return t.date(segmentEnd{g.ID, g.End}, g.LastTime)
+func (a *segmentAges) written(g *catalog.SealedSegment) ident.Timestamp {
+	return a.date(segmentEnd{g.ID, g.End}, g.LastTime)
 }
 
-// dateSegments starts the ageing of all sealed segments, since one with a future append time ages only once it is dated.
-func (t *Topic) dateSegments(info *catalog.Topic) {
+// dateAll starts the ageing of all sealed segments, since one with a future append time ages only once it is dated.
+func (a *segmentAges) dateAll(info *catalog.Topic) {
 	for _, cr := range info.Ranges {
 		for i := range cr.Segments {
-			t.segmentWritten(&cr.Segments[i])
+			a.written(&cr.Segments[i])
 		}
 	}
 }
 
-func (t *Topic) date(last segmentEnd, appendTime ident.Timestamp) ident.Timestamp {
-	history, elapsed := t.b.clock.History()
-	t.ages.mu.Lock()
-	defer t.ages.mu.Unlock()
-	before := t.ages.Len()
-	written := t.ages.Date(history, elapsed, last, appendTime)
-	if t.ages.Len() > before {
-		t.ages.prune(t.Info(), last)
+func (a *segmentAges) date(last segmentEnd, appendTime ident.Timestamp) ident.Timestamp {
+	history, elapsed := a.t.b.clock.History()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	before := a.Len()
+	written := a.Date(history, elapsed, last, appendTime)
+	if a.Len() > before {
+		a.prune(a.t.Info(), last)
 	}
 	return written
 }

@@ -151,8 +151,8 @@ func (r *Range) reshapeOnLeader(ctx context.Context, q *peerpb.ReshapeRequest, l
 }
 
 // handleReshape handles a split, merge or roll requested by another broker.
-func (b *Manager) handleReshape(ctx context.Context, q *peerpb.ReshapeRequest) error {
-	t, err := b.Lookup(q.Topic)
+func (s peerServer) handleReshape(ctx context.Context, q *peerpb.ReshapeRequest) error {
+	t, err := s.b.Lookup(q.Topic)
 	if err != nil {
 		return err
 	}
@@ -174,9 +174,9 @@ func (b *Manager) handleReshape(ctx context.Context, q *peerpb.ReshapeRequest) e
 
 // rollNow acquires leadership if necessary, rolls the open segment, and waits until the new one is open.
 func (r *Range) rollNow(ctx context.Context) error {
-	open := r.catalogRange().Open
+	open := r.Catalog().Open
 	for {
-		if err := r.ensureLeader(ctx); err != nil {
+		if err := r.EnsureLeader(ctx); err != nil {
 			return err
 		}
 		part := r.lock()
@@ -186,7 +186,7 @@ func (r *Range) rollNow(ctx context.Context) error {
 			return nil
 		}
 		moved := r.watchState()
-		r.RollSegment(leader.Full)
+		r.leader.RollSegment(leader.Full)
 		part.FlushAndUnlock()
 		if err := r.WaitForChange(ctx, moved); err != nil {
 			return err
@@ -248,7 +248,7 @@ type reshapeAttempt struct {
 
 func (e *reshapeAttempt) run(ctx context.Context) error {
 	for _, r := range e.ranges {
-		if err := r.ensureLeader(ctx); err != nil {
+		if err := r.EnsureLeader(ctx); err != nil {
 			return err
 		}
 	}
@@ -322,7 +322,7 @@ func (r *Range) freeze(ctx context.Context) (p quorum.Proposal, err error) {
 	proposed := make(chan quorum.Proposal, 1)
 	part := r.lock()
 	moved := r.watchState()
-	err = r.Freeze(func(p quorum.Proposal) { proposed <- p })
+	err = r.leader.Freeze(func(p quorum.Proposal) { proposed <- p })
 	part.FlushAndUnlock()
 	if err != nil {
 		return p, err
@@ -352,7 +352,7 @@ func (r *Range) freeze(ctx context.Context) (p quorum.Proposal, err error) {
 func (r *Range) thaw() {
 	part := r.lock()
 	defer part.FlushAndUnlock()
-	r.Thaw()
+	r.leader.Thaw()
 }
 
 // largest returns the active range with the most bytes. Ties go to the widest key range.
@@ -373,15 +373,6 @@ func (s *topicState) smallestPair() []*Range {
 		}
 	}
 	return s.activeRanges[best : best+2]
-}
-
-// storedBytes returns the size of the range's segments.
-func (r *Range) storedBytes() uint64 {
-	cr, ok := r.t.Info().Range(r.id)
-	if !ok {
-		return 0
-	}
-	return r.t.rangeBytes(cr)
 }
 
 // splitPoint returns the position that halves the bytes recently written to r. It falls back to the middle of

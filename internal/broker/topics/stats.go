@@ -15,7 +15,7 @@ type Stats struct {
 // Stats asks the leaders of the topic's ranges for their sizes and loads. It uses the last known figures for those
 // that have not responded when ctx is done.
 func (t *Topic) Stats(ctx context.Context) Stats {
-	s := Stats{Stale: t.syncWatermarks(ctx) != nil}
+	s := Stats{Stale: t.reads().SyncWatermarks(ctx) != nil}
 	state := t.state.Load()
 	for _, cr := range state.Info.Ranges {
 		s.Records += t.readableRecords(cr)

@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/status"
 )
@@ -35,17 +36,15 @@ type Topic struct {
 	// written is set while the topic is in the Manager's set of recently written topics, and needsMaintenance
 	// while it is in the set of topics to visit on the next maintenance tick.
 	written, needsMaintenance atomic.Bool
-	// unreported is set if the topic has commits that takeWritten has not returned yet.
+	// unreported is set if the topic has commits that writeReports.take has not returned yet.
 	unreported atomic.Bool
 	// deadline is when the topic is maintained next if nothing changes, and deadlineIndex is its position in the heap
-	// of deadlines. A zero deadline means that it is not in the heap. Only maintenanceLoop uses them.
+	// of deadlines. A zero deadline means that it is not in the heap. Only the scheduler uses them.
 	deadline      ident.Timestamp
 	deadlineIndex int32
 	ages          segmentAges
-	// trimming is set while a retention goroutine is running.
-	trimming atomic.Bool
-	// retentionGuard, if set, is called before retention deletes segments.
-	retentionGuard atomic.Pointer[RetentionGuard]
+	retention     retention
+
 	// log serves reads of the topic.
 	log *logreader.Log
 }
@@ -61,7 +60,8 @@ type topicState struct {
 
 func newTopic(b *Manager, info *catalog.Topic) *Topic {
 	t := &Topic{b: b, id: info.ID, name: info.Name}
-	t.log = logreader.New(info, host{b}, streamTopic{t}, b.maps, &b.metrics.Stream)
+	t.ages.t, t.retention.t = t, t
+	t.log = logreader.New(info, host{b}, t.reads(), b.maps, &b.metrics.Stream)
 	t.state.Store(t.stateOf(info, nil))
 	return t
 }
@@ -80,7 +80,7 @@ func (t *Topic) stateOf(info *catalog.Topic, before []*Range) *topicState {
 		if r == nil {
 			r = newRange(t, info, cr)
 		}
-		r.keyAccount.SetEvictable(info.Settings.Evict)
+		r.memory.keyAccount.SetEvictable(info.Settings.Evict)
 		s.activeRanges = append(s.activeRanges, r)
 	}
 	return s
@@ -209,7 +209,7 @@ func (b *Manager) DescribeTopic(ctx context.Context, name string) (TopicDescript
 	if err != nil {
 		return TopicDescription{}, err
 	}
-	if err := t.syncWatermarks(ctx); err != nil {
+	if err := t.reads().SyncWatermarks(ctx); err != nil {
 		b.log.Warn("failed to sync high watermarks, topic description may be stale", "topic", t.name, "err", err)
 	}
 	d := TopicDescription{TopicInfo: t.describe(), Ranges: t.describeRanges()}
@@ -308,7 +308,7 @@ func (t *Topic) onTopicChanged() {
 	for _, r := range t.state.Load().activeRanges {
 		r.onSettingsChanged()
 	}
-	t.b.needsMaintenance.add(t)
+	t.b.scheduler.due.add(t)
 }
 
 // DeleteTopic deletes a topic and all its records.
@@ -326,4 +326,18 @@ func (b *Manager) DeleteTopic(ctx context.Context, name string) error {
 	}
 	b.markDeleted(t)
 	return nil
+}
+
+// ChangesSince returns the topics that have changed in the local catalog; see controlplane.Control.ChangesSince.
+func (b *Manager) ChangesSince(v controlplane.Version) controlplane.Delta {
+	return b.control.ChangesSince(v)
+}
+
+// Served returns the handle of the topic with the given ID, brought up to date with the local catalog. It returns
+// nil if the catalog has no such topic. Unlike Lookup, it does not contact other nodes.
+func (b *Manager) Served(id ident.TopicID) *Topic {
+	b.syncTopic(id)
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return b.topics[id]
 }

@@ -83,7 +83,7 @@ func (t *Topic) checkCanTrim() error {
 			"cannot trim %v topic %q, whose values depend on its old records: delete keys instead", info.Type, t.Name())
 	case info.Name.IsInternal():
 		return status.New(status.WrongTopicType, "cannot trim internal topic %q", t.Name())
-	case info.HoldsRedisStreams() || t.retentionGuard.Load() != nil:
+	case info.HoldsRedisStreams() || t.retention.guard.Load() != nil:
 		return status.New(status.WrongTopicType, "cannot trim topic %q, which holds Redis streams: use XTRIM instead", t.Name())
 	case info.Name.Topic == durablestream.Topic && info.Settings.KeyIndex:
 		return status.New(status.WrongTopicType, "cannot trim topic %q, which holds Durable Streams: delete streams instead", t.Name())
@@ -106,7 +106,7 @@ func (t *Topic) sealBelow(ctx context.Context, floors []catalog.RangeFloor) (sea
 		sealed = false
 		r := state.activeRange(cr.KeyRange.First)
 		sealing.Go(func() error {
-			if _, err := r.requestCompaction(ctx, &peerpb.CompactRequest{Begin: true}); err != nil {
+			if _, err := r.compaction.request(ctx, &peerpb.CompactRequest{Begin: true}); err != nil {
 				return r.WaitForChange(ctx, nil) // the leader may have changed, or the range was split or merged
 			}
 			return nil
@@ -149,11 +149,11 @@ func (t *Topic) refreshOtherNodes(ctx context.Context) (unconfirmed []string) {
 }
 
 // handleRefresh returns once this broker's readers see all changes to a topic that were committed before the request.
-func (b *Manager) handleRefresh(ctx context.Context, q *peerpb.ReachRequest) (*peerpb.Done, error) {
-	if err := b.control.Barrier(ctx); err != nil {
+func (s peerServer) handleRefresh(ctx context.Context, q *peerpb.ReachRequest) (*peerpb.Done, error) {
+	if err := s.b.control.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	b.syncTopic(membership.StoreOf(q.Topic))
+	s.b.syncTopic(membership.StoreOf(q.Topic))
 	return &peerpb.Done{}, nil
 }
 
@@ -178,17 +178,18 @@ func hasSegmentBelowFloor(cr *catalog.Range) bool {
 // readable offset, which an operator's trim has raised. It handles parent ranges before their children. It does
 // nothing if a deletion is already running for the topic. Periodic maintenance keeps calling it until all such
 // segments are gone.
-func (t *Topic) deleteBelowFloors(info *catalog.Topic) {
-	if !t.trimming.CompareAndSwap(false, true) {
+func (rt *retention) deleteBelowFloors(info *catalog.Topic) {
+	t := rt.t
+	if !rt.deleting.CompareAndSwap(false, true) {
 		return
 	}
 	t.b.SpawnOr(func() {
-		defer t.trimming.Store(false)
+		defer rt.deleting.Store(false)
 		for _, cr := range info.Ranges {
 			if !hasSegmentBelowFloor(cr) {
 				continue
 			}
-			deleted, err := t.trimSegments(t.b.ctx, t.Info(), cr, cr.Floor.Offset)
+			deleted, err := rt.trimSegments(t.b.ctx, t.Info(), cr, cr.Floor.Offset)
 			if err != nil && !errors.Is(err, context.Canceled) {
 				t.b.log.Warn("failed to delete the segments of trimmed records", "topic", t.Name(), "err", err)
 			}
@@ -196,5 +197,5 @@ func (t *Topic) deleteBelowFloors(info *catalog.Topic) {
 				return
 			}
 		}
-	}, func() { t.trimming.Store(false) })
+	}, func() { rt.deleting.Store(false) })
 }

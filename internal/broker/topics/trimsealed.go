@@ -21,10 +21,7 @@ type RetentionGuard func(t *Topic, info *catalog.Topic, gone []planner.Expiry) b
 
 // SetRetentionGuard sets the callback that this broker runs before retention deletes segments of the topic. The
 // callback can postpone the deletion.
-func (t *Topic) SetRetentionGuard(g *RetentionGuard) { t.retentionGuard.Store(g) }
-
-// Bytes returns the size of one replica of the topic, as far as this broker knows it.
-func (t *Topic) Bytes() uint64 { return t.bytes(t.Info()) }
+func (t *Topic) SetRetentionGuard(g *RetentionGuard) { t.retention.guard.Store(g) }
 
 // SealSegments seals the open segments that are not empty, and returns a catalog entry that shows them as sealed.
 // All nodes must have feature level 5.
@@ -32,7 +29,7 @@ func (t *Topic) SealSegments(ctx context.Context) (*catalog.Topic, error) {
 	ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout)
 	defer cancel()
 	for _, r := range t.ActiveRanges() {
-		if _, err := r.requestCompaction(ctx, &peerpb.CompactRequest{Begin: true}); err != nil {
+		if _, err := r.compaction.request(ctx, &peerpb.CompactRequest{Begin: true}); err != nil {
 			return nil, err
 		}
 	}
@@ -51,12 +48,12 @@ func (t *Topic) SealSegments(ctx context.Context) (*catalog.Topic, error) {
 // remaining records of each key are always its newest. Unless before is zero, it also keeps the segments that have a
 // record with that version or a later one.
 func (t *Topic) TrimSealed(ctx context.Context, cut *catalog.Topic, before keyindex.Version) (complete bool, err error) {
-	free, complete, err := t.freeSealed(cut, before)
+	free, complete, err := t.retention.freeSealed(cut, before)
 	if err != nil {
 		return false, err
 	}
 	for _, x := range free {
-		trimmed, err := t.trimAfterParents(ctx, x)
+		trimmed, err := t.retention.trimAfterParents(ctx, x)
 		if err != nil {
 			return false, err
 		}
@@ -72,14 +69,14 @@ func (t *Topic) TrimSealed(ctx context.Context, cut *catalog.Topic, before keyin
 
 // ReadersHold reports whether TrimSealed would keep some segments for groups or queues.
 func (t *Topic) ReadersHold(cut *catalog.Topic) (bool, error) {
-	_, all, err := t.freeSealed(cut, keyindex.Version{})
+	_, all, err := t.retention.freeSealed(cut, keyindex.Version{})
 	return !all, err
 }
 
 // freeSealed returns the segments that TrimSealed may delete, and reports whether groups and queues need no others.
-func (t *Topic) freeSealed(cut *catalog.Topic, before keyindex.Version) (free []planner.Expiry, all bool, err error) {
-	t.Refresh()
-	info := t.Info()
+func (rt *retention) freeSealed(cut *catalog.Topic, before keyindex.Version) (free []planner.Expiry, all bool, err error) {
+	rt.t.Refresh()
+	info := rt.t.Info()
 	var gone, over []planner.Expiry
 	for _, cr := range info.Ranges {
 		if then, ok := cut.Range(cr.ID); ok {
@@ -95,14 +92,14 @@ func (t *Topic) freeSealed(cut *catalog.Topic, before keyindex.Version) (free []
 		}
 	}
 	if hold := info.Settings.RetentionHoldBytes; hold > 0 {
-		over = planner.Expired(info, catalog.Settings{RetentionBytes: hold}, t.bytes(info), nil)
+		over = planner.Expired(info, catalog.Settings{RetentionBytes: hold}, rt.t.bytes(info), nil)
 	}
-	free, err = t.applyRetentionHolds(info, gone, over)
+	free, err = rt.applyHolds(info, gone, over)
 	return free, slices.Equal(free, gone), err
 }
 
-func (t *Topic) trimAfterParents(ctx context.Context, x planner.Expiry) (bool, error) {
-	info := t.Info()
+func (rt *retention) trimAfterParents(ctx context.Context, x planner.Expiry) (bool, error) {
+	info := rt.t.Info()
 	cr, ok := info.Range(x.Range)
 	if !ok || len(cr.Segments) == 0 {
 		return true, nil
@@ -116,5 +113,5 @@ func (t *Topic) trimAfterParents(ctx context.Context, x planner.Expiry) (bool, e
 			to = cr.Segments[i].End
 		}
 	}
-	return t.trimSegments(ctx, info, cr, to)
+	return rt.trimSegments(ctx, info, cr, to)
 }

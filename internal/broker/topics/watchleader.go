@@ -2,6 +2,7 @@ package topics
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -21,40 +22,49 @@ const (
 	maxWatchTime = 30 * time.Second
 )
 
-// watchLeaders makes sure that the topic's waiting readers learn of new records in the ranges that this process does
+// leaderWatcher long-polls the remote leader of a range, to advance the high watermark while readers wait.
+type leaderWatcher struct {
+	r *Range
+	// running is set while the watcher's goroutine runs.
+	running atomic.Bool
+}
+
+// WatchLeaders makes sure that the topic's waiting readers learn of new records in the ranges that this process does
 // not serve.
-func (t *Topic) watchLeaders() {
-	if t.b.cluster == nil {
+func (s topicReads) WatchLeaders() {
+	if s.t.b.cluster == nil {
 		return
 	}
-	for _, r := range t.state.Load().activeRanges {
-		if !r.watchingLeader.Load() && r.needsWatcher(r.catalogRange()) && r.watchingLeader.CompareAndSwap(false, true) {
-			t.b.SpawnOr(r.watchLeader, func() { r.watchingLeader.Store(false) })
+	for _, r := range s.t.state.Load().activeRanges {
+		if !r.watcher.running.Load() && r.watcher.needed(r.Catalog()) && r.watcher.running.CompareAndSwap(false, true) {
+			s.t.b.SpawnOr(r.watcher.run, func() { r.watcher.running.Store(false) })
 		}
 	}
 }
 
-// needsWatcher reports whether the range may have records that this process would not learn of by itself.
-func (r *Range) needsWatcher(cr *catalog.Range) bool {
+// needed reports whether the range may have records that this process would not learn of by itself.
+func (w *leaderWatcher) needed(cr *catalog.Range) bool {
+	r := w.r
 	return cr.Open != nil && !cr.Open.OnlyOn(r.b.owner.Store) && !r.t.Gone() && (!r.serving.Load() || !r.remoteLeaderOf(cr).IsZero())
 }
 
-// watchLeader follows the range's high watermark for a while. It wakes the readers when it returns, and one that still
+// run follows the range's high watermark for a while. It wakes the readers when it returns, and one that still
 // waits starts the next watcher.
-func (r *Range) watchLeader() {
+func (w *leaderWatcher) run() {
+	r := w.r
 	defer r.t.log.Notifier.Notify()
-	defer r.watchingLeader.Store(false)
+	defer w.running.Store(false)
 	for idle, began := 0, time.Now(); idle < maxIdlePolls && time.Since(began) < maxWatchTime && r.b.ctx.Err() == nil; idle++ {
 		if r.t.log.Notifier.HasWaiters() {
 			idle = 0
 		}
-		cr := r.catalogRange()
-		if !r.needsWatcher(cr) {
+		cr := r.Catalog()
+		if !w.needed(cr) {
 			return
 		}
 		if to := r.remoteLeaderOf(cr); to.IsZero() {
-			r.takeOverForReaders()
-		} else if r.pollLeader(to, cr.Open) != nil {
+			w.takeOverForReaders()
+		} else if w.poll(to, cr.Open) != nil {
 			tasks.Pause(r.b.ctx, leader.RetryInterval)
 		}
 	}
@@ -62,15 +72,16 @@ func (r *Range) watchLeader() {
 
 // takeOverForReaders starts an election if this process should lead the range, and waits briefly for it. The previous
 // leader may have acknowledged records that it never announced, and no writer may come to trigger the failover.
-func (r *Range) takeOverForReaders() {
-	part := r.lock()
-	r.DispatchQueued()
+func (w *leaderWatcher) takeOverForReaders() {
+	part := w.r.lock()
+	w.r.leader.DispatchQueued()
 	part.FlushAndUnlock()
-	tasks.Pause(r.b.ctx, leader.RetryInterval)
+	tasks.Pause(w.r.b.ctx, leader.RetryInterval)
 }
 
-// pollLeader makes one long-poll request for a new high watermark.
-func (r *Range) pollLeader(to ident.StoreID, open *catalog.OpenSegment) error {
+// poll makes one long-poll request for a new high watermark.
+func (w *leaderWatcher) poll(to ident.StoreID, open *catalog.OpenSegment) error {
+	r := w.r
 	known := r.highWatermark.forSegment(open)
 	req := &peerpb.ReachRequest{
 		Topic: r.t.id[:], Range: uint64(r.id), WaitMs: uint32(leaderPollWait.Milliseconds()),
@@ -82,7 +93,7 @@ func (r *Range) pollLeader(to ident.StoreID, open *catalog.OpenSegment) error {
 	if err != nil {
 		return err
 	}
-	return r.applyHighWatermark(ctx, res)
+	return r.highWatermark.apply(ctx, res)
 }
 
 // WakeReaders wakes the waiting readers of all topics.

@@ -26,6 +26,7 @@ const (
 
 // writeReports is a node's state of the responses that list its written topics.
 type writeReports struct {
+	b *Manager
 	// pending is set if any topic may have unreported commits.
 	pending atomic.Bool
 
@@ -45,19 +46,19 @@ func (t *Topic) noteWrite() {
 	}
 }
 
-// takeWritten returns the topics in which this broker has committed records since the last call.
-func (b *Manager) takeWritten() *peerpb.WrittenTopics {
-	w, res := &b.writeReports, &peerpb.WrittenTopics{}
+// take returns the topics in which this broker has committed records since the last call.
+func (w *writeReports) take() *peerpb.WrittenTopics {
+	res := &peerpb.WrittenTopics{}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.pending.Swap(false) {
-		b.mu.RLock()
-		for _, t := range b.topics {
+		w.b.mu.RLock()
+		for _, t := range w.b.topics {
 			if t.unreported.Swap(false) {
 				res.Topics = append(res.Topics, t.id[:])
 			}
 		}
-		b.mu.RUnlock()
+		w.b.mu.RUnlock()
 	}
 	if w.sequence == 0 || len(res.Topics) > maxWrittenTopics {
 		random := ident.NewIncarnation()
@@ -83,7 +84,7 @@ func (b *Manager) NewWriteWatcher() *WriteWatcher { return &WriteWatcher{b: b} }
 // Poll returns the topics with appends that were acknowledged since the previous poll. If complete is false, any topic
 // may have been written to, for example because a node has restarted or did not respond.
 func (w *WriteWatcher) Poll(ctx context.Context) (written []ident.TopicID, complete bool) {
-	responses, complete := w.b.askWritten(ctx)
+	responses, complete := w.askWritten(ctx)
 	complete = complete && len(responses) == len(w.sequences)
 	sequences := make(map[ident.StoreID]uint64, len(responses))
 	for store, res := range responses {
@@ -97,9 +98,10 @@ func (w *WriteWatcher) Poll(ctx context.Context) (written []ident.TopicID, compl
 	return written, complete
 }
 
-// askWritten calls takeWritten on every node that is not permanently lost, and reports whether all have responded.
-func (b *Manager) askWritten(ctx context.Context) (responses map[ident.StoreID]*peerpb.WrittenTopics, all bool) {
-	responses = map[ident.StoreID]*peerpb.WrittenTopics{b.owner.Store: b.takeWritten()}
+// askWritten calls writeReports.take on every node that is not permanently lost, and reports whether all have responded.
+func (w *WriteWatcher) askWritten(ctx context.Context) (responses map[ident.StoreID]*peerpb.WrittenTopics, all bool) {
+	b := w.b
+	responses = map[ident.StoreID]*peerpb.WrittenTopics{b.owner.Store: b.writeReports.take()}
 	if b.cluster == nil {
 		return responses, true
 	}

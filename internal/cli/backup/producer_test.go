@@ -29,7 +29,7 @@ func TestRestoresDoNotReissueProducerSessions(t *testing.T) {
 			must(t, err)
 			b, err := node.Open(node.Config{Dir: "/data", FS: disk, Store: storage.Config{JournalFileBytes: 1 << 20}})
 			must(t, err)
-			_, session, err := b.Topics.OpenProducer("orders", "importer")
+			_, session, err := b.Topics.Sessions().OpenProducer("orders", "importer")
 			if err != nil || session <= issued {
 				t.Errorf("restore %d opened session %d after session %d: %v", restore, session, issued, err)
 			}

@@ -93,13 +93,14 @@ type adminBackend interface {
 
 // NodeBackend returns the Backend of a node and its coordinator.
 func NodeBackend(b *node.Broker, c *coordinator.Coordinator) Backend {
-	return &nodeBackend{b, nodeParts{b.Topics, b.Keys}, c}
+	return &nodeBackend{b, nodeParts{b.Topics, b.Topics.Sessions(), b.Keys}, c}
 }
 
 // nodeParts adds the methods of the topic manager and the key-value store to nodeBackend. Wrapping them in a
 // struct embeds them one level deeper than node.Broker, whose methods therefore win when names collide.
 type nodeParts struct {
 	*topics.Manager
+	*topics.Sessions
 	*kv.Store
 }
 
