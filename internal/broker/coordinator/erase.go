@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/coordinator/queues"
 	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/state/ownership"
 )
 
 // sweep finds the data of a deleted topic through the states of its queues. That misses a copy which a queue wrote while
@@ -149,7 +150,7 @@ func (c *Coordinator) sweep() error {
 		return err
 	}
 	for _, k := range []directory.Kind{directory.Group, directory.Queue} {
-		err := c.dir.Scan(c.env.Ctx, []byte{byte(k)}, func(key []byte, entry directory.Value) error {
+		err := c.dir.Scan(c.env.Ctx, []byte{byte(k)}, func(key []byte, entry ownership.Stored) error {
 			if gone, err := c.dir.TopicIsGone(key); !gone {
 				return err
 			}

@@ -14,6 +14,7 @@ import (
 	brokermetrics "github.com/quirelog/quire/internal/broker/metrics"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/state/ownership"
 	"github.com/quirelog/quire/status"
 )
 
@@ -113,7 +114,7 @@ func (b *backlogSource) scan(ctx context.Context, k directory.Kind, byTopic map[
 	const nameStart = 1 + len(ident.TopicID{})
 	var loadErr error
 	total := 0
-	err = b.c.dir.Scan(ctx, []byte{byte(k)}, func(key []byte, entry directory.Value) error {
+	err = b.c.dir.Scan(ctx, []byte{byte(k)}, func(key []byte, entry ownership.Stored) error {
 		store, err := b.c.dir.Store(ctx, entry.Store)
 		if err != nil || len(key) <= nameStart || !store.Home(key).IsZero() {
 			return err

@@ -21,6 +21,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/state/ownership"
 	"github.com/quirelog/quire/status"
 )
 
@@ -87,7 +88,7 @@ func (c *cluster) queueKey(name string) []byte {
 // storeOf returns the number of the store that the directory names for a queue.
 func (c *cluster) storeOf(queue string) int {
 	c.t.Helper()
-	entry, err := statestore.ParseValue(c.contents(statestore.Readers)[string(c.queueKey(queue))])
+	entry, err := ownership.ParseValue(c.contents(statestore.Readers)[string(c.queueKey(queue))])
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -179,7 +180,7 @@ func TestLateArrivalDoesNotReviveDeletedQueue(t *testing.T) {
 	withMovingQueue(t, func(t *testing.T, c *cluster, _ *quirev1.QueueRecord) {
 		c.mustMove(1)
 		key := string(statestore.HostedKey(c.queueKey("q")))
-		old, err := statestore.ParseValue(c.snapshot()[1][key])
+		old, err := ownership.ParseValue(c.snapshot()[1][key])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -263,7 +264,7 @@ func TestMovedQueueIsMeasuredHeldAndDeleted(t *testing.T) {
 		directory, _ := d.StateStore(t.Context(), statestore.Readers)
 		key := append(statestore.StatePrefix(statestore.QueueKind, id), "q"...)
 		entry, _ := directory.Get(t.Context(), key)
-		if v, err := statestore.ParseValue(entry.Value); err != nil || v.Role != statestore.Resident || d.describe().Depth != 1000 {
+		if v, err := ownership.ParseValue(entry.Value); err != nil || v.Role != ownership.Resident || d.describe().Depth != 1000 {
 			t.Errorf("on a single broker the queue has role %#x and depth %d, %v", v.Role, d.describe().Depth, err)
 		}
 

@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/state/ownership"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
 )
@@ -118,7 +119,7 @@ func (s *spreader) plan() (moves []plannedMove, err error) {
 	for _, k := range []directory.Kind{directory.Group, directory.Queue} {
 		var keys [][]byte
 		var readers []planner.Reader
-		err := s.c.dir.Scan(ctx, []byte{byte(k)}, func(key []byte, entry directory.Value) error {
+		err := s.c.dir.Scan(ctx, []byte{byte(k)}, func(key []byte, entry ownership.Stored) error {
 			topic := ident.TopicID(key[1:])
 			if s.c.b.Deleted(topic) {
 				return nil

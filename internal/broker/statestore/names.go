@@ -9,6 +9,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/ownership"
 )
 
 // Readers is the name of state store 0, the directory. It has a key for each group and queue, which holds the state
@@ -16,7 +17,7 @@ import (
 const Readers = "_quire.readers"
 
 // MaxStores is the maximum number of state stores for groups and queues, and so of the brokers that coordinate them.
-const MaxStores = 64
+const MaxStores = ownership.MaxStores
 
 // LeftoverLifetime is the minimum time for which a state store keeps the last value of a group or queue that has moved
 // to another store. A backup must copy all stores within that time.

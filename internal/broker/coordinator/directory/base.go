@@ -7,6 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/state/ownership"
 	"github.com/quirelog/quire/status"
 )
 
@@ -26,7 +27,7 @@ func parseBase(stored []byte) (state []byte, version string) {
 
 // resolveValue decodes a value that was read from a state store. If the value holds a delta, resolveValue fetches the
 // base and rebuilds the full state. If a concurrent writer has deleted that base, it reads the key again.
-func resolveValue(ctx context.Context, store *statestore.Store, key []byte, raw kv.KeyValue) (Value, error) {
+func resolveValue(ctx context.Context, store *statestore.Store, key []byte, raw kv.KeyValue) (ownership.Stored, error) {
 	for {
 		v, err := parseStored(&raw)
 		if err != nil || v.Base == 0 {

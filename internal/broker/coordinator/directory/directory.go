@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/state/ownership"
 )
 
 // Broker opens the state stores, and knows which topics exist.
@@ -67,22 +68,13 @@ func (d *Directory) Main(ctx context.Context) (*statestore.Store, error) {
 // Opened returns the state store with the given number, or nil if Store has not returned it yet. It does not block.
 func (d *Directory) Opened(number int) *statestore.Store { return d.stores[number].Load() }
 
-// Value is a decoded value of a state store, with its version. The version is empty if the key is absent.
-type Value struct {
-	statestore.Value
-	Version string
-}
-
-// Found reports whether the key exists.
-func (v *Value) Found() bool { return v.Version != "" }
-
 // parseStored decodes a value without resolving a difference; see resolveValue.
-func parseStored(v *kv.KeyValue) (Value, error) {
+func parseStored(v *kv.KeyValue) (ownership.Stored, error) {
 	if !v.Found {
-		return Value{}, nil
+		return ownership.Stored{}, nil
 	}
-	value, err := statestore.ParseValue(v.Value)
-	return Value{value, v.Version}, err
+	value, err := ownership.ParseValue(v.Value)
+	return ownership.Stored{Value: value, Version: v.Version}, err
 }
 
 // RandomSerial returns a random number for a stored value, which leaves room to count upwards.
@@ -93,14 +85,14 @@ func RandomSerial() uint64 {
 }
 
 // Read reads a key of the state store with the given number.
-func (d *Directory) Read(ctx context.Context, number int, key []byte) (Value, error) {
+func (d *Directory) Read(ctx context.Context, number int, key []byte) (ownership.Stored, error) {
 	store, err := d.Store(ctx, number)
 	if err != nil {
-		return Value{}, err
+		return ownership.Stored{}, err
 	}
 	v, err := store.Get(ctx, key)
 	if err != nil {
-		return Value{}, err
+		return ownership.Stored{}, err
 	}
 	return resolveValue(ctx, store, key, v)
 }
@@ -109,7 +101,7 @@ func (d *Directory) Read(ctx context.Context, number int, key []byte) (Value, er
 // shards of a queue are always resident, the first one in the directory.
 func (d *Directory) ReadResident(ctx context.Context, key []byte, number int) ([]byte, error) {
 	v, err := d.Read(ctx, number, key)
-	if v.Role != statestore.Resident {
+	if v.Role != ownership.Resident {
 		return nil, err
 	}
 	return v.State, err
@@ -117,7 +109,7 @@ func (d *Directory) ReadResident(ctx context.Context, key []byte, number int) ([
 
 // ScanStates calls f with the key and the stored state of each group or queue whose key has the given prefix.
 func (d *Directory) ScanStates(ctx context.Context, prefix []byte, f func(key, state []byte) error) error {
-	return d.Scan(ctx, prefix, func(key []byte, entry Value) error {
+	return d.Scan(ctx, prefix, func(key []byte, entry ownership.Stored) error {
 		l, err := d.Follow(ctx, key, entry)
 		if err != nil || l.State() == nil {
 			return err
@@ -128,7 +120,7 @@ func (d *Directory) ScanStates(ctx context.Context, prefix []byte, f func(key, s
 
 // Scan calls f with the directory entry of each group or queue whose key has the given prefix. The prefix
 // must not be empty, because the store has other keys too.
-func (d *Directory) Scan(ctx context.Context, prefix []byte, f func(key []byte, entry Value) error) error {
+func (d *Directory) Scan(ctx context.Context, prefix []byte, f func(key []byte, entry ownership.Stored) error) error {
 	store, err := d.Main(ctx)
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/state/ownership"
 )
 
 const (
@@ -52,7 +53,7 @@ func (d *Directory) Hint(key []byte) (number int, ok bool) {
 }
 
 // rememberEntry updates the hint of a group or queue from its directory entry.
-func (d *Directory) rememberEntry(key []byte, entry *Value) {
+func (d *Directory) rememberEntry(key []byte, entry *ownership.Stored) {
 	if entry.Found() {
 		d.rememberStore(key, entry.Store)
 		return
@@ -82,7 +83,7 @@ const refreshTimeout = time.Second
 // Refresh reads the directory entry of a group or queue, and updates its hint. If the directory does not respond, it
 // searches the stores other than the one that the caller has tried. It then returns an error even if it has updated the
 // hint.
-func (d *Directory) Refresh(ctx context.Context, key []byte, tried int) (Value, error) {
+func (d *Directory) Refresh(ctx context.Context, key []byte, tried int) (ownership.Stored, error) {
 	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
 	search := time.AfterFunc(searchDelay, func() { d.searchStores(ctx, key, tried, cancel) })
@@ -127,5 +128,5 @@ func (d *Directory) hosts(ctx context.Context, number int, key []byte) bool {
 		return false
 	}
 	v, err := parseStored(&raw)
-	return err == nil && v.Role == statestore.Hosted
+	return err == nil && v.Role == ownership.Hosted
 }

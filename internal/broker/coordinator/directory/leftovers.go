@@ -5,6 +5,7 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/state/ownership"
 )
 
 // Leftovers holds the versions of the hosted values that a run of RemoveLeftovers has found unused.
@@ -45,7 +46,7 @@ func (d *Directory) RemoveLeftovers(earlier Leftovers) (found Leftovers, err err
 			}
 			entry, err := d.Read(d.env.Ctx, 0, key)
 			// If the pointer holds no state, the hosted value is the only copy and must be kept; see Follow.
-			if err != nil || entry.Role == statestore.Pointer && entry.Store == number && (len(entry.State) == 0 || hosted.Continues(entry.Placement)) {
+			if err != nil || entry.Role == ownership.Pointer && entry.Store == number && (len(entry.State) == 0 || hosted.Continues(entry.Placement)) {
 				return err
 			}
 			if id := (leftover{string(key), number}); earlier[id] != v.Version {

@@ -7,44 +7,22 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/state/ownership"
 	"github.com/quirelog/quire/status"
 )
 
-// Location holds the stored values of one group or queue: its directory entry and, if the state is in another state
-// store, its value there.
-type Location struct {
-	// Entry is the value in the directory. If Entry is a pointer, Hosted is the value in the store that it points to.
-	// Hosted may be absent, or left over from an earlier move.
-	Entry, Hosted Value
-}
-
-// Arrived reports whether the store that the directory points to has its own copy of the state.
-func (l *Location) Arrived() bool { return l.Hosted.Continues(l.Entry.Placement) }
-
-// State returns the latest stored state, or nil if the group or queue does not exist or is being deleted.
-func (l *Location) State() []byte {
-	state := l.Entry.State
-	if l.Arrived() {
-		state = l.Hosted.State
-	}
-	if len(state) == 0 {
-		return nil
-	}
-	return state
-}
-
 // LookUp reads the directory entry of a group or queue, and the value that it points to.
-func (d *Directory) LookUp(ctx context.Context, key []byte) (Location, error) {
+func (d *Directory) LookUp(ctx context.Context, key []byte) (ownership.Location, error) {
 	entry, err := d.Read(ctx, 0, key)
 	if err != nil {
-		return Location{}, err
+		return ownership.Location{}, err
 	}
 	return d.Follow(ctx, key, entry)
 }
 
 // Follow is like LookUp, for a directory entry that the caller has read.
-func (d *Directory) Follow(ctx context.Context, key []byte, entry Value) (l Location, err error) {
-	for l.Entry = entry; l.Entry.Role == statestore.Pointer; l = (Location{Entry: entry}) {
+func (d *Directory) Follow(ctx context.Context, key []byte, entry ownership.Stored) (l ownership.Location, err error) {
+	for l.Entry = entry; l.Entry.Role == ownership.Pointer; l = (ownership.Location{Entry: entry}) {
 		if l.Hosted, err = d.Read(ctx, l.Entry.Store, statestore.HostedKey(key)); err != nil || l.Arrived() || len(l.Entry.State) > 0 {
 			return l, err
 		}
@@ -66,18 +44,18 @@ func (d *Directory) Follow(ctx context.Context, key []byte, entry Value) (l Loca
 }
 
 // finishTransition completes an interrupted move or deletion of a group or queue that is hosted outside the directory,
-// and reports whether one was pending. Any broker may call it, even concurrently or with a stale Location, because each
+// and reports whether one was pending. Any broker may call it, even concurrently or with a stale location, because each
 // write is conditional on a version.
-func (d *Directory) finishTransition(ctx context.Context, key []byte, l *Location) (bool, error) {
+func (d *Directory) finishTransition(ctx context.Context, key []byte, l *ownership.Location) (bool, error) {
 	switch {
-	case l.Entry.Role != statestore.Pointer:
+	case l.Entry.Role != ownership.Pointer:
 		return false, nil
 	case l.State() == nil:
 		return true, d.finishDeletion(ctx, key, l)
-	case l.Arrived() && l.Hosted.Role == statestore.Leaving:
+	case l.Arrived() && l.Hosted.Role == ownership.Leaving:
 		next := l.Hosted.Value
-		if next.Role = statestore.Pointer; next.Store == 0 {
-			next.Role = statestore.Resident
+		if next.Role = ownership.Pointer; next.Store == 0 {
+			next.Role = ownership.Resident
 		}
 		return true, d.replaceEntry(ctx, key, &l.Entry, &next)
 	}
@@ -86,7 +64,7 @@ func (d *Directory) finishTransition(ctx context.Context, key []byte, l *Locatio
 
 // finishDeletion deletes the directory's pointer to a group or queue, and then the hosted value. In the opposite order,
 // a delayed takeover write of an earlier coordinator could recreate the state.
-func (d *Directory) finishDeletion(ctx context.Context, key []byte, l *Location) error {
+func (d *Directory) finishDeletion(ctx context.Context, key []byte, l *ownership.Location) error {
 	main, err := d.Main(ctx)
 	if err != nil {
 		return err
@@ -101,7 +79,7 @@ func (d *Directory) finishDeletion(ctx context.Context, key []byte, l *Location)
 }
 
 // replaceEntry replaces a directory entry, unless it has changed since it was read.
-func (d *Directory) replaceEntry(ctx context.Context, key []byte, entry *Value, next *statestore.Value) error {
+func (d *Directory) replaceEntry(ctx context.Context, key []byte, entry *ownership.Stored, next *ownership.Value) error {
 	main, err := d.Main(ctx)
 	if err == nil {
 		_, err = main.Put(ctx, key, next.Append(nil), entry.Version)
@@ -110,7 +88,7 @@ func (d *Directory) replaceEntry(ctx context.Context, key []byte, entry *Value, 
 }
 
 // Settle is like LookUp, but first completes any interrupted move or deletion.
-func (d *Directory) Settle(ctx context.Context, key []byte) (Location, error) {
+func (d *Directory) Settle(ctx context.Context, key []byte) (ownership.Location, error) {
 	for {
 		l, err := d.LookUp(ctx, key)
 		if err != nil {
@@ -158,15 +136,15 @@ func (d *Directory) Delete(ctx context.Context, key []byte, onConflict func()) e
 	}
 }
 
-func (d *Directory) deleteAt(ctx context.Context, key []byte, l *Location) error {
+func (d *Directory) deleteAt(ctx context.Context, key []byte, l *ownership.Location) error {
 	store, err := d.Store(ctx, l.Entry.Store)
 	if err != nil {
 		return err
 	}
-	if l.Entry.Role == statestore.Resident {
+	if l.Entry.Role == ownership.Resident {
 		return store.DeleteVersion(key, l.Entry.Version)
 	}
-	l.Hosted.Value = statestore.Value{Serial: RandomSerial(), Role: statestore.Deleting, Placement: l.Entry.Placement}
+	l.Hosted.Value = ownership.Value{Serial: RandomSerial(), Role: ownership.Deleting, Placement: l.Entry.Placement}
 	if l.Hosted.Version, err = store.Put(ctx, statestore.HostedKey(key), l.Hosted.Append(nil), l.Hosted.Version); err != nil {
 		return err
 	}
@@ -207,7 +185,7 @@ func (d *Directory) CheckStores(ctx context.Context, key []byte, numbers ...int)
 // ConfirmArrival completes a move by removing the copy of the state from the directory's pointer. It runs after the
 // first write of the state to the destination store. That write may have been delayed until after the state moved again
 // or was deleted, so ConfirmArrival returns coord.ErrNotCoordinator if the pointer's placement has changed.
-func (d *Directory) ConfirmArrival(ctx context.Context, key []byte, entry Value) error {
+func (d *Directory) ConfirmArrival(ctx context.Context, key []byte, entry ownership.Stored) error {
 	for len(entry.State) > 0 {
 		pointer := entry.Value
 		pointer.Serial, pointer.State = RandomSerial(), nil

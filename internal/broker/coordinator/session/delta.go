@@ -5,6 +5,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/state/ownership"
 )
 
 // An ack or a commit changes only a few bytes of a group's or queue's state, which can be a megabyte in size. A large
@@ -38,7 +39,7 @@ type deltaWriter struct {
 // shrink replaces the state in v with a delta from a base if that is worthwhile, and stores a new base first if
 // necessary. version is the version of the state's key that v will overwrite. The session's last write always stores
 // the full state. The caller must not hold s.mu.
-func (s *Session) shrink(v *statestore.Value, version string, last bool) {
+func (s *Session) shrink(v *ownership.Value, version string, last bool) {
 	d, state := &s.delta, v.State
 	if d.skip--; d.skip >= 0 || last || len(state) < s.table.cfg.MinBaseBytes || !s.table.b.Level().Has(feature.SpreadReaders) {
 		d.base = nil

@@ -7,6 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/state/ownership"
 	"github.com/quirelog/quire/status"
 )
 
@@ -77,10 +78,10 @@ func (s *Session) SaveLastTo(number int) <-chan error {
 	switch {
 	case number == s.StoreNumber:
 		return s.SaveLast()
-	case s.role == statestore.Resident:
-		s.role, s.placement.Lineage = statestore.Pointer, directory.RandomSerial()
+	case s.role == ownership.Resident:
+		s.role, s.placement.Lineage = ownership.Pointer, directory.RandomSerial()
 	default:
-		s.role = statestore.Leaving
+		s.role = ownership.Leaving
 	}
 	// The generation follows the clock, so that it also exceeds those that a restored backup has left in other
 	// stores.

@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/ownership"
 	"github.com/quirelog/quire/status"
 )
 
@@ -60,8 +61,8 @@ type Session struct {
 	version      string
 	term, serial uint64
 	// role and placement are the other fields of the stored value's header.
-	role      statestore.Role
-	placement statestore.Placement
+	role      ownership.Role
+	placement ownership.Placement
 	// handedOver, if not nil, is the loaded state, including the leases that the previous coordinator handed over. It
 	// is written back unchanged until the takeover is complete, so that a failed takeover does not end those leases.
 	// Until then a write does not store the state in memory, so the session must not start any background work.
@@ -208,8 +209,8 @@ func (s *Session) consumeHandover(ctx context.Context) error {
 
 // load finds the state's store, reads the state, and sets the fields that describe the stored value. The state is nil
 // if there is none. If the state is outside the directory, load also returns the pointer to it.
-func (s *Session) load(ctx context.Context) (state []byte, pointer directory.Value, err error) {
-	var l directory.Location
+func (s *Session) load(ctx context.Context) (state []byte, pointer ownership.Stored, err error) {
+	var l ownership.Location
 	number := s.Part.Number
 	if number > 0 {
 		l.Entry, err = s.table.dir.Read(ctx, number, s.Key)
@@ -226,16 +227,16 @@ func (s *Session) load(ctx context.Context) (state []byte, pointer directory.Val
 	s.storeKey, s.version, s.term, s.arrived = s.Key, l.Entry.Version, l.Entry.Term, !l.Entry.Found()
 	// The takeover's two writes store the full state, so that it does not wait for a new base to be stored.
 	s.delta = deltaWriter{stored: l.Entry.Base, skip: 2}
-	if l.Entry.Role == statestore.Pointer {
+	if l.Entry.Role == ownership.Pointer {
 		pointer, s.arrived = l.Entry, !l.Arrived()
 		s.storeKey, s.version = statestore.HostedKey(s.Key), l.Hosted.Version
-		s.role, s.placement = statestore.Hosted, pointer.Placement
+		s.role, s.placement = ownership.Hosted, pointer.Placement
 		if l.Arrived() {
 			s.term, s.placement, s.delta.stored = l.Hosted.Term, l.Hosted.Placement, l.Hosted.Base
 		}
 	}
 	s.takeoverEpoch = s.Store.LeaderEpoch(s.Key)
-	if s.restored = s.PredatesRestore(l.Entry.Version); l.Entry.Role == statestore.Pointer && l.Arrived() {
+	if s.restored = s.PredatesRestore(l.Entry.Version); l.Entry.Role == ownership.Pointer && l.Arrived() {
 		s.restored = s.PredatesRestore(l.Hosted.Version)
 	}
 	return l.State(), pointer, nil
@@ -257,9 +258,9 @@ func (s *Session) setStore(ctx context.Context, number int) error {
 }
 
 // nextValue returns the next value to store. The caller must hold s.mu.
-func (s *Session) nextValue() statestore.Value {
+func (s *Session) nextValue() ownership.Value {
 	s.serial++
-	v := statestore.Value{Term: s.term, Serial: s.serial, Role: s.role, Placement: s.placement, State: s.handedOver}
+	v := ownership.Value{Term: s.term, Serial: s.serial, Role: s.role, Placement: s.placement, State: s.handedOver}
 	if v.State == nil {
 		v.State = s.handler.Encode(make([]byte, 0, s.size+s.size/8))
 	}

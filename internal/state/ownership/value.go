@@ -1,4 +1,4 @@
-package statestore
+package ownership
 
 import (
 	"encoding/binary"
@@ -7,6 +7,9 @@ import (
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/status"
 )
+
+// MaxStores is the number of state stores that a Placement can name.
+const MaxStores = 64
 
 // Role is the kind of value that is stored for a group or queue: its state, a pointer to the state, or a step of a move
 // or deletion. FORMAT.md describes the encodings.
@@ -50,7 +53,7 @@ type Value struct {
 	Role         Role
 	// Placement is zero for a resident state.
 	Placement
-	// Base, if not 0, is the ID of a stored snapshot, and State is a delta from that snapshot; see ApplyDelta.
+	// Base, if not 0, is the ID of a stored snapshot, and State is a delta from that snapshot; see statestore.ApplyDelta.
 	Base uint64
 	// State is the encoded group or queue. It is empty in a Deleting value, and may be empty in a Pointer.
 	State []byte
