@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 
+	"github.com/quirelog/quire/internal/state/ownership"
 	"github.com/quirelog/quire/status"
 )
 
 // ErrNotCoordinator means that this broker is not, or is no longer, the coordinator.
-var ErrNotCoordinator = status.New(status.Unavailable, "this broker is not the coordinator of the group or queue")
+var ErrNotCoordinator = ownership.ErrNotOwner
 
 // ErrDeleted closes the session of a deleted group or queue.
 var ErrDeleted = status.New(status.Unavailable, "the group or queue was deleted while the request was in progress")

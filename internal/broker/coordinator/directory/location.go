@@ -47,16 +47,10 @@ func (d *Directory) Follow(ctx context.Context, key []byte, entry ownership.Stor
 // and reports whether one was pending. Any broker may call it, even concurrently or with a stale location, because each
 // write is conditional on a version.
 func (d *Directory) finishTransition(ctx context.Context, key []byte, l *ownership.Location) (bool, error) {
-	switch {
-	case l.Entry.Role != ownership.Pointer:
-		return false, nil
-	case l.State() == nil:
+	if l.Deleting() {
 		return true, d.finishDeletion(ctx, key, l)
-	case l.Arrived() && l.Hosted.Role == ownership.Leaving:
-		next := l.Hosted.Value
-		if next.Role = ownership.Pointer; next.Store == 0 {
-			next.Role = ownership.Resident
-		}
+	}
+	if next, moving := l.NextEntry(); moving {
 		return true, d.replaceEntry(ctx, key, &l.Entry, &next)
 	}
 	return false, nil

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"time"
@@ -25,9 +26,13 @@ type readerCount struct {
 	counted time.Time
 }
 
-// admitReader returns an error if the topic may not have another group or queue. Only creation is limited, so a
+// admitReader returns an error unless the request may create the group or queue s, and its topic may have another one.
+// Only creation is limited, so a
 // topic that already has more keeps working. Concurrent creations may exceed the limit slightly.
 func (t *Table) admitReader(ctx context.Context, s *Target) error {
+	if !s.Creates {
+		return cmp.Or(t.CheckKind(ctx, s), error(status.New(status.ReaderNotFound, "topic %q has no group or queue %q", s.Topic, s.Name)))
+	}
 	prefix := directory.PrefixOf(s.Kind, ident.TopicID(s.Key[1:]))
 	t.mu.Lock()
 	count := t.readerCounts[string(prefix)]

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/state/ownership"
 )
 
 // drainTimeout is how long a handover waits for in-flight requests.
@@ -21,7 +22,7 @@ func (t *Table) HandOver(ctx context.Context, stores func(number int) bool, move
 	defer t.setMoving(nil)
 	var writing sync.WaitGroup
 	// Include the sessions that are still loading, which may be about to take over the leases of another handover.
-	for _, s := range t.where(func(s *Session) bool { return s.located && stores(s.StoreNumber) }) {
+	for _, s := range t.where(func(s *Session) bool { return s.Store != nil && stores(s.StoreNumber) }) {
 		writing.Go(func() {
 			if t.env.Await(ctx, s.opened, coord.Timeout) == nil && s.IsOpened() {
 				s.handOver(ctx)
@@ -38,40 +39,36 @@ func (t *Table) setMoving(moving func(int) bool) {
 	t.moving = moving
 }
 
-// BeginRequest registers an in-flight request. It returns false during a handover.
-func (s *Session) BeginRequest() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.moving {
-		s.requests++
+// setStore records which store has the state of s. It fails while this broker is handing that store over.
+func (t *Table) setStore(ctx context.Context, s *Session, number int) error {
+	store, err := t.dir.Store(ctx, number)
+	if err != nil {
+		return err
 	}
-	return !s.moving
-}
-
-// EndRequest unregisters an in-flight request.
-func (s *Session) EndRequest() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.requests--; s.moving && s.requests == 0 {
-		close(s.drained)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.moving != nil && t.moving(number) {
+		return coord.ErrNotCoordinator
 	}
+	s.Store, s.StoreNumber = store, number
+	return nil
 }
 
 // quiesce stops accepting requests for the group or queue, and waits up to drainTimeout for those in flight. It
 // returns false if the group or queue is already unloaded or being handed over to another broker.
 func (s *Session) quiesce(ctx context.Context) bool {
 	s.mu.Lock()
-	if s.closedErr != nil || s.moving {
+	if !s.owner.HandOver() {
 		s.mu.Unlock()
 		return false
 	}
-	s.moving, s.drained = true, make(chan struct{})
-	if s.requests == 0 {
-		close(s.drained)
+	drained := make(chan struct{})
+	if s.drained = drained; s.owner.Drained() {
+		close(drained)
 	}
 	s.handler.Notify() // waiting claims retry at the next coordinator
 	s.mu.Unlock()
-	_ = s.env.Await(ctx, s.drained, drainTimeout)
+	_ = s.env.Await(ctx, drained, drainTimeout)
 	return true
 }
 
@@ -97,5 +94,5 @@ func (s *Session) handOver(ctx context.Context) {
 func (s *Session) isClosed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.closedErr != nil
+	return s.owner.Phase() == ownership.Closed
 }

@@ -167,6 +167,7 @@ func (t *Table) findOrStart(to *Target) *Session {
 		return s
 	}
 	s := &Session{Target: *to, env: t.env, table: t, opened: make(chan struct{})}
+	s.Store = nil // the sender's hint may be stale
 	s.handler, s.outbox = t.services[to.Kind].NewSession(s)
 	if !t.env.Go(s.open) {
 		return nil
@@ -206,7 +207,7 @@ func (t *Table) StoresInUse() (used [statestore.MaxStores]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, s := range t.sessions {
-		if s.located {
+		if s.Store != nil {
 			used[s.StoreNumber] = true
 		}
 	}
