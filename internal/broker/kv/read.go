@@ -142,7 +142,7 @@ func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 		if ahead := b.Keys[b.Read:]; n%keyindex.PrefetchKeys == 0 {
 			r.Leader().Keys().Prefetch(len(ahead), func(i int) []byte { return ahead[i].Key })
 			if len(ahead) > 1 && !ahead[0].NoValue && r.Leader().Keys().Cache.Index != nil {
-				k.values.prefetch(b.topic, ahead)
+				k.values.cache.prefetch(b.topic, ahead)
 			}
 		}
 		l := &b.Keys[b.Read]
@@ -154,7 +154,7 @@ func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 		case !f.Found || l.NoValue || r.Leader().Keys().Counter.Index != nil:
 		case f.Short != 0 && !b.written:
 			v.Bytes = f.Short.Append(nil)
-		case b.version.Epoch != 0 || !k.GetCached(b.topic, l.Key, &v):
+		case b.version.Epoch != 0 || !k.values.GetCached(b.topic, l.Key, &v):
 			return f
 		}
 		v.Expiry = r.Leader().ExpiryLead().FromLog(v.Expiry)
@@ -168,7 +168,7 @@ func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 func (k *Store) continueRead(b *ReadBatch) {
 	r := b.next()
 	if b.By == topics.ByLease && b.version.Epoch == 0 && k.manager.Level().Has(feature.KeyBatches) && !r.RemoteLeader().IsZero() {
-		k.queuesOf(r).addRead(b)
+		k.queues.of(k, r).addRead(b)
 		return
 	}
 	k.readInBackground(b)
@@ -269,13 +269,13 @@ func (k *Store) readLocal(ctx context.Context, r *topics.Range, b *ReadBatch) er
 		return nil
 	}
 	key := b.Keys[b.Read].Key
-	v, err := k.valueAt(ctx, r, key, f.Place)
+	v, err := k.values.valueAt(ctx, r, key, f.Place)
 	if errors.Is(err, logreader.ErrCompacted) {
 		return nil
 	}
 	if err == nil {
 		if v.Found && b.version.Epoch == 0 {
-			k.PutCached(b.topic, key, &v)
+			k.values.PutCached(b.topic, key, &v)
 		}
 		v.Expiry = lead.FromLog(v.Expiry)
 		b.add(&v)
@@ -298,11 +298,11 @@ func (k *Store) readStale(ctx context.Context, r *topics.Range, b *ReadBatch) bo
 		b.add(&cache.Value{Found: f.Found, Version: f.Version, Sum: f.Sum, Expiry: f.Expiry})
 		return true
 	}
-	size, err := k.admitDiskRead(ctx, r)
+	size, err := k.values.admitDiskRead(ctx, r)
 	if err != nil {
 		return false
 	}
-	defer k.diskReads.Release(size)
+	defer k.values.diskReads.Release(size)
 	list, err := r.BatchAt(f.Place)
 	if err != nil {
 		return false
@@ -313,55 +313,4 @@ func (k *Store) readStale(ctx context.Context, r *topics.Range, b *ReadBatch) bo
 	}
 	b.add(new(v.state()))
 	return true
-}
-
-// valueAt reads the value of a key from the committed record at p.
-func (k *Store) valueAt(ctx context.Context, r *topics.Range, key []byte, p keyindex.Place) (cache.Value, error) {
-	size, err := k.admitDiskRead(ctx, r)
-	if err != nil {
-		return cache.Value{}, err
-	}
-	defer k.diskReads.Release(size)
-	v := KeyValue{Key: key, Found: true}
-	err = k.recordAt(ctx, r.Topic(), p, &v)
-	if errors.Is(err, logreader.ErrCompacted) {
-		r.ForgetTrimmed()
-	}
-	return v.state(), err
-}
-
-// admitDiskRead waits until there is memory to read one value from the log, and returns how much it has acquired.
-func (k *Store) admitDiskRead(ctx context.Context, r *topics.Range) (int64, error) {
-	// Reserve memory for the batch that is read from disk, and for a copy of it.
-	size := 2 * max(int64(r.Topic().Info().Settings.MaxValueBytes), leader.KeyedBatchBytes)
-	if k.diskReads.Acquire(ctx, size) != nil {
-		return 0, status.New(status.Overloaded, "too many values are being read from disk at once")
-	}
-	return size, nil
-}
-
-// LoadValues implements topics.ValueStore.
-func (k *Store) LoadValues(ctx context.Context, r *topics.Range, loads []leader.Load) error {
-	for i := range loads {
-		l := &loads[i]
-		switch v, err := k.valueAt(ctx, r, l.Key, l.Place); {
-		case errors.Is(err, logreader.ErrCompacted):
-		case err != nil:
-			return err
-		case v.Found && v.Version == l.Version:
-			l.Value = v
-			k.PutCached(r.Topic(), l.Key, &v)
-		}
-	}
-	return nil
-}
-
-// GetCached implements topics.ValueStore.
-func (k *Store) GetCached(t *topics.Topic, key []byte, v *cache.Value) bool {
-	return k.values.get(valueIDOf(t, keyspace.PositionOf(key), v.Version), v)
-}
-
-// PutCached implements topics.ValueStore.
-func (k *Store) PutCached(t *topics.Topic, key []byte, v *cache.Value) {
-	k.values.put(valueIDOf(t, keyspace.PositionOf(key), v.Version), v)
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // recordAt reads the value of v.Key from the committed record at p.
-func (k *Store) recordAt(ctx context.Context, t *topics.Topic, p keyindex.Place, v *KeyValue) error {
+func recordAt(ctx context.Context, t *topics.Topic, p keyindex.Place, v *KeyValue) error {
 	list, err := t.Log().CommittedAt(ctx, p)
 	if err != nil {
 		return err

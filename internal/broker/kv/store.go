@@ -4,7 +4,7 @@
 // Writes are batches of operations that the leader evaluates in order (write.go, leader.KeyBatch). The leader's
 // index maps a key to the location of its newest record. A read looks its keys up under the range lock, confirms
 // that the broker is still the leader, and gets the values from an in-memory cache or from the log (read.go).
-// Concurrent requests for a range are combined (writequeue.go, readqueue.go).
+// Concurrent requests for a range are combined (queues.go, writequeue.go, readqueue.go).
 package kv
 
 import (
@@ -12,8 +12,6 @@ import (
 	"context"
 	"sync"
 	"time"
-
-	"golang.org/x/sync/semaphore"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/rpc"
@@ -30,23 +28,18 @@ import (
 type Store struct {
 	manager *topics.Manager
 	rpc     *rpc.Endpoint
-	values  valueCache
-	// diskReads limits the memory of concurrent reads from the log, each of which holds a whole batch.
-	diskReads *semaphore.Weighted
+	values  *Values
+	queues  *Queues
 	// sequences pools idempotent producers. They are used when an operation has to be emulated with a read and
 	// a compare-and-set, because the leader runs an older release.
 	sequences sync.Pool
 	held      heldReads
 }
 
-// minDiskReadBytes is the least memory for concurrent reads from the log. It holds the largest value and a copy.
-const minDiskReadBytes = 16 << 20
-
-// New returns a Store that caches up to valueBytes of values in memory.
-func New(base *topics.Manager, valueBytes int64) *Store {
-	k := &Store{manager: base, rpc: base.RPC(), values: valueCache{limit: valueBytes}, sequences: sync.Pool{New: func() any { return new(sequencer.Serial) }}}
-	k.diskReads = semaphore.NewWeighted(max(valueBytes, minDiskReadBytes))
-	base.SetValueStore(k)
+// New returns a Store for the topics of base, whose Config must refer to the same values and queues.
+func New(base *topics.Manager, values *Values, queues *Queues) *Store {
+	k := &Store{manager: base, rpc: base.RPC(), values: values, queues: queues}
+	k.sequences.New = func() any { return new(sequencer.Serial) }
 	k.registerHandlers()
 	return k
 }

@@ -69,7 +69,7 @@ func (k *Store) advance(b *WriteBatch, wake []*rangeQueues) []*rangeQueues {
 			b.fail(len(ops), err)
 			continue
 		}
-		q := k.queuesOf(b.topic.ActiveRange(keyspace.PositionOf(ops[0].Key)))
+		q := k.queues.of(k, b.topic.ActiveRange(keyspace.PositionOf(ops[0].Key)))
 		if b.Claimant {
 			q = q.claimants
 		}

@@ -3,41 +3,13 @@ package kv
 import (
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/base/keyspace"
-	"github.com/quirelog/quire/internal/broker/sequencer"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/status"
 )
-
-// rangeQueues combines the requests for one range.
-//
-// One group of writes is in flight at a time, and those that arrive meanwhile form the next group. With more in
-// flight, each would be smaller and need its own sync. Reads are queued only if the leader is remote.
-type rangeQueues struct {
-	store *Store
-	r     *topics.Range
-	// claimants is the range's separate write queue for the batches that have WriteBatch.Claimant set.
-	claimants *rangeQueues
-
-	mu     sync.Mutex
-	writes []*WriteBatch
-	// writing is set while a group of writes is being sent or is in flight. Its sender is then responsible for
-	// sending the queued writes too, and has exclusive use of the sequence field.
-	writing  bool
-	sequence sequencer.Serial
-	reads    []*ReadBatch
-	reading  int // requests in flight
-}
-
-func (k *Store) queuesOf(r *topics.Range) *rangeQueues {
-	return r.KeyQueues(func(r *topics.Range) any {
-		return &rangeQueues{store: k, r: r, claimants: &rangeQueues{store: k, r: r}}
-	}).(*rangeQueues)
-}
 
 // addWrite queues a batch and reports whether the caller must call sendWrites.
 func (q *rangeQueues) addWrite(b *WriteBatch) (wake bool) {

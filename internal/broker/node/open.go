@@ -39,7 +39,9 @@ func Open(cfg Config) (*Broker, error) {
 	b.owner = catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
 	b.members = membership.NewMembers(b.owner.Store, cfg.Cluster == nil)
 	deduplication := b.newDeduplicationPool()
+	values, queues := kv.NewValues(cfg.Memory.Values), new(kv.Queues)
 	b.Topics = topics.New(topics.Config{
+		Values: values, RangeRetired: queues.Drop,
 		Owner: b.owner, Store: store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics, RetentionHolds: b.retentionHolds,
 		Deduplication: deduplication, Rescue: b.rescueOpenJobs,
 		StateTopics: statestore.StateTopics(), MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
@@ -50,7 +52,7 @@ func Open(cfg Config) (*Broker, error) {
 	b.writeLoops.Commit = b.Topics.CommitInLoop
 	b.Topics.ReadCache().LimitShared(cfg.Memory.SharedReads)
 	b.tier = b.newTier()
-	b.Keys = kv.New(b.Topics, cfg.Memory.Values)
+	b.Keys = kv.New(b.Topics, values, queues)
 	controlConfig := controlplane.Config{Clock: cfg.Clock, Log: cfg.Log, Changed: b.catalogChanged, Voters: []ident.StoreID{store.Identity()}}
 	controlConfig.RollBytes, controlConfig.KeepBytes = cfg.CatalogLogBytes, int(min(cfg.CatalogLogBytes/4, 128<<10))
 	if cfg.Cluster != nil {

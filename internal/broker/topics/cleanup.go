@@ -18,7 +18,7 @@ const releaseInterval = time.Minute
 func (t *Topic) releaseEnded(before, next *topicState) {
 	for _, r := range before.activeRanges {
 		if cr, ok := next.Info.Range(r.id); !ok || cr.Sealed() {
-			r.memory.keyAccount.Close()
+			r.retire()
 			t.b.Spawn(r.releaseState) // followerIndex.mu cannot be locked during a refresh
 		}
 	}

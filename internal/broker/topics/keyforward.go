@@ -40,19 +40,14 @@ type ValueStore interface {
 	LoadValues(context.Context, *Range, []leader.Load) error
 }
 
-// SetValueStore sets the source from which key operations read current values. It must be called before the
-// first key operation.
-func (b *Manager) SetValueStore(s ValueStore) { b.values = s }
-
-// topicValues implements leader.Values for one topic. It looks up the broker's ValueStore on each call, because
-// ranges may be created before SetValueStore is called.
+// topicValues implements leader.Values for one topic.
 type topicValues struct{ t *Topic }
 
 func (v topicValues) Get(key []byte, into *cache.Value) bool {
-	return v.t.b.values.GetCached(v.t, key, into)
+	return v.t.b.cfg.Values.GetCached(v.t, key, into)
 }
 
-func (v topicValues) Put(key []byte, value *cache.Value) { v.t.b.values.PutCached(v.t, key, value) }
+func (v topicValues) Put(key []byte, value *cache.Value) { v.t.b.cfg.Values.PutCached(v.t, key, value) }
 
 // loadValues reads from the log the current values that an append's key operations depend on, and then resubmits the
 // append. It rejects the append if the read fails or times out. An append without Loads was deferred because a failed
@@ -66,7 +61,7 @@ func (r *Range) loadValues(a leader.Append) {
 		tasks.Pause(ctx, leader.ClaimPollInterval)
 	}
 	if left > 0 {
-		err = r.b.values.LoadValues(ctx, r, a.Loads)
+		err = r.b.cfg.Values.LoadValues(ctx, r, a.Loads)
 	}
 	if err != nil {
 		r.b.RejectAppend(&a, err)
@@ -215,11 +210,4 @@ func parseKeyResponse(a *leader.Append, typ peer.Type, body []byte) (res leader.
 		}
 	}
 	return res, nil
-}
-
-// KeyQueues returns the range's queues of pending key operations, which belong to package kv and are opaque to
-// this package. The first call builds them with the create callback, and later calls return the same value.
-func (r *Range) KeyQueues(create func(*Range) any) any {
-	r.keyQueuesOnce.Do(func() { r.keyQueues = create(r) })
-	return r.keyQueues
 }

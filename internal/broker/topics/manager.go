@@ -87,6 +87,11 @@ type Config struct {
 	Metrics *metrics.Metrics
 	// RetentionHolds reports which records retention should keep for groups and queues.
 	RetentionHolds RetentionHoldFunc
+	// Values supplies the current values that key operations read.
+	Values ValueStore
+	// RangeRetired, if not nil, is called when Range.Retired has become true. It may be called under the range's lock,
+	// and must not block.
+	RangeRetired func(*Range)
 	// Rescue, if not nil, is called before compaction trims a segment.
 	Rescue RescueFunc
 	// StateTopics names the internal topics with the state of groups and queues.
@@ -127,8 +132,6 @@ type Manager struct {
 
 	// queueBudget limits the total size of the appends that are queued waiting for an open segment.
 	queueBudget *leader.Budget
-	// values supplies the current values of keys to operations that must read a value before they write.
-	values ValueStore
 	// keyMemory is the memory of all key indexes.
 	keyMemory *membudget.KeyShare
 

@@ -1,7 +1,6 @@
 package topics
 
 import (
-	"sync"
 	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -35,10 +34,8 @@ type Range struct {
 	abdicated atomic.Uint64
 	// load is the most recently measured load.
 	load atomic.Pointer[Load]
-	// keyQueues holds the range's queues of pending key operations. Package kv owns them, and this package only
-	// stores the value.
-	keyQueues     any
-	keyQueuesOnce sync.Once
+	// retired is set once the range has been split, merged or deleted.
+	retired atomic.Bool
 
 	// Each of these parts has one job, and documents how its state is protected.
 	highWatermark highWatermark
@@ -67,6 +64,18 @@ func newRange(t *Topic, info *catalog.Topic, cr *catalog.Range) *Range {
 
 // ID returns the range's ID.
 func (r *Range) ID() ident.RangeID { return r.id }
+
+// Retired reports whether the range was split or merged, or its topic was deleted.
+func (r *Range) Retired() bool { return r.retired.Load() || r.t.Gone() }
+
+// retire releases what only an active range needs.
+func (r *Range) retire() {
+	r.memory.keyAccount.Close()
+	r.retired.Store(true)
+	if notify := r.b.cfg.RangeRetired; notify != nil {
+		notify(r)
+	}
+}
 
 // Topic returns the topic that the range belongs to.
 func (r *Range) Topic() *Topic { return r.t }
@@ -111,7 +120,7 @@ func (r *Range) end(err error) {
 	part := r.lock()
 	defer part.FlushAndUnlock()
 	r.leader.End(err)
-	r.memory.keyAccount.Close()
+	r.retire()
 }
 
 // close rejects queued and future appends. Appends that are already in the log complete when the store is
