@@ -228,15 +228,28 @@ func (o offer) pending(now time.Duration) int {
 // FreeSlots returns how many more records the queue can take, apart from those that the fetch in flight may return.
 func (d *Dispatcher) FreeSlots() int { return max(d.state.FreeSlots()-d.Reads.reserved, 0) }
 
-// Crowded reports whether the queue is so close to its limit of open records that a read or a scan may be waiting for
+// crowded reports whether the queue is so close to its limit of open records that a read or a scan may be waiting for
 // space.
-func (d *Dispatcher) Crowded() bool { return d.FreeSlots() < MaxReadAhead }
+func (d *Dispatcher) crowded() bool { return d.FreeSlots() < MaxReadAhead }
+
+// Mark is what waiting claims could see of a queue at one moment.
+type Mark struct {
+	ready   int
+	crowded bool
+}
+
+// Mark is called before leases are ended, and its result is passed to Unblocked afterwards.
+func (d *Dispatcher) Mark() Mark { return Mark{d.state.Ready(), d.crowded()} }
+
+// Unblocked reports whether waiting claims must be woken, because records have become ready since m, or the queue had no
+// space to load more.
+func (d *Dispatcher) Unblocked(m Mark) bool { return d.state.Ready() > m.ready || m.crowded }
 
 // StartScan reports whether the driver must start a scan of the schedule now, and from which due time. A scan has to
 // skip the records that the queue has already loaded, so it is put off until the queue has space for a large batch or has
 // nothing to deliver.
 func (d *Dispatcher) StartScan(in Conditions) (from ident.Timestamp, ok bool) {
-	if d.FreeSlots() == 0 || d.Crowded() && d.state.Ready() > 0 {
+	if d.FreeSlots() == 0 || d.crowded() && d.state.Ready() > 0 {
 		return 0, false
 	}
 	return d.Scans.start(in)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/queuesettings"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -29,10 +30,24 @@ const (
 	maxLease      = 12 * time.Hour
 	// unreadableDelay is how long a record that could not be read is withheld before the next try.
 	unreadableDelay = 30 * time.Second
-	// maxScanOvertime limits how long a claim request may exceed its wait time while the queue is still
-	// scanning the log for records to deliver.
-	maxScanOvertime = 5 * time.Second
 )
+
+// claims leases records to consumers. It performs the steps that rq.Dispatcher decides on, and builds the responses.
+type claims struct {
+	q         *instance
+	sharder   *sharder
+	payloads  *payloads
+	scheduler *scheduler
+	reader    *logReader
+}
+
+// claimRequest is a validated request, with the state of its wait.
+type claimRequest struct {
+	rq.Claim
+	m      *quirev1.ClaimRequest
+	lease  time.Duration
+	holder rq.ConsumerID
+}
 
 func leaseDuration(ms uint64) (time.Duration, error) {
 	if ms == 0 {
@@ -45,42 +60,36 @@ func leaseDuration(ms uint64) (time.Duration, error) {
 	return d, nil
 }
 
-// parseClaim validates m and returns the number of records and the lease duration that it requests.
-func parseClaim(m *quirev1.ClaimRequest) (n int, lease time.Duration, err error) {
+// parseClaim validates m and applies its defaults.
+func parseClaim(m *quirev1.ClaimRequest) (r claimRequest, err error) {
 	if m.Max > maxClaim {
-		return 0, 0, status.New(status.InvalidArgument, "claim size must be at most %d, got %d", maxClaim, m.Max)
+		return r, status.New(status.InvalidArgument, "claim size must be at most %d, got %d", maxClaim, m.Max)
 	}
 	if len(m.Consumer) > queuesettings.MaxNameBytes || !utf8.ValidString(m.Consumer) || strings.ContainsFunc(m.Consumer, unicode.IsControl) {
-		return 0, 0, status.New(status.InvalidArgument,
+		return r, status.New(status.InvalidArgument,
 			"consumer name must be at most %d bytes of UTF-8 without control characters, got %.300q", queuesettings.MaxNameBytes, m.Consumer)
 	}
-	lease, err = leaseDuration(m.LeaseMs)
-	return int(max(m.Max, 1)), lease, err
+	r.m, r.Max = m, int(max(m.Max, 1))
+	r.lease, err = leaseDuration(m.LeaseMs)
+	return r, err
 }
 
-// claim leases records to a consumer, waiting up to m.WaitMs for the first one.
-func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.ClaimResponse, error) {
-	n, lease, err := parseClaim(m)
+// serve leases records to a consumer, waiting up to m.WaitMs for the first one.
+func (c *claims) serve(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.ClaimResponse, error) {
+	r, err := parseClaim(m)
 	if err != nil {
 		return nil, err
 	}
-	until := time.Now().Add(time.Duration(m.WaitMs) * time.Millisecond)
-	q.mu.Lock()
-	holder := q.seeConsumer(m)
-	q.mu.Unlock()
+	r.Deadline = c.q.now() + time.Duration(m.WaitMs)*time.Millisecond
+	c.q.mu.Lock()
+	r.holder = c.seeConsumer(m)
+	c.q.mu.Unlock()
 	for {
-		var leases []rq.Lease
-		var out []*quirev1.QueueRecord
-		var needed uint32
-		ready, err := q.whenReady(ctx, until, n, func(now time.Duration) {
-			if leases, needed = q.fitLeases(m, q.lease(holder, now, n, lease, q.responseSizeLimiter())); needed == 0 {
-				out = q.takePayloads(leases, n)
-			}
-		})
-		if !ready || needed > 0 {
+		leases, out, needed, err := c.awaitLeases(ctx, &r)
+		if len(leases) == 0 {
 			return &quirev1.ClaimResponse{NeededBytes: needed}, err
 		}
-		answer, err := q.deliver(ctx, m, leases, out)
+		answer, err := c.deliver(ctx, m, leases, out)
 		if err != nil || ClaimIsDone(answer) {
 			return answer, err
 		}
@@ -89,120 +98,117 @@ func (q *queue) claim(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.Cl
 	}
 }
 
-// readFailurePrefix starts the message of every error that readFailure wraps. Such errors are recognized by their text,
-// because a broker that forwarded a claim receives only an error's code and message.
-const readFailurePrefix = "the queue cannot read its topic: "
-
-// readFailure wraps an Unavailable error from reading the queue's topic, so that the client sees that cause when its
-// claim times out, and not that the queue has no coordinator. It returns other errors unchanged.
-func readFailure(err error) error {
-	if status.CodeOf(err) != status.Unavailable {
-		return err
+// begin is like serve for a single record, but returns nil instead of waiting, reading or writing.
+func (c *claims) begin(m *quirev1.ClaimRequest) *wire.PendingResponse {
+	q := c.q
+	r, err := parseClaim(m)
+	trimmed := q.b.TrimFilter(q.topic)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if err != nil || r.Max > 1 || c.checkServing() != nil || !q.own.HasLeaderLease() {
+		return nil
 	}
-	return status.New(status.Unavailable, readFailurePrefix+"%w", err)
+	r.Immediate, r.holder = true, c.seeConsumer(m)
+	step, now := c.decide(&r.Claim)
+	if step.Action != rq.Deliver {
+		return nil
+	}
+	leases := c.lease(&r, now, func(p keyindex.Place) bool { return q.prefetch.has(p) && (trimmed == nil || !trimmed(p)) })
+	out := c.takePayloads(&r, leases)
+	if len(leases) == 0 {
+		return nil
+	}
+	answer := c.response(leases, out)
+	c.recordDelivery(leases, out, answer)
+	return &wire.PendingResponse{Ready: func() bool { return true }, Answer: func(context.Context) (wire.Message, error) { return answer, nil }}
 }
 
-// IsReadFailure reports whether a claim has failed because the queue cannot read its topic.
-func IsReadFailure(err error) bool { return strings.HasPrefix(err.Error(), readFailurePrefix) }
+// watch waits until a record can be claimed, for at most coord.MaxLongPoll, and leases nothing.
+func (c *claims) watch(ctx context.Context) error {
+	c.q.mu.Lock()
+	defer c.q.mu.Unlock()
+	_, _, err := c.await(ctx, &rq.Claim{Max: 1, Deadline: c.q.now() + coord.MaxLongPoll})
+	return err
+}
+
+// checkServing returns an error if claims must go to the next coordinator. The caller must hold q.mu.
+func (c *claims) checkServing() error {
+	if err := c.q.own.Err(); err != nil || !c.q.own.Draining() {
+		return err
+	}
+	return coord.ErrNotCoordinator
+}
+
+// decide starts the reads and scans that the dispatcher requests for a claim. It returns the step that follows them,
+// which is Deliver, Wait or GiveUp, and the time of the decision. The caller must hold q.mu.
+func (c *claims) decide(claim *rq.Claim) (rq.Step, time.Duration) {
+	c.q.used = time.Now()
+	for in := c.q.conditions(); ; {
+		switch step := c.q.dispatcher.Next(claim, in); step.Action {
+		case rq.Read:
+			c.reader.startOrInterrupt()
+		case rq.Scan:
+			c.scheduler.startScan(step.From)
+		default:
+			return step, in.Now
+		}
+	}
+}
+
+// await waits until a claim may lease records or has given up, and reports which. The caller must hold q.mu, which is
+// released during the waits.
+func (c *claims) await(ctx context.Context, claim *rq.Claim) (now time.Duration, deliver bool, err error) {
+	for {
+		if err := c.checkServing(); err != nil {
+			return 0, false, err
+		}
+		step, now := c.decide(claim)
+		if step.Action != rq.Wait {
+			return now, step.Action == rq.Deliver, readFailure(step.Err)
+		}
+		if err := c.q.awaitChange(ctx, step.WakeAt-now); err != nil {
+			return 0, false, err
+		}
+	}
+}
+
+// awaitLeases waits for records, leases them, and returns those payloads that were prefetched. It returns no leases if the
+// claim has given up, or must be repeated with the needed number of bytes.
+func (c *claims) awaitLeases(ctx context.Context, r *claimRequest) (_ []rq.Lease, _ []*quirev1.QueueRecord, needed uint32, _ error) {
+	c.q.mu.Lock()
+	defer c.q.mu.Unlock()
+	now, deliver, err := c.await(ctx, &r.Claim)
+	if !deliver {
+		return nil, nil, 0, err
+	}
+	leases, needed := c.fitLeases(r.m, c.lease(r, now, c.responseSizeLimiter()))
+	if needed > 0 {
+		return nil, nil, needed, nil
+	}
+	return leases, c.takePayloads(r, leases), 0, nil
+}
 
 // seeConsumer notes that the consumer named in a claim request is active, and returns its ID. The caller must
 // hold q.mu.
-func (q *queue) seeConsumer(m *quirev1.ClaimRequest) rq.ConsumerID {
-	return q.state.SeeConsumer(q.now(), cmp.Or(m.Consumer, "unnamed"))
+func (c *claims) seeConsumer(m *quirev1.ClaimRequest) rq.ConsumerID {
+	return c.q.state.SeeConsumer(c.q.now(), cmp.Or(m.Consumer, "unnamed"))
 }
 
-// whenReady waits until a claim for n records can be served, and then calls the take callback with q.mu held.
-// It returns false if no record is ready by the given deadline.
-func (q *queue) whenReady(ctx context.Context, until time.Time, n int, take func(now time.Duration)) (bool, error) {
-	var short topUp
-	for look := uint64(0); ; {
-		q.mu.Lock()
-		if short.claim == 0 {
-			q.reader.claims++
-			short.claim = q.reader.claims
-		}
-		if q.own.Err() != nil || q.own.Draining() {
-			defer q.mu.Unlock()
-			return false, cmp.Or(q.own.Err(), error(coord.ErrNotCoordinator))
-		}
-		if !q.state.Delivers() {
-			changed := q.changed
-			q.used, look = time.Now(), 0
-			q.mu.Unlock()
-			if time.Until(until) <= 0 {
-				return false, nil
-			}
-			if err := q.env.Await(ctx, changed, time.Until(until)); err != nil {
-				return false, err
-			}
-			continue
-		}
-		if q.state.Reorder() {
-			// A change of the ordering setting just took effect. Reading was suspended until now, so check the
-			// log again.
-			look = 0
-		}
-		q.pollSchedule()
-		q.used = time.Now()
-		now := q.now()
-		if q.state.Expire(now); q.state.Ready() > 0 && q.awaitsMore(&short, n) {
-			changed := q.changed
-			q.mu.Unlock()
-			if err := q.env.Await(ctx, changed, time.Until(short.deadline)); err != nil {
-				return false, err
-			}
-			continue
-		}
-		left := time.Until(until)
-		if ready := q.state.Ready(); ready > q.offer.pending() || ready > 0 && left <= 0 {
-			defer q.mu.Unlock()
-			take(now)
-			return true, nil
-		}
-		if look == 0 {
-			look = q.requestScan(until, n)
-		}
-		if look > 0 && q.scanDone(look) && !q.scanning && (left <= 0 || coord.IsPermanent(q.reader.err)) || left < -maxScanOvertime {
-			defer q.mu.Unlock()
-			return false, readFailure(q.reader.failure())
-		}
-		wait := max(left, coord.PollInterval)
-		if due, any := q.state.NextDeadline(); any {
-			wait = min(wait, due-now)
-		}
-		if q.state.Ready() > 0 {
-			wait = min(wait, time.Until(q.offer.until))
-		}
-		if later := q.nextDue.Sub(q.b.Now()); later > 0 {
-			// Wake up when the next delayed record becomes due.
-			wait = min(wait, later)
-		}
-		changed := q.changed
-		q.mu.Unlock()
-		if err := q.env.Await(ctx, changed, wait); err != nil {
-			return false, err
-		}
-	}
+// lease leases records for r, up to the first one that does not fit. The caller must hold q.mu.
+func (c *claims) lease(r *claimRequest, now time.Duration, fits func(keyindex.Place) bool) []rq.Lease {
+	c.q.state.NameSlots = c.q.b.Level().Has(feature.ShardedQueues)
+	return c.q.state.ClaimFor(r.holder, now, r.Max, r.lease, fits)
 }
 
-// lease leases up to n records. The caller must hold q.mu.
-func (q *queue) lease(
-	holder rq.ConsumerID, now time.Duration, n int, lease time.Duration, fits func(keyindex.Place) bool,
-) []rq.Lease {
-	q.state.NameSlots = q.b.Level().Has(feature.ShardedQueues)
-	return q.state.ClaimFor(holder, now, n, lease, fits)
-}
-
-// takePayloads removes the payloads of the records that a claim for n records has leased from the prefetch buffer. A
+// takePayloads removes the payloads of the records that r has leased from the prefetch buffer. A
 // payload is nil if it was not buffered, as is always the case for a redelivery. The caller must hold q.mu.
-func (q *queue) takePayloads(leases []rq.Lease, n int) []*quirev1.QueueRecord {
+func (c *claims) takePayloads(r *claimRequest, leases []rq.Lease) []*quirev1.QueueRecord {
 	out := make([]*quirev1.QueueRecord, len(leases))
 	for i, l := range leases {
-		out[i] = q.prefetch.take(l.Place)
+		out[i] = c.q.prefetch.take(l.Place)
 	}
-	q.offer.remove(len(leases))
-	q.reader.recordClaim(len(leases), n)
-	q.readAhead()
+	c.q.dispatcher.Leased(&r.Claim, len(leases))
+	c.reader.readAhead()
 	return out
 }
 
@@ -210,9 +216,10 @@ func (q *queue) takePayloads(leases []rq.Lease, n int) []*quirev1.QueueRecord {
 // prefetched, and confirms that this broker still owns the queue. Leases that do not make it into the response
 // are undone and do not count as attempts. If the first record is corrupt, it is postponed so that it does not
 // block the others.
-func (q *queue) deliver(
+func (c *claims) deliver(
 	ctx context.Context, m *quirev1.ClaimRequest, leases []rq.Lease, out []*quirev1.QueueRecord,
 ) (*quirev1.ClaimResponse, error) {
+	q := c.q
 	if trimmed := q.b.TrimFilter(q.topic); trimmed != nil {
 		for i, l := range leases {
 			if trimmed(l.Place) {
@@ -227,16 +234,16 @@ func (q *queue) deliver(
 		for i, l := range leases {
 			places[i] = l.Place
 		}
-		out, err = q.fillMissing(ctx, places, out, min(cmp.Or(int(m.MaxBytes), maxClaimBytes), maxClaimBytes))
+		out, err = c.payloads.fillMissing(ctx, places, out, min(cmp.Or(int(m.MaxBytes), maxClaimBytes), maxClaimBytes))
 		err = readFailure(err)
-		out, needed = q.fitRecords(m, len(leases), out)
+		out, needed = c.fitRecords(m, len(leases), out)
 	}
 	unreadable := status.CodeOf(err) == status.DataCorrupt
 	if unreadable {
 		q.env.Log.Error("cannot deliver unreadable record", "topic", q.topic, "queue", q.name, "record", leases[0].Place, "err", err)
 		err = nil
 	}
-	answer := q.claimResponse(leases, out)
+	answer := c.response(leases, out)
 	if answer.NeededBytes = needed; err == nil && needed == 0 {
 		err = q.own.ConfirmOwnership(ctx)
 	}
@@ -254,25 +261,25 @@ func (q *queue) deliver(
 	}
 	if given < len(leases) {
 		q.state.Undo(leases[given:])
-		q.Notify()
+		q.notify()
 	}
 	for i, r := range out[:given] {
 		if r == nil {
-			q.dropMissing(leases[i].Place)
+			c.payloads.dropMissing(leases[i].Place)
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	q.recordDelivery(leases, out, answer)
+	c.recordDelivery(leases, out, answer)
 	return answer, nil
 }
 
-func (q *queue) claimResponse(leases []rq.Lease, out []*quirev1.QueueRecord) *quirev1.ClaimResponse {
+func (c *claims) response(leases []rq.Lease, out []*quirev1.QueueRecord) *quirev1.ClaimResponse {
 	answer := &quirev1.ClaimResponse{Records: make([]*quirev1.QueueRecord, 0, len(out))}
 	for i, r := range out {
 		if r != nil {
-			r.Receipt, r.Attempt, r.Id = q.receipt(leases[i]), leases[i].Attempt, q.recordID(leases[i].Place, r)
+			r.Receipt, r.Attempt, r.Id = c.q.receipts.encode(leases[i]), leases[i].Attempt, c.q.recordID(leases[i].Place, r)
 			answer.Records = append(answer.Records, r)
 		}
 	}
@@ -280,8 +287,24 @@ func (q *queue) claimResponse(leases []rq.Lease, out []*quirev1.QueueRecord) *qu
 }
 
 // recordDelivery updates the metrics after a delivery and marks the state unsaved. The caller must hold q.mu.
-func (q *queue) recordDelivery(leases []rq.Lease, out []*quirev1.QueueRecord, answer *quirev1.ClaimResponse) {
-	q.own.MarkUnsaved()
-	q.measure(leases, out)
-	q.svc.records.WithLabelValues("claimed").Add(float64(len(answer.Records)))
+func (c *claims) recordDelivery(leases []rq.Lease, out []*quirev1.QueueRecord, answer *quirev1.ClaimResponse) {
+	c.q.own.MarkUnsaved()
+	c.sharder.measure(leases, out)
+	c.q.svc.records.WithLabelValues("claimed").Add(float64(len(answer.Records)))
 }
+
+// readFailurePrefix starts the message of every error that readFailure wraps. Such errors are recognized by their text,
+// because a broker that forwarded a claim receives only an error's code and message.
+const readFailurePrefix = "the queue cannot read its topic: "
+
+// readFailure wraps an Unavailable error from reading the queue's topic, so that the client sees that cause when its
+// claim times out, and not that the queue has no coordinator. It returns other errors unchanged.
+func readFailure(err error) error {
+	if status.CodeOf(err) != status.Unavailable {
+		return err
+	}
+	return status.New(status.Unavailable, readFailurePrefix+"%w", err)
+}
+
+// IsReadFailure reports whether a claim has failed because the queue cannot read its topic.
+func IsReadFailure(err error) bool { return strings.HasPrefix(err.Error(), readFailurePrefix) }

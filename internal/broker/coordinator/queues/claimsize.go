@@ -2,7 +2,6 @@ package queues
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -15,28 +14,6 @@ import (
 // it reserve afterwards, because it would hold the records while it waits for the memory. So it states in MaxBytes how
 // much it can take. If the ready records are larger, the queue leases none and returns NeededBytes. The broker reserves
 // that much and repeats the claim, now without waiting and with AcceptFewer; see api.Queues.Claim.
-
-// offerTimeout is how long records that were too large for a claim are hidden from other waiting claims. Without this,
-// one large record would make every waiting consumer reserve memory and claim again.
-const offerTimeout = 50 * time.Millisecond
-
-// offer counts the ready records for which a repeated claim is expected.
-type offer struct {
-	records int
-	until   time.Time
-}
-
-// pending returns the number of offered records.
-func (o *offer) pending() int {
-	if o.records > 0 && time.Until(o.until) <= 0 {
-		o.records = 0
-	}
-	return o.records
-}
-
-func (o *offer) add(n int) { *o = offer{o.pending() + n, time.Now().Add(offerTimeout)} }
-
-func (o *offer) remove(n int) { o.records = max(o.records-n, 0) }
 
 // fitResponse returns how many of n records with the given sizes go into the response to m. If none do, it returns
 // the limit with which to repeat the claim.
@@ -58,30 +35,32 @@ func fitResponse(m *quirev1.ClaimRequest, n int, size func(i int) int) (fit int,
 
 // responseSizeLimiter returns a function that is called for each record in turn and reports whether it still
 // fits in the response.
-func (q *queue) responseSizeLimiter() func(keyindex.Place) bool {
+func (c *claims) responseSizeLimiter() func(keyindex.Place) bool {
 	size := 0
 	return func(p keyindex.Place) bool {
 		before := size
-		size += q.prefetch.size(p)
+		size += c.q.prefetch.size(p)
 		return before == 0 || size <= maxClaimBytes
 	}
 }
 
 // fitLeases cancels the leases whose records do not fit in the response to m, and returns the others. It assumes that
 // records that are not prefetched have the size of recent ones. The caller must hold q.mu.
-func (q *queue) fitLeases(m *quirev1.ClaimRequest, leases []rq.Lease) (kept []rq.Lease, needed uint32) {
+func (c *claims) fitLeases(m *quirev1.ClaimRequest, leases []rq.Lease) (kept []rq.Lease, needed uint32) {
+	q := c.q
 	fit, needed := fitResponse(m, len(leases), func(i int) int {
-		return cmp.Or(q.prefetch.size(leases[i].Place), q.recentRecordBytes)
+		return cmp.Or(q.prefetch.size(leases[i].Place), q.prefetch.recentSize)
 	})
 	if q.state.Undo(leases[fit:]); needed > 0 {
-		q.offer.add(len(leases))
+		q.dispatcher.Offer(q.now(), len(leases))
 	}
 	return leases[:fit], needed
 }
 
 // fitRecords returns the records that fit in the response to m, once the first of n leased records have been read.
 // They may be larger than fitLeases assumed.
-func (q *queue) fitRecords(m *quirev1.ClaimRequest, n int, read []*quirev1.QueueRecord) (kept []*quirev1.QueueRecord, needed uint32) {
+func (c *claims) fitRecords(m *quirev1.ClaimRequest, n int, read []*quirev1.QueueRecord) (kept []*quirev1.QueueRecord, needed uint32) {
+	q := c.q
 	if len(read) == 0 {
 		return nil, 0
 	}
@@ -89,8 +68,8 @@ func (q *queue) fitRecords(m *quirev1.ClaimRequest, n int, read []*quirev1.Queue
 	fit, needed := fitResponse(m, n, size)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.recentRecordBytes = size(n - 1); needed > 0 {
-		q.offer.add(n)
+	if q.prefetch.recentSize = size(n - 1); needed > 0 {
+		q.dispatcher.Offer(q.now(), n)
 	}
 	return read[:min(fit, len(read))], needed
 }

@@ -4,20 +4,36 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/broker/coordinator/txn"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
 )
 
+// describer reports a queue's settings, counts and ages. describeOpen fills in one shard's numbers, and addPart sums them.
+// Service.Position derives the numbers for metrics from the stored state.
+type describer struct {
+	q                  *instance
+	shards             *shardSet
+	payloads           *payloads
+	missed             *missedRecords
+	toDead, toSchedule *moveJob
+	pending            *txn.Pending
+}
+
 // describe returns the queue's settings and its statistics, summed over all its shards.
-func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, error) {
-	out, unread, err := q.describeParts(ctx)
+func (ds *describer) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, error) {
+	q := ds.q
+	out, unread, err := ds.describeParts(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -28,18 +44,18 @@ func (q *queue) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, e
 	lag, err := count(ctx, q.topic, unread.From)
 	out.Depth, out.Dead = out.Depth+lag.Records, rq.DeadTotal(out.Dead)
 	out.OldestUs = backlog.Earlier(out.OldestUs, int64(lag.Oldest))
-	q.addRetentionRisk(out, lag.Oldest)
+	ds.addRetentionRisk(out, lag.Oldest)
 	return out, err
 }
 
 // describeParts returns the statistics of a queue's unacknowledged records, summed over all its shards, and the
 // records that the shards have not read.
-func (q *queue) describeParts(ctx context.Context) (*quirev1.DescribeQueueResponse, rq.Unread, error) {
-	out, unread, err := q.describeOpen(ctx)
+func (ds *describer) describeParts(ctx context.Context) (*quirev1.DescribeQueueResponse, rq.Unread, error) {
+	out, unread, err := ds.describeOpen(ctx)
 	if err != nil {
 		return nil, unread, err
 	}
-	others, err := q.callOtherParts(ctx, partRequest(&q.own.Target, peerpb.QueuePartRequest_KIND_DESCRIBE))
+	others, err := ds.shards.callOthers(ctx, ds.q.partRequest(peerpb.QueuePartRequest_KIND_DESCRIBE))
 	if err != nil {
 		return nil, unread, err
 	}
@@ -51,9 +67,20 @@ func (q *queue) describeParts(ctx context.Context) (*quirev1.DescribeQueueRespon
 	return out, unread, nil
 }
 
+// describeShard answers the first shard's request for this shard's description.
+func (ds *describer) describeShard(ctx context.Context, out *peerpb.QueuePartResponse) error {
+	d, unread, err := ds.describeOpen(ctx)
+	if err == nil {
+		out.Cursor = unread.From.Encode()
+		out.Description, err = d.MarshalVT()
+	}
+	return err
+}
+
 // describeOpen returns the statistics of the records that this queue shard has read from the log but that are
 // not yet acknowledged. It also returns the records that the shard has not read.
-func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueResponse, rq.Unread, error) {
+func (ds *describer) describeOpen(ctx context.Context) (*quirev1.DescribeQueueResponse, rq.Unread, error) {
+	q := ds.q
 	q.mu.Lock()
 	s := q.state
 	unread := s.Unread()
@@ -76,13 +103,13 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 	if err := q.own.ConfirmOwnership(ctx); err != nil {
 		return nil, unread, err
 	}
-	q.describeHeld(out)
-	q.describeRemovals(ctx, out)
-	out.Stuck = q.tx.Stuck()
+	ds.describeHeld(out)
+	ds.describeRemovals(ctx, out)
+	out.Stuck = ds.pending.Stuck()
 	if name := q.b.NodeName(); name != "" && q.b.Level().Has(feature.ShardedQueues) {
 		out.Brokers = []string{name}
 	}
-	records, err := q.readRecords(ctx, oldest, 0)
+	records, err := ds.payloads.read(ctx, oldest, 0)
 	if status.CodeOf(err) == status.DataCorrupt {
 		// A corrupt oldest record only hides its age, so report the other statistics.
 		err = nil
@@ -91,6 +118,51 @@ func (q *queue) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRespons
 		out.OldestUs = r.GetAppendTimeUs()
 	}
 	return out, unread, err
+}
+
+// describeHeld reports the records that cannot be dead-lettered or copied to the schedule for lack of space.
+func (ds *describer) describeHeld(out *quirev1.DescribeQueueResponse) {
+	ds.q.mu.Lock()
+	dying, parking := ds.q.state.Moving()
+	ds.q.mu.Unlock()
+	add := func(j *moveJob, n int) {
+		if n == 0 {
+			return
+		}
+		if err := j.checkSpace(); err != nil {
+			out.OverQuota, out.QuotaError = out.OverQuota+uint64(n), coord.MessageOf(err)
+		}
+	}
+	add(ds.toDead, dying)
+	add(ds.toSchedule, parking)
+}
+
+// describeRemovals adds this shard's unnoticed missed records to its description, and the risk to its open records.
+func (ds *describer) describeRemovals(ctx context.Context, out *quirev1.DescribeQueueResponse) {
+	q := ds.q
+	removed := q.b.Removals(q.topic)
+	q.mu.Lock()
+	u, open := ds.missed.unnoticed(removed), q.state.LogLocations()
+	out.Missed = q.state.Missed + u.count()
+	q.mu.Unlock()
+	out.Depth -= min(out.Depth, uint64(len(u.open)))
+	if i := slices.IndexFunc(open, func(p keyindex.Place) bool { return !removed.Has(p) }); i >= 0 {
+		// An unreadable record only hides the risk.
+		_ = q.b.RecordsAt(ctx, q.topic, open[i:i+1], func(_ int, h *batch.Header, _ *batch.View) { ds.addRetentionRisk(out, h.AppendTime) })
+	}
+}
+
+// addRetentionRisk notes the risk to an unfinished record in a queue's description, unless that has a greater one.
+func (ds *describer) addRetentionRisk(out *quirev1.DescribeQueueResponse, appended ident.Timestamp) {
+	_, risk := ds.q.svc.backlog.RetentionUse(ds.q.topic, appended)
+	out.Retention = greaterRisk(out.Retention, risk)
+}
+
+func greaterRisk(a, b *quirev1.RetentionRisk) *quirev1.RetentionRisk {
+	if b.GetPercent() > a.GetPercent() {
+		return b
+	}
+	return a
 }
 
 // addPart adds the statistics of another queue shard to the running total. It returns the given cursor merged
@@ -142,9 +214,4 @@ func mergeConsumers(a, b []*quirev1.QueueConsumer) (merged []*quirev1.QueueConsu
 		}
 	}
 	return merged
-}
-
-// wallClockMicros converts a time on the queue's clock to microseconds since the Unix epoch.
-func (q *queue) wallClockMicros(at time.Duration) int64 {
-	return int64(q.b.Now()) + (at - q.now()).Microseconds()
 }

@@ -27,8 +27,8 @@ func newMetrics(svc *Service) *metrics {
 		}, func() float64 { return float64(svc.ReadAheadBytes()) }),
 		svc.sessions.Gauge("quire_queue_open_records",
 			"Number of records that queues on this broker have read and that are not yet acknowledged.", func(h session.Handler) int {
-				if q, ok := h.(*queue); ok {
-					return q.state.Open()
+				if h, ok := h.(*queue); ok {
+					return h.q.state.Open()
 				}
 				return 0
 			}),

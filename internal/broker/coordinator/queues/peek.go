@@ -14,6 +14,12 @@ import (
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
+// peeker lists a queue's leased and delayed records without changing them.
+type peeker struct {
+	q        *instance
+	payloads *payloads
+}
+
 // peekPosition is the position in a paged listing of a queue's leased or delayed records. The listing first
 // covers the records that each shard of the queue tracks in memory, and then the store of delayed records (the
 // schedule).
@@ -47,15 +53,16 @@ func decodePeekPosition(token string) (p peekPosition, err error) {
 
 // peek returns a page of a queue's leased or delayed records. If the page belongs to another shard of the
 // queue, the first shard forwards the request there.
-func (q *queue) peek(ctx context.Context, m *quirev1.PeekQueueRequest) (*quirev1.PeekQueueResponse, error) {
+func (pk *peeker) peek(ctx context.Context, m *quirev1.PeekQueueRequest) (*quirev1.PeekQueueResponse, error) {
+	q := pk.q
 	at, err := decodePeekPosition(m.After)
 	switch {
 	case err != nil:
 		return nil, err
 	case at.source == inSchedule:
-		return q.peekSchedule(ctx, at, coord.PageLimit(m.Limit))
+		return pk.peekSchedule(ctx, at, coord.PageLimit(m.Limit))
 	case at.source == q.state.Number:
-		return q.peekOpen(ctx, at, m.Delayed, coord.PageLimit(m.Limit))
+		return pk.peekOpen(ctx, at, m.Delayed, coord.PageLimit(m.Limit))
 	case q.state.Number > 0 || at.source >= q.state.Of:
 		return nil, coord.PageTokenError(m.After)
 	}
@@ -67,7 +74,8 @@ func (q *queue) peek(ctx context.Context, m *quirev1.PeekQueueRequest) (*quirev1
 }
 
 // peekOpen returns a page of the leased or delayed records that this queue shard tracks in memory.
-func (q *queue) peekOpen(ctx context.Context, at peekPosition, delayed bool, limit int) (*quirev1.PeekQueueResponse, error) {
+func (pk *peeker) peekOpen(ctx context.Context, at peekPosition, delayed bool, limit int) (*quirev1.PeekQueueResponse, error) {
+	q := pk.q
 	q.mu.Lock()
 	all := q.state.Peek(q.now(), delayed, at.place)
 	q.mu.Unlock()
@@ -78,7 +86,7 @@ func (q *queue) peekOpen(ctx context.Context, at peekPosition, delayed bool, lim
 	for i := range places {
 		places[i] = all[i].Place
 	}
-	records, err := q.readRecords(ctx, places, statestore.PageBytes)
+	records, err := pk.payloads.read(ctx, places, statestore.PageBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +110,8 @@ func (q *queue) peekOpen(ctx context.Context, at peekPosition, delayed bool, lim
 
 // peekSchedule returns a page of the queue's records in the store of delayed records that are not due yet,
 // earliest first. It covers all shards.
-func (q *queue) peekSchedule(ctx context.Context, at peekPosition, limit int) (*quirev1.PeekQueueResponse, error) {
+func (pk *peeker) peekSchedule(ctx context.Context, at peekPosition, limit int) (*quirev1.PeekQueueResponse, error) {
+	q := pk.q
 	schedule, err := q.b.StateStore(ctx, scheduleTopic)
 	if err != nil {
 		return nil, err
@@ -110,7 +119,7 @@ func (q *queue) peekSchedule(ctx context.Context, at peekPosition, limit int) (*
 	if now := uint64(q.b.Now()); at.due < now {
 		at = peekPosition{source: inSchedule, due: now}
 	}
-	prefix, trimmed := q.schedulePrefix(), q.b.TrimFilter(q.topic)
+	prefix, trimmed := q.keys.schedulePrefix(), q.b.TrimFilter(q.topic)
 	list := statestore.Pages{Store: schedule, Prefix: prefix, After: appendPlace(binary.BigEndian.AppendUint64(slices.Clip(prefix), at.due), at.place)}
 	out := &quirev1.PeekQueueResponse{}
 	for size, more := 0, true; more; {

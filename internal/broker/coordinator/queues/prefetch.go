@@ -37,13 +37,15 @@ func (b *prefetchBudget) startFetch(wanted int) int {
 
 func (b *prefetchBudget) endFetch(granted int) { b.fetching.Add(-int64(granted)) }
 
-// prefetchBuffer holds the payloads of the records that a queue has read ahead. It is guarded by queue.mu.
+// prefetchBuffer holds the payloads of the records that a queue has read ahead. It is guarded by q.mu.
 type prefetchBuffer struct {
 	memory  *prefetchBudget
 	records map[keyindex.Place]prefetchedRecord
 	bytes   int64
 	slab    *slab // the slab being filled
 	closed  bool
+	// recentSize is the size that recently read records have in a response, whether or not they were buffered.
+	recentSize int
 }
 
 // prefetchedRecord is a buffered record with its size in a response.

@@ -2,288 +2,164 @@ package queues
 
 import (
 	"context"
-	"crypto/rand"
-	"sync"
 	"time"
 
-	"github.com/zeebo/xxh3"
-
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/session"
-	"github.com/quirelog/quire/internal/broker/coordinator/txn"
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
-	"github.com/quirelog/quire/internal/state/keyindex"
-	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
-// queue is the in-memory instance of a queue, or of one shard of a queue, that this broker coordinates.
+// storeMaintenanceInterval is how often a loaded queue checks its entries in the store of dead letters.
+const storeMaintenanceInterval = 30 * time.Second
+
+// queue is the session.Handler of a queue, or of one shard of a queue. It connects the parts, and passes each request to
+// one of them.
 type queue struct {
-	env         *coord.Env
-	b           Broker
-	svc         *Service
-	own         *session.Session
-	tx          *txn.Pending
-	topic, name string
-	key         []byte
-	part        rq.Part
-	// mu is the session's lock.
-	mu *sync.Mutex
+	q *instance
 
-	began time.Time
-	// nonce is included in every receipt. It is chosen at random on takeover, which invalidates earlier leases,
-	// unless the previous coordinator handed it over with its leases. tag is a hash of the queue's key that
-	// identifies the queue in receipts.
-	nonce [8]byte
-	tag   uint32
+	shards       shardSet
+	sharder      sharder
+	scheduled    scheduleStore
+	rescuer      rescuer
+	payloads     payloads
+	scheduler    scheduler
+	reader       logReader
+	dead         deadLetters
+	claims       claims
+	settler      settler
+	transactions transactions
+	redriver     redriver
+	missed       missedRecords
+	describer    describer
+	peeker       peeker
+	controls     controls
+	resetter     resetter
 
-	// keyed is set if the topic is read by key, and compacted if it is a cache or counter. keyedMaintained is when
-	// maintainKeyed last ran, and recoverLock is held by recoverRecords.
-	keyed, compacted bool
-	keyedMaintained  time.Time
-	recoverLock      chan struct{}
-
-	// state is guarded by mu, except for its Part, LayoutID and Generation, which are immutable.
-	state *rq.State
-	// prefetch holds the payloads of records that were read but not yet claimed.
-	prefetch prefetchBuffer
-	// recentRecordBytes is the size that recently read records have in a response. offer counts the ready records
-	// that were too large for a claim.
-	recentRecordBytes int
-	offer             offer
-	// changed is closed and replaced when records may have become ready.
-	changed chan struct{}
-	reader  reader
-	// nextDue is the earliest delivery time among the delayed records that are still waiting in their store
-	// (the schedule), or 0 if there are none. scanning is true while that store is being scanned for due
-	// records.
-	nextDue  ident.Timestamp
-	scanning bool
-	// retryScanAt is the earliest time at which a failed scan of the store of delayed records is retried.
-	retryScanAt time.Time
-	// leaving holds delayed records that have been acknowledged or dead-lettered, and which a scan of the
-	// delayed-record store must therefore skip. The value is the record's delivery time if it may still be in
-	// the store, or 0 if it has been deleted but the running scan may already have read it.
-	leaving map[keyindex.Place]ident.Timestamp
-	// overflowed marks the unacknowledged delayed records whose values are so large that they are stored under
-	// a separate key; see encodeStored.
-	overflowed map[keyindex.Place]bool
-	used       time.Time
-	// deadLetterJob writes dead letters in the background, and scheduleJob copies records with long delays to
-	// the store of delayed records.
-	deadLetterJob, scheduleJob moveJob
-	// deadLock is held while dead letters are redriven or discarded, so that two requests cannot both redrive one.
-	deadLock chan struct{}
-	// resetLock is held while a reset is prepared. sweeping is true while the scheduled records that a reset has
-	// removed are being deleted.
-	resetLock chan struct{}
-	sweeping  bool
-
-	meter rq.Meter
-	// sharding is true while the queue is being sharded. If shardCount is positive, the next write of the state
-	// splits the queue into that many shards.
-	sharding   bool
-	shardCount int
-	// resuming is true while a background goroutine propagates a settings change or a deletion to the queue's
-	// other shards.
-	resuming bool
+	// storesMaintained is when maintainStores last did its work.
+	storesMaintained time.Time
 }
-
-// now returns the queue's monotonic time, which is always positive.
-func (q *queue) now() time.Duration { return time.Since(q.began) + 1 }
 
 // NewSession implements session.Service.
 func (svc *Service) NewSession(own *session.Session) (session.Handler, session.Outbox) {
-	q := &queue{
+	q := &instance{
 		env: svc.env, b: svc.b, svc: svc, own: own, topic: own.Topic, name: own.Name, key: own.Key, part: own.Part, mu: own.Mutex(),
-		prefetch: prefetchBuffer{memory: &svc.ahead}, reader: reader{ahead: minReadAhead},
-		began: time.Now(), used: time.Now(), changed: make(chan struct{}), deadLock: make(chan struct{}, 1),
-		resetLock: make(chan struct{}, 1), recoverLock: make(chan struct{}, 1), keyedMaintained: time.Now(),
-		leaving: map[keyindex.Place]ident.Timestamp{}, overflowed: map[keyindex.Place]bool{},
+		receipts: newReceipts(own.Key), prefetch: prefetchBuffer{memory: &svc.ahead},
+		began: time.Now(), used: time.Now(), changed: make(chan struct{}),
 	}
-	q.deadLetterJob = moveJob{failureMessage: "dead letters are not written yet", moveBatch: q.writeDeadLetters}
-	q.scheduleJob = moveJob{failureMessage: "failed to write delayed records to the schedule", moveBatch: q.copyToSchedule}
-	_, _ = rand.Read(q.nonce[:]) // never fails
-	q.tx = svc.relays.NewPending(own, q)
-	return q, q.tx
+	h := &queue{q: q, storesMaintained: time.Now()}
+	h.shards = shardSet{q: q}
+	h.sharder = sharder{q: q}
+	h.scheduled = newScheduleStore(q)
+	h.rescuer = rescuer{q: q, recovering: newRequestLock()}
+	h.payloads = payloads{q: q, scheduled: &h.scheduled, rescuer: &h.rescuer}
+	h.scheduler = scheduler{q: q, scheduled: &h.scheduled, payloads: &h.payloads}
+	h.reader = logReader{q: q, scheduler: &h.scheduler}
+	h.dead = deadLetters{q: q, shards: &h.shards, scheduled: &h.scheduled, payloads: &h.payloads}
+	h.scheduler.job, h.dead.job = h.scheduler.newJob(h.reader.useFreedSlots), h.dead.newJob(h.reader.useFreedSlots)
+	h.claims = claims{q: q, sharder: &h.sharder, payloads: &h.payloads, scheduler: &h.scheduler, reader: &h.reader}
+	h.settler = settler{q: q, scheduled: &h.scheduled, dead: &h.dead}
+	h.transactions = transactions{q: q, scheduled: &h.scheduled, reader: &h.reader, dead: &h.dead}
+	h.transactions.pending = svc.relays.NewPending(own, &h.transactions)
+	h.redriver = redriver{q: q, shards: &h.shards, scheduler: &h.scheduler, dead: &h.dead, settling: newRequestLock()}
+	h.missed = missedRecords{q: q, shards: &h.shards, payloads: &h.payloads, reader: &h.reader}
+	h.describer = describer{
+		q: q, shards: &h.shards, payloads: &h.payloads, missed: &h.missed,
+		toDead: h.dead.job, toSchedule: h.scheduler.job, pending: h.transactions.pending,
+	}
+	h.peeker = peeker{q: q, payloads: &h.payloads}
+	h.controls = controls{q: q, shards: &h.shards, reader: &h.reader, missed: &h.missed}
+	h.resetter = resetter{q: q, shards: &h.shards, dead: &h.dead, describer: &h.describer, preparing: newRequestLock()}
+	return h, h.transactions.pending
 }
 
-// Restore loads the stored state, or creates the state of a new queue.
-func (q *queue) Restore(ctx context.Context, stored []byte) (found session.Restored, err error) {
-	_, _, found.HandedOver = rq.HandoverInfo(stored, 0)
-	q.tag = uint32(xxh3.Hash(q.key))
-	if q.keyed, q.compacted, err = q.b.KeyedTopic(q.topic); err != nil {
-		return found, err
-	}
-	var first *rq.State
-	if q.part.Number > 0 {
-		if first, stored, err = q.partState(ctx, stored); err != nil {
-			return found, err
-		}
-	}
-	if stored != nil {
-		if found.Repaired, err = q.loadState(stored); err != nil {
-			return found, err
-		}
-		q.nextDue = 1 // scan the schedule on the first claim
-		if first == nil {
-			first = q.state
-			first.AbortReset()
-		}
-		return found, q.state.ApplyReset(first)
-	}
-	at, err := q.b.Resolve(ctx, q.topic, logreader.Start{})
-	q.state = rq.New(rq.Settings{MaxAttempts: rq.DefaultAttempts}, at)
-	return found, err
-}
-
-// loadState decodes a stored state, and continues the leases that were handed over with it.
-func (q *queue) loadState(stored []byte) (repaired bool, err error) {
-	nonce, clock, handed := rq.HandoverInfo(stored, q.b.Now())
-	if handed {
-		q.began = time.Now().Add(-clock)
-	}
-	if q.state, repaired, err = rq.LoadOrRepair(stored, q.now(), q.b.Now()); err != nil {
-		return false, q.svc.dir.ExplainCorrupt(q.key, err)
-	}
-	if repaired {
-		q.env.Log.Warn("repaired the corrupt state of a queue, which listed some jobs twice", "topic", q.topic, "queue", q.name, "part", q.part.Number)
-	}
-	// The original of a restored cluster has issued further receipts with the same nonce.
-	if handed && !q.own.Restored() && !repaired {
-		q.nonce = nonce
-	}
-	return repaired, nil
-}
-
-func (q *queue) Encode(b []byte) []byte {
-	if q.shardCount > 0 {
-		return q.encodeSharded(b)
-	}
-	if q.own.IsLast() && q.b.Level().Has(feature.QueueState2) {
-		return q.state.HandOver(b, q.now(), q.b.Now(), q.nonce)
-	}
-	return q.state.Store(b, q.now(), q.b.Now(), q.b.Level())
-}
-
-// OnClose logs the loss of a queue that has leases, because their receipts become stale unless they were handed over.
-// The caller must hold q.mu.
-func (q *queue) OnClose(err error) {
-	if !q.own.IsOpened() {
-		return // the takeover failed, so this broker never served the queue
-	}
-	if err == coord.ErrDeleted || err == errReset || q.state.NeedsReset(q.state) || q.state.Leased() == 0 {
-		return
-	}
-	q.env.Log.Info("stopped coordinating a queue that has leases", "topic", q.topic, "queue", q.name, "part", q.part.Number,
-		"leases", q.state.Leased(), "planned", q.own.Draining() || q.own.IsLast(), "reason", err)
-}
-
-// OnDurable is called after the queue's state has been written. It unblocks the records of an ordered queue
-// that were waiting for the ack of an earlier record to become durable. The caller must hold q.mu.
-func (q *queue) OnDurable() {
-	if q.state.MarkDurable() {
-		q.Notify()
-	}
-	q.refillLagging()
-}
-
-// Notify wakes the waiting claims, and frees the prefetch buffer if the session is closed. The caller must hold
-// q.mu.
-func (q *queue) Notify() {
-	if q.own.Err() != nil {
-		q.prefetch.close()
-	}
-	close(q.changed)
-	q.changed = make(chan struct{})
-}
-
-// countMissed counts n records that retention or compaction removed before they were acknowledged or dead-lettered. The
-// caller must hold q.mu.
-func (q *queue) countMissed(n uint64) {
-	q.state.Missed += n
-	q.svc.records.WithLabelValues("missed").Add(float64(n))
-}
-
-// dropMissing removes an unacknowledged record whose payload no longer exists. If the payload was in the log,
-// retention removed it, and the record counts as missed. If it was in the store of delayed records, an earlier
-// coordinator finished the record but did not save its state afterwards. The caller must hold q.mu.
-func (q *queue) dropMissing(p keyindex.Place) {
-	if due := q.state.Due(p); due == 0 {
-		q.countMissed(1)
-	} else if trimmed := q.b.TrimFilter(q.topic); trimmed != nil && trimmed(p) {
-		q.countMissed(1)
-		// The record was trimmed from the topic, so mark its copy in the delayed-record store for deletion.
-		q.leaving[p], q.overflowed[p] = due, true
-	}
-	q.state.Forget(p)
-}
-
-// Serve dispatches a queue request.
-func (q *queue) Serve(ctx context.Context, m wire.Message) (wire.Message, error) {
+// Serve implements session.Handler.
+func (h *queue) Serve(ctx context.Context, m wire.Message) (wire.Message, error) {
 	switch m := m.(type) {
 	case *quirev1.ClaimRequest:
-		return q.claim(ctx, m)
+		return h.claims.serve(ctx, m)
 	case *quirev1.SettleRequest:
-		return q.settle(ctx, m)
+		return h.settler.serve(ctx, m)
 	case *quirev1.CommitRequest:
-		return q.commitJobs(ctx, m)
+		return h.transactions.commit(ctx, m)
 	case *quirev1.DescribeQueueRequest:
-		return q.describe(ctx)
-	case *quirev1.AlterQueueRequest:
-		return q.alter(ctx, m)
-	case *quirev1.ListDeadLettersRequest:
-		return q.listDead(ctx, m)
-	case *quirev1.SettleDeadLettersRequest:
-		return q.settleDead(ctx, m)
-	case *quirev1.PauseRequest:
-		return q.pause(ctx, m)
-	case *quirev1.ResetQueueRequest:
-		return q.reset(ctx, m)
-	case *quirev1.PreviewResetRequest:
-		return q.previewReset(ctx, m)
+		return h.describer.describe(ctx)
 	case *quirev1.PeekQueueRequest:
-		return q.peek(ctx, m)
+		return h.peeker.peek(ctx, m)
+	case *quirev1.AlterQueueRequest:
+		return h.controls.alter(ctx, m)
+	case *quirev1.PauseRequest:
+		return h.controls.pause(ctx, m)
+	case *quirev1.ResetQueueRequest:
+		return h.resetter.reset(ctx, m)
+	case *quirev1.PreviewResetRequest:
+		return h.resetter.preview(ctx, m)
+	case *quirev1.ListDeadLettersRequest:
+		return h.dead.list(ctx, m)
 	case *quirev1.CountDeadReasonsRequest:
-		return q.countReasons(ctx, m)
+		return h.dead.countReasons(ctx, m)
+	case *quirev1.SettleDeadLettersRequest:
+		return h.redriver.settle(ctx, m)
 	case *quirev1.SettleDeadByReasonRequest:
-		return q.settleByReason(ctx, m)
+		return h.redriver.settleByReason(ctx, m)
 	case *peerpb.QueuePartRequest:
-		return q.servePart(ctx, m)
+		return h.servePart(ctx, m)
 	}
 	return nil, coord.ErrUnexpectedRequest
 }
 
+// servePart handles an internal request for one shard of a queue, sent by another shard or by a broker that routes client
+// requests.
+func (h *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (out *peerpb.QueuePartResponse, err error) {
+	out = &peerpb.QueuePartResponse{}
+	switch m.Kind {
+	case peerpb.QueuePartRequest_KIND_WAIT:
+		err = h.claims.watch(ctx)
+	case peerpb.QueuePartRequest_KIND_FOLLOW:
+		err = h.shards.syncWithFirstPart(ctx)
+	case peerpb.QueuePartRequest_KIND_DESCRIBE:
+		err = h.describer.describeShard(ctx, out)
+	case peerpb.QueuePartRequest_KIND_CHECK_EMPTY:
+		err = h.controls.checkShardEmpty()
+	case peerpb.QueuePartRequest_KIND_COUNT_DEAD:
+		out.Dead, err = h.dead.count(ctx)
+	case peerpb.QueuePartRequest_KIND_CLEAR_MISSED:
+		err = h.missed.clearOwn(ctx)
+	case peerpb.QueuePartRequest_KIND_RELEASE_DEAD:
+		err = h.redriver.release(ctx, m.DeadLetters)
+	default:
+		return nil, coord.ErrUnexpectedRequest
+	}
+	return out, err
+}
+
 // Maintain expires leases, restarts background work, saves unsaved state, and unloads the queue if it is idle.
-func (q *queue) Maintain() {
+func (h *queue) Maintain() {
+	q := h.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.own.Err() != nil {
 		return
 	}
-	if q.resume(); q.state.Deleting {
+	if h.shards.resume(); q.state.Deleting {
 		return
 	}
-	q.shardIfBusy()
-	q.startSweep()
+	h.sharder.shardIfBusy()
+	h.resetter.startSweep()
 	q.state.ExpireConsumers(q.now())
 	ready := q.state.Ready()
 	q.state.Expire(q.now())
-	q.startDeadLettering()
-	// Move records with long delays to the delayed-record store, including any that the previous coordinator did
-	// not finish moving.
-	q.park()
-	q.retryHeld(&q.deadLetterJob)
-	q.retryHeld(&q.scheduleJob)
+	// These calls also move the records that the previous coordinator did not finish moving.
+	h.dead.submit()
+	h.scheduler.park()
+	h.dead.job.retryHeld()
+	h.scheduler.job.retryHeld()
 	if q.state.Ready() > ready {
-		q.Notify()
+		q.notify()
 	}
-	q.maintainReader()
-	q.maintainKeyed()
+	h.reader.maintain()
+	h.maintainStores()
 	if q.own.Unsaved() {
 		_ = q.own.Save()
 		return
@@ -293,11 +169,13 @@ func (q *queue) Maintain() {
 	}
 }
 
-// pause stops or resumes the queue's deliveries, and responds once all its shards have done so.
-func (q *queue) pause(ctx context.Context, m *quirev1.PauseRequest) (*quirev1.PauseResponse, error) {
-	q.mu.Lock()
-	q.state.SetPaused(!m.Resume)
-	q.Notify()
-	q.mu.Unlock()
-	return &quirev1.PauseResponse{}, q.publish(ctx)
+// maintainStores periodically looks for redriven records that the queue was not notified of, and deletes the rescued
+// copies of finished records. The caller must hold q.mu.
+func (h *queue) maintainStores() {
+	if !h.q.requeues() || time.Since(h.storesMaintained) < storeMaintenanceInterval || !h.q.b.KnowsStateStore(deadTopic) {
+		return
+	}
+	h.storesMaintained = time.Now()
+	h.scheduler.loadRedriven()
+	h.rescuer.startCleanUp()
 }

@@ -17,17 +17,18 @@ import (
 // reasons, so that writing a dead letter stays a single write.
 const deadScanTime = time.Second
 
-// scanLetters calls visit with successive pages of the dead letters that follow the given ID, for about deadScanTime.
+// scan calls visit with successive pages of the dead letters that follow the given ID, for about deadScanTime.
 // It returns the ID after which to continue, or "" at the end.
 //
 // The letters have no record values if those are stored separately. A damaged letter has only its ID.
-func (q *queue) scanLetters(ctx context.Context, after string, visit func([]*quirev1.DeadLetter) error) (next string, err error) {
+func (dl *deadLetters) scan(ctx context.Context, after string, visit func([]*quirev1.DeadLetter) error) (next string, err error) {
+	q := dl.q
 	dead, err := q.b.StateStore(ctx, deadTopic)
 	if err != nil {
 		return "", err
 	}
 	list := statestore.Pages{Store: dead, Prefix: letterPrefix(q.key)}
-	if key, ok := q.letterKey(after); ok {
+	if key, ok := q.keys.letterOfID(after); ok {
 		list.After = key
 	} else if after != "" {
 		return "", coord.PageTokenError(after)
@@ -43,7 +44,7 @@ func (q *queue) scanLetters(ctx context.Context, after string, visit func([]*qui
 			if decodeStored(items[i].Value, letters[i]) != nil {
 				letters[i] = &quirev1.DeadLetter{}
 			}
-			letters[i].Id = q.letterID(&items[i])
+			letters[i].Id = dl.id(&items[i])
 		}
 		if err := visit(letters); err != nil || !more {
 			return "", err
@@ -56,14 +57,14 @@ func (q *queue) scanLetters(ctx context.Context, after string, visit func([]*qui
 
 // countReasons counts one page of the queue's dead letters by failure reason, and returns a cursor for the next
 // page.
-func (q *queue) countReasons(ctx context.Context, m *quirev1.CountDeadReasonsRequest) (*quirev1.CountDeadReasonsResponse, error) {
+func (dl *deadLetters) countReasons(ctx context.Context, m *quirev1.CountDeadReasonsRequest) (*quirev1.CountDeadReasonsResponse, error) {
 	if m.After == "" {
-		if _, err := q.awaitLetters(ctx); err != nil {
+		if _, err := dl.awaitWritten(ctx); err != nil {
 			return nil, err
 		}
 	}
 	var tally rq.ReasonTally
-	next, err := q.scanLetters(ctx, m.After, func(letters []*quirev1.DeadLetter) error {
+	next, err := dl.scan(ctx, m.After, func(letters []*quirev1.DeadLetter) error {
 		for _, l := range letters {
 			tally.Add(rq.ReasonCount{Reason: l.Reason, Count: 1, LastDied: ident.Timestamp(l.DiedUs)})
 		}
@@ -80,11 +81,11 @@ func (q *queue) countReasons(ctx context.Context, m *quirev1.CountDeadReasonsReq
 //
 // The first request only returns a cursor with the current time, and later dead letters are left alone. A retry thus
 // selects the same dead letters, and the operation ends even if a consumer rejects the redriven records again.
-func (q *queue) settleByReason(ctx context.Context, m *quirev1.SettleDeadByReasonRequest) (*quirev1.SettleDeadByReasonResponse, error) {
+func (rd *redriver) settleByReason(ctx context.Context, m *quirev1.SettleDeadByReasonRequest) (*quirev1.SettleDeadByReasonResponse, error) {
 	out := &quirev1.SettleDeadByReasonResponse{}
 	if m.After == "" {
-		_, err := q.awaitLetters(ctx)
-		out.Next = "." + strconv.FormatInt(int64(q.b.Now()), 36)
+		_, err := rd.dead.awaitWritten(ctx)
+		out.Next = "." + strconv.FormatInt(int64(rd.q.b.Now()), 36)
 		return out, err
 	}
 	after, began, _ := strings.Cut(m.After, ".")
@@ -92,7 +93,7 @@ func (q *queue) settleByReason(ctx context.Context, m *quirev1.SettleDeadByReaso
 	if err != nil {
 		return nil, coord.PageTokenError(m.After)
 	}
-	next, err := q.scanLetters(ctx, after, func(letters []*quirev1.DeadLetter) error {
+	next, err := rd.dead.scan(ctx, after, func(letters []*quirev1.DeadLetter) error {
 		some := &quirev1.SettleDeadLettersRequest{Redrive: m.Redrive, AllReaders: m.AllReaders}
 		for _, l := range letters {
 			// A dead letter that cannot be decoded can be discarded, but not redriven.
@@ -104,7 +105,7 @@ func (q *queue) settleByReason(ctx context.Context, m *quirev1.SettleDeadByReaso
 		if len(some.Ids) == 0 {
 			return nil
 		}
-		res, err := q.settleDead(ctx, some)
+		res, err := rd.settle(ctx, some)
 		if err == nil {
 			out.Settled += uint64(len(some.Ids) - len(res.Unknown))
 		}

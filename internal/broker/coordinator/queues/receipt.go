@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"crypto/rand"
 	"encoding/base64"
 	"encoding/binary"
 	"time"
@@ -13,42 +14,59 @@ import (
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
-// receipt encodes the opaque token that identifies a lease to a consumer (Q4). It contains the coordinator's
-// nonce, the record's location, the attempt number, the delivery time in milliseconds on the queue's clock, the
-// due time of a delayed record, and a 4-byte tag that identifies the queue. Receipts of released versions lack
-// the last three. A final byte, omitted if it is 0, routes the receipt to the right shard of the queue.
+// receipts encodes and decodes the receipts of one queue. A receipt is the opaque token that identifies a lease to a
+// consumer (Q4). It contains the coordinator's nonce, the record's location, the attempt number, the delivery time in
+// milliseconds on the queue's clock, the due time of a delayed record, and a 4-byte tag that identifies the queue. Receipts
+// of released versions lack the last three. A final byte, omitted if it is 0, routes the receipt to the right shard of the
+// queue.
+type receipts struct {
+	// nonce is chosen at random on takeover, which invalidates earlier leases, unless the previous coordinator handed it
+	// over with its leases.
+	nonce      [8]byte
+	queueHash  uint32
+	generation uint64
+}
 
-func (q *queue) receipt(l rq.Lease) string {
-	b := append(make([]byte, 0, 40), q.nonce[:]...)
+// newReceipts returns receipts with a new nonce, given the key of the queue's state.
+func newReceipts(key []byte) receipts {
+	rs := receipts{queueHash: queueHash(key)}
+	_, _ = rand.Read(rs.nonce[:]) // never fails
+	return rs
+}
+
+func queueHash(key []byte) uint32 { return uint32(xxh3.Hash(key)) }
+
+func (rs *receipts) encode(l rq.Lease) string {
+	b := append(make([]byte, 0, 40), rs.nonce[:]...)
 	b = binary.AppendUvarint(b, uint64(l.Place.Range))
 	b = binary.AppendUvarint(b, uint64(l.Place.Offset))
 	b = binary.AppendUvarint(b, uint64(l.Attempt))
 	b = binary.AppendUvarint(b, uint64(l.Since/time.Millisecond))
 	b = binary.AppendUvarint(b, uint64(l.Due))
-	b = binary.LittleEndian.AppendUint32(b, q.receiptTag())
+	b = binary.LittleEndian.AppendUint32(b, rs.tag())
 	if l.Slot > 0 {
 		b = append(b, byte(l.Slot))
 	}
 	return "r" + base64.RawURLEncoding.EncodeToString(b)
 }
 
-// receiptTag returns the value that ties a receipt to this queue. It changes when the queue is reset, which
-// invalidates all earlier receipts.
-func (q *queue) receiptTag() uint32 {
-	return q.tag ^ uint32(q.state.Generation) ^ uint32(q.state.Generation>>32)
-}
-
-// leaseOfReceipt decodes a receipt. ok is false if it is malformed, belongs to another queue, or predates a reset. A
+// decode decodes a receipt. ok is false if it is malformed, belongs to another queue, or predates a reset. A
 // receipt with another coordinator's nonce yields a lease with Since set to 0, which is never active.
-func (q *queue) leaseOfReceipt(receipt string) (l rq.Lease, ok bool) {
+func (rs *receipts) decode(receipt string) (l rq.Lease, ok bool) {
 	r, ok := parseReceipt(receipt)
-	if !ok || r.Since > 0 && r.tag != q.receiptTag() {
+	if !ok || r.Since > 0 && r.tag != rs.tag() {
 		return l, false
 	}
-	if r.nonce != q.nonce {
+	if r.nonce != rs.nonce {
 		r.Since = 0
 	}
 	return r.Lease, true
+}
+
+// tag returns the value that ties a receipt to this queue. It changes when the queue is reset, which
+// invalidates all earlier receipts.
+func (rs *receipts) tag() uint32 {
+	return rs.queueHash ^ uint32(rs.generation) ^ uint32(rs.generation>>32)
 }
 
 // slotOfReceipt returns a receipt's slot, the byte that routes it to one shard of a queue. A malformed receipt

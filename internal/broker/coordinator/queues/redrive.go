@@ -47,95 +47,55 @@ const (
 	copySuffix = ".copy"
 )
 
-// markerPrefix returns the key prefix of the markers that record the queue's redrive attempts. It shares the
-// prefix of the queue's oversized values, so that deleting the queue removes the markers too. The keys cannot
-// collide, because no range ID starts with these bytes.
-func (q *queue) markerPrefix() []byte { return append(overflowKey(queuePrefix(q.key)), "redrive"...) }
-
-// markerKey returns the key under which an attempt to redrive the given dead letter is recorded.
-func (q *queue) markerKey(letterKey []byte) []byte {
-	return append(q.markerPrefix(), letterKey[len(letterKey)-placeSize:]...)
-}
-
-// loadMarkers returns, for each interrupted redrive of the queue, the cursor at which the topic ended before
-// the attempt. The result is indexed by markerKey and is usually empty.
-func (q *queue) loadMarkers(ctx context.Context, dead *statestore.Store) (map[string]string, error) {
-	markers := map[string]string{}
-	list := statestore.Pages{Store: dead, Prefix: q.markerPrefix()}
-	for more := q.b.Level().Has(feature.RedriveMarkers); more; {
-		var items []kv.KeyValue
-		var err error
-		if items, more, err = list.Next(ctx, statestore.MaxPageKeys); err != nil {
-			return nil, err
-		}
-		for i := range items {
-			markers[string(items[i].Key)] = string(items[i].Value)
-		}
-	}
-	return markers, nil
-}
-
 // redrive has dead letters delivered again. It returns those that it has appended for all readers, which the caller
 // must delete.
-func (q *queue) redrive(ctx context.Context, dead *statestore.Store, letters []*storedLetter, allReaders bool) ([]*storedLetter, error) {
+func (rd *redriver) redrive(ctx context.Context, dead *statestore.Store, letters []*storedLetter, allReaders bool) ([]*storedLetter, error) {
+	q := rd.q
 	if allReaders && q.compacted {
 		return nil, status.New(status.WrongTopicType, "cannot redrive to all readers of topic %q, because that would overwrite a newer "+
 			"value or add a delta twice: redrive to this queue alone", q.topic)
 	}
-	appended, err := q.findRedriven(ctx, letters)
+	appended, err := rd.findRedriven(ctx, letters)
 	if err != nil {
 		return nil, err
 	}
 	if allReaders || !q.requeues() {
-		return letters, q.appendAgain(ctx, dead, letters, batch.Data, appended)
+		return letters, rd.appendAgain(ctx, dead, letters, batch.Data, appended)
 	}
 	// An interrupted redrive for all readers has reached this queue too, so it only remains to delete the dead letter.
 	var delivered, own []*storedLetter
 	for _, l := range letters {
-		if appended[q.redriveID(l.letter, batch.Data)] {
+		if appended[rd.redriveID(l.letter, batch.Data)] {
 			delivered = append(delivered, l)
 		} else {
 			own = append(own, l)
 		}
 	}
 	if !q.keyed {
-		if err := q.appendAgain(ctx, dead, own, batch.Restated, appended); err != nil {
+		if err := rd.appendAgain(ctx, dead, own, batch.Restated, appended); err != nil {
 			return nil, err
 		}
 		for _, l := range own {
-			setRedriveHeaders(l.letter.Record, q.redriveID(l.letter, batch.Restated))
+			setRedriveHeaders(l.letter.Record, rd.redriveID(l.letter, batch.Restated))
 		}
 	}
-	if err := q.requeue(ctx, dead, own); err != nil {
+	if err := rd.requeue(ctx, dead, own); err != nil {
 		return nil, err
 	}
-	q.deleteMarkers(ctx, dead, own)
+	rd.deleteMarkers(ctx, dead, own)
 	return delivered, nil
-}
-
-// deleteMarkers deletes the markers of dead letters that no longer exist. Until then, a retry needs them to avoid
-// duplicates. A leftover marker is harmless and is deleted with the queue.
-func (q *queue) deleteMarkers(ctx context.Context, dead *statestore.Store, letters []*storedLetter) {
-	var markers [][]byte
-	for _, l := range letters {
-		if l.marker != "" {
-			markers = append(markers, q.markerKey(l.key))
-		}
-	}
-	if err := dead.Delete(ctx, markers...); err != nil {
-		q.env.Log.Warn("failed to delete redrive markers", "topic", q.topic, "queue", q.name, "err", err)
-	}
 }
 
 // appendAgain appends the records of dead letters to the topic, in a batch of the given kind. It skips those whose
 // message IDs are in appended.
-func (q *queue) appendAgain(
+func (rd *redriver) appendAgain(
 	ctx context.Context, dead *statestore.Store, letters []*storedLetter, kind batch.Kind, appended map[string]bool,
 ) error {
+	q := rd.q
 	b := batch.NewBuilder(batch.Options{Kind: kind})
 	var pending []*storedLetter
 	for _, l := range letters {
-		id := q.redriveID(l.letter, kind)
+		id := rd.redriveID(l.letter, kind)
 		if appended[id] {
 			continue
 		}
@@ -156,7 +116,7 @@ func (q *queue) appendAgain(
 	if len(pending) == 0 {
 		return nil
 	}
-	if err := q.writeMarkers(ctx, dead, pending); err != nil {
+	if err := rd.writeMarkers(ctx, dead, pending); err != nil {
 		return err
 	}
 	if err := q.own.ConfirmOwnership(ctx); err != nil {
@@ -173,10 +133,29 @@ func (q *queue) appendAgain(
 	}
 }
 
+// loadMarkers returns, for each interrupted redrive of the queue, the cursor at which the topic ended before
+// the attempt. The result is indexed by storeKeys.marker and is usually empty.
+func (rd *redriver) loadMarkers(ctx context.Context, dead *statestore.Store) (map[string]string, error) {
+	markers := map[string]string{}
+	list := statestore.Pages{Store: dead, Prefix: rd.q.keys.markerPrefix()}
+	for more := rd.q.b.Level().Has(feature.RedriveMarkers); more; {
+		var items []kv.KeyValue
+		var err error
+		if items, more, err = list.Next(ctx, statestore.MaxPageKeys); err != nil {
+			return nil, err
+		}
+		for i := range items {
+			markers[string(items[i].Key)] = string(items[i].Value)
+		}
+	}
+	return markers, nil
+}
+
 // writeMarkers stores the topic's current end beside each dead letter that is about to be redriven, so that a
 // retry knows where to search for the record. An existing marker is kept, because the append that followed it
 // may still be applied.
-func (q *queue) writeMarkers(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {
+func (rd *redriver) writeMarkers(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {
+	q := rd.q
 	if !q.b.Level().Has(feature.RedriveMarkers) {
 		return nil
 	}
@@ -189,15 +168,30 @@ func (q *queue) writeMarkers(ctx context.Context, dead *statestore.Store, letter
 	for _, l := range letters {
 		if l.marker == "" {
 			l.marker = cursor
-			changes = append(changes, kv.Change{Key: q.markerKey(l.key), Value: []byte(cursor)})
+			changes = append(changes, kv.Change{Key: q.keys.marker(l.key), Value: []byte(cursor)})
 		}
 	}
 	return dead.Write(changes...)
 }
 
+// deleteMarkers deletes the markers of dead letters that no longer exist. Until then, a retry needs them to avoid
+// duplicates. A leftover marker is harmless and is deleted with the queue.
+func (rd *redriver) deleteMarkers(ctx context.Context, dead *statestore.Store, letters []*storedLetter) {
+	q := rd.q
+	var markers [][]byte
+	for _, l := range letters {
+		if l.marker != "" {
+			markers = append(markers, q.keys.marker(l.key))
+		}
+	}
+	if err := dead.Delete(ctx, markers...); err != nil {
+		q.env.Log.Warn("failed to delete redrive markers", "topic", q.topic, "queue", q.name, "err", err)
+	}
+}
+
 // findRedriven searches the topic for records of the given dead letters that an interrupted redrive has already
 // appended, and returns their message IDs.
-func (q *queue) findRedriven(ctx context.Context, letters []*storedLetter) (map[string]bool, error) {
+func (rd *redriver) findRedriven(ctx context.Context, letters []*storedLetter) (map[string]bool, error) {
 	wanted := map[string]map[string]bool{} // the IDs of the redrives to look for, by the cursor at which to start
 	for _, l := range letters {
 		if l.marker == "" {
@@ -206,11 +200,11 @@ func (q *queue) findRedriven(ctx context.Context, letters []*storedLetter) (map[
 		if wanted[l.marker] == nil {
 			wanted[l.marker] = map[string]bool{}
 		}
-		wanted[l.marker][q.redriveID(l.letter, batch.Data)] = true
+		wanted[l.marker][rd.redriveID(l.letter, batch.Data)] = true
 	}
 	found := map[string]bool{}
 	for _, cursor := range slices.Sorted(maps.Keys(wanted)) {
-		if err := q.searchMessages(ctx, cursor, wanted[cursor], found); err != nil {
+		if err := rd.searchMessages(ctx, cursor, wanted[cursor], found); err != nil {
 			return nil, err
 		}
 	}
@@ -219,7 +213,8 @@ func (q *queue) findRedriven(ctx context.Context, letters []*storedLetter) (map[
 
 // searchMessages reads the topic from a cursor and looks for the message IDs in the wanted set, with or without
 // copySuffix. It adds each one that occurs to the found set.
-func (q *queue) searchMessages(ctx context.Context, cursor string, wanted, found map[string]bool) error {
+func (rd *redriver) searchMessages(ctx context.Context, cursor string, wanted, found map[string]bool) error {
+	q := rd.q
 	var r batch.Reader
 	for searched := 0; len(wanted) > 0; {
 		if searched > maxSearchBytes {
@@ -261,8 +256,8 @@ func (q *queue) searchMessages(ctx context.Context, cursor string, wanted, found
 // redriveID returns the message ID with which a dead letter is redriven. It includes the queue and the time of
 // dead-lettering, because the same record can be dead-lettered in several queues, and again in a queue that was
 // deleted and re-created. kind is that of the batch.
-func (q *queue) redriveID(letter *quirev1.DeadLetter, kind batch.Kind) string {
-	id := "redrive-" + letter.Record.Id + "-" + strconv.FormatUint(uint64(q.tag), 36) + "-" + strconv.FormatInt(letter.DiedUs, 36)
+func (rd *redriver) redriveID(letter *quirev1.DeadLetter, kind batch.Kind) string {
+	id := "redrive-" + letter.Record.Id + "-" + strconv.FormatUint(uint64(queueHash(rd.q.key)), 36) + "-" + strconv.FormatInt(letter.DiedUs, 36)
 	if kind == batch.Restated {
 		id += copySuffix
 	}

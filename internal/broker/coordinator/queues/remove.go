@@ -10,12 +10,12 @@ import (
 )
 
 // Delete implements session.Handler.
-func (q *queue) Delete(ctx context.Context) error {
-	return q.tx.Without(ctx, func(ctx context.Context) error {
-		if q.state.IsSharded() {
-			return q.deleteParts(ctx)
+func (h *queue) Delete(ctx context.Context) error {
+	return h.transactions.pending.Without(ctx, func(ctx context.Context) error {
+		if h.q.state.IsSharded() {
+			return h.shards.deleteAll(ctx)
 		}
-		return q.svc.Remove(ctx, q.key, nil)
+		return h.q.svc.Remove(ctx, h.q.key, nil)
 	})
 }
 

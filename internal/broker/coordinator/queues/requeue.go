@@ -2,9 +2,7 @@ package queues
 
 import (
 	"context"
-	"encoding/binary"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -22,33 +20,9 @@ import (
 // delayed record that is due; see rq.RedrivenDue. It stays in the store of dead letters instead of moving to the
 // schedule, so that neither a crash nor a backup can find it in both places or in none.
 
-// The first byte after the queue's prefix divides its keys in the store of dead letters.
-const (
-	letterKind   = 0 // the first byte of a range ID
-	rescuedKind  = 'k'
-	redrivenKind = 'r'
-)
-
-func letterPrefix(key []byte) []byte { return append(queuePrefix(key), letterKind) }
-
-// redrivenPrefix returns the key prefix of the queue's redriven records. Like schedulePrefix, it changes with each reset.
-func (q *queue) redrivenPrefix() []byte {
-	return binary.BigEndian.AppendUint64(append(queuePrefix(q.key), redrivenKind), q.state.Generation)
-}
-
-// storeOfDue returns the name of the store that holds the records with the given due time.
-func storeOfDue(due ident.Timestamp) string {
-	if rq.IsRedriven(due) {
-		return deadTopic
-	}
-	return scheduleTopic
-}
-
-// requeues reports whether a redrive returns records to the queue instead of appending them to the topic.
-func (q *queue) requeues() bool { return q.b.Level().Has(feature.Requeue) }
-
 // requeue replaces dead letters with redriven records.
-func (q *queue) requeue(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {
+func (rd *redriver) requeue(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {
+	q := rd.q
 	if len(letters) == 0 {
 		return nil
 	}
@@ -59,7 +33,7 @@ func (q *queue) requeue(ctx context.Context, dead *statestore.Store, letters []*
 		r, place := l.letter.Record, placeOf(l.key)
 		r.Id, r.Redriven, r.Attempt = "", true, q.state.TagOfKey(hashOf(r.Key, place))
 		var entry []kv.Change
-		if _, err := q.svc.encodeStored(q.dueKey(rq.RedrivenDue(ident.Timestamp(l.letter.DiedUs)), place), r, r, &values, &entry); err != nil {
+		if _, err := q.svc.encodeStored(q.keys.due(rq.RedrivenDue(ident.Timestamp(l.letter.DiedUs)), place), r, r, &values, &entry); err != nil {
 			return err
 		}
 		firstOp[i] = len(ops)
@@ -90,17 +64,9 @@ func (q *queue) requeue(ctx context.Context, dead *statestore.Store, letters []*
 		}
 	}
 	q.own.MarkUnsaved()
-	q.loadRedriven()
+	rd.scheduler.loadRedriven()
 	q.mu.Unlock()
-	// A shard that misses this request finds its records in maintainKeyed.
-	_, _ = q.callOtherParts(ctx, partRequest(&q.own.Target, peerpb.QueuePartRequest_KIND_RELEASE_DEAD))
+	// A shard that misses this request finds its records in queue.maintainStores.
+	_, _ = rd.shards.callOthers(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_RELEASE_DEAD))
 	return failed
-}
-
-// loadRedriven makes the queue look for redriven records. The caller must hold q.mu.
-func (q *queue) loadRedriven() {
-	if q.requeues() {
-		q.lowerNextDue(1)
-		q.pollSchedule()
-	}
 }

@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -27,11 +25,6 @@ import (
 // A rescued record is only a payload. The queue's state alone decides what is delivered, so a copy that is written late
 // or twice is harmless, and any node can write one from the stored state. That state can lack the records that the queue
 // has read in the last moment; recoverRecords handles those.
-
-// keyedMaintenanceInterval is how often a loaded queue deletes the rescued copies of finished records.
-const keyedMaintenanceInterval = 30 * time.Second
-
-func rescuedPrefix(key []byte) []byte { return append(queuePrefix(key), rescuedKind) }
 
 // rescuedRecords is the set of rescued records of one queue.
 type rescuedRecords struct {
@@ -158,44 +151,4 @@ func (svc *Service) rescue(ctx context.Context, topic string, key []byte, places
 		return err
 	}
 	return set.dropFinished(ctx) // the queue may have been deleted meanwhile
-}
-
-// readRescued returns the record at p, which compaction has removed from the log, or nil if it is lost.
-func (q *queue) readRescued(ctx context.Context, p keyindex.Place) (*quirev1.QueueRecord, error) {
-	set, err := q.svc.rescuedOf(ctx, q.key)
-	if err != nil {
-		return nil, err
-	}
-	r, _, err := readStored(ctx, set.store, set.key(p))
-	if r != nil || err != nil {
-		return r, err
-	}
-	if err := q.recoverRecords(ctx, set, p); err != nil {
-		return nil, err
-	}
-	r, _, err = readStored(ctx, set.store, set.key(p))
-	return r, err
-}
-
-// maintainKeyed periodically deletes the rescued copies of finished records, and looks for redriven records that the
-// queue was not notified of. The caller must hold q.mu.
-func (q *queue) maintainKeyed() {
-	if !q.requeues() || time.Since(q.keyedMaintained) < keyedMaintenanceInterval || !q.b.KnowsStateStore(deadTopic) {
-		return
-	}
-	q.keyedMaintained = time.Now()
-	if q.loadRedriven(); !q.compacted {
-		return
-	}
-	q.env.Go(func() {
-		ctx, cancel := context.WithTimeout(q.env.Ctx, keyedMaintenanceInterval)
-		defer cancel()
-		set, err := q.svc.rescuedOf(ctx, q.key)
-		if err == nil {
-			err = set.dropFinished(ctx)
-		}
-		if coord.IsPermanent(err) && ctx.Err() == nil {
-			q.env.Log.Warn("failed to delete the copies of finished jobs", "topic", q.topic, "queue", q.name, "err", err)
-		}
-	})
 }

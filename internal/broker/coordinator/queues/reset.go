@@ -13,21 +13,32 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
+// resetter purges a queue or moves its cursor, and deletes the stored records that this makes obsolete.
+type resetter struct {
+	q         *instance
+	shards    *shardSet
+	dead      *deadLetters
+	describer *describer
+	// preparing is held while a reset is prepared.
+	preparing requestLock
+	// sweeping is true while the scheduled records that a reset has removed are being deleted.
+	sweeping bool
+}
+
 // errReset is the error with which a queue shard is unloaded, so that it applies a reset when it is loaded
 // again.
 var errReset = status.New(status.Unavailable, "the queue was purged or reset while the request was in progress")
 
 // reset purges the queue or moves it to another position; see rq.Control for the steps.
 //
-// Committing a reset unloads the queue, so the first attempt always returns errReset. Handle then retries the
+// Committing a reset unloads the queue, so the first attempt always returns errReset. The router then retries the
 // request. The reloaded queue recognizes the request's ID and waits until all shards have applied the reset.
-func (q *queue) reset(ctx context.Context, m *quirev1.ResetQueueRequest) (*quirev1.ResetQueueResponse, error) {
-	select {
-	case q.resetLock <- struct{}{}:
-		defer func() { <-q.resetLock }()
-	case <-ctx.Done():
-		return nil, coord.Canceled(ctx)
+func (rs *resetter) reset(ctx context.Context, m *quirev1.ResetQueueRequest) (*quirev1.ResetQueueResponse, error) {
+	q := rs.q
+	if err := rs.preparing.lock(ctx); err != nil {
+		return nil, err
 	}
+	defer rs.preparing.unlock()
 	q.mu.Lock()
 	effect, repeated := q.state.FindReset(m.Id)
 	ending := q.state.NeedsReset(q.state)
@@ -36,16 +47,16 @@ func (q *queue) reset(ctx context.Context, m *quirev1.ResetQueueRequest) (*quire
 	case ending:
 		return nil, errReset
 	case repeated:
-		return &quirev1.ResetQueueResponse{Effect: effectMessage(effect)}, q.publish(ctx)
+		return &quirev1.ResetQueueResponse{Effect: effectMessage(effect)}, rs.shards.publish(ctx)
 	}
-	to, effect, err := q.prepareReset(ctx, m.Start)
+	to, effect, err := rs.prepare(ctx, m.Start)
 	q.mu.Lock()
 	if err != nil {
 		defer q.mu.Unlock()
 		q.state.AbortReset()
 		q.own.MarkUnsaved()
-		q.resume()
-		q.Notify()
+		rs.shards.resume()
+		q.notify()
 		return nil, err
 	}
 	q.state.CommitReset(m.Id, to, effect, uint64(q.b.Now()))
@@ -57,27 +68,29 @@ func (q *queue) reset(ctx context.Context, m *quirev1.ResetQueueRequest) (*quire
 	return nil, errReset
 }
 
-// prepareReset stops deliveries in all shards of the queue. It then returns the cursor to which the reset moves
+// prepare stops deliveries in all shards of the queue. It then returns the cursor to which the reset moves
 // the queue, and how many records it skips or repeats.
-func (q *queue) prepareReset(ctx context.Context, start *quirev1.Start) (to cursors.Cursor, e rq.Effect, err error) {
+func (rs *resetter) prepare(ctx context.Context, start *quirev1.Start) (to cursors.Cursor, e rq.Effect, err error) {
+	q := rs.q
 	q.mu.Lock()
 	q.state.Suspend()
 	q.mu.Unlock()
-	if err := q.publish(ctx); err != nil {
+	if err := rs.shards.publish(ctx); err != nil {
 		return to, e, err
 	}
 	// Finish pending dead letters first, because they may be built from stored delayed records that the reset
 	// deletes.
-	if _, err := q.awaitLetters(ctx); err != nil {
+	if _, err := rs.dead.awaitWritten(ctx); err != nil {
 		return to, e, err
 	}
-	return q.planReset(ctx, start)
+	return rs.plan(ctx, start)
 }
 
-// planReset returns the cursor to which a reset would move the queue, and how many records it would skip or
+// plan returns the cursor to which a reset would move the queue, and how many records it would skip or
 // repeat. It changes nothing.
-func (q *queue) planReset(ctx context.Context, start *quirev1.Start) (to cursors.Cursor, e rq.Effect, err error) {
-	open, unread, err := q.describeParts(ctx)
+func (rs *resetter) plan(ctx context.Context, start *quirev1.Start) (to cursors.Cursor, e rq.Effect, err error) {
+	q := rs.q
+	open, unread, err := rs.describer.describeParts(ctx)
 	if err != nil {
 		return to, e, err
 	}
@@ -103,29 +116,30 @@ func effectMessage(e rq.Effect) *quirev1.ResetEffect {
 	return &quirev1.ResetEffect{Skipped: e.Skipped, Repeated: e.Repeated, Leased: e.Leased, Estimated: e.Estimated}
 }
 
-func (q *queue) previewReset(ctx context.Context, m *quirev1.PreviewResetRequest) (*quirev1.PreviewResetResponse, error) {
-	_, effect, err := q.planReset(ctx, m.Start)
+func (rs *resetter) preview(ctx context.Context, m *quirev1.PreviewResetRequest) (*quirev1.PreviewResetResponse, error) {
+	_, effect, err := rs.plan(ctx, m.Start)
 	return &quirev1.PreviewResetResponse{Effect: effectMessage(effect)}, err
 }
 
 // startSweep starts deleting the stored delayed records that a reset has made obsolete, once all shards of the
 // queue have applied that reset. The caller must hold q.mu.
-func (q *queue) startSweep() {
-	if !q.state.Sweeping || q.state.Pending || q.sweeping {
+func (rs *resetter) startSweep() {
+	q := rs.q
+	if !q.state.Sweeping || q.state.Pending || rs.sweeping {
 		return
 	}
-	q.sweeping = true
+	rs.sweeping = true
 	q.env.Go(func() {
-		err := q.sweepRecords(scheduleTopic, queuePrefix(q.key), q.schedulePrefix())
+		err := rs.sweepRecords(scheduleTopic, queuePrefix(q.key), q.keys.schedulePrefix())
 		if err == nil && q.requeues() && q.b.HasStateStore(deadTopic) {
-			err = q.sweepRecords(deadTopic, append(queuePrefix(q.key), redrivenKind), q.redrivenPrefix())
+			err = rs.sweepRecords(deadTopic, append(queuePrefix(q.key), redrivenKind), q.keys.redrivenPrefix())
 		}
 		if coord.IsPermanent(err) && q.env.Ctx.Err() == nil {
 			q.env.Log.Warn("failed to delete the delayed records of a purged queue", "topic", q.topic, "queue", q.name, "err", err)
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if q.sweeping = false; err == nil {
+		if rs.sweeping = false; err == nil {
 			q.state.Sweeping = false
 			q.own.MarkUnsaved()
 		}
@@ -133,15 +147,16 @@ func (q *queue) startSweep() {
 }
 
 // sweepRecords is like sweepBefore, and first deletes the records' overflow entries.
-func (q *queue) sweepRecords(store string, prefix, end []byte) error {
-	if err := q.sweepBefore(store, overflowKey(prefix), overflowKey(end)); err != nil {
+func (rs *resetter) sweepRecords(store string, prefix, end []byte) error {
+	if err := rs.sweepBefore(store, overflowKey(prefix), overflowKey(end)); err != nil {
 		return err
 	}
-	return q.sweepBefore(store, prefix, end)
+	return rs.sweepBefore(store, prefix, end)
 }
 
 // sweepBefore deletes from the named store all keys that have the given prefix and sort before the given end key.
-func (q *queue) sweepBefore(store string, prefix, end []byte) error {
+func (rs *resetter) sweepBefore(store string, prefix, end []byte) error {
+	q := rs.q
 	ctx := q.env.Ctx
 	schedule, err := q.b.StateStore(ctx, store)
 	if err != nil {

@@ -33,7 +33,7 @@ const maxConcurrentDeletions = 64
 // reconciliation leaves each job of a restored queue in one place. A job that the queue has yet to read from the log
 // loses its copies. Otherwise a dead letter takes precedence, since it is the latest that is known of the job.
 type reconciliation struct {
-	*queue
+	q *instance
 	// died holds the jobs whose dead letters are newer than the queue's state.
 	died map[keyindex.Place]bool
 	// lostFrom holds the offsets from which a partial backup lacks records that the queue has read.
@@ -42,16 +42,16 @@ type reconciliation struct {
 	duplicates int
 }
 
-// Reconcile runs while no other goroutine uses the queue's state.
-func (q *queue) Reconcile(ctx context.Context) error {
-	r := &reconciliation{queue: q, died: map[keyindex.Place]bool{}, lostFrom: map[ident.RangeID]ident.Offset{}}
+// reconcile runs while no other goroutine uses the queue's state.
+func reconcile(ctx context.Context, q *instance) error {
+	r := &reconciliation{q: q, died: map[keyindex.Place]bool{}, lostFrom: map[ident.RangeID]ident.Offset{}}
 	if err := r.forgetLostRecords(ctx); err != nil {
 		return err
 	}
 	r.deletions.SetLimit(maxConcurrentDeletions)
 	err := r.scan(ctx, deadTopic, letterPrefix(q.key), r.letterIsRedundant)
 	if err == nil {
-		err = r.scan(ctx, scheduleTopic, q.schedulePrefix(), r.scheduledIsRedundant)
+		err = r.scan(ctx, scheduleTopic, q.keys.schedulePrefix(), r.scheduledIsRedundant)
 	}
 	if deleted := r.deletions.Wait(); err != nil || deleted != nil {
 		return status.New(status.Unavailable, "check the restored queue for duplicate jobs: %w", errors.Join(err, deleted))
@@ -65,8 +65,8 @@ func (q *queue) Reconcile(ctx context.Context) error {
 // forgetLostRecords drops the open records that a partial backup lacks, because new records will get their offsets. The
 // queue counts them as missed when its next read reports the gap.
 func (r *reconciliation) forgetLostRecords(ctx context.Context) error {
-	stored := r.state.Cursor()
-	valid, err := r.b.Resolve(ctx, r.topic, logreader.Start{Kind: logreader.StartCursor, Cursor: stored.Encode()})
+	stored := r.q.state.Cursor()
+	valid, err := r.q.b.Resolve(ctx, r.q.topic, logreader.Start{Kind: logreader.StartCursor, Cursor: stored.Encode()})
 	if status.CodeOf(err) == status.CursorInvalid {
 		return nil // claims report it, and a reset must remain possible
 	}
@@ -79,9 +79,9 @@ func (r *reconciliation) forgetLostRecords(ctx context.Context) error {
 			r.lostFrom[e.Place.Range] = e.Place.Offset
 		}
 	}
-	for _, p := range r.state.LogLocations() {
+	for _, p := range r.q.state.LogLocations() {
 		if r.isLost(p) {
-			r.state.Forget(p)
+			r.q.state.Forget(p)
 		}
 	}
 	return nil
@@ -94,15 +94,15 @@ func (r *reconciliation) isLost(p keyindex.Place) bool {
 
 // scan deletes the restored entries with a prefix in the named store for which isRedundant returns true.
 func (r *reconciliation) scan(ctx context.Context, name string, prefix []byte, isRedundant func(context.Context, *kv.KeyValue) (bool, error)) error {
-	if !r.b.HasStateStore(name) {
+	if !r.q.b.HasStateStore(name) {
 		return nil
 	}
-	store, err := r.b.StateStore(ctx, name)
+	store, err := r.q.b.StateStore(ctx, name)
 	if err != nil {
 		return err
 	}
 	return store.Each(ctx, prefix, func(v *kv.KeyValue) error {
-		if !r.own.PredatesRestore(v.Version) {
+		if !r.q.own.PredatesRestore(v.Version) {
 			return nil
 		}
 		redundant, err := isRedundant(ctx, v)
@@ -120,7 +120,7 @@ func (r *reconciliation) deleteRestored(ctx context.Context, store *statestore.S
 	var err error
 	if hasOverflow(v.Value) {
 		var value kv.KeyValue
-		if value, err = store.Get(ctx, overflowKey(v.Key)); err == nil && r.own.PredatesRestore(value.Version) {
+		if value, err = store.Get(ctx, overflowKey(v.Key)); err == nil && r.q.own.PredatesRestore(value.Version) {
 			err = store.DeleteVersion(overflowKey(v.Key), value.Version)
 		}
 	}
@@ -133,12 +133,12 @@ func (r *reconciliation) deleteRestored(ctx context.Context, store *statestore.S
 func (r *reconciliation) letterIsRedundant(ctx context.Context, v *kv.KeyValue) (bool, error) {
 	p, letter := placeOf(v.Key), &quirev1.DeadLetter{}
 	// An older letter of an unread job is the result of a reset, and must stay.
-	if decodeStored(v.Value, letter) != nil || ident.Timestamp(letter.DiedUs) <= r.state.StoredAt || r.state.IsDying(p) {
+	if decodeStored(v.Value, letter) != nil || ident.Timestamp(letter.DiedUs) <= r.q.state.StoredAt || r.q.state.IsDying(p) {
 		return false, nil
 	}
-	if r.state.Has(p) {
-		r.state.Forget(p)
-		r.state.Dead++
+	if r.q.state.Has(p) {
+		r.q.state.Forget(p)
+		r.q.state.Dead++
 		r.duplicates++
 	} else if unread, err := r.isUnread(ctx, p); unread || err != nil {
 		return unread, err
@@ -150,16 +150,16 @@ func (r *reconciliation) letterIsRedundant(ctx context.Context, v *kv.KeyValue) 
 func (r *reconciliation) scheduledIsRedundant(ctx context.Context, v *kv.KeyValue) (bool, error) {
 	p, record := placeOf(v.Key), &quirev1.QueueRecord{}
 	switch {
-	case len(v.Key) != len(r.schedulePrefix())+dueSize+placeSize:
+	case len(v.Key) != len(r.q.keys.schedulePrefix())+dueSize+placeSize:
 		return false, nil // it belongs to a later generation of the queue
 	case r.isLost(p):
-		r.state.Forget(p)
+		r.q.state.Forget(p)
 		return true, nil
 	case r.died[p]:
-		return decodeStored(v.Value, record) == nil && r.state.OwnsScheduled(record.Attempt, hashOf(record.Key, p)), nil
-	case r.state.Has(p):
+		return decodeStored(v.Value, record) == nil && r.q.state.OwnsScheduled(record.Attempt, hashOf(record.Key, p)), nil
+	case r.q.state.Has(p):
 		// The queue may hold the record as an ordinary one, whose ack would leave the copy in the schedule.
-		return (r.state.Due(p) == 0 || rq.IsRedriven(r.state.Due(p))) && r.state.ParksUntil(p) == 0, nil
+		return (r.q.state.Due(p) == 0 || rq.IsRedriven(r.q.state.Due(p))) && r.q.state.ParksUntil(p) == 0, nil
 	}
 	return r.isUnread(ctx, p)
 }
@@ -169,15 +169,15 @@ func (r *reconciliation) isUnread(ctx context.Context, p keyindex.Place) (unread
 	precedes := func(e *cursors.Entry) bool {
 		return !e.Unassigned() && (e.Place.Range < p.Range || e.Place.Range == p.Range && e.Place.Offset <= p.Offset)
 	}
-	at, anyPrecedes := r.state.Cursor(), false
+	at, anyPrecedes := r.q.state.Cursor(), false
 	for i := range at.Entries {
 		anyPrecedes = anyPrecedes || precedes(&at.Entries[i])
 	}
-	keyRange, known := r.b.KeyRangeOf(r.topic, p.Range)
+	keyRange, known := r.q.b.KeyRangeOf(r.q.topic, p.Range)
 	if !anyPrecedes || !known {
 		return false, nil
 	}
-	err = r.b.RecordsAt(ctx, r.topic, []keyindex.Place{p}, func(_ int, _ *batch.Header, v *batch.View) {
+	err = r.q.b.RecordsAt(ctx, r.q.topic, []keyindex.Place{p}, func(_ int, _ *batch.Header, v *batch.View) {
 		position := cursors.Position(keyRange, v.Key, p.Offset)
 		for i := range at.Entries {
 			unread = unread || at.Entries[i].KeyRange.Contains(position) && precedes(&at.Entries[i])

@@ -127,7 +127,7 @@ func (r *Route) Serve(ctx context.Context, m wire.Message) (wire.Message, error)
 // claim never blocks at a shard, where it would miss the records of the others. Instead, one background long
 // poll per empty shard wakes all claims that are waiting on this broker.
 func (r *Route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Message, error) {
-	if _, _, err := parseClaim(m); err != nil {
+	if _, err := parseClaim(m); err != nil {
 		return nil, err
 	}
 	until := time.Now().Add(time.Duration(m.WaitMs) * time.Millisecond)

@@ -1,5 +1,3 @@
-// Package queues serves queues. It drives the state machine of package queue within a session, which stores the state. It
-// reads the log ahead of the claims, stores dead letters and delayed records, and shards a busy queue.
 package queues
 
 import (
@@ -111,7 +109,7 @@ func (svc *Service) ReadAheadBytes() int64 { return svc.ahead.used.Load() }
 
 // CheckClaim returns an error if m is invalid.
 func CheckClaim(m *quirev1.ClaimRequest) error {
-	_, _, err := parseClaim(m)
+	_, err := parseClaim(m)
 	return err
 }
 

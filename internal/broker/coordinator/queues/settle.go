@@ -5,10 +5,19 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
 )
+
+// settler acks, nacks, rejects, releases and extends leases. Except for an extension, it responds only once the change is
+// durable (Q3).
+type settler struct {
+	q         *instance
+	scheduled *scheduleStore
+	dead      *deadLetters
+}
 
 // CheckVerdict rejects a verdict that the coordinator of the queue may be too old to know.
 func CheckVerdict(v quirev1.SettleRequest_Verdict, level feature.Level) error {
@@ -19,18 +28,97 @@ func CheckVerdict(v quirev1.SettleRequest_Verdict, level feature.Level) error {
 	return nil
 }
 
-// settle acks, nacks, rejects, releases or extends leases. Except for an extension, it responds only once the change is
-// durable (Q3).
-func (q *queue) settle(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.SettleResponse, error) {
-	if err := checkReceipts(m); err != nil {
-		return nil, err
+func checkReceipts(m *quirev1.SettleRequest) error {
+	if len(m.Receipts) == 0 || len(m.Receipts) > maxClaim {
+		return status.New(status.InvalidArgument, "number of receipts must be between 1 and %d, got %d", maxClaim, len(m.Receipts))
 	}
-	verdict, err := q.settleFunc(m)
+	return nil
+}
+
+// verdict is what a request does to each of its leases.
+type verdict struct {
+	kind   quirev1.SettleRequest_Verdict
+	reason string
+	// delay is for a nack, and lease for an extension.
+	delay, lease time.Duration
+}
+
+// parseSettle validates m.
+func parseSettle(m *quirev1.SettleRequest) (v verdict, err error) {
+	if err := checkReceipts(m); err != nil {
+		return v, err
+	}
+	switch v.kind = m.Verdict; v.kind {
+	case quirev1.SettleRequest_VERDICT_ACK, quirev1.SettleRequest_VERDICT_RELEASE:
+	case quirev1.SettleRequest_VERDICT_NACK:
+		v.reason, v.delay = rq.SanitizeReason(m.Reason), time.Duration(min(m.DelayMs, 1<<40))*time.Millisecond
+	case quirev1.SettleRequest_VERDICT_REJECT:
+		v.reason = rq.SanitizeReason(m.Reason)
+	case quirev1.SettleRequest_VERDICT_EXTEND:
+		v.lease, err = leaseDuration(m.LeaseMs)
+	default:
+		err = status.New(status.InvalidArgument, "the request must specify ack, nack, reject, release or extend")
+	}
+	return v, err
+}
+
+func (v *verdict) applyTo(s *rq.State, now time.Duration, l rq.Lease) rq.AckResult {
+	switch v.kind {
+	case quirev1.SettleRequest_VERDICT_ACK:
+		return s.Ack(now, l)
+	case quirev1.SettleRequest_VERDICT_NACK:
+		return s.Nack(now, l, v.delay, v.reason)
+	case quirev1.SettleRequest_VERDICT_REJECT:
+		return s.Reject(now, l, v.reason)
+	case quirev1.SettleRequest_VERDICT_RELEASE:
+		return s.Release(now, l)
+	case quirev1.SettleRequest_VERDICT_EXTEND:
+		if s.Extend(now, l, v.lease) {
+			return rq.AckApplied
+		}
+	}
+	return rq.AckIgnored
+}
+
+func (st *settler) serve(ctx context.Context, m *quirev1.SettleRequest) (*quirev1.SettleResponse, error) {
+	v, err := parseSettle(m)
 	if err != nil {
 		return nil, err
 	}
-	s := q.applySettle(m, verdict, q.own.Save)
-	return q.finishSettle(ctx, m, &s)
+	s := st.apply(&v, m.Receipts, st.q.own.Save)
+	return st.finish(ctx, m, &s)
+}
+
+// begin is like serve for an ack, but leaves the write and the wait to the caller. It returns nil for any other request.
+// Otherwise the response's Answer function ends the session's request.
+func (st *settler) begin(m *quirev1.SettleRequest) *wire.PendingResponse {
+	q := st.q
+	v, err := parseSettle(m)
+	if err != nil || v.kind != quirev1.SettleRequest_VERDICT_ACK {
+		return nil
+	}
+	b := &wire.PendingResponse{}
+	s := st.apply(&v, m.Receipts, func() (done <-chan error) {
+		done, b.Save = q.own.SaveInline()
+		return done
+	})
+	b.Ready = func() bool {
+		if len(s.saved) == 0 || len(s.scheduled) > 0 {
+			return false
+		}
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		// A failed write of the queue's state unloads the queue, so if it is still loaded, the write succeeded.
+		return q.own.Err() == nil
+	}
+	b.Answer = func(ctx context.Context) (wire.Message, error) {
+		answer, err := st.finish(ctx, m, &s)
+		if st.q.own.EndRequest(); status.CodeOf(err) == status.Unavailable {
+			return st.q.svc.cfg.Retry(ctx, wire.TypeSettleRequest, m)
+		}
+		return answer, err
+	}
+	return b
 }
 
 // pendingSettle is a request to ack, nack, reject or extend leases that has been applied in memory but not yet
@@ -45,63 +133,57 @@ type pendingSettle struct {
 	saved     <-chan error
 }
 
-// applySettle applies the ack, nack, reject or extension to each receipt in m. It calls the save callback if
-// the state must be written.
-func (q *queue) applySettle(m *quirev1.SettleRequest, verdict func(time.Duration, rq.Lease) rq.AckResult, save func() <-chan error) (s pendingSettle) {
+// apply applies v to each receipt in memory. It calls save if the state must be written.
+func (st *settler) apply(v *verdict, receipts []string, save func() <-chan error) (s pendingSettle) {
+	q := st.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	now, ready, crowded := q.now(), q.state.Ready(), q.freeSlots() < maxReadAhead
-	for i, receipt := range m.Receipts {
-		l, ok := q.leaseOfReceipt(receipt)
-		answer := rq.AckIgnored
+	now, before := q.now(), q.dispatcher.Mark()
+	for i, receipt := range receipts {
+		l, ok := q.receipts.decode(receipt)
+		result := rq.AckIgnored
 		if ok {
-			answer = verdict(now, l)
+			result = v.applyTo(q.state, now, l)
 		}
-		if answer == rq.AckUnknown {
+		switch {
+		case result == rq.AckUnknown:
 			s.unknown++
-			continue
-		}
-		if answer == rq.AckIgnored {
+		case result == rq.AckIgnored:
 			s.refused = append(s.refused, uint32(i))
-			continue
-		}
-		if m.Verdict != quirev1.SettleRequest_VERDICT_ACK {
-			// Only an ack deletes a stored delayed record here. A rejected one is deleted after its dead letter
-			// is written.
-			continue
-		}
-		// Delete the stored copy of a delayed record even for a repeated ack, in case the first attempt failed
-		// to.
-		if l.Due > 0 {
-			q.leaving[l.Place] = l.Due
-			// If an earlier coordinator granted the lease, the value may be stored under a separate key, so
-			// delete that too.
-			q.overflowed[l.Place] = q.overflowed[l.Place] || l.Since == 0
-			s.scheduled = append(s.scheduled, q.dueKey(l.Due, l.Place))
+		case v.kind == quirev1.SettleRequest_VERDICT_ACK && l.Due > 0:
+			// Delete the stored copy even for a repeated ack, in case the first attempt failed to. The copy of a
+			// rejected record is deleted after its dead letter is written.
+			if st.scheduled.hide(l.Place, l.Due); l.Since == 0 { // an earlier coordinator has loaded the record
+				st.scheduled.assumeOverflow(l.Place)
+			}
+			s.scheduled = append(s.scheduled, q.keys.due(l.Due, l.Place))
 		}
 	}
 	q.used = time.Now()
-	taken := len(m.Receipts) - len(s.refused) - s.unknown
-	q.svc.count(m.Verdict, taken, len(m.Receipts)-taken)
-	if m.Verdict != quirev1.SettleRequest_VERDICT_EXTEND {
-		q.startDeadLettering()
+	taken := len(receipts) - len(s.refused) - s.unknown
+	q.svc.count(v.kind, taken, len(receipts)-taken)
+	if v.kind == quirev1.SettleRequest_VERDICT_EXTEND {
+		q.wakeIfUnblocked(before)
+		return s
 	}
-	if m.Verdict == quirev1.SettleRequest_VERDICT_NACK || q.state.Ready() > ready || crowded {
-		q.Notify() // nacked records, or records that the queue had no space for, may now be claimable
+	if st.dead.submit(); v.kind == quirev1.SettleRequest_VERDICT_NACK {
+		q.notify() // waiting claims must learn when the delay ends
+	} else {
+		q.wakeIfUnblocked(before)
 	}
-	if m.Verdict != quirev1.SettleRequest_VERDICT_EXTEND && taken > 0 {
+	if taken > 0 {
 		s.saved = save()
 	}
 	return s
 }
 
-// finishSettle waits until the effect of an ack, nack, reject or extend request is safe to report, and builds
+// finish waits until the effect of an ack, nack, reject or extend request is safe to report, and builds
 // the response.
-func (q *queue) finishSettle(ctx context.Context, m *quirev1.SettleRequest, s *pendingSettle) (_ *quirev1.SettleResponse, err error) {
+func (st *settler) finish(ctx context.Context, m *quirev1.SettleRequest, s *pendingSettle) (_ *quirev1.SettleResponse, err error) {
 	if s.saved == nil {
-		err = q.own.ConfirmOwnership(ctx)
+		err = st.q.own.ConfirmOwnership(ctx)
 	} else {
-		err = q.awaitSettled(ctx, s.saved, s.scheduled)
+		err = st.awaitDurable(ctx, s.saved, s.scheduled)
 	}
 	if err == nil && s.unknown > 0 {
 		err = status.NewPermanent(status.Unknown,
@@ -114,54 +196,20 @@ func (q *queue) finishSettle(ctx context.Context, m *quirev1.SettleRequest, s *p
 	return &quirev1.SettleResponse{Refused: s.refused}, nil
 }
 
-func checkReceipts(m *quirev1.SettleRequest) error {
-	if len(m.Receipts) == 0 || len(m.Receipts) > maxClaim {
-		return status.New(status.InvalidArgument, "number of receipts must be between 1 and %d, got %d", maxClaim, len(m.Receipts))
-	}
-	return nil
-}
-
-// awaitSettled waits for the queue's state to be saved, and then deletes the acknowledged records from the
+// awaitDurable waits for the queue's state to be saved, and then deletes the acknowledged records from the
 // store of delayed records.
-func (q *queue) awaitSettled(ctx context.Context, saved <-chan error, scheduled [][]byte) error {
-	err := q.own.AwaitSave(ctx, saved)
+func (st *settler) awaitDurable(ctx context.Context, saved <-chan error, scheduled [][]byte) error {
+	err := st.q.own.AwaitSave(ctx, saved)
 	if err != nil || len(scheduled) == 0 {
 		return err
 	}
 	// Delete the acknowledged records from the store of delayed records before responding. Otherwise the next
 	// coordinator would deliver them again.
-	if err = q.deleteScheduled(ctx, scheduled); err == nil {
-		err = q.own.ConfirmOwnership(ctx)
+	if err = st.scheduled.delete(ctx, scheduled); err == nil {
+		err = st.q.own.ConfirmOwnership(ctx)
 	}
 	if err != nil {
 		return status.New(status.Unknown, "outcome of the acknowledgement is unknown: %w", err)
 	}
 	return nil
 }
-
-// settleFunc returns the function that applies m's operation to one lease.
-func (q *queue) settleFunc(m *quirev1.SettleRequest) (func(time.Duration, rq.Lease) rq.AckResult, error) {
-	reason := rq.SanitizeReason(m.Reason)
-	switch m.Verdict {
-	case quirev1.SettleRequest_VERDICT_ACK:
-		return q.ack, nil
-	case quirev1.SettleRequest_VERDICT_NACK:
-		delay := time.Duration(min(m.DelayMs, 1<<40)) * time.Millisecond
-		return func(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Nack(now, l, delay, reason) }, nil
-	case quirev1.SettleRequest_VERDICT_REJECT:
-		return func(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Reject(now, l, reason) }, nil
-	case quirev1.SettleRequest_VERDICT_RELEASE:
-		return func(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Release(now, l) }, nil
-	case quirev1.SettleRequest_VERDICT_EXTEND:
-		lease, err := leaseDuration(m.LeaseMs)
-		return func(now time.Duration, l rq.Lease) rq.AckResult {
-			if q.state.Extend(now, l, lease) {
-				return rq.AckApplied
-			}
-			return rq.AckIgnored
-		}, err
-	}
-	return nil, status.New(status.InvalidArgument, "the request must specify ack, nack, reject, release or extend")
-}
-
-func (q *queue) ack(now time.Duration, l rq.Lease) rq.AckResult { return q.state.Ack(now, l) }

@@ -11,33 +11,43 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// settings returns the queue's settings as strings. The caller must hold q.mu.
-func (q *queue) settings() *quirev1.QueueSettings {
-	values := queuesettings.Values(q.state.Settings)
-	if q.state.Backoff == 0 {
-		delete(values, queuesettings.Backoff)
-	}
-	return &quirev1.QueueSettings{Values: values}
+// controls serves an operator's changes to a running queue.
+type controls struct {
+	q      *instance
+	shards *shardSet
+	reader *logReader
+	missed *missedRecords
+}
+
+// pause stops or resumes the queue's deliveries, and responds once all its shards have done so.
+func (c *controls) pause(ctx context.Context, m *quirev1.PauseRequest) (*quirev1.PauseResponse, error) {
+	q := c.q
+	q.mu.Lock()
+	q.state.SetPaused(!m.Resume)
+	q.notify()
+	q.mu.Unlock()
+	return &quirev1.PauseResponse{}, c.shards.publish(ctx)
 }
 
 // alter changes the queue's settings and, if the queue is sharded, propagates them to all its shards.
-func (q *queue) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quirev1.AlterQueueResponse, error) {
+func (c *controls) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quirev1.AlterQueueResponse, error) {
+	q := c.q
 	values := m.GetSettings().GetValues()
 	q.mu.Lock()
-	next, err := q.changedSettings(values)
+	next, err := c.changedSettings(values)
 	reorders := next.Ordered != q.state.Ordered
 	q.mu.Unlock()
 	if err == nil && reorders {
-		_, err = q.callOtherParts(ctx, partRequest(&q.own.Target, peerpb.QueuePartRequest_KIND_CHECK_EMPTY))
+		_, err = c.shards.callOthers(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_CHECK_EMPTY))
 	}
 	if err == nil && m.ClearMissed {
-		err = q.clearMissed(ctx)
+		err = c.missed.clearAll(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
 	q.mu.Lock()
-	if next, err = q.changedSettings(values); err != nil { // validate again: the lock was released
+	if next, err = c.changedSettings(values); err != nil { // validate again: the lock was released
 		q.mu.Unlock()
 		return nil, err
 	}
@@ -45,15 +55,16 @@ func (q *queue) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*quire
 	q.state.Revise()
 	out := &quirev1.AlterQueueResponse{Settings: q.settings()}
 	q.mu.Unlock()
-	return out, q.publish(ctx)
+	return out, c.shards.publish(ctx)
 }
 
 // changedSettings returns the queue's settings with the requested changes applied, or an error if a change is
 // invalid or cannot be made now. The caller must hold q.mu.
-func (q *queue) changedSettings(values map[string]string) (rq.Settings, error) {
+func (c *controls) changedSettings(values map[string]string) (rq.Settings, error) {
+	q := c.q
 	next, err := applySettings(q.state.Settings, values, q.b.Level())
 	if err == nil && next.Ordered != q.state.Ordered {
-		err = q.checkEmpty()
+		err = c.checkEmpty()
 	}
 	return next, err
 }
@@ -72,21 +83,26 @@ func applySettings(next rq.Settings, values map[string]string, level feature.Lev
 	return next, nil
 }
 
+// checkShardEmpty is checkEmpty for a request of the first shard.
+func (c *controls) checkShardEmpty() error {
+	c.q.mu.Lock()
+	defer c.q.mu.Unlock()
+	return c.checkEmpty()
+}
+
 // checkEmpty returns an error if the queue has unacknowledged records that prevent turning per-key ordering on
 // or off. The caller must hold q.mu.
-func (q *queue) checkEmpty() error {
-	if !q.reader.running {
-		// Drop the prefetched records first, so that they do not count as unacknowledged.
-		if err := q.releaseReadAhead(); err != nil {
-			return err
-		}
+func (c *controls) checkEmpty() error {
+	// Drop the prefetched records first, so that they do not count as unacknowledged.
+	if err := c.reader.rest(); err != nil {
+		return err
 	}
-	if q.state.Open() > 0 {
+	if c.q.state.Open() > 0 {
 		return status.New(status.ConditionFailed, "cannot change the order setting while the queue has open (unacknowledged) records")
 	}
 	// Ordering assigns records to shards by key, but this shard may hold delayed records whose keys belong to
 	// other shards.
-	if s := q.state; s.IsSharded() && s.Number == 0 && !s.ByKey && s.Scheduled > 0 {
+	if s := c.q.state; s.IsSharded() && s.Number == 0 && !s.ByKey && s.Scheduled > 0 {
 		return status.New(status.ConditionFailed, "cannot change the order setting of a sharded queue while it has delayed records")
 	}
 	return nil

@@ -5,31 +5,23 @@ import (
 	"context"
 	"strings"
 
-	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
-// fillRecord copies v into r. The own callback must return a copy of its
-// argument that outlives v.
-func fillRecord(r *quirev1.QueueRecord, v *batch.View, own func([]byte) []byte) {
-	r.Key, r.Value, r.TimeUs, r.AppendTimeUs = own(v.Key), own(v.Value), int64(v.Time), int64(v.AppendTime)
-	r.Deleted, r.ExpiresUs, r.Counter = v.Kind == batch.Tombstone, int64(v.Expiry), v.Kind == batch.Delta || v.Kind == batch.Checkpoint
-	for key, value := range v.Headers() {
-		r.Headers = append(r.Headers, &quirev1.Header{Key: strings.ToValidUTF8(string(key), "\uFFFD"), Value: own(value)})
-	}
-}
-
-// recordID returns the stable ID of the record r at location p.
-func (q *queue) recordID(p keyindex.Place, r *quirev1.QueueRecord) string {
-	return rq.RecordID(ident.TopicID(q.key[1:]), p, ident.Timestamp(r.AppendTimeUs))
+// payloads reads open records that are not in the prefetch buffer: from the log, from the schedule, or from the copies
+// that compaction has rescued.
+type payloads struct {
+	q         *instance
+	scheduled *scheduleStore
+	rescuer   *rescuer
 }
 
 // fillMissing reads the records that were not prefetched, and fills in their nil entries in the given slice. It
 // returns only a prefix of the slice if the total size exceeds the byte limit or a later record cannot be read.
-func (q *queue) fillMissing(ctx context.Context, places []keyindex.Place, out []*quirev1.QueueRecord, most int) ([]*quirev1.QueueRecord, error) {
+func (pl *payloads) fillMissing(ctx context.Context, places []keyindex.Place, out []*quirev1.QueueRecord, most int) ([]*quirev1.QueueRecord, error) {
 	var missing []keyindex.Place
 	for i, r := range out {
 		if r == nil {
@@ -40,7 +32,7 @@ func (q *queue) fillMissing(ctx context.Context, places []keyindex.Place, out []
 	if len(missing) == 0 {
 		return out, nil
 	}
-	found, err := q.readRecords(ctx, missing, most)
+	found, err := pl.read(ctx, missing, most)
 	if err != nil && out[0] == nil {
 		return nil, err
 	}
@@ -56,15 +48,16 @@ func (q *queue) fillMissing(ctx context.Context, places []keyindex.Place, out []
 	return out, nil
 }
 
-// readRecords reads the records at the given locations, in order, from the log or the store of delayed records,
+// read reads the records at the given locations, in order, from the log or the store of delayed records,
 // until their total size reaches the byte limit. It always reads at least one. Records that no longer exist are
 // returned as nil. If a read fails, it returns the preceding records, or the error if there are none.
-func (q *queue) readRecords(ctx context.Context, places []keyindex.Place, most int) ([]*quirev1.QueueRecord, error) {
+func (pl *payloads) read(ctx context.Context, places []keyindex.Place, most int) ([]*quirev1.QueueRecord, error) {
+	q := pl.q
 	scheduled, trimmed := make([][]byte, len(places)), q.b.TrimFilter(q.topic)
 	q.mu.Lock()
 	for i, p := range places {
 		if due := q.state.Due(p); due > 0 && (trimmed == nil || !trimmed(p) || rq.IsRedriven(due)) { // the log omits trimmed records
-			scheduled[i] = q.dueKey(due, p)
+			scheduled[i] = q.keys.due(due, p)
 		}
 	}
 	q.mu.Unlock()
@@ -78,10 +71,10 @@ func (q *queue) readRecords(ctx context.Context, places []keyindex.Place, most i
 		}
 		var err error
 		if to > from {
-			out, err = q.readFromLog(ctx, places[from:to], out, &most)
+			out, err = pl.readFromLog(ctx, places[from:to], out, &most)
 		} else {
 			var r *quirev1.QueueRecord
-			r, err = q.readFromSchedule(ctx, scheduled[from])
+			r, err = pl.scheduled.read(ctx, scheduled[from])
 			out, most = append(out, r), most-r.SizeVT()
 		}
 		switch {
@@ -96,7 +89,10 @@ func (q *queue) readRecords(ctx context.Context, places []keyindex.Place, most i
 
 // readFromLog reads the records at the given locations from the log, or their rescued copies, appends them to the
 // given slice, and subtracts their sizes from the remaining byte budget.
-func (q *queue) readFromLog(ctx context.Context, places []keyindex.Place, others []*quirev1.QueueRecord, left *int) ([]*quirev1.QueueRecord, error) {
+func (pl *payloads) readFromLog(
+	ctx context.Context, places []keyindex.Place, others []*quirev1.QueueRecord, left *int,
+) ([]*quirev1.QueueRecord, error) {
+	q := pl.q
 	found, n := make([]*quirev1.QueueRecord, len(places)), len(places)
 	err := q.b.RecordsAt(ctx, q.topic, places, func(i int, _ *batch.Header, v *batch.View) {
 		if *left <= 0 && len(others)+i > 0 {
@@ -113,24 +109,35 @@ func (q *queue) readFromLog(ctx context.Context, places []keyindex.Place, others
 		case *left <= 0 && len(others)+i > 0:
 			n = i
 		default:
-			found[i], err = q.readRescued(ctx, places[i])
+			found[i], err = pl.rescuer.read(ctx, places[i])
 			*left -= found[i].SizeVT()
 		}
 	}
 	return append(others, found[:n]...), err
 }
 
-// readFromSchedule returns the scheduled record at key, or nil if there is none.
-func (q *queue) readFromSchedule(ctx context.Context, key []byte) (*quirev1.QueueRecord, error) {
-	store, err := q.b.StateStore(ctx, storeOfDue(dueOf(key)))
-	if err != nil {
-		return nil, err
+// dropMissing removes an unacknowledged record whose payload no longer exists. If the payload was in the log,
+// retention removed it, and the record counts as missed. If it was in the store of delayed records, an earlier
+// coordinator finished the record but did not save its state afterwards. The caller must hold q.mu.
+func (pl *payloads) dropMissing(p keyindex.Place) {
+	q := pl.q
+	if due := q.state.Due(p); due == 0 {
+		q.countMissed(1)
+	} else if trimmed := q.b.TrimFilter(q.topic); trimmed != nil && trimmed(p) {
+		q.countMissed(1)
+		// The record was trimmed from the topic, so mark its copy in the delayed-record store for deletion.
+		pl.scheduled.hide(p, due)
+		pl.scheduled.assumeOverflow(p)
 	}
-	r, overflowed, err := readStored(ctx, store, key)
-	if overflowed {
-		q.mu.Lock()
-		q.overflowed[placeOf(key)] = true
-		q.mu.Unlock()
+	q.state.Forget(p)
+}
+
+// fillRecord copies v into r. The own callback must return a copy of its
+// argument that outlives v.
+func fillRecord(r *quirev1.QueueRecord, v *batch.View, own func([]byte) []byte) {
+	r.Key, r.Value, r.TimeUs, r.AppendTimeUs = own(v.Key), own(v.Value), int64(v.Time), int64(v.AppendTime)
+	r.Deleted, r.ExpiresUs, r.Counter = v.Kind == batch.Tombstone, int64(v.Expiry), v.Kind == batch.Delta || v.Kind == batch.Checkpoint
+	for key, value := range v.Headers() {
+		r.Headers = append(r.Headers, &quirev1.Header{Key: strings.ToValidUTF8(string(key), "\uFFFD"), Value: own(value)})
 	}
-	return r, err
 }

@@ -1,0 +1,43 @@
+package queues
+
+import (
+	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// This file holds what a queue does in a cluster that lacks a feature.
+
+// requeues reports whether a redrive returns records to the queue instead of appending them to the topic.
+func (q *instance) requeues() bool { return q.b.Level().Has(feature.Requeue) }
+
+// writeCopies writes a batch of dead letters or delayed records. Once all nodes support it, the write is fenced, so
+// that it cannot bring back an acknowledged record if it is applied late.
+func (q *instance) writeCopies(to *statestore.Store, changes []kv.Change) error {
+	if !q.b.Level().Has(feature.FencedCopies) {
+		return to.Write(changes...)
+	}
+	return to.WriteFenced(q.env.Ctx, q.own.ConfirmOwnership, changes...)
+}
+
+// maxPerKey returns the value for rq.State.MaxPerKey. Older nodes cannot read a cursor that leaves the backlog of some keys
+// in the log, so there is no limit while the cluster has any.
+func (q *instance) maxPerKey() int {
+	if !q.b.Level().Has(feature.PartialRanges) {
+		return 0
+	}
+	return q.svc.cfg.MaxLine
+}
+
+// postpone sets aside records that are too large for one stored entry, until all nodes support storing the value
+// separately; see Service.encodeStored. The caller must hold q.mu.
+func (j *moveJob) postpone(places []keyindex.Place) { j.postponed = append(j.postponed, places...) }
+
+// takePostponed returns the postponed records once they can be stored. The caller must hold q.mu.
+func (j *moveJob) takePostponed() (places []keyindex.Place) {
+	if len(j.postponed) > 0 && j.q.b.Level().Has(feature.LargeCopies) {
+		places, j.postponed = j.postponed, nil
+	}
+	return places
+}

@@ -1,0 +1,236 @@
+package queues
+
+import (
+	"context"
+	"slices"
+
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/status"
+)
+
+// deadLetters writes and lists the dead letters of a queue.
+type deadLetters struct {
+	q         *instance
+	shards    *shardSet
+	scheduled *scheduleStore
+	payloads  *payloads
+	job       *moveJob
+}
+
+func (dl *deadLetters) newJob(onIdle func()) *moveJob {
+	return &moveJob{q: dl.q, failureMessage: "dead letters are not written yet", moveBatch: dl.write, blocksKeys: true, onIdle: onIdle}
+}
+
+// submit passes the records that were newly marked for dead-lettering to the background job that
+// stores them. The caller must hold q.mu.
+func (dl *deadLetters) submit() { dl.job.submit(dl.q.state.DrainDying()) }
+
+// write stores dead letters for the first records in the given list, deletes any copies of them from
+// the store of delayed records, and returns how many it handled. It is safe to retry, because the queue keeps
+// tracking the records until the write is known to be durable.
+func (dl *deadLetters) write(places []keyindex.Place, reserve reserveFunc) (int, error) {
+	q := dl.q
+	records, err := dl.payloads.read(q.env.Ctx, places, maxMoveBytes)
+	if err != nil {
+		return 0, err
+	}
+	places = places[:len(records)]
+	letters := make([]quirev1.DeadLetter, len(records))
+	q.mu.Lock()
+	for i, r := range records {
+		if r != nil {
+			r.Attempt = q.state.Attempts(places[i])
+			letters[i] = quirev1.DeadLetter{Record: r, DiedUs: int64(q.b.Now()), Reason: q.state.Reason(places[i])}
+		}
+	}
+	q.mu.Unlock()
+	var values, changes []kv.Change
+	var later []keyindex.Place
+	for i, r := range records {
+		if r == nil {
+			continue
+		}
+		ok, err := q.svc.encodeStored(q.keys.letter(places[i]), &letters[i], r, &values, &changes)
+		if err != nil {
+			return 0, err
+		}
+		if !ok {
+			later = append(later, places[i])
+		}
+	}
+	if err := reserve(values, changes); err != nil {
+		return 0, err
+	}
+	scheduled := dl.scheduled.prepareDelete(places, later)
+	dead, err := q.b.StateStore(q.env.Ctx, deadTopic)
+	if err != nil {
+		return 0, err
+	}
+	if err := dead.Write(values...); err != nil {
+		return 0, err
+	}
+	if err := q.writeCopies(dead, changes); err != nil {
+		return 0, err
+	}
+	if err := dl.scheduled.delete(q.env.Ctx, scheduled); err != nil {
+		return 0, err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	dl.job.postpone(later)
+	for i, p := range places {
+		switch {
+		case records[i] == nil:
+			dl.payloads.dropMissing(p)
+		case slices.Contains(later, p):
+		case q.state.MarkDeadLettered(p):
+			q.svc.records.WithLabelValues("dead").Inc()
+		}
+	}
+	return len(places), nil
+}
+
+// list returns a page of dead letters, ordered by range and offset. Before the first page, it waits briefly
+// for pending dead letters to be written, so that earlier rejects are included.
+func (dl *deadLetters) list(ctx context.Context, m *quirev1.ListDeadLettersRequest) (*quirev1.ListDeadLettersResponse, error) {
+	q := dl.q
+	limit := coord.PageLimit(m.Limit)
+	var after []byte
+	var elsewhere uint64
+	var err error
+	if m.After != "" {
+		key, ok := q.keys.letterOfID(m.After)
+		if !ok {
+			return nil, status.New(status.InvalidArgument, "invalid dead letter ID %q", m.After)
+		}
+		after = key
+	} else if elsewhere, err = dl.awaitWritten(ctx); err != nil {
+		return nil, err
+	}
+	dead, err := q.b.StateStore(ctx, deadTopic)
+	if err != nil {
+		return nil, err
+	}
+	list := statestore.Pages{Store: dead, Prefix: letterPrefix(q.key), After: after}
+	out := &quirev1.ListDeadLettersResponse{}
+	for size, more := 0, true; more && len(out.Letters) < limit; {
+		var items []kv.KeyValue
+		if items, more, err = list.Next(ctx, limit-len(out.Letters)); err != nil {
+			return nil, err
+		}
+		for i := range items {
+			letter, err := dl.decode(ctx, dead, &items[i])
+			if err != nil {
+				return nil, err
+			}
+			if letter == nil {
+				continue
+			}
+			if size += letter.SizeVT(); size > maxClaimBytes && len(out.Letters) > 0 {
+				out.Next = out.Letters[len(out.Letters)-1].Id
+				return out, nil
+			}
+			out.Letters = append(out.Letters, letter)
+		}
+	}
+	if list.After != nil {
+		out.Next = letterPosition(list.After)
+	} else if m.After == "" {
+		dl.setCount(uint64(len(out.Letters)) - elsewhere)
+	}
+	return out, nil
+}
+
+// awaitWritten waits for all shards of the queue to write their pending dead letters, and returns the total
+// number of dead letters in the other shards.
+func (dl *deadLetters) awaitWritten(ctx context.Context) (elsewhere uint64, err error) {
+	if err := dl.job.await(ctx); err != nil {
+		return 0, err
+	}
+	others, err := dl.shards.callOthers(ctx, dl.q.partRequest(peerpb.QueuePartRequest_KIND_COUNT_DEAD))
+	for _, other := range others {
+		elsewhere += other.GetDead()
+	}
+	return elsewhere, err
+}
+
+// count waits briefly for this shard's pending dead letters to be written, and returns its number of dead letters.
+func (dl *deadLetters) count(ctx context.Context) (uint64, error) {
+	err := dl.job.await(ctx)
+	dl.q.mu.Lock()
+	defer dl.q.mu.Unlock()
+	return dl.q.state.Dead, err
+}
+
+// decode decodes a stored dead letter. It returns nil if the letter was already redriven or discarded.
+func (dl *deadLetters) decode(ctx context.Context, dead *statestore.Store, stored *kv.KeyValue) (*quirev1.DeadLetter, error) {
+	letter := &quirev1.DeadLetter{}
+	if err := decodeStored(stored.Value, letter); err != nil {
+		return nil, err
+	}
+	if there, err := loadOverflow(ctx, dead, stored.Key, stored.Value, letter.Record); !there || err != nil {
+		return nil, err
+	}
+	letter.Id, letter.Record.Id = dl.id(stored), dl.q.recordID(placeOf(stored.Key), letter.Record)
+	return letter, nil
+}
+
+// setCount corrects this queue shard's count of dead letters, after a complete listing has shown the true
+// number.
+func (dl *deadLetters) setCount(n uint64) {
+	q := dl.q
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.state.Dead != n {
+		q.state.Dead = n
+		q.own.MarkUnsaved()
+	}
+}
+
+// ensureDurable waits until the queue's durable state no longer lists the given records as waiting to be dead-lettered.
+// Their dead letters must not be deleted before that, or the next coordinator would write them again. It returns a
+// retryable error if one is still being written.
+func (dl *deadLetters) ensureDurable(ctx context.Context, ids []string) error {
+	if err := dl.finishHeld(ctx, ids); err != nil {
+		return err
+	}
+	return dl.q.saveAfter(ctx, func() error {
+		for _, id := range ids {
+			if key, ok := dl.q.keys.letterOfID(id); ok && dl.q.state.IsDying(placeOf(key)) {
+				return status.New(status.Unavailable, "dead letter %s is still being written", id)
+			}
+		}
+		return nil
+	})
+}
+
+// finishHeld finishes dead-lettering the records with the given IDs that are waiting for storage quota
+// although an earlier coordinator has already stored their dead letters. This needs no extra space, and without
+// it those dead letters could not be discarded.
+func (dl *deadLetters) finishHeld(ctx context.Context, ids []string) error {
+	for _, id := range ids {
+		key, ok := dl.q.keys.letterOfID(id)
+		if !ok {
+			continue
+		}
+		p := placeOf(key)
+		if !dl.job.holds(p) {
+			continue
+		}
+		dead, err := dl.q.b.StateStore(ctx, deadTopic)
+		if err != nil {
+			return err
+		}
+		if v, err := dead.Get(ctx, key); err != nil {
+			return err
+		} else if v.Found {
+			dl.job.moveWithoutQuota(p)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,57 @@
+// Package queues serves queues. The rules of delivery are in the pure package state/queue, imported as rq. This package
+// does the I/O that they need: it reads the log, stores dead letters and delayed records, and shards a busy queue.
+//
+// # Parts
+//
+// A [Service] exists once per broker. For each queue, or shard of a queue, that the broker coordinates, it creates a
+// queue, which only connects the parts below and passes requests to them. All parts share one instance: the queue's
+// identity, lock, clock, rq.State and rq.Dispatcher. A part owns its other fields, and holds pointers to the parts that it
+// calls, which come earlier in this list.
+//
+//	shardSet       calls the other shards, and keeps their settings in step
+//	sharder        decides when to shard the queue, and does so
+//	scheduleStore  reads and deletes the stored copies of delayed and redriven records
+//	rescuer        finds the records that compaction has removed from the log
+//	payloads       reads an open record from wherever it is
+//	scheduler      moves delayed records to the schedule, and loads them when they are due
+//	logReader      reads the log ahead of the claims
+//	deadLetters    writes and lists dead letters
+//	claims         leases records to consumers
+//	settler        acks, nacks, rejects, releases and extends leases
+//	transactions   acks records together with other writes
+//	redriver       redrives and discards dead letters
+//	missedRecords  counts the records that retention has removed
+//	describer      reports counts and ages
+//	peeker         lists leased and delayed records
+//	controls       changes settings, pauses and resumes
+//	resetter       purges the queue or moves its cursor
+//
+// The scheduler and deadLetters each write through a moveJob. storeKeys defines the keys of everything that a queue
+// stores apart from its state. A [Route] belongs to the broker of a client, and finds the shard for its requests.
+//
+// # The path of a record
+//
+// The logReader adds a record to the state, and its payload to the prefetch buffer. A claim asks the dispatcher what to do
+// until it is told to deliver, and then leases the record, which needs no write. An ack removes the record, and is
+// answered once the session has stored the state. A record with a long delay, or without attempts left, stays in the state
+// until its moveJob has stored a copy. [Service.Begin] takes the same steps as a request that may block, and declines where
+// that would wait.
+//
+// # Locking
+//
+// A queue has one mutex, q.mu, which is the lock of its session. It guards the state, the dispatcher and the fields of all
+// parts. It is never held during I/O. A method locks for itself, unless its comment or that of its type says that the
+// caller must hold q.mu.
+//
+// A caller's lock is released only by instance.awaitChange and instance.unlocked, and a method that uses them says so.
+// Afterwards anything may have changed, and the session may be closed. A change that can let a waiting request proceed
+// must be followed by instance.notify.
+//
+// A requestLock serializes slow operations, and is taken before q.mu. Service.mu and Route.mu guard only routes, and are
+// never held together with q.mu.
+//
+// # Ownership
+//
+// Another broker can take a queue over at any time. A response or a write to another store that depends on the state must
+// therefore follow either a save or session.Session.ConfirmOwnership.
+package queues

@@ -1,0 +1,162 @@
+package queues
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/status"
+)
+
+// redriver redrives and discards dead letters. In a sharded queue, the first shard does so for all.
+type redriver struct {
+	q         *instance
+	shards    *shardSet
+	scheduler *scheduler
+	dead      *deadLetters
+	// settling is held while dead letters are redriven or discarded, so that two requests cannot both redrive one.
+	settling requestLock
+}
+
+// settle redrives or discards dead letters.
+func (rd *redriver) settle(ctx context.Context, m *quirev1.SettleDeadLettersRequest) (*quirev1.SettleDeadLettersResponse, error) {
+	q := rd.q
+	if len(m.Ids) == 0 || len(m.Ids) > maxClaim {
+		return nil, status.New(status.InvalidArgument,
+			"number of dead letter IDs must be between 1 and %d, got %d", maxClaim, len(m.Ids))
+	}
+	// A redrive only checks that the storage quota is not exhausted. It reserves nothing, because each appended
+	// record replaces a dead letter.
+	if m.Redrive {
+		if err := q.env.Quotas.ReserveStorage(ctx, q.topic, 0, false); err != nil {
+			return nil, err
+		}
+	}
+	dead, err := q.b.StateStore(ctx, deadTopic)
+	if err != nil {
+		return nil, err
+	}
+	if err := rd.dead.ensureDurable(ctx, m.Ids); err != nil {
+		return nil, err
+	}
+	release := q.partRequest(peerpb.QueuePartRequest_KIND_RELEASE_DEAD)
+	release.DeadLetters = m.Ids
+	if _, err := rd.shards.callOthers(ctx, release); err != nil {
+		return nil, err
+	}
+	if err := rd.settling.lock(ctx); err != nil {
+		return nil, err
+	}
+	defer rd.settling.unlock()
+	unknown, err := rd.settleLetters(ctx, dead, m)
+	if err != nil {
+		return nil, err
+	}
+	return &quirev1.SettleDeadLettersResponse{Unknown: unknown}, nil
+}
+
+// release prepares this shard for the first shard's deletion of the given dead letters, and makes it load the records that
+// the first shard has redriven.
+func (rd *redriver) release(ctx context.Context, ids []string) error {
+	rd.q.mu.Lock()
+	rd.scheduler.loadRedriven()
+	rd.q.mu.Unlock()
+	return rd.dead.ensureDurable(ctx, ids)
+}
+
+// storedLetter is a dead letter that is being redriven or discarded.
+type storedLetter struct {
+	key     []byte
+	version string
+	// size is the number of bytes that the letter holds in memory.
+	size int
+	// overflowed is set if the record was too large for one entry, so that its value is stored under a separate
+	// key.
+	overflowed bool
+	// letter is the decoded dead letter. It is nil for a discard, which must also work for a damaged one.
+	letter *quirev1.DeadLetter
+	// marker is a cursor to where the topic ended just before an earlier attempt to redrive this dead letter. A
+	// retry searches from there for the redriven record. It is empty if no attempt was recorded.
+	marker string
+}
+
+// settleLetters redrives or discards dead letters in batches of about maxMoveBytes. It returns the indexes of
+// the IDs that match no dead letter.
+func (rd *redriver) settleLetters(ctx context.Context, dead *statestore.Store, m *quirev1.SettleDeadLettersRequest) (unknown []uint32, err error) {
+	markers, err := rd.loadMarkers(ctx, dead)
+	if err != nil {
+		return nil, err
+	}
+	var letters []*storedLetter
+	size, seen := 0, map[string]bool{}
+	for i, id := range m.Ids {
+		var l *storedLetter
+		if key, ok := rd.q.keys.letterOfID(id); ok && !seen[string(key)] {
+			if l, err = rd.loadLetter(ctx, dead, id, key, m.Redrive); err != nil {
+				return nil, err
+			}
+			seen[string(key)] = l != nil
+		}
+		if l == nil {
+			unknown = append(unknown, uint32(i))
+			continue
+		}
+		if size += l.size; size > maxMoveBytes {
+			if err := rd.settleBatch(ctx, dead, letters, m); err != nil {
+				return nil, err
+			}
+			letters, size = nil, l.size
+		}
+		l.marker = markers[string(rd.q.keys.marker(l.key))]
+		letters = append(letters, l)
+	}
+	return unknown, rd.settleBatch(ctx, dead, letters, m)
+}
+
+// loadLetter returns the dead letter at key, with its record if decode is set, or nil if there is none with that ID.
+func (rd *redriver) loadLetter(ctx context.Context, dead *statestore.Store, id string, key []byte, decode bool) (*storedLetter, error) {
+	v, err := dead.Get(ctx, key)
+	if v.Key = key; err != nil || !v.Found || rd.dead.id(&v) != id {
+		return nil, err
+	}
+	l := &storedLetter{key: key, version: v.Version, overflowed: hasOverflow(v.Value)}
+	if decode {
+		if l.letter, err = rd.dead.decode(ctx, dead, &v); l.letter == nil || err != nil {
+			return nil, err
+		}
+		l.size = l.letter.SizeVT()
+	}
+	return l, nil
+}
+
+// settleBatch deletes dead letters, after appending or requeueing their records if redrive is set.
+func (rd *redriver) settleBatch(
+	ctx context.Context, dead *statestore.Store, letters []*storedLetter, m *quirev1.SettleDeadLettersRequest,
+) (err error) {
+	q := rd.q
+	if m.Redrive {
+		if letters, err = rd.redrive(ctx, dead, letters, m.AllReaders); err != nil || len(letters) == 0 {
+			return err
+		}
+	}
+	var values, letterKeys [][]byte
+	for _, l := range letters {
+		letterKeys = append(letterKeys, l.key)
+		if l.overflowed {
+			values = append(values, overflowKey(l.key))
+		}
+	}
+	if err := dead.Delete(ctx, values...); err != nil {
+		return err
+	}
+	if err := dead.Delete(ctx, letterKeys...); err != nil {
+		return err
+	}
+	q.mu.Lock()
+	q.state.DeadSettled(uint64(len(letters)))
+	q.own.MarkUnsaved()
+	q.mu.Unlock()
+	rd.deleteMarkers(ctx, dead, letters)
+	return nil
+}
