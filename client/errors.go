@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/quirelog/quire/status"
 )
@@ -96,12 +95,13 @@ func explainTimeout(err, refusal error) error {
 }
 
 // explainReadTimeout is like explainTimeout for a request that only reads or claims records. If the broker's rejection
-// names a bucket, no replica is missing, so the code stays status.Unavailable.
+// was caused by a bucket, no replica is missing, so the code stays status.Unavailable.
 func explainReadTimeout(err, refusal error) error {
 	err = explainTimeout(err, refusal)
-	fromBucket := status.CodeOf(refusal) == status.Unavailable && strings.Contains(refusal.Error(), " bucket")
+	reason := status.ReasonOf(refusal)
+	fromBucket := reason == status.ReasonBucketUnavailable || reason == status.ReasonQueueBucketUnavailable
 	if e, ok := errors.AsType[*status.Error](err); ok && fromBucket {
-		return &status.Error{Code: status.Unavailable, Message: e.Message, Err: e.Err}
+		return &status.Error{Code: status.Unavailable, Message: e.Message, Err: e.Err, Reason: reason}
 	}
 	return err
 }

@@ -2,7 +2,8 @@
 //
 // Every error that Quire reports to a user has a [Code]. The native, HTTP and Redis servers and the command
 // line all use the same codes. Use [CodeOf] to get the code of an error, and [Lookup] to find out whether the
-// request can be retried, whether it may have taken effect, and how to fix the problem.
+// request can be retried, whether it may have taken effect, and how to fix the problem. Some errors also
+// have a [Reason], so that no program needs to compare messages.
 package status
 
 import (
@@ -211,14 +212,20 @@ type Error struct {
 	RetryAfter time.Duration
 	// Permanent reports that the same request cannot succeed by waiting, although other errors with this code can.
 	Permanent bool
+	// Reason identifies the cause more precisely than Code. It is empty for most errors.
+	Reason Reason
 }
 
 // New returns an Error with the given code and a message formatted as by [fmt.Errorf]. The operand of a %w verb
-// becomes the cause.
+// becomes the cause. If it has the same code, the result keeps its [Reason].
 func New(c Code, format string, args ...any) *Error {
 	err := fmt.Errorf(format, args...)
 	message := strings.TrimSuffix(err.Error(), " ("+string(c)+")") // avoid repeating the code of a wrapped error
-	return &Error{Code: c, Message: message, Err: errors.Unwrap(err)}
+	e := &Error{Code: c, Message: message, Err: errors.Unwrap(err)}
+	if CodeOf(e.Err) == c {
+		e.Reason = ReasonOf(e.Err)
+	}
+	return e
 }
 
 // Error returns the message, followed by the code in parentheses.

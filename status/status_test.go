@@ -2,6 +2,7 @@ package status_test
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 
 	"github.com/quirelog/quire/status"
@@ -15,5 +16,24 @@ func TestNewDoesNotRepeatCodeOfCause(t *testing.T) {
 	}
 	if !errors.Is(err, cause) || errors.Unwrap(err) != error(cause) {
 		t.Error("error does not wrap its cause")
+	}
+}
+
+func TestWrappingKeepsReasonOnlyWithSameCode(t *testing.T) {
+	cause := status.NewReason(status.ReasonBucketUnavailable, "the bucket is down")
+	for _, tc := range []struct {
+		err  error
+		want status.Reason
+	}{
+		{cause, status.ReasonBucketUnavailable},
+		{fmt.Errorf("read: %w", cause), status.ReasonBucketUnavailable},
+		{status.New(status.Unavailable, "read: %w", cause), status.ReasonBucketUnavailable},
+		{status.NewReason(status.ReasonQueueReadFailed, "claim: %w", cause), status.ReasonQueueReadFailed},
+		{status.New(status.Unknown, "write: %w", cause), ""},
+		{nil, ""},
+	} {
+		if got := status.ReasonOf(tc.err); got != tc.want {
+			t.Errorf("%v has the reason %q, want %q", tc.err, got, tc.want)
+		}
 	}
 }

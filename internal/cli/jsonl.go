@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -57,12 +58,17 @@ func hintJSON(line []byte, err error) string {
 		return "each line must be one object; convert an array with `jq -c '.[]'`"
 	case errors.Is(err, jsonl.ErrUTF8):
 		return "set the input's encoding with --encoding"
-	case errors.Is(err, jsonl.ErrTruncated) || strings.Contains(err.Error(), "unexpected end of JSON"):
+	case errors.Is(err, jsonl.ErrTruncated) || isIncompleteJSON(line):
 		return "each line must be one complete object; convert the input with `jq -c .`"
 	case errors.Is(err, jsonl.ErrField) || errors.Is(err, jsonl.ErrText):
 		return "select the key and value fields with --key-field and --value-field"
 	}
 	return ""
+}
+
+// isIncompleteJSON reports whether line ends in the middle of a JSON value.
+func isIncompleteJSON(line []byte) bool {
+	return errors.Is(json.NewDecoder(bytes.NewReader(line)).Decode(new(json.RawMessage)), io.ErrUnexpectedEOF)
 }
 
 func (s *jsonSource) parse(line []byte, it *item) error {

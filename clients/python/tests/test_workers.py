@@ -177,3 +177,4 @@ def test_quota_error_gives_its_advice_once():
     detail = "tenant acme has reached its quota topics=1: delete a topic"
     assert str(QuireError("quota", detail, "reduce usage")) == f"{detail} (quota)"
     assert str(QuireError("quota", "over quota", "reduce usage")) == "over quota (quota): reduce usage"
+    assert str(QuireError("quota", "reworded", "reduce usage", reason="quota_reached")) == "reworded (quota)"

@@ -1,6 +1,9 @@
+import { impliedReason } from './compat.js';
+
 /** The body of an error response (RFC 9457), with the members that Quire adds. */
 export interface Problem {
 	code?: string;
+	reason?: string;
 	detail?: string;
 	title?: string;
 	hint?: string;
@@ -22,6 +25,8 @@ export class QuireError extends Error {
 	refused: string[] = [];
 	/** The message without the code and the hint. */
 	readonly detail: string;
+	/** A stable cause that is more precise than the code, such as `object_not_found`. It is '' for most errors. */
+	readonly reason: string;
 
 	constructor(
 		/** The error code, such as `topic_not_found`. */
@@ -35,12 +40,14 @@ export class QuireError extends Error {
 		readonly unknown = false,
 		/** For an upload: the number of records that were stored despite the error. */
 		readonly records?: number,
-		options?: ErrorOptions,
+		options?: ErrorOptions & { reason?: string | undefined },
 	) {
+		const reason = options?.reason ?? impliedReason(code, message);
 		// A broker's message about a quota ends with more precise advice than the hint.
-		const advised = code === 'quota' && /has reached its quota \S+: /.test(message);
+		const advised = reason === 'quota_reached';
 		super(hint === '' || advised ? `${message} (${code})` : `${message} (${code}): ${hint}`, options);
 		this.detail = message;
+		this.reason = reason;
 	}
 
 	/** Reads the error from a failed response. */
@@ -87,7 +94,7 @@ export function invalidArgument(message: string, hint = ''): QuireError {
 
 /** Returns a copy of an error with the given outcome. */
 export function withOutcome(error: QuireError, unknown: boolean): QuireError {
-	const options = error.cause === undefined ? undefined : { cause: error.cause };
+	const options = { reason: error.reason, ...(error.cause === undefined ? {} : { cause: error.cause }) };
 	const copy = new QuireError(error.code, error.detail, error.hint, error.again, unknown, error.records, options);
 	return Object.assign(copy, { retryAfter: error.retryAfter, line: error.line, refused: error.refused });
 }
@@ -101,6 +108,7 @@ export function problemError(problem: Problem): QuireError {
 		problem.again,
 		problem.outcome === 'unknown',
 		problem.records,
+		{ reason: problem.reason },
 	);
 	return Object.assign(error, { line: problem.line, refused: problem.refused ?? [] });
 }

@@ -9,6 +9,14 @@ import { brokenAddress, collect, startBroker } from './support.js';
 
 const some = (n) => Array.from({ length: n }, (_, i) => ({ key: `k${i % 7}`, value: `v${i}` }));
 
+test('a quota error gives its advice once, with or without a reason from the broker', async () => {
+	for (const problem of [{ detail: 'reworded', reason: 'quota_reached' }, { detail: 'tenant acme has reached its quota topics=1: delete a topic' }]) {
+		const error = await QuireError.of(new Response(JSON.stringify({ code: 'quota', hint: 'reduce usage', ...problem }), { status: 429 }));
+		assert.equal(error.reason, 'quota_reached');
+		assert.equal(error.message, `${problem.detail} (quota)`);
+	}
+});
+
 test('a quota error has the retry delay', async () => {
 	const refusal = new Response('{"code":"quota","again":true}', { status: 429, headers: { 'Retry-After': '3' } });
 	assert.equal((await QuireError.of(refusal)).retryAfter, 3000);

@@ -49,7 +49,7 @@ func NewAccount(cfg Config) *Account {
 
 func (a *Account) reject(limit acl.Limit, retryAfter time.Duration, advice string) error {
 	a.cfg.Hit(limit, true)
-	err := status.New(status.Quota, "%s has reached its quota %s=%d: %s", a.cfg.Owner, limit, a.cfg.Quota[limit], advice)
+	err := status.NewReason(status.ReasonQuotaReached, "%s has reached its quota %s=%d: %s", a.cfg.Owner, limit, a.cfg.Quota[limit], advice)
 	err.RetryAfter = retryAfter
 	return err
 }

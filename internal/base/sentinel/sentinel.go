@@ -4,15 +4,7 @@
 // test for a code, but not for a package-level error that stands for one particular failure.
 package sentinel
 
-import (
-	"errors"
-
-	"github.com/quirelog/quire/status"
-)
-
-// ErrNotFound is the cause of an invalid_argument error whose request applies to a missing object that has no error
-// code of its own, such as an identity or a node. HTTP reports it as 404.
-var ErrNotFound = errors.New("not found")
+import "github.com/quirelog/quire/status"
 
 // New returns an error with the given code and message. errors.Is matches only this value and errors that wrap it. The
 // identity is lost when the error is sent to another process.

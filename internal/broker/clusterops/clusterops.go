@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/broker/access"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/repair"
@@ -45,5 +44,5 @@ func NewNodes(cfg Config) *Nodes { return &Nodes{cfg} }
 var errNoNodes = status.New(status.NotSupported, "this broker is not part of a cluster")
 
 func noNode(name string) error {
-	return status.New(status.InvalidArgument, "node %q %w: see `quire cluster nodes`", name, sentinel.ErrNotFound)
+	return status.NewReason(status.ReasonObjectNotFound, "node %q not found: see `quire cluster nodes`", name)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -108,7 +107,7 @@ func (vs *Vnodes) GrowVnodes(ctx context.Context, to int) error {
 func (vs *Vnodes) SplitVnode(ctx context.Context, number int) error {
 	return vs.addVnodes(ctx, func(t catalog.Table) ([]catalog.Vnode, error) {
 		if number < 0 || number >= catalog.MaxVnodes || !t.Has(catalog.Vnode(number)) {
-			return nil, status.New(status.InvalidArgument, "vnode %d %w: see `quire cluster vnodes list`", number, sentinel.ErrNotFound)
+			return nil, status.NewReason(status.ReasonObjectNotFound, "vnode %d not found: see `quire cluster vnodes list`", number)
 		}
 		child, ok := t.Child(catalog.Vnode(number))
 		if !ok {

@@ -56,7 +56,7 @@ func (l *Log) object(cr *catalog.Range, id ident.SegmentID) (Object, error) {
 	case !sealed || !cr.Segments[i].Object.Committed():
 		return nil, nil
 	case l.maps.bucket == nil:
-		return nil, status.New(status.Unavailable, "segment %v is stored in a bucket, but this node was started without --bucket", id)
+		return nil, status.NewReason(status.ReasonBucketUnavailable, "segment %v is stored in a bucket, but this node was started without --bucket", id)
 	}
 	return l.maps.bucket.Object(l.id, cr.ID, cr.Segments[i:]), nil
 }

@@ -38,7 +38,7 @@ func (ro *Roster) inspectedStore(name string) (ident.StoreID, error) {
 	nodes := ro.cfg.Control.Nodes()
 	i := slices.IndexFunc(nodes, func(n *catalog.Node) bool { return n.Name == name && !n.Lost })
 	if i < 0 {
-		return ident.StoreID{}, status.New(status.InvalidArgument, "node %q not found: see `quire cluster nodes`", name)
+		return ident.StoreID{}, status.NewReason(status.ReasonObjectNotFound, "node %q not found: see `quire cluster nodes`", name)
 	}
 	return nodes[i].Store, nil
 }

@@ -148,13 +148,13 @@ func (r *objectReader) explain(err error) error {
 	missing := errors.Is(err, objstore.ErrNotFound)
 	switch location := r.t.record().Location; {
 	case missing && location != r.t.cfg.Bucket.String():
-		return status.New(status.Unavailable, "segment %v is stored in %s, but this node is configured with the bucket %s",
+		return status.NewReason(status.ReasonBucketUnavailable, "segment %v is stored in %s, but this node is configured with the bucket %s",
 			id, location, r.t.cfg.Bucket)
 	case missing:
 		ctx, cancel := context.WithTimeout(r.t.cfg.Topics.Context(), readTimeout)
 		defer cancel()
 		if err := r.t.ConfirmBucket(ctx); err != nil {
-			return status.New(status.Unavailable, "cannot read segment %v from the bucket: %v", id, err)
+			return status.NewReason(status.ReasonBucketUnavailable, "cannot read segment %v from the bucket: %v", id, err)
 		}
 		return r.reportDamage(fmt.Sprintf("segment %v: object %s is missing", id, url))
 	case errors.Is(err, segobject.ErrCorrupt):
@@ -162,7 +162,7 @@ func (r *objectReader) explain(err error) error {
 	case errors.Is(err, segobject.ErrVersion):
 		return status.New(status.DataNewer, "segment %v: %s: %v", id, url, err)
 	}
-	return status.New(status.Unavailable, "cannot read segment %v from the bucket: %v", id, err)
+	return status.NewReason(status.ReasonBucketUnavailable, "cannot read segment %v from the bucket: %v", id, err)
 }
 
 // position is an offset in an object.

@@ -26,6 +26,7 @@ func ErrorMessage(err error) *quirev1.Error {
 	// UTF-8.
 	return &quirev1.Error{
 		Code: string(e.Code), Message: strings.ToValidUTF8(text, "\uFFFD"), RetryAfterMs: uint64(e.RetryAfter.Milliseconds()), Permanent: e.Permanent,
+		Reason: string(e.Reason),
 	}
 }
 
@@ -54,5 +55,7 @@ func StatusError(m *quirev1.Error) *status.Error {
 		text = status.Lookup(code).Description()
 	}
 	retryAfter := time.Duration(min(m.GetRetryAfterMs(), math.MaxUint32)) * time.Millisecond
-	return &status.Error{Code: code, Message: text, RetryAfter: retryAfter, Permanent: m.GetPermanent()}
+	return &status.Error{
+		Code: code, Message: text, RetryAfter: retryAfter, Permanent: m.GetPermanent(), Reason: ReceivedReason(m.GetReason(), code, text),
+	}
 }

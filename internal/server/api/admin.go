@@ -4,14 +4,10 @@ import (
 	"context"
 	"strings"
 
-	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
-
-// ErrNotFound is the cause of the error for a missing identity, role, token, node, vnode or connection.
-var ErrNotFound = sentinel.ErrNotFound
 
 // Admin manages topics, nodes, identities and backups. The Operations table lists the permission that each
 // request requires.

@@ -244,7 +244,7 @@ func (a Admin) AuthorizeClose(conns []*Connection) error {
 }
 
 func errNoClient(id string) error {
-	return invalid("client connection %q %w: it may have ended; see `quire cluster clients`", id, ErrNotFound)
+	return status.NewReason(status.ReasonObjectNotFound, "client connection %q not found: it may have ended; see `quire cluster clients`", id)
 }
 
 // CloseLocalClient implements node.ClientHandler. It checks no permission.

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/tlsconf"
@@ -186,7 +185,7 @@ func AuditObject(q *quirev1.AccessRequest) string {
 }
 
 func errNoSuchName(name string) error {
-	return status.New(status.InvalidArgument, "identity or role %q %w: see `quire access list`", acl.Redact(name), sentinel.ErrNotFound)
+	return status.NewReason(status.ReasonObjectNotFound, "identity or role %q not found: see `quire access list`", acl.Redact(name))
 }
 
 func entryName(q *quirev1.AccessRequest) string {
@@ -297,8 +296,8 @@ func (g *Guard) revoke(ctx context.Context, who *acl.Principal, q *quirev1.Acces
 		next := *e.identity
 		next.Tokens = slices.DeleteFunc(slices.Clone(next.Tokens), func(t acl.Token) bool { return t.Hash.ID() == q.Token })
 		if len(next.Tokens) == len(e.identity.Tokens) {
-			return catalog.Access{}, status.New(status.InvalidArgument, "token %q of %s %w: see `quire access list`",
-				q.Token, q.Name, sentinel.ErrNotFound)
+			return catalog.Access{}, status.NewReason(status.ReasonObjectNotFound, "token %q of %s not found: see `quire access list`",
+				q.Token, q.Name)
 		}
 		return catalog.Access{Name: name, Value: next.Encode()}, b.checkKeepsAdmin(name, &next)
 	})

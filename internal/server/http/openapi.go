@@ -241,6 +241,7 @@ func problemSchema() object {
 		"properties": object{
 			"type": text, "title": text, "detail": text, "hint": text, "status": object{"type": "integer"},
 			"code":    object{"type": "string", "enum": codes},
+			"reason":  object{"type": "string", "description": "For some errors: a stable cause that is more precise than the code."},
 			"outcome": object{"type": "string", "enum": []string{"none", "unknown"}, "description": "Whether a write may have been applied."},
 			"again":   object{"type": "boolean", "description": "Whether the same request may succeed later."},
 			"line":    object{"type": "integer", "description": "For an upload: the number of the rejected line."},

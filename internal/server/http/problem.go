@@ -65,7 +65,6 @@ var refinements = []struct {
 }{
 	{api.ErrReadScope, 0, "create a token that names this topic or stream, or use the Authorization header with your own token"},
 	{api.ErrMemberToken, 0, "send the cursor unchanged, or omit it to join the group"},
-	{api.ErrNotFound, http.StatusNotFound, "check the name or ID in the path"},
 	{api.ErrStreamNotFound, 0, "create it with PUT"},
 	{api.ErrStreamHasForks, http.StatusGone, "the name can be reused after the last fork is deleted"},
 	{api.ErrNotAStream, http.StatusConflict, "choose another name for the stream"},
@@ -113,6 +112,9 @@ func problem(err error, own *httpError) (code int, body map[string]any) {
 		known = status.New(status.Internal, "%w", err)
 	}
 	row, again := status.Lookup(known.Code), known.Retryable()
+	if own.hint == "" && known.Reason == status.ReasonObjectNotFound {
+		own = &httpError{status: cmp.Or(own.status, http.StatusNotFound), hint: "check the name or ID in the path", extra: own.extra}
+	}
 	for _, r := range refinements {
 		if own.hint == "" && hasCause(err, r.cause) {
 			own = &httpError{status: cmp.Or(own.status, r.status), hint: r.hint, extra: own.extra}
@@ -135,6 +137,9 @@ func problem(err error, own *httpError) (code int, body map[string]any) {
 	body = map[string]any{
 		"type": "/v1/errors/" + string(known.Code), "title": row.Description(), "status": code, "code": known.Code,
 		"detail": known.Message, "hint": hint, "outcome": outcome, "again": again,
+	}
+	if known.Reason != "" {
+		body["reason"] = known.Reason
 	}
 	for name, value := range own.extra {
 		body[name] = value

@@ -29,11 +29,11 @@ type Value struct {
 
 // The errors of the operations in this file.
 var (
-	ErrNotInteger = status.New(status.InvalidArgument, "value is not an integer or out of range")
-	ErrNotFloat   = status.New(status.InvalidArgument, "value is not a valid float")
-	ErrOverflow   = status.New(status.SumOverflow, "increment or decrement would overflow")
-	ErrNotFinite  = status.New(status.SumOverflow, "increment would produce NaN or Infinity")
-	ErrTooLong    = status.New(status.RecordTooLarge, "the resulting value would exceed the topic's max-value-bytes")
+	ErrNotInteger = status.NewReason(status.ReasonNotInteger, "value is not an integer or out of range")
+	ErrNotFloat   = status.NewReason(status.ReasonNotFloat, "value is not a valid float")
+	ErrOverflow   = status.NewReason(status.ReasonIntegerOverflow, "increment or decrement would overflow")
+	ErrNotFinite  = status.NewReason(status.ReasonNotFinite, "increment would produce NaN or Infinity")
+	ErrTooLong    = status.NewReason(status.ReasonValueTooLong, "the resulting value would exceed the topic's max-value-bytes")
 )
 
 // ParseInteger parses a decimal integer without a plus sign, spaces or leading zeros.

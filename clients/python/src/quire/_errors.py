@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from ._compat import implied_reason
+
 log = logging.getLogger("quire")
 
 
@@ -31,14 +33,17 @@ class QuireError(Exception):
     """The receipts or dead-letter IDs that were rejected. The others were applied."""
     retry_after: float = 0
     """Seconds to wait before a retry, if a quota or rate limit asked for that."""
+    reason: str = ""
+    """A stable cause that is more precise than the code, such as object_not_found. It is empty for most errors."""
 
     def __post_init__(self) -> None:
+        self.reason = self.reason or implied_reason(self.code, self.detail)
         super().__init__(self.code, self.detail)  # these arguments make the error picklable
 
     def __str__(self) -> str:
         message = f"{self.detail} ({self.code})"
         # A broker's message about a quota ends with more precise advice than the hint.
-        advised = self.code == "quota" and re.search(r"has reached its quota \S+: ", self.detail)
+        advised = self.reason == "quota_reached"
         return f"{message}: {self.hint}" if self.hint and not advised else message
 
 
@@ -86,6 +91,7 @@ def from_problem(problem: Mapping[str, Any]) -> QuireError:
         records=problem.get("records", 0),
         line=problem.get("line"),
         refused=problem.get("refused") or [],
+        reason=problem.get("reason", ""),
     )
 
 

@@ -828,7 +828,9 @@ type Error struct {
 	// For quota: how long to wait before retrying; 0 if waiting does not help.
 	RetryAfterMs uint64 `protobuf:"varint,5,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
 	// The same request cannot succeed by waiting, although its code is retryable.
-	Permanent     bool `protobuf:"varint,6,opt,name=permanent,proto3" json:"permanent,omitempty"`
+	Permanent bool `protobuf:"varint,6,opt,name=permanent,proto3" json:"permanent,omitempty"`
+	// A reason from package status, which is more precise than the code. Empty for most errors, and from older brokers.
+	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -903,6 +905,13 @@ func (x *Error) GetPermanent() bool {
 		return x.Permanent
 	}
 	return false
+}
+
+func (x *Error) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 // TopicSettings maps setting names to their values as text.
@@ -8170,14 +8179,15 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x06others\x18\x03 \x03(\tR\x06others\x12\x1a\n" +
 	"\bdegraded\x18\x04 \x01(\bR\bdegraded\"\r\n" +
 	"\vPingRequest\"\x0e\n" +
-	"\fPingResponse\"\xa9\x01\n" +
+	"\fPingResponse\"\xc1\x01\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
 	"\x04cuts\x18\x03 \x03(\x06R\x04cuts\x12\x1a\n" +
 	"\bappended\x18\x04 \x03(\x04R\bappended\x12$\n" +
 	"\x0eretry_after_ms\x18\x05 \x01(\x04R\fretryAfterMs\x12\x1c\n" +
-	"\tpermanent\x18\x06 \x01(\bR\tpermanent\"\x87\x01\n" +
+	"\tpermanent\x18\x06 \x01(\bR\tpermanent\x12\x16\n" +
+	"\x06reason\x18\a \x01(\tR\x06reason\"\x87\x01\n" +
 	"\rTopicSettings\x12;\n" +
 	"\x06values\x18\x01 \x03(\v2#.quire.v1.TopicSettings.ValuesEntryR\x06values\x1a9\n" +
 	"\vValuesEntry\x12\x10\n" +

@@ -266,6 +266,8 @@ type ProduceResponse struct {
 	Offset uint64 `protobuf:"varint,8,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Set if the range had to drop message IDs early: the time that its IDs still cover.
 	ShortWindowUs int64 `protobuf:"varint,9,opt,name=short_window_us,json=shortWindowUs,proto3" json:"short_window_us,omitempty"`
+	// The reason of the rejection, as in quire.v1.Error.
+	Reason        string `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -361,6 +363,13 @@ func (x *ProduceResponse) GetShortWindowUs() int64 {
 		return x.ShortWindowUs
 	}
 	return 0
+}
+
+func (x *ProduceResponse) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 // WriteKeyRequest forwards a key change to the leader of its range.
@@ -877,6 +886,7 @@ type WriteKeyResponse struct {
 	// The operation's error, in a WriteKeysResponse.
 	Code          string `protobuf:"bytes,11,opt,name=code,proto3" json:"code,omitempty"`
 	Message       string `protobuf:"bytes,12,opt,name=message,proto3" json:"message,omitempty"`
+	Reason        string `protobuf:"bytes,13,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -991,6 +1001,13 @@ func (x *WriteKeyResponse) GetCode() string {
 func (x *WriteKeyResponse) GetMessage() string {
 	if x != nil {
 		return x.Message
+	}
+	return ""
+}
+
+func (x *WriteKeyResponse) GetReason() string {
+	if x != nil {
+		return x.Reason
 	}
 	return ""
 }
@@ -3257,7 +3274,7 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\rfence_session\x18\x06 \x01(\x04R\ffenceSession\x12\x1d\n" +
 	"\n" +
 	"upload_key\x18\a \x01(\fR\tuploadKey\x12\x1a\n" +
-	"\bpriority\x18\b \x01(\rR\bpriority\"\x87\x02\n" +
+	"\bpriority\x18\b \x01(\rR\bpriority\"\x9f\x02\n" +
 	"\x0fProduceResponse\x12$\n" +
 	"\x0eappend_time_us\x18\x01 \x01(\x03R\fappendTimeUs\x12\x1a\n" +
 	"\brepeated\x18\x02 \x01(\bR\brepeated\x12\x12\n" +
@@ -3267,7 +3284,9 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\bappended\x18\x06 \x03(\x04R\bappended\x12\x14\n" +
 	"\x05epoch\x18\a \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06offset\x18\b \x01(\x04R\x06offset\x12&\n" +
-	"\x0fshort_window_us\x18\t \x01(\x03R\rshortWindowUs\"\x86\x04\n" +
+	"\x0fshort_window_us\x18\t \x01(\x03R\rshortWindowUs\x12\x16\n" +
+	"\x06reason\x18\n" +
+	" \x01(\tR\x06reason\"\x86\x04\n" +
 	"\x0fWriteKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x10\n" +
@@ -3321,7 +3340,7 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"valueSizes\x12!\n" +
 	"\fpayload_hash\x18\t \x01(\x06R\vpayloadHash\x12\x1a\n" +
 	"\bsnapshot\x18\n" +
-	" \x01(\bR\bsnapshot\"\xbf\x02\n" +
+	" \x01(\bR\bsnapshot\"\xd7\x02\n" +
 	"\x10WriteKeyResponse\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x10\n" +
@@ -3335,7 +3354,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x06stored\x18\n" +
 	" \x01(\rR\x06stored\x12\x12\n" +
 	"\x04code\x18\v \x01(\tR\x04code\x12\x18\n" +
-	"\amessage\x18\f \x01(\tR\amessage\"x\n" +
+	"\amessage\x18\f \x01(\tR\amessage\x12\x16\n" +
+	"\x06reason\x18\r \x01(\tR\x06reason\"x\n" +
 	"\x0eReadKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x10\n" +
