@@ -94,7 +94,7 @@ func parseForwardResponse(a *leader.Append, m *peer.Message) (leader.Result, err
 
 // rejectionToPB encodes an error together with its retry details. rejectionFromPB decodes it.
 func rejectionToPB(err error) *peerpb.ProduceResponse {
-	m := &peerpb.ProduceResponse{Code: string(status.CodeOf(err)), Message: err.Error()}
+	m := &peerpb.ProduceResponse{Code: string(status.CodeOf(err)), Message: err.Error(), Reason: string(status.ReasonOf(err))}
 	if r := leader.AsRejection(err); r != nil {
 		m.Message, m.Appended = r.Err.Message, r.Appended
 		for _, c := range r.Cuts {
@@ -104,8 +104,15 @@ func rejectionToPB(err error) *peerpb.ProduceResponse {
 	return m
 }
 
+// receivedError returns the error that a leader has reported inside a response.
+func receivedError(code, message, reason string) *status.Error {
+	err := status.New(status.Code(code), "%s", message)
+	err.Reason = wire.ReceivedReason(reason, err.Code, err.Message)
+	return err
+}
+
 func rejectionFromPB(m *peerpb.ProduceResponse) error {
-	err := status.New(status.Code(m.Code), "%s", m.Message)
+	err := receivedError(m.Code, m.Message, m.Reason)
 	if len(m.Cuts)+len(m.Appended) == 0 {
 		return err
 	}

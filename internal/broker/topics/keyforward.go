@@ -174,7 +174,7 @@ func keyResponse(typ peer.Type, res *leader.Result) wire.Message {
 		m.Epoch, m.Offset, m.Sum, m.Repeated = uint64(out.Version.Epoch), uint64(out.Version.Offset), out.Sum, out.Duplicate
 		m.Found, m.Existed, m.Value, m.ExpiryUs, m.Stored = out.Found, out.Existed, out.Bytes, int64(out.Expiry), uint32(out.Stored)
 		if out.Err != nil {
-			m.Code, m.Message = string(status.CodeOf(out.Err)), out.Err.Error()
+			m.Code, m.Message, m.Reason = string(status.CodeOf(out.Err)), out.Err.Error(), string(status.ReasonOf(out.Err))
 		}
 		list[i] = m
 	}
@@ -206,7 +206,7 @@ func parseKeyResponse(a *leader.Append, typ peer.Type, body []byte) (res leader.
 		out.Version, out.Sum, out.Duplicate = keyindex.Version{Epoch: ident.Epoch(m.Epoch), Offset: ident.Offset(m.Offset)}, m.Sum, m.Repeated
 		out.Found, out.Existed, out.Bytes, out.Expiry, out.Stored = m.Found, m.Existed, m.Value, ident.Timestamp(m.ExpiryUs), int(m.Stored)
 		if m.Code != "" {
-			out.Err = leader.CanonicalError(status.New(status.Code(m.Code), "%s", m.Message))
+			out.Err = leader.CanonicalError(receivedError(m.Code, m.Message, m.Reason))
 		}
 	}
 	return res, nil

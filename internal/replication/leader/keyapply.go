@@ -37,14 +37,14 @@ var (
 	ErrResultLost = status.New(status.Unknown, "the operation was retried after a lost response, and its result is no longer known")
 )
 
-// CanonicalError converts an error received from another node to the matching sentinel error.
+// CanonicalError converts an error received from another node to the sentinel error with the same reason.
 // It returns the error unchanged if none matches.
 func CanonicalError(err *status.Error) error {
 	for _, known := range []*status.Error{
 		cache.ErrNotInteger, cache.ErrNotFloat, cache.ErrOverflow, cache.ErrNotFinite, cache.ErrTooLong,
 		ErrKeyChanged, ErrGroupFailed, ErrSeveralRanges,
 	} {
-		if known.Code == err.Code && known.Message == err.Message {
+		if known.Reason == err.Reason {
 			return known
 		}
 	}

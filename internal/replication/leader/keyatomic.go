@@ -34,10 +34,10 @@ func AtomicSize(key, value []byte) int { return len(key) + len(value) + 64 }
 var (
 	// ErrKeyChanged is the outcome of the first operation whose condition failed. The group's other operations get
 	// ErrGroupFailed.
-	ErrKeyChanged  = status.New(status.ConditionFailed, "the key has changed")
-	ErrGroupFailed = status.New(status.ConditionFailed, "another key of the atomic write has changed")
+	ErrKeyChanged  = status.NewReason(status.ReasonKeyChanged, "the key has changed")
+	ErrGroupFailed = status.NewReason(status.ReasonOtherKeyChanged, "another key of the atomic write has changed")
 	// ErrSeveralRanges rejects a group whose keys belong to more than one range.
-	ErrSeveralRanges = status.New(status.NotAtomic, "the keys of an atomic write belong to several ranges")
+	ErrSeveralRanges = status.NewReason(status.ReasonSeveralRanges, "the keys of an atomic write belong to several ranges")
 )
 
 // startsGroup reports whether w is the first operation of an atomic group, given that the previous operation does not

@@ -293,18 +293,20 @@ func (c *claims) recordDelivery(leases []rq.Lease, out []*quirev1.QueueRecord, a
 	c.q.svc.records.WithLabelValues("claimed").Add(float64(len(answer.Records)))
 }
 
-// readFailurePrefix starts the message of every error that readFailure wraps. Such errors are recognized by their text,
-// because a broker that forwarded a claim receives only an error's code and message.
-const readFailurePrefix = "the queue cannot read its topic: "
-
 // readFailure wraps an Unavailable error from reading the queue's topic, so that the client sees that cause when its
 // claim times out, and not that the queue has no coordinator. It returns other errors unchanged.
 func readFailure(err error) error {
 	if status.CodeOf(err) != status.Unavailable {
 		return err
 	}
-	return status.New(status.Unavailable, readFailurePrefix+"%w", err)
+	if status.ReasonOf(err) == status.ReasonBucketUnavailable {
+		return status.NewReason(status.ReasonQueueBucketUnavailable, "the queue cannot read its topic: %w", err)
+	}
+	return status.NewReason(status.ReasonQueueReadFailed, "the queue cannot read its topic: %w", err)
 }
 
 // IsReadFailure reports whether a claim has failed because the queue cannot read its topic.
-func IsReadFailure(err error) bool { return strings.HasPrefix(err.Error(), readFailurePrefix) }
+func IsReadFailure(err error) bool {
+	reason := status.ReasonOf(err)
+	return reason == status.ReasonQueueReadFailed || reason == status.ReasonQueueBucketUnavailable
+}
