@@ -41,27 +41,6 @@ func (r *reply) txnError(err error) {
 	}
 }
 
-// reservation is a growing share of the Config.CommandMemory budget. Its first unreservedBytes are not counted, so that
-// an exhausted budget does not affect clients with small transactions.
-type reservation struct{ bytes int }
-
-const unreservedBytes = 128 << 10
-
-func (r *reservation) grow(c *conn, total int) error {
-	if more := total - unreservedBytes - r.bytes; more > 0 {
-		if !c.reserve(more) {
-			return errTxnMemory
-		}
-		r.bytes += more
-	}
-	return nil
-}
-
-func (r *reservation) release(c *conn) {
-	c.reserve(-r.bytes)
-	r.bytes = 0
-}
-
 // invocation is a command with its arguments. The number of arguments has already been checked.
 type invocation struct {
 	command *command
@@ -98,7 +77,7 @@ func (t *txnRun) checkMemory(more int) error {
 	if total > t.maxBytes {
 		return txnFault(fmt.Sprintf("ERR the transaction or script needs more than %d MiB of memory; nothing was changed", t.maxBytes>>20))
 	}
-	return t.memory.grow(t.conn, total)
+	return t.memory.grow(&t.conn.memory, total)
 }
 
 func (c *command) runsInTxn() bool { return c.respond != nil || c.inTxn != nil }
@@ -171,7 +150,7 @@ func runAlone(k *call) {
 func (k *call) runAtomically(commands []invocation, watches []api.RedisWatch, asArray bool) error {
 	c := k.conn
 	run := &txnRun{conn: c, out: &k.reply, maxBytes: maxTxnBytes}
-	defer run.memory.release(c)
+	defer run.memory.release(&c.memory)
 	t, inner := &api.RedisTransaction{Watches: watches}, &call{conn: c}
 	for _, one := range commands {
 		inner.command, inner.args = one.command, one.args
@@ -194,7 +173,7 @@ func (k *call) runAtomically(commands []invocation, watches []api.RedisWatch, as
 		}
 		return run.err
 	}
-	c.reads++ // limits how long the replies to earlier commands are held back
+	c.round.reads++ // limits how long the replies to earlier commands are held back
 	err := c.redis.AdmitTxn(c.s.serving, t)
 	if err == nil {
 		err = c.redis.RunTxn(c.s.running, t)

@@ -1,10 +1,10 @@
 package redis
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"time"
 
@@ -18,7 +18,12 @@ import (
 // The backlog lies between the socket and the parser, so filling it never moves the arguments of a command.
 type backlog struct {
 	server *Server
+	nc     net.Conn
+	// src reads from nc. killed is closed when the server closes the connection.
 	src    io.Reader
+	killed <-chan struct{}
+	// partial is set while the parser has an incomplete command.
+	partial bool
 	// chunks holds the buffered input. offset is the number of bytes at its start that were already consumed.
 	// capacity is the chunks' total capacity.
 	chunks           [][]byte
@@ -105,53 +110,45 @@ func (b *backlog) tail(limit int) *[]byte {
 	return &b.chunks[len(b.chunks)-1]
 }
 
-// whileOpen calls f with a context that is canceled when ctx is, or when the client closes the connection, even
-// if it sent more commands first. In that case those commands are not run. The arguments of the current command
-// stay valid.
-func (c *conn) whileOpen(ctx context.Context, f func(context.Context)) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(c.open, cancel)()
-	if c.backlog.closed {
-		cancel()
+// setPartial records whether an incomplete command is buffered. If one is, it sets a read deadline for the rest
+// of the command; otherwise it clears the deadline.
+func (b *backlog) setPartial(partial bool) {
+	if partial == b.partial {
+		return
 	}
-	c.blocked = true
-	c.publishState()
-	c.readDuring(func() { f(ctx) }, cancel)
-	c.blocked, c.timedSince = false, c.s.uptime()
-	c.closing = c.closing || c.backlog.closed
+	b.partial = partial
+	var until time.Time
+	if partial {
+		until = time.Now().Add(2 * b.server.cfg.Stall)
+	}
+	_ = b.nc.SetReadDeadline(until) // if this fails, so does the next read
 }
 
-// readDuring calls f while another goroutine reads and buffers the client's input. That goroutine calls onClose
-// if the client closes the connection.
-func (c *conn) readDuring(f, onClose func()) {
-	c.member.Load().Leave()
-	limit := c.s.maxPipelineBytes()
-	if c.unauthenticated() {
-		limit = idleBufferBytes
-	}
+// fillDuring calls f while another goroutine buffers up to limit bytes of input. That goroutine calls onClose if the
+// client closes the connection.
+func (b *backlog) fillDuring(limit int, f, onClose func()) {
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
-		if c.fillBacklog(limit, stop); c.backlog.closed {
+		if b.fill(limit, stop); b.closed {
 			onClose()
 		}
 	}()
 	f()
 	close(stop)
-	c.interruptRead()
+	b.interruptRead()
 	<-stopped
-	c.partial = false
-	_ = c.nc.SetReadDeadline(time.Time{}) // if this fails, so does the next read
+	b.partial = false
+	_ = b.nc.SetReadDeadline(time.Time{}) // if this fails, so does the next read
 }
 
 // interruptRead makes the current and all later reads fail until the deadline is set again.
-func (c *conn) interruptRead() { _ = c.nc.SetReadDeadline(time.Unix(1, 0)) }
+func (b *backlog) interruptRead() { _ = b.nc.SetReadDeadline(time.Unix(1, 0)) }
 
-// fillBacklog reads input until stop is closed or the client closes the connection.
-func (c *conn) fillBacklog(limit int, stop <-chan struct{}) {
-	for b := &c.backlog; !b.closed && !isClosed(stop); {
-		if b.err == nil && c.s.serving.Err() != nil {
+// fill reads input until stop is closed or the client closes the connection.
+func (b *backlog) fill(limit int, stop <-chan struct{}) {
+	for !b.closed && !isClosed(stop) {
+		if b.err == nil && b.server.serving.Err() != nil {
 			b.err = errStopping
 		}
 		var err error
@@ -160,14 +157,14 @@ func (c *conn) fillBacklog(limit int, stop <-chan struct{}) {
 			// until it has finished writing.
 			_, err = io.CopyN(io.Discard, b.src, maxChunkBytes)
 		} else if chunk := b.tail(limit); chunk != nil {
-			err = c.readChunk(chunk)
+			err = b.readChunk(chunk)
 		} else {
-			c.awaitFullBacklog(limit, stop)
+			b.awaitRoom(limit, stop)
 		}
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			// The read was interrupted on purpose. Clear the deadline; the next iteration checks whether stop is
 			// closed or the server is stopping.
-			_ = c.nc.SetReadDeadline(time.Time{})
+			_ = b.nc.SetReadDeadline(time.Time{})
 		} else if b.closed = err != nil; b.err == nil {
 			b.err = err
 		}
@@ -176,27 +173,27 @@ func (c *conn) fillBacklog(limit int, stop <-chan struct{}) {
 
 // readChunk reads into the free capacity of chunk. A client that keeps filling whole chunks is not stalled, so it
 // gets more time to read its replies.
-func (c *conn) readChunk(chunk *[]byte) error {
-	n, err := c.backlog.src.Read((*chunk)[len(*chunk):cap(*chunk)])
+func (b *backlog) readChunk(chunk *[]byte) error {
+	n, err := b.src.Read((*chunk)[len(*chunk):cap(*chunk)])
 	if *chunk = (*chunk)[:len(*chunk)+n]; len(*chunk) == maxChunkBytes {
-		_ = c.nc.SetWriteDeadline(time.Now().Add(2 * c.s.cfg.Stall)) // if this fails, so does the write
+		_ = b.nc.SetWriteDeadline(time.Now().Add(2 * b.server.cfg.Stall)) // if this fails, so does the write
 	}
 	return err
 }
 
-// awaitFullBacklog is called when no more input can be buffered. It waits for the connection to resume running
+// awaitRoom is called when no more input can be buffered. It waits for the connection to resume running
 // commands, and rejects the remaining pipelined commands if that takes too long.
-func (c *conn) awaitFullBacklog(limit int, stop <-chan struct{}) {
+func (b *backlog) awaitRoom(limit int, stop <-chan struct{}) {
 	select {
 	case <-stop:
-	case <-c.s.serving.Done():
-	case <-c.open.Done():
-		c.backlog.err = io.ErrClosedPipe
+	case <-b.server.serving.Done():
+	case <-b.killed:
+		b.err = io.ErrClosedPipe
 	case <-time.After(fullBacklogTimeout):
-		c.backlog.err = limitError(fmt.Sprintf("pipeline limit reached with %d bytes of commands waiting "+
+		b.err = limitError(fmt.Sprintf("pipeline limit reached with %d bytes of commands waiting "+
 			"(at most %d for one client and %d for all): this and all later commands were not run; "+
-			"send shorter pipelines or read replies while sending", c.backlog.capacity, limit, c.s.cfg.CommandMemory))
-		c.logLimit(c.backlog.err)
+			"send shorter pipelines or read replies while sending", b.capacity, limit, b.server.cfg.CommandMemory))
+		b.server.logLimit(b.nc, b.err)
 	}
 }
 
@@ -211,14 +208,14 @@ func isClosed(ch <-chan struct{}) bool {
 
 // closeGracefully closes the connection without losing replies. Closing a socket that has unread input resets the
 // connection and drops the output that is still queued, so the input is discarded first.
-func (c *conn) closeGracefully() {
-	defer c.nc.Close()
-	if c.backlog.closed || eventloop.CloseWrite(c.nc) != nil {
+func (b *backlog) closeGracefully() {
+	defer b.nc.Close()
+	if b.closed || eventloop.CloseWrite(b.nc) != nil {
 		return
 	}
 	for until := time.Now().Add(lingerTimeout); time.Now().Before(until); {
-		_ = c.nc.SetReadDeadline(time.Now().Add(lingerQuietTimeout)) // if this fails, so does the read
-		if n, err := io.CopyN(io.Discard, c.nc, maxChunkBytes); n == 0 || err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		_ = b.nc.SetReadDeadline(time.Now().Add(lingerQuietTimeout)) // if this fails, so does the read
+		if n, err := io.CopyN(io.Discard, b.nc, maxChunkBytes); n == 0 || err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			return
 		}
 	}

@@ -27,7 +27,7 @@ func xreadCommand(grouped bool) func(*call) {
 		if !k.admit(topics...) {
 			return
 		}
-		c.reads = maxRoundReads // the reply may be large, so it is sent before the next command starts
+		c.round.reads = maxRoundReads // the reply may be large, so it is sent before the next command starts
 		switch {
 		case r.block >= 0:
 			c.block(k, r)

@@ -34,7 +34,7 @@ func (c *conn) publishState() {
 		c.client.SetSoftware(c.name, strings.Trim(c.libName+"/"+c.libVersion, "/"))
 	}
 	s.database, s.user, s.name, s.libName, s.libVersion = c.db, c.user, c.name, c.libName, c.libVersion
-	s.protocol, s.inTransaction, s.blocked, s.lastActive = 2, c.inTransaction, c.blocked, c.timedSince
+	s.protocol, s.inTransaction, s.blocked, s.lastActive = 2, c.txn.open, c.blocked, c.timedSince
 	if s.queued = len(c.txn.queued); c.unauthenticated() {
 		s.database = nil
 	}
@@ -44,8 +44,8 @@ func (c *conn) publishState() {
 	if c.sub != nil {
 		s.channels, s.patterns = len(c.sub.names(false)), len(c.sub.names(true))
 	}
-	if c.used > 0 && c.calls[c.used-1].command != nil {
-		last := c.calls[c.used-1]
+	if c.round.used > 0 && c.round.calls[c.round.used-1].command != nil {
+		last := c.round.calls[c.round.used-1]
 		s.lastCommand, s.lastSubcommand = last.command.name, last.subcommand
 	}
 }
@@ -68,6 +68,12 @@ func (c *conn) forEachClient(f func(*conn)) {
 		}
 		other.stateMu.Unlock()
 	}
+}
+
+// countClients returns the number of connections of c's tenant to this broker.
+func (c *conn) countClients() (n int) {
+	c.forEachClient(func(*conn) { n++ })
+	return n
 }
 
 func (s *clientSnapshot) clientType() string {
@@ -98,7 +104,7 @@ func (s *clientSnapshot) describe() string {
 	return fmt.Sprintf("id=%d addr=%s laddr=%s name=%s age=%d idle=%d flags=%s db=0 sub=%d psub=%d ssub=0 multi=%d "+
 		"qbuf=0 qbuf-free=0 argv-mem=0 obl=0 oll=0 omem=0 tot-mem=%d cmd=%s user=%s redir=-1 resp=%d lib-name=%s lib-ver=%s\n",
 		c.id, c.nc.RemoteAddr(), c.nc.LocalAddr(), s.name, (now-c.created)/time.Second, (now-s.lastActive)/time.Second,
-		cmp.Or(flags, "N"), s.channels, s.patterns, multi, c.reserved.Load(), command,
+		cmp.Or(flags, "N"), s.channels, s.patterns, multi, c.memory.used.Load(), command,
 		cmp.Or(s.user, "default"), s.protocol, s.libName, s.libVersion)
 }
 

@@ -125,13 +125,13 @@ func (c *conn) run(k *call) {
 		k.reply.fail(arityError(k.command.name))
 	case c.unauthenticated() && !k.command.allowedBeforeAuth():
 		k.reply.fail(errNoAuth)
-	case c.inTransaction && !k.command.controlsTransaction():
+	case c.txn.open && !k.command.controlsTransaction():
 		c.enqueue(k)
 	default:
 		c.start(k)
 		return
 	}
-	c.txn.rejected = c.txn.rejected || c.inTransaction && k.reply.isError()
+	c.txn.rejected = c.txn.rejected || c.txn.open && k.reply.isError()
 }
 
 // start starts a valid command.
@@ -256,7 +256,7 @@ func (c *conn) admitKeys(k *call, n int) bool {
 	if err != nil {
 		k.reply.brokerError(err)
 	} else if last {
-		c.reads = maxRoundReads
+		c.round.reads = maxRoundReads
 	}
 	return err == nil
 }
@@ -271,8 +271,8 @@ func (c *conn) runStreamCommand(k *call) {
 	k.streamOps = slices.Grow(k.streamOps[:0], 1)[:1]
 	k.streamOps[0].reset(k, k.command.stream, &k.reply)
 	k.begin(1)
-	if c.reads++; k.command.returnsEntries() {
-		c.reads = maxRoundReads // the reply may be large, so send it before starting more commands
+	if c.round.reads++; k.command.returnsEntries() {
+		c.round.reads = maxRoundReads // the reply may be large, so send it before starting more commands
 	}
 	k.streamOps[0].at = at
 	c.chain.add(&k.streamOps[0])

@@ -20,12 +20,12 @@ func configCommand() func(*call) {
 func (c *conn) parameters() map[string]any {
 	all := map[string]any{
 		"appendonly": "yes", "save": "", "databases": 1, "cluster-enabled": "no", "timeout": 0,
-		"maxclients": c.s.cfg.MaxConnections, "maxmemory-policy": c.evictionPolicy(), "notify-keyspace-events": "",
+		"maxclients": c.s.cfg.MaxConnections, "maxmemory-policy": evictionPolicy(c.redis), "notify-keyspace-events": "",
 		"proto-max-bulk-len": maxArgumentBytes, "client-query-buffer-limit": c.s.maxPipelineBytes(),
 		"slowlog-log-slower-than": slowThreshold.Microseconds(), "slowlog-max-len": maxSlowCommands,
 		"latency-monitor-threshold": 0, "latency-tracking": "no",
 	}
-	if c.seesProcess() {
+	if c.s.seesProcess(c.db) {
 		all["maxmemory"] = memoryLimit()
 	}
 	if syncs, known := c.redis.SyncsStrings(); known {

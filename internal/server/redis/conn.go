@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,21 +14,11 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
-// Limits of a round, the batch of pipelined commands that a connection starts before it replies. Further
-// commands wait until the replies have been sent.
-const (
-	maxRound      = 4096    // commands
-	maxRoundBytes = 1 << 20 // bytes of completed replies
-	maxRoundReads = 64      // operations whose reply or stored size is not known yet
-)
-
 // conn is a client connection. One goroutine serves it in rounds: it starts the buffered commands, waits for
 // all of them, and writes their replies in order.
 type conn struct {
 	s  *Server
 	nc net.Conn
-	// tryWriter writes to nc without blocking.
-	tryWriter eventloop.TryWriter
 	// db holds the pub/sub subscribers and the statistics of the client's tenant.
 	db *database
 	// session and redis are the client's access to the broker. They are nil before authentication.
@@ -45,15 +34,14 @@ type conn struct {
 	backlog       backlog
 	in            *reader
 	ahead         lookahead
+	out           output
 	id            int64
 	user, name    string
 	// libName and libVersion are set by CLIENT SETINFO.
 	libName, libVersion string
 	resp3               bool
 	closing             bool
-	// inTransaction is set between MULTI and EXEC or DISCARD.
-	inTransaction bool
-	txn           transaction
+	txn                 transaction
 	// repliesOff and skipReply are set by CLIENT REPLY. blocked is set while a command waits for data.
 	repliesOff, skipReply, blocked bool
 	// created is the server's uptime when the client connected. timedSince is the uptime from which the
@@ -64,8 +52,7 @@ type conn struct {
 	stateMu sync.Mutex
 	state   clientState
 
-	// reserved is the memory that the connection's commands and replies count against Config.CommandMemory.
-	reserved atomic.Int64
+	memory memoryAccount
 
 	// sub is nil until the client subscribes to something.
 	sub *subscriber
@@ -73,30 +60,10 @@ type conn struct {
 	open context.Context
 	end  context.CancelFunc
 
-	// calls[:used] are the pipelined commands that have been started and not yet answered. The rest are kept
-	// for reuse.
-	calls []*call
-	used  int
-	// pending counts the commands that have been started but have not finished, plus one until the connection's
-	// goroutine begins to wait for them. The command that brings it to zero sends on roundDone.
-	pending   atomic.Int32
-	roundDone chan struct{}
-	// keys executes the connection's commands on string keys. lastAccess is the most recently started command
-	// that uses a topic; it determines whether the next command must wait for the earlier ones to finish.
-	keys       keyPipeline
-	lastAccess *call
-	chain      streamChain
-	// size is the total size of the replies that are complete but not sent yet. reads counts the started
-	// operations whose size is not known in advance. Once they reach maxRoundBytes or maxRoundReads, no more
-	// commands start until the replies have been sent.
-	size, reads int
-	// replyBytes is counted against Config.CommandMemory until the replies have been sent.
-	replyBytes int
-	out        []byte
-	// writeDeadline is the deadline currently set for writes. partial is set while an incomplete command is
-	// buffered.
-	writeDeadline time.Time
-	partial       bool
+	round round
+	// keys executes the connection's commands on string keys, and chain orders those on streams.
+	keys  keyPipeline
+	chain streamChain
 
 	// streak counts consecutive commands of one kind, to decide when the connection joins an event loop. member
 	// is its membership in that loop, or nil.
@@ -108,47 +75,15 @@ type conn struct {
 	mayBlock  bool
 }
 
-// call is one invocation of a command on a connection.
-type call struct {
-	conn    *conn
-	command *command
-	args    [][]byte
-	reply   reply
-	// subcommand is the name of the subcommand that ran, or empty.
-	subcommand string
-	// silent suppresses the reply.
-	silent bool
-	// kind selects the permission and quota that this call needs; see command.kind.
-	kind api.RedisAccess
-	// These fields are for commands on string keys. keys is the number of keys. sum accumulates an integer
-	// reply over the keys, and outcome combines their errors. partlySent is set once the start of the reply has
-	// been sent.
-	keys       int
-	sum        int64
-	outcome    outcome
-	partlySent bool
-	// atomic is set for an MSET or MGET whose keys are written or read together.
-	atomic bool
-	// txn is the transaction or script that the command is part of, or nil.
-	txn *txnRun
-	// streamOps are the command's operations on streams, and parts holds their replies. pending counts the
-	// unfinished operations. join, if not nil, builds the reply from their results.
-	streamOps []streamOp
-	parts     []reply
-	pending   atomic.Int32
-	join      func(*call)
-}
-
 func newConn(s *Server, nc net.Conn) *conn {
-	c := &conn{
-		s: s, nc: nc, tryWriter: eventloop.TryWriterOf(nc), db: s.main, id: s.ids.Add(1),
-		backlog: backlog{server: s, src: eventloop.ReaderOf(nc)}, roundDone: make(chan struct{}, 1),
-	}
+	c := &conn{s: s, nc: nc, db: s.main, id: s.ids.Add(1), memory: memoryAccount{server: s}, round: round{done: make(chan struct{}, 1)}}
+	c.open, c.end = context.WithCancel(context.Background())
+	c.backlog = backlog{server: s, nc: nc, src: eventloop.ReaderOf(nc), killed: c.open.Done()}
+	c.out = output{nc: nc, tryWriter: eventloop.TryWriterOf(nc), stall: s.cfg.Stall, memory: &c.memory}
 	c.in = newReader(&c.backlog)
-	c.in.reserve = c.reserve
+	c.in.reserve = c.memory.reserve
 	c.created = s.uptime()
 	c.timedSince = c.created
-	c.open, c.end = context.WithCancel(context.Background())
 	c.startFunc = c.startCommands
 	c.keys.c, c.keys.read.Done, c.keys.write.Done = c, c.completeStep, c.completeStep
 	c.db.clients.Add(1)
@@ -158,7 +93,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 // serve runs the connection until the client disconnects or quits, an error occurs, or the server stops.
 func (c *conn) serve() {
 	c.client = c.s.cfg.Service.Connect(api.ConnectionInfo{Protocol: api.RESP, Address: c.nc.RemoteAddr().String(), Close: c.kill})
-	defer c.closeGracefully()
+	defer c.backlog.closeGracefully()
 	defer c.client.Disconnect()
 	defer c.backlog.release()
 	defer func() { c.db.clients.Add(-1) }()
@@ -179,7 +114,7 @@ func (c *conn) serve() {
 
 // step starts a batch of pipelined commands, waits for them and sends their replies.
 func (c *conn) step() {
-	err := c.round()
+	err := c.startRound()
 	if c.finishRound() != nil {
 		c.closing = true
 	}
@@ -195,20 +130,13 @@ func (c *conn) kill() {
 	_ = eventloop.Abort(c.nc)
 }
 
-// logLimit warns that the client has reached a limit, at most once a second for the whole server.
-func (c *conn) logLimit(err error) {
-	if now := time.Now().Unix(); c.s.lastLimitLog.Swap(now) != now {
-		c.s.cfg.Log.Warn("redis client reached a limit", "client", c.nc.RemoteAddr(), "error", err)
-	}
-}
-
 // reportFatal handles an error that ends the connection. It sends a protocol or limit error to the client and
 // logs any other error except io.EOF.
 func (c *conn) reportFatal(err error) {
 	if errors.As(err, new(protocolError)) || errors.As(err, new(limitError)) {
 		r := reply{}
 		r.fail("ERR " + err.Error())
-		c.out = append(c.out, r.buf...)
+		c.out.buf = append(c.out.buf, r.buf...)
 		_ = c.flush() // the connection is closing anyway
 		return
 	}
@@ -219,9 +147,9 @@ func (c *conn) reportFatal(err error) {
 	}
 }
 
-// round starts the buffered commands. If no complete command is buffered, it reads until one arrives.
-func (c *conn) round() error {
-	c.pending.Store(1) // keeps the count above zero while commands are being started
+// startRound starts the buffered commands. If no complete command is buffered, it reads until one arrives.
+func (c *conn) startRound() error {
+	c.round.pending.Store(1) // keeps the count above zero while commands are being started
 	for m := c.member.Load(); ; {
 		if a := &c.ahead; c.in.start < c.in.end || a.ready {
 			if m.Commit(c.startFunc); c.mayBlock {
@@ -231,10 +159,10 @@ func (c *conn) round() error {
 			if a.fault != nil {
 				return a.fault
 			}
-			if c.used > 0 {
+			if c.round.used > 0 {
 				return nil
 			}
-			c.setPartial(c.in.inCommand())
+			c.backlog.setPartial(c.in.inCommand())
 		}
 		if !m.InLoop() {
 			// Yield first. The next command has often arrived by the time this goroutine runs again, so the
@@ -250,79 +178,38 @@ func (c *conn) round() error {
 // startCommands starts the complete commands in the read buffer, up to the limits on one batch of pipelined
 // commands. Inside an event loop it stops at a command that the loop cannot run, and sets mayBlock.
 func (c *conn) startCommands() {
-	for c.used < maxRound && c.size < maxRoundBytes && c.reads < maxRoundReads && !c.closing && c.readAhead() && !c.mustWait() {
+	for !c.round.full() && !c.closing && c.readAhead() && !c.mustWait() {
 		loops := c.s.loopsFor(c.ahead.command)
 		if c.mayBlock = !c.streak.Add(loops) && c.member.Load().InLoop(); c.mayBlock {
 			break
 		}
-		k := c.call()
+		k := c.round.nextCall(c)
 		c.ahead.pop(k)
 		k.silent, c.skipReply = c.repliesOff || c.skipReply, false
-		if c.used++; c.used == 1 {
+		if c.round.used++; c.round.used == 1 {
 			c.timedSince = c.s.uptime()
 		}
 		if k.command != nil && k.command.access != "" {
-			c.lastAccess = k
+			c.round.lastAccess = k
 		}
 		c.run(k)
 		// Count the reply's size only if the command has finished. Otherwise another goroutine may still be writing
 		// it.
 		if k.pending.Load() == 0 {
-			c.size += len(k.reply.buf)
+			c.round.size += len(k.reply.buf)
 		}
 	}
-	if c.keys.busy() && c.pending.Load() == 1 {
+	if c.keys.busy() && c.round.pending.Load() == 1 {
 		c.keys.advance()
 	}
 }
 
-// setPartial records whether an incomplete command is buffered. If one is, it sets a read deadline for the rest
-// of the command; otherwise it clears the deadline.
-func (c *conn) setPartial(partial bool) {
-	if partial == c.partial {
-		return
-	}
-	c.partial = partial
-	var until time.Time
-	if partial {
-		until = time.Now().Add(2 * c.s.cfg.Stall)
-	}
-	_ = c.nc.SetReadDeadline(until) // if this fails, so does the next read
-}
-
-// call returns an empty call struct for the next command, reusing that of an already answered command if
-// possible.
-func (c *conn) call() *call {
-	if c.used == len(c.calls) {
-		c.calls = append(c.calls, &call{conn: c})
-	}
-	k := c.calls[c.used]
-	k.reply.buf, k.reply.resp3 = k.reply.buf[:0], c.resp3
-	k.streamOps, k.parts, k.join, k.command, k.subcommand = k.streamOps[:0], k.parts[:0], nil, nil, ""
-	k.keys, k.sum, k.outcome, k.partlySent, k.atomic = 0, 0, outcome{}, false, false
-	k.pending.Store(0)
-	return k
-}
-
-// maxIdleCalls and maxIdleBytes limit the calls and reply buffers that a connection keeps for reuse.
-const (
-	maxIdleCalls = 64
-	maxIdleBytes = 16 << 10
-)
-
 // finishRound waits for all commands that have been started and sends their replies.
 func (c *conn) finishRound() error {
 	c.await()
-	c.write(c.calls[:c.used])
+	c.write(c.round.calls[:c.round.used])
 	c.publishState()
-	if c.in.releaseParsed() {
-		c.calls = nil // do not reuse calls that refer to a large buffer or have many operations
-	}
-	if len(c.calls) > maxIdleCalls {
-		clear(c.calls[maxIdleCalls:])
-		c.calls = c.calls[:maxIdleCalls]
-	}
-	c.used, c.size, c.reads, c.lastAccess = 0, 0, 0, nil
+	c.round.reset(c.in.releaseParsed())
 	c.keys.release()
 	c.chain.endRound()
 	return c.flush()
@@ -331,10 +218,10 @@ func (c *conn) finishRound() error {
 // await blocks until all started commands have completed. If their replies grow too large, it sends them early.
 func (c *conn) await() {
 	for {
-		if c.pending.Add(-1) != 0 {
-			c.member.Load().Await(c.roundDone)
+		if c.round.pending.Add(-1) != 0 {
+			c.member.Load().Await(c.round.done)
 		}
-		if c.pending.Store(1); !c.keys.busy() {
+		if c.round.pending.Store(1); !c.keys.busy() {
 			return
 		}
 		if c.keys.checking {
@@ -354,10 +241,10 @@ func (c *conn) await() {
 // that they are not delayed.
 func (c *conn) finishBefore(k *call) {
 	c.await()
-	last := c.used - 1
-	c.write(c.calls[:last])
-	c.calls[0], c.calls[last] = k, c.calls[0]
-	c.used = 1
+	last := c.round.used - 1
+	c.write(c.round.calls[:last])
+	c.round.calls[0], c.round.calls[last] = k, c.round.calls[0]
+	c.round.used = 1
 	if c.flush() != nil {
 		c.kill() // later replies must not follow a partial one
 	}
@@ -365,70 +252,28 @@ func (c *conn) finishBefore(k *call) {
 }
 
 // finishEarlier waits for all commands before the one that is being started, and sends their replies.
-func (c *conn) finishEarlier() { c.finishBefore(c.calls[c.used-1]) }
+func (c *conn) finishEarlier() { c.finishBefore(c.round.calls[c.round.used-1]) }
 
 // write appends the replies of completed calls to the output buffer, and updates the metrics.
 func (c *conn) write(calls []*call) {
-	before := len(c.out)
+	before := len(c.out.buf)
 	for _, k := range calls {
 		if k.join != nil {
 			k.join(k)
 		}
-		c.reserveReply(k)
-		switch {
-		case k.silent && (k.command == nil || !k.command.isSubscription()):
-			// CLIENT REPLY suppresses this reply. Subscription confirmations are exempt, because they are push
-			// messages.
-		case len(c.out) == 0 && len(k.reply.buf) > maxIdleBytes:
-			// Take over the large reply buffer instead of copying it. The call does not keep it for reuse.
-			c.out = k.reply.buf
-		default:
-			c.out = append(c.out, k.reply.buf...)
+		c.out.reserveReply(k)
+		// CLIENT REPLY does not suppress subscription confirmations, because they are push messages.
+		if !k.silent || k.command != nil && k.command.isSubscription() {
+			c.out.add(k.reply.buf)
 		}
 		k.count()
 		c.closing = c.closing || k.reply.isError() && c.s.cfg.Service.OutOfService()
 	}
-	c.recordStats(calls, len(c.out)-before)
+	c.recordStats(calls, len(c.out.buf)-before)
 	for _, k := range calls {
 		if cap(k.reply.buf) > maxIdleBytes {
 			k.reply.buf = nil
 		}
-	}
-}
-
-// unreservedReplyBytes is the size of the largest reply that is not counted against Config.CommandMemory.
-const unreservedReplyBytes = 64 << 10
-
-// reserveReply counts a large reply against Config.CommandMemory. If it does not fit, a read-only command fails
-// instead. Other commands have already taken effect, so their replies are allowed to exceed the limit.
-func (c *conn) reserveReply(k *call) {
-	n, reserved := len(k.reply.buf), 0
-	for i := range k.streamOps {
-		reserved += k.streamOps[i].reserved
-		k.streamOps[i].reserved = 0
-	}
-	switch {
-	case reserved > 0: // a stream command has reserved memory while it built its reply
-		n = reserved
-	case n <= unreservedReplyBytes:
-		return
-	case c.reserve(n):
-	case k.command != nil && k.command.access == reads && !k.partlySent && k.command.name != "xreadgroup":
-		k.reply.buf = nil
-		k.reply.brokerError(errReplyMemory)
-		c.logLimit(errCommandMemory)
-		return
-	default:
-		c.s.reserved.Add(int64(n))
-		c.reserved.Add(int64(n))
-	}
-	c.replyBytes += n
-}
-
-func (c *conn) releaseReplies() {
-	if c.replyBytes > 0 {
-		c.reserve(-c.replyBytes)
-		c.replyBytes = 0
 	}
 }
 
@@ -442,92 +287,53 @@ func (c *conn) flush() error {
 		s.held = false
 		defer s.writing.Unlock()
 	}
-	err := c.sendReplies(c.out)
-	c.releaseReplies()
-	if c.out = c.out[:0]; cap(c.out) > 4*maxIdleBytes {
-		c.out = nil
+	defer c.out.reset()
+	rest, err := c.out.tryWrite()
+	if len(rest) > 0 {
+		return c.writeBlocking(rest)
 	}
 	return err
 }
 
-// sendReplies writes b to the client. If that blocks, it keeps reading the client's commands meanwhile.
-func (c *conn) sendReplies(b []byte) error {
-	if len(b) == 0 {
-		return nil
-	}
-	if err := c.extendWriteDeadline(); err != nil {
-		return err
-	}
-	if n := c.tryWriter.TryWrite(b); n < len(b) {
-		var err error
-		c.readDuring(func() { _, err = c.nc.Write(b[n:]) }, func() {})
-		return err
-	}
-	return nil
-}
-
-// send writes b to the client. It must not be called concurrently with itself or with sendReplies.
-func (c *conn) send(b []byte) error {
-	if len(b) == 0 {
-		return nil
-	}
-	if err := c.extendWriteDeadline(); err != nil {
-		return err
-	}
-	_, err := c.nc.Write(b)
+// writeBlocking writes b to a client that is not ready for it, and keeps reading the client's commands meanwhile.
+func (c *conn) writeBlocking(b []byte) (err error) {
+	c.readDuring(func() { _, err = c.nc.Write(b) }, func() {})
 	return err
 }
 
-// extendWriteDeadline ensures that the write deadline is at least Config.Stall away. Setting a deadline is
-// expensive, so it sets one twice as far ahead, which lets later calls skip the update.
-func (c *conn) extendWriteDeadline() error {
-	now := time.Now()
-	if c.writeDeadline.Sub(now) >= c.s.cfg.Stall {
-		return nil
+// whileOpen calls f with a context that is canceled when ctx is, or when the client closes the connection, even
+// if it sent more commands first. In that case those commands are not run. The arguments of the current command
+// stay valid.
+func (c *conn) whileOpen(ctx context.Context, f func(context.Context)) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.open, cancel)()
+	if c.backlog.closed {
+		cancel()
 	}
-	c.writeDeadline = now.Add(2 * c.s.cfg.Stall)
-	return c.nc.SetWriteDeadline(c.writeDeadline)
+	c.blocked = true
+	c.publishState()
+	c.readDuring(func() { f(ctx) }, cancel)
+	c.blocked, c.timedSince = false, c.s.uptime()
+	c.closing = c.closing || c.backlog.closed
 }
 
-// begin marks the command as in flight with n asynchronous operations. Each must call completePart.
-func (k *call) begin(n int) {
-	k.pending.Store(int32(n))
-	k.conn.pending.Add(1)
-}
-
-// split allocates a separate reply for each of the command's n operations.
-func (k *call) split(n int) {
-	k.parts = slices.Grow(k.parts[:0], n)[:n]
-	for i := range k.parts {
-		k.parts[i] = reply{buf: k.parts[i].buf[:0], resp3: k.reply.resp3}
+// readDuring calls f while another goroutine reads and buffers the client's input. That goroutine calls onClose
+// if the client closes the connection.
+func (c *conn) readDuring(f, onClose func()) {
+	c.member.Load().Leave()
+	limit := c.s.maxPipelineBytes()
+	if c.unauthenticated() {
+		limit = idleBufferBytes
 	}
-}
-
-// completePart marks one operation of the command as finished, and wakes the connection's goroutine if no
-// started command remains unfinished. It may be called from any goroutine.
-func (k *call) completePart() {
-	if k.pending.Add(-1) == 0 {
-		k.conn.completeStep()
-	}
+	c.backlog.fillDuring(limit, f, onClose)
 }
 
 // completeStep decrements the connection's count of unfinished asynchronous work, and wakes the connection's
 // goroutine if it reaches zero. It may be called from any goroutine.
 func (c *conn) completeStep() {
-	if c.pending.Add(-1) == 0 {
-		c.roundDone <- struct{}{}
+	if c.round.pending.Add(-1) == 0 {
+		c.round.done <- struct{}{}
 		c.member.Load().Wake()
 	}
-}
-
-// count records the command's success or failure in the metrics.
-func (k *call) count() {
-	if k.command == nil {
-		return
-	}
-	if k.reply.isError() {
-		k.command.failed.Inc()
-		return
-	}
-	k.command.succeeded.Inc()
 }

@@ -38,10 +38,10 @@ type hub struct {
 	// held for long, so it must not be acquired on a goroutine that serves other tenants, or while holding a
 	// lock that they need.
 	mu       sync.Mutex
-	channels map[string]map[*conn]struct{}
-	patterns map[string]map[*conn]struct{}
+	channels map[string]map[*subscriber]struct{}
+	patterns map[string]map[*subscriber]struct{}
 	// subscribers has the connections that may have subscriptions or undelivered messages.
-	subscribers map[*conn]struct{}
+	subscribers map[*subscriber]struct{}
 	bytes       int                // counted against maxSubscriptionBytes
 	queueLimit  int64              // limit on queued; set with the first subscription
 	stop        context.CancelFunc // nil while the log is not being tailed
@@ -49,32 +49,32 @@ type hub struct {
 
 func newHub() *hub {
 	return &hub{
-		subscribers: map[*conn]struct{}{},
-		channels:    map[string]map[*conn]struct{}{}, patterns: map[string]map[*conn]struct{}{},
+		subscribers: map[*subscriber]struct{}{},
+		channels:    map[string]map[*subscriber]struct{}{}, patterns: map[string]map[*subscriber]struct{}{},
 	}
 }
 
 // subscriptions returns the map from pattern to subscribers if the argument is true, and the map from channel
 // to subscribers otherwise.
-func (h *hub) subscriptions(pattern bool) map[string]map[*conn]struct{} {
+func (h *hub) subscriptions(pattern bool) map[string]map[*subscriber]struct{} {
 	if pattern {
 		return h.patterns
 	}
 	return h.channels
 }
 
-// subscribe subscribes c to messages published from now on. It adds either all of the names or, on error, none.
+// subscribe subscribes s to messages published from now on. It adds either all of the names or, on error, none.
 // The first subscription starts tailing the log.
-func (h *hub) subscribe(c *conn, names [][]byte, pattern bool) error {
+func (h *hub) subscribe(s *subscriber, names [][]byte, pattern bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	bytes, err := h.checkLimits(c, names, pattern)
+	bytes, err := h.checkLimits(s, names, pattern)
 	if err != nil {
 		return err
 	}
 	if h.stop == nil {
-		ctx, stop := context.WithCancel(c.s.serving)
-		err := c.redis.Subscribe(ctx, func(channel, message []byte) {
+		ctx, stop := context.WithCancel(s.server.serving)
+		err := s.redis.Subscribe(ctx, func(channel, message []byte) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			// Deliver nothing once this subscription to the message topic has been canceled. A newer
@@ -87,16 +87,16 @@ func (h *hub) subscribe(c *conn, names [][]byte, pattern bool) error {
 			stop()
 			return err
 		}
-		h.stop, h.queueLimit = stop, c.s.pubsubLimit(maxTenantQueueBytes)
+		h.stop, h.queueLimit = stop, s.server.pubsubLimit(maxTenantQueueBytes)
 	}
 	list := h.subscriptions(pattern)
 	for _, name := range names {
 		if list[string(name)] == nil {
-			list[string(name)] = map[*conn]struct{}{}
+			list[string(name)] = map[*subscriber]struct{}{}
 		}
-		list[string(name)][c] = struct{}{}
+		list[string(name)][s] = struct{}{}
 	}
-	h.bytes, h.subscribers[c] = bytes, struct{}{}
+	h.bytes, h.subscribers[s] = bytes, struct{}{}
 	return nil
 }
 
@@ -105,22 +105,22 @@ func (h *hub) subscribe(c *conn, names [][]byte, pattern bool) error {
 func (h *hub) disconnectAll() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for c := range h.subscribers {
-		c.kill()
+	for s := range h.subscribers {
+		s.kill()
 	}
 }
 
-// checkLimits returns the memory that the tenant's subscriptions would use after c has subscribed to the given
+// checkLimits returns the memory that the tenant's subscriptions would use after s has subscribed to the given
 // channels or patterns, or an error if that would exceed a limit.
-func (h *hub) checkLimits(c *conn, names [][]byte, pattern bool) (bytes int, err error) {
+func (h *hub) checkLimits(s *subscriber, names [][]byte, pattern bool) (bytes int, err error) {
 	bytes, patterns, seen := h.bytes, len(h.patterns), map[string]bool{}
-	limit := int(c.s.pubsubLimit(maxSubscriptionBytes))
+	limit := int(s.server.pubsubLimit(maxSubscriptionBytes))
 	for _, name := range names {
 		if err := checkNameLength(name, pattern); err != nil {
 			return 0, err
 		}
 		list := h.subscriptions(pattern)[string(name)]
-		if _, subscribed := list[c]; subscribed || seen[string(name)] {
+		if _, subscribed := list[s]; subscribed || seen[string(name)] {
 			continue
 		}
 		seen[string(name)] = true
@@ -151,15 +151,15 @@ func checkNameLength(name []byte, pattern bool) error {
 	return nil
 }
 
-func (h *hub) unsubscribe(c *conn, name string, pattern bool) {
+func (h *hub) unsubscribe(s *subscriber, name string, pattern bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	list := h.subscriptions(pattern)
-	if _, subscribed := list[name][c]; !subscribed {
+	if _, subscribed := list[name][s]; !subscribed {
 		return
 	}
 	h.bytes -= len(name) + subscriptionOverhead
-	if delete(list[name], c); len(list[name]) == 0 {
+	if delete(list[name], s); len(list[name]) == 0 {
 		delete(list, name)
 	}
 	if h.bytes == 0 {
@@ -169,15 +169,15 @@ func (h *hub) unsubscribe(c *conn, name string, pattern bool) {
 }
 
 // forget removes a connection that has no subscriptions and no undelivered messages.
-func (h *hub) forget(c *conn) {
+func (h *hub) forget(s *subscriber) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	delete(h.subscribers, c)
+	delete(h.subscribers, s)
 }
 
 // eachMatch calls f with the subscribers of a channel, and with those of each pattern that matches it. The caller
 // must hold h.mu.
-func (h *hub) eachMatch(channel []byte, f func(list map[*conn]struct{}, pattern *string)) {
+func (h *hub) eachMatch(channel []byte, f func(list map[*subscriber]struct{}, pattern *string)) {
 	if list := h.channels[string(channel)]; list != nil {
 		f(list, nil)
 	}
@@ -192,12 +192,12 @@ func (h *hub) eachMatch(channel []byte, f func(list map[*conn]struct{}, pattern 
 // broadcast queues a message for every subscriber whose channel or pattern matches. The caller must hold h.mu.
 func (h *hub) broadcast(channel, payload []byte) {
 	var m *message
-	h.eachMatch(channel, func(list map[*conn]struct{}, pattern *string) {
+	h.eachMatch(channel, func(list map[*subscriber]struct{}, pattern *string) {
 		if m == nil {
 			m = newMessage(h, channel, payload)
 		}
-		for c := range list {
-			c.push(m, pattern)
+		for s := range list {
+			s.push(m, pattern)
 		}
 	})
 	if m == nil {
@@ -211,15 +211,15 @@ func (h *hub) broadcast(channel, payload []byte) {
 // dropSlowest disconnects the subscriber with the longest queue, and reports whether there was one. The caller
 // must hold h.mu.
 func (h *hub) dropSlowest() bool {
-	var slowest *conn
+	var slowest *subscriber
 	longest := 0
-	for c := range h.subscribers {
-		if n := c.sub.queuedBytes(); n > longest {
-			slowest, longest = c, n
+	for s := range h.subscribers {
+		if n := s.queuedBytes(); n > longest {
+			slowest, longest = s, n
 		}
 	}
 	if slowest != nil {
-		slowest.dropSlowSubscriber()
+		slowest.dropSlow()
 	}
 	return slowest != nil
 }
@@ -228,6 +228,6 @@ func (h *hub) dropSlowest() bool {
 func (h *hub) count(channel []byte) (n int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.eachMatch(channel, func(list map[*conn]struct{}, _ *string) { n += len(list) })
+	h.eachMatch(channel, func(list map[*subscriber]struct{}, _ *string) { n += len(list) })
 	return n
 }

@@ -12,10 +12,20 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/quirelog/quire/internal/server/api"
 )
 
-// infoText builds the reply to INFO.
-type infoText struct{ strings.Builder }
+// infoText builds the reply to INFO for one client.
+type infoText struct {
+	strings.Builder
+	server *Server
+	db     *database
+	redis  *api.Redis
+	// local is the address that the client connected to, and clients counts the connections of its tenant.
+	local   net.Addr
+	clients func() int
+}
 
 func (t *infoText) field(name string, value any) { fmt.Fprintf(t, "%s:%v\r\n", name, value) }
 
@@ -35,21 +45,21 @@ func info(k *call) {
 	for _, a := range k.args[1:] {
 		wanted[strings.ToLower(string(a))] = true
 	}
-	var text infoText
+	text := infoText{server: c.s, db: c.db, redis: c.redis, local: c.nc.LocalAddr(), clients: c.countClients}
 	for _, section := range []struct {
 		name  string
 		write func(*infoText)
 	}{
-		{"Server", c.serverInfo},
-		{"Clients", c.clientsInfo},
-		{"Memory", c.memoryInfo},
-		{"Persistence", c.persistenceInfo},
-		{"Stats", c.statsInfo},
+		{"Server", (*infoText).serverInfo},
+		{"Clients", (*infoText).clientsInfo},
+		{"Memory", (*infoText).memoryInfo},
+		{"Persistence", (*infoText).persistenceInfo},
+		{"Stats", (*infoText).statsInfo},
 		{"Replication", func(t *infoText) { t.WriteString("role:master\r\nconnected_slaves:0\r\n") }},
-		{"CPU", c.cpuInfo},
-		{"Commandstats", c.commandStatsInfo},
+		{"CPU", (*infoText).cpuInfo},
+		{"Commandstats", (*infoText).commandStatsInfo},
 		{"Cluster", func(t *infoText) { t.field("cluster_enabled", 0) }},
-		{"Keyspace", c.keyspaceInfo},
+		{"Keyspace", (*infoText).keyspaceInfo},
 	} {
 		name := strings.ToLower(section.name)
 		if wanted[name] || wanted["all"] || wanted["everything"] || wanted["default"] && name != "commandstats" {
@@ -63,38 +73,36 @@ func info(k *call) {
 	k.reply.verbatim(text.String())
 }
 
-// seesProcess reports whether the client may see figures of the whole process, which reflect other tenants' load.
-func (c *conn) seesProcess() bool { return c.db == c.s.main }
+// seesProcess reports whether the clients of db may see figures of the whole process, which reflect other tenants' load.
+func (s *Server) seesProcess(db *database) bool { return db == s.main }
 
-func (c *conn) serverInfo(t *infoText) {
+func (t *infoText) serverInfo() {
 	t.field("redis_version", redisVersion)
 	t.field("redis_mode", "standalone")
-	t.field("quire_version", c.s.cfg.Name)
+	t.field("quire_version", t.server.cfg.Name)
 	t.field("os", runtime.GOOS+" "+runtime.GOARCH)
 	t.field("arch_bits", strconv.IntSize)
-	if c.seesProcess() {
+	if t.server.seesProcess(t.db) {
 		t.field("process_id", os.Getpid())
 	}
-	t.field("run_id", c.s.runID)
-	if addr, ok := c.nc.LocalAddr().(*net.TCPAddr); ok {
+	t.field("run_id", t.server.runID)
+	if addr, ok := t.local.(*net.TCPAddr); ok {
 		t.field("tcp_port", addr.Port)
 	}
-	t.field("server_time_usec", int64(c.s.store.Now()))
-	up := int64(c.s.uptime().Seconds())
+	t.field("server_time_usec", int64(t.server.store.Now()))
+	up := int64(t.server.uptime().Seconds())
 	t.field("uptime_in_seconds", up)
 	t.field("uptime_in_days", up/86400)
 }
 
-func (c *conn) clientsInfo(t *infoText) {
-	connected := 0
-	c.forEachClient(func(*conn) { connected++ })
-	t.field("connected_clients", connected)
-	t.field("maxclients", c.s.cfg.MaxConnections)
-	t.field("blocked_clients", c.db.blocked.Load())
+func (t *infoText) clientsInfo() {
+	t.field("connected_clients", t.clients())
+	t.field("maxclients", t.server.cfg.MaxConnections)
+	t.field("blocked_clients", t.db.blocked.Load())
 }
 
-func (c *conn) memoryInfo(t *infoText) {
-	if c.seesProcess() {
+func (t *infoText) memoryInfo() {
+	if t.server.seesProcess(t.db) {
 		heap := []runtimemetrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
 		runtimemetrics.Read(heap)
 		t.bytes("used_memory", heap[0].Value.Uint64())
@@ -103,12 +111,12 @@ func (c *conn) memoryInfo(t *infoText) {
 		}
 		t.bytes("maxmemory", memoryLimit())
 	}
-	t.field("maxmemory_policy", c.evictionPolicy())
+	t.field("maxmemory_policy", evictionPolicy(t.redis))
 }
 
 // evictionPolicy returns the name that Redis has for the setting when-full of the topic with the strings.
-func (c *conn) evictionPolicy() string {
-	if c.redis.EvictsStrings() {
+func evictionPolicy(r *api.Redis) string {
+	if r.EvictsStrings() {
 		return "allkeys-lrm" // least recently modified
 	}
 	return "noeviction"
@@ -132,27 +140,27 @@ func residentBytes() (bytes uint64, ok bool) {
 	return pages * uint64(os.Getpagesize()), err == nil
 }
 
-func (c *conn) persistenceInfo(t *infoText) {
+func (t *infoText) persistenceInfo() {
 	loading := 1
-	if c.s.isReady() {
+	if t.server.isReady() {
 		loading = 0
 	}
 	t.field("loading", loading)
 	t.field("aof_enabled", 1)
 }
 
-func (c *conn) statsInfo(t *infoText) {
-	c.db.stats.mu.Lock()
-	n := c.db.stats.counters
-	c.db.stats.mu.Unlock()
+func (t *infoText) statsInfo() {
+	t.db.stats.mu.Lock()
+	n := t.db.stats.counters
+	t.db.stats.mu.Unlock()
 	t.field("total_connections_received", n.connections)
 	t.field("total_commands_processed", n.calls)
 	t.field("total_net_input_bytes", n.inputBytes)
 	t.field("total_net_output_bytes", n.outputBytes)
-	if c.seesProcess() {
-		t.field("rejected_connections", c.s.rejected.Load())
+	if t.server.seesProcess(t.db) {
+		t.field("rejected_connections", t.server.rejected.Load())
 	}
-	if !c.redis.EvictsStrings() {
+	if !t.redis.EvictsStrings() {
 		t.field("evicted_keys", 0) // evictions are counted only for the whole broker, in its metrics
 	}
 	t.field("keyspace_hits", n.hits)
@@ -160,30 +168,30 @@ func (c *conn) statsInfo(t *infoText) {
 	t.field("total_error_replies", n.errors)
 }
 
-func (c *conn) cpuInfo(t *infoText) {
-	if user, system, ok := cpuTime(); ok && c.seesProcess() {
+func (t *infoText) cpuInfo() {
+	if user, system, ok := cpuTime(); ok && t.server.seesProcess(t.db) {
 		t.field("used_cpu_sys", fmt.Sprintf("%.6f", system.Seconds()))
 		t.field("used_cpu_user", fmt.Sprintf("%.6f", user.Seconds()))
 	}
 }
 
-func (c *conn) commandStatsInfo(t *infoText) {
-	c.db.stats.mu.Lock()
-	all := slices.Clone(c.db.stats.commands)
-	c.db.stats.mu.Unlock()
+func (t *infoText) commandStatsInfo() {
+	t.db.stats.mu.Lock()
+	all := slices.Clone(t.db.stats.commands)
+	t.db.stats.mu.Unlock()
 	for i, n := range all {
 		if n.calls > 0 { // failed_calls includes the calls that Redis would count as rejected
-			fmt.Fprintf(t, "cmdstat_%s:calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=0,failed_calls=%d\r\n", c.s.table[i].name,
+			fmt.Fprintf(t, "cmdstat_%s:calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=0,failed_calls=%d\r\n", t.server.table[i].name,
 				n.calls, n.duration.Microseconds(), float64(n.duration)/float64(time.Microsecond)/float64(n.calls), n.failed)
 		}
 	}
 }
 
-func (c *conn) keyspaceInfo(t *infoText) {
-	if !c.redis.MayCountKeys() {
+func (t *infoText) keyspaceInfo() {
+	if !t.redis.MayCountKeys() {
 		return
 	}
-	if n := c.db.recentKeyCount(c.redis); n.Keys > 0 {
+	if n := t.db.recentKeyCount(t.redis); n.Keys > 0 {
 		fmt.Fprintf(t, "db0:keys=%d,expires=%d,avg_ttl=%d\r\n", n.Keys, n.Expiring, int64(n.TTLMillis/float64(max(n.Expiring, 1))))
 	}
 }

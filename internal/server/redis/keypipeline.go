@@ -93,7 +93,7 @@ func (p *keyPipeline) advance() {
 		for p.next == len(p.ops) && len(p.ops)+len(p.calls) > 0 {
 			p.fill()
 		}
-		due := p.c.size >= maxRoundBytes || p.c.size > 0 && p.c.session.Throttled(api.Read)
+		due := p.c.round.size >= maxRoundBytes || p.c.round.size > 0 && p.c.session.Throttled(api.Read)
 		if p.paused = p.next < len(p.ops) && due; p.paused || p.next == len(p.ops) {
 			return
 		}
@@ -206,14 +206,14 @@ func (p *keyPipeline) addRead(i int, noValue bool) {
 
 func (p *keyPipeline) beginRead(topic string, resume func(*keyPipeline)) {
 	p.read.Topic, p.resume = topic, resume
-	p.c.pending.Add(1)
+	p.c.round.pending.Add(1)
 }
 
 // inFlight reports whether a read that was just started is still running. If the read finished synchronously,
 // no callback will follow, so inFlight removes it from the connection's count of pending operations.
 func (p *keyPipeline) inFlight(finished bool) bool {
 	if finished {
-		p.c.pending.Add(-1)
+		p.c.round.pending.Add(-1)
 	}
 	return !finished
 }
@@ -228,10 +228,10 @@ func (p *keyPipeline) onValues() {
 		}
 		if o.missing = l.Err == nil && !l.Found && !o.checked && !o.call.command.ignoresStreams; !o.missing {
 			p.outcome = api.KeyOutcome{Err: l.Err, Value: l.Value, Existed: l.Found}
-			if n := len(l.Bytes); n > unreservedReplyBytes && o.call.command.name == "get" && !p.c.hasMemory(n) {
+			if n := len(l.Bytes); n > unreservedReplyBytes && o.call.command.name == "get" && !p.c.memory.fits(n) {
 				// Fail now, instead of copying the value into a reply that reserveReply would drop.
 				p.outcome = api.KeyOutcome{Err: errReplyMemory}
-				p.c.logLimit(errCommandMemory)
+				p.c.s.logLimit(p.c.nc, errCommandMemory)
 			}
 			p.finish(o, &p.outcome)
 		}
@@ -269,7 +269,7 @@ func (p *keyPipeline) onStreams() {
 // key takes precedence. It is used for keys that have a record in the stream topic.
 func (p *keyPipeline) inspect(o *op) (waiting bool) {
 	s := p.c.s
-	p.c.pending.Add(1)
+	p.c.round.pending.Add(1)
 	go func() {
 		defer p.c.completeStep()
 		ctx, cancel := context.WithTimeout(s.running, commandTimeout)
@@ -321,7 +321,7 @@ func (p *keyPipeline) dropStream(o *op) (waiting bool) {
 		}
 		p.finish(o, &p.outcome)
 	}
-	p.c.pending.Add(1)
+	p.c.round.pending.Add(1)
 	p.c.redis.DropStream(&o.RedisKey, func(found bool, failure error) {
 		existed, err = found, failure
 		p.c.completeStep()
@@ -333,7 +333,7 @@ func (p *keyPipeline) dropStream(o *op) (waiting bool) {
 // loop's group commit, they are held back to be committed with the writes of the loop's other connections.
 func (p *keyPipeline) startWrites(end int) (waiting bool) {
 	p.write.Topic, p.write.Ops, p.resume = p.ops[p.next].Strings, p.writes[p.next:end], (*keyPipeline).onWrites
-	p.c.pending.Add(1)
+	p.c.round.pending.Add(1)
 	p.c.session.Keys().WriteBatch(p.c.s.serving, &p.write)
 	return true
 }
@@ -356,7 +356,7 @@ func (p *keyPipeline) onWrites() {
 func (p *keyPipeline) finish(o *op, out *api.KeyOutcome) {
 	before := len(o.call.reply.buf)
 	o.complete(out)
-	p.c.size += len(o.call.reply.buf) - before
+	p.c.round.size += len(o.call.reply.buf) - before
 }
 
 // complete passes an operation's outcome to its command.
@@ -394,17 +394,17 @@ func (r *reply) keyError(err error) {
 // sendFinished sends the replies that are complete, and whatever has been written of the next reply so far.
 func (p *keyPipeline) sendFinished() {
 	c, k := p.c, p.ops[p.next].call
-	n := slices.Index(c.calls[:c.used], k)
-	c.write(c.calls[:n])
-	copy(c.calls, slices.Concat(c.calls[n:c.used], c.calls[:n]))
-	c.used, c.size = c.used-n, 0
+	n := slices.Index(c.round.calls[:c.round.used], k)
+	c.write(c.round.calls[:n])
+	copy(c.round.calls, slices.Concat(c.round.calls[n:c.round.used], c.round.calls[:n]))
+	c.round.used, c.round.size = c.round.used-n, 0
 	if k.command.ignoresStreams && k.outcome.err == nil || k.partlySent {
-		if c.reserveReply(k); !k.partlySent && k.reply.isError() {
+		if c.out.reserveReply(k); !k.partlySent && k.reply.isError() {
 			p.abandon(k)
 			return
 		}
 		if k.partlySent = true; !k.silent {
-			c.out = append(c.out, k.reply.buf...)
+			c.out.buf = append(c.out.buf, k.reply.buf...)
 			c.db.stats.countOutput(len(k.reply.buf))
 		}
 		// Drop the command's reply buffer. Its contents have moved to the connection's output buffer, which is

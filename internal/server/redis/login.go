@@ -79,7 +79,7 @@ func (c *conn) identify(claim tlsconf.Credentials) error {
 	}
 	tlsconf.MarkAuthenticated(c.nc)
 	if c.session != nil && session.Tenant() != c.db.tenant {
-		c.loseWatches()
+		c.txn.loseWatches(&c.memory)
 	}
 	c.closeSession()
 	c.session, c.redis, c.user = session, session.Redis(c.s.store, c.finishEarlier), session.Name()
@@ -97,7 +97,7 @@ func (c *conn) identify(claim tlsconf.Credentials) error {
 
 // logout ends the client's session and drops its permissions.
 func (c *conn) logout() {
-	c.endTransaction()
+	c.txn.end(&c.memory)
 	c.closeSession()
 }
 

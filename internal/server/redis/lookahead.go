@@ -22,8 +22,8 @@ func (c *conn) readAhead() bool {
 			a.fault = err
 			break
 		}
-		if c.setPartial(false); err != nil {
-			c.logLimit(err)
+		if c.backlog.setPartial(false); err != nil {
+			c.s.logLimit(c.nc, err)
 			*a = lookahead{ready: true, rejected: err}
 		} else if len(args) > 0 {
 			a.ready, a.args, a.command = true, args, c.find(args[0])
@@ -42,9 +42,9 @@ func (a *lookahead) pop(k *call) {
 // overtake them. No wait is needed within these classes, which are already executed in order: commands on
 // string keys, commands on one stream, XADDs to the streams of one topic, and published messages.
 func (c *conn) mustWait() bool {
-	next, last := c.ahead.command, c.lastAccess
+	next, last := c.ahead.command, c.round.lastAccess
 	switch {
-	case next == nil || next.access == "" || last == nil || !c.keys.busy() && c.pending.Load() == 1:
+	case next == nil || next.access == "" || last == nil || !c.keys.busy() && c.round.pending.Load() == 1:
 		return false
 	case next.respond != nil:
 		return last.command.respond == nil

@@ -1,26 +1,72 @@
 package redis
 
+import (
+	"net"
+	"sync/atomic"
+	"time"
+)
+
 // CommandBytes returns the memory that is counted against Config.CommandMemory.
 func (s *Server) CommandBytes() int64 { return s.reserved.Load() }
 
-// reserve counts bytes of a command or reply against the server's limits, and reports whether they fit. A negative
-// value releases memory.
-func (c *conn) reserve(bytes int) bool {
-	if shared := c.s.cfg.SharedMemory; bytes > 0 && shared > 0 {
-		used := c.s.reserved.Load()
-		if others := used - c.reserved.Load(); used+int64(bytes) > shared && others > shared/16 {
+// memoryAccount is the memory that one connection's commands and replies count against Config.CommandMemory. It is safe
+// for concurrent use.
+type memoryAccount struct {
+	server *Server
+	used   atomic.Int64
+}
+
+// reserve counts bytes against the server's limits, and reports whether they fit. A negative value releases memory.
+func (a *memoryAccount) reserve(bytes int) bool {
+	if shared := a.server.cfg.SharedMemory; bytes > 0 && shared > 0 {
+		total := a.server.reserved.Load()
+		if others := total - a.used.Load(); total+int64(bytes) > shared && others > shared/16 {
 			return false
 		}
 	}
-	if !c.s.reserve(bytes) {
+	if !a.server.reserve(bytes) {
 		return false
 	}
-	c.reserved.Add(int64(bytes))
+	a.used.Add(int64(bytes))
 	return true
 }
 
-// hasMemory reports whether reserve would succeed at the moment.
-func (c *conn) hasMemory(bytes int) bool { return c.reserve(bytes) && c.reserve(-bytes) }
+// overdraw counts bytes even if they exceed the limits.
+func (a *memoryAccount) overdraw(bytes int) {
+	a.server.reserved.Add(int64(bytes))
+	a.used.Add(int64(bytes))
+}
+
+// fits reports whether reserve would succeed at the moment.
+func (a *memoryAccount) fits(bytes int) bool { return a.reserve(bytes) && a.reserve(-bytes) }
+
+// reservation is a growing share of the Config.CommandMemory budget. Its first unreservedBytes are not counted, so that
+// an exhausted budget does not affect clients with small transactions.
+type reservation struct{ bytes int }
+
+const unreservedBytes = 128 << 10
+
+func (r *reservation) grow(a *memoryAccount, total int) error {
+	if more := total - unreservedBytes - r.bytes; more > 0 {
+		if !a.reserve(more) {
+			return errTxnMemory
+		}
+		r.bytes += more
+	}
+	return nil
+}
+
+func (r *reservation) release(a *memoryAccount) {
+	a.reserve(-r.bytes)
+	r.bytes = 0
+}
+
+// logLimit warns that a client has reached a limit, at most once a second for the whole server.
+func (s *Server) logLimit(client net.Conn, err error) {
+	if now := time.Now().Unix(); s.lastLimitLog.Swap(now) != now {
+		s.cfg.Log.Warn("redis client reached a limit", "client", client.RemoteAddr(), "error", err)
+	}
+}
 
 // maxPipelineBytes returns how many bytes of pipelined commands one connection may buffer while it is blocked.
 func (s *Server) maxPipelineBytes() int { return int(s.cfg.CommandMemory / 2) }

@@ -4,9 +4,9 @@ import "testing"
 
 func TestOnlyLoneConnectionExceedsSharedMemory(t *testing.T) {
 	s := &Server{cfg: Config{CommandMemory: 6400, SharedMemory: 1600}}
-	a, b := &conn{s: s}, &conn{s: s}
+	a, b := &memoryAccount{server: s}, &memoryAccount{server: s}
 	for i, step := range []struct {
-		c     *conn
+		c     *memoryAccount
 		bytes int
 		fits  bool
 	}{

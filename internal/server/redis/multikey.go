@@ -156,9 +156,9 @@ func (p *keyPipeline) readSnapshot() (waiting bool) {
 	}
 	var err error
 	p.resume = func(p *keyPipeline) {
-		run.memory.release(c)
+		run.memory.release(&c.memory)
 		if k.atomic = false; err == nil {
-			k.reply.buf, k.sum, k.outcome, c.size = append(k.reply.buf, inner.reply.buf...), inner.sum, inner.outcome, c.size+len(inner.reply.buf)
+			k.reply.buf, k.sum, k.outcome, c.round.size = append(k.reply.buf, inner.reply.buf...), inner.sum, inner.outcome, c.round.size+len(inner.reply.buf)
 			p.abandon(k)
 			return
 		}
@@ -170,7 +170,7 @@ func (p *keyPipeline) readSnapshot() (waiting bool) {
 			p.ops[p.next+i].err = err
 		}
 	}
-	c.pending.Add(1)
+	c.round.pending.Add(1)
 	go func() {
 		defer c.completeStep()
 		err = c.redis.RunTxn(c.s.running, t)

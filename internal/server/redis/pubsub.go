@@ -73,7 +73,7 @@ func (c *conn) updateSubscriptions(k *call, pattern, on bool) {
 	c.enterPubSub()
 	kind, names := k.command.name, k.args[1:]
 	if on {
-		if err := c.db.hub.subscribe(c, names, pattern); err != nil {
+		if err := c.db.hub.subscribe(c.sub, names, pattern); err != nil {
 			k.reply.brokerError(err)
 			return
 		}
@@ -116,7 +116,7 @@ func (c *conn) unsubscribe(names [][]byte, pattern bool) [][]byte {
 		}
 	}
 	for _, name := range names {
-		c.db.hub.unsubscribe(c, string(name), pattern)
+		c.db.hub.unsubscribe(c.sub, string(name), pattern)
 	}
 	return names
 }
@@ -125,8 +125,11 @@ func (c *conn) unsubscribe(names [][]byte, pattern bool) [][]byte {
 // replies to the commands in progress have been sent.
 func (c *conn) enterPubSub() {
 	if c.sub == nil {
-		c.sub = &subscriber{channels: map[string]struct{}{}, patterns: map[string]struct{}{}, queued: make(chan struct{}, 1)}
-		c.s.tasks.Go(c.writeMessages)
+		c.sub = &subscriber{
+			server: c.s, out: &c.out, open: c.open, kill: c.kill,
+			channels: map[string]struct{}{}, patterns: map[string]struct{}{}, queued: make(chan struct{}, 1),
+		}
+		c.s.tasks.Go(c.sub.writeMessages)
 	}
 	if !c.sub.held {
 		if !c.sub.writing.TryLock() {
@@ -149,7 +152,7 @@ func (c *conn) unsubscribeAll() {
 		clear(c.sub.names(pattern))
 	}
 	c.sub.discard()
-	c.db.hub.forget(c)
+	c.db.hub.forget(c.sub)
 }
 
 // restricted reports whether cmd must be rejected because the connection is subscribed. RESP2 cannot

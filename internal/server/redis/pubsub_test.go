@@ -128,17 +128,17 @@ func TestNoMessageFollowsUnsubscribe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sub := newServer(t, Config{Service: serviceOf(openBroker(t))})
 		sub.expect("subscribe news", "[subscribe news 1]")
-		var c *conn
-		for c = range sub.server.main.hub.subscribers {
+		var s *subscriber
+		for s = range sub.server.main.hub.subscribers {
 		}
 		// Queue a message without waking the writer, as if it had not been scheduled yet.
-		c.sub.mu.Lock()
-		q := queuedMessage{message: newMessage(c.db.hub, []byte("news"), []byte("last"))}
-		c.sub.queue, c.sub.bytes = append(c.sub.queue, q), q.size()
-		c.sub.mu.Unlock()
+		s.mu.Lock()
+		q := queuedMessage{message: newMessage(sub.server.main.hub, []byte("news"), []byte("last"))}
+		s.queue, s.bytes = append(s.queue, q), q.size()
+		s.mu.Unlock()
 		sub.expect("unsubscribe", "[message news last]")
 		sub.expectNext("[unsubscribe news 0]")
-		c.sub.wake()
+		s.wake()
 		synctest.Wait()
 		sub.expect("ping", "PONG")
 	})

@@ -71,19 +71,26 @@ func (c *cursors) get(cursor scanCursor) ([]byte, bool) {
 // stands for.
 const resolvePageKeys = 256
 
+// keyScanner runs a client's SCAN commands.
+type keyScanner struct {
+	redis   *api.Redis
+	db      *database
+	cursors *cursors
+}
+
 // resolveCursor returns the key that a cursor stands for. If it finds none, it returns nil and the scan
 // restarts, so every key is still returned at least once.
 //
 // A client that alternates between brokers is only a few pages past the last cursor that this broker issued, so the
 // search starts there and wraps around.
-func (c *conn) resolveCursor(ctx context.Context, topic string, prefix []byte, cursor uint64) (key []byte, err error) {
-	if key, ok := c.s.cursors.get(scanCursor{c.db.tenant, cursor}); ok {
+func (s *keyScanner) resolveCursor(ctx context.Context, topic string, prefix []byte, cursor uint64) (key []byte, err error) {
+	if key, ok := s.cursors.get(scanCursor{s.db.tenant, cursor}); ok {
 		return key, nil
 	}
 	search := func(after, until []byte) error {
-		return c.redis.Walk(ctx, api.KeyScan{Topic: topic, Prefix: prefix, After: after, Limit: resolvePageKeys}, func(page []api.KeyValue, next []byte) bool {
+		return s.redis.Walk(ctx, api.KeyScan{Topic: topic, Prefix: prefix, After: after, Limit: resolvePageKeys}, func(page []api.KeyValue, next []byte) bool {
 			for i := range page {
-				if cursorOf(page[i].Key, topic == c.redis.Topics.Streams) == cursor {
+				if cursorOf(page[i].Key, topic == s.redis.Topics.Streams) == cursor {
 					key = page[i].Key
 				}
 			}
@@ -91,7 +98,7 @@ func (c *conn) resolveCursor(ctx context.Context, topic string, prefix []byte, c
 		})
 	}
 	var last []byte
-	if p := c.db.lastScanned[cursor&1].Load(); p != nil {
+	if p := s.db.lastScanned[cursor&1].Load(); p != nil {
 		last = *p
 	}
 	if err = search(last, nil); err == nil && key == nil && last != nil {
@@ -101,10 +108,10 @@ func (c *conn) resolveCursor(ctx context.Context, topic string, prefix []byte, c
 }
 
 // issueCursor returns the cursor that continues a scan of topic after key.
-func (c *conn) issueCursor(topic string, key []byte) uint64 {
-	cursor := cursorOf(key, topic == c.redis.Topics.Streams)
-	c.s.cursors.put(scanCursor{c.db.tenant, cursor}, key)
-	c.db.lastScanned[cursor&1].Store(&key)
+func (s *keyScanner) issueCursor(topic string, key []byte) uint64 {
+	cursor := cursorOf(key, topic == s.redis.Topics.Streams)
+	s.cursors.put(scanCursor{s.db.tenant, cursor}, key)
+	s.db.lastScanned[cursor&1].Store(&key)
 	return cursor
 }
 
@@ -181,18 +188,20 @@ func scan(k *call) {
 		}
 	}
 	longRunning(typ, func(ctx context.Context, k *call) error {
-		return k.conn.scan(ctx, cursor, pattern, k.conn.topicsOf(typ), int(min(count, 10_000)), &k.reply)
+		c := k.conn
+		s := keyScanner{redis: c.redis, db: c.db, cursors: &c.s.cursors}
+		return s.scan(ctx, cursor, pattern, c.topicsOf(typ), int(min(count, 10_000)), &k.reply)
 	})(k)
 }
 
 // scan writes the reply to SCAN: the next cursor and one page of keys.
-func (c *conn) scan(ctx context.Context, cursor uint64, pattern []byte, topics []string, count int, out *reply) (err error) {
+func (s *keyScanner) scan(ctx context.Context, cursor uint64, pattern []byte, topics []string, count int, out *reply) (err error) {
 	var after []byte
 	if cursor&1 == 1 && len(topics) == 2 {
 		topics = topics[1:]
 	}
 	if cursor != 0 && len(topics) > 0 {
-		if after, err = c.resolveCursor(ctx, topics[0], literalPrefix(pattern), cursor); err != nil {
+		if after, err = s.resolveCursor(ctx, topics[0], literalPrefix(pattern), cursor); err != nil {
 			return err
 		}
 	}
@@ -200,7 +209,7 @@ func (c *conn) scan(ctx context.Context, cursor uint64, pattern []byte, topics [
 	next := uint64(0)
 	for _, topic := range topics {
 		q := api.KeyScan{Topic: topic, Prefix: literalPrefix(pattern), After: after, Limit: max(count, 1)}
-		err := c.redis.Walk(ctx, q, func(page []api.KeyValue, more []byte) bool {
+		err := s.redis.Walk(ctx, q, func(page []api.KeyValue, more []byte) bool {
 			for i := range page {
 				if matches(pattern, page[i].Key) {
 					found = append(found, page[i].Key)
@@ -209,7 +218,7 @@ func (c *conn) scan(ctx context.Context, cursor uint64, pattern []byte, topics [
 			// Build the cursor from the last key of the page. Other brokers resolve a cursor by searching for
 			// its key, so that key must exist.
 			if count -= len(page); more != nil && len(page) > 0 {
-				next = c.issueCursor(topic, page[len(page)-1].Key)
+				next = s.issueCursor(topic, page[len(page)-1].Key)
 			}
 			return next == 0
 		})

@@ -2,7 +2,7 @@
 // appears to clients as a standalone Redis server. Strings, including numbers, are stored as keys of a cache
 // topic, streams as keys of a log topic, and pub/sub messages as records of a short-lived log.
 //
-// A connection works in rounds (conn.go). It starts all commands that it has received without waiting for each,
+// A connection works in rounds (conn.go, round.go). It starts all commands that it has received without waiting for each,
 // and sends the replies in order once the last has completed. A pipeline therefore shares one sync, and a
 // connection's memory grows only with what the client has sent. Commands take effect in order: the broker keeps
 // the order of those on strings (keypipeline.go), each stream has a queue (streams.go), and a command that could
@@ -235,7 +235,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		_ = s.listener.Close()
 	}
 	for c := range s.conns {
-		c.interruptRead()
+		c.backlog.interruptRead()
 	}
 	s.mu.Unlock()
 	cut := context.AfterFunc(ctx, func() {

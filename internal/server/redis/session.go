@@ -184,7 +184,7 @@ func reset(k *call) {
 			c.loginTimer.Reset(loginTimeout)
 		}
 	}
-	c.endTransaction()
+	c.txn.end(&c.memory)
 	c.resp3, c.name, c.repliesOff = false, "", false
 	k.reply.resp3, k.silent = false, false
 	k.reply.simple("RESET")

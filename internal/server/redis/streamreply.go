@@ -32,7 +32,7 @@ func (o *streamOp) reserve(more int) bool {
 	if missing <= 0 {
 		return true
 	}
-	if !o.call.conn.reserve(missing) {
+	if !o.call.conn.memory.reserve(missing) {
 		return false
 	}
 	o.reserved += missing
@@ -42,7 +42,7 @@ func (o *streamOp) reserve(more int) bool {
 // discardReply empties the reply and releases its memory.
 func (o *streamOp) discardReply() {
 	if o.out.buf, o.none = o.out.buf[:0], false; o.reserved > 0 {
-		o.call.conn.reserve(-o.reserved)
+		o.call.conn.memory.reserve(-o.reserved)
 		o.out.buf, o.reserved = nil, 0
 	}
 }

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"context"
 	"math"
 	"slices"
 	"sync"
@@ -82,6 +83,12 @@ func (r *reply) messageHeader(q queuedMessage) {
 // subscriber is the pub/sub state of a connection. A separate goroutine writes its messages between command
 // replies.
 type subscriber struct {
+	server *Server
+	out    *output
+	// open lasts as long as the connection, which kill closes.
+	open context.Context
+	kill func()
+
 	// channels and patterns are the connection's subscriptions.
 	channels, patterns map[string]struct{}
 	// writing is the mutex that serializes writes to the connection. held is set while the connection's
@@ -155,13 +162,13 @@ func (s *subscriber) remove(n int) {
 func (s *subscriber) discard() { s.remove(math.MaxInt) }
 
 // push queues a message for the client. The caller must hold the hub's lock.
-func (c *conn) push(m *message, pattern *string) {
-	s, q := c.sub, queuedMessage{m, pattern}
+func (s *subscriber) push(m *message, pattern *string) {
+	q := queuedMessage{m, pattern}
 	if s.dropped {
 		return
 	}
 	if s.queuedBytes()+q.size() > maxQueueBytes {
-		c.dropSlowSubscriber()
+		s.dropSlow()
 		return
 	}
 	m.retain()
@@ -171,21 +178,20 @@ func (c *conn) push(m *message, pattern *string) {
 	s.wake()
 }
 
-// dropSlowSubscriber disconnects the client and frees its queue. The caller must hold the hub's lock.
-func (c *conn) dropSlowSubscriber() {
-	c.s.cfg.Log.Warn("disconnected slow redis subscriber", "client", c.nc.RemoteAddr())
-	c.sub.dropped = true
-	c.sub.discard()
-	c.kill()
+// dropSlow disconnects the client and frees its queue. The caller must hold the hub's lock.
+func (s *subscriber) dropSlow() {
+	s.server.cfg.Log.Warn("disconnected slow redis subscriber", "client", s.out.nc.RemoteAddr())
+	s.dropped = true
+	s.discard()
+	s.kill()
 }
 
 // writeMessages sends queued messages to the client until the connection closes.
-func (c *conn) writeMessages() {
-	s := c.sub
+func (s *subscriber) writeMessages() {
 	for {
 		select {
 		case <-s.queued:
-		case <-c.open.Done():
+		case <-s.open.Done():
 			return
 		}
 		s.writing.Lock()
@@ -193,20 +199,20 @@ func (c *conn) writeMessages() {
 		resp3, redis := s.resp3, s.redis
 		s.mu.Unlock()
 		list := s.peek(messageWriteBytes)
-		n, err := c.sendMessages(list, resp3)
+		n, err := s.sendMessages(list, resp3)
 		s.remove(len(list))
 		s.writing.Unlock()
 		if err != nil {
-			c.kill()
+			s.kill()
 			return
 		}
-		redis.Delivered(c.open, n)
+		redis.Delivered(s.open, n)
 	}
 }
 
 // sendMessages writes messages and returns the number of bytes. Only the last may be large; it is
 // written without a copy.
-func (c *conn) sendMessages(list []queuedMessage, resp3 bool) (int, error) {
+func (s *subscriber) sendMessages(list []queuedMessage, resp3 bool) (int, error) {
 	r := reply{resp3: resp3}
 	var large []byte
 	for _, q := range list {
@@ -216,8 +222,8 @@ func (c *conn) sendMessages(list []queuedMessage, resp3 bool) (int, error) {
 			r.buf = append(r.buf, q.encoded...)
 		}
 	}
-	if err := c.send(r.buf); err != nil {
+	if err := s.out.send(r.buf); err != nil {
 		return 0, err
 	}
-	return len(r.buf) + len(large), c.send(large)
+	return len(r.buf) + len(large), s.out.send(large)
 }

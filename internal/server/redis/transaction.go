@@ -29,6 +29,8 @@ const (
 
 // transaction is a connection's queued commands and watched keys.
 type transaction struct {
+	// open is set between MULTI and EXEC or DISCARD.
+	open    bool
 	queued  []invocation
 	watches []api.RedisWatch
 	// rejected is set if a command could not be queued, so that EXEC must fail.
@@ -39,17 +41,17 @@ type transaction struct {
 	memory      reservation
 }
 
-// endTransaction forgets the queued commands and the watched keys.
-func (c *conn) endTransaction() {
-	c.txn.memory.release(c)
-	c.txn, c.inTransaction = transaction{}, false
+// end forgets the queued commands and the watched keys, and returns their memory to the connection's account.
+func (t *transaction) end(a *memoryAccount) {
+	t.memory.release(a)
+	*t = transaction{}
 }
 
 // loseWatches forgets the watched keys, and makes the transaction that they guard fail.
-func (c *conn) loseWatches() {
-	lost := c.txn.lostWatches || len(c.txn.watches) > 0
-	c.endTransaction()
-	c.txn.lostWatches = lost
+func (t *transaction) loseWatches(a *memoryAccount) {
+	lost := t.lostWatches || len(t.watches) > 0
+	t.end(a)
+	t.lostWatches = lost
 }
 
 // keep copies a command's arguments out of the read buffer, and counts them against the memory limits of the
@@ -63,7 +65,7 @@ func (k *call) keep(args [][]byte) [][]byte {
 		k.reply.fail(fmt.Sprintf("ERR the commands of a transaction must have at most %d MiB: split it", maxQueuedBytes>>20))
 		return nil
 	}
-	if err := t.memory.grow(k.conn, t.bytes+size); err != nil {
+	if err := t.memory.grow(&k.conn.memory, t.bytes+size); err != nil {
 		k.reply.txnError(err)
 		return nil
 	}
@@ -76,11 +78,11 @@ func (k *call) keep(args [][]byte) [][]byte {
 }
 
 func multi(k *call) {
-	if k.conn.inTransaction {
+	if k.conn.txn.open {
 		k.reply.fail("ERR MULTI calls can not be nested")
 		return
 	}
-	k.conn.inTransaction = true
+	k.conn.txn.open = true
 	k.reply.ok()
 }
 
@@ -117,7 +119,7 @@ func exec(k *call) {
 	if !k.requireTransaction() {
 		return
 	}
-	defer c.endTransaction()
+	defer c.txn.end(&c.memory)
 	if c.txn.rejected {
 		k.reply.fail("EXECABORT Transaction discarded because of previous errors.")
 		return
@@ -136,23 +138,23 @@ func exec(k *call) {
 
 func discard(k *call) {
 	if k.requireTransaction() {
-		k.conn.endTransaction()
+		k.conn.txn.end(&k.conn.memory)
 		k.reply.ok()
 	}
 }
 
 // requireTransaction reports whether a transaction is open, and writes an error if none is.
 func (k *call) requireTransaction() bool {
-	if !k.conn.inTransaction {
+	if !k.conn.txn.open {
 		k.reply.fail("ERR " + strings.ToUpper(k.command.name) + " without MULTI")
 	}
-	return k.conn.inTransaction
+	return k.conn.txn.open
 }
 
 func watch(k *call) {
 	c := k.conn
 	switch {
-	case c.inTransaction:
+	case c.txn.open:
 		k.reply.fail("ERR WATCH inside MULTI is not allowed")
 		return
 	case !c.s.isReady():
@@ -180,6 +182,6 @@ func watch(k *call) {
 }
 
 func unwatch(k *call) {
-	k.conn.endTransaction()
+	k.conn.txn.end(&k.conn.memory)
 	k.reply.ok()
 }
