@@ -201,6 +201,11 @@ func (r *Range) abdicate() {
 		if cr.Open == nil || b.cluster == nil || r.abdicated.Load() == uint64(cr.Epoch) {
 			return
 		}
+		// The other nodes take over the ranges of a node that is out of service by themselves, and its catalog may be too
+		// stale to show that they have.
+		if b.members.Exclusion() != nil {
+			return
+		}
 		withSpace := slices.DeleteFunc(slices.Clone(cr.Open.Replicas), b.members.Full)
 		full := slices.DeleteFunc(slices.Clone(cr.Open.Replicas), func(s ident.StoreID) bool { return !b.members.Full(s) })
 		for _, s := range append(withSpace, full...) {
