@@ -19,7 +19,6 @@ package coordinator
 import (
 	"cmp"
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -102,15 +101,8 @@ type Coordinator struct {
 	// services holds the implementation of each kind of session.
 	services map[directory.Kind]service
 	quotas   quotas
-
-	mu sync.Mutex
-	// waiting counts the long polls in progress for each group or queue.
-	waiting map[waitKey]int
-	// swept is how many topics had been deleted when the groups and queues of deleted topics were last cleaned
-	// up.
-	swept uint64
-	// sweeping holds a token while a goroutine runs sweep. It guards swept.
-	sweeping chan struct{}
+	waits    waitLimit
+	sweeper  sweeper
 }
 
 // service implements one kind of session, and decodes its stored states for brokers that do not own them.
@@ -128,7 +120,8 @@ type service interface {
 // broker.
 func New(b Broker, cfg Config) *Coordinator {
 	cfg = cfg.withDefaults()
-	c := &Coordinator{cfg: cfg, b: b, backlog: backlog.NewMeter(b), waiting: map[waitKey]int{}, sweeping: make(chan struct{}, 1)}
+	c := &Coordinator{cfg: cfg, b: b, backlog: backlog.NewMeter(b)}
+	c.waits = waitLimit{max: cfg.MaxWaiting, waiting: map[waitKey]int{}}
 	c.env = coord.NewEnv(b.Log(), b.Registry(), &c.quotas)
 	c.dir = directory.New(c.env, b)
 	c.sessions = session.NewTable(c.env, b, c.dir, session.Config{
@@ -149,6 +142,7 @@ func New(b Broker, cfg Config) *Coordinator {
 	for kind, s := range c.services {
 		c.sessions.Register(kind, s)
 	}
+	c.sweeper = sweeper{env: c.env, b: b, dir: c.dir, relays: c.relays, services: c.services, sweeping: make(chan struct{}, 1)}
 	c.env.Registry.MustRegister(newBacklogCollector(c))
 	c.setHooks()
 	c.env.Go(c.relays.Run)
@@ -193,7 +187,7 @@ func (q *quotas) ReserveStorage(ctx context.Context, topic string, bytes int, ov
 // unacknowledged records, so that retention can keep the data that they need. It uses the stored states, which
 // may hold back more than is necessary.
 func (c *Coordinator) retentionHolds(ctx context.Context, topic ident.TopicID) (behind []cursors.Cursor, open []keyindex.Place, err error) {
-	for _, kind := range []directory.Kind{directory.Group, directory.Queue} {
+	for _, kind := range directory.Kinds() {
 		err := c.dir.ScanStates(ctx, directory.PrefixOf(kind, topic), func(key, state []byte) error {
 			at, places, err := c.services[kind].Holds(ctx, key, state)
 			behind, open = append(behind, at...), append(open, places...)
@@ -225,7 +219,7 @@ func (c *Coordinator) maintainTopics() {
 		c.dir.ForgetHints()
 		c.queues.ForgetRoutes()
 		c.sessions.ForgetCounts()
-		if err := c.sweepExclusively(c.env.Ctx); err != nil && c.env.Ctx.Err() == nil {
+		if err := c.sweeper.sweepExclusively(c.env.Ctx); err != nil && c.env.Ctx.Err() == nil {
 			c.env.Log.Warn("failed to remove groups and queues of deleted topics", "err", err)
 		}
 		if err := c.groups.MergeSplits(sparse); err != nil && c.env.Ctx.Err() == nil {

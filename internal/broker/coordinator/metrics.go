@@ -111,12 +111,11 @@ func (b *backlogSource) measure(ctx context.Context, s *brokermetrics.Sample) er
 // scan adds this broker's groups or queues to byTopic, and returns how many exceed maxMeasuredReaders. It skips those
 // whose state cannot be loaded, and then returns the last such error.
 func (b *backlogSource) scan(ctx context.Context, k directory.Kind, byTopic map[ident.TopicID][]storedReader) (over int, err error) {
-	const nameStart = 1 + len(ident.TopicID{})
 	var loadErr error
 	total := 0
 	err = b.c.dir.Scan(ctx, []byte{byte(k)}, func(key []byte, entry ownership.Stored) error {
 		store, err := b.c.dir.Store(ctx, entry.Store)
-		if err != nil || len(key) <= nameStart || !store.Home(key).IsZero() {
+		if err != nil || len(key) <= directory.PrefixSize || !store.Home(key).IsZero() {
 			return err
 		}
 		if total++; total > maxMeasuredReaders {
@@ -133,8 +132,8 @@ func (b *backlogSource) scan(ctx context.Context, k directory.Kind, byTopic map[
 			loadErr = err
 			return ctx.Err()
 		}
-		r.kind, r.name = k, string(key[nameStart:])
-		id := ident.TopicID(key[1:nameStart])
+		r.kind, r.name = k, string(key[directory.PrefixSize:])
+		id := ident.TopicID(key[1:directory.PrefixSize])
 		byTopic[id] = append(byTopic[id], r)
 		return nil
 	})

@@ -42,7 +42,7 @@ func (c *Coordinator) ListReaderLag(
 		return nil, err
 	}
 	after, err := base64.RawURLEncoding.DecodeString(m.After)
-	if err != nil || len(after) > 0 && (len(after) <= 1+len(ident.TopicID{}) || directory.Kind(after[0]) != directory.Group && directory.Kind(after[0]) != directory.Queue) {
+	if err != nil || len(after) > 0 && !directory.IsKey(after) {
 		return nil, coord.PageTokenError(m.After)
 	}
 	out := &quirev1.ListReaderLagResponse{}
@@ -112,7 +112,7 @@ func (c *Coordinator) findReaders(
 			}
 			for _, key := range keys {
 				topic, ok := c.b.TopicName(ident.TopicID(key[1:]))
-				name := string(key[1+len(ident.TopicID{}):])
+				name := string(key[directory.PrefixSize:])
 				if !ok || !match(topic, name) {
 					continue
 				}

@@ -104,7 +104,7 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 	}
 	traits := wire.TraitsOf(m)
 	if traits.LongPoll {
-		end, err := c.beginWait(&s)
+		end, err := c.waits.begin(&s)
 		if err != nil {
 			return nil, err
 		}
@@ -237,30 +237,4 @@ func (c *Coordinator) reroute(ctx context.Context, s *session.Target) *queues.Ro
 	}
 	_, _ = c.dir.Refresh(ctx, s.Key, s.StoreNumber) // after a failure, the request follows the old hint
 	return nil
-}
-
-// waitKey identifies a group or queue in Coordinator.waiting.
-type waitKey struct {
-	kind        directory.Kind
-	topic, name string
-}
-
-// beginWait registers a client's long poll, or returns an error if too many are already waiting for the same
-// group or queue. After success, the caller must call the returned function when the poll ends.
-func (c *Coordinator) beginWait(s *session.Target) (end func(), err error) {
-	key := waitKey{s.Kind, s.Topic, s.Name}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.waiting[key] >= c.cfg.MaxWaiting {
-		return nil, status.New(status.Overloaded, "%d requests are already waiting for %q of topic %q on this broker: "+
-			"use fewer consumers that claim more records each", c.cfg.MaxWaiting, s.Name, s.Topic)
-	}
-	c.waiting[key]++
-	return func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if c.waiting[key]--; c.waiting[key] == 0 {
-			delete(c.waiting, key)
-		}
-	}, nil
 }

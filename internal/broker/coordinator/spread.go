@@ -116,7 +116,7 @@ func (s *spreader) plan() (moves []plannedMove, err error) {
 	ctx, cancel := context.WithTimeout(s.c.env.Ctx, time.Minute)
 	defer cancel()
 	topics := map[ident.TopicID]bool{}
-	for _, k := range []directory.Kind{directory.Group, directory.Queue} {
+	for _, k := range directory.Kinds() {
 		var keys [][]byte
 		var readers []planner.Reader
 		err := s.c.dir.Scan(ctx, []byte{byte(k)}, func(key []byte, entry ownership.Stored) error {

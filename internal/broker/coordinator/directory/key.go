@@ -1,6 +1,9 @@
 package directory
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/status"
@@ -15,13 +18,20 @@ const (
 	Queue Kind = statestore.QueueKind
 )
 
-// String returns the noun for the kind that messages and the command line use.
-func (k Kind) String() string {
-	if k == Group {
-		return "group"
-	}
-	return "queue"
-}
+// nouns holds the word for each kind in messages and on the command line.
+var nouns = map[Kind]string{Group: "group", Queue: "queue"}
+
+// Kinds returns all kinds, in the order of their keys.
+func Kinds() []Kind { return slices.Sorted(maps.Keys(nouns)) }
+
+// String returns the noun for the kind.
+func (k Kind) String() string { return nouns[k] }
+
+// PrefixSize is the size of a state key without its name.
+const PrefixSize = 1 + len(ident.TopicID{})
+
+// IsKey reports whether b has the form of a state key.
+func IsKey(b []byte) bool { return len(b) > PrefixSize && nouns[Kind(b[0])] != "" }
 
 // PrefixOf returns the common prefix of the state keys of a topic's groups or queues.
 func PrefixOf(k Kind, topic ident.TopicID) []byte { return statestore.StatePrefix(byte(k), topic) }

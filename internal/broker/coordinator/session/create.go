@@ -70,12 +70,15 @@ func (t *Table) ForgetCounts() {
 // CheckKind is called when a requested group or queue does not exist. It returns an error if the request asks
 // for a group but the name belongs to a queue, or the reverse.
 func (t *Table) CheckKind(ctx context.Context, s *Target) error {
-	other := directory.Queue
-	if s.Kind == directory.Queue {
-		other = directory.Group
+	for _, other := range directory.Kinds() {
+		if other == s.Kind {
+			continue
+		}
+		if v, err := t.dir.Read(ctx, 0, append([]byte{byte(other)}, s.Key[1:]...)); err != nil {
+			return err
+		} else if v.Found() {
+			return status.New(status.ReaderNotFound, "%q of topic %q is a %s, not a %s: use `quire %[3]s`", s.Name, s.Topic, other, s.Kind)
+		}
 	}
-	if v, err := t.dir.Read(ctx, 0, append([]byte{byte(other)}, s.Key[1:]...)); err != nil || !v.Found() {
-		return err
-	}
-	return status.New(status.ReaderNotFound, "%q of topic %q is a %s, not a %s: use `quire %[3]s`", s.Name, s.Topic, other, s.Kind)
+	return nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -82,14 +83,7 @@ func (t *Table) Register(kind directory.Kind, service Service) { t.services[kind
 
 // Run calls the handlers' Maintain periodically, until the coordinator closes.
 func (t *Table) Run() {
-	ticker := time.NewTicker(t.cfg.MaintenanceEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-t.env.Ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range tasks.Every(t.env.Ctx, t.cfg.MaintenanceEvery) {
 		for _, s := range t.where((*Session).IsOpened) {
 			s.handler.Maintain()
 		}

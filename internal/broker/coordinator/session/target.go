@@ -41,7 +41,7 @@ func (s *Target) id() sessionID { return sessionID{string(s.Key), s.Part.Number}
 
 // TargetOf returns the group or queue with the given key. It returns false if the topic does not exist.
 func (t *Table) TargetOf(key []byte) (to Target, ok bool) {
-	to = Target{Kind: directory.Kind(key[0]), Name: string(key[1+len(ident.TopicID{}):]), Key: key}
+	to = Target{Kind: directory.Kind(key[0]), Name: string(key[directory.PrefixSize:]), Key: key}
 	to.Topic, ok = t.b.TopicName(ident.TopicID(key[1:]))
 	return to, ok
 }

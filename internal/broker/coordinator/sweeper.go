@@ -9,33 +9,50 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/coordinator/queues"
+	"github.com/quirelog/quire/internal/broker/coordinator/txn"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/state/ownership"
 )
 
-// sweep finds the data of a deleted topic through the states of its queues. That misses a copy which a queue wrote while
-// it was being deleted, and the state that a move left in another store. This file finds them by their keys, which all
-// contain the topic's ID.
+// sweeper deletes what the state stores hold for deleted topics.
+type sweeper struct {
+	env      *coord.Env
+	b        Broker
+	dir      *directory.Directory
+	relays   *txn.Relays
+	services map[directory.Kind]service
+	// sweeping holds a token while a goroutine runs sweep. It guards swept.
+	sweeping chan struct{}
+	// swept is how many topics had been deleted at the last complete sweep.
+	swept uint64
+}
 
 // SweepDeleted deletes everything that the state stores hold for deleted topics, and the scheduled copies of trimmed
 // records. Only the leader of the directory does that; the result is false on other brokers. It covers the deletions
 // in the local catalog.
 func (c *Coordinator) SweepDeleted(ctx context.Context) (swept bool, err error) {
-	if !c.b.KnowsStateStore(statestore.Readers) {
+	return c.sweeper.sweepAll(ctx)
+}
+
+// sweepAll is more thorough than sweep, which finds the data of a deleted topic through the states of its queues. That
+// misses a copy which a queue wrote while it was being deleted, and the state that a move left in another store. sweepAll
+// finds them by their keys, which all contain the topic's ID.
+func (s *sweeper) sweepAll(ctx context.Context) (swept bool, err error) {
+	if !s.b.KnowsStateStore(statestore.Readers) {
 		return true, nil
 	}
-	main, err := c.dir.Main(ctx)
+	main, err := s.dir.Main(ctx)
 	if err != nil || !main.Home(nil).IsZero() {
 		return false, err
 	}
-	if err := c.sweepExclusively(ctx); err != nil {
+	if err := s.sweepExclusively(ctx); err != nil {
 		return false, err
 	}
 	for _, name := range slices.Concat([]string{statestore.Dead, statestore.Schedule}, statestore.StateTopics()[1:]) {
-		if !c.b.KnowsStateStore(name) {
+		if !s.b.KnowsStateStore(name) {
 			continue
 		}
-		if err := c.sweepStore(ctx, name); err != nil {
+		if err := s.sweepStore(ctx, name); err != nil {
 			return false, err
 		}
 	}
@@ -43,20 +60,49 @@ func (c *Coordinator) SweepDeleted(ctx context.Context) (swept bool, err error) 
 }
 
 // sweepExclusively runs sweep once no other goroutine does.
-func (c *Coordinator) sweepExclusively(ctx context.Context) error {
+func (s *sweeper) sweepExclusively(ctx context.Context) error {
 	select {
-	case c.sweeping <- struct{}{}:
+	case s.sweeping <- struct{}{}:
 	case <-ctx.Done():
 		return coord.Canceled(ctx)
 	}
-	defer func() { <-c.sweeping }()
-	return c.sweep()
+	defer func() { <-s.sweeping }()
+	return s.sweep()
+}
+
+// sweep removes the groups, queues and message IDs of deleted topics, if this broker leads the directory. It does
+// nothing unless a topic has been deleted since the last sweep.
+func (s *sweeper) sweep() error {
+	deletions := s.b.Deletions()
+	if deletions == s.swept || !s.b.HasStateStore(statestore.Readers) {
+		return nil
+	}
+	store, err := s.dir.Main(s.env.Ctx)
+	if err != nil || !store.Home(nil).IsZero() {
+		return err
+	}
+	for _, k := range directory.Kinds() {
+		err := s.dir.Scan(s.env.Ctx, []byte{byte(k)}, func(key []byte, entry ownership.Stored) error {
+			if gone, err := s.dir.TopicIsGone(key); !gone {
+				return err
+			}
+			return s.services[k].Remove(s.env.Ctx, key, entry.State)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if err := s.relays.SweepMarks(store); err != nil {
+		return err
+	}
+	s.swept = deletions
+	return nil
 }
 
 // sweepStore deletes the keys of deleted topics from a store, and those of trimmed records from the schedule. It skips
 // the other keys of a topic without reading them.
-func (c *Coordinator) sweepStore(ctx context.Context, name string) error {
-	store, err := c.b.StateStore(ctx, name)
+func (s *sweeper) sweepStore(ctx context.Context, name string) error {
+	store, err := s.b.StateStore(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -76,7 +122,7 @@ func (c *Coordinator) sweepStore(ctx context.Context, name string) error {
 			for n < len(keys) && bytes.HasPrefix(keys[n], prefix) {
 				n++
 			}
-			obsolete, err := c.obsoleteFilter(name, prefix)
+			obsolete, err := s.obsoleteFilter(name, prefix)
 			if err != nil {
 				return err
 			}
@@ -101,16 +147,16 @@ func (c *Coordinator) sweepStore(ctx context.Context, name string) error {
 
 // obsoleteFilter returns a function that reports whether a key with a prefix from topicPrefixOf must be deleted, or nil
 // if no such key must.
-func (c *Coordinator) obsoleteFilter(store string, prefix []byte) (func(key []byte) bool, error) {
-	stateKey := prefix[len(prefix)-1-len(ident.TopicID{}):]
-	if gone, err := c.dir.TopicIsGone(stateKey); gone || err != nil {
+func (s *sweeper) obsoleteFilter(store string, prefix []byte) (func(key []byte) bool, error) {
+	stateKey := prefix[len(prefix)-directory.PrefixSize:]
+	if gone, err := s.dir.TopicIsGone(stateKey); gone || err != nil {
 		return func([]byte) bool { return true }, err
 	}
-	name, known := c.b.TopicName(ident.TopicID(stateKey[1:]))
+	name, known := s.b.TopicName(ident.TopicID(stateKey[1:]))
 	if store != statestore.Schedule || !known {
 		return nil, nil
 	}
-	trimmed := c.b.TrimFilter(name)
+	trimmed := s.b.TrimFilter(name)
 	if trimmed == nil {
 		return nil, nil
 	}
@@ -131,38 +177,8 @@ func topicPrefixOf(store string, key []byte) []byte {
 	} else {
 		rest = bytes.TrimPrefix(bytes.TrimPrefix(rest, statestore.BasePrefix(nil)), statestore.HostedKey(nil))
 	}
-	const size = 1 + len(ident.TopicID{})
-	if len(rest) <= size || directory.Kind(rest[0]) != directory.Group && directory.Kind(rest[0]) != directory.Queue {
+	if !directory.IsKey(rest) {
 		return nil
 	}
-	return key[:len(key)-len(rest)+size]
-}
-
-// sweep removes the groups, queues and message IDs of deleted topics, if this broker leads the directory. It does
-// nothing unless a topic has been deleted since the last sweep.
-func (c *Coordinator) sweep() error {
-	deletions := c.b.Deletions()
-	if deletions == c.swept || !c.b.HasStateStore(statestore.Readers) {
-		return nil
-	}
-	store, err := c.dir.Main(c.env.Ctx)
-	if err != nil || !store.Home(nil).IsZero() {
-		return err
-	}
-	for _, k := range []directory.Kind{directory.Group, directory.Queue} {
-		err := c.dir.Scan(c.env.Ctx, []byte{byte(k)}, func(key []byte, entry ownership.Stored) error {
-			if gone, err := c.dir.TopicIsGone(key); !gone {
-				return err
-			}
-			return c.services[k].Remove(c.env.Ctx, key, entry.State)
-		})
-		if err != nil {
-			return err
-		}
-	}
-	if err := c.relays.SweepMarks(store); err != nil {
-		return err
-	}
-	c.swept = deletions
-	return nil
+	return key[:len(key)-len(rest)+directory.PrefixSize]
 }
