@@ -14,7 +14,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/native"
@@ -25,17 +24,16 @@ import (
 
 // restartable is a broker on an in-memory disk that can be restarted, each time on a new address.
 type restartable struct {
-	t           *testing.T
-	mu          sync.Mutex
-	conns       []net.Conn // the client side of each connection
-	off         bool       // dials fail while set
-	fs          *vfs.MemFS
-	rng         *rand.Rand
-	addr        atomic.Pointer[string]
-	node        *node.Broker
-	coordinator *coordinator.Coordinator
-	server      *native.Server
-	served      sync.WaitGroup
+	t      *testing.T
+	mu     sync.Mutex
+	conns  []net.Conn // the client side of each connection
+	off    bool       // dials fail while set
+	fs     *vfs.MemFS
+	rng    *rand.Rand
+	addr   atomic.Pointer[string]
+	node   *node.Broker
+	server *native.Server
+	served sync.WaitGroup
 }
 
 func startBroker(t *testing.T) *restartable {
@@ -53,8 +51,7 @@ func (r *restartable) start() {
 	if r.node, err = node.Open(node.Config{Dir: "data", FS: r.fs, Store: small}); err != nil {
 		r.t.Fatal(err)
 	}
-	r.coordinator = coordinator.New(r.node, coordinator.Config{})
-	if r.server, err = native.New(api.New(api.Config{Backend: api.NodeBackend(r.node, r.coordinator)}), native.Config{}); err != nil {
+	if r.server, err = native.New(api.New(api.Config{Backend: api.NodeBackend(r.node)}), native.Config{}); err != nil {
 		r.t.Fatal(err)
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -70,7 +67,6 @@ func (r *restartable) start() {
 // stop shuts the broker down gracefully.
 func (r *restartable) stop() {
 	_ = r.server.Shutdown(context.Background())
-	r.coordinator.Close()
 	_ = r.node.Close()
 	r.served.Wait()
 }

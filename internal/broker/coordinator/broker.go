@@ -28,7 +28,6 @@ type Broker interface {
 	queues.Broker
 	health
 	placer
-	hookSetter
 	// QueueTopic is like TopicID, but fails if the topic cannot have queues.
 	QueueTopic(name string) (ident.TopicID, error)
 	// Deletions returns how many topics have been deleted.

@@ -72,8 +72,9 @@ func withConfiguredCluster(t *testing.T, cfg coordinator.Config, f func(*testing
 		if err != nil {
 			t.Fatal(err)
 		}
+		b.Coordinator.Close() // the nodes' coordinators replace it
 		cfg.BusyFor = 1
-		c := &cluster{session: &session{t: t, Broker: b}, cfg: cfg}
+		c := &cluster{session: &session{t: t, host: hostOf(b)}, cfg: cfg}
 		c.epoch.Store(1)
 		for i := range c.nodes {
 			c.nodes[i].Store(c.startNode(i))
@@ -86,8 +87,8 @@ func withConfiguredCluster(t *testing.T, cfg coordinator.Config, f func(*testing
 }
 
 func (c *cluster) startNode(index int) *clusterNode {
-	n := &clusterNode{Broker: c.Broker, cluster: c, index: index}
-	n.coordinator = coordinator.New(n, c.cfg)
+	n := &clusterNode{host: c.host, cluster: c, index: index}
+	n.coordinator = startCoordinator(n, c.cfg)
 	return n
 }
 

@@ -16,7 +16,6 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -36,18 +35,16 @@ const (
 
 // clusterNode is one process of a cluster. It implements coordinator.Broker.
 type clusterNode struct {
-	*node.Broker
+	*host
 	cluster     *cluster
 	index       int
 	coordinator *coordinator.Coordinator
-	hooks       node.CoordinatorHooks
 	crashed     atomic.Bool
 }
 
-func (n *clusterNode) SetCoordinator(hooks node.CoordinatorHooks) { n.hooks = hooks }
-func (n *clusterNode) Registry() prometheus.Registerer            { return prometheus.NewRegistry() }
-func (n *clusterNode) NodeCount() int                             { return clusterSize }
-func (n *clusterNode) NodeName() string                           { return fmt.Sprint("n", n.index) }
+func (n *clusterNode) Registry() prometheus.Registerer { return prometheus.NewRegistry() }
+func (n *clusterNode) NodeCount() int                  { return clusterSize }
+func (n *clusterNode) NodeName() string                { return fmt.Sprint("n", n.index) }
 
 func (n *clusterNode) PlanMove([]string, int) func(context.Context) {
 	if move := n.cluster.plannedMove.Load(); move != nil {
@@ -57,7 +54,7 @@ func (n *clusterNode) PlanMove([]string, int) func(context.Context) {
 }
 
 func (n *clusterNode) Level() feature.Level {
-	return cmp.Or(feature.Level(n.cluster.level.Load()), n.Broker.Level())
+	return cmp.Or(feature.Level(n.cluster.level.Load()), n.host.Level())
 }
 
 func (n *clusterNode) BusyQueueRate() int {
@@ -78,7 +75,7 @@ func (n *clusterNode) Forward(ctx context.Context, to ident.StoreID, part rq.Par
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	peer := n.cluster.nodes[to[0]-1].Load()
-	res, err := peer.hooks.Handle(ctx, part, m)
+	res, err := peer.coordinator.HandleForwarded(ctx, part, m)
 	if peer.crashed.Load() || ctx.Err() != nil {
 		return nil, errLost
 	}
@@ -114,20 +111,20 @@ func startWrite[R any](n *clusterNode, topic string, key []byte, done func(R, er
 }
 
 func (n *clusterNode) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
-	return execute(n, operation{topic: req.Topic}, func(done func(logreader.Delivery, error)) { done(n.Broker.Fetch(ctx, req)) })
+	return execute(n, operation{topic: req.Topic}, func(done func(logreader.Delivery, error)) { done(n.host.Fetch(ctx, req)) })
 }
 
 func (n *clusterNode) RecordsAt(ctx context.Context, topic string, places []keyindex.Place, f func(int, *batch.Header, *batch.View)) error {
-	_, err := execute(n, operation{topic: topic}, func(done func(any, error)) { done(nil, n.Broker.RecordsAt(ctx, topic, places, f)) })
+	_, err := execute(n, operation{topic: topic}, func(done func(any, error)) { done(nil, n.host.RecordsAt(ctx, topic, places, f)) })
 	return err
 }
 
 func (n *clusterNode) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
-	startWrite(n, req.Topic, nil, done, func(done func(leader.Result, error)) { n.Broker.Produce(req, done) })
+	startWrite(n, req.Topic, nil, done, func(done func(leader.Result, error)) { n.host.Produce(req, done) })
 }
 
 func (n *clusterNode) Deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) {
-	startWrite(n, d.Topic.Name, nil, done, func(done func(outbox.Receipt, error)) { n.Broker.Deliver(d, done) })
+	startWrite(n, d.Topic.Name, nil, done, func(done func(outbox.Receipt, error)) { n.host.Deliver(d, done) })
 }
 
 func (n *clusterNode) StateStore(ctx context.Context, name string) (*statestore.Store, error) {

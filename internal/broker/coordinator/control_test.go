@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
 )
 
@@ -288,7 +289,7 @@ func TestInvalidRequestsCreateNothing(t *testing.T) {
 			}
 			// Every release that has the reset of a queue checks its position before forwarding it.
 			if _, reset := m.(*quirev1.ResetQueueRequest); !reset {
-				if _, err := d.HandleForwarded(t.Context(), m); err == nil {
+				if _, err := d.HandleForwarded(t.Context(), rq.Part{}, m); err == nil {
 					t.Errorf("%T %v was accepted when forwarded", m, m)
 				}
 			}

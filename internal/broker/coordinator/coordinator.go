@@ -19,7 +19,6 @@ package coordinator
 import (
 	"cmp"
 	"context"
-	"sync/atomic"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -34,6 +33,7 @@ import (
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/queuesettings"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/record"
 )
@@ -70,6 +70,8 @@ type Config struct {
 	MaxReaders int
 	// MaxWaiting limits the long polls for one group or queue through this broker. Default 20,000.
 	MaxWaiting int
+	// Quotas limits the storage of dead letters and delayed records. Default: no limit.
+	Quotas Quotas
 }
 
 func (cfg Config) withDefaults() Config {
@@ -84,6 +86,9 @@ func (cfg Config) withDefaults() Config {
 	cfg.BusyFor = cmp.Or(cfg.BusyFor, 10*time.Second)
 	cfg.MaxReaders = cmp.Or(cfg.MaxReaders, queuesettings.MaxQueues)
 	cfg.MaxWaiting = cmp.Or(cfg.MaxWaiting, 20_000)
+	if cfg.Quotas == nil {
+		cfg.Quotas = noQuotas{}
+	}
 	return cfg
 }
 
@@ -100,7 +105,6 @@ type Coordinator struct {
 	queues   *queues.Service
 	// services holds the implementation of each kind of session.
 	services map[directory.Kind]service
-	quotas   quotas
 	waits    waitLimit
 	sweeper  sweeper
 }
@@ -116,13 +120,12 @@ type service interface {
 	ResolveReset(ctx context.Context, topic string, start *quirev1.Start) (cursors.Cursor, error)
 }
 
-// New starts a coordinator and registers it with b to receive forwarded requests. It must be closed before the
-// broker.
+// New returns a coordinator that uses b only for its logger and its metrics until the first request or Start.
 func New(b Broker, cfg Config) *Coordinator {
 	cfg = cfg.withDefaults()
 	c := &Coordinator{cfg: cfg, b: b, backlog: backlog.NewMeter(b)}
 	c.waits = waitLimit{max: cfg.MaxWaiting, waiting: map[waitKey]int{}}
-	c.env = coord.NewEnv(b.Log(), b.Registry(), &c.quotas)
+	c.env = coord.NewEnv(b.Log(), b.Registry(), cfg.Quotas)
 	c.dir = directory.New(c.env, b)
 	c.sessions = session.NewTable(c.env, b, c.dir, session.Config{
 		MaintenanceEvery: cfg.MaintenanceEvery, MinBaseBytes: cfg.MinBaseBytes, MaxReaders: cfg.MaxReaders,
@@ -144,13 +147,16 @@ func New(b Broker, cfg Config) *Coordinator {
 	}
 	c.sweeper = sweeper{env: c.env, b: b, dir: c.dir, relays: c.relays, services: c.services, sweeping: make(chan struct{}, 1)}
 	c.env.Registry.MustRegister(newBacklogCollector(c))
-	c.setHooks()
+	return c
+}
+
+// Start starts the background goroutines. The broker's topics must be running, and must not stop before Close.
+func (c *Coordinator) Start() {
 	c.env.Go(c.relays.Run)
 	c.env.Go(c.sessions.Run)
 	c.env.Go(c.maintainTopics)
 	c.env.Go(c.placementLoop)
 	c.env.Go(c.spreadLoop)
-	return c
 }
 
 // Close writes unsaved state, cancels waiting requests and stops the background goroutines. It is idempotent.
@@ -170,23 +176,25 @@ func (c *Coordinator) ReadAheadBytes() int64 { return c.queues.ReadAheadBytes() 
 // Quotas enforces storage quotas on the data that a coordinator stores for a topic.
 type Quotas = coord.Quotas
 
-// SetQuotas makes the coordinator enforce storage quotas.
-func (c *Coordinator) SetQuotas(q Quotas) { c.quotas.current.Store(&q) }
+// noQuotas implements Quotas by allowing everything.
+type noQuotas struct{}
 
-// quotas implements Quotas. It allows everything until SetQuotas is called.
-type quotas struct{ current atomic.Pointer[Quotas] }
+func (noQuotas) ReserveStorage(context.Context, string, int, bool) error { return nil }
 
-func (q *quotas) ReserveStorage(ctx context.Context, topic string, bytes int, overdraft bool) error {
-	if current := q.current.Load(); current != nil {
-		return (*current).ReserveStorage(ctx, topic, bytes, overdraft)
-	}
-	return nil
+// AskRelays sends a request to the relay of every state store; see txn.Relays.AskAll.
+func (c *Coordinator) AskRelays(ctx context.Context, pauseMs *uint32) ([]*peerpb.RelayResponse, error) {
+	return c.relays.AskAll(ctx, pauseMs)
 }
 
-// retentionHolds returns the cursors of a topic's groups and queues, and the locations of the queues'
+// RescueOpenJobs copies the open jobs of queues that compaction is about to remove from the log. It implements topics.RescueFunc.
+func (c *Coordinator) RescueOpenJobs(ctx context.Context, topic ident.TopicID, before keyindex.Place) error {
+	return c.queues.RescueOpenJobs(ctx, topic, before)
+}
+
+// RetentionHolds returns the cursors of a topic's groups and queues, and the locations of the queues'
 // unacknowledged records, so that retention can keep the data that they need. It uses the stored states, which
 // may hold back more than is necessary.
-func (c *Coordinator) retentionHolds(ctx context.Context, topic ident.TopicID) (behind []cursors.Cursor, open []keyindex.Place, err error) {
+func (c *Coordinator) RetentionHolds(ctx context.Context, topic ident.TopicID) (behind []cursors.Cursor, open []keyindex.Place, err error) {
 	for _, kind := range directory.Kinds() {
 		err := c.dir.ScanStates(ctx, directory.PrefixOf(kind, topic), func(key, state []byte) error {
 			at, places, err := c.services[kind].Holds(ctx, key, state)

@@ -15,7 +15,6 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -24,7 +23,7 @@ import (
 
 // meteredBroker counts the bytes of the values that are written to its state stores one at a time.
 type meteredBroker struct {
-	*node.Broker
+	*host
 	written *atomic.Int64
 }
 
@@ -46,7 +45,7 @@ func (k meteredKeys) Change(w leader.KeyWrite, done func(kv.KeyResult, error)) {
 func openMetered(t testing.TB, fs vfs.FS, minBaseBytes int) (*session, *atomic.Int64) {
 	written := new(atomic.Int64)
 	cfg := coordinator.Config{MinBaseBytes: minBaseBytes, MaintenanceEvery: time.Hour}
-	return openAs(t, fs, 0, cfg, func(b *node.Broker) coordinator.Broker { return meteredBroker{b, written} }), written
+	return openAs(t, fs, 0, cfg, func(b *host) coordinator.Broker { return meteredBroker{b, written} }), written
 }
 
 // leaseMany creates the queue q, and leases the given number of records with distinct keys. It returns them shuffled.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/coordinator"
-	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -257,7 +257,7 @@ func TestGroupRebalanceSurvivesEachFault(t *testing.T) {
 		}
 		all.Entries[0].Place.Offset = 2
 		r.send(wire.TypeSyncGroupRequest, &quirev1.SyncGroupRequest{Topic: "t", Group: "g", Member: 1, Turn: first.Turn, Cursor: all.Encode()})
-		r.send(node.TypeMoveReader, &peerpb.MoveReaderRequest{Topic: "t", Group: "g", Store: 1})
+		r.send(coord.TypeMoveReader, &peerpb.MoveReaderRequest{Topic: "t", Group: "g", Store: 1})
 		first, _ = r.assignment(&quirev1.SyncGroupRequest{Member: 1, Turn: first.Turn})
 		_, kept := r.assignment(&quirev1.SyncGroupRequest{Member: 1, Turn: first.Turn})
 		r.finish()

@@ -13,7 +13,6 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -22,7 +21,7 @@ import (
 
 // faultyBroker is a real broker that can delay a state store write, and lose an append or its response.
 type faultyBroker struct {
-	*node.Broker
+	*host
 	// skew is added to the coordinator's clock.
 	skew atomic.Int64
 	// holdValue, if set, selects one state store write by a part of its value. That write fails with an unknown outcome,
@@ -39,14 +38,14 @@ var errLost = status.New(status.Unknown, "the connection broke")
 
 func openFaulty(t *testing.T, fs vfs.FS) (*session, *faultyBroker) {
 	b := &faultyBroker{held: make(chan func(), 1)}
-	return openAs(t, fs, 0, coordinator.Config{MaintenanceEvery: 10 * time.Millisecond}, func(inner *node.Broker) coordinator.Broker {
-		b.Broker = inner
+	return openAs(t, fs, 0, coordinator.Config{MaintenanceEvery: 10 * time.Millisecond}, func(inner *host) coordinator.Broker {
+		b.host = inner
 		return b
 	}), b
 }
 
 func (b *faultyBroker) Now() ident.Timestamp {
-	return b.Broker.Now() + ident.Timestamp(time.Duration(b.skew.Load()).Microseconds())
+	return b.host.Now() + ident.Timestamp(time.Duration(b.skew.Load()).Microseconds())
 }
 
 func (b *faultyBroker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
@@ -57,9 +56,9 @@ func (b *faultyBroker) Produce(req topics.ProduceRequest, done func(leader.Resul
 	case b.loseAppend.Swap(false):
 		done(leader.Result{}, errLost)
 	case b.loseResponse.Swap(false):
-		b.Broker.Topics.Produce(req, func(leader.Result, error) { done(leader.Result{}, errLost) })
+		b.Topics.Produce(req, func(leader.Result, error) { done(leader.Result{}, errLost) })
 	default:
-		b.Broker.Topics.Produce(req, done)
+		b.Topics.Produce(req, done)
 	}
 }
 

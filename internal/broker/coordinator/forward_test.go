@@ -9,7 +9,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -19,7 +18,7 @@ import (
 
 // forwardingBroker is a broker whose requests go to another coordinator, and fail with err.
 type forwardingBroker struct {
-	*node.Broker
+	*host
 	err error
 }
 
@@ -39,7 +38,7 @@ func (b forwardingBroker) Forward(context.Context, ident.StoreID, rq.Part, wire.
 func TestAckHasUnknownOutcomeAfterForwardingTimesOut(t *testing.T) {
 	for attempt, want := range map[status.Code]status.Code{status.Canceled: status.Unknown, status.Unavailable: status.Unavailable} {
 		synctest.Test(t, func(t *testing.T) {
-			d := openAs(t, vfs.NewMem(), 0, coordinator.Config{}, func(b *node.Broker) coordinator.Broker {
+			d := openAs(t, vfs.NewMem(), 0, coordinator.Config{}, func(b *host) coordinator.Broker {
 				return forwardingBroker{b, status.New(attempt, "no response")}
 			})
 			d.create("t")

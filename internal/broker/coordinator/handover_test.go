@@ -12,7 +12,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -48,7 +47,7 @@ func TestLeasesSurvivePlannedRestart(t *testing.T) {
 
 // loggingBroker gives the coordinator its own logger and registry.
 type loggingBroker struct {
-	*node.Broker
+	*host
 	log *slog.Logger
 }
 
@@ -59,13 +58,13 @@ func (loggingBroker) Registry() prometheus.Registerer { return prometheus.NewReg
 func TestLosingQueueWithLeasesIsLogged(t *testing.T) {
 	var out strings.Builder
 	log := slog.New(slog.NewTextHandler(&out, nil))
-	d := openAs(t, vfs.NewMem(), 0, coordinator.Config{}, func(b *node.Broker) coordinator.Broker { return loggingBroker{b, log} })
+	d := openAs(t, vfs.NewMem(), 0, coordinator.Config{}, func(b *host) coordinator.Broker { return loggingBroker{b, log} })
 	d.create("t")
 	d.produce("t", "a1", "b1")
 	held := d.claim(2, time.Minute)
 
 	// A second coordinator takes the queue over, which the first one learns from its next write.
-	other := &session{t, d.Broker, coordinator.New(d.Broker, coordinator.Config{})}
+	other := &session{t: t, host: d.host, Coordinator: startCoordinator(d.host, coordinator.Config{})}
 	defer other.Coordinator.Close()
 	other.claim(1, time.Minute)
 	d.Coordinator.HandOver(t.Context(), func(context.Context) {})

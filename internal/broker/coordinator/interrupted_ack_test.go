@@ -13,7 +13,6 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -47,7 +46,7 @@ func TestInterruptedAckSurvivesSharding(t *testing.T) {
 // interruptAck returns a queue whose only record is acked but still in the schedule.
 func interruptAck(t *testing.T, fs vfs.FS, cfg coordinator.Config) *session {
 	b := &noDeleteBroker{}
-	d := openAs(t, fs, 0, cfg, func(inner *node.Broker) coordinator.Broker {
+	d := openAs(t, fs, 0, cfg, func(inner *host) coordinator.Broker {
 		b.threeNodeBroker = threeNodeBroker{inner}
 		return b
 	})
@@ -75,7 +74,7 @@ type noDeleteBroker struct {
 }
 
 func (b *noDeleteBroker) Now() ident.Timestamp {
-	return b.Broker.Now() + ident.Timestamp(b.skew.Load())
+	return b.host.Now() + ident.Timestamp(b.skew.Load())
 }
 
 func (b *noDeleteBroker) StateStore(ctx context.Context, name string) (*statestore.Store, error) {

@@ -113,7 +113,7 @@ func TestLargestRecordsCanBeDeadLetteredAndDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		d := open(t, fs)
-		if _, err := d.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"max-value-bytes": "8128KiB"}); err != nil {
+		if _, err := d.node.Tenants.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"max-value-bytes": "8128KiB"}); err != nil {
 			t.Fatal(err)
 		}
 		value := strings.Repeat("x", record.MaxValueBound)

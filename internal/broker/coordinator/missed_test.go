@@ -85,7 +85,7 @@ func TestClearMissedWaitsForLevel9(t *testing.T) {
 func TestRetentionIsReportedBeforeAndAfterItDeletes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := open(t, vfs.NewMem())
-		if _, err := d.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"retention-age": "10s"}); err != nil {
+		if _, err := d.node.Tenants.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"retention-age": "10s"}); err != nil {
 			t.Fatal(err)
 		}
 		ask[*quirev1.ResetGroupResponse](d, wire.TypeResetGroupRequest, &quirev1.ResetGroupRequest{Topic: "t", Group: "g"})

@@ -15,8 +15,8 @@ import (
 
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -36,7 +36,7 @@ func withMovingQueue(t *testing.T, f func(t *testing.T, c *cluster, leased *quir
 }
 
 func (c *cluster) move(store uint32) error {
-	_, err := c.Handle(c.t.Context(), node.TypeMoveReader, &peerpb.MoveReaderRequest{Topic: "t", Queue: "q", Store: store})
+	_, err := c.Handle(c.t.Context(), coord.TypeMoveReader, &peerpb.MoveReaderRequest{Topic: "t", Queue: "q", Store: store})
 	return err
 }
 
@@ -217,33 +217,25 @@ func TestNothingMovesBeforeLevel7(t *testing.T) {
 	})
 }
 
-// hookedBroker pretends to be one of three nodes, and keeps the coordinator's hooks.
-type hookedBroker struct {
-	threeNodeBroker
-	hooks *node.CoordinatorHooks
-}
+// idleBroker pretends to be one of three nodes, but does not shard queues.
+type idleBroker struct{ threeNodeBroker }
 
-func (b hookedBroker) SetCoordinator(hooks node.CoordinatorHooks) {
-	*b.hooks = hooks
-	b.Broker.SetCoordinator(hooks)
-}
-
-func (b hookedBroker) BusyQueueRate() int { return b.Broker.BusyQueueRate() }
+func (b idleBroker) BusyQueueRate() int { return b.host.BusyQueueRate() }
 
 // Everything that reads stored states finds those outside the directory. A single broker, such as one restored from a
 // cluster's backup, moves them back.
 func TestMovedQueueIsMeasuredHeldAndDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs, hooks, cfg := vfs.NewMem(), new(node.CoordinatorHooks), coordinator.Config{SweepEvery: time.Second}
-		d := openAs(t, fs, 0, cfg, func(b *node.Broker) coordinator.Broker { return hookedBroker{threeNodeBroker{b}, hooks} })
+		fs, cfg := vfs.NewMem(), coordinator.Config{SweepEvery: time.Second}
+		d := openAs(t, fs, 0, cfg, func(b *host) coordinator.Broker { return idleBroker{threeNodeBroker{b}} })
 		usage := func() uint64 {
-			return d.StoredBytes(t.Context(), d.TopicsOf("default")) - d.Topics.StoredBytes(t.Context(), d.TopicsOf("default"))
+			return d.node.Tenants.StoredBytes(t.Context(), d.node.Tenants.TopicsOf("default")) - d.Topics.StoredBytes(t.Context(), d.node.Tenants.TopicsOf("default"))
 		}
 		d.leaseMany("key", 1000) // large enough to be stored as a difference
 		tasks.Pause(t.Context(), 2*time.Second)
-		ask[*peerpb.MoveReaderResponse](d, node.TypeMoveReader, &peerpb.MoveReaderRequest{Topic: "t", Queue: "q", Store: 2})
+		ask[*peerpb.MoveReaderResponse](d, coord.TypeMoveReader, &peerpb.MoveReaderRequest{Topic: "t", Queue: "q", Store: 2})
 		id, _ := d.TopicID("t")
-		if _, open, err := hooks.RetentionHolds(t.Context(), id); err != nil || len(open) == 0 {
+		if _, open, err := d.RetentionHolds(t.Context(), id); err != nil || len(open) == 0 {
 			t.Errorf("retention holds %d locations, %v", len(open), err)
 		}
 		lag, err := d.ListReaderLag(t.Context(), &quirev1.ListReaderLagRequest{}, func(string) bool { return true })
@@ -268,7 +260,7 @@ func TestMovedQueueIsMeasuredHeldAndDeleted(t *testing.T) {
 			t.Errorf("on a single broker the queue has role %#x and depth %d, %v", v.Role, d.describe().Depth, err)
 		}
 
-		ask[*peerpb.MoveReaderResponse](d, node.TypeMoveReader, &peerpb.MoveReaderRequest{Topic: "t", Queue: "q", Store: 1})
+		ask[*peerpb.MoveReaderResponse](d, coord.TypeMoveReader, &peerpb.MoveReaderRequest{Topic: "t", Queue: "q", Store: 1})
 		if err := d.Topics.DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}

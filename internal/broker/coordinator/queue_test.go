@@ -28,8 +28,9 @@ import (
 // session is a test fixture: a broker with its coordinator.
 type session struct {
 	t testing.TB
-	*node.Broker
+	*host
 	*coordinator.Coordinator
+	quota *switchQuota
 }
 
 func open(t testing.TB, fs vfs.FS) *session {
@@ -47,32 +48,34 @@ func openAt(t testing.TB, fs vfs.FS, ahead time.Duration) *session {
 
 func openWith(t testing.TB, fs vfs.FS, ahead time.Duration, cfg coordinator.Config) *session {
 	t.Helper()
-	return openAs(t, fs, ahead, cfg, func(b *node.Broker) coordinator.Broker { return b })
+	return openAs(t, fs, ahead, cfg, func(b *host) coordinator.Broker { return b })
 }
 
 // openAs opens a broker and passes it to the coordinator wrapped by as.
-func openAs(t testing.TB, fs vfs.FS, ahead time.Duration, cfg coordinator.Config, as func(*node.Broker) coordinator.Broker) *session {
+func openAs(t testing.TB, fs vfs.FS, ahead time.Duration, cfg coordinator.Config, as func(*host) coordinator.Broker) *session {
 	t.Helper()
+	quota := new(switchQuota)
+	cfg.Quotas = quota
 	b, err := node.Open(node.Config{
+		Coordinator: cfg, CoordinatorHost: func(b *node.Broker) coordinator.Broker { return as(hostOf(b)) },
 		Dir: "d", FS: fs, MaintenanceInterval: 20 * time.Millisecond, Clock: func() time.Time { return time.Now().Add(ahead) },
 		Store: storage.Config{JournalFileBytes: 256 << 10, BallastReserve: -1, MinFreeBytes: -1},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &session{t, b, coordinator.New(as(b), cfg)}
+	d := &session{t, hostOf(b), b.Coordinator, quota}
 	t.Cleanup(d.close)
 	return d
 }
 
 func (d *session) close() {
-	d.Coordinator.Close()
-	_ = d.Broker.Close()
+	_ = d.node.Close()
 }
 
 func (d *session) create(topic string) {
 	d.t.Helper()
-	if _, err := d.CreateTopic(d.t.Context(), topic, catalog.Log, nil); err != nil {
+	if _, err := d.node.Tenants.CreateTopic(d.t.Context(), topic, catalog.Log, nil); err != nil {
 		d.t.Fatal(err)
 	}
 }

@@ -32,10 +32,8 @@ func (q *switchQuota) ReserveStorage(_ context.Context, _ string, _ int, overdra
 }
 
 func (d *session) fillQuota() *switchQuota {
-	q := &switchQuota{}
-	q.full.Store(true)
-	d.SetQuotas(q)
-	return q
+	d.quota.full.Store(true)
+	return d.quota
 }
 
 func (d *session) wantError(t wire.Type, m wire.Message, want status.Code) {
@@ -156,10 +154,10 @@ func TestStoredBytesIncludeCopies(t *testing.T) {
 			d.create("t")
 			d.produce("t", strings.Repeat("a", size))
 			d.later("t", strings.Repeat("b", size), time.Hour)
-			log := d.StoredBytes(t.Context(), d.TopicsOf("default"))
+			log := d.node.Tenants.StoredBytes(t.Context(), d.node.Tenants.TopicsOf("default"))
 			hasCopies := func(n uint64) func() bool {
 				return func() bool {
-					extra := d.StoredBytes(t.Context(), d.TopicsOf("default")) - log
+					extra := d.node.Tenants.StoredBytes(t.Context(), d.node.Tenants.TopicsOf("default")) - log
 					return extra > n*size && extra < n*size+1000
 				}
 			}

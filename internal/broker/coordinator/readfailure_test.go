@@ -11,7 +11,6 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -19,7 +18,7 @@ import (
 
 // failingFetch is a broker whose fetches fail while down is set, or block while hangs is set.
 type failingFetch struct {
-	*node.Broker
+	*host
 	down, hangs atomic.Bool
 }
 
@@ -30,14 +29,14 @@ func (b *failingFetch) Fetch(ctx context.Context, req logreader.FetchRequest) (l
 	if b.down.Load() {
 		return logreader.Delivery{}, status.New(status.Unavailable, "the bucket is down")
 	}
-	return b.Broker.Fetch(ctx, req)
+	return b.host.Fetch(ctx, req)
 }
 
 func TestClaimReportsWhyTopicIsUnreadable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := new(failingFetch)
-		d := openAs(t, vfs.NewMem(), 0, coordinator.Config{}, func(inner *node.Broker) coordinator.Broker {
-			b.Broker = inner
+		d := openAs(t, vfs.NewMem(), 0, coordinator.Config{}, func(inner *host) coordinator.Broker {
+			b.host = inner
 			return b
 		})
 		d.create("t")

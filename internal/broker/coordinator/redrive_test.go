@@ -228,7 +228,7 @@ func TestInterruptedRedriveAppendsOnce(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					fs := vfs.NewMem()
 					d, b := openFaulty(t, fs)
-					if _, err := d.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"duplicate-window": window}); err != nil {
+					if _, err := d.node.Tenants.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"duplicate-window": window}); err != nil {
 						t.Fatal(err)
 					}
 					d.produce("t", "a1", "a2")

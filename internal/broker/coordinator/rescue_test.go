@@ -16,7 +16,7 @@ import (
 func TestShardedQueueOfCacheLeavesNoCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := openTrio(t, vfs.NewMem(), 0)
-		if _, err := d.CreateTopic(t.Context(), "t", catalog.Cache, nil); err != nil {
+		if _, err := d.node.Tenants.CreateTopic(t.Context(), "t", catalog.Cache, nil); err != nil {
 			t.Fatal(err)
 		}
 		d.set("order", "key")

@@ -21,7 +21,7 @@ import (
 func (d *session) flood(settings map[string]string) {
 	d.t.Helper()
 	settings["segment-bytes"], settings["retention-bytes"] = "64KiB", "64KiB"
-	if _, err := d.CreateTopic(d.t.Context(), "t", catalog.Log, settings); err != nil {
+	if _, err := d.node.Tenants.CreateTopic(d.t.Context(), "t", catalog.Log, settings); err != nil {
 		d.t.Fatal(err)
 	}
 	d.claim(1, 0) // the queue starts at this position
@@ -36,7 +36,7 @@ func (d *session) flood(settings map[string]string) {
 func (d *session) passes() {
 	d.t.Helper()
 	settings := map[string]string{"segment-bytes": "64KiB", "retention-bytes": "64KiB"}
-	if _, err := d.CreateTopic(d.t.Context(), "other", catalog.Log, settings); err != nil {
+	if _, err := d.node.Tenants.CreateTopic(d.t.Context(), "other", catalog.Log, settings); err != nil {
 		d.t.Fatal(err)
 	}
 	for range 2 {
@@ -52,7 +52,7 @@ func (d *session) start() uint64 { return d.startOf("t") }
 
 func (d *session) startOf(topic string) uint64 {
 	d.t.Helper()
-	info, err := d.DescribeTopic(d.t.Context(), topic)
+	info, err := d.node.Health.DescribeTopic(d.t.Context(), topic)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -121,7 +121,7 @@ func missBehindAKey(t *testing.T, unread int) {
 	t.Helper()
 	d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaintenanceEvery: 10 * time.Millisecond, MaxLine: 2})
 	settings := map[string]string{"segment-bytes": "64KiB", "retention-bytes": "64KiB"}
-	if _, err := d.CreateTopic(t.Context(), "t", catalog.Log, settings); err != nil {
+	if _, err := d.node.Tenants.CreateTopic(t.Context(), "t", catalog.Log, settings); err != nil {
 		t.Fatal(err)
 	}
 	d.set("order", "key")

@@ -203,8 +203,8 @@ func (c *Coordinator) sendWithRetries(
 	}
 }
 
-// handleForwarded serves a request that another broker has forwarded.
-func (c *Coordinator) handleForwarded(ctx context.Context, part rq.Part, m wire.Message) (wire.Message, error) {
+// HandleForwarded serves a request that another broker has forwarded.
+func (c *Coordinator) HandleForwarded(ctx context.Context, part rq.Part, m wire.Message) (wire.Message, error) {
 	if number, ok := txn.StoreOf(m); ok {
 		return c.relays.Serve(ctx, number, m)
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/coordinator"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -23,7 +22,7 @@ import (
 
 // threeNodeBroker is a single broker that reports three nodes. It considers a queue busy while a topic named
 // "busy" exists.
-type threeNodeBroker struct{ *node.Broker }
+type threeNodeBroker struct{ *host }
 
 func (threeNodeBroker) NodeCount() int   { return 3 }
 func (threeNodeBroker) NodeName() string { return "n" }
@@ -37,7 +36,7 @@ func (b threeNodeBroker) BusyQueueRate() int {
 
 func openTrio(t *testing.T, fs vfs.FS, ahead time.Duration) *session {
 	cfg := coordinator.Config{SweepEvery: 50 * time.Millisecond, MaintenanceEvery: 50 * time.Millisecond, BusyFor: 1}
-	return openAs(t, fs, ahead, cfg, func(b *node.Broker) coordinator.Broker { return threeNodeBroker{b} })
+	return openAs(t, fs, ahead, cfg, func(b *host) coordinator.Broker { return threeNodeBroker{b} })
 }
 
 // oneEach returns one value for each of three parts. Each value starts with its key, a letter at or after from.
@@ -234,7 +233,7 @@ func TestRetentionWaitsForEachPart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := openTrio(t, vfs.NewMem(), 0)
 		settings := map[string]string{"segment-bytes": "64KiB", "retention-bytes": "64KiB", "retention-hold-bytes": "10MiB"}
-		if _, err := d.CreateTopic(t.Context(), "t", catalog.Log, settings); err != nil {
+		if _, err := d.node.Tenants.CreateTopic(t.Context(), "t", catalog.Log, settings); err != nil {
 			t.Fatal(err)
 		}
 		d.cut()

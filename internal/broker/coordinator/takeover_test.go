@@ -11,7 +11,6 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -49,8 +48,8 @@ func TestFailedTakeoverDoesNotDuplicateDelayedRecord(t *testing.T) {
 		start := func(blocked bool) (*session, *takeoverBroker) {
 			b := &takeoverBroker{}
 			b.blockTakeover.Store(blocked)
-			return openAs(t, fs, 0, coordinator.Config{MaxLine: 2}, func(inner *node.Broker) coordinator.Broker {
-				b.Broker = inner
+			return openAs(t, fs, 0, coordinator.Config{MaxLine: 2}, func(inner *host) coordinator.Broker {
+				b.host = inner
 				return b
 			}), b
 		}

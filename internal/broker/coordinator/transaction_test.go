@@ -15,7 +15,6 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -36,7 +35,7 @@ type txSession struct {
 }
 
 type stallingBroker struct {
-	*node.Broker
+	*host
 	stalled, busy, keepScheduled atomic.Bool
 	holdEntries                  atomic.Pointer[chan func()]
 	duringScan                   atomic.Pointer[func()]
@@ -47,7 +46,7 @@ func (b *stallingBroker) Deliver(d *outbox.Delivery, done func(outbox.Receipt, e
 		done(outbox.Receipt{}, status.New(status.DiskFull, "the disk is full"))
 		return
 	}
-	b.Broker.Deliver(d, done)
+	b.host.Deliver(d, done)
 }
 
 // NodeCount and BusyQueueRate shard every active queue three ways once busy is set.
@@ -72,7 +71,7 @@ func withTxSession(t *testing.T, f func(*testing.T, *txSession)) {
 func (d *session) createTargets() {
 	d.t.Helper()
 	for name, typ := range map[string]catalog.TopicType{"sums": catalog.Counter, "state": catalog.Cache} {
-		if _, err := d.CreateTopic(d.t.Context(), name, typ, nil); err != nil {
+		if _, err := d.node.Tenants.CreateTopic(d.t.Context(), name, typ, nil); err != nil {
 			d.t.Fatal(err)
 		}
 	}
@@ -82,8 +81,8 @@ func openTx(t testing.TB, fs *vfs.MemFS, stalled bool) *txSession {
 	b := &stallingBroker{}
 	b.stalled.Store(stalled)
 	cfg := coordinator.Config{MaintenanceEvery: 200 * time.Millisecond, BusyFor: 1}
-	return &txSession{openAs(t, fs, 0, cfg, func(inner *node.Broker) coordinator.Broker {
-		b.Broker = inner
+	return &txSession{openAs(t, fs, 0, cfg, func(inner *host) coordinator.Broker {
+		b.host = inner
 		return b
 	}), fs, b}
 }
@@ -517,7 +516,7 @@ func TestStuckTransactionIsReported(t *testing.T) {
 			why, err := diagnosis.Queue(t.Context(), "t", "q", healthyTopic{}, func() (diagnosis.QueueState, error) {
 				return diagnosis.QueueState{DescribeQueueResponse: d.describe()}, nil
 			})
-			cluster, statusErr := d.ClusterStatus(t.Context())
+			cluster, statusErr := d.node.Health.ClusterStatus(t.Context())
 			return fmt.Sprint(why.What, cluster.Problems(), err, statusErr)
 		}
 		if got := <-d.stall(adding(1, jobs[0])); got != "timeout" {
@@ -543,7 +542,7 @@ func TestStuckTransactionIsReported(t *testing.T) {
 func TestPauseRejectsTransactionsUntilItLapses(t *testing.T) {
 	withTxSession(t, func(t *testing.T, d *txSession) {
 		pause := func() (unfinished uint64, activity string) {
-			res, err := d.BackupCatalog(t.Context(), &quirev1.BackupCatalogRequest{PauseTransactionsMs: new(uint32(3000))})
+			res, err := d.node.Backups.BackupCatalog(t.Context(), &quirev1.BackupCatalogRequest{PauseTransactionsMs: new(uint32(3000))})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -18,7 +18,7 @@ func BenchmarkCommitCost(b *testing.B) {
 	d := openWith(b, vfs.NewMem(), 0, coordinator.Config{})
 	m := &quirev1.CommitRequest{Topic: "t", Queue: "q"}
 	for _, typ := range []catalog.TopicType{catalog.Cache, catalog.Counter, catalog.Log} {
-		if _, err := d.CreateTopic(b.Context(), typ.String(), typ, nil); err != nil {
+		if _, err := d.node.Tenants.CreateTopic(b.Context(), typ.String(), typ, nil); err != nil {
 			b.Fatal(err)
 		}
 		m.Targets = append(m.Targets, &quirev1.Target{Topic: typ.String()})

@@ -112,7 +112,7 @@ func TestDeposedCoordinatorCannotStoreEntry(t *testing.T) {
 		d.drain()
 		job := d.await(1)[0]
 		pass(time.Second) // the attempt is stored, so the coordinator has no reason to write again
-		other := coordinator.New(rivalBroker{d.broker}, coordinator.Config{})
+		other := startCoordinator(rivalBroker{d.broker}, coordinator.Config{})
 		defer other.Close()
 		if _, err := other.Handle(t.Context(), wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: "q"}); err != nil {
 			t.Fatal(err)
@@ -126,10 +126,10 @@ func TestDeposedCoordinatorCannotStoreEntry(t *testing.T) {
 // If the replaced relay delivered the later of the two entries that its rival adds, the target would skip the earlier one.
 func TestRelayReplacedDuringItsScanLosesNoEntry(t *testing.T) {
 	withTxSession(t, func(t *testing.T, d *txSession) {
-		rival := &stallingBroker{Broker: d.broker.Broker}
+		rival := &stallingBroker{host: d.broker.host}
 		rival.stalled.Store(true)
 		addEntries := func() {
-			other := coordinator.New(rivalBroker{rival}, coordinator.Config{})
+			other := startCoordinator(rivalBroker{rival}, coordinator.Config{})
 			defer other.Close()
 			for _, tx := range []*quirev1.CommitRequest{withMessageID("a", adding(1)), withMessageID("b", adding(2))} {
 				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)

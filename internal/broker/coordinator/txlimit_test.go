@@ -51,7 +51,7 @@ func TestMessageIDsCountAsStorageUntilTheirTopicIsDeleted(t *testing.T) {
 
 // lateMemoryBroker passes one check of the key memory if late is set, as if the memory became full just afterwards.
 type lateMemoryBroker struct {
-	*node.Broker
+	*host
 	late bool
 }
 
@@ -60,7 +60,7 @@ func (b *lateMemoryBroker) CheckKeyMemory() error {
 		b.late = false
 		return nil
 	}
-	return b.Broker.CheckKeyMemory()
+	return b.host.CheckKeyMemory()
 }
 
 func TestFullKeyMemoryRejectsOnlyTransactionsThatAddKeys(t *testing.T) {
@@ -110,18 +110,22 @@ func TestQueueReportsDeadLetterThatWaitsForKeyMemory(t *testing.T) {
 
 // openWithKeyMemory returns a session with the topics t, sums and filler, on a broker with the given key memory.
 func openWithKeyMemory(t *testing.T, bytes int64) (*txSession, *lateMemoryBroker) {
+	b := new(lateMemoryBroker)
 	n, err := node.Open(node.Config{
+		CoordinatorHost: func(n *node.Broker) coordinator.Broker {
+			b.host = hostOf(n)
+			return b
+		},
 		Dir: "d", FS: vfs.NewMem(), MaintenanceInterval: 20 * time.Millisecond, KeyIndexBytes: bytes,
 		Store: storage.Config{JournalFileBytes: 256 << 10, BallastReserve: -1, MinFreeBytes: -1},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &lateMemoryBroker{Broker: n}
-	d := &txSession{session: &session{t, n, coordinator.New(b, coordinator.Config{})}}
+	d := &txSession{session: &session{t: t, host: b.host, Coordinator: n.Coordinator}}
 	d.create("t")
 	for name, typ := range map[string]catalog.TopicType{"sums": catalog.Counter, "filler": catalog.Cache} {
-		if _, err := d.CreateTopic(t.Context(), name, typ, nil); err != nil {
+		if _, err := d.node.Tenants.CreateTopic(t.Context(), name, typ, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/batch"
 	rq "github.com/quirelog/quire/internal/state/queue"
@@ -21,7 +20,7 @@ import (
 // slowFetch is a broker whose first fetch blocks until the test releases it. Reads of the schedule wait until
 // that fetch has started.
 type slowFetch struct {
-	*node.Broker
+	*host
 	first     sync.Once
 	begun, on chan struct{}
 }
@@ -34,7 +33,7 @@ func (b *slowFetch) Fetch(ctx context.Context, req logreader.FetchRequest) (logr
 		case <-ctx.Done():
 		}
 	})
-	return b.Broker.Fetch(ctx, req)
+	return b.host.Fetch(ctx, req)
 }
 
 func (b *slowFetch) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
@@ -44,7 +43,7 @@ func (b *slowFetch) StateStore(ctx context.Context, name string) (*statestore.St
 		case <-ctx.Done():
 		}
 	}
-	return b.Broker.StateStore(ctx, name)
+	return b.host.StateStore(ctx, name)
 }
 
 // delayed appends n records that are due in 20 minutes.
@@ -72,8 +71,8 @@ func TestDueRecordsAndFetchShareWindow(t *testing.T) {
 		d.close()
 
 		slow := &slowFetch{begun: make(chan struct{}), on: make(chan struct{})}
-		d = openAs(t, fs, 25*time.Minute, coordinator.Config{}, func(b *node.Broker) coordinator.Broker {
-			slow.Broker = b
+		d = openAs(t, fs, 25*time.Minute, coordinator.Config{}, func(b *host) coordinator.Broker {
+			slow.host = b
 			return slow
 		})
 		d.await(1)

@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 )
@@ -22,25 +21,25 @@ type candidates struct {
 }
 
 // list returns the current candidates, sorted by ID.
-func (c *candidates) list(n *node.Broker) []*catalog.Topic {
+func (c *candidates) list(control *controlplane.Control) []*catalog.Topic {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.update(n)
+	c.update(control)
 	return slices.SortedFunc(maps.Values(c.topics), func(a, b *catalog.Topic) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 }
 
 // takeRemovals reports whether a topic may have been deleted or trimmed since the last call.
-func (c *candidates) takeRemovals(n *node.Broker) bool {
+func (c *candidates) takeRemovals(control *controlplane.Control) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.update(n)
+	c.update(control)
 	removals := c.removals
 	c.removals = false
 	return removals
 }
 
-func (c *candidates) update(n *node.Broker) {
-	delta := n.Topics.ChangesSince(c.version)
+func (c *candidates) update(control *controlplane.Control) {
+	delta := control.ChangesSince(c.version)
 	if c.version = delta.Version; delta.All {
 		c.topics, c.removals = map[ident.TopicID]*catalog.Topic{}, true // a restored catalog may not remember its deletions
 	}

@@ -61,12 +61,12 @@ func (p *progress) pending() string {
 // compact starts the work that removes the records which were obsolete at the cutoff from the ranges that this node leads,
 // and returns its progress. It does not block.
 func (e *Eraser) compact(cutoff ident.Timestamp) (p progress) {
-	for _, info := range e.topics.list(e.node) {
+	for _, info := range e.topics.list(e.cfg.Control) {
 		for _, cr := range unitsOf(info) {
-			if _, local := e.node.LeaderOf(cr); !local {
+			if _, local := e.leaderOf(cr); !local {
 				continue
 			}
-			t := e.node.Topics.Served(info.ID)
+			t := e.cfg.Topics.Served(info.ID)
 			switch {
 			case t == nil:
 			case info.Type.Compacts():

@@ -17,17 +17,38 @@ package erasure
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
-	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/redisstreams"
+	"github.com/quirelog/quire/internal/broker/rpc"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/storage"
 )
 
 // Config configures an Eraser. Only Deadline is optional.
 type Config struct {
-	Node *node.Broker
+	Self     ident.StoreID
+	Control  *controlplane.Control
+	Topics   *topics.Manager
+	Members  *membership.Members
+	Clock    *membership.Clock
+	Store    *storage.Store
+	RPC      *rpc.Endpoint
+	Log      *slog.Logger
+	Registry prometheus.Registerer
+	// Standalone is set on a single-node broker, and HasBucket on one that is configured with a bucket.
+	Standalone, HasBucket bool
+	// Context is done when the node is closed. Go runs f in a goroutine that the node waits for, or returns false if it is closed.
+	Context context.Context
+	Go      func(f func()) bool
 	// Sweep deletes what the state stores hold for deleted topics, and reports whether this node is the one to do that.
 	Sweep func(context.Context) (swept bool, err error)
 	// Streams reads and writes the logs of Redis streams.
@@ -53,8 +74,7 @@ func (c *Config) lateAge() time.Duration { return c.Deadline / 6 * 5 }
 
 // Eraser erases the deleted data of one node, and serves the requests to do so on all nodes. It is safe for concurrent use.
 type Eraser struct {
-	cfg  Config
-	node *node.Broker
+	cfg Config
 	// ctx is done when the node is closed.
 	ctx     context.Context
 	topics  candidates
@@ -65,18 +85,25 @@ type Eraser struct {
 	wipe *wipeJob // the latest one that was requested
 }
 
-// Start returns an eraser that works until the node is closed.
-func Start(cfg Config) *Eraser {
+// New returns an eraser that takes the steps which other nodes request.
+func New(cfg Config) *Eraser {
 	cfg.Deadline = cmp.Or(cfg.Deadline, 24*time.Hour)
-	e := &Eraser{cfg: cfg, node: cfg.Node, ctx: cfg.Node.Topics.Context()}
-	e.streams.node, e.streams.broker = cfg.Node, cfg.Streams
-	e.node.SetEraser(node.Eraser{Step: e.step, Delay: e.delays.reason})
-	e.node.Registry().MustRegister(e.delays.gauge())
-	e.node.Topics.Spawn(e.sweepLoop)
-	e.node.Topics.Spawn(e.compactLoop)
-	e.node.Topics.Spawn(e.wipeLoop)
+	e := &Eraser{cfg: cfg, ctx: cfg.Context}
+	e.streams.cfg = &e.cfg
+	rpc.EraseStep.HandleWithPayload(cfg.RPC, e.step)
+	cfg.Registry.MustRegister(e.delays.gauge())
 	return e
 }
+
+// Start starts the loops that keep the deadline. They run until the node is closed.
+func (e *Eraser) Start() {
+	e.cfg.Go(e.sweepLoop)
+	e.cfg.Go(e.compactLoop)
+	e.cfg.Go(e.wipeLoop)
+}
+
+// Delay returns why the node may miss the deadline, or "".
+func (e *Eraser) Delay() string { return e.delays.reason() }
 
 // UseStreams makes the eraser share the Redis server's cache of streams, so that no stream is in memory twice.
 func (e *Eraser) UseStreams(s *redisstreams.Store) { e.streams.use(s) }
@@ -94,14 +121,14 @@ const workPollInterval = time.Second
 func (e *Eraser) compactLoop() {
 	for next := time.Now().Add(e.cfg.checkInterval()); e.pause(time.Until(next)); {
 		next = time.Now().Add(e.cfg.checkInterval())
-		cutoff := e.node.Now().Add(-e.cfg.dueAge())
+		cutoff := e.cfg.Clock.Timestamp().Add(-e.cfg.dueAge())
 		p := e.compact(cutoff)
 		for p.working > 0 && time.Now().Before(next) && e.pause(workPollInterval) {
 			p = e.compact(cutoff)
 		}
 		e.warn("failed to compact deleted records away; retrying", p.failure)
 		if p.pending() != "" {
-			p = e.compact(e.node.Now().Add(-e.cfg.lateAge()))
+			p = e.compact(e.cfg.Clock.Timestamp().Add(-e.cfg.lateAge()))
 		}
 		e.delays.set(compacting, p.pending())
 	}
@@ -113,7 +140,7 @@ func (e *Eraser) sweepLoop() {
 	// A queue can store a copy just after its topic was swept, so each deletion is followed by two sweeps.
 	const sweepsPerDeletion = 2
 	for due, wait := 0, e.cfg.checkInterval(); e.pause(wait); {
-		if wait = e.cfg.checkInterval(); e.topics.takeRemovals(e.node) {
+		if wait = e.cfg.checkInterval(); e.topics.takeRemovals(e.cfg.Control) {
 			due = sweepsPerDeletion
 		}
 		if due == 0 {
@@ -133,7 +160,7 @@ func (e *Eraser) sweepLoop() {
 func (e *Eraser) wipeLoop() {
 	for wait := e.cfg.checkInterval(); e.pause(wait); {
 		ctx, cancel := context.WithTimeout(e.ctx, jobTimeout)
-		err := e.node.WipeStore(ctx)
+		err := e.cfg.Store.Wipe(ctx)
 		if cancel(); err == nil {
 			wait = e.cfg.wipeInterval()
 		} else {
@@ -150,6 +177,6 @@ const jobTimeout = 10 * time.Minute
 // warn logs err, unless it is nil or the node is closing.
 func (e *Eraser) warn(message string, err error) {
 	if err != nil && e.ctx.Err() == nil {
-		e.node.Log().Warn(message, "err", err)
+		e.cfg.Log.Warn(message, "err", err)
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/base/timeofday"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -50,14 +49,14 @@ func (e *Eraser) Erase(ctx context.Context, q *quirev1.EraseRequest) (*quirev1.E
 	if wait > MaxWait {
 		return nil, status.New(status.InvalidArgument, "the wait must be at most %v, got %v", MaxWait, wait)
 	}
-	if now := e.node.Now(); cutoff < 0 || cutoff > now && !timeofday.Agree(cutoff, now) {
+	if now := e.cfg.Clock.Timestamp(); cutoff < 0 || cutoff > now && !timeofday.Agree(cutoff, now) {
 		return nil, status.New(status.InvalidArgument, "an erasure can be continued only with the time from an earlier response, got %s",
 			cutoff.Time().UTC().Format(time.RFC3339Nano))
 	}
-	if err := e.node.RequireFeature(feature.Erasure, "erasing deleted data on request"); err != nil {
+	if err := e.cfg.Members.Level().Require(feature.Erasure, "erasing deleted data on request"); err != nil {
 		return nil, err
 	}
-	if err := e.node.SyncCatalog(ctx); err != nil {
+	if err := e.cfg.Control.Barrier(ctx); err != nil {
 		return nil, err
 	}
 	r := &request{Eraser: e, cutoff: cutoff, until: time.Now().Add(wait), finished: map[ident.RangeID]bool{}}
@@ -82,7 +81,7 @@ type request struct {
 
 // reply is a node's result for a step.
 type reply struct {
-	node.Member
+	member
 	res     *quirev1.EraseStepResponse
 	payload []byte
 	err     error
@@ -136,13 +135,13 @@ var errDown = status.New(status.Unavailable, "the node is down")
 func (r *request) callAll(ctx context.Context, q *quirev1.EraseStepRequest) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	members := r.node.Members()
+	members := r.members()
 	r.replies = make([]reply, len(members))
 	var calls sync.WaitGroup
 	for i, m := range members {
 		x := &r.replies[i]
-		if *x = (reply{Member: m, err: errDown}); m.Running {
-			calls.Go(func() { x.res, x.payload, x.err = r.node.EraseStepOn(ctx, m.Store, q) })
+		if *x = (reply{member: m, err: errDown}); m.Running {
+			calls.Go(func() { x.res, x.payload, x.err = r.stepOn(ctx, m.Store, q) })
 		}
 	}
 	calls.Wait()
@@ -189,12 +188,12 @@ func (r *request) compacted() bool {
 		}
 	}
 	var leaderless []string
-	for _, t := range r.topics.list(r.node) {
+	for _, t := range r.topics.list(r.cfg.Control) {
 		for _, cr := range unitsOf(t) {
 			if r.finished[cr.ID] {
 				continue
 			}
-			if leader, _ := r.node.LeaderOf(cr); running[leader] {
+			if leader, _ := r.leaderOf(cr); running[leader] {
 				return false
 			}
 			leaderless = append(leaderless, t.Name.Short())
@@ -219,7 +218,7 @@ func (r *request) response(complete bool) *quirev1.EraseResponse {
 	}
 	slices.SortFunc(res.Nodes, func(a, b *quirev1.NodeErasure) int { return cmp.Compare(a.Node, b.Node) })
 	slices.SortStableFunc(res.Retained, func(a, b *quirev1.RetainedData) int { return cmp.Compare(a.Topic, b.Topic) })
-	if r.node.HasBucket() {
+	if r.cfg.HasBucket {
 		res.Retained = append(res.Retained, &quirev1.RetainedData{Reason: bucketNote})
 	}
 	return res

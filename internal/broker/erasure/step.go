@@ -13,14 +13,14 @@ import (
 
 // This file takes the steps that a node requests for an erasure. That node repeats a request until the step is complete.
 
-// step implements node.EraseHandler. The payload of a sweep is one byte if this node has done it. That of a compaction lists
+// step serves rpc.EraseStep. The payload of a sweep is one byte if this node has done it. That of a compaction lists
 // the finished ranges as varints.
 func (e *Eraser) step(ctx context.Context, q *quirev1.EraseStepRequest) (res *quirev1.EraseStepResponse, payload []byte, err error) {
-	res = &quirev1.EraseStepResponse{NowUs: int64(e.node.Now())}
+	res = &quirev1.EraseStepResponse{NowUs: int64(e.cfg.Clock.Timestamp())}
 	if q.Step == quirev1.EraseStepRequest_STEP_UNSPECIFIED {
 		return res, nil, nil
 	}
-	if err := e.node.SyncCatalog(ctx); err != nil {
+	if err := e.cfg.Control.Barrier(ctx); err != nil {
 		return nil, nil, err
 	}
 	switch cutoff := ident.Timestamp(q.BeforeUs); {
@@ -29,7 +29,7 @@ func (e *Eraser) step(ctx context.Context, q *quirev1.EraseStepRequest) (res *qu
 		if swept, err = e.cfg.Sweep(ctx); swept {
 			payload = []byte{1}
 		}
-	case e.node.Now() <= cutoff:
+	case e.cfg.Clock.Timestamp() <= cutoff:
 		res.Pending = "waiting for the node's clock to pass the time of the request"
 	case q.Step == quirev1.EraseStepRequest_STEP_COMPACT:
 		p := e.compact(cutoff)
@@ -39,7 +39,7 @@ func (e *Eraser) step(ctx context.Context, q *quirev1.EraseStepRequest) (res *qu
 		}
 	default:
 		res.Pending, err = e.awaitWipe(ctx, cutoff)
-		if dir, some := e.node.Quarantined(); some {
+		if dir, some := e.cfg.Store.Quarantined(); some {
 			res.Retained = []*quirev1.RetainedData{{Reason: fmt.Sprintf("`quire doctor --repair` has set files aside in %s: delete that directory", dir)}}
 		}
 	}
@@ -79,17 +79,17 @@ func (e *Eraser) awaitWipe(ctx context.Context, cutoff ident.Timestamp) (pending
 func (e *Eraser) wipeFor(cutoff ident.Timestamp) *wipeJob {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.wipe != nil && cutoff <= e.wipe.cutoff && e.wipe.cutoff <= e.node.Now() {
+	if e.wipe != nil && cutoff <= e.wipe.cutoff && e.wipe.cutoff <= e.cfg.Clock.Timestamp() {
 		return e.wipe
 	}
 	job := &wipeJob{cutoff: cutoff, done: make(chan struct{})}
 	e.wipe = job
-	e.node.Topics.SpawnOr(func() {
+	e.cfg.Topics.SpawnOr(func() {
 		defer close(job.done)
 		ctx, cancel := context.WithTimeout(e.ctx, jobTimeout)
 		defer cancel()
-		if job.err = e.node.AwaitDeletions(ctx); job.err == nil {
-			job.err = e.node.WipeStore(ctx)
+		if job.err = e.awaitDeletions(ctx); job.err == nil {
+			job.err = e.cfg.Store.Wipe(ctx)
 		}
 	}, func() {
 		job.err = membership.ErrClosed

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/redisstreams"
 	"github.com/quirelog/quire/internal/broker/topics"
 )
@@ -23,8 +22,7 @@ const (
 
 // streamEraser erases the removed entries of Redis streams in the background.
 type streamEraser struct {
-	node   *node.Broker
-	broker redisstreams.Broker
+	cfg *Config
 
 	mu      sync.Mutex
 	store   *redisstreams.Store
@@ -55,7 +53,7 @@ func (s *streamEraser) erase(t *topics.Topic, unit ident.RangeID, cutoff ident.T
 	l, info := s.logOf(t), t.Info()
 	recent := !l.running && l.cutoff >= cutoff && time.Since(l.ended) < streamRetryInterval
 	switch {
-	case l.Covers(cutoff, s.node.Now()):
+	case l.Covers(cutoff, s.cfg.Clock.Timestamp()):
 		p.finish(info, unit, l.Retained)
 	case recent && errors.Is(l.err, redisstreams.ErrHeld):
 		p.finish(info, unit, "removed entries of Redis streams stay, because "+l.err.Error())
@@ -84,12 +82,12 @@ func (s *streamEraser) logOf(t *topics.Topic) *streamLog {
 
 // start runs a job for a topic. The caller must hold s.mu.
 func (s *streamEraser) start(t *topics.Topic, l *streamLog, cutoff ident.Timestamp) {
-	ctx := s.node.Topics.Context()
+	ctx := s.cfg.Context
 	if s.store == nil {
-		s.store = redisstreams.New(ctx, redisstreams.Config{Broker: s.broker, Log: s.node.Log(), Limits: redisstreams.Limits{CacheBytes: streamCacheBytes}})
+		s.store = redisstreams.New(ctx, redisstreams.Config{Broker: s.cfg.Streams, Log: s.cfg.Log, Limits: redisstreams.Limits{CacheBytes: streamCacheBytes}})
 	}
 	store, state := s.store, l.Erasure
-	l.running = s.node.Topics.Spawn(func() {
+	l.running = s.cfg.Go(func() {
 		err := store.Erase(ctx, t, cutoff, &state)
 		s.mu.Lock()
 		defer s.mu.Unlock()

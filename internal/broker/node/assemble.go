@@ -6,17 +6,35 @@ import (
 	"github.com/quirelog/quire/internal/broker/balancer"
 	"github.com/quirelog/quire/internal/broker/clusterops"
 	"github.com/quirelog/quire/internal/broker/coordhost"
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/erasure"
 	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/logs"
+	"github.com/quirelog/quire/internal/broker/redisstreams"
 	"github.com/quirelog/quire/internal/broker/roster"
 	"github.com/quirelog/quire/internal/broker/tenants"
 )
 
-// assemble builds the components that work on top of the catalog and the topics. Each depends only on those before it.
-func (b *Broker) assemble() {
-	cfg, self, name := &b.cfg, b.owner.Store, ""
+// assemble builds the components that work on top of the catalog and the topics. Each depends only on those before it. None of
+// them starts a goroutine, because the topics are not running yet.
+func (b *Broker) assemble() (err error) {
+	b.assembleData()
+	var servers Servers
+	if b.cfg.NewServers != nil {
+		if servers, err = b.cfg.NewServers(b.Access, b.Tenants, b.clock); err != nil {
+			return err
+		}
+	}
+	b.assembleCoordinator(servers)
+	b.assembleOperations(servers)
+	return nil
+}
+
+// assembleData builds the components that read, store and copy data.
+func (b *Broker) assembleData() {
+	cfg, self := &b.cfg, b.owner.Store
 	if b.cluster != nil {
-		name, b.repairer = cfg.Cluster.Name, b.newRepairer()
+		b.repairer = b.newRepairer()
 	}
 	b.balancer = balancer.New(balancer.Config{
 		Topics: b.Topics, Members: b.members, Self: self, Interval: cfg.BalanceInterval, Log: b.log, Registry: cfg.Registry,
@@ -30,6 +48,33 @@ func (b *Broker) assemble() {
 	b.Tenants = tenants.New(tenants.Config{
 		Control: b.control, Topics: b.Topics, Members: b.members, Access: b.Access, Log: b.log, Logs: b.Logs, StateStores: b.Host,
 	})
+	b.Streams = &redisstreams.LocalBroker{Topics: b.Topics, Logs: b.Logs, Keys: b.Keys, Control: b.control, Members: b.members, Clock: b.clock}
+}
+
+func (b *Broker) assembleCoordinator(servers Servers) {
+	var host coordinator.Broker = b.Host
+	if b.cfg.CoordinatorHost != nil {
+		host = b.cfg.CoordinatorHost(b)
+	}
+	cfg := b.cfg.Coordinator
+	if servers.Quotas != nil {
+		cfg.Quotas = servers.Quotas
+	}
+	b.Coordinator = coordinator.New(host, cfg)
+	b.Host.Serve(b.Coordinator.HandleForwarded)
+}
+
+// assembleOperations builds the components that serve operators.
+func (b *Broker) assembleOperations(servers Servers) {
+	cfg, self, name := &b.cfg, b.owner.Store, ""
+	if b.cluster != nil {
+		name = cfg.Cluster.Name
+	}
+	b.Eraser = erasure.New(erasure.Config{
+		Self: self, Control: b.control, Topics: b.Topics, Members: b.members, Clock: b.clock, Store: b.store, RPC: b.rpc, Log: b.log,
+		Registry: cfg.Registry, Standalone: b.cluster == nil, HasBucket: cfg.Bucket != nil, Context: b.Topics.Context(), Go: b.Topics.Spawn,
+		Sweep: b.Coordinator.SweepDeleted, Streams: b.Streams, Deadline: cfg.EraseDeadline,
+	})
 	b.Roster = roster.New(roster.Config{
 		Self: self, Control: b.control, Members: b.members, RPC: b.rpc, Name: name, Cluster: b.cluster, Changed: &b.brokersChanged,
 	})
@@ -40,23 +85,23 @@ func (b *Broker) assemble() {
 	}
 	b.Nodes = clusterops.NewNodes(ops)
 	b.Vnodes = clusterops.NewVnodes(ops, clusterops.VnodeLimits{Topics: cfg.VnodeTopics, SnapshotBytes: cfg.VnodeSnapshotBytes}, cfg.Registry)
-	b.handover = clusterops.NewHandover(ops, b.releaseReaders)
+	b.handover = clusterops.NewHandover(ops, b.Coordinator.HandOver)
 
 	backup := backups.Config{
 		Self: self, Control: b.control, Topics: b.Topics, Members: b.members, Clock: b.clock, Access: b.Access, Log: b.log,
 		WallClock: cfg.Clock, Bucket: cfg.Bucket, Tier: b.tier,
 	}
-	b.Backups = backups.NewSource(backup, b.askRelays)
+	b.Backups = backups.NewSource(backup, b.Coordinator.AskRelays)
 	b.Bucket = backups.NewBucket(backup)
 	b.Manifests = backups.NewManifests(backup, b.Backups, cfg.Registry)
 
 	b.Usage = health.NewUsageMeter(health.UsageConfig{
 		Self: self, Control: b.control, Topics: b.Topics, Members: b.members, Metrics: b.metrics, Balancer: b.balancer, RPC: b.rpc,
 		Name: name, Cluster: b.cluster, Tier: b.tier, Started: b.started, Disk: cfg.diskUsage, Recovery: b.Manifests.Status,
-		ErasureDelay: b.erasureDelay, Servers: installedServers{b},
+		ErasureDelay: b.Eraser.Delay, Servers: installedServers{b},
 	})
 	b.Health = health.New(health.Config{
 		Self: self, Control: b.control, Topics: b.Topics, Members: b.members, Clock: b.clock, Store: b.store, Log: b.log, Name: name,
-		Cluster: b.cluster, Repairer: b.repairer, Vnodes: b.Vnodes, Usage: b.Usage, AskRelays: b.askRelays, Exposed: cfg.Exposed,
+		Cluster: b.cluster, Repairer: b.repairer, Vnodes: b.Vnodes, Usage: b.Usage, AskRelays: b.Coordinator.AskRelays, Exposed: cfg.Exposed,
 	})
 }

@@ -9,7 +9,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/base/membudget"
+	"github.com/quirelog/quire/internal/broker/access"
+	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/tenants"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
 	"github.com/quirelog/quire/internal/metadata/planner"
@@ -85,6 +88,21 @@ type Config struct {
 	Bucket objstore.Bucket
 	// BucketGrace is how long an object stays in the bucket after its records were deleted. Default 24 h.
 	BucketGrace time.Duration
+	// EraseDeadline is the time within which deleted data leaves the disks. Only tests change it. Default 24 h.
+	EraseDeadline time.Duration
+	// Coordinator configures the coordinator of groups, queues and transactions.
+	Coordinator coordinator.Config
+	// CoordinatorHost lets a test wrap Broker.Host. Open calls it before the broker runs.
+	CoordinatorHost func(*Broker) coordinator.Broker
+	// NewServers, if not nil, creates the parts of the servers that the broker calls. They depend on the stored identities, so
+	// Open calls it once the catalog is open, before the broker runs. If it succeeds, so does Open.
+	NewServers func(*access.Catalog, *tenants.Tenants, *membership.Clock) (Servers, error)
+}
+
+// Servers is what a broker needs from the layer above it. Each field may be nil.
+type Servers struct {
+	// Quotas limits the storage of dead letters and delayed records.
+	Quotas coordinator.Quotas
 }
 
 func (c Config) withDefaults() Config {
@@ -122,6 +140,7 @@ func (c Config) withDefaults() Config {
 	m.Positions = cmp.Or(c.HistoryBytes, m.Positions, 256<<20)
 	m.Tail = cmp.Or(c.Store.TailCacheBytes, m.Tail)
 	m.WriteQueue = cmp.Or(c.Store.QueueBytes, m.WriteQueue)
+	c.Coordinator.ReadAheadBytes = cmp.Or(c.Coordinator.ReadAheadBytes, m.ReadAhead)
 	if c.BalanceInterval == 0 {
 		c.BalanceInterval = 5 * time.Second
 	}

@@ -21,12 +21,10 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
-	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/outbox"
-	"github.com/quirelog/quire/status"
 )
 
 // Aliases for the results of the delegating methods.
@@ -397,28 +395,6 @@ func (b *Broker) Degraded() bool {
 // RequireFeature calls the method of b.Access.
 func (b *Broker) RequireFeature(f feature.Feature, what string) error {
 	return b.Access.RequireFeature(f, what)
-}
-
-func (b *Broker) releaseReaders(ctx context.Context, move func(context.Context)) {
-	if h := b.coordinator.Load(); h != nil {
-		h.HandOver(ctx, move)
-	} else {
-		move(ctx)
-	}
-}
-
-func (b *Broker) askRelays(ctx context.Context, pauseMs *uint32) ([]*peerpb.RelayResponse, error) {
-	if h := b.coordinator.Load(); h != nil && h.AskRelays != nil {
-		return h.AskRelays(ctx, pauseMs)
-	}
-	return nil, status.New(status.Unavailable, "%w", errNoCoordinator)
-}
-
-func (b *Broker) erasureDelay() string {
-	if e, ok := b.eraser.Load().(Eraser); ok {
-		return e.Delay()
-	}
-	return ""
 }
 
 // installedServers implements health.Servers with the ClientHandler, once there is one.

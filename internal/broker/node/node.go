@@ -20,12 +20,15 @@ import (
 	"github.com/quirelog/quire/internal/broker/balancer"
 	"github.com/quirelog/quire/internal/broker/clusterops"
 	"github.com/quirelog/quire/internal/broker/coordhost"
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/erasure"
 	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/logs"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/metrics"
+	"github.com/quirelog/quire/internal/broker/redisstreams"
 	"github.com/quirelog/quire/internal/broker/repair"
 	"github.com/quirelog/quire/internal/broker/roster"
 	"github.com/quirelog/quire/internal/broker/rpc"
@@ -50,8 +53,13 @@ type Broker struct {
 	Tenants *tenants.Tenants
 	// Access stores identities and tenants.
 	Access *access.Catalog
-	// Host is the environment of the coordinator.
-	Host *coordhost.Host
+	// Streams is the broker as the store of Redis streams sees it.
+	Streams redisstreams.Broker
+	// Eraser removes deleted data from the disks.
+	Eraser *erasure.Eraser
+	// Coordinator serves groups, queues and transactions, and Host is its view of the broker.
+	Coordinator *coordinator.Coordinator
+	Host        *coordhost.Host
 	// Roster lists the nodes, and Nodes and Vnodes change the cluster.
 	Roster *roster.Roster
 	Nodes  *clusterops.Nodes
@@ -88,13 +96,10 @@ type Broker struct {
 	// tier is nil unless the broker has a bucket.
 	tier *tier.Tier
 
-	// coordinator is nil until SetCoordinator is called.
-	coordinator atomic.Pointer[CoordinatorHooks]
-	rpc         *rpc.Endpoint
-	clients     atomic.Value // the ClientHandler that SetClientHandler installs
-	eraser      atomic.Value // the Eraser that SetEraser installs
-	started     time.Time    // when the traffic counters began
-	memoryUse   memoryUse
+	rpc       *rpc.Endpoint
+	clients   atomic.Value // the ClientHandler that SetClientHandler installs
+	started   time.Time    // when the traffic counters began
+	memoryUse memoryUse
 
 	closeOnce sync.Once
 	closeErr  error
@@ -158,9 +163,11 @@ func (b *Broker) HandOver(ctx context.Context) { b.handover.HandOver(ctx) }
 // longer detects failures, so it would keep the other nodes from taking over its ranges.
 const yieldInterval = 300 * time.Millisecond
 
-// Close fails queued requests, flushes submitted writes, and releases the data directory. It is idempotent.
+// Close saves the state of groups and queues, fails queued requests, flushes submitted writes, and releases the data
+// directory. It is idempotent.
 func (b *Broker) Close() error {
 	b.closeOnce.Do(func() {
+		b.Coordinator.Close() // it writes to the topics
 		tasks.RepeatDuring(yieldInterval, b.control.Yield, func() {
 			b.Topics.Stop()
 			b.replicas.Close()

@@ -15,9 +15,11 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/tier"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/replication/replica"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/storage"
 )
 
@@ -76,12 +78,16 @@ func Open(cfg Config) (*Broker, error) {
 		b.control.Close()
 		return nil, errors.Join(err, b.cluster.Close(), store.Close())
 	}
+	if err := b.assemble(); err != nil {
+		b.replicas.Close()
+		b.control.Close()
+		return nil, errors.Join(err, b.cluster.Close(), store.Close())
+	}
 	b.cluster.Attach(b.control, b.replicas)
 	if b.tier != nil {
 		b.tier.Start(b.control)
 	}
 	served := b.Topics.Serve(b.replicas, b.cluster)
-	b.assemble()
 	b.start(deduplication)
 	r := store.Recovery()
 	b.log.Info("store open", "store", store.Identity(), "segments", r.Segments, "topics", served,
@@ -91,9 +97,7 @@ func Open(cfg Config) (*Broker, error) {
 
 // registerHandlers registers the methods that other nodes call on the broker as a whole.
 func (b *Broker) registerHandlers() {
-	rpc.Coordinate.Handle(b.rpc, b.handleCoordinate)
 	rpc.MissingSegments.HandleWithPayload(b.rpc, b.handleMissing)
-	rpc.EraseStep.HandleWithPayload(b.rpc, b.handleEraseStep)
 	rpc.ListClients.Handle(b.rpc, b.handleListClients)
 	rpc.CloseClient.Handle(b.rpc, b.handleCloseClient)
 }
@@ -125,6 +129,16 @@ func (b *Broker) newTier() *tier.Tier {
 	return t
 }
 
+// retentionHolds and rescueOpenJobs pass the topics' callbacks to the coordinator, which is built after the topics, but before
+// they run.
+func (b *Broker) retentionHolds(ctx context.Context, topic ident.TopicID) ([]cursors.Cursor, []keyindex.Place, error) {
+	return b.Coordinator.RetentionHolds(ctx, topic)
+}
+
+func (b *Broker) rescueOpenJobs(ctx context.Context, topic ident.TopicID, before keyindex.Place) error {
+	return b.Coordinator.RescueOpenJobs(ctx, topic, before)
+}
+
 // catalogChanged is the control plane's callback for each command that changes the catalog.
 func (b *Broker) catalogChanged(x controlplane.Change) {
 	b.Topics.OnCatalogChange(x)
@@ -145,6 +159,8 @@ func (b *Broker) start(deduplication *membudget.Pool) {
 	for _, loop := range loops {
 		b.spawn(loop)
 	}
+	b.Coordinator.Start()
+	b.Eraser.Start()
 	if b.cluster != nil {
 		b.cluster.Run()
 	}

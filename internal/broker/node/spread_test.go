@@ -37,9 +37,7 @@ func inReaderSite(t *testing.T, f func(t *testing.T, s *readerSite)) {
 func (s *readerSite) add(names ...string) {
 	for _, name := range names {
 		s.start(name)
-		c := coordinator.New(s.brokers[name], coordinator.Config{})
-		s.t.Cleanup(c.Close)
-		s.coordinators[name] = c
+		s.coordinators[name] = s.brokers[name].Coordinator
 		if s.join == nil {
 			s.join = peers("n1", "n2", "n3")
 		}
@@ -51,7 +49,6 @@ func (s *readerSite) add(names ...string) {
 func (s *readerSite) kill(names ...string) {
 	for _, name := range names {
 		s.stop(name)
-		s.coordinators[name].Close()
 		delete(s.coordinators, name)
 	}
 }

@@ -1,17 +1,13 @@
 package redisstreams
 
 import (
-	"context"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
-	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/redisstream"
@@ -22,9 +18,6 @@ import (
 func openMostlyDead(t *testing.T) (*Store, *topics.Topic) {
 	t.Helper()
 	s := openStore(t, Limits{})
-	s.broker.(nodeBroker).SetCoordinator(node.CoordinatorHooks{
-		RetentionHolds: func(context.Context, ident.TopicID) ([]cursors.Cursor, []keyindex.Place, error) { return nil, nil, nil },
-	})
 	mustDo(t, s, "live", addEntries(1000))
 	mustDo(t, s, "", addEntries(3))
 	for range 16 {
@@ -45,7 +38,7 @@ func addEntryOf(bytes int) func(*Txn) {
 
 func alter(t *testing.T, s *Store, setting, value string) {
 	t.Helper()
-	if _, err := s.broker.(nodeBroker).AlterTopic(t.Context(), topic, map[string]string{setting: value}); err != nil {
+	if _, err := s.broker.(*LocalBroker).Topics.AlterTopic(t.Context(), topic, map[string]string{setting: value}); err != nil {
 		t.Fatal(err)
 	}
 }

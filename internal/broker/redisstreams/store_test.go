@@ -7,30 +7,21 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/node"
-	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/redisstream"
-	"github.com/quirelog/quire/internal/storage"
-	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/status"
 )
 
 const topic = catalog.RedisStreamTopic
 
+// OpenBroker opens an in-memory broker with the topic. TestMain sets it, because package node imports this one, so that only
+// the external tests can import it.
+var OpenBroker func(*testing.T) Broker
+
 // openStore returns a store without background work on an in-memory broker.
 func openStore(t *testing.T, limits Limits) *Store {
 	t.Helper()
-	b, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: storage.Config{JournalFileBytes: 1 << 20}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = b.Close() })
-	if _, err := b.CreateTopic(t.Context(), topic, catalog.Log, map[string]string{"key-index": "true"}); err != nil {
-		t.Fatal(err)
-	}
-	return New(t.Context(), Config{Broker: nodeBroker{b, nodeParts{b.Topics, b.Keys}}, Limits: limits})
+	return New(t.Context(), Config{Broker: OpenBroker(t), Limits: limits})
 }
 
 func mustDo(t *testing.T, s *Store, key string, run func(*Txn)) {
@@ -155,15 +146,4 @@ func TestOperationIsRetriedAfterUnavailableRead(t *testing.T) {
 	if runs != 2 {
 		t.Errorf("the operation ran %d times, want 2", runs)
 	}
-}
-
-// nodeBroker implements Broker. The node's own methods take precedence over those of its parts.
-type nodeBroker struct {
-	*node.Broker
-	nodeParts
-}
-
-type nodeParts struct {
-	*topics.Manager
-	*kv.Store
 }

@@ -9,15 +9,11 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/redisstreams"
 	"github.com/quirelog/quire/internal/cli/backup"
-	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/server/api"
-	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/record"
@@ -115,10 +111,7 @@ func reclaimRedisStreams(t *testing.T, disk *faultfs.FS) {
 		b, err := node.Open(node.Config{Dir: "/data", FS: disk, Store: storage.Config{JournalFileBytes: 1 << 20}})
 		must(t, err)
 		t.Cleanup(func() { must(t, b.Close()) })
-		b.SetCoordinator(node.CoordinatorHooks{
-			RetentionHolds: func(context.Context, ident.TopicID) ([]cursors.Cursor, []keyindex.Place, error) { return nil, nil, nil },
-		})
-		go redisstreams.New(t.Context(), redisstreams.Config{Broker: api.NodeBackend(b, nil)}).Run()
+		go redisstreams.New(t.Context(), redisstreams.Config{Broker: b.Streams}).Run()
 		<-time.After(30 * time.Second)
 		log, err := b.Topics.Lookup(catalog.RedisStreamTopic)
 		must(t, err)

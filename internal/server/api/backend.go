@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
@@ -91,9 +90,9 @@ type adminBackend interface {
 	BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRequest) (*quirev1.BackupRecordsResponse, error)
 }
 
-// NodeBackend returns the Backend of a node and its coordinator.
-func NodeBackend(b *node.Broker, c *coordinator.Coordinator) Backend {
-	return &nodeBackend{b, nodeParts{b.Topics, b.Topics.Sessions(), b.Keys}, c}
+// NodeBackend returns the Backend of a node.
+func NodeBackend(b *node.Broker) Backend {
+	return &nodeBackend{b, nodeParts{b.Topics, b.Topics.Sessions(), b.Keys}, b.Coordinator}
 }
 
 // nodeParts adds the methods of the topic manager and the key-value store to nodeBackend. Wrapping them in a

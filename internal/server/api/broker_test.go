@@ -20,8 +20,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/quirelog/quire/internal/auth/quota"
-	"github.com/quirelog/quire/internal/broker/coordinator"
-	"github.com/quirelog/quire/internal/broker/erasure"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -63,8 +61,6 @@ func startBroker(t *testing.T) *testBroker {
 	n, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: storage.Config{JournalFileBytes: 1 << 20}})
 	check(t, err)
 	t.Cleanup(func() { _ = n.Close() })
-	c := coordinator.New(n, coordinator.Config{})
-	t.Cleanup(c.Close)
 	path, log := filepath.Join(t.TempDir(), "audit"), slog.New(slog.DiscardHandler)
 	audit, err := authz.OpenAudit(path, time.Now, log)
 	check(t, err)
@@ -73,11 +69,10 @@ func startBroker(t *testing.T) *testBroker {
 	check(t, err)
 	t.Cleanup(func() { _ = b.auditFile.Close() })
 	b.guard = authz.New(authz.Config{
-		Catalog: n, Clock: time.Now, Log: log, Certificates: tlsconf.NewCertificates(time.Now), AuthRequired: true, Audit: audit,
+		Catalog: n.Access, Tenants: n.Tenants, Clock: time.Now, Log: log, Certificates: tlsconf.NewCertificates(time.Now), AuthRequired: true, Audit: audit,
 	})
 	t.Cleanup(b.guard.Close)
-	cfg := api.Config{Backend: api.NodeBackend(n, c), Guard: b.guard}
-	cfg.Eraser = erasure.Start(erasure.Config{Node: n, Sweep: c.SweepDeleted, Streams: cfg.Backend})
+	cfg := api.Config{Backend: api.NodeBackend(n), Guard: b.guard, Eraser: n.Eraser}
 	b.admin, err = api.New(cfg).Login(tlsconf.Credentials{})
 	check(t, err)
 	cfg.Authenticate = func(claim tlsconf.Credentials) (*authz.Session, error) {

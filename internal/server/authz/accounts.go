@@ -54,7 +54,7 @@ func tenantOf(name string, e *entry) string {
 func (g *Guard) newAccount(name string, e *entry) *quota.Account {
 	tenant, who := tenantOf(name, e), e.principal
 	topics := func(right acl.Rights) []*catalog.Topic {
-		return slices.DeleteFunc(g.catalog.TopicsOf(tenant), func(t *catalog.Topic) bool {
+		return slices.DeleteFunc(g.tenants.TopicsOf(tenant), func(t *catalog.Topic) bool {
 			return who != nil && !who.Allows(right, t.Name.Short())
 		})
 	}
@@ -65,7 +65,7 @@ func (g *Guard) newAccount(name string, e *entry) *quota.Account {
 			return len(topics(acl.Manage)), err
 		},
 		Measure: func(done func(uint64)) {
-			g.tasks.Go(func() { done(g.catalog.StoredBytes(g.running, topics(acl.Write))) })
+			g.tasks.Go(func() { done(g.tenants.StoredBytes(g.running, topics(acl.Write))) })
 		},
 		Hit: func(limit acl.Limit, refused bool) {
 			outcome := "slowed"

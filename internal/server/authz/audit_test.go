@@ -68,7 +68,7 @@ func TestLoginFloodDoesNotHideOtherFailures(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		g := New(Config{Catalog: newShared(), Clock: time.Now, Log: log, Certificates: tlsconf.NewCertificates(time.Now), AuthRequired: true, Audit: audit})
+		g := New(Config{Catalog: newShared(), Tenants: noTopics{}, Clock: time.Now, Log: log, Certificates: tlsconf.NewCertificates(time.Now), AuthRequired: true, Audit: audit})
 		defer g.Close()
 		var flood sync.WaitGroup
 		defer flood.Wait()
@@ -92,7 +92,7 @@ func BenchmarkRefusedLogin(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	g := New(Config{Catalog: newShared(), Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: tlsconf.NewCertificates(time.Now), AuthRequired: true, Audit: audit})
+	g := New(Config{Catalog: newShared(), Tenants: noTopics{}, Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: tlsconf.NewCertificates(time.Now), AuthRequired: true, Audit: audit})
 	defer g.Close()
 	claim := tlsconf.Credentials{Login: acl.Credential("shop", acl.NewToken([32]byte{1})), From: "192.0.2.1:1"}
 	for b.Loop() {

@@ -27,7 +27,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Catalog stores the access configuration. [node.Broker] implements it.
+// Catalog stores the access configuration. access.Catalog implements it.
 type Catalog interface {
 	// AccessEntries returns all access entries, an ID for their last change, and a channel that is closed when
 	// they may have changed again.
@@ -41,6 +41,10 @@ type Catalog interface {
 	// RequireFeature returns an error if the cluster's feature level is below the given one. The string
 	// names the feature in the error message.
 	RequireFeature(f feature.Feature, what string) error
+}
+
+// Tenants measures the topics of tenants. tenants.Tenants implements it.
+type Tenants interface {
 	// TopicsOf lists a tenant's topics, and StoredBytes returns the total size of the given topics.
 	TopicsOf(tenant string) []*catalog.Topic
 	StoredBytes(ctx context.Context, list []*catalog.Topic) uint64
@@ -55,6 +59,7 @@ type Provider interface {
 // Guard authenticates clients and tracks their sessions. It must be closed after use.
 type Guard struct {
 	catalog Catalog
+	tenants Tenants
 	clock   func() time.Time
 	log     *slog.Logger
 	certs   *tlsconf.Certificates
@@ -89,6 +94,7 @@ type Guard struct {
 // Config configures a Guard.
 type Config struct {
 	Catalog Catalog
+	Tenants Tenants
 	Clock   func() time.Time
 	Log     *slog.Logger
 	// Certificates is updated with the cluster's certificate authority when that is known.
@@ -104,7 +110,7 @@ type Config struct {
 // New returns a Guard that tracks the catalog's access entries in the background.
 func New(cfg Config) *Guard {
 	g := &Guard{
-		catalog: cfg.Catalog, clock: cfg.Clock, log: cfg.Log, certs: cfg.Certificates, authRequired: cfg.AuthRequired, audit: cfg.Audit, provider: cfg.Provider, sessions: map[*Session]struct{}{},
+		catalog: cfg.Catalog, tenants: cfg.Tenants, clock: cfg.Clock, log: cfg.Log, certs: cfg.Certificates, authRequired: cfg.AuthRequired, audit: cfg.Audit, provider: cfg.Provider, sessions: map[*Session]struct{}{},
 		used: make(chan *Session, 100), hits: newHits(), loginLog: newLoginLog(cfg.Log),
 	}
 	g.acl.Store(&aclSnapshot{})

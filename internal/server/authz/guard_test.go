@@ -57,14 +57,18 @@ func (s *shared) RequireFeature(_ feature.Feature, what string) error {
 	return nil
 }
 
-func (*shared) SyncCatalog(context.Context) error                    { return nil }
-func (*shared) TopicsOf(string) []*catalog.Topic                     { return nil }
-func (*shared) StoredBytes(context.Context, []*catalog.Topic) uint64 { return 0 }
+func (*shared) SyncCatalog(context.Context) error { return nil }
+
+// noTopics implements Tenants.
+type noTopics struct{}
+
+func (noTopics) TopicsOf(string) []*catalog.Topic                     { return nil }
+func (noTopics) StoredBytes(context.Context, []*catalog.Topic) uint64 { return 0 }
 
 func open(t *testing.T, s *shared) *Guard {
 	t.Helper()
 	g := New(Config{
-		Catalog: s, Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: tlsconf.NewCertificates(time.Now), AuthRequired: true,
+		Catalog: s, Tenants: noTopics{}, Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: tlsconf.NewCertificates(time.Now), AuthRequired: true,
 	})
 	t.Cleanup(g.Close)
 	return g
@@ -227,7 +231,7 @@ func (company) Verify(_ context.Context, token string) (string, time.Time, error
 func TestExternalLoginRequiresExternalIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := New(Config{
-			Catalog: newShared(), Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: tlsconf.NewCertificates(time.Now),
+			Catalog: newShared(), Tenants: noTopics{}, Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: tlsconf.NewCertificates(time.Now),
 			AuthRequired: true, Provider: company{},
 		})
 		defer g.Close()

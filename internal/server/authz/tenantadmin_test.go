@@ -178,7 +178,7 @@ func TestDelegationRequiresUpgrade(t *testing.T) {
 	s := newShared()
 	g := open(t, s)
 	ask(t, g, &accessRequest{Action: quirev1.AccessRequest_ACTION_CREATE_TENANT, Name: "acme"})
-	g = New(Config{Catalog: previousLevel{s}, Clock: g.clock, Log: g.log, Certificates: g.certs})
+	g = New(Config{Catalog: previousLevel{s}, Tenants: noTopics{}, Clock: g.clock, Log: g.log, Certificates: g.certs})
 	t.Cleanup(g.Close)
 	ask(t, g, &accessRequest{Action: actionCreate, Name: "shop", Tenant: "acme", Allow: []string{"read:*"}})
 	wantCode(t, g, nil, &accessRequest{Action: actionCreate, Name: "shop", TenantAdmin: true}, status.NotSupported)

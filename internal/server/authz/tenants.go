@@ -115,7 +115,7 @@ func (g *Guard) withoutTenant(b *aclSnapshot, name string) (catalog.Access, erro
 			return catalog.Access{}, status.New(status.ConditionFailed, "tenant %s still has identities, such as %s: revoke them first", name, e.principal.Name)
 		}
 	}
-	if left := g.catalog.TopicsOf(name); len(left) > 0 {
+	if left := g.tenants.TopicsOf(name); len(left) > 0 {
 		return catalog.Access{}, status.New(status.ConditionFailed, "tenant %s still has topics, such as %s: delete them first", name, left[0].Name)
 	}
 	return catalog.Access{Name: tenantPrefix + name}, nil
@@ -130,8 +130,8 @@ func (g *Guard) listTenants(ctx context.Context, who *acl.Principal) (list []*qu
 		names = []string{who.Tenant}
 	}
 	for _, name := range names {
-		topics := slices.DeleteFunc(g.catalog.TopicsOf(name), func(t *catalog.Topic) bool { return !all && !who.CanSee(t.Name.Short()) })
-		m := &quirev1.Tenant{Name: name, Topics: uint64(len(topics)), StoredBytes: g.catalog.StoredBytes(ctx, topics)}
+		topics := slices.DeleteFunc(g.tenants.TopicsOf(name), func(t *catalog.Topic) bool { return !all && !who.CanSee(t.Name.Short()) })
+		m := &quirev1.Tenant{Name: name, Topics: uint64(len(topics)), StoredBytes: g.tenants.StoredBytes(ctx, topics)}
 		if e := b.entries[tenantPrefix+name]; e != nil {
 			m.Quota = e.identity.Quota.Values()
 		}

@@ -16,7 +16,6 @@ import (
 
 	"github.com/quirelog/quire/internal/auth/oidc"
 	"github.com/quirelog/quire/internal/auth/rotation"
-	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/network/tlsconf"
@@ -53,8 +52,6 @@ type Config struct {
 	RedisPrefixes []redis.Prefix
 	// RecoveryInterval is how often the cluster writes a recovery manifest to Node.Bucket. Zero disables the manifests.
 	RecoveryInterval time.Duration
-	// EraseDeadline is the time within which deleted data leaves the disks. Only tests change it. Default 24 h.
-	EraseDeadline time.Duration
 	// Cluster configures membership in a cluster. It is nil for a single-node broker.
 	Cluster *ClusterConfig
 	// By default, all clients must use TLS and authenticate if any client address is not a loopback address.
@@ -142,6 +139,7 @@ func runUntilStopped(ctx context.Context, cfg Config, stopping func()) error {
 	if err := d.listen(); err != nil {
 		return err
 	}
+	d.cfg.Node.NewServers = d.newServers
 	broker, err := node.Open(d.cfg.Node)
 	if err != nil {
 		return errors.Join(err, d.closeListeners())
@@ -208,8 +206,7 @@ type daemon struct {
 
 	nativeListener, httpListener, redisListener, peerListener net.Listener
 
-	coordinator *coordinator.Coordinator
-	service     *api.Service
+	service *api.Service
 
 	native  *native.Server
 	http    *httpfront.Server

@@ -68,7 +68,6 @@ func (d *daemon) sizeRedis(cfg *redis.Config) {
 
 // reportMemory exports the memory use of the running servers.
 func (d *daemon) reportMemory() {
-	d.broker.ReportMemory("read_ahead", d.coordinator.ReadAheadBytes)
 	d.broker.ReportMemory("native_requests", d.native.RequestBytes)
 	d.broker.ReportMemory("native_responses", d.native.ResponseBytes)
 	if d.http != nil {

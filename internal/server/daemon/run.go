@@ -9,9 +9,10 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/membudget"
-	"github.com/quirelog/quire/internal/broker/coordinator"
-	"github.com/quirelog/quire/internal/broker/erasure"
+	"github.com/quirelog/quire/internal/broker/access"
+	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/tenants"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/authz"
@@ -25,29 +26,29 @@ import (
 // maxPortConnections limits the connections on one port.
 const maxPortConnections = 10_000
 
-// serve starts the coordinator of groups and queues, the authentication guard, and the protocol servers.
-func (d *daemon) serve() (err error) {
-	d.connections = d.limitConnections()
-	d.coordinator = coordinator.New(d.broker, coordinator.Config{ReadAheadBytes: d.cfg.Node.Memory.ReadAhead})
-	var audit *authz.Audit
+// newServers creates the authentication guard. It implements node.Config.NewServers.
+func (d *daemon) newServers(entries *access.Catalog, tenants *tenants.Tenants, clock *membership.Clock) (_ node.Servers, err error) {
+	cfg := authz.Config{
+		Catalog: entries, Tenants: tenants, Clock: func() time.Time { return clock.Timestamp().Time() }, Log: d.cfg.Node.Log,
+		Certificates: d.certs, AuthRequired: d.authRequired,
+	}
 	if d.authRequired && d.cfg.Audit != "" {
-		if audit, err = authz.OpenAudit(d.cfg.Audit, d.clock(), d.cfg.Node.Log); err != nil {
-			d.coordinator.Close()
-			return errors.Join(err, d.closeListeners())
+		if cfg.Audit, err = authz.OpenAudit(d.cfg.Audit, d.clock(), d.cfg.Node.Log); err != nil {
+			return node.Servers{}, err
 		}
 	}
-	clusterTime := func() time.Time { return d.broker.Now().Time() }
-	guarded := authz.Config{Catalog: d.broker, Clock: clusterTime, Log: d.cfg.Node.Log, Certificates: d.certs, AuthRequired: d.authRequired, Audit: audit}
 	if d.provider != nil {
-		guarded.Provider = d.provider
+		cfg.Provider = d.provider
 	}
-	d.guard = authz.New(guarded)
-	d.coordinator.SetQuotas(d.guard)
+	d.guard = authz.New(cfg)
+	return node.Servers{Quotas: d.guard}, nil
+}
+
+// serve starts the protocol servers.
+func (d *daemon) serve() error {
+	d.connections = d.limitConnections()
 	known := authenticator{d.guard, d.broker, &d.catalogSynced}
-	service := api.Config{Backend: api.NodeBackend(d.broker, d.coordinator), Guard: d.guard, Cluster: d.broker}
-	service.Eraser = erasure.Start(erasure.Config{
-		Node: d.broker, Sweep: d.coordinator.SweepDeleted, Streams: service.Backend, Deadline: d.cfg.EraseDeadline,
-	})
+	service := api.Config{Backend: api.NodeBackend(d.broker), Guard: d.guard, Cluster: d.broker, Eraser: d.broker.Eraser}
 	service.HTTPAddress = d.advertisedAddr(d.httpListener, d.cfg.HTTP)
 	if d.authRequired {
 		service.Authenticate = known.login
@@ -57,7 +58,6 @@ func (d *daemon) serve() (err error) {
 	for _, open := range []func(authenticator) error{d.openGuard, d.openHTTP, d.openNative, d.openRedis} {
 		if err := open(known); err != nil {
 			d.guard.Close()
-			d.coordinator.Close()
 			return errors.Join(err, d.closeListeners())
 		}
 	}
@@ -202,7 +202,7 @@ func (d *daemon) stop() {
 		}
 	}
 	d.guard.Close()
-	d.coordinator.Close()
+	d.broker.Coordinator.Close() // here, so that the timer can abort its last writes
 	d.cancel()
 	d.workers.Wait()
 }

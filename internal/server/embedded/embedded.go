@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/membudget"
-	"github.com/quirelog/quire/internal/broker/coordinator"
-	"github.com/quirelog/quire/internal/broker/erasure"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/native"
@@ -18,12 +16,11 @@ import (
 // Addr is a placeholder address for clients that connect through [Broker.Dial].
 const Addr = "embedded:0"
 
-// Broker is a node with its coordinator and a native server. It is safe for concurrent use.
+// Broker is a node with a native server. It is safe for concurrent use.
 type Broker struct {
-	node        *node.Broker
-	coordinator *coordinator.Coordinator
-	server      *native.Server
-	pipes       *pipeListener
+	node   *node.Broker
+	server *native.Server
+	pipes  *pipeListener
 }
 
 // Open starts a broker that accepts in-memory connections.
@@ -33,20 +30,16 @@ func Open(cfg node.Config) (*Broker, error) {
 		return nil, err
 	}
 	m := cfg.Memory
-	c := coordinator.New(n, coordinator.Config{ReadAheadBytes: m.ReadAhead})
-	backend := api.NodeBackend(n, c)
-	eraser := erasure.Start(erasure.Config{Node: n, Sweep: c.SweepDeleted, Streams: backend})
-	server, err := native.New(api.New(api.Config{Backend: backend, Eraser: eraser}), native.Config{
+	server, err := native.New(api.New(api.Config{Backend: api.NodeBackend(n), Eraser: n.Eraser}), native.Config{
 		Log: cfg.Log, MaxConnections: int(min(m.Connections/membudget.ConnectionBytes, 10_000)),
 		ProduceBytesInAll: m.NativeRequests, ProduceBytes: membudget.PerConnection(m.NativeRequests),
 		QueuedBytesInAll: m.NativeResponses, QueuedBytes: membudget.PerConnection(m.NativeResponses),
 	})
 	if err != nil {
-		c.Close()
 		_ = n.Close()
 		return nil, err
 	}
-	b := &Broker{node: n, coordinator: c, server: server, pipes: newPipeListener()}
+	b := &Broker{node: n, server: server, pipes: newPipeListener()}
 	b.Serve(b.pipes)
 	return b, nil
 }
@@ -76,6 +69,5 @@ func (b *Broker) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	_ = b.server.Shutdown(ctx) // connections that do not drain in time are closed
-	b.coordinator.Close()
 	return b.node.Close()
 }

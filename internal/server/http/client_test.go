@@ -10,7 +10,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/server/api"
@@ -61,9 +60,7 @@ func openOn(t *testing.T, l net.Listener, wrap func(api.Backend) api.Backend, se
 			t.Error(err)
 		}
 	})
-	c := coordinator.New(b, coordinator.Config{})
-	t.Cleanup(c.Close)
-	cfg := Config{Service: api.New(api.Config{Backend: wrap(api.NodeBackend(b, c))}), Metrics: registry, Registerer: registry}
+	cfg := Config{Service: api.New(api.Config{Backend: wrap(api.NodeBackend(b))}), Metrics: registry, Registerer: registry}
 	for _, f := range set {
 		f(&cfg)
 	}

@@ -19,7 +19,7 @@ import (
 // storage. The other identities are named after their permissions.
 func secureService(t *testing.T, b *testBroker) *api.Service {
 	guard := authz.New(authz.Config{
-		Catalog: b.node, Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: tlsconf.NewCertificates(time.Now), AuthRequired: true,
+		Catalog: b.node.Access, Tenants: b.node.Tenants, Clock: time.Now, Log: slog.New(slog.DiscardHandler), Certificates: tlsconf.NewCertificates(time.Now), AuthRequired: true,
 	})
 	t.Cleanup(guard.Close)
 	const create = quirev1.AccessRequest_ACTION_CREATE

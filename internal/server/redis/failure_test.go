@@ -117,7 +117,7 @@ func openBroker(t *testing.T) *testBroker {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = b.Close() })
-	return &testBroker{api.NodeBackend(b, nil), b}
+	return &testBroker{api.NodeBackend(b), b}
 }
 
 // testBroker is a real broker. Tests embed it to replace some of its methods.

@@ -10,12 +10,11 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
-	logcursors "github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/server/api"
@@ -24,19 +23,6 @@ import (
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
-
-// openTrimmableBroker opens a broker whose groups and queues need no records.
-func openTrimmableBroker(t *testing.T) *testBroker {
-	b := openBroker(t)
-	holdRecords(b)
-	return b
-}
-
-func holdRecords(b *testBroker, held ...keyindex.Place) {
-	b.node.SetCoordinator(node.CoordinatorHooks{RetentionHolds: func(context.Context, ident.TopicID) ([]logcursors.Cursor, []keyindex.Place, error) {
-		return nil, held, nil
-	}})
-}
 
 func topicBytes(t *testing.T, b *testBroker, name string) uint64 {
 	t.Helper()
@@ -96,7 +82,7 @@ func fillIdle(t *testing.T, b *testBroker, c *pipeClient) (describe func(*pipeCl
 
 func TestTrimmedEntriesFreeDiskSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		broker := openTrimmableBroker(t)
+		broker := openBroker(t)
 		c := newServer(t, Config{Service: serviceOf(broker)})
 		stale, _ := newFaultyServer(t, broker) // also reclaims, at the same moments
 		describe := fillIdle(t, broker, c)
@@ -134,7 +120,7 @@ func TestTrimmedEntriesFreeDiskSpace(t *testing.T) {
 func TestInterruptedReclaimLosesNothing(t *testing.T) {
 	for _, appends := range []int{0, 2, 4, 6} {
 		synctest.Test(t, func(t *testing.T) {
-			broker := openTrimmableBroker(t)
+			broker := openBroker(t)
 			c, faulty := newFaultyServer(t, broker)
 			describe := fillIdle(t, broker, c)
 			want := describe(c)
@@ -172,15 +158,20 @@ func TestNativeQueueDelaysTrim(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		holdRecords(broker, keyindex.Place{Range: topic.ActiveRanges()[0].ID(), Offset: 5})
+		coordinate := func(typ wire.Type, m wire.Message) {
+			if _, err := broker.node.Coordinator.Handle(t.Context(), typ, m); err != nil {
+				t.Fatal(err)
+			}
+		}
+		coordinate(wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: api.RedisStreamTopic, Queue: "q"})
 		<-time.After(time.Minute)
 		if n := topic.Bytes(); n < 1600<<10 || n > 1700<<10 {
 			t.Errorf("got %d bytes, want the 100 entries and one copy of the last 3", n)
 		}
-		holdRecords(broker)
+		coordinate(wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: api.RedisStreamTopic, Queue: "q"})
 		<-time.After(10 * time.Second)
 		if n := topic.Bytes(); n > 100<<10 {
-			t.Errorf("got %d bytes after the queue moved on", n)
+			t.Errorf("got %d bytes after the queue was deleted", n)
 		}
 	})
 }
@@ -194,7 +185,7 @@ func TestSomeLogsAreNeverTrimmed(t *testing.T) {
 	for _, reason := range []string{"mapped topic", "feature level", "record without a key"} {
 		t.Run(reason, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				broker, topic := openTrimmableBroker(t), api.RedisStreamTopic
+				broker, topic := openBroker(t), api.RedisStreamTopic
 				cfg := Config{Service: serviceOf(broker)}
 				switch reason {
 				case "mapped topic":
@@ -236,7 +227,7 @@ func (b *countingBroker) Fetch(ctx context.Context, req logreader.FetchRequest) 
 
 func TestLoadSkipsRewrittenHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		broker := openTrimmableBroker(t)
+		broker := openBroker(t)
 		counting := &countingBroker{testBroker: broker}
 		c, fresh := newServer(t, Config{Service: serviceOf(broker)}), newServer(t, Config{Service: serviceOf(counting)})
 		synctest.Wait() // the clock stands still from here on, so the log is not trimmed
@@ -268,7 +259,7 @@ func TestWrongBaseHintIsIgnored(t *testing.T) {
 
 func TestIdleGroupsSurviveRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		broker := openTrimmableBroker(t)
+		broker := openBroker(t)
 		c := newServer(t, Config{Service: serviceOf(broker)})
 		c.fill()
 		settings := map[string]string{"retention-bytes": "128KiB", "segment-bytes": "64KiB"}
@@ -304,7 +295,7 @@ func (b distantBroker) Fetch(ctx context.Context, req logreader.FetchRequest) (l
 
 func TestBusyBrokerDoesNotStarveAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		broker := openTrimmableBroker(t)
+		broker := openBroker(t)
 		near := newServer(t, Config{Service: serviceOf(distantBroker{broker, 7 * time.Millisecond})})
 		far := newServer(t, Config{Service: serviceOf(distantBroker{broker, 30 * time.Millisecond})})
 		far.do("xadd s * f v")

@@ -23,7 +23,7 @@ var (
 	hour     = deadline / 24
 )
 
-func withDeadline(cfg *daemon.Config) { cfg.EraseDeadline = deadline }
+func withDeadline(cfg *daemon.Config) { cfg.Node.EraseDeadline = deadline }
 
 func onOneAndThreeNodes(t *testing.T, configure func(*daemon.Config), test func(*testing.T, *cluster)) {
 	for name, nodes := range map[string]int{"one node": 1, "three nodes": 3} {
