@@ -289,7 +289,7 @@ func TestKeylessRecordsSpreadOverRanges(t *testing.T) {
 	if err := p.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	d, err := r.node.DescribeTopic(t.Context(), "numbers")
+	d, err := r.node.Health.DescribeTopic(t.Context(), "numbers")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -77,6 +77,7 @@ func (b *Broker) assembleOperations(servers Servers) {
 	})
 	b.Roster = roster.New(roster.Config{
 		Self: self, Control: b.control, Members: b.members, RPC: b.rpc, Name: name, Cluster: b.cluster, Changed: &b.brokersChanged,
+		Clients: servers.Clients,
 	})
 
 	ops := clusterops.Config{
@@ -98,7 +99,7 @@ func (b *Broker) assembleOperations(servers Servers) {
 	b.Usage = health.NewUsageMeter(health.UsageConfig{
 		Self: self, Control: b.control, Topics: b.Topics, Members: b.members, Metrics: b.metrics, Balancer: b.balancer, RPC: b.rpc,
 		Name: name, Cluster: b.cluster, Tier: b.tier, Started: b.started, Disk: cfg.diskUsage, Recovery: b.Manifests.Status,
-		ErasureDelay: b.Eraser.Delay, Servers: installedServers{b},
+		ErasureDelay: b.Eraser.Delay, Servers: servers.Certificates,
 	})
 	b.Health = health.New(health.Config{
 		Self: self, Control: b.control, Topics: b.Topics, Members: b.members, Clock: b.clock, Store: b.store, Log: b.log, Name: name,

@@ -24,7 +24,7 @@ func TestReleasedBackupCopiesAllStateStoresFirst(t *testing.T) {
 		// Store 7 is missing, as it may be in a cluster with few groups and queues.
 		want := []string{stores[0], stores[3], stores[63], stores[8], statestore.Schedule, statestore.Dead, "Orders"}
 		for _, name := range want[:len(want)-1] {
-			if _, err := b.StateStore(t.Context(), name); err != nil {
+			if _, err := b.Host.StateStore(t.Context(), name); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -34,7 +34,7 @@ func TestReleasedBackupCopiesAllStateStoresFirst(t *testing.T) {
 		}
 		defer unpacker.Close()
 		request := func(q *quirev1.BackupCatalogRequest) (names []string) {
-			answer, err := b.BackupCatalog(t.Context(), q)
+			answer, err := b.Backups.BackupCatalog(t.Context(), q)
 			for i := 0; err == nil && i < len(answer.Chunks); i++ {
 				answer.Chunks[i], err = unpacker.DecodeAll(answer.Chunks[i], nil)
 			}
@@ -47,7 +47,7 @@ func TestReleasedBackupCopiesAllStateStoresFirst(t *testing.T) {
 			}
 			for topic := range state.After(catalog.Name{}) {
 				names = append(names, topic.Name.Short())
-				_, err := b.BackupRecords(t.Context(), &quirev1.BackupRecordsRequest{
+				_, err := b.Backups.BackupRecords(t.Context(), &quirev1.BackupRecordsRequest{
 					Topic: topic.ID[:], Log: uint64(topic.Ranges[0].ID), File: uint64(topic.Ranges[0].Open.ID),
 				})
 				if err != nil {

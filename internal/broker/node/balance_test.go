@@ -55,7 +55,7 @@ func load(t *testing.T, b *node.Broker, topic string, keys int) (stop func() (re
 // active returns the ranges of a topic that accept appends.
 func active(t *testing.T, b *node.Broker, topic string) (ranges []topics.RangeDescription) {
 	t.Helper()
-	d, err := b.DescribeTopic(t.Context(), topic)
+	d, err := b.Health.DescribeTopic(t.Context(), topic)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +124,7 @@ func TestHotKeyIsReportedNotSplit(t *testing.T) {
 		})
 		for _, n := range c.nodes {
 			eventually(t, "the cluster status ranks the topic", func() bool {
-				s, err := n.ClusterStatus(t.Context())
+				s, err := n.Health.ClusterStatus(t.Context())
 				return err == nil && len(s.Busiest) == 1 && s.Busiest[0].Topic == "t" && s.Busiest[0].HotKey && s.Busiest[0].Rate > 0
 			})
 		}
@@ -134,7 +134,7 @@ func TestHotKeyIsReportedNotSplit(t *testing.T) {
 			return len(ranges) == 1 && ranges[0].HotKey == nil && ranges[0].Rate == 0
 		})
 		eventually(t, "the cluster status omits the idle topic", func() bool {
-			s, err := b.ClusterStatus(t.Context())
+			s, err := b.Health.ClusterStatus(t.Context())
 			return err == nil && s.Busiest != nil && len(s.Busiest) == 0
 		})
 	})

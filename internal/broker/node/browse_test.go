@@ -126,7 +126,7 @@ func readForward(t *testing.T, b *node.Broker, req logreader.FetchRequest) (out 
 	t.Helper()
 	req.Topic, req.MaxRecords = "t", 50
 	for {
-		d, err := b.Fetch(t.Context(), req)
+		d, err := b.Logs.Fetch(t.Context(), req)
 		if err != nil {
 			t.Fatal(err)
 		}

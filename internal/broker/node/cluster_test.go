@@ -300,7 +300,7 @@ func TestClusterSurvivesPowerLoss(t *testing.T) {
 			t.Fatal("power loss dropped no records, so the test is vacuous")
 		}
 		produceAll(t, b, "weak", []string{"new"})
-		d, err := b.Fetch(t.Context(), logreader.FetchRequest{Topic: "weak", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: end}})
+		d, err := b.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "weak", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: end}})
 		if err != nil {
 			t.Fatal(err)
 		}

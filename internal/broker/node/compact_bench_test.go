@@ -37,7 +37,7 @@ func compaction(b *testing.B, perSecond int64) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if _, err := br.CreateTopic(context.Background(), "c", catalog.Cache, nil); err != nil {
+		if _, err := br.Tenants.CreateTopic(context.Background(), "c", catalog.Cache, nil); err != nil {
 			b.Fatal(err)
 		}
 		random := rand.New(rand.NewPCG(1, 2))
@@ -68,7 +68,7 @@ func compaction(b *testing.B, perSecond int64) {
 				b.Fatal(err)
 			}
 			for {
-				d, err := br.DescribeTopic(context.Background(), "c")
+				d, err := br.Health.DescribeTopic(context.Background(), "c")
 				if err != nil {
 					b.Fatal(err)
 				}

@@ -25,14 +25,14 @@ import (
 
 func createSmall(t testing.TB, b *node.Broker, name string, typ catalog.TopicType) {
 	t.Helper()
-	if _, err := b.CreateTopic(context.Background(), name, typ, map[string]string{"segment-bytes": "64KiB"}); err != nil {
+	if _, err := b.Tenants.CreateTopic(context.Background(), name, typ, map[string]string{"segment-bytes": "64KiB"}); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func bytesOf(t testing.TB, b *node.Broker, topic string) uint64 {
 	t.Helper()
-	d, err := b.DescribeTopic(context.Background(), topic)
+	d, err := b.Health.DescribeTopic(context.Background(), topic)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func read(t testing.TB, b *node.Broker, topic, cursor string, limit int) (list [
 		start = logreader.Start{}
 	}
 	for {
-		d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: topic, Start: start, MaxRecords: limit})
+		d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: topic, Start: start, MaxRecords: limit})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -131,7 +131,7 @@ func TestCompactedStreamShowsEachValueOnce(t *testing.T) {
 	for i := range keys {
 		put(t, b, "c", fmt.Sprintf("cold%02d", i), "cold"+pad)
 	}
-	d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "c", MaxRecords: keys / 2})
+	d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "c", MaxRecords: keys / 2})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +190,7 @@ func TestCaughtUpReaderSeesNoCompactionGap(t *testing.T) {
 		}
 		eventually(t, "a compacted cache", func() bool { return describe(t, b, "c").Start > start })
 	}
-	d, err := b.Fetch(t.Context(), logreader.FetchRequest{Topic: "c", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: all}})
+	d, err := b.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "c", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: all}})
 	if err != nil || d.Gap != nil || d.Records() != 0 {
 		t.Errorf("%d records and a gap of %+v, %v", d.Records(), d.Gap, err)
 	}
@@ -237,7 +237,7 @@ func TestParentLogIsDeletedAfterCompaction(t *testing.T) {
 		put(t, b, "c", "k1", all["k1"])
 	}
 	gone := func() bool {
-		d, err := b.DescribeTopic(t.Context(), "c")
+		d, err := b.Health.DescribeTopic(t.Context(), "c")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -300,7 +300,7 @@ func TestManualCompactionKeepsLiveData(t *testing.T) {
 		}
 	}
 	usage := func() topics.KeyUsage {
-		d, err := b.DescribeTopic(t.Context(), "n")
+		d, err := b.Health.DescribeTopic(t.Context(), "n")
 		if err != nil || d.Keys == nil {
 			t.Fatalf("%+v, %v", d, err)
 		}

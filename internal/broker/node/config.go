@@ -11,7 +11,9 @@ import (
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/access"
 	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/roster"
 	"github.com/quirelog/quire/internal/broker/tenants"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
@@ -103,6 +105,9 @@ type Config struct {
 type Servers struct {
 	// Quotas limits the storage of dead letters and delayed records.
 	Quotas coordinator.Quotas
+	// Clients lists and closes the client connections, and Certificates describes the authorities that they use.
+	Clients      roster.Clients
+	Certificates health.Servers
 }
 
 func (c Config) withDefaults() Config {

@@ -25,7 +25,7 @@ func TestFollowerAtEndHasAllAcknowledgedRecords(t *testing.T) {
 			var d logreader.Delivery
 			var err error
 			if i%4 < 2 {
-				d, err = follower.Fetch(t.Context(), logreader.FetchRequest{Topic: "t"})
+				d, err = follower.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t"})
 			} else {
 				s := subscribe(t, follower, logreader.SubscribeRequest{Topic: "t"})
 				s.Grant(100, 1<<20)
@@ -158,7 +158,7 @@ func TestSurvivorServesCommittedRecordsOnly(t *testing.T) {
 					{logreader.Start{}, 0},
 					{logreader.Start{Kind: logreader.StartTime, Time: 1}, 0},
 				} {
-					d, err := b.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: read.start})
+					d, err := b.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: read.start})
 					if err != nil || d.AtEnd {
 						t.Fatalf("fetch from %+v: AtEnd %v, %v; want records and no end", read.start, d.AtEnd, err)
 					}
@@ -166,7 +166,7 @@ func TestSurvivorServesCommittedRecordsOnly(t *testing.T) {
 					end = d.Cursor
 				}
 				for _, start := range []logreader.Start{{Kind: logreader.StartCursor, Cursor: end}, {Kind: logreader.StartEnd}} {
-					if _, err := b.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: start}); status.CodeOf(err) != status.Unavailable {
+					if _, err := b.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: start}); status.CodeOf(err) != status.Unavailable {
 						t.Errorf("fetch at the unconfirmed end: %v, want unavailable", err)
 					}
 				}

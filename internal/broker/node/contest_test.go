@@ -49,7 +49,7 @@ func TestOldLeaderDoesNotContestMerge(t *testing.T) {
 			eventually(t, "a merge", func() bool { return second.Topics.MergeTopic(t.Context(), "n") == nil })
 			close(merged)
 			others.Wait()
-			d, err := second.DescribeTopic(t.Context(), "n")
+			d, err := second.Health.DescribeTopic(t.Context(), "n")
 			if err != nil {
 				t.Fatal(err)
 			}

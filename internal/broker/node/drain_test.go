@@ -21,9 +21,9 @@ func big(n int) (values []string) {
 }
 
 // nodeOf returns the status of the named node and of the cluster.
-func nodeOf(t *testing.T, b *node.Broker, name string) (n health.NodeStatus, s node.ClusterStatus) {
+func nodeOf(t *testing.T, b *node.Broker, name string) (n health.NodeStatus, s health.ClusterStatus) {
 	t.Helper()
-	s, err := b.ClusterStatus(t.Context())
+	s, err := b.Health.ClusterStatus(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,10 +52,10 @@ func TestNodeIsDrainedAndRemoved(t *testing.T) {
 			create(t, b, fmt.Sprint("other", i), nil)
 			produceAll(t, b, fmt.Sprint("other", i), numbers(0, 1))
 		}
-		if err := b.RemoveNode(t.Context(), "n3"); status.CodeOf(err) != status.NodeNeeded {
+		if err := b.Nodes.RemoveNode(t.Context(), "n3"); status.CodeOf(err) != status.NodeNeeded {
 			t.Errorf("RemoveNode of an undrained node = %v, want node_needed", err)
 		}
-		if err := b.DrainNode(t.Context(), "n3", true); err != nil {
+		if err := b.Nodes.DrainNode(t.Context(), "n3", true); err != nil {
 			t.Fatal(err)
 		}
 		more := 0
@@ -67,7 +67,7 @@ func TestNodeIsDrainedAndRemoved(t *testing.T) {
 			n, _ := nodeOf(t, b, "n3")
 			return n.Draining && n.Leads+n.Copies == 0
 		})
-		if err := b.RemoveNode(t.Context(), "n3"); err != nil {
+		if err := b.Nodes.RemoveNode(t.Context(), "n3"); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-c.nodes[3].Refused(); status.CodeOf(err) != status.NodeLost {
@@ -81,7 +81,7 @@ func TestNodeIsDrainedAndRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, "all copies on three nodes", func() bool {
-			s, err := b.ClusterStatus(t.Context())
+			s, err := b.Health.ClusterStatus(t.Context())
 			return err == nil && len(s.Nodes) == 3 && s.UnhealthyTopics == 0
 		})
 		got, _ := readAll(t, b, "t", logreader.Start{}, len(want))
@@ -100,7 +100,7 @@ func TestOldSegmentsMoveToNewNodes(t *testing.T) {
 		produceAll(t, b, "t", want)
 		c.nodes = append(c.nodes, &member{fs: faultfs.New(faultfs.Config{})})
 		c.start(3)
-		if err := b.Rebalance(t.Context(), true); err != nil {
+		if err := b.Nodes.Rebalance(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the new node has its share", func() bool {

@@ -13,7 +13,7 @@ func TestDrainedNodeStaysEmptyWhenItCreatesTopics(t *testing.T) {
 			n, s := nodeOf(t, drained, "n1")
 			return n.Alive && s.Led
 		})
-		if err := drained.DrainNode(t.Context(), "n2", true); err != nil {
+		if err := drained.Nodes.DrainNode(t.Context(), "n2", true); err != nil {
 			t.Fatal(err)
 		}
 		for name, settings := range map[string]map[string]string{"replicated": nil, "single": {"replicas": "1"}} {
@@ -25,7 +25,7 @@ func TestDrainedNodeStaysEmptyWhenItCreatesTopics(t *testing.T) {
 			got, _ := readAll(t, c.nodes[0].Broker, name, logreader.Start{}, 0)
 			same(t, got, numbers(0, 3))
 		}
-		if err := c.nodes[0].RemoveNode(t.Context(), "n2"); err != nil {
+		if err := c.nodes[0].Nodes.RemoveNode(t.Context(), "n2"); err != nil {
 			t.Error(err)
 		}
 	})

@@ -36,11 +36,11 @@ func TestEndCursorIsCurrentDuringSplits(t *testing.T) {
 			if err := <-produceAsync(c.nodes[n%3].Broker, "t", keyed(fmt.Sprint("k", n%7), fmt.Sprint(n))); err.err != nil {
 				t.Fatal(err.err)
 			}
-			end, err := c.nodes[(n+1)%3].Resolve(t.Context(), "t", logreader.Start{Kind: logreader.StartEnd})
+			end, err := c.nodes[(n+1)%3].Logs.Resolve(t.Context(), "t", logreader.Start{Kind: logreader.StartEnd})
 			if err != nil {
 				t.Fatal(err)
 			}
-			d, err := c.nodes[n%3].Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: end.Encode()}})
+			d, err := c.nodes[n%3].Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: end.Encode()}})
 			if err != nil {
 				t.Fatal(err)
 			}

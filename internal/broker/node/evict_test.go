@@ -28,7 +28,7 @@ func roomFor(keys int64) func(*node.Config) {
 
 func createEvicting(t *testing.T, b *node.Broker, name string) {
 	t.Helper()
-	if _, err := b.CreateTopic(t.Context(), name, catalog.Cache, map[string]string{"when-full": "evict"}); err != nil {
+	if _, err := b.Tenants.CreateTopic(t.Context(), name, catalog.Cache, map[string]string{"when-full": "evict"}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -65,7 +65,7 @@ func TestFullCacheEvictsLeastRecentlyWrittenKeys(t *testing.T) {
 		for oldest > 0 && value(t, b, "c", scatteredKey(oldest-1)) == "v" {
 			oldest--
 		}
-		if s, err := b.ClusterStatus(t.Context()); offered-oldest < fit*3/4 || err != nil || len(s.Problems()) > 0 {
+		if s, err := b.Health.ClusterStatus(t.Context()); offered-oldest < fit*3/4 || err != nil || len(s.Problems()) > 0 {
 			t.Errorf("the newest %d keys are kept, with the problems %v and the error %v", offered-oldest, s.Problems(), err)
 		}
 		used := b.Topics.KeyIndexBytes()
@@ -122,8 +122,8 @@ func TestTenantCannotFillKeyMemoryOfAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, vfs.NewMem(), roomFor(200))
 		for _, name := range []string{"acme", "beta"} {
-			_, token, _ := b.AccessEntries()
-			if err := b.PutAccess(t.Context(), catalog.Access{Name: acl.TenantEntry + name, Value: new(acl.Identity).Encode()}, token); err != nil {
+			_, token, _ := b.Access.AccessEntries()
+			if err := b.Access.PutAccess(t.Context(), catalog.Access{Name: acl.TenantEntry + name, Value: new(acl.Identity).Encode()}, token); err != nil {
 				t.Fatal(err)
 			}
 			createKeyed(t, b, name+"/default/c", catalog.Cache)

@@ -28,7 +28,7 @@ func TestCacheOfShortLivedValuesStaysSmall(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		put(t, b, "c", "permanent", "v")
 		time.Sleep(2 * time.Second)
-		d, err := b.DescribeTopic(t.Context(), "c")
+		d, err := b.Health.DescribeTopic(t.Context(), "c")
 		if err != nil || d.Keys.Reclaimable < leader.MinDeadBytes {
 			t.Fatalf("after 4s the usage is %+v, want the expired values dead and sealed: %v", d.Keys, err)
 		}

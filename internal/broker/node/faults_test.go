@@ -36,7 +36,7 @@ func eventually(t *testing.T, what string, f func() bool) {
 
 func describe(t *testing.T, b *node.Broker, topic string) topics.RangeDescription {
 	t.Helper()
-	d, err := b.DescribeTopic(context.Background(), topic)
+	d, err := b.Health.DescribeTopic(context.Background(), topic)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +134,7 @@ func TestUnsyncedTopicReportsLostTail(t *testing.T) {
 		t.Fatal("power loss dropped no records, so the test is vacuous")
 	}
 	produceAll(t, b2, "weak", []string{"new"})
-	d, err := b2.Fetch(context.Background(), logreader.FetchRequest{Topic: "weak", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: weakEnd}})
+	d, err := b2.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "weak", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: weakEnd}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +170,7 @@ func TestRetentionByBytesKeepsNewestRecords(t *testing.T) {
 	}
 	produceAll(t, b, "t", list)
 	eventually(t, "retention", func() bool {
-		d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "t"})
+		d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "t"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -189,7 +189,7 @@ func TestTrimmedCursorGetsGap(t *testing.T) {
 	create(t, b, "t", map[string]string{"segment-bytes": "65536"})
 	filler := string(bytes.Repeat([]byte("x"), 1000))
 	produceAll(t, b, "t", []string{"v0" + filler, "v1" + filler, "v2" + filler})
-	d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", MaxRecords: 2})
+	d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", MaxRecords: 2})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +200,7 @@ func TestTrimmedCursorGetsGap(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "retention", func() bool { return describe(t, b, "t").Start > 100 })
-	d2, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}})
+	d2, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -229,7 +229,7 @@ func TestClockJumpDeletesNothing(t *testing.T) {
 		got, _ := readAll(t, b, "t", logreader.Start{}, 0)
 		same(t, got[:30], numbers(0, 30))
 		last := time.Time{}
-		d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "t"})
+		d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "t"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -263,7 +263,7 @@ func TestRepairedTopicReportsLostRecords(t *testing.T) {
 	b := open(t, fs)
 	create(t, b, "t", nil)
 	produceAll(t, b, "t", numbers(0, 50))
-	d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", MaxRecords: 20})
+	d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", MaxRecords: 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -286,7 +286,7 @@ func TestRepairedTopicReportsLostRecords(t *testing.T) {
 	gaps := uint64(0)
 	start := logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}
 	for {
-		d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Start: start})
+		d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Start: start})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -42,7 +42,7 @@ func TestFilterLimitsUncompressedResponseSize(t *testing.T) {
 	for _, f := range []logreader.Filter{{Key: []byte("a")}, {Prefix: []byte{}}, {}} {
 		n, start := 0, logreader.Start{}
 		for answers := 0; ; answers++ {
-			d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Start: start, Filter: f})
+			d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Start: start, Filter: f})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -106,7 +106,7 @@ func TestSmallFetchDoesNotSendWholeBatch(t *testing.T) {
 	}
 	n, start := 0, logreader.Start{}
 	for n < all {
-		d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Start: start, MaxRecords: 90})
+		d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Start: start, MaxRecords: 90})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -28,7 +28,7 @@ func TestLostNodeIsForgottenOnceUnused(t *testing.T) {
 		sealSegments(t, s.brokers["n3"], "only", 1)
 		s.stop("n3")
 		tasks.Pause(t.Context(), 3*time.Second)
-		if err := b.ForceRemoveNode(t.Context(), "n3"); err != nil {
+		if err := b.Nodes.ForceRemoveNode(t.Context(), "n3"); err != nil {
 			t.Fatal(err)
 		}
 		entries := func() int {
@@ -80,7 +80,7 @@ func TestFailedCopyIsRetriedWhenLinkReturns(t *testing.T) {
 			t.Fatal(err)
 		}
 		copier := s.brokers["n3"]
-		if err := source.DrainNode(t.Context(), "n1", true); err != nil {
+		if err := source.Nodes.DrainNode(t.Context(), "n1", true); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := source.Topics.AlterTopic(t.Context(), "t", map[string]string{"replicas": "2"}); err != nil {

@@ -124,7 +124,7 @@ func (s *site) joined(names ...string) (cluster string) {
 		if err := s.awaitJoin(name); err != nil || b.Ready() != nil {
 			s.t.Fatalf("%s has not joined: %v, ready: %v", name, err, b.Ready())
 		}
-		list, _ := b.Brokers()
+		list, _ := b.Roster.Brokers()
 		if cluster != "" && list.Cluster != cluster {
 			s.t.Fatalf("%s is in cluster %s, and %s in %s", names[0], cluster, name, list.Cluster)
 		}
@@ -139,7 +139,7 @@ func (s *site) waiting(names ...string) {
 	s.t.Helper()
 	tasks.Pause(s.t.Context(), 2*membership.DefaultFoundAfter)
 	for _, name := range names {
-		if list, _ := s.brokers[name].Brokers(); list.Cluster != "" || s.brokers[name].Ready() == nil {
+		if list, _ := s.brokers[name].Roster.Brokers(); list.Cluster != "" || s.brokers[name].Ready() == nil {
 			s.t.Fatalf("%s is in cluster %q, ready: %v", name, list.Cluster, s.brokers[name].Ready())
 		}
 	}
@@ -176,7 +176,7 @@ func TestIdenticalConfigurationFoundsOneCluster(t *testing.T) {
 		topics := someTopics(t, s.brokers["n2"], 1)
 		for _, name := range []string{"n1", "n2", "n3"} {
 			eventually(t, "three copies of everything", func() bool {
-				status, err := s.brokers[name].ClusterStatus(t.Context())
+				status, err := s.brokers[name].Health.ClusterStatus(t.Context())
 				return err == nil && status.UnhealthyTopics == 0
 			})
 			s.wipe(name)
@@ -199,7 +199,7 @@ func TestFounderKnowsClientAddressesBeforeOthersJoin(t *testing.T) {
 		if err := s.awaitJoin("n1"); err != nil {
 			t.Fatal(err)
 		}
-		if got := s.brokers["n1"].ClientAddresses(); !slices.Contains(got, "n2:4600") || !slices.Contains(got, "n3:4600") {
+		if got := s.brokers["n1"].Roster.ClientAddresses(); !slices.Contains(got, "n2:4600") || !slices.Contains(got, "n3:4600") {
 			t.Errorf("client addresses: %v", got)
 		}
 	})

@@ -32,7 +32,7 @@ func withFullCache(t *testing.T, ttl time.Duration, keyBytes int, test func(*tes
 	synctest.Test(t, func(t *testing.T) {
 		c := &fullCache{t: t, keyBytes: keyBytes, disk: faultfs.New(faultfs.Config{Capacity: 6 << 20})}
 		c.start()
-		if _, err := c.CreateTopic(t.Context(), "c", catalog.Cache, nil); err != nil {
+		if _, err := c.Tenants.CreateTopic(t.Context(), "c", catalog.Cache, nil); err != nil {
 			t.Fatal(err)
 		}
 		for err := error(nil); status.CodeOf(err) != status.DiskFull; {

@@ -46,7 +46,7 @@ func historyOf(t testing.TB, b *node.Broker, topic, key string) (list []string) 
 	t.Helper()
 	start := logreader.Start{}
 	for {
-		d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: topic, Start: start, Filter: logreader.Filter{Key: []byte(key)}})
+		d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: topic, Start: start, Filter: logreader.Filter{Key: []byte(key)}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -15,13 +15,13 @@ import (
 )
 
 // awaitInSync waits for a node as a rolling upgrade does, and returns the cluster's status at that moment.
-func (s *site) awaitInSync(name string) node.ClusterStatus {
+func (s *site) awaitInSync(name string) health.ClusterStatus {
 	s.t.Helper()
 	if err := s.awaitJoin(name); err != nil {
 		s.t.Fatalf("%s has not joined: %v", name, err)
 	}
 	for deadline := time.Now().Add(time.Minute); ; tasks.Pause(s.t.Context(), 20*time.Millisecond) {
-		err := s.brokers[name].InSync(s.t.Context())
+		err := s.brokers[name].Health.InSync(s.t.Context())
 		if err == nil {
 			break
 		}
@@ -29,7 +29,7 @@ func (s *site) awaitInSync(name string) node.ClusterStatus {
 			s.t.Fatalf("%s is not in sync: %v", name, err)
 		}
 	}
-	status, err := s.brokers[name].ClusterStatus(s.t.Context())
+	status, err := s.brokers[name].Health.ClusterStatus(s.t.Context())
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestInSyncNeedsMajorityButNotDeadNodes(t *testing.T) {
 		tasks.Pause(t.Context(), 2*time.Second)
 		limited, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if ready, inSync := s.brokers["n2"].Ready(), s.brokers["n2"].InSync(limited); ready != nil || inSync == nil {
+		if ready, inSync := s.brokers["n2"].Ready(), s.brokers["n2"].Health.InSync(limited); ready != nil || inSync == nil {
 			t.Fatalf("a member without a majority must be ready but not in sync, got %v and %v", ready, inSync)
 		}
 
@@ -150,13 +150,13 @@ func TestNodeInSyncIgnoresCopiesOfOtherNodes(t *testing.T) {
 		})
 		healthy, copying, ctx := s.brokers["n2"], s.brokers["n3"], t.Context()
 		deadline := time.Now().Add(20 * time.Second)
-		for healthy.NodeInSync(ctx) != nil || healthy.InSync(ctx) == nil {
+		for healthy.Health.NodeInSync(ctx) != nil || healthy.Health.InSync(ctx) == nil {
 			if tasks.Pause(ctx, 20*time.Millisecond); time.Now().After(deadline) {
 				t.Fatal("the healthy node was never ready while the other one copied")
 			}
 		}
 		s.awaitInSync("n3")
-		if err := copying.NodeInSync(t.Context()); err != nil {
+		if err := copying.Health.NodeInSync(t.Context()); err != nil {
 			t.Error(err)
 		}
 	})

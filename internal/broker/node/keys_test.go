@@ -19,7 +19,7 @@ import (
 
 func createKeyed(t testing.TB, b *node.Broker, name string, typ catalog.TopicType) {
 	t.Helper()
-	if _, err := b.CreateTopic(context.Background(), name, typ, nil); err != nil {
+	if _, err := b.Tenants.CreateTopic(context.Background(), name, typ, nil); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -261,7 +261,7 @@ func TestConditionFailureRequiresQuorum(t *testing.T) {
 func TestCountersHaveNoRetention(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	old := map[string]string{"retention-age": "1h"}
-	if _, err := b.CreateTopic(t.Context(), "n", catalog.Counter, old); status.CodeOf(err) != status.InvalidArgument {
+	if _, err := b.Tenants.CreateTopic(t.Context(), "n", catalog.Counter, old); status.CodeOf(err) != status.InvalidArgument {
 		t.Errorf("CreateTopic = %v, want invalid_argument", err)
 	}
 	createKeyed(t, b, "n", catalog.Counter)

@@ -216,7 +216,7 @@ func TestKeyWritesRequireFeature(t *testing.T) {
 		}
 	})
 	eventually(t, "the node in its cluster", func() bool {
-		s, err := b.ClusterStatus(t.Context())
+		s, err := b.Health.ClusterStatus(t.Context())
 		return err == nil && len(s.Nodes) == 1 && b.Topics.Level() == 1
 	})
 	createKeyed(t, b, "c", catalog.Cache)

@@ -70,10 +70,10 @@ func (s *largeSite) crash(victims []int) {
 }
 
 // awaitHealthy waits until all nodes are live members and all topics have their copies, and returns that status.
-func (s *largeSite) awaitHealthy(through *node.Broker) node.ClusterStatus {
+func (s *largeSite) awaitHealthy(through *node.Broker) health.ClusterStatus {
 	s.t.Helper()
 	for began := time.Now(); ; tasks.Pause(s.t.Context(), 500*time.Millisecond) {
-		status, err := through.ClusterStatus(s.t.Context())
+		status, err := through.Health.ClusterStatus(s.t.Context())
 		joining := slices.ContainsFunc(status.Nodes, func(n health.NodeStatus) bool { return !n.Alive || n.Role == health.RoleNone })
 		if err == nil && status.Led && len(status.Nodes) == len(s.names) && !joining && status.UnhealthyTopics == 0 {
 			s.t.Logf("healthy after %v of simulated time", time.Since(began))

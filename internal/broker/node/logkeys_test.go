@@ -202,7 +202,7 @@ func TestNewReadingsRequireUpgradedCluster(t *testing.T) {
 			t.Errorf("appends and gets must work at every level: %v", err)
 		}
 		createKeyed(t, b, "c", catalog.Cache)
-		if _, err := b.QueueTopic("c"); status.CodeOf(err) != status.NotSupported {
+		if _, err := b.Host.QueueTopic("c"); status.CodeOf(err) != status.NotSupported {
 			t.Errorf("a queue on a cache: %v, want not_supported", err)
 		}
 		for name, value := range map[string]string{"when-full": "evict", "compact-after": "1h"} {

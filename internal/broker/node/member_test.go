@@ -13,7 +13,7 @@ import (
 func TestMemberDirectoryRequiresClusterConfig(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		eventually(t, "three members", func() bool {
-			s, err := c.nodes[2].ClusterStatus(t.Context())
+			s, err := c.nodes[2].Health.ClusterStatus(t.Context())
 			return err == nil && len(s.Nodes) == 3
 		})
 		create(t, c.nodes[2].Broker, "t", nil)

@@ -109,7 +109,7 @@ func TestSubscriptionLosesNothingWhileWaitingForMemory(t *testing.T) {
 	}
 	produceAll(t, b, "t", want)
 	memory := &contendedMemory{}
-	s, err := b.Subscribe(t.Context(), logreader.SubscribeRequest{Topic: "t", Memory: memory})
+	s, err := b.Logs.Subscribe(t.Context(), logreader.SubscribeRequest{Topic: "t", Memory: memory})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 // scrape returns the value of each counter and gauge, by name followed by the label values.
 func scrape(t *testing.T, b *node.Broker) map[string]float64 {
 	t.Helper()
-	families, err := b.Registry().(prometheus.Gatherer).Gather()
+	families, err := b.Host.Registry().(prometheus.Gatherer).Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func TestMetricsShowDeadNodesAndLostQuorum(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		survivor := c.nodes[0].Broker
 		eventually(t, "three voters", func() bool {
-			s, err := survivor.ClusterStatus(t.Context())
+			s, err := survivor.Health.ClusterStatus(t.Context())
 			return err == nil && len(s.Vnodes[0].Voters) == 3
 		})
 		create(t, survivor, "t", nil)
@@ -93,8 +93,8 @@ func TestMetricsShowDeadNodesAndLostQuorum(t *testing.T) {
 func TestSingleBrokerReportsHealthAndTenantStorage(t *testing.T) {
 	b := open(t, faultfs.New(faultfs.Config{}))
 	tenant := acl.Identity{Quota: acl.Quota{acl.Storage: 1 << 20}}
-	_, token, _ := b.AccessEntries()
-	if err := b.PutAccess(t.Context(), catalog.Access{Name: acl.TenantEntry + "acme", Value: tenant.Encode()}, token); err != nil {
+	_, token, _ := b.Access.AccessEntries()
+	if err := b.Access.PutAccess(t.Context(), catalog.Access{Name: acl.TenantEntry + "acme", Value: tenant.Encode()}, token); err != nil {
 		t.Fatal(err)
 	}
 	const topic = "acme/default/t"
@@ -113,14 +113,14 @@ func TestLastBackupTimeSurvivesRestart(t *testing.T) {
 	b := open(t, fs)
 	awaitMetrics(t, b, map[string]float64{metric: 0})
 	before := b.Now()
-	if _, err := b.BackupCatalog(t.Context(), &quirev1.BackupCatalogRequest{Completed: true}); err != nil {
+	if _, err := b.Backups.BackupCatalog(t.Context(), &quirev1.BackupCatalogRequest{Completed: true}); err != nil {
 		t.Fatal(err)
 	}
 	recorded := scrape(t, b)[metric]
 	if recorded < float64(before)/1e6 || recorded > float64(b.Now())/1e6 {
 		t.Errorf("the backup time is %f, want the time of the request, %f", recorded, float64(before)/1e6)
 	}
-	if entries, _, _ := b.AccessEntries(); len(entries) != 0 {
+	if entries, _, _ := b.Access.AccessEntries(); len(entries) != 0 {
 		t.Errorf("the backup time appears among the access entries: %v", entries)
 	}
 	if err := b.Close(); err != nil {
@@ -143,6 +143,6 @@ func TestDamageFoundByReadIsCounted(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitMetrics(t, b, map[string]float64{"quire_damaged_segments_total": 0})
-	_, _ = b.Fetch(t.Context(), logreader.FetchRequest{Topic: "t"}) // it may return the records before the damage
+	_, _ = b.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t"}) // it may return the records before the damage
 	awaitMetrics(t, b, map[string]float64{"quire_damaged_segments_total": 1, "quire_scrub_damage_total": 0})
 }

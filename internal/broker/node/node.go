@@ -10,9 +10,9 @@ import (
 	"context"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/access"
@@ -97,8 +97,7 @@ type Broker struct {
 	tier *tier.Tier
 
 	rpc       *rpc.Endpoint
-	clients   atomic.Value // the ClientHandler that SetClientHandler installs
-	started   time.Time    // when the traffic counters began
+	started   time.Time // when the traffic counters began
 	memoryUse memoryUse
 
 	closeOnce sync.Once
@@ -155,6 +154,14 @@ func (b *Broker) Ready() error {
 
 // CheckInService returns an unavailable error with the cause if the cluster has taken this node out of service.
 func (b *Broker) CheckInService() error { return b.cluster.CheckInService() }
+
+// Degraded reports whether clients should prefer another node; see membership.Members.Degraded.
+func (b *Broker) Degraded() bool { return b.members.Degraded() }
+
+// RequireFeature returns not_supported unless all nodes support f. what names the rejected operation in the message.
+func (b *Broker) RequireFeature(f feature.Feature, what string) error {
+	return b.members.Level().Require(f, what)
+}
 
 // HandOver transfers this node's ranges, groups and queues to other nodes before a shutdown; see clusterops.Handover.HandOver.
 func (b *Broker) HandOver(ctx context.Context) { b.handover.HandOver(ctx) }

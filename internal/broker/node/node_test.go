@@ -40,7 +40,7 @@ func open(t testing.TB, fs vfs.FS, change ...func(*node.Config)) *node.Broker {
 
 func create(t testing.TB, b *node.Broker, name string, settings map[string]string) {
 	t.Helper()
-	if _, err := b.CreateTopic(context.Background(), name, catalog.Log, settings); err != nil {
+	if _, err := b.Tenants.CreateTopic(context.Background(), name, catalog.Log, settings); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -90,7 +90,7 @@ func readAll(t testing.TB, b *node.Broker, topic string, start logreader.Start, 
 	t.Helper()
 	var out []string
 	for {
-		d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: topic, Start: start, MaxRecords: max})
+		d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: topic, Start: start, MaxRecords: max})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -139,7 +139,7 @@ func TestCursorSurvivesRollsAndRestarts(t *testing.T) {
 		}
 		same(t, got, want)
 		cursor = logreader.Start{Kind: logreader.StartCursor, Cursor: token}
-		d, err := b.DescribeTopic(context.Background(), "orders")
+		d, err := b.Health.DescribeTopic(context.Background(), "orders")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -185,7 +185,7 @@ func TestLongPollWakesOnFirstRecord(t *testing.T) {
 	create(t, b, "t", nil)
 	got := make(chan []string)
 	go func() {
-		d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartEnd}, Wait: time.Minute})
+		d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartEnd}, Wait: time.Minute})
 		if err != nil {
 			t.Error(err)
 		}
@@ -216,7 +216,7 @@ func TestCursorErrorsDistinguishDeletedTopics(t *testing.T) {
 	_, token := readAll(t, b, "t", logreader.Start{}, 0)
 	cursor := logreader.Start{Kind: logreader.StartCursor, Cursor: token}
 	fetch := func(topic string, s logreader.Start) error {
-		_, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: topic, Start: s})
+		_, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: topic, Start: s})
 		return err
 	}
 	if c := status.CodeOf(fetch("other", cursor)); c != status.CursorInvalid {

@@ -11,7 +11,6 @@ import (
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/metrics"
 	"github.com/quirelog/quire/internal/broker/repair"
-	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/tier"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -50,7 +49,6 @@ func Open(cfg Config) (*Broker, error) {
 		HistoryBytes: cfg.Memory.Positions, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
 	})
 	b.rpc = b.Topics.RPC()
-	b.registerHandlers()
 	b.writeLoops.Commit = b.Topics.CommitInLoop
 	b.Topics.ReadCache().LimitShared(cfg.Memory.SharedReads)
 	b.tier = b.newTier()
@@ -93,13 +91,6 @@ func Open(cfg Config) (*Broker, error) {
 	b.log.Info("store open", "store", store.Identity(), "segments", r.Segments, "topics", served,
 		"replayed_rounds", r.Rounds, "replayed_bytes", r.Replayed, "kept_bytes", r.Kept, "torn_bytes", r.Torn, "took", r.Took)
 	return b, nil
-}
-
-// registerHandlers registers the methods that other nodes call on the broker as a whole.
-func (b *Broker) registerHandlers() {
-	rpc.MissingSegments.HandleWithPayload(b.rpc, b.handleMissing)
-	rpc.ListClients.Handle(b.rpc, b.handleListClients)
-	rpc.CloseClient.Handle(b.rpc, b.handleCloseClient)
 }
 
 // newCluster creates the broker's cluster membership. Open starts it later.

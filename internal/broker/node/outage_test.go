@@ -19,7 +19,7 @@ func TestAllBrokersResolveSameEnd(t *testing.T) {
 		create(t, c.nodes[0].Broker, "t", nil)
 		produceAll(t, c.nodes[0].Broker, "t", numbers(0, 20))
 		end := func(m *member) logreader.Start {
-			d, err := m.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartEnd}})
+			d, err := m.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartEnd}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -72,7 +72,7 @@ func TestRecoveryWaitsForOfflineReplica(t *testing.T) {
 		}
 		eventually(t, "a segment on three stores", func() bool {
 			_ = c.nodes[0].Topics.RestripeTopic(t.Context(), "n")
-			s, err := c.nodes[0].ClusterStatus(t.Context())
+			s, err := c.nodes[0].Health.ClusterStatus(t.Context())
 			return err == nil && len(s.Unhealthy) == 1 && s.Unhealthy[0].UnderReplicated == 0
 		})
 		if err := c.nodes[0].Close(); err != nil {
@@ -185,7 +185,7 @@ func TestFullMajorityReportsDiskFull(t *testing.T) {
 				t.Errorf("another append: %v", err)
 			}
 		}
-		s, err := c.nodes[0].ClusterStatus(t.Context())
+		s, err := c.nodes[0].Health.ClusterStatus(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -53,7 +53,7 @@ func TestOutdatedDirectoryIsRejected(t *testing.T) {
 		last.fs = faultfs.New(faultfs.Config{})
 		c.start(2)
 		eventually(t, "all copies, with an empty directory", func() bool {
-			s, err := b.ClusterStatus(t.Context())
+			s, err := b.Health.ClusterStatus(t.Context())
 			return err == nil && len(s.Nodes) == 3 && s.UnhealthyTopics == 0
 		})
 		got, _ := readAll(t, last.Broker, "t", logreader.Start{}, 40)

@@ -55,13 +55,13 @@ func readParts(t *testing.T, seed uint64) {
 	ctx := context.Background()
 	written := mixed{map[string]int{}, rand.New(rand.NewPCG(seed, 4))}
 	rng := written.rng
-	at, err := b.Resolve(ctx, "t", logreader.Start{})
+	at, err := b.Logs.Resolve(ctx, "t", logreader.Start{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	seen, keyless := tally{}, map[string]bool{}
 	read := func(share cursors.Cursor, max int) cursors.Cursor {
-		d, err := b.Fetch(ctx, logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: share.Encode()}, MaxRecords: max})
+		d, err := b.Logs.Fetch(ctx, logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: share.Encode()}, MaxRecords: max})
 		if err != nil || d.Gap != nil {
 			t.Fatalf("%v, %v", d.Gap, err)
 		}
@@ -147,7 +147,7 @@ func TestParentReaderSeesChildCopies(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "ranges that have lost their beginning", func() bool {
-		d, err := b.DescribeTopic(t.Context(), "c")
+		d, err := b.Health.DescribeTopic(t.Context(), "c")
 		return err == nil && d.Ranges[1].Start > 0 && d.Ranges[2].Start > 0
 	})
 	at, err := cursors.Decode(all)
@@ -195,10 +195,10 @@ func TestReadFromBeginningHasNoGap(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "retention", func() bool {
-		d, err := b.DescribeTopic(t.Context(), "t")
+		d, err := b.Health.DescribeTopic(t.Context(), "t")
 		return err == nil && max(d.Ranges[1].Start, d.Ranges[2].Start) > 0
 	})
-	if d, err := b.Fetch(t.Context(), logreader.FetchRequest{Topic: "t"}); err != nil || d.Gap != nil {
+	if d, err := b.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t"}); err != nil || d.Gap != nil {
 		t.Errorf("a gap of %+v, %v", d.Gap, err)
 	}
 }

@@ -15,7 +15,7 @@ func TestDeadNodeFreezesFewRangesAtOnce(t *testing.T) {
 	inCluster(t, 4, func(t *testing.T, c *testCluster) {
 		const topics, rollsPerNode = 200, 16
 		b := c.nodes[0].Broker
-		eventually(t, "all nodes are live members", func() bool { return c.nodes[3].InSync(t.Context()) == nil })
+		eventually(t, "all nodes are live members", func() bool { return c.nodes[3].Health.InSync(t.Context()) == nil })
 		for i := range topics {
 			create(t, b, fmt.Sprint("t", i), nil)
 			produceAll(t, b, fmt.Sprint("t", i), numbers(0, 1))
@@ -48,7 +48,7 @@ func TestDeadNodeFreezesFewRangesAtOnce(t *testing.T) {
 		resume1()
 		resume2()
 		eventually(t, "three live replicas of every open segment", func() bool {
-			s, err := b.ClusterStatus(t.Context())
+			s, err := b.Health.ClusterStatus(t.Context())
 			return err == nil && !slices.ContainsFunc(s.Unhealthy, func(h health.TopicHealth) bool { return h.UnderReplicated > 0 })
 		})
 	})

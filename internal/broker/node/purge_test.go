@@ -81,7 +81,7 @@ func TestExpiredValuesLeaveDiskOfIdleCacheAfterRestart(t *testing.T) {
 		}
 		b = open(t, fs, everySecond)
 		tasks.Pause(t.Context(), time.Minute)
-		d, err := b.DescribeTopic(t.Context(), "c")
+		d, err := b.Health.DescribeTopic(t.Context(), "c")
 		if err != nil || d.Keys.Live+d.Keys.Dead > 10_000 || value(t, b, "c", "permanent") != "v" {
 			t.Errorf("the cache uses %+v, error %v", d.Keys, err)
 		}
@@ -93,7 +93,7 @@ func TestFullKeyMemoryRejectsOnlyNewKeys(t *testing.T) {
 		b := open(t, vfs.NewMem(), everySecond, func(c *node.Config) { c.KeyIndexBytes = 6600 })
 		expectProblems := func(want ...string) {
 			t.Helper()
-			s, err := b.ClusterStatus(t.Context())
+			s, err := b.Health.ClusterStatus(t.Context())
 			var got []string
 			for _, p := range s.Problems() {
 				got = append(got, p.Kind)
@@ -117,7 +117,7 @@ func TestFullKeyMemoryRejectsOnlyNewKeys(t *testing.T) {
 		expectProblems("key_memory_full")
 		expectAppend("new", status.LimitReached)
 		expectAppend("old", "")
-		store, err := b.StateStore(t.Context(), statestore.Readers)
+		store, err := b.Host.StateStore(t.Context(), statestore.Readers)
 		if err == nil {
 			err = store.WriteInOrder([]leader.KeyWrite{{Key: []byte("a new queue"), Value: []byte("v")}})[0].Err
 		}

@@ -37,7 +37,7 @@ func loseMostNodes(t *testing.T, vnodes int) {
 		produceAll(t, c.nodes[1].Broker, "half", want)
 		put(t, b, "c", "k", "v")
 		eventually(t, "all copies", func() bool {
-			s, err := c.nodes[2].ClusterStatus(t.Context())
+			s, err := c.nodes[2].Health.ClusterStatus(t.Context())
 			return err == nil && len(s.Nodes) == 3 && s.UnhealthyTopics == 0 && !slices.ContainsFunc(s.Vnodes, func(v clusterops.VnodeStatus) bool { return !v.Led })
 		})
 		sealed := uint64(0) // only sealed segments have a known record count after the loss
@@ -81,7 +81,7 @@ func loseMostNodes(t *testing.T, vnodes int) {
 			eventually(t, "an append to "+topic, func() bool { return produce(last.Broker, topic, "new") == nil })
 			told, start := uint64(0), logreader.Start{}
 			for records := 0; records == 0; {
-				d, err := last.Fetch(t.Context(), logreader.FetchRequest{Topic: topic, Start: start})
+				d, err := last.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: topic, Start: start})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -99,7 +99,7 @@ func loseMostNodes(t *testing.T, vnodes int) {
 			c.start(i)
 		}
 		eventually(t, "all copies on three nodes", func() bool {
-			s, err := last.ClusterStatus(t.Context())
+			s, err := last.Health.ClusterStatus(t.Context())
 			return err == nil && s.Led && len(s.Nodes) == 3 && s.UnhealthyTopics == 0
 		})
 	})

@@ -14,7 +14,7 @@ func TestStateStoreVersionsIncreaseAfterRecoveryFromStaleCatalog(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		write := func(m *member) (version keyindex.Version) {
 			eventually(t, "a write to the state store", func() bool {
-				store, err := m.StateStore(t.Context(), statestore.Readers)
+				store, err := m.Host.StateStore(t.Context(), statestore.Readers)
 				if err != nil {
 					return false
 				}

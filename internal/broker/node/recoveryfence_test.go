@@ -72,7 +72,7 @@ func (b *recoverableBroker) expectRecoverable() {
 
 func (b *recoverableBroker) recovery() *quirev1.RecoveryStatus {
 	b.t.Helper()
-	s, err := b.ClusterStatus(b.t.Context())
+	s, err := b.Health.ClusterStatus(b.t.Context())
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func TestOldCopyCannotReplaceRecoveryPoint(t *testing.T) {
 
 		// The rollback was deliberate.
 		old.start()
-		if _, err := old.AdoptBucket(t.Context(), &quirev1.AdoptBucketRequest{Force: true}); err != nil {
+		if _, err := old.Bucket.AdoptBucket(t.Context(), &quirev1.AdoptBucketRequest{Force: true}); err != nil {
 			t.Fatal(err)
 		}
 		old.add(2)

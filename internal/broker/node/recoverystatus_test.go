@@ -33,7 +33,7 @@ func TestPartialManifestsAreReportedAndKeepLastCompleteOne(t *testing.T) {
 			}
 		}
 		for _, m := range c.nodes[:2] {
-			s, err := m.ClusterStatus(t.Context())
+			s, err := m.Health.ClusterStatus(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -41,7 +41,7 @@ func TestPartialManifestsAreReportedAndKeepLastCompleteOne(t *testing.T) {
 				return p.Kind == "recovery_partial" && strings.Contains(p.Cause, "scratch")
 			})
 			if r := s.Bucket.Recovery; !named || s.Bucket.Healthy || time.UnixMicro(r.CompleteUs).Sub(stopped).Abs() > manifestInterval {
-				t.Errorf("%s reports %v and the problems %v", m.NodeName(), s.Bucket, s.Problems())
+				t.Errorf("%s reports %v and the problems %v", m.Host.NodeName(), s.Bucket, s.Problems())
 			}
 		}
 		list, _, err := archive.RecoveryOf(bucket, c.nodes[0].BucketRecord().Owner).List(t.Context())
@@ -50,7 +50,7 @@ func TestPartialManifestsAreReportedAndKeepLastCompleteOne(t *testing.T) {
 		}
 		c.start(2)
 		eventually(t, "a complete manifest", func() bool {
-			s, err := c.nodes[1].ClusterStatus(t.Context())
+			s, err := c.nodes[1].Health.ClusterStatus(t.Context())
 			return err == nil && s.Bucket.Healthy && s.Bucket.Recovery.StaleTopicCount == 0
 		})
 	})

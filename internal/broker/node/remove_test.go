@@ -28,30 +28,30 @@ func TestDeadNodeIsRemoved(t *testing.T) {
 		}
 		healthy := func(nodes int) func() bool {
 			return func() bool {
-				s, err := b.ClusterStatus(t.Context())
+				s, err := b.Health.ClusterStatus(t.Context())
 				return err == nil && s.Led && len(s.Nodes) == nodes && s.UnhealthyTopics == 0
 			}
 		}
 		eventually(t, "all copies", healthy(3))
-		if err := b.RemoveNode(t.Context(), "n2"); status.CodeOf(err) != status.NodeNeeded {
+		if err := b.Nodes.RemoveNode(t.Context(), "n2"); status.CodeOf(err) != status.NodeNeeded {
 			t.Errorf("RemoveNode of a live node = %v, want node_needed", err)
 		}
-		if err := b.RemoveNode(t.Context(), "n9"); status.CodeOf(err) != status.InvalidArgument {
+		if err := b.Nodes.RemoveNode(t.Context(), "n9"); status.CodeOf(err) != status.InvalidArgument {
 			t.Errorf("RemoveNode of an unknown node = %v, want invalid_argument", err)
 		}
 		if err := c.nodes[2].Close(); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the only copy of a topic is missed", func() bool {
-			err := b.RemoveNode(t.Context(), "n2")
+			err := b.Nodes.RemoveNode(t.Context(), "n2")
 			return status.CodeOf(err) == status.NodeNeeded && strings.Contains(err.Error(), "single")
 		})
 		if err := b.Topics.DeleteTopic(t.Context(), "single"); err != nil {
 			t.Fatal(err)
 		}
 		// One of two replicas is not a majority, so the leader must first roll to a segment on another node.
-		eventually(t, "the node is removed", func() bool { return b.RemoveNode(t.Context(), "n2") == nil })
-		if err := b.RemoveNode(t.Context(), "n2"); err != nil {
+		eventually(t, "the node is removed", func() bool { return b.Nodes.RemoveNode(t.Context(), "n2") == nil })
+		if err := b.Nodes.RemoveNode(t.Context(), "n2"); err != nil {
 			t.Errorf("second RemoveNode = %v, want no error", err)
 		}
 		eventually(t, "all copies are on two nodes", healthy(2))
@@ -73,11 +73,11 @@ func TestReplicasSettingDoesNotCountRemovedNodes(t *testing.T) {
 		b := c.nodes[0].Broker
 		create(t, b, "t", nil)
 		create(t, b, "five", map[string]string{"replicas": "5"})
-		eventually(t, "the voters are settled", func() bool { return b.InSync(t.Context()) == nil })
+		eventually(t, "the voters are settled", func() bool { return b.Health.InSync(t.Context()) == nil })
 		if err := c.nodes[2].Close(); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the node is removed", func() bool { return b.ForceRemoveNode(t.Context(), "n2") == nil })
+		eventually(t, "the node is removed", func() bool { return b.Nodes.ForceRemoveNode(t.Context(), "n2") == nil })
 
 		five := map[string]string{"replicas": "5"}
 		if _, err := b.Topics.AlterTopic(t.Context(), "t", five); status.CodeOf(err) != status.NotSupported {

@@ -29,6 +29,13 @@ func (b *Broker) newRepairer() *repair.Repairer {
 		_, bytes := r.Backlog()
 		return float64(bytes)
 	})
+	rpc.MissingSegments.HandleWithPayload(b.rpc, func(ctx context.Context, _ *peerpb.Done) (*peerpb.Done, []byte, error) {
+		// Sync first, so that the response covers every segment that the caller knows of.
+		if err := b.control.Barrier(ctx); err != nil {
+			return nil, nil, err
+		}
+		return &peerpb.Done{}, r.EncodeMissing(), nil
+	})
 	return r
 }
 
@@ -36,13 +43,4 @@ func (b *Broker) newRepairer() *repair.Repairer {
 func (b *Broker) fetchMissing(ctx context.Context, store ident.StoreID) ([]byte, error) {
 	_, list, err := rpc.MissingSegments.CallForPayload(ctx, b.rpc, store, &peerpb.Done{})
 	return list, err
-}
-
-// handleMissing returns the list of segments that this store lacks.
-func (b *Broker) handleMissing(ctx context.Context, _ *peerpb.Done) (*peerpb.Done, []byte, error) {
-	// Sync first, so that the response covers every segment that the caller knows of.
-	if err := b.control.Barrier(ctx); err != nil {
-		return nil, nil, err
-	}
-	return &peerpb.Done{}, b.repairer.EncodeMissing(), nil
 }

@@ -35,7 +35,7 @@ func TestRepairFetchesMissedSegments(t *testing.T) {
 		whole := func(what string, at int) {
 			t.Helper()
 			eventually(t, what, func() bool {
-				s, err := c.nodes[at].ClusterStatus(t.Context())
+				s, err := c.nodes[at].Health.ClusterStatus(t.Context())
 				return err == nil && s.Led && len(s.Nodes) == 3 && s.UnhealthyTopics == 0
 			})
 		}
@@ -73,7 +73,7 @@ func TestDamagedReplicasAreRepaired(t *testing.T) {
 			}
 		}
 		eventually(t, "all copies", func() bool {
-			s, err := c.nodes[0].ClusterStatus(t.Context())
+			s, err := c.nodes[0].Health.ClusterStatus(t.Context())
 			return err == nil && s.Led && len(s.Nodes) == 3 && s.UnhealthyTopics == 0
 		})
 		segments := describe(t, c.nodes[0].Broker, "t").Segments
@@ -103,7 +103,7 @@ func TestDamagedReplicasAreRepaired(t *testing.T) {
 		got, _ := readAll(t, damaged.Broker, "t", logreader.Start{}, len(want))
 		same(t, got, want)
 		eventually(t, "the damage is made good", func() bool {
-			s, err := c.nodes[0].ClusterStatus(t.Context())
+			s, err := c.nodes[0].Health.ClusterStatus(t.Context())
 			return err == nil && s.Led && len(s.Nodes) == 3 && s.UnhealthyTopics == 0 && len(damaged.Missing()) == 0
 		})
 		if err := damaged.Close(); err != nil {
@@ -129,7 +129,7 @@ func TestRaisedReplicaCountAppliesToOldSegments(t *testing.T) {
 			t.Fatal(err)
 		}
 		copied := func() bool {
-			s, err := b.ClusterStatus(t.Context())
+			s, err := b.Health.ClusterStatus(t.Context())
 			return err == nil && s.Led && !slices.ContainsFunc(s.Unhealthy, func(h health.TopicHealth) bool { return h.UnderReplicatedSegments > 0 })
 		}
 		for _, replicas := range []string{"2", "3"} {

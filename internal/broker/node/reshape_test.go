@@ -53,7 +53,7 @@ func (y tally) take(t testing.TB, d logreader.Delivery) {
 func (y tally) drain(t testing.TB, b *node.Broker, topic string, start logreader.Start, max int) string {
 	t.Helper()
 	for {
-		d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: topic, Start: start, MaxRecords: max})
+		d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: topic, Start: start, MaxRecords: max})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -76,7 +76,7 @@ func send(b *node.Broker, topic string, raw []byte) error {
 
 func activeRangesOf(t testing.TB, b *node.Broker, topic string) int {
 	t.Helper()
-	d, err := b.DescribeTopic(context.Background(), topic)
+	d, err := b.Health.DescribeTopic(context.Background(), topic)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func TestCursorSurvivesSplitsAndMerges(t *testing.T) {
 		var readers []*reader
 		for step := range testscale.Pick(12, 30) {
 			write()
-			d, err := b.Fetch(ctx, logreader.FetchRequest{Topic: "t", MaxRecords: 1 + rng.IntN(100)})
+			d, err := b.Logs.Fetch(ctx, logreader.FetchRequest{Topic: "t", MaxRecords: 1 + rng.IntN(100)})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -284,7 +284,7 @@ func TestKeylessBatchesSpread(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	d, err := b.DescribeTopic(context.Background(), "t")
+	d, err := b.Health.DescribeTopic(context.Background(), "t")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -317,7 +317,7 @@ func TestSplitHalvesLoad(t *testing.T) {
 			}
 		}
 	}
-	d, err := b.DescribeTopic(context.Background(), "t")
+	d, err := b.Health.DescribeTopic(context.Background(), "t")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -427,7 +427,7 @@ func TestRestripeRollsAllRanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	segments := func() (n int) {
-		d, err := b.DescribeTopic(ctx, "t")
+		d, err := b.Health.DescribeTopic(ctx, "t")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -466,14 +466,14 @@ func TestSplitRespectsMaxRanges(t *testing.T) {
 	if err := send(b, "t", numbered("k", 0, 1)); err != nil {
 		t.Fatal(err)
 	}
-	before, err := b.DescribeTopic(ctx, "t")
+	before, err := b.Health.DescribeTopic(ctx, "t")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := b.Topics.SplitTopic(ctx, "t", nil); status.CodeOf(err) != status.LimitReached {
 		t.Errorf("split beyond the limit of 3 ranges = %v, want limit_reached", err)
 	}
-	after, err := b.DescribeTopic(ctx, "t")
+	after, err := b.Health.DescribeTopic(ctx, "t")
 	if err != nil || fmt.Sprint(after.Ranges) != fmt.Sprint(before.Ranges) {
 		t.Errorf("rejected split changed the ranges from %v to %v, %v", before.Ranges, after.Ranges, err)
 	}

@@ -30,7 +30,7 @@ func TestPartialReadersShareOneScan(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	all, err := b.Resolve(t.Context(), "t", logreader.Start{})
+	all, err := b.Logs.Resolve(t.Context(), "t", logreader.Start{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestPartialReadersShareOneScan(t *testing.T) {
 	for ended := 0; ended < readers; {
 		ended = 0
 		for i := range at {
-			d, err := b.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: at[i]}, MaxRecords: 70})
+			d, err := b.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: at[i]}, MaxRecords: 70})
 			if err != nil {
 				t.Fatal(err)
 			}

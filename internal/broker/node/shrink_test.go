@@ -20,7 +20,7 @@ func awaitVoters(t *testing.T, c *testCluster) {
 	t.Helper()
 	eventually(t, "the voters are settled", func() bool {
 		for _, m := range c.nodes {
-			if m.InSync(t.Context()) != nil || len(vnodesOf(t, m.Broker)[0].Voters) != planner.VoterCount(len(c.nodes)) {
+			if m.Health.InSync(t.Context()) != nil || len(vnodesOf(t, m.Broker)[0].Voters) != planner.VoterCount(len(c.nodes)) {
 				return false
 			}
 		}
@@ -37,14 +37,14 @@ func TestClusterShrinksToOneNode(t *testing.T) {
 				growVnodes(t, last, 4)
 				awaitVoters(t, c)
 				for i := range leaving {
-					if err := last.DrainNode(t.Context(), fmt.Sprint("n", i), true); err != nil {
+					if err := last.Nodes.DrainNode(t.Context(), fmt.Sprint("n", i), true); err != nil {
 						t.Fatal(err)
 					}
 				}
 				var removing sync.WaitGroup
 				for i, m := range leaving {
 					removing.Go(func() {
-						if err := last.RemoveNode(t.Context(), fmt.Sprint("n", i)); err != nil {
+						if err := last.Nodes.RemoveNode(t.Context(), fmt.Sprint("n", i)); err != nil {
 							t.Errorf("RemoveNode(n%d) = %v, want no error", i, err)
 						}
 						_ = m.Close() // may report that the node was removed
@@ -68,7 +68,7 @@ func TestShrinkingSurvivesFailureOfDrainingNode(t *testing.T) {
 					growVnodes(t, last, 2)
 					awaitVoters(t, c)
 					for _, name := range []string{"n0", "n1"} {
-						if err := last.DrainNode(t.Context(), name, true); err != nil {
+						if err := last.Nodes.DrainNode(t.Context(), name, true); err != nil {
 							t.Fatal(err)
 						}
 					}
@@ -77,7 +77,7 @@ func TestShrinkingSurvivesFailureOfDrainingNode(t *testing.T) {
 					eventually(t, "each vnode has one voter", func() bool {
 						return !slices.ContainsFunc(vnodesOf(t, last), func(v clusterops.VnodeStatus) bool { return len(v.Voters) != 1 })
 					})
-					s, err := last.ClusterStatus(t.Context())
+					s, err := last.Health.ClusterStatus(t.Context())
 					if err != nil || s.VotersWanted != 1 {
 						t.Errorf("ClusterStatus reports %d wanted voters and %v, want 1", s.VotersWanted, err)
 					}
@@ -92,21 +92,21 @@ func TestDrainedNodeIsNotRemovedWhileItsVoteIsNeeded(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		b := c.nodes[0].Broker
 		awaitVoters(t, c)
-		if err := b.DrainNode(t.Context(), "n1", true); err != nil {
+		if err := b.Nodes.DrainNode(t.Context(), "n1", true); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.nodes[2].Close(); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the dead node is noticed", func() bool {
-			s, err := b.ClusterStatus(t.Context())
+			s, err := b.Health.ClusterStatus(t.Context())
 			return err == nil && s.Led && slices.ContainsFunc(s.Nodes, func(n health.NodeStatus) bool { return !n.Alive })
 		})
-		if err := b.ForceRemoveNode(t.Context(), "n1"); status.CodeOf(err) != status.NodeNeeded || !strings.Contains(err.Error(), "vote") {
+		if err := b.Nodes.ForceRemoveNode(t.Context(), "n1"); status.CodeOf(err) != status.NodeNeeded || !strings.Contains(err.Error(), "vote") {
 			t.Fatalf("ForceRemoveNode = %v, want node_needed because of the vote", err)
 		}
 		for _, name := range []string{"n2", "n1"} {
-			if err := b.RemoveNode(t.Context(), name); err != nil {
+			if err := b.Nodes.RemoveNode(t.Context(), name); err != nil {
 				t.Fatalf("RemoveNode(%s) = %v, want no error", name, err)
 			}
 		}

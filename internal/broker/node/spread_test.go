@@ -147,7 +147,7 @@ func TestQueuesSpreadOverJoiningNodes(t *testing.T) {
 			s.add("n1")
 			s.openQueues(topics, 100)
 			s.pause(3 * time.Second)
-			if s.brokers["n1"].KnowsStateStore(statestore.StateTopics()[1]) {
+			if s.brokers["n1"].Host.KnowsStateStore(statestore.StateTopics()[1]) {
 				t.Error("a single node has created a second state store")
 			}
 			s.add("n2", "n3", "n4", "n5")
@@ -231,13 +231,13 @@ func TestLeasesSurviveJoiningAndLeavingNodes(t *testing.T) {
 			s.brokers[joining].HandOver(t.Context())
 			s.kill(joining)
 			s.add(joining)
-			if err := s.brokers["n2"].DrainNode(t.Context(), leaving[0], true); err != nil {
+			if err := s.brokers["n2"].Nodes.DrainNode(t.Context(), leaving[0], true); err != nil {
 				t.Fatal(err)
 			}
 			s.pause(8 * time.Second)
 			s.kill(leaving[0])
 			s.pause(3 * time.Second)
-			if err := s.brokers["n2"].RemoveNode(t.Context(), leaving[0]); err != nil {
+			if err := s.brokers["n2"].Nodes.RemoveNode(t.Context(), leaving[0]); err != nil {
 				t.Fatal(err)
 			}
 			leaving = append(leaving[1:], joining)

@@ -19,7 +19,7 @@ import (
 func TestStaleReadIsServedLocally(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		b := c.nodes[0].Broker
-		if _, err := b.CreateTopic(t.Context(), "c", catalog.Cache, map[string]string{"segment-bytes": "65536"}); err != nil {
+		if _, err := b.Tenants.CreateTopic(t.Context(), "c", catalog.Cache, map[string]string{"segment-bytes": "65536"}); err != nil {
 			t.Fatal(err)
 		}
 		createKeyed(t, b, "n", catalog.Counter)

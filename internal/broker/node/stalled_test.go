@@ -13,7 +13,7 @@ import (
 func (c *testCluster) drainWithNodeDown(t *testing.T) {
 	b := c.nodes[0].Broker
 	t.Helper()
-	eventually(t, "the voters are settled", func() bool { return b.InSync(t.Context()) == nil })
+	eventually(t, "the voters are settled", func() bool { return b.Health.InSync(t.Context()) == nil })
 	if err := c.nodes[2].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -21,7 +21,7 @@ func (c *testCluster) drainWithNodeDown(t *testing.T) {
 		n, _ := nodeOf(t, b, "n2")
 		return !n.Alive
 	})
-	if err := b.DrainNode(t.Context(), "n1", true); err != nil {
+	if err := b.Nodes.DrainNode(t.Context(), "n1", true); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -80,7 +80,7 @@ func TestDrainWithoutRemainingMajorityReportsStall(t *testing.T) {
 		create(t, b, "t", map[string]string{"replicas": "3"})
 		produceAll(t, b, "t", numbers(0, 1))
 		c.drainWithNodeDown(t)
-		eventually(t, "the dead node is removed", func() bool { return b.RemoveNode(t.Context(), "n2") == nil })
+		eventually(t, "the dead node is removed", func() bool { return b.Nodes.RemoveNode(t.Context(), "n2") == nil })
 		stalled := func(p *quirev1.Problem) bool {
 			return p.Kind == "drain_stalled" && strings.HasSuffix(p.Cause, "topic t") &&
 				strings.Contains(p.Remedy, "lower the topic's replicas setting to 1 or less")
@@ -108,11 +108,11 @@ func TestRebalanceReportsDownNode(t *testing.T) {
 		create(t, b, "t", map[string]string{"segment-bytes": "64KiB"})
 		produceAll(t, b, "t", big(200)) // enough segments that some of them belong on the new node
 		c.grow(1)
-		eventually(t, "the voters are settled", func() bool { return b.InSync(t.Context()) == nil })
+		eventually(t, "the voters are settled", func() bool { return b.Health.InSync(t.Context()) == nil })
 		if err := c.nodes[2].Close(); err != nil {
 			t.Fatal(err)
 		}
-		if err := b.Rebalance(t.Context(), true); err != nil {
+		if err := b.Nodes.Rebalance(t.Context(), true); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the status reports the stalled rebalance", func() bool {

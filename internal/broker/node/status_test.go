@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/quirelog/quire/internal/broker/health"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
 
@@ -14,8 +13,8 @@ import (
 func TestStatusReportsUnderReplication(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *testCluster) {
 		create(t, c.nodes[0].Broker, "t", nil)
-		status := func(i int) node.ClusterStatus {
-			s, err := c.nodes[i].ClusterStatus(t.Context())
+		status := func(i int) health.ClusterStatus {
+			s, err := c.nodes[i].Health.ClusterStatus(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -57,19 +56,19 @@ func TestStatusReportsUnderReplication(t *testing.T) {
 func TestLivenessReportsPartitionedNode(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		eventually(t, "three voters", func() bool {
-			s, err := c.nodes[0].ClusterStatus(t.Context())
+			s, err := c.nodes[0].Health.ClusterStatus(t.Context())
 			return err == nil && len(s.Vnodes[0].Voters) == 3
 		})
 		c.partition(c.nodes[2])
 		want := map[string]bool{"127.0.0.1:1": true, "127.0.0.1:2": true, "127.0.0.1:3": false}
 		eventually(t, "one dead node", func() bool {
-			m, alive := c.nodes[1].Liveness(t.Context()), map[string]bool{}
+			m, alive := c.nodes[1].Health.Liveness(t.Context()), map[string]bool{}
 			for _, n := range m.Nodes {
 				alive[n.Listen] = n.Alive
 			}
 			return m.Led && maps.Equal(alive, want)
 		})
-		if c.nodes[2].Liveness(t.Context()).Led {
+		if c.nodes[2].Health.Liveness(t.Context()).Led {
 			t.Error("the partitioned node reports a control plane leader")
 		}
 	})

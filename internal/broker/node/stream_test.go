@@ -18,7 +18,7 @@ import (
 
 func subscribe(t *testing.T, b *node.Broker, req logreader.SubscribeRequest) *logreader.Subscription {
 	t.Helper()
-	s, err := b.Subscribe(context.Background(), req)
+	s, err := b.Logs.Subscribe(context.Background(), req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +158,7 @@ func TestRetentionGapCountsUserRecords(t *testing.T) {
 		expectProduce(t, b, "t", sequences(h, n, n, key), "appended")
 		h.Floor, h.Prev = n, n
 	}
-	kept, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", MaxRecords: 30}) // in the second segment
+	kept, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", MaxRecords: 30}) // in the second segment
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,7 +166,7 @@ func TestRetentionGapCountsUserRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "retention", func() bool { return describe(t, b, "t").Start > 100 })
-	d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: kept.Cursor}})
+	d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartCursor, Cursor: kept.Cursor}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -235,7 +235,7 @@ func TestFiltersPickByKeyAndPrefix(t *testing.T) {
 		}
 	}
 	fetch := func(f logreader.Filter, start logreader.Start, max int) ([]string, string) {
-		d, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Filter: f, Start: start, MaxRecords: max})
+		d, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Filter: f, Start: start, MaxRecords: max})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -259,7 +259,7 @@ func TestFiltersPickByKeyAndPrefix(t *testing.T) {
 		start = logreader.Start{Kind: logreader.StartCursor, Cursor: cursor}
 	}
 	same(t, all, []string{"a", "d", "a", "d", "a", "d"})
-	_, err := b.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Filter: logreader.Filter{Key: []byte("a"), Prefix: []byte("a")}})
+	_, err := b.Logs.Fetch(context.Background(), logreader.FetchRequest{Topic: "t", Filter: logreader.Filter{Key: []byte("a"), Prefix: []byte("a")}})
 	if status.CodeOf(err) != status.InvalidArgument {
 		t.Errorf("both filters: %v", err)
 	}

@@ -75,7 +75,7 @@ func BenchmarkTiering(b *testing.B) {
 		released := awaitUploads(b, broker, "t", "1")
 		began, requests = time.Now(), transport.requests.Load()
 		for start, read := (logreader.Start{}), 0; read < released; {
-			d, err := broker.Fetch(b.Context(), logreader.FetchRequest{Topic: "t", Start: start})
+			d, err := broker.Logs.Fetch(b.Context(), logreader.FetchRequest{Topic: "t", Start: start})
 			if err != nil || d.Records() == 0 {
 				b.Fatalf("after %d bytes: %v", read, err)
 			}

@@ -118,7 +118,7 @@ func (b *tieredBroker) expectRecords() {
 
 func (b *tieredBroker) expectReadError(code status.Code, text string) {
 	b.t.Helper()
-	d, err := b.Fetch(b.t.Context(), logreader.FetchRequest{Topic: "t"})
+	d, err := b.Logs.Fetch(b.t.Context(), logreader.FetchRequest{Topic: "t"})
 	if status.CodeOf(err) != code || !strings.Contains(err.Error(), text) {
 		b.t.Fatalf("got %d records, gap %+v and error %v; want %s with %q", d.Records(), d.Gap, err, code, text)
 	}
@@ -127,7 +127,7 @@ func (b *tieredBroker) expectReadError(code status.Code, text string) {
 // expectProblems compares the kinds of the problems in the cluster's status.
 func (b *tieredBroker) expectProblems(want ...string) {
 	b.t.Helper()
-	s, err := b.ClusterStatus(b.t.Context())
+	s, err := b.Health.ClusterStatus(b.t.Context())
 	var got []string
 	for _, p := range s.Problems() {
 		got = append(got, p.Kind)
@@ -204,8 +204,8 @@ func TestEveryKindOfReadWorksOnReleasedSegments(t *testing.T) {
 					t.Errorf("the ID of %s returned %q, %v", all[i].value, found.Value, err)
 				}
 			}
-			start, _ := b.Resolve(t.Context(), "t", logreader.Start{})
-			if lag, err := b.Lag(t.Context(), "t", start); err != nil || lag.Records != uint64(len(all)) || lag.Oldest != all[0].time {
+			start, _ := b.Logs.Resolve(t.Context(), "t", logreader.Start{})
+			if lag, err := b.Logs.Lag(t.Context(), "t", start); err != nil || lag.Records != uint64(len(all)) || lag.Oldest != all[0].time {
 				t.Errorf("lag %+v, %v; want %d records since %d", lag, err, len(all), all[0].time)
 			}
 			i := rng.IntN(len(all))
@@ -240,7 +240,7 @@ func TestLargeTieredTopicNeedsLittleDiskMemoryAndRequests(t *testing.T) {
 		// read reads up to the given record, and checks every record and the cache's size.
 		read := func(start logreader.Start, from, to, batch int) {
 			for from < to {
-				d, err := b.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: start, MaxRecords: min(batch, to-from)})
+				d, err := b.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: start, MaxRecords: min(batch, to-from)})
 				if err != nil || d.Gap != nil || d.Records() == 0 {
 					t.Errorf("at record %d: %d records, gap %+v, %v", from, d.Records(), d.Gap, err)
 					return
@@ -263,7 +263,7 @@ func TestLargeTieredTopicNeedsLittleDiskMemoryAndRequests(t *testing.T) {
 		}
 		for name, start := range map[string]logreader.Start{"read": {}, "seek": atTime(times[200])} {
 			n := requests(func() {
-				if d, err := b.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: start}); err != nil || d.Records() == 0 {
+				if d, err := b.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", Start: start}); err != nil || d.Records() == 0 {
 					t.Errorf("%s: %d records, %v", name, d.Records(), err)
 				}
 			})

@@ -20,7 +20,7 @@ func TestBucketWithSameURLOnAnotherServerIsUnused(t *testing.T) {
 		b.restart(func(c *node.Config) { c.Bucket = other })
 		stop := runManifests(t, b.Manifests, tierSettle/2)
 		b.expectReadError(status.Unavailable, "the same bucket endpoint")
-		if _, err := b.CheckBucket(t.Context(), &quirev1.CheckBucketRequest{}); status.CodeOf(err) != status.Unavailable {
+		if _, err := b.Bucket.CheckBucket(t.Context(), &quirev1.CheckBucketRequest{}); status.CodeOf(err) != status.Unavailable {
 			t.Errorf("the check returned %v, want unavailable", err)
 		}
 		b.write(2)

@@ -55,8 +55,8 @@ func TestFailingBucketIsUnavailableAndLocalDataIsServed(t *testing.T) {
 			time.Sleep(tierSettle)
 			b.expectProblems("bucket_failing")
 			awaitMetrics(t, b.Broker, map[string]float64{"quire_bucket_healthy": 0})
-			start, _ := b.Resolve(t.Context(), "t", logreader.Start{})
-			if lag, err := b.Lag(t.Context(), "t", start); err != nil || lag.Records != 25 || lag.Oldest == 0 {
+			start, _ := b.Logs.Resolve(t.Context(), "t", logreader.Start{})
+			if lag, err := b.Logs.Lag(t.Context(), "t", start); err != nil || lag.Records != 25 || lag.Oldest == 0 {
 				t.Errorf("lag %+v, %v; want 25 records", lag, err)
 			}
 
@@ -291,12 +291,12 @@ func TestWrongBucketIsUnavailableAndUnused(t *testing.T) {
 
 func TestLocalLimitsNeedBucketAndPlainLog(t *testing.T) {
 	limit := map[string]string{"local-age": "1h"}
-	_, err := open(t, vfs.NewMem()).CreateTopic(t.Context(), "t", catalog.Log, limit)
+	_, err := open(t, vfs.NewMem()).Tenants.CreateTopic(t.Context(), "t", catalog.Log, limit)
 	if status.CodeOf(err) != status.NotSupported || !strings.Contains(err.Error(), "--bucket") {
 		t.Errorf("without a bucket: %v", err)
 	}
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.Bucket = faultbucket.New() })
-	if _, err := b.CreateTopic(t.Context(), "t", catalog.Cache, limit); status.CodeOf(err) != status.InvalidArgument {
+	if _, err := b.Tenants.CreateTopic(t.Context(), "t", catalog.Cache, limit); status.CodeOf(err) != status.InvalidArgument {
 		t.Errorf("a cache: %v", err)
 	}
 }
@@ -306,7 +306,7 @@ func TestIdleReadersLagIsMeasuredWithoutRequests(t *testing.T) {
 		b := newTieredBroker(t, nil)
 		b.write(2)
 		b.expectStates("ru")
-		d, err := b.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", MaxRecords: 2})
+		d, err := b.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t", MaxRecords: 2})
 		at, decodeErr := cursors.Decode(d.Cursor)
 		if err := errors.Join(err, decodeErr); err != nil {
 			t.Fatal(err)
@@ -314,7 +314,7 @@ func TestIdleReadersLagIsMeasuredWithoutRequests(t *testing.T) {
 		b.restart()
 		reads := b.injectTier(slowBucket)
 		for range 3 {
-			if lag, err := b.Lag(t.Context(), "t", at); err != nil || lag.Records != 8 || lag.Estimated {
+			if lag, err := b.Logs.Lag(t.Context(), "t", at); err != nil || lag.Records != 8 || lag.Estimated {
 				t.Fatalf("lag %+v, %v; want 8 records", lag, err)
 			}
 		}
@@ -333,7 +333,7 @@ func TestBrokerClosesAtOnceWhileBucketHangs(t *testing.T) {
 		b.write(1)
 		var reading sync.WaitGroup
 		reading.Go(func() {
-			if _, err := b.Fetch(t.Context(), logreader.FetchRequest{Topic: "t"}); status.CodeOf(err) != status.Unavailable {
+			if _, err := b.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t"}); status.CodeOf(err) != status.Unavailable {
 				t.Errorf("the read ended with %v", err)
 			}
 		})
@@ -374,12 +374,12 @@ func TestTieredClusterFailsOverAndGrowsWithoutBucket(t *testing.T) {
 			return faultbucket.Fault{Kind: objstore.ErrUnavailable}
 		})
 		leader := describe(t, first, "t").Leader
-		gone := slices.IndexFunc(c.nodes, func(m *member) bool { return m.NodeName() == leader })
+		gone := slices.IndexFunc(c.nodes, func(m *member) bool { return m.Host.NodeName() == leader })
 		c.grow(1)
 		_ = c.nodes[gone].Close()
 		added := c.nodes[3].Broker
 		expectProduce(t, added, "t", sequences(producer, 16, 20, "k"), "repeated")
-		eventually(t, "the removal", func() bool { return added.RemoveNode(t.Context(), leader) == nil })
+		eventually(t, "the removal", func() bool { return added.Nodes.RemoveNode(t.Context(), leader) == nil })
 		eventually(t, "the copy of the local segment", func() bool {
 			return slices.ContainsFunc(describe(t, added, "t").Segments, func(s topics.SegmentDescription) bool {
 				return s.InBucket && len(s.Nodes) == 3
@@ -388,7 +388,7 @@ func TestTieredClusterFailsOverAndGrowsWithoutBucket(t *testing.T) {
 		if states := segmentStates(t, added); reads.Load() > 0 || !strings.HasPrefix(states, "rrru") {
 			t.Errorf("the segments are %q after %d reads of the bucket, want no change and no read", states, reads.Load())
 		}
-		if _, err := added.Fetch(t.Context(), logreader.FetchRequest{Topic: "t"}); status.CodeOf(err) != status.Unavailable {
+		if _, err := added.Logs.Fetch(t.Context(), logreader.FetchRequest{Topic: "t"}); status.CodeOf(err) != status.Unavailable {
 			t.Errorf("a read of released records returned %v", err)
 		}
 		bucket.Inject(nil)

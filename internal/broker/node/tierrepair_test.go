@@ -130,7 +130,7 @@ func TestBucketStatusFollowsChangesOfTopics(t *testing.T) {
 		expect := func(topics uint32, released, backlog bool) {
 			t.Helper()
 			time.Sleep(tierSettle)
-			s, err := b.ClusterStatus(t.Context())
+			s, err := b.Health.ClusterStatus(t.Context())
 			if u := s.Bucket; err != nil || u.Topics != topics || (u.ReleasedBytes > 0) != released ||
 				(u.BacklogBytes > 0) != backlog || (u.BacklogSinceUs > 0) != backlog {
 				t.Fatalf("got %v, %v; want %d topics, released bytes %t and backlog %t", u, err, topics, released, backlog)

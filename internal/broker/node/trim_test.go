@@ -127,10 +127,10 @@ func TestTrimRejectsTopicsWithDerivedState(t *testing.T) {
 		{catalog.RedisStreamTopic, catalog.Log, indexed},
 		{durablestream.Topic, catalog.Log, indexed},
 	} {
-		if _, err := b.CreateTopic(t.Context(), tc.name, tc.typ, tc.settings); err != nil {
+		if _, err := b.Tenants.CreateTopic(t.Context(), tc.name, tc.typ, tc.settings); err != nil {
 			t.Fatal(err)
 		}
-		end, err := b.Resolve(t.Context(), tc.name, topicEnd)
+		end, err := b.Logs.Resolve(t.Context(), tc.name, topicEnd)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -18,7 +18,7 @@ import (
 
 func vnodesOf(t *testing.T, b *node.Broker) []clusterops.VnodeStatus {
 	t.Helper()
-	s, err := b.ClusterStatus(t.Context())
+	s, err := b.Health.ClusterStatus(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func vnodesOf(t *testing.T, b *node.Broker) []clusterops.VnodeStatus {
 
 func growVnodes(t *testing.T, b *node.Broker, to int) {
 	t.Helper()
-	eventually(t, "more vnodes", func() bool { return b.GrowVnodes(t.Context(), to) == nil })
+	eventually(t, "more vnodes", func() bool { return b.Vnodes.GrowVnodes(t.Context(), to) == nil })
 }
 
 // someTopics creates n topics, each with one record that holds the topic's name.
@@ -48,7 +48,7 @@ func hasTopics(t *testing.T, b *node.Broker, names []string) {
 		got, _ := readAll(t, b, name, logreader.Start{}, 0)
 		same(t, got, []string{name})
 	}
-	list, _, err := b.ListTopics(t.Context(), false, "", 0)
+	list, _, err := b.Tenants.ListTopics(t.Context(), false, "", 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +112,7 @@ func growUnder(t *testing.T, fault faultfs.Fault, step int) (vnodes int, done bo
 		}
 		return f
 	})
-	done = b.GrowVnodes(t.Context(), 5) == nil
+	done = b.Vnodes.GrowVnodes(t.Context(), 5) == nil
 	grown := func() bool {
 		list := vnodesOf(t, b)
 		vnodes = len(list)
@@ -157,10 +157,10 @@ func TestVnodeVotersFollowMembership(t *testing.T) {
 		join()
 		spreadOver("n0", "n1", "n2")
 		last := join()
-		if err := b.DrainNode(t.Context(), "n0", true); err != nil {
+		if err := b.Nodes.DrainNode(t.Context(), "n0", true); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the removal", func() bool { return b.RemoveNode(t.Context(), "n0") == nil })
+		eventually(t, "the removal", func() bool { return b.Nodes.RemoveNode(t.Context(), "n0") == nil })
 		_ = c.nodes[0].Close()
 		spreadOver("n1", "n2", "n3")
 		hasTopics(t, last, names)
@@ -173,7 +173,7 @@ func TestVnodeSplitRequiresMajority(t *testing.T) {
 		eventually(t, "three voters", func() bool { return len(vnodesOf(t, b)[0].Voters) == 3 })
 		growVnodes(t, b, 2)
 		c.partition(c.nodes[0])
-		if err := b.GrowVnodes(t.Context(), 4); status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "a majority of n0, n1, n2") {
+		if err := b.Vnodes.GrowVnodes(t.Context(), 4); status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "a majority of n0, n1, n2") {
 			t.Errorf("a growth without a majority: %v", err)
 		}
 		growVnodes(t, c.nodes[1].Broker, 3) // would fail if the request for four had been stored

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 )
@@ -45,9 +46,9 @@ func TestUnsplittableVnodeIsReported(t *testing.T) {
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.VnodeSnapshotBytes, c.Registry = limit, registry })
 	create(t, b, "orders", nil)
 	sealSegments(t, b, "orders", 80)
-	var s node.ClusterStatus
+	var s health.ClusterStatus
 	eventually(t, "a warning", func() bool {
-		s, _ = b.ClusterStatus(t.Context())
+		s, _ = b.Health.ClusterStatus(t.Context())
 		return len(s.Warnings) == 1
 	})
 	if !strings.Contains(s.Warnings[0], "one topic fills it") || !strings.Contains(s.Warnings[0], "orders") || len(s.Vnodes) != 1 {

@@ -26,7 +26,7 @@ func TestTopicsRespectZoneSpread(t *testing.T) {
 	inCluster(t, 0, func(t *testing.T, c *testCluster) {
 		c.startInZones("a", "b")
 		demand := map[string]string{"replicas": "3", "spread-min": "3"}
-		_, err := c.nodes[1].CreateTopic(t.Context(), "hard", catalog.Log, demand)
+		_, err := c.nodes[1].Tenants.CreateTopic(t.Context(), "hard", catalog.Log, demand)
 		if status.CodeOf(err) != status.TooFewZones {
 			t.Fatalf("requiring three zones with two available = %v, want too_few_zones", err)
 		}
@@ -35,7 +35,7 @@ func TestTopicsRespectZoneSpread(t *testing.T) {
 		create(t, c.nodes[2].Broker, "hard", demand) // led by the node that will stop
 		create(t, b, "soft", map[string]string{"replicas": "3", "spread-min": "3", "spread-mode": "soft"})
 		unhealthy := func(topic string) (h health.TopicHealth) {
-			s, err := b.ClusterStatus(t.Context())
+			s, err := b.Health.ClusterStatus(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/status"
 )
 
@@ -41,4 +42,20 @@ func (ro *Roster) inspectedStore(name string) (ident.StoreID, error) {
 		return ident.StoreID{}, status.NewReason(status.ReasonObjectNotFound, "node %q not found: see `quire cluster nodes`", name)
 	}
 	return nodes[i].Store, nil
+}
+
+// Clients lists and closes this node's client connections at the request of other nodes.
+type Clients interface {
+	ListLocalClients(q *quirev1.ListClientsRequest) (*quirev1.ListClientsResponse, error)
+	CloseLocalClient(q *quirev1.CloseClientRequest) error
+}
+
+// serveClients answers the requests of ListClientsOn and CloseClientOn.
+func serveClients(e *rpc.Endpoint, clients Clients) {
+	rpc.ListClients.Handle(e, func(_ context.Context, q *quirev1.ListClientsRequest) (*quirev1.ListClientsResponse, error) {
+		return clients.ListLocalClients(q)
+	})
+	rpc.CloseClient.Handle(e, func(_ context.Context, q *quirev1.CloseClientRequest) (*peerpb.Done, error) {
+		return &peerpb.Done{}, clients.CloseLocalClient(q)
+	})
 }

@@ -27,13 +27,20 @@ type Config struct {
 	Cluster *membership.Cluster
 	// Changed must be notified whenever the result of Brokers may have changed.
 	Changed *logreader.Notifier
+	// Clients is nil if the broker has no servers.
+	Clients Clients
 }
 
 // Roster lists the nodes of a cluster. It is safe for concurrent use.
 type Roster struct{ cfg Config }
 
-// New returns a Roster.
-func New(cfg Config) *Roster { return &Roster{cfg} }
+// New returns a Roster that answers the requests of other nodes about this node's clients.
+func New(cfg Config) *Roster {
+	if cfg.Clients != nil {
+		serveClients(cfg.RPC, cfg.Clients)
+	}
+	return &Roster{cfg}
+}
 
 // Brokers lists the client addresses of a cluster's brokers, as host:port.
 type Brokers struct {

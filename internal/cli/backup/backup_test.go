@@ -178,7 +178,7 @@ func (c *cluster) compare(b *node.Broker) {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(c.t.Context())
 	defer cancel()
-	d, err := b.Fetch(ctx, logreader.FetchRequest{Topic: "orders"})
+	d, err := b.Logs.Fetch(ctx, logreader.FetchRequest{Topic: "orders"})
 	if err != nil {
 		c.t.Fatal(err)
 	}

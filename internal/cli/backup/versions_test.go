@@ -114,7 +114,7 @@ func appendToKey(t *testing.T, b *node.Broker, value string) {
 func readFromVersion(t *testing.T, b *node.Broker, v keyindex.Version) (values []string, gap bool, err error) {
 	req := logreader.FetchRequest{Topic: "orders", Start: logreader.StartAtVersion([]byte("k"), v), Filter: logreader.Filter{Key: []byte("k")}}
 	for {
-		d, err := b.Fetch(t.Context(), req)
+		d, err := b.Logs.Fetch(t.Context(), req)
 		if err != nil {
 			return nil, false, err
 		}

@@ -33,7 +33,7 @@ func BenchmarkCreateTopic(b *testing.B) {
 				working.Go(func() {
 					for n := created.Add(1); n <= int64(b.N); n = created.Add(1) {
 						began := time.Now()
-						if _, err := broker.CreateTopic(context.Background(), fmt.Sprint("t", n), catalog.Log, nil); err != nil {
+						if _, err := broker.Tenants.CreateTopic(context.Background(), fmt.Sprint("t", n), catalog.Log, nil); err != nil {
 							b.Error(err)
 							return
 						}

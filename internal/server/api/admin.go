@@ -35,12 +35,14 @@ func (s *Session) perform(op *Operation, target *string, do func() error) (err e
 
 // CreateTopic creates a topic within the client's quota.
 func (a Admin) CreateTopic(ctx context.Context, name string, typ TopicType, settings map[string]string) (TopicInfo, error) {
-	return a.createTopic(ctx, name, func(name string) (TopicInfo, error) { return a.s.backend.CreateTopic(ctx, name, typ, settings) })
+	return a.createTopic(ctx, name, func(name string) (TopicInfo, error) { return a.s.backend.Tenants.CreateTopic(ctx, name, typ, settings) })
 }
 
 // CreateRestoredTopic is like CreateTopic for a topic that will receive the data of a backup.
 func (a Admin) CreateRestoredTopic(ctx context.Context, name string, typ TopicType, settings map[string]string) (TopicInfo, error) {
-	return a.createTopic(ctx, name, func(name string) (TopicInfo, error) { return a.s.backend.CreateRestoredTopic(ctx, name, typ, settings) })
+	return a.createTopic(ctx, name, func(name string) (TopicInfo, error) {
+		return a.s.backend.Tenants.CreateRestoredTopic(ctx, name, typ, settings)
+	})
 }
 
 // createTopic checks the permission and the quota, and calls create with the topic's resolved name.
@@ -54,7 +56,7 @@ func (a Admin) createTopic(ctx context.Context, name string, create func(name st
 		if status.CodeOf(err) == status.Quota {
 			// If the topic exists, report that instead of the quota error. Applications often create their topics
 			// on every start.
-			if _, missing := s.backend.Topic(name); missing == nil {
+			if _, missing := s.backend.Reader.Topic(name); missing == nil {
 				return status.New(status.TopicExists, "topic %s already exists", name)
 			}
 		}
@@ -70,7 +72,7 @@ func (a Admin) createTopic(ctx context.Context, name string, create func(name st
 // it is included only if the client may read the topic.
 func (a Admin) DescribeTopic(ctx context.Context, name string) (d TopicDescription, err error) {
 	err = a.s.perform(DescribeTopic, &name, func() (err error) {
-		d, err = a.s.backend.DescribeTopic(ctx, name)
+		d, err = a.s.backend.Health.DescribeTopic(ctx, name)
 		return err
 	})
 	a.s.login.RedactHotKeys(name, &d)
@@ -82,7 +84,7 @@ func (a Admin) DescribeTopic(ctx context.Context, name string) (d TopicDescripti
 func (a Admin) ListTopics(ctx context.Context, internal bool, after string, limit int) (list []TopicInfo, more bool, err error) {
 	who := a.s.who
 	if who.Admin {
-		return a.s.backend.ListTopics(ctx, internal, after, limit)
+		return a.s.backend.Tenants.ListTopics(ctx, internal, after, limit)
 	}
 	var from catalog.Name
 	if after != "" {
@@ -90,7 +92,7 @@ func (a Admin) ListTopics(ctx context.Context, internal bool, after string, limi
 			return nil, false, err
 		}
 	}
-	return a.s.backend.ListTopicsOf(ctx, who.Tenant, from, limit, func(n catalog.Name) bool { return !n.IsInternal() && who.CanSee(n.Short()) })
+	return a.s.backend.Tenants.ListTopicsOf(ctx, who.Tenant, from, limit, func(n catalog.Name) bool { return !n.IsInternal() && who.CanSee(n.Short()) })
 }
 
 // InNamespace reports whether a listed topic belongs to scope, which is TENANT/NAMESPACE/, or empty for all.
@@ -106,7 +108,7 @@ func (a Admin) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	}
 	quotas := make(chan []*quirev1.Problem, 1)
 	go func() { quotas <- quotaProblems(a.s.service.cfg.Guard.FullQuotas(ctx)) }()
-	s, err := a.s.backend.ClusterStatus(ctx)
+	s, err := a.s.backend.Health.ClusterStatus(ctx)
 	s.QuotaProblems = <-quotas
 	return s, err
 }
@@ -119,7 +121,7 @@ func (a Admin) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogReques
 	if q.After == "" {
 		_ = a.s.login.Audit(BackUpCatalog.Audit, q.Topic, nil)
 	}
-	return a.s.backend.BackupCatalog(ctx, q)
+	return a.s.backend.Backups.BackupCatalog(ctx, q)
 }
 
 // Access manages identities, roles, tenants and quotas. The required permission depends on which of them is

@@ -14,28 +14,23 @@ var (
 	checkBucket = bind(Operation{Permission: MayAdminister}, handler[*quirev1.CheckBucketRequest]{
 		selects: func(m *quirev1.CheckBucketRequest) bool { return !m.DeleteOrphans },
 		run: func(ctx context.Context, s *Session, m *quirev1.CheckBucketRequest) (wire.Message, error) {
-			return s.backend.CheckBucket(ctx, m)
+			return s.backend.Bucket.CheckBucket(ctx, m)
 		},
 	})
 	deleteOrphans = bind(Operation{Permission: MayAdminister, Audit: "delete orphaned objects"}, handler[*quirev1.CheckBucketRequest]{
 		selects: func(m *quirev1.CheckBucketRequest) bool { return m.DeleteOrphans },
 		run: func(ctx context.Context, s *Session, m *quirev1.CheckBucketRequest) (wire.Message, error) {
-			return s.backend.CheckBucket(ctx, m)
+			return s.backend.Bucket.CheckBucket(ctx, m)
 		},
 	})
 	AdoptBucket = &Operation{Permission: MayAdminister, Audit: "adopt objects", Frame: wire.TypeAdoptBucketRequest}
 )
 
-type bucketBackend interface {
-	CheckBucket(ctx context.Context, q *quirev1.CheckBucketRequest) (*quirev1.CheckBucketResponse, error)
-	AdoptBucket(ctx context.Context, q *quirev1.AdoptBucketRequest) (*quirev1.AdoptBucketResponse, error)
-}
-
 // AdoptBucket makes the cluster responsible for deleting the objects that it has inherited.
 func (a Admin) AdoptBucket(ctx context.Context, q *quirev1.AdoptBucketRequest) (answer *quirev1.AdoptBucketResponse, err error) {
 	target := truncated(strings.Join(q.Owners, ","), maxTopicNameBytes)
 	err = a.s.perform(AdoptBucket, &target, func() (err error) {
-		if answer, err = a.s.backend.AdoptBucket(ctx, q); err == nil {
+		if answer, err = a.s.backend.Bucket.AdoptBucket(ctx, q); err == nil {
 			target = strings.Join(answer.Adopted, ",")
 		}
 		return err

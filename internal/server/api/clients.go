@@ -108,9 +108,9 @@ func (a Admin) ListClients(ctx context.Context, m *quirev1.ListClientsRequest) (
 	service := a.s.service
 	cluster := service.directory()
 	if len(cluster.Nodes) == 0 {
-		return service.ListLocalClients(m)
+		return service.clients.ListLocalClients(m)
 	}
-	if err := a.s.backend.RequireFeature(feature.Inspection, "listing clients"); err != nil {
+	if err := a.s.backend.State.RequireFeature(feature.Inspection, "listing clients"); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, clientsTimeout)
@@ -121,7 +121,7 @@ func (a Admin) ListClients(ctx context.Context, m *quirev1.ListClientsRequest) (
 		switch {
 		case n.Name < q.after.node:
 		case n.Name == cluster.Self:
-			pages[i], errs[i] = service.ListLocalClients(m)
+			pages[i], errs[i] = service.clients.ListLocalClients(m)
 		default:
 			calls.Go(func() { pages[i], errs[i] = service.cfg.Cluster.ListClientsOn(ctx, n.Name, m) })
 		}
@@ -145,17 +145,17 @@ func (a Admin) ListClients(ctx context.Context, m *quirev1.ListClientsRequest) (
 	return all, nil
 }
 
-// ListLocalClients implements node.ClientHandler. It checks no permission.
-func (s *Service) ListLocalClients(m *quirev1.ListClientsRequest) (*quirev1.ListClientsResponse, error) {
+// ListLocalClients implements roster.Clients.
+func (all *Clients) ListLocalClients(m *quirev1.ListClientsRequest) (*quirev1.ListClientsResponse, error) {
 	q, err := parseClientQuery(m)
 	if err != nil {
 		return nil, err
 	}
-	s.connections.mu.Lock()
-	open := slices.Collect(maps.Values(s.connections.open))
-	s.connections.mu.Unlock()
+	all.mu.Lock()
+	open := slices.Collect(maps.Values(all.open))
+	all.mu.Unlock()
 	slices.SortFunc(open, func(a, b *Connection) int { return cmp.Compare(a.number, b.number) })
-	page, self := &quirev1.ListClientsResponse{}, s.directory().Self
+	page, self := &quirev1.ListClientsResponse{}, all.node
 	for _, c := range open {
 		if self == q.after.node && c.number <= q.after.number {
 			continue
@@ -210,7 +210,7 @@ func (s *Service) closeClient(ctx context.Context, m *quirev1.CloseClientRequest
 		return err
 	}
 	if self := s.directory().Self; self == "" || id.node == "" || id.node == self {
-		return s.CloseLocalClient(m)
+		return s.clients.CloseLocalClient(m)
 	}
 	ctx, cancel := context.WithTimeout(ctx, clientsTimeout)
 	defer cancel()
@@ -247,16 +247,16 @@ func errNoClient(id string) error {
 	return status.NewReason(status.ReasonObjectNotFound, "client connection %q not found: it may have ended; see `quire cluster clients`", id)
 }
 
-// CloseLocalClient implements node.ClientHandler. It checks no permission.
-func (s *Service) CloseLocalClient(m *quirev1.CloseClientRequest) error {
+// CloseLocalClient implements roster.Clients.
+func (all *Clients) CloseLocalClient(m *quirev1.CloseClientRequest) error {
 	id, err := parseClientID(m.Id)
 	if err != nil {
 		return err
 	}
-	s.connections.mu.Lock()
-	c := s.connections.open[id.number]
-	s.connections.mu.Unlock()
-	if c == nil || id.node != s.directory().Self {
+	all.mu.Lock()
+	c := all.open[id.number]
+	all.mu.Unlock()
+	if c == nil || id.node != all.node {
 		return errNoClient(m.Id)
 	}
 	c.info.Close()

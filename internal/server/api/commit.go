@@ -19,18 +19,18 @@ import (
 func (s *Service) Commit(begin func()) (more bool) {
 	g := &s.commit
 	g.open()
-	s.cfg.Backend.CombineReads(begin)
+	s.cfg.Backend.Keys.CombineReads(begin)
 	writes, streams := drainCommit(g, &g.writes), drainCommit(g, &g.streams)
 	if len(streams) == 1 && len(writes) == 0 {
 		more = g.close()
 		streams[0].RunOnce()
 		return more
 	}
-	s.cfg.Backend.BatchWrites(func() {
+	s.cfg.Backend.Writer.BatchWrites(func() {
 		for _, q := range streams {
 			go q.Run()
 		}
-		s.cfg.Backend.WriteKeys(writes...)
+		s.cfg.Backend.Keys.WriteKeys(writes...)
 	})
 	return g.close()
 }
@@ -38,7 +38,7 @@ func (s *Service) Commit(begin func()) (more bool) {
 // CombineReads runs one iteration of a read-only event loop. The reads that begin starts share their requests to other
 // brokers. The result is always false, because no request waits for another.
 func (s *Service) CombineReads(begin func()) (more bool) {
-	s.cfg.Backend.CombineReads(begin)
+	s.cfg.Backend.Keys.CombineReads(begin)
 	return false
 }
 

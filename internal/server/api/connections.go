@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/authz"
 	"github.com/quirelog/quire/status"
 )
 
@@ -68,23 +69,30 @@ type topicUse struct {
 	used  atomic.Uint32
 }
 
-// connections holds the open connections of a broker by number.
-type connections struct {
+// Clients holds the open connections of a broker, and describes them to other nodes. It is separate from the Service because
+// the node needs it first. Its methods check no permission. It is safe for concurrent use.
+type Clients struct {
+	node  string
+	guard *authz.Guard
+
 	mu   sync.Mutex
 	last uint64
+	// open is indexed by the number of the connection.
 	open map[uint64]*Connection
+}
+
+// NewClients returns the Clients of a node. The name is empty on a single-node broker, and guard may be nil.
+func NewClients(node string, guard *authz.Guard) *Clients {
+	return &Clients{node: node, guard: guard, open: map[uint64]*Connection{}}
 }
 
 // Connect registers a connection. The caller must call Disconnect when it ends.
 func (s *Service) Connect(info ConnectionInfo) *Connection {
 	c := &Connection{service: s, info: info, connected: time.Now(), unrestricted: *s.unrestricted}
 	c.unrestricted.conn = c
-	all := &s.connections
+	all := s.clients
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if all.open == nil {
-		all.open = map[uint64]*Connection{}
-	}
 	// Derive connection numbers from the clock, so that an ID issued before a restart does not identify a
 	// different client afterwards.
 	all.last = max(all.last+1, uint64(c.connected.UnixMicro()))
@@ -94,7 +102,7 @@ func (s *Service) Connect(info ConnectionInfo) *Connection {
 
 // Disconnect unregisters the connection. It is idempotent.
 func (c *Connection) Disconnect() {
-	all := &c.service.connections
+	all := c.service.clients
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	delete(all.open, c.number)

@@ -25,7 +25,8 @@
 //  1. Add the request and response messages to admin.proto, and run tools/proto.sh generate.
 //  2. In wire/requests.go, add their frame types and a row, which sets the feature, the retry policy and the scheduling.
 //     If the operation needs a new feature, add that to package feature.
-//  3. Implement the operation in the broker. If the handler cannot reach it through [Backend], add the method there.
+//  3. Implement the operation in the broker. If the handler cannot reach it through [Backend], add the method to the
+//     interface for its subject.
 //  4. Add a row to [Operations] with bind: the permission, the audit name, the route and the handler.
 //  5. If it has a result, add its JSON form to package view, and name that in the row's [View].
 //  6. Add a method to the Go client, and a command to the command line.

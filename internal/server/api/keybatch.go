@@ -44,7 +44,7 @@ func (k Keys) ReadBatch(ctx context.Context, b *ReadBatch) (finished bool) {
 		}
 	}
 	b.ReadBatch.Done, b.MaxBytes = b.chargeAndFinish, s.meter.ReadSize(maxBatchReadBytes)
-	if finished = s.backend.ReadKeys(&b.ReadBatch); finished {
+	if finished = s.backend.Keys.ReadKeys(&b.ReadBatch); finished {
 		b.charge()
 	}
 	return finished
@@ -53,7 +53,7 @@ func (k Keys) ReadBatch(ctx context.Context, b *ReadBatch) (finished bool) {
 // readBatch reads the keys of a batch without checking permissions or charging the client's quota.
 func (s *Session) readBatch(b *ReadBatch) (finished bool) {
 	b.ReadBatch.Done, b.MaxBytes = b.Done, maxBatchReadBytes
-	return s.backend.ReadKeys(&b.ReadBatch)
+	return s.backend.Keys.ReadKeys(&b.ReadBatch)
 }
 
 func (b *ReadBatch) charge() {
@@ -98,7 +98,7 @@ func (k Keys) WriteBatch(ctx context.Context, b *WriteBatch) {
 		b.WriteBatch.Done = b.chargeAndFinish
 	}
 	if g := &s.service.commit; !addToCommit(g, &g.writes, &b.WriteBatch) {
-		s.backend.WriteKeys(&b.WriteBatch)
+		s.backend.Keys.WriteKeys(&b.WriteBatch)
 	}
 }
 

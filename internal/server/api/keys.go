@@ -29,7 +29,7 @@ func (k Keys) beginWrite(ctx context.Context, w *KeyWrite) error {
 // useOfDelete returns the quota that applies to a delete in a resolved topic. In a log, a delete frees no storage.
 func (s *Session) useOfDelete(topic string) Use {
 	if s.HasQuota() {
-		if t, err := s.backend.Topic(topic); err == nil && t.Type == LogTopic {
+		if t, err := s.backend.Reader.Topic(topic); err == nil && t.Type == LogTopic {
 			return Write
 		}
 	}
@@ -55,7 +55,7 @@ func (k Keys) submit(w *KeyWrite, done func(KeyResult, error)) {
 			respond(res, err)
 		}
 	}
-	k.s.backend.WriteKey(*w, done)
+	k.s.backend.Keys.WriteKey(*w, done)
 }
 
 // Write performs a write and waits for its result. opts replaces the conditions and producer fields of w.
@@ -84,7 +84,7 @@ func (k Keys) TryRead(q KeyRead, reserve func(bytes int) bool) (KeyValue, bool) 
 	if !k.s.tryResolve(MayRead, &q.Topic) || k.s.meter.InDebt(Read) {
 		return KeyValue{}, false
 	}
-	v, ok := k.s.backend.TryReadKey(q)
+	v, ok := k.s.backend.Keys.TryReadKey(q)
 	if !ok || !reserve(len(v.Value)) {
 		return KeyValue{}, false
 	}
@@ -97,7 +97,7 @@ func (k Keys) Read(ctx context.Context, q KeyRead) (KeyValue, error) {
 	if err := k.s.begin(ctx, MayRead, Read, &q.Topic); err != nil {
 		return KeyValue{}, err
 	}
-	v, err := k.s.backend.ReadKey(ctx, q)
+	v, err := k.s.backend.Keys.ReadKey(ctx, q)
 	k.s.meter.CountRead(len(q.Key) + len(v.Value))
 	return v, err
 }
@@ -109,7 +109,7 @@ func (k Keys) StartRead(q KeyRead, done func(KeyValue, error)) bool {
 	if k.s.HasQuota() || !k.s.tryResolve(MayRead, &q.Topic) {
 		return false
 	}
-	k.s.backend.StartReadKey(q, done)
+	k.s.backend.Keys.StartReadKey(q, done)
 	return true
 }
 
@@ -120,7 +120,7 @@ func (k Keys) ReadAgain(ctx context.Context, q KeyRead, charged int) (KeyValue, 
 	if err := k.s.resolve(MayRead, &q.Topic); err != nil {
 		return KeyValue{}, err
 	}
-	v, err := k.s.backend.ReadKey(ctx, q)
+	v, err := k.s.backend.Keys.ReadKey(ctx, q)
 	if grown := len(v.Value) - charged; grown > 0 {
 		k.s.meter.CountRead(grown)
 	}
@@ -132,7 +132,7 @@ func (k Keys) Scan(ctx context.Context, q KeyScan) (KeyPage, error) {
 	if err := k.s.begin(ctx, MayRead, Read, &q.Topic); err != nil {
 		return KeyPage{}, err
 	}
-	page, err := k.s.backend.ScanKeys(ctx, q)
+	page, err := k.s.backend.Keys.ScanKeys(ctx, q)
 	k.s.chargeKeys(page.Items)
 	return page, err
 }

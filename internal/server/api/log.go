@@ -47,7 +47,7 @@ func (l Log) Produce(ctx context.Context, req ProduceRequest, done func(AppendRe
 // checked the permission and the quota.
 func (s *Session) produce(req topics.ProduceRequest, done func(AppendResult, error)) {
 	s.chargeBatch(req.Batch)
-	s.backend.Produce(req, done)
+	s.backend.Writer.Produce(req, done)
 }
 
 // builders pools batch builders so that their buffers are reused.
@@ -103,7 +103,7 @@ func (l Log) OpenProducer(topic, name string) (id batch.ProducerID, session uint
 	if err := l.s.resolve(MayWrite, &topic); err != nil {
 		return id, 0, err
 	}
-	return l.s.backend.OpenProducer(topic, name)
+	return l.s.backend.Producers.OpenProducer(topic, name)
 }
 
 // CloseProducer discards a producer's deduplication state. It does not block.
@@ -111,7 +111,7 @@ func (l Log) CloseProducer(topic string, id batch.ProducerID, session uint64) er
 	if err := l.s.resolve(MayWrite, &topic); err != nil {
 		return err
 	}
-	return l.s.backend.CloseProducer(topic, id, session)
+	return l.s.backend.Producers.CloseProducer(topic, id, session)
 }
 
 // MaxFetchBytes is the default and maximum size of a fetch.
@@ -145,9 +145,9 @@ func (l Log) FetchWithin(ctx context.Context, req FetchRequest, limit int) (d De
 
 func (l Log) fetch(ctx context.Context, req *FetchRequest) (Delivery, error) {
 	if !l.s.login.ReadsAudit(req.Topic) {
-		return l.s.backend.Fetch(ctx, *req)
+		return l.s.backend.Reader.Fetch(ctx, *req)
 	}
-	t, err := l.s.backend.AuditTopic(ctx)
+	t, err := l.s.backend.Reader.AuditTopic(ctx)
 	if err != nil {
 		return Delivery{}, err
 	}
@@ -157,7 +157,7 @@ func (l Log) fetch(ctx context.Context, req *FetchRequest) (Delivery, error) {
 // StartAfterVersion returns the start position for reading the records that were written to a key after the
 // given version.
 func (l Log) StartAfterVersion(key []byte, version string) (Start, error) {
-	if err := l.s.backend.RequireFeature(feature.DurableStreams, "reading from a key version"); err != nil {
+	if err := l.s.backend.State.RequireFeature(feature.DurableStreams, "reading from a key version"); err != nil {
 		return Start{}, err
 	}
 	v, err := leader.ParseVersion(version)
@@ -191,9 +191,9 @@ func (l Log) Subscribe(ctx context.Context, req SubscribeRequest) (Subscription,
 
 func (l Log) subscribe(ctx context.Context, req *SubscribeRequest) (Subscription, error) {
 	if !l.s.login.ReadsAudit(req.Topic) {
-		return l.s.backend.Subscribe(ctx, *req)
+		return l.s.backend.Reader.Subscribe(ctx, *req)
 	}
-	t, err := l.s.backend.AuditTopic(ctx)
+	t, err := l.s.backend.Reader.AuditTopic(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -154,7 +154,7 @@ func (g Groups) Join(ctx context.Context, req JoinRequest) (*Member, error) {
 	_, _ = rand.Read(drawn[:]) // rand.Read never fails
 	m := &Member{groups: g, topic: req.Topic, group: req.Group, session: req.SessionTimeout, id: binary.LittleEndian.Uint64(drawn[:]) | 1}
 	if m.transactional = req.Transactional; m.transactional {
-		if err := g.s.backend.RequireFeature(feature.Transactions, "joining a group as a transactional member"); err != nil {
+		if err := g.s.backend.State.RequireFeature(feature.Transactions, "joining a group as a transactional member"); err != nil {
 			return m, err
 		}
 	}

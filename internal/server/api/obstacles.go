@@ -48,7 +48,7 @@ func (s *Session) writeObstacle(ctx context.Context, topic string) string {
 	if full := s.service.cfg.Guard.FullQuotasOfConsumers(ctx, topic); len(full) > 0 {
 		return diagnosis.QuotaReached(quotaOwner(full[0]), full[0].Limit)
 	}
-	switch disk, keys := s.backend.Shortages(); {
+	switch disk, keys := s.backend.Health.Shortages(); {
 	case disk:
 		return diagnosis.SomeDiskFull
 	case keys:

@@ -21,7 +21,7 @@ var Operations = []*Operation{
 		target:   func(m *quirev1.MergeTopicRequest) *string { return &m.Name },
 		fromPath: func(p Path) *quirev1.MergeTopicRequest { return &quirev1.MergeTopicRequest{Name: p("topic")} },
 		run: func(ctx context.Context, s *Session, m *quirev1.MergeTopicRequest) (wire.Message, error) {
-			return nil, s.backend.MergeTopic(ctx, m.Name)
+			return nil, s.backend.Topics.MergeTopic(ctx, m.Name)
 		},
 	}),
 	bind(Operation{
@@ -31,7 +31,7 @@ var Operations = []*Operation{
 		target:   func(m *quirev1.RestripeTopicRequest) *string { return &m.Name },
 		fromPath: func(p Path) *quirev1.RestripeTopicRequest { return &quirev1.RestripeTopicRequest{Name: p("topic")} },
 		run: func(ctx context.Context, s *Session, m *quirev1.RestripeTopicRequest) (wire.Message, error) {
-			return nil, s.backend.RestripeTopic(ctx, m.Name)
+			return nil, s.backend.Topics.RestripeTopic(ctx, m.Name)
 		},
 	}),
 	bind(Operation{
@@ -41,7 +41,7 @@ var Operations = []*Operation{
 		target:   func(m *quirev1.CompactTopicRequest) *string { return &m.Name },
 		fromPath: func(p Path) *quirev1.CompactTopicRequest { return &quirev1.CompactTopicRequest{Name: p("topic")} },
 		run: func(ctx context.Context, s *Session, m *quirev1.CompactTopicRequest) (wire.Message, error) {
-			return nil, s.backend.CompactTopic(ctx, m.Name)
+			return nil, s.backend.Topics.CompactTopic(ctx, m.Name)
 		},
 	}),
 
@@ -62,14 +62,14 @@ var Operations = []*Operation{
 		target:   func(m *quirev1.RemoveNodeRequest) *string { return &m.Name },
 		fromPath: func(p Path) *quirev1.RemoveNodeRequest { return &quirev1.RemoveNodeRequest{Name: p("node")} },
 		run: func(ctx context.Context, s *Session, m *quirev1.RemoveNodeRequest) (wire.Message, error) {
-			return nil, s.backend.RemoveNode(ctx, m.Name)
+			return nil, s.backend.Nodes.RemoveNode(ctx, m.Name)
 		},
 	}),
 	bind(Operation{Permission: MayAdminister, Audit: "remove node and lose"}, handler[*quirev1.RemoveNodeRequest]{
 		selects: func(m *quirev1.RemoveNodeRequest) bool { return m.AcceptLoss },
 		target:  func(m *quirev1.RemoveNodeRequest) *string { return &m.Name },
 		run: func(ctx context.Context, s *Session, m *quirev1.RemoveNodeRequest) (wire.Message, error) {
-			return nil, s.backend.ForceRemoveNode(ctx, m.Name)
+			return nil, s.backend.Nodes.ForceRemoveNode(ctx, m.Name)
 		},
 	}),
 	drainOperation("drain", false, "Drain a node: move its leadership and replicas to other nodes"),
@@ -79,7 +79,7 @@ var Operations = []*Operation{
 	BackUpCatalog,
 	bind(Operation{Permission: MayBackUp}, handler[*quirev1.BackupRecordsRequest]{
 		run: func(ctx context.Context, s *Session, m *quirev1.BackupRecordsRequest) (wire.Message, error) {
-			return s.backend.BackupRecords(ctx, m)
+			return s.backend.Backups.BackupRecords(ctx, m)
 		},
 	}),
 	checkBucket, deleteOrphans, AdoptBucket,
@@ -106,7 +106,7 @@ var (
 	}, handler[*quirev1.AlterTopicRequest]{
 		target: func(m *quirev1.AlterTopicRequest) *string { return &m.Name },
 		run: func(ctx context.Context, s *Session, m *quirev1.AlterTopicRequest) (wire.Message, error) {
-			t, err := s.backend.AlterTopic(ctx, m.Name, m.GetSettings().GetValues())
+			t, err := s.backend.Topics.AlterTopic(ctx, m.Name, m.GetSettings().GetValues())
 			return &quirev1.AlterTopicResponse{Topic: TopicMessage(&t)}, err
 		},
 	})
@@ -117,7 +117,7 @@ var (
 		target:   func(m *quirev1.DeleteTopicRequest) *string { return &m.Name },
 		fromPath: func(p Path) *quirev1.DeleteTopicRequest { return &quirev1.DeleteTopicRequest{Name: p("topic")} },
 		run: func(ctx context.Context, s *Session, m *quirev1.DeleteTopicRequest) (wire.Message, error) {
-			return nil, s.backend.DeleteTopic(ctx, m.Name)
+			return nil, s.backend.Topics.DeleteTopic(ctx, m.Name)
 		},
 	})
 	SplitTopic = bind(Operation{
@@ -126,7 +126,7 @@ var (
 	}, handler[*quirev1.SplitTopicRequest]{
 		target: func(m *quirev1.SplitTopicRequest) *string { return &m.Name },
 		run: func(ctx context.Context, s *Session, m *quirev1.SplitTopicRequest) (wire.Message, error) {
-			return nil, s.backend.SplitTopic(ctx, m.Name, m.AtKey)
+			return nil, s.backend.Topics.SplitTopic(ctx, m.Name, m.AtKey)
 		},
 	})
 )
@@ -143,7 +143,7 @@ var (
 	}, handler[*quirev1.PlanRequest]{
 		selects: func(m *quirev1.PlanRequest) bool { return m.Plan == quirev1.PlanRequest_PLAN_REBALANCE },
 		run: func(ctx context.Context, s *Session, m *quirev1.PlanRequest) (wire.Message, error) {
-			return nil, s.backend.Rebalance(ctx, !m.Cancel)
+			return nil, s.backend.Nodes.Rebalance(ctx, !m.Cancel)
 		},
 	})
 	GrowVnodes = bind(Operation{
@@ -153,7 +153,7 @@ var (
 		selects: func(m *quirev1.PlanRequest) bool { return m.Plan == quirev1.PlanRequest_PLAN_GROW_VNODES },
 		target:  func(m *quirev1.PlanRequest) *string { return new(strconv.FormatInt(m.Number, 10)) },
 		run: func(ctx context.Context, s *Session, m *quirev1.PlanRequest) (wire.Message, error) {
-			return nil, s.backend.GrowVnodes(ctx, int(m.Number))
+			return nil, s.backend.Vnodes.GrowVnodes(ctx, int(m.Number))
 		},
 	})
 	SplitVnode = bind(Operation{
@@ -163,7 +163,7 @@ var (
 		selects: func(m *quirev1.PlanRequest) bool { return m.Plan == quirev1.PlanRequest_PLAN_SPLIT_VNODE },
 		target:  func(m *quirev1.PlanRequest) *string { return new(strconv.FormatInt(m.Number, 10)) },
 		run: func(ctx context.Context, s *Session, m *quirev1.PlanRequest) (wire.Message, error) {
-			return nil, s.backend.SplitVnode(ctx, int(m.Number))
+			return nil, s.backend.Vnodes.SplitVnode(ctx, int(m.Number))
 		},
 	})
 	BackUpCatalog = &Operation{Permission: MayBackUp, Audit: "back up", Frame: wire.TypeBackupCatalogRequest}
@@ -183,7 +183,7 @@ func drainOperation(verb string, cancel bool, summary string) *Operation {
 			return &quirev1.PlanRequest{Plan: quirev1.PlanRequest_PLAN_DRAIN, Node: p("node"), Cancel: cancel}
 		},
 		run: func(ctx context.Context, s *Session, m *quirev1.PlanRequest) (wire.Message, error) {
-			return nil, s.backend.DrainNode(ctx, m.Node, !cancel)
+			return nil, s.backend.Nodes.DrainNode(ctx, m.Node, !cancel)
 		},
 	})
 }

@@ -13,7 +13,7 @@ const outOfServiceGrace = 4 * time.Second
 
 // OutOfService reports whether the cluster has taken this node out of service. A server then closes a connection after
 // an error, so that a client behind a load balancer reaches another node.
-func (s *Service) OutOfService() bool { return s.cfg.Backend.CheckInService() != nil }
+func (s *Service) OutOfService() bool { return s.cfg.Backend.State.CheckInService() != nil }
 
 // ShedConnections closes HTTP and Redis connections while this node is out of service, until ctx is done. A request that
 // is blocked in a system call on a hung disk can neither fail nor be canceled, so nothing else would release its client.
@@ -24,14 +24,14 @@ func (s *Service) ShedConnections(ctx context.Context) {
 		if !s.OutOfService() {
 			inService = time.Now()
 		} else if time.Since(inService) >= outOfServiceGrace {
-			for _, c := range s.connections.toShed() {
+			for _, c := range s.clients.toShed() {
 				c.info.Close()
 			}
 		}
 	}
 }
 
-func (all *connections) toShed() (old []*Connection) {
+func (all *Clients) toShed() (old []*Connection) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for _, c := range all.open {

@@ -18,7 +18,7 @@ func (s *Session) Queues() Queues { return Queues{s} }
 
 // coordinate sends an authorized request to its coordinator.
 func coordinate[R wire.Message](ctx context.Context, s *Session, req wire.Message) (res R, err error) {
-	m, err := s.backend.Handle(ctx, wire.RequestOf(req).Type, req)
+	m, err := s.backend.Coordinator.Handle(ctx, wire.RequestOf(req).Type, req)
 	if err != nil {
 		return res, s.redactCursorError(err)
 	}
@@ -75,7 +75,7 @@ func (q Queues) try(req wire.Message, topic *string) *wire.PendingResponse {
 	if q.s.HasQuota() || !q.s.tryResolve(MayShare, topic) {
 		return nil
 	}
-	return q.s.backend.Begin(req)
+	return q.s.backend.Coordinator.Begin(req)
 }
 
 // List returns a page of the names of a topic's queues.

@@ -72,7 +72,7 @@ func pauseOperation(kind string, resume bool, summary string) *Operation {
 			return &quirev1.PauseRequest{Topic: p("topic"), Group: p("group"), Queue: p("queue"), Resume: resume}
 		},
 		run: func(ctx context.Context, s *Session, m *quirev1.PauseRequest) (wire.Message, error) {
-			return s.backend.Handle(ctx, wire.TypePauseRequest, m)
+			return s.backend.Coordinator.Handle(ctx, wire.TypePauseRequest, m)
 		},
 	})
 }
@@ -89,7 +89,7 @@ func deleteOperation(kind, summary string) *Operation {
 			return &quirev1.DeleteReaderRequest{Topic: p("topic"), Group: p("group"), Queue: p("queue")}
 		},
 		run: func(ctx context.Context, s *Session, m *quirev1.DeleteReaderRequest) (wire.Message, error) {
-			return s.backend.Handle(ctx, wire.TypeDeleteReaderRequest, m)
+			return s.backend.Coordinator.Handle(ctx, wire.TypeDeleteReaderRequest, m)
 		},
 	})
 }

@@ -64,9 +64,9 @@ func (l Log) open(ctx context.Context, op *Operation, topic string) (*logreader.
 // openTopic looks up a topic. The name must already be qualified with the client's tenant.
 func (s *Session) openTopic(ctx context.Context, topic string) (*topics.Topic, error) {
 	if s.login.ReadsAudit(topic) {
-		return s.backend.AuditTopic(ctx)
+		return s.backend.Reader.AuditTopic(ctx)
 	}
-	return s.backend.Lookup(topic)
+	return s.backend.Reader.Lookup(topic)
 }
 
 // ReadBackward returns the newest records between two positions, newest first.
@@ -99,7 +99,7 @@ func (l Log) Histogram(ctx context.Context, req HistogramRequest) (Histogram, er
 	if err != nil {
 		return Histogram{}, err
 	}
-	return log.Histogram(ctx, req, l.s.backend.Now())
+	return log.Histogram(ctx, req, l.s.backend.State.Now())
 }
 
 // TrimTopic removes the records before a cursor. A dry run accepts any position, returns the cursor for it, and is not
@@ -110,7 +110,7 @@ func (a Admin) TrimTopic(ctx context.Context, name string, before Start, dryRun 
 		op, trim = previewTrim, (*topics.Topic).PlanTrim
 	}
 	err = a.s.perform(op, &name, func() error {
-		t, err := a.s.backend.Lookup(name)
+		t, err := a.s.backend.Reader.Lookup(name)
 		if err == nil {
 			res, err = trim(t, ctx, before)
 		}

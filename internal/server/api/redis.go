@@ -47,7 +47,7 @@ type RedisConfig struct {
 
 // RedisStore is the state that the Redis clients of a broker share. It is safe for concurrent use.
 type RedisStore struct {
-	backend  Backend
+	backend  *Backend
 	prefixes []RedisPrefix
 	streams  *redisstreams.Store
 	txns     *optimistic.Engine
@@ -56,7 +56,7 @@ type RedisStore struct {
 
 // NewRedisStore returns a store that works until ctx is done. The caller must also call Run and CreateTopics.
 func (s *Service) NewRedisStore(ctx context.Context, cfg RedisConfig) *RedisStore {
-	streams := redisstreams.Config{Broker: s.cfg.Backend, Log: cfg.Log, Limits: cfg.StreamLimits}
+	streams := redisstreams.Config{Broker: s.cfg.Backend.RedisStreams, Log: cfg.Log, Limits: cfg.StreamLimits}
 	for _, p := range cfg.Prefixes {
 		streams.Topics = append(streams.Topics, p.Topic)
 	}
@@ -65,13 +65,20 @@ func (s *Service) NewRedisStore(ctx context.Context, cfg RedisConfig) *RedisStor
 		s.cfg.Eraser.UseStreams(store)
 	}
 	st := &RedisStore{
-		backend: s.cfg.Backend, prefixes: cfg.Prefixes, streams: store,
+		backend: &s.cfg.Backend, prefixes: cfg.Prefixes, streams: store,
 		log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
-	st.txns = optimistic.New(st.backend, func(ctx context.Context, at *RedisKey) (stream, hidden bool, err error) {
+	st.txns = optimistic.New(txnStore{st.backend.State, st.backend.Reader, st.backend.Keys}, func(ctx context.Context, at *RedisKey) (stream, hidden bool, err error) {
 		return st.inspect(ctx, at, false)
 	})
 	return st
+}
+
+// txnStore implements optimistic.Store.
+type txnStore struct {
+	StateBackend
+	ReadBackend
+	KeyBackend
 }
 
 // Run reclaims the space of streams in the background. It returns when the store has stopped.
@@ -81,7 +88,7 @@ func (st *RedisStore) Run() { st.streams.Run() }
 func (st *RedisStore) StreamBytes() int64 { return st.streams.CachedBytes() }
 
 // Now returns the current time of the clock that determines key expiry.
-func (st *RedisStore) Now() ident.Timestamp { return st.backend.Now() }
+func (st *RedisStore) Now() ident.Timestamp { return st.backend.State.Now() }
 
 // CreateTopics creates the topics of the default tenant. Other tenants get theirs with their first permitted request.
 func (st *RedisStore) CreateTopics(ctx context.Context) error {
@@ -102,10 +109,10 @@ func (st *RedisStore) createTopics(ctx context.Context, names RedisTopics) error
 		// briefly.
 		{names.Messages, LogTopic, map[string]string{"ack": "primary", "fsync": "never", "retention-age": "10m", "segment-age": "10m"}},
 	} {
-		_, err := st.backend.Topic(t.name)
+		_, err := st.backend.Reader.Topic(t.name)
 		if status.CodeOf(err) == status.TopicNotFound {
 			t.settings["max-ranges"], t.settings["max-value-bytes"] = "1", "8128KiB"
-			_, err = st.backend.CreateTopic(ctx, t.name, t.typ, t.settings)
+			_, err = st.backend.Tenants.CreateTopic(ctx, t.name, t.typ, t.settings)
 		}
 		if err != nil && status.CodeOf(err) != status.TopicExists { // another broker may have created it first
 			return err
@@ -150,13 +157,13 @@ func (r *Redis) MayBlock() bool { return r.s.HasQuota() || !r.hasTopics }
 // SyncsStrings reports whether each write of a Redis string is synced to disk. The second result is false if
 // the topic that stores strings does not exist yet.
 func (r *Redis) SyncsStrings() (syncs, known bool) {
-	t, err := r.s.backend.Topic(r.Topics.Strings)
+	t, err := r.s.backend.Reader.Topic(r.Topics.Strings)
 	return err == nil && t.Settings.Values()["fsync"] == "always", err == nil
 }
 
 // EvictsStrings reports whether Redis strings are evicted when key memory is full.
 func (r *Redis) EvictsStrings() bool {
-	t, err := r.s.backend.Topic(r.Topics.Strings)
+	t, err := r.s.backend.Reader.Topic(r.Topics.Strings)
 	return err == nil && t.Settings.Evict
 }
 
@@ -170,7 +177,7 @@ func (r *Redis) Locate(key []byte) RedisKey {
 		if !ok {
 			continue
 		}
-		t, err := r.s.backend.Topic(p.Topic)
+		t, err := r.s.backend.Reader.Topic(p.Topic)
 		switch {
 		case err != nil:
 			// Ignore the lookup error here. The command fails with it when it accesses the topic.

@@ -30,7 +30,7 @@ func (st *RedisStore) inspect(ctx context.Context, at *RedisKey, noString bool) 
 	if stream, err = st.streams.Exists(ctx, at.Streams, at.Key); !stream || noString {
 		return stream, false, err
 	}
-	v, err := st.backend.ReadKey(ctx, KeyRead{Topic: at.Strings, Key: at.Key})
+	v, err := st.backend.Keys.ReadKey(ctx, KeyRead{Topic: at.Strings, Key: at.Key})
 	return !v.Found, v.Found, err
 }
 
@@ -63,7 +63,7 @@ func (r *Redis) Walk(ctx context.Context, q KeyScan, f func(page []KeyValue, nex
 
 func (r *Redis) walk(ctx context.Context, q KeyScan, f func(page []KeyValue, next []byte) bool) error {
 	for q.KeysOnly = true; ; {
-		page, err := r.s.backend.ScanKeys(ctx, q)
+		page, err := r.s.backend.Keys.ScanKeys(ctx, q)
 		if err != nil {
 			return err
 		}
@@ -153,7 +153,7 @@ func (r *Redis) deleteKeys(topic string, page []KeyValue) <-chan error {
 				results <- deletes.Outcomes[i].Err
 			}
 		}
-		r.s.backend.WriteKeys(&deletes)
+		r.s.backend.Keys.WriteKeys(&deletes)
 	}
 	return results
 }

@@ -23,7 +23,7 @@ func (r *Redis) Publish(channel, message []byte, done func(AppendResult, error))
 		return
 	}
 	r.s.chargeExcess(len(b), len(channel)+len(message))
-	r.s.backend.Produce(topics.ProduceRequest{Topic: r.Topics.Messages, Batch: b}, done)
+	r.s.backend.Writer.Produce(topics.ProduceRequest{Topic: r.Topics.Messages, Batch: b}, done)
 }
 
 // subscribeTimeout limits how long Subscribe looks for the end of the topic.
@@ -43,15 +43,15 @@ func (r *Redis) Subscribe(ctx context.Context, deliver func(channel, message []b
 	}
 	starting, cancel := context.WithTimeout(ctx, subscribeTimeout)
 	defer cancel()
-	end, err := backend.Fetch(starting, FetchRequest{Topic: topic, Start: Start{Kind: StartEnd}})
+	end, err := backend.Reader.Fetch(starting, FetchRequest{Topic: topic, Start: Start{Kind: StartEnd}})
 	if err != nil {
 		return err
 	}
-	since := backend.Now()
+	since := backend.State.Now()
 	restart := func() Start { return Start{Kind: StartTime, Time: since} }
-	go logreader.Tail(ctx, backend.Fetch, topic, Start{Kind: StartCursor, Cursor: end.Cursor}, restart, func(d *Delivery, _ bool) {
+	go logreader.Tail(ctx, backend.Reader.Fetch, topic, Start{Kind: StartCursor, Cursor: end.Cursor}, restart, func(d *Delivery, _ bool) {
 		if len(d.Slices) > 0 {
-			since = backend.Now()
+			since = backend.State.Now()
 		}
 		var records batch.Reader
 		// Ignore the error: the broker has already reported any corrupt data while reading it.
@@ -60,7 +60,7 @@ func (r *Redis) Subscribe(ctx context.Context, deliver func(channel, message []b
 			return ctx.Err()
 		})
 	}, func() {
-		if backend.Degraded() {
+		if backend.State.Degraded() {
 			stalled()
 		}
 	})

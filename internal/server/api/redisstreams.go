@@ -132,10 +132,10 @@ func (st *RedisStore) checkNotString(t *RedisTxn) error {
 		return nil
 	}
 	topic := scope + RedisStringTopic
-	if version, ok := st.backend.TryVersion(topic, t.Key()); ok && version == "" {
+	if version, ok := st.backend.Keys.TryVersion(topic, t.Key()); ok && version == "" {
 		return nil
 	}
-	v, err := st.backend.ReadKey(t.Context(), KeyRead{Topic: topic, Key: t.Key()})
+	v, err := st.backend.Keys.ReadKey(t.Context(), KeyRead{Topic: topic, Key: t.Key()})
 	if err == nil && v.Found {
 		return status.New(status.WrongTopicType, "the key holds a string")
 	}

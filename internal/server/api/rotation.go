@@ -35,7 +35,7 @@ var rotationActions = map[quirev1.RotationRequest_Step]string{
 // Any client may ask for the certificates, which are public. The advice needs the monitor role.
 func (a Admin) rotate(ctx context.Context, q *quirev1.RotationRequest) (*quirev1.AccessResponse, error) {
 	s, cfg := a.s, &a.s.service.cfg
-	if cfg.Guard == nil || cfg.Cluster == nil {
+	if cfg.Guard == nil || cfg.Secrets == nil {
 		return nil, status.New(status.NotSupported, "an embedded broker has no cluster secret and no certificate authority")
 	}
 	if step := q.GetStep(); step != quirev1.RotationRequest_STEP_UNSPECIFIED {
@@ -61,7 +61,7 @@ func (a Admin) rotate(ctx context.Context, q *quirev1.RotationRequest) (*quirev1
 		res.NextPin = authorities.Next.Pin()
 	}
 	if s.hasRole(MayMonitor) {
-		survey := cfg.Cluster.SurveyCredentials(ctx)
+		survey := cfg.Secrets.SurveyCredentials(ctx)
 		stage, advice := survey.Secret()
 		res.SecretStage, res.SecretAdvice, res.CaAdvice = string(stage), advice, survey.AuthorityAdvice(authorities)
 	}
@@ -132,7 +132,7 @@ func (s *Service) retireSecrets(ctx context.Context, force bool) error {
 	if err != nil || len(old) == 0 {
 		return err
 	}
-	if err := s.cfg.Cluster.RetireSecrets(ctx, old); err != nil {
+	if err := s.cfg.Secrets.RetireSecrets(ctx, old); err != nil {
 		return err
 	}
 	s.surveyUntil(ctx, (*rotation.Survey).HasOneSecret)
@@ -142,37 +142,37 @@ func (s *Service) retireSecrets(ctx context.Context, force bool) error {
 // surveyUntil returns the first survey that is ready, or else the last.
 func (s *Service) surveyUntil(ctx context.Context, ready func(*rotation.Survey) bool) *rotation.Survey {
 	for deadline := time.Now().Add(surveyTimeout); ; tasks.Pause(ctx, surveyInterval) {
-		if survey := s.cfg.Cluster.SurveyCredentials(ctx); ready(survey) || !time.Now().Before(deadline) || ctx.Err() != nil {
+		if survey := s.cfg.Secrets.SurveyCredentials(ctx); ready(survey) || !time.Now().Before(deadline) || ctx.Err() != nil {
 			return survey
 		}
 	}
 }
 
-// Authorities implements node.ClientHandler.
-func (s *Service) Authorities() tlsconf.Authorities {
-	if s.cfg.Guard == nil {
+// Authorities implements health.Servers.
+func (all *Clients) Authorities() tlsconf.Authorities {
+	if all.guard == nil {
 		return tlsconf.Authorities{}
 	}
-	return s.cfg.Guard.Authorities()
+	return all.guard.Authorities()
 }
 
-// ReportAuthorities implements node.ClientHandler. It checks no permission.
-func (s *Service) ReportAuthorities(r *quirev1.NodeCredentials) {
-	if r.Authorities = s.Authorities().ID(); s.cfg.Guard == nil {
+// ReportAuthorities implements health.Servers.
+func (all *Clients) ReportAuthorities(r *quirev1.NodeCredentials) {
+	if r.Authorities = all.Authorities().ID(); all.guard == nil {
 		return
 	}
-	addrs := s.cfg.Guard.StandbyClients()
+	addrs := all.guard.StandbyClients()
 	r.OldClients = uint32(len(addrs))
 	for _, addr := range addrs[:min(len(addrs), rotation.MaxClientExamples)] {
-		r.OldClientExamples = append(r.OldClientExamples, s.describeClient(addr))
+		r.OldClientExamples = append(r.OldClientExamples, all.describeClient(addr))
 	}
 }
 
 // describeClient returns a client's address, with its identity and its program's name if it has logged in.
-func (s *Service) describeClient(addr string) string {
-	s.connections.mu.Lock()
-	defer s.connections.mu.Unlock()
-	for _, c := range s.connections.open {
+func (all *Clients) describeClient(addr string) string {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for _, c := range all.open {
 		if c.info.Address != addr {
 			continue
 		}

@@ -21,6 +21,10 @@ type Config struct {
 	Authenticate func(tlsconf.Credentials) (*authz.Session, error)
 	// Cluster reaches the other nodes. Without it, the broker reports itself as standalone.
 	Cluster Cluster
+	// Clients receives the connections. It is required with Cluster.
+	Clients *Clients
+	// Secrets replaces the secret of the cluster. Without it, Admin cannot rotate credentials.
+	Secrets Secrets
 	// Eraser erases deleted data. Without one, Admin.Erase is not supported.
 	Eraser *erasure.Eraser
 	// HTTPAddress is the address at which clients reach this broker's HTTP server, if it has one.
@@ -33,14 +37,17 @@ type Service struct {
 	unrestricted *Session
 	// keyLocks are lock stripes, indexed by key hash. They serialize this broker's read-modify-write requests on a
 	// key, which would otherwise make each other's conditional writes fail.
-	keyLocks    [256]chan struct{}
-	commit      groupCommit
-	connections connections
+	keyLocks [256]chan struct{}
+	commit   groupCommit
+	clients  *Clients
 }
 
 // New returns a Service. It starts no goroutine and needs no closing.
 func New(cfg Config) *Service {
-	s := &Service{cfg: cfg}
+	s := &Service{cfg: cfg, clients: cfg.Clients}
+	if s.clients == nil {
+		s.clients = NewClients("", cfg.Guard)
+	}
 	s.unrestricted = s.newSession(authz.Unrestricted(cfg.Guard))
 	for i := range s.keyLocks {
 		s.keyLocks[i] = make(chan struct{}, 1)
@@ -66,19 +73,19 @@ func (s *Service) Login(c tlsconf.Credentials) (*Session, error) {
 }
 
 func (s *Service) newSession(login *authz.Session) *Session {
-	return &Session{service: s, backend: s.cfg.Backend, login: login, who: login.Principal(), meter: login.Meter()}
+	return &Session{service: s, backend: &s.cfg.Backend, login: login, who: login.Principal(), meter: login.Meter()}
 }
 
 // Ready returns nil if the broker can serve requests, and the reason otherwise.
-func (s *Service) Ready() error { return s.cfg.Backend.Ready() }
+func (s *Service) Ready() error { return s.cfg.Backend.State.Ready() }
 
 // Brokers returns the cluster's brokers and a channel that is closed when they change. The channel is nil on a
 // single node.
-func (s *Service) Brokers() (Brokers, <-chan struct{}) { return s.cfg.Backend.Brokers() }
+func (s *Service) Brokers() (Brokers, <-chan struct{}) { return s.cfg.Backend.Roster.Brokers() }
 
 // WriteLoops returns the broker's event loops for connections that send many small writes. The writes of one iteration
 // are committed together. They may come from different sessions, but none of those may have a quota.
-func (s *Service) WriteLoops() *eventloop.Loops { return s.cfg.Backend.WriteLoops() }
+func (s *Service) WriteLoops() *eventloop.Loops { return s.cfg.Backend.State.WriteLoops() }
 
 // lockKey acquires the lock stripe of a key.
 func (s *Service) lockKey(ctx context.Context, key string) (unlock func(), err error) {

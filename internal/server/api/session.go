@@ -15,7 +15,7 @@ import (
 // when they change, the session is over and the client must log in again.
 type Session struct {
 	service *Service
-	backend Backend
+	backend *Backend
 	login   *authz.Session
 	who     *acl.Principal
 	meter   quota.Meter
@@ -177,9 +177,9 @@ func (s *Session) Lookup(ctx context.Context, p Permission, topic string) (Topic
 
 func (s *Session) metadata(ctx context.Context, topic string) (*catalog.Topic, error) {
 	if !s.login.ReadsAudit(topic) {
-		return s.backend.Topic(topic)
+		return s.backend.Reader.Topic(topic)
 	}
-	t, err := s.backend.AuditTopic(ctx)
+	t, err := s.backend.Reader.AuditTopic(ctx)
 	if err != nil {
 		return nil, err
 	}

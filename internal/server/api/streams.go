@@ -79,7 +79,7 @@ func (st Streams) open(ctx context.Context, p Permission, use Use, name string) 
 		err = durablestreams.NotFound(name)
 	}
 	if err == nil {
-		err = st.s.backend.RequireFeature(feature.DurableStreams, "a stream")
+		err = st.s.backend.State.RequireFeature(feature.DurableStreams, "a stream")
 	}
 	if err == nil {
 		err = st.s.admit(ctx, use)
@@ -165,7 +165,7 @@ type streamTopic struct {
 }
 
 func (t streamTopic) Create(ctx context.Context) error {
-	_, err := t.s.backend.Topic(t.name)
+	_, err := t.s.backend.Reader.Topic(t.name)
 	if status.CodeOf(err) == status.TopicNotFound {
 		_, err = t.s.Admin().CreateTopic(ctx, t.name, LogTopic, map[string]string{"key-index": "true"})
 	}
@@ -176,7 +176,7 @@ func (t streamTopic) Create(ctx context.Context) error {
 }
 
 func (t streamTopic) Newest(ctx context.Context, key string) (KeyValue, error) {
-	return t.s.backend.ReadKey(ctx, KeyRead{Topic: t.name, Key: []byte(key)})
+	return t.s.backend.Keys.ReadKey(ctx, KeyRead{Topic: t.name, Key: []byte(key)})
 }
 
 func (t streamTopic) Append(ctx context.Context, b []byte, c Condition) (keyindex.Version, error) {
@@ -184,14 +184,14 @@ func (t streamTopic) Append(ctx context.Context, b []byte, c Condition) (keyinde
 		t.s.chargeBatch(b)
 	}
 	res, err := await(ctx, func(done func(AppendResult, error)) {
-		t.s.backend.Produce(topics.ProduceRequest{Topic: t.name, Batch: b, If: c}, done)
+		t.s.backend.Writer.Produce(topics.ProduceRequest{Topic: t.name, Batch: b, If: c}, done)
 	})
 	return res.Version, err
 }
 
 func (t streamTopic) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 	req.Topic = t.name
-	return t.s.backend.Fetch(ctx, req)
+	return t.s.backend.Reader.Fetch(ctx, req)
 }
 
 func (t streamTopic) Lock(ctx context.Context, key string) (func(), error) {

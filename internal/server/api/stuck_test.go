@@ -16,7 +16,7 @@ import (
 
 // stuckBackend describes every group and queue as waiting for one topic.
 type stuckBackend struct {
-	api.Backend
+	api.CoordinatorBackend
 	topic string
 }
 
@@ -40,8 +40,9 @@ func TestWhyNamesOnlyVisibleTopicsOfStuckTransactions(t *testing.T) {
 			Action: quirev1.AccessRequest_ACTION_CREATE, Name: "app", Tenant: "acme", Allow: []string{"share:jobs", "write:sums"},
 		})
 		check(t, err)
-		backend := &stuckBackend{Backend: b.backend}
-		s, err := api.New(api.Config{Backend: backend, Guard: b.guard, Authenticate: b.guard.Login}).Login(tlsconf.Credentials{Login: res.Login})
+		backend, all := &stuckBackend{CoordinatorBackend: b.backend.Coordinator}, b.backend
+		all.Coordinator = backend
+		s, err := api.New(api.Config{Backend: all, Guard: b.guard, Authenticate: b.guard.Login}).Login(tlsconf.Credentials{Login: res.Login})
 		check(t, err)
 		defer s.Close()
 		// "sums" is the default tenant's topic.

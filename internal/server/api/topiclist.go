@@ -60,7 +60,7 @@ func (a Admin) FindTopics(ctx context.Context, q TopicQuery) (page []ListedTopic
 	// just enough for a page and a filter that rejects nothing. Later ones have the maximum size.
 	for left, size := true, q.Limit+1; left && !more; size = 0 {
 		var chunk []TopicInfo
-		if chunk, left, err = a.s.backend.ListTopicsOf(ctx, tenant, from, size, func(catalog.Name) bool { return true }); err != nil {
+		if chunk, left, err = a.s.backend.Tenants.ListTopicsOf(ctx, tenant, from, size, func(catalog.Name) bool { return true }); err != nil {
 			return nil, false, err
 		}
 		for i := 0; i < len(chunk) && !more; i++ {
@@ -126,7 +126,7 @@ func (a Admin) addStats(ctx context.Context, page []ListedTopic) {
 	asked.SetLimit(statsConcurrency)
 	for i := range page {
 		asked.Go(func() error {
-			if t, err := a.s.backend.Lookup(page[i].Name); err == nil {
+			if t, err := a.s.backend.Reader.Lookup(page[i].Name); err == nil {
 				page[i].Stats = new(t.Stats(ctx))
 			}
 			return nil

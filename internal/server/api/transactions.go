@@ -39,7 +39,7 @@ func (t Transactions) Commit(ctx context.Context, req *quirev1.CommitRequest) (*
 			return nil, err
 		}
 	}
-	if err := s.backend.RequireFeature(feature.Transactions, "committing a transaction"); err != nil {
+	if err := s.backend.State.RequireFeature(feature.Transactions, "committing a transaction"); err != nil {
 		return nil, err
 	}
 	use, size, err := t.bindEffects(req)
@@ -129,7 +129,7 @@ func (t *targetSet) bind(e *quirev1.Effect) error {
 		if err := t.s.resolve(MayWrite, &name); err != nil {
 			return err
 		}
-		topic, err := t.s.backend.Topic(name)
+		topic, err := t.s.backend.Reader.Topic(name)
 		if err != nil {
 			return err
 		}

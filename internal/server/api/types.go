@@ -3,9 +3,10 @@ package api
 import (
 	"time"
 
+	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/roster"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -27,9 +28,9 @@ type (
 	// TopicType is LogTopic, CacheTopic or CounterTopic.
 	TopicType = catalog.TopicType
 	// ClusterStatus is one broker's view of the cluster.
-	ClusterStatus = node.ClusterStatus
+	ClusterStatus = health.ClusterStatus
 	// Brokers lists the client addresses of a cluster.
-	Brokers = node.Brokers
+	Brokers = roster.Brokers
 )
 
 // The types of topic.

@@ -80,7 +80,7 @@ func (l Log) Upload(ctx context.Context, req UploadRequest) (*Upload, error) {
 	if err != nil {
 		return nil, err
 	}
-	topic, err := s.backend.Topic(req.Topic)
+	topic, err := s.backend.Reader.Topic(req.Topic)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func (u *Upload) chooseProducer(req *UploadRequest, window time.Duration) {
 	switch u.producer = req.Producer.fields(); {
 	case u.producer != nil:
 		u.firstSequence, u.sender.Request.Fence = u.producer.First, true
-	case u.s.backend.RequireFeature(feature.ScopedMessageIDs, "") != nil:
+	case u.s.backend.State.RequireFeature(feature.ScopedMessageIDs, "") != nil:
 		u.lineKey = key
 	case key != "":
 		u.producer = newProducer(producers.UploadID(key), producers.UploadSession, 1)

@@ -68,7 +68,7 @@ func (a Admin) FindReaders(ctx context.Context, req *quirev1.ListReaderLagReques
 			return nil, false, err
 		}
 	}
-	res, err = s.backend.ListReaderLag(ctx, req, func(topic string) bool {
+	res, err = s.backend.Coordinator.ListReaderLag(ctx, req, func(topic string) bool {
 		allowed := s.mayViewListed(topic)
 		partial = partial || !allowed
 		return allowed

@@ -13,7 +13,7 @@ import (
 )
 
 // Now returns the cluster time. Unlike the system clock, it is safe for computing when something is due.
-func (s *Session) Now() time.Time { return s.backend.Now().Time() }
+func (s *Session) Now() time.Time { return s.backend.State.Now().Time() }
 
 // maxWhoamiTopics limits the topics that one request can check.
 const maxWhoamiTopics = 100
@@ -89,7 +89,7 @@ func (s *Service) directory() (d Directory) {
 // Liveness reports which brokers the cluster can reach, so that a client can leave a partitioned one. It needs no
 // permission, because every client learns the brokers' addresses when it connects.
 func (s *Session) Liveness(ctx context.Context) *quirev1.ClusterStatusResponse {
-	return s.backend.Liveness(ctx)
+	return s.backend.Health.Liveness(ctx)
 }
 
 // HasToken reports whether credentials of the form NAME.TOKEN hold a token in Quire's format, which need not be valid.

@@ -115,7 +115,7 @@ func (s *Session) writeIf(ctx context.Context, topic string, key []byte, appends
 	}
 	defer unlock()
 	for range maxConditionAttempts {
-		v, err := s.backend.ReadKey(ctx, KeyRead{Topic: topic, Key: key})
+		v, err := s.backend.Keys.ReadKey(ctx, KeyRead{Topic: topic, Key: key})
 		// Ignore errors that mean that the topic does not support conditional writes. The write below reports
 		// them.
 		if code := status.CodeOf(err); err != nil && code != status.WrongTopicType && code != status.NoKeyIndex {

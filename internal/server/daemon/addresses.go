@@ -116,14 +116,14 @@ func (d *daemon) advertisedAddr(l net.Listener, addr string) string {
 // urlAddresses returns the broker addresses to put into a connection URL with credentials, starting with this
 // node's address.
 func (d *daemon) urlAddresses() string {
-	return tlsconf.AddressList([]string{d.advertisedAddr(d.nativeListener, d.cfg.Listen)}, d.broker.ClientAddresses())
+	return tlsconf.AddressList([]string{d.advertisedAddr(d.nativeListener, d.cfg.Listen)}, d.broker.Roster.ClientAddresses())
 }
 
 // followAddresses calls Config.AddressesChanged initially and after every change of the nodes, until ctx is
 // canceled.
 func (d *daemon) followAddresses(ctx context.Context) {
 	for {
-		_, changed := d.broker.Brokers()
+		_, changed := d.broker.Roster.Brokers()
 		d.cfg.AddressesChanged(d.urlAddresses())
 		select {
 		case <-ctx.Done():

@@ -206,6 +206,7 @@ type daemon struct {
 
 	nativeListener, httpListener, redisListener, peerListener net.Listener
 
+	clients *api.Clients
 	service *api.Service
 
 	native  *native.Server

@@ -22,7 +22,7 @@ const (
 
 // inSyncProbe returns the check behind /readyz?in-sync, given the parameter's value. It is safe for concurrent use.
 func (d *daemon) inSyncProbe() func(scope string) error {
-	cluster, node := d.cachedProbe("the cluster", d.broker.InSync), d.cachedProbe("this node", d.broker.NodeInSync)
+	cluster, node := d.cachedProbe("the cluster", d.broker.Health.InSync), d.cachedProbe("this node", d.broker.Health.NodeInSync)
 	return func(scope string) error {
 		if scope == "node" {
 			return node()

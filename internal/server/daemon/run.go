@@ -26,7 +26,7 @@ import (
 // maxPortConnections limits the connections on one port.
 const maxPortConnections = 10_000
 
-// newServers creates the authentication guard. It implements node.Config.NewServers.
+// newServers creates the authentication guard and the list of clients. It implements node.Config.NewServers.
 func (d *daemon) newServers(entries *access.Catalog, tenants *tenants.Tenants, clock *membership.Clock) (_ node.Servers, err error) {
 	cfg := authz.Config{
 		Catalog: entries, Tenants: tenants, Clock: func() time.Time { return clock.Timestamp().Time() }, Log: d.cfg.Node.Log,
@@ -41,20 +41,23 @@ func (d *daemon) newServers(entries *access.Catalog, tenants *tenants.Tenants, c
 		cfg.Provider = d.provider
 	}
 	d.guard = authz.New(cfg)
-	return node.Servers{Quotas: d.guard}, nil
+	d.clients = api.NewClients(d.nodeName(), d.guard)
+	return node.Servers{Quotas: d.guard, Clients: d.clients, Certificates: d.clients}, nil
 }
 
 // serve starts the protocol servers.
 func (d *daemon) serve() error {
 	d.connections = d.limitConnections()
 	known := authenticator{d.guard, d.broker, &d.catalogSynced}
-	service := api.Config{Backend: api.NodeBackend(d.broker), Guard: d.guard, Cluster: d.broker, Eraser: d.broker.Eraser}
+	service := api.Config{
+		Backend: api.NodeBackend(d.broker), Guard: d.guard, Cluster: d.broker.Roster, Clients: d.clients,
+		Secrets: api.NodeSecrets(d.broker), Eraser: d.broker.Eraser,
+	}
 	service.HTTPAddress = d.advertisedAddr(d.httpListener, d.cfg.HTTP)
 	if d.authRequired {
 		service.Authenticate = known.login
 	}
 	d.service = api.New(service)
-	d.broker.SetClientHandler(d.service)
 	for _, open := range []func(authenticator) error{d.openGuard, d.openHTTP, d.openNative, d.openRedis} {
 		if err := open(known); err != nil {
 			d.guard.Close()
@@ -72,13 +75,17 @@ func (d *daemon) serve() error {
 	return nil
 }
 
+// nodeName returns the name of the node, which is empty on a single-node broker.
+func (d *daemon) nodeName() string {
+	if d.cfg.Cluster == nil {
+		return ""
+	}
+	return d.cfg.Cluster.Name
+}
+
 // openGuard starts publishing to the audit topic and registers the guard's metrics.
 func (d *daemon) openGuard(c authenticator) error {
-	name := ""
-	if d.cfg.Cluster != nil {
-		name = d.cfg.Cluster.Name
-	}
-	c.guard.PublishAudit(c.broker, name)
+	c.guard.PublishAudit(c.broker, d.nodeName())
 	return d.cfg.Node.Registry.Register(c.guard.Metrics())
 }
 

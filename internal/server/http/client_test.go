@@ -74,7 +74,7 @@ func openOn(t *testing.T, l net.Listener, wrap func(api.Backend) api.Backend, se
 
 func (s *site) create(name string, typ catalog.TopicType, settings map[string]string) {
 	s.t.Helper()
-	if _, err := s.broker.CreateTopic(s.t.Context(), name, typ, settings); err != nil {
+	if _, err := s.broker.Tenants.CreateTopic(s.t.Context(), name, typ, settings); err != nil {
 		s.t.Fatal(err)
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // onlyReady is a broker that panics on every method except the health checks.
-type onlyReady struct{ api.Backend }
+type onlyReady struct{ api.StateBackend }
 
 func (onlyReady) Ready() error          { return nil }
 func (onlyReady) CheckInService() error { return nil }
@@ -26,7 +26,7 @@ func FuzzStranger(f *testing.F) {
 	s, err := New(Config{
 		Metrics: prometheus.NewRegistry(), Origins: []string{"https://example.com"},
 		Service: api.New(api.Config{
-			Backend:      onlyReady{},
+			Backend:      api.Backend{State: onlyReady{}},
 			Authenticate: func(tlsconf.Credentials) (*authz.Session, error) { return nil, acl.ErrLogin },
 		}),
 	})

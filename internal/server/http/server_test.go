@@ -19,7 +19,7 @@ import (
 
 // broker is a fake that implements only the health checks.
 type broker struct {
-	api.Backend
+	api.StateBackend
 	err error
 }
 
@@ -33,7 +33,7 @@ func start(t *testing.T, b *broker, metrics prometheus.Gatherer) (*Server, strin
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := serve(t, l, Config{Service: api.New(api.Config{Backend: b}), Metrics: metrics})
+	s := serve(t, l, Config{Service: api.New(api.Config{Backend: api.Backend{State: b}}), Metrics: metrics})
 	return s, "http://" + l.Addr().String()
 }
 
@@ -119,7 +119,7 @@ func TestProfilesAreLoopbackOnly(t *testing.T) {
 		{"from here to a public listener", "10.0.0.1:4680", "127.0.0.1:5000", "127.0.0.1:4680", http.StatusForbidden},
 		{"under a foreign name", "127.0.0.1:4680", "127.0.0.1:5000", "evil.example:4680", http.StatusForbidden},
 	}
-	s, err := New(Config{Service: api.New(api.Config{Backend: &broker{}}), Metrics: prometheus.NewRegistry()})
+	s, err := New(Config{Service: api.New(api.Config{Backend: api.Backend{State: &broker{}}}), Metrics: prometheus.NewRegistry()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -221,7 +221,7 @@ func TestUnusedConnectionDoesNotDelayShutdown(t *testing.T) {
 
 func TestLocalModeRejectsRemoteClients(t *testing.T) {
 	for local, want := range map[bool]int{true: http.StatusForbidden, false: http.StatusOK} {
-		s, err := New(Config{Service: api.New(api.Config{Backend: &broker{}}), Metrics: prometheus.NewRegistry(), Local: local})
+		s, err := New(Config{Service: api.New(api.Config{Backend: api.Backend{State: &broker{}}}), Metrics: prometheus.NewRegistry(), Local: local})
 		if err != nil {
 			t.Fatal(err)
 		}

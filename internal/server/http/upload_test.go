@@ -37,7 +37,7 @@ func (s *site) wantEachLineOnce(topic string, n int) {
 	s.t.Helper()
 	seen, last := map[int]bool{}, map[string]int{}
 	for req := (logreader.FetchRequest{Topic: topic}); ; {
-		d, err := s.broker.Fetch(s.t.Context(), req)
+		d, err := s.broker.Logs.Fetch(s.t.Context(), req)
 		if err != nil {
 			s.t.Fatal(err)
 		}
@@ -86,21 +86,24 @@ func TestUploadRetryIsDeduplicatedAcrossSplitsAndMerges(t *testing.T) {
 
 // hookedBroker passes each batch to a function that stands in for the broker's Produce.
 type hookedBroker struct {
-	api.Backend
-	produce func(b api.Backend, req topics.ProduceRequest, done func(leader.Result, error))
+	api.WriteBackend
+	produce func(b api.WriteBackend, req topics.ProduceRequest, done func(leader.Result, error))
 }
 
 func (h hookedBroker) Produce(req topics.ProduceRequest, done func(leader.Result, error)) {
-	h.produce(h.Backend, req, done)
+	h.produce(h.WriteBackend, req, done)
 }
 
-func hook(produce func(api.Backend, topics.ProduceRequest, func(leader.Result, error))) func(api.Backend) api.Backend {
-	return func(b api.Backend) api.Backend { return hookedBroker{b, produce} }
+func hook(produce func(api.WriteBackend, topics.ProduceRequest, func(leader.Result, error))) func(api.Backend) api.Backend {
+	return func(b api.Backend) api.Backend {
+		b.Writer = hookedBroker{b.Writer, produce}
+		return b
+	}
 }
 
 func TestUploadStopsAtFailedBatch(t *testing.T) {
 	var batches atomic.Int32
-	s := openWrapped(t, hook(func(b api.Backend, req topics.ProduceRequest, done func(leader.Result, error)) {
+	s := openWrapped(t, hook(func(b api.WriteBackend, req topics.ProduceRequest, done func(leader.Result, error)) {
 		if batches.Add(1) == 2 {
 			go done(leader.Result{}, status.New(status.Unknown, "the leader was lost"))
 			return
@@ -124,7 +127,7 @@ func TestUploadHasOneBatchInFlight(t *testing.T) {
 	var inFlight atomic.Int32
 	held := make(chan func(), 1)
 	var first atomic.Bool
-	s := openWrapped(t, hook(func(b api.Backend, req topics.ProduceRequest, done func(leader.Result, error)) {
+	s := openWrapped(t, hook(func(b api.WriteBackend, req topics.ProduceRequest, done func(leader.Result, error)) {
 		if inFlight.Add(1) > 1 {
 			t.Error("a batch was sent before the previous one had an outcome")
 		}
@@ -175,7 +178,7 @@ func TestProducerEpochFencesWholeTopic(t *testing.T) {
 
 // A broker that forwards a batch retries it if the leader's connection breaks, provided that it has sequences.
 func TestStreamedUploadWithoutKeySurvivesRetriedBatches(t *testing.T) {
-	s := openWrapped(t, hook(func(b api.Backend, req topics.ProduceRequest, done func(leader.Result, error)) {
+	s := openWrapped(t, hook(func(b api.WriteBackend, req topics.ProduceRequest, done func(leader.Result, error)) {
 		first := req
 		first.Batch = bytes.Clone(req.Batch)
 		b.Produce(first, func(leader.Result, error) { go b.Produce(req, done) })

@@ -8,7 +8,6 @@ import (
 	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -19,15 +18,32 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// fakeBroker is an api.Backend with hooks for tests. Methods without a hook return an empty result immediately.
+// backend is one value for all parts of an api.Backend that these tests use.
+type backend interface {
+	api.StateBackend
+	api.RosterBackend
+	api.ReadBackend
+	api.WriteBackend
+	api.ProducerBackend
+	api.KeyBackend
+	api.CoordinatorBackend
+	api.TenantBackend
+	api.TopicBackend
+	api.HealthBackend
+	api.NodesBackend
+	api.VnodesBackend
+	api.BackupBackend
+}
+
+// fakeBroker is a backend with hooks for tests. Methods without a hook return an empty result immediately.
 type fakeBroker struct {
-	api.Backend
+	backend
 	produce   func(topics.ProduceRequest, func(leader.Result, error))
 	fetch     func(context.Context, logreader.FetchRequest) (logreader.Delivery, error)
 	subscribe func(context.Context, logreader.SubscribeRequest) (api.Subscription, error)
 	describe  func(context.Context, string) (topics.TopicDescription, error)
 	handle    func(context.Context) error
-	brokers   func() (node.Brokers, <-chan struct{})
+	brokers   func() (api.Brokers, <-chan struct{})
 
 	mu     sync.Mutex
 	topics []topics.TopicInfo
@@ -78,11 +94,11 @@ func (b *fakeBroker) Handle(ctx context.Context, t wire.Type, _ wire.Message) (w
 }
 
 // Brokers reports a standalone broker unless the test overrides it.
-func (b *fakeBroker) Brokers() (node.Brokers, <-chan struct{}) {
+func (b *fakeBroker) Brokers() (api.Brokers, <-chan struct{}) {
 	if b.brokers != nil {
 		return b.brokers()
 	}
-	return node.Brokers{}, nil
+	return api.Brokers{}, nil
 }
 
 // Fetch reads an empty topic unless the test overrides it.
@@ -200,8 +216,8 @@ func (b *fakeBroker) RemoveNode(_ context.Context, name string) error {
 	return status.New(status.NodeNeeded, "the fake has node %s", name)
 }
 
-func (b *fakeBroker) ClusterStatus(context.Context) (node.ClusterStatus, error) {
-	return node.ClusterStatus{
+func (b *fakeBroker) ClusterStatus(context.Context) (health.ClusterStatus, error) {
+	return health.ClusterStatus{
 		Cluster: "c", Led: true, VotersWanted: 3, Topics: 9, UnhealthyTopics: 1,
 		Nodes:     []health.NodeStatus{{Name: "n1", Listen: "h:1", HTTP: "h:2", Peer: "h:3", Alive: true, Role: health.RoleLeader}},
 		Unhealthy: []health.TopicHealth{{Topic: "orders", Ranges: 5, Blocked: 1, UnderReplicated: 2, Segments: 4, UnderReplicatedSegments: 3, Copies: 1, Wanted: 3, TooFewZones: 1, Zones: 1, ZonesWanted: 2}},
@@ -313,4 +329,9 @@ func deliveryOf(n int, cursor string) logreader.Delivery {
 }
 
 // serviceOf returns a service without authentication.
-func serviceOf(b api.Backend) *api.Service { return api.New(api.Config{Backend: b}) }
+func serviceOf(b backend) *api.Service {
+	return api.New(api.Config{Backend: api.Backend{
+		State: b, Roster: b, Reader: b, Writer: b, Producers: b, Keys: b, Coordinator: b,
+		Tenants: b, Topics: b, Health: b, Nodes: b, Vnodes: b, Backups: b,
+	}})
+}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
@@ -57,7 +56,7 @@ type served struct {
 }
 
 // serve runs a server until the test ends.
-func serve(t *testing.T, b api.Backend, cfg Config) *served {
+func serve(t *testing.T, b backend, cfg Config) *served {
 	t.Helper()
 	srv, err := New(serviceOf(b), cfg)
 	if err != nil {

@@ -6,20 +6,20 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // cluster is a fake broker list that the test can change.
 type cluster struct {
-	now     node.Brokers
+	now     api.Brokers
 	changed chan struct{}
 }
 
-func (c *cluster) brokers() (node.Brokers, <-chan struct{}) { return c.now, c.changed }
+func (c *cluster) brokers() (api.Brokers, <-chan struct{}) { return c.now, c.changed }
 
 func (c *cluster) change(others ...string) {
 	before := c.changed
@@ -39,7 +39,7 @@ func (p *peer) greet(notices bool) *quirev1.Brokers {
 
 func TestBrokerListIsAdvertisedOnChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{node.Brokers{Cluster: "c", Self: "a:1", Others: []string{"b:2"}}, make(chan struct{})}
+		c := &cluster{api.Brokers{Cluster: "c", Self: "a:1", Others: []string{"b:2"}}, make(chan struct{})}
 		s := serve(t, &fakeBroker{brokers: c.brokers}, Config{})
 		synctest.Wait()
 		old, p := s.dial(), s.dial()
@@ -65,7 +65,7 @@ func TestBrokerListIsAdvertisedOnChange(t *testing.T) {
 
 func TestBrokerListIsBounded(t *testing.T) {
 	long := strings.Repeat("x", wire.MaxAddr)
-	b := node.Brokers{Cluster: "c", Self: long + "x"}
+	b := api.Brokers{Cluster: "c", Self: long + "x"}
 	for range 2 * wire.MaxBrokers {
 		b.Others = append(b.Others, long+"x", "", long)
 	}

@@ -11,12 +11,11 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
 
 // serveTCP is like serve, on a loopback port.
-func serveTCP(t testing.TB, b api.Backend, cfg Config) (*Server, string) {
+func serveTCP(t testing.TB, b backend, cfg Config) (*Server, string) {
 	t.Helper()
 	srv, err := New(serviceOf(b), cfg)
 	if err != nil {

@@ -43,7 +43,7 @@ func secureService(t *testing.T, b *testBroker) *api.Service {
 		}
 		logins[q.Name] = res.Login
 	}
-	return api.New(api.Config{Backend: b, Guard: guard, Authenticate: func(claim tlsconf.Credentials) (*authz.Session, error) {
+	return api.New(api.Config{Backend: backendOf(b), Guard: guard, Authenticate: func(claim tlsconf.Credentials) (*authz.Session, error) {
 		claim.Login = logins[claim.Login]
 		return guard.Login(claim)
 	}})

@@ -137,7 +137,7 @@ func TestClosedReaderTakesNoEntry(t *testing.T) {
 func TestOversizedEntryFailsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
-		if _, err := broker.CreateTopic(t.Context(), "small", catalog.Log, map[string]string{"key-index": "true", "max-value-bytes": "1KiB"}); err != nil {
+		if _, err := broker.node.Tenants.CreateTopic(t.Context(), "small", catalog.Log, map[string]string{"key-index": "true", "max-value-bytes": "1KiB"}); err != nil {
 			t.Fatal(err)
 		}
 		faulty := &faultyBroker{testBroker: broker}

@@ -13,10 +13,13 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/storage"
@@ -117,16 +120,46 @@ func openBroker(t *testing.T) *testBroker {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = b.Close() })
-	return &testBroker{api.NodeBackend(b), b}
+	all := api.NodeBackend(b)
+	return &testBroker{all.State, all.Reader, all.Writer, all.Keys, b.Streams, b}
 }
 
 // testBroker is a real broker. Tests embed it to replace some of its methods.
 type testBroker struct {
-	api.Backend
+	api.StateBackend
+	api.ReadBackend
+	api.WriteBackend
+	api.KeyBackend
+	streamCatalog
 	node *node.Broker
 }
 
-func serviceOf(b api.Backend) *api.Service { return api.New(api.Config{Backend: b}) }
+// streamCatalog is the part of redisstreams.Broker that the interfaces of package api lack.
+type streamCatalog interface {
+	Level() feature.Level
+	ChangesSince(v controlplane.Version) controlplane.Delta
+	Served(id ident.TopicID) *topics.Topic
+}
+
+// backend is a testBroker, or a type that embeds one.
+type backend interface {
+	api.StateBackend
+	api.ReadBackend
+	api.WriteBackend
+	api.KeyBackend
+	streamCatalog
+	unwrapped() api.Backend
+}
+
+func (b *testBroker) unwrapped() api.Backend { return api.NodeBackend(b.node) }
+
+func backendOf(b backend) api.Backend {
+	all := b.unwrapped()
+	all.State, all.Reader, all.Writer, all.Keys, all.RedisStreams = b, b, b, b, b
+	return all
+}
+
+func serviceOf(b backend) *api.Service { return api.New(api.Config{Backend: backendOf(b)}) }
 
 // pipeClient is a client of a Server over an in-memory connection.
 type pipeClient struct {

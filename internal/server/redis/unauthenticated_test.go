@@ -76,10 +76,10 @@ func FuzzStranger(f *testing.F) {
 
 // closedService has no broker and accepts no credentials.
 func closedService() *api.Service {
-	return api.New(api.Config{Backend: inService{}, Authenticate: func(tlsconf.Credentials) (*authz.Session, error) { return nil, errors.New("nobody") }})
+	return api.New(api.Config{Backend: api.Backend{State: inService{}}, Authenticate: func(tlsconf.Credentials) (*authz.Session, error) { return nil, errors.New("nobody") }})
 }
 
 // inService is a broker that panics on every method except the health check.
-type inService struct{ api.Backend }
+type inService struct{ api.StateBackend }
 
 func (inService) CheckInService() error { return nil }

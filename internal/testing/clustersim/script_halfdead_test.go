@@ -179,7 +179,7 @@ func TestWaitingReadFailsAtIsolatedNode(t *testing.T) {
 		ctx, cancel := context.WithTimeout(w.ctx, failoverTime)
 		defer cancel()
 		// A client that cannot switch brokers by itself, such as one over HTTP, depends on this error.
-		_, err := n2.proc.broker.Fetch(ctx, logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartEnd}, Wait: time.Minute})
+		_, err := n2.proc.broker.Logs.Fetch(ctx, logreader.FetchRequest{Topic: "t", Start: logreader.Start{Kind: logreader.StartEnd}, Wait: time.Minute})
 		if status.CodeOf(err) != status.Unavailable {
 			w.failf("silent-stall", "the fetch returned %v, want unavailable", err)
 		}
@@ -231,7 +231,7 @@ func TestControlLeaderWithHungDiskExitsAndIsReplaced(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		defer faults["restart"](w, n1)() // checks the time until the exit
 		time.Sleep(5 * time.Second)
-		if brokers, _ := n2.proc.broker.Brokers(); brokers.Degraded {
+		if brokers, _ := n2.proc.broker.Roster.Brokers(); brokers.Degraded {
 			w.failf("stall", "n2 has no contact with a leader of the control plane")
 		}
 	})

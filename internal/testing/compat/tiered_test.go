@@ -50,12 +50,12 @@ func checkTiered(t *testing.T, cfg node.Config) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	if d, err := b.DescribeTopic(t.Context(), "history"); err != nil || d.ReleasedBytes() == 0 {
+	if d, err := b.Health.DescribeTopic(t.Context(), "history"); err != nil || d.ReleasedBytes() == 0 {
 		t.Fatalf("the topic has no released segments: %+v, %v", d.Ranges, err)
 	}
 	n := 0
 	for req, atEnd := (logreader.FetchRequest{Topic: "history"}), false; !atEnd; {
-		d, err := b.Fetch(t.Context(), req)
+		d, err := b.Logs.Fetch(t.Context(), req)
 		if err == nil {
 			err = d.Each(new(batch.Reader), func(v *batch.View, _ int) error {
 				if n++; !strings.HasPrefix(string(v.Value), fmt.Sprint(n, " ")) {
@@ -69,7 +69,7 @@ func checkTiered(t *testing.T, cfg node.Config) {
 		}
 		req.Start, atEnd = logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}, d.AtEnd
 	}
-	if s, err := b.ClusterStatus(t.Context()); err != nil || n != 6 || s.Bucket.GetRetiredObjects() == 0 {
+	if s, err := b.Health.ClusterStatus(t.Context()); err != nil || n != 6 || s.Bucket.GetRetiredObjects() == 0 {
 		t.Errorf("%d records and the bucket %v, %v; want 6 records and retired objects", n, s.Bucket, err)
 	}
 }

@@ -1,0 +1,75 @@
+package api
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/broker/clusterops"
+	"github.com/quirelog/quire/internal/broker/health"
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/server/authz"
+)
+
+// NodeBackend returns the Backend of a node.
+func NodeBackend(b *node.Broker) Backend {
+	return Backend{
+		State:        b,
+		Roster:       b.Roster,
+		Reader:       nodeReader{b},
+		Writer:       b.Topics,
+		Producers:    b.Topics.Sessions(),
+		Keys:         b.Keys,
+		Coordinator:  b.Coordinator,
+		Tenants:      b.Tenants,
+		Topics:       b.Topics,
+		Health:       b.Health,
+		Nodes:        b.Nodes,
+		Vnodes:       b.Vnodes,
+		Backups:      b.Backups,
+		Bucket:       b.Bucket,
+		RedisStreams: b.Streams,
+	}
+}
+
+// nodeReader implements ReadBackend.
+type nodeReader struct{ b *node.Broker }
+
+func (r nodeReader) Topic(name string) (*catalog.Topic, error) {
+	t, err := r.b.Topics.Lookup(name)
+	if err != nil {
+		return nil, err
+	}
+	return t.Info(), nil
+}
+
+func (r nodeReader) Lookup(name string) (*topics.Topic, error) { return r.b.Topics.Lookup(name) }
+
+func (r nodeReader) AuditTopic(ctx context.Context) (*topics.Topic, error) {
+	return authz.OpenAuditTopic(ctx, r.b)
+}
+
+func (r nodeReader) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
+	return r.b.Logs.Fetch(ctx, req)
+}
+
+func (r nodeReader) Subscribe(ctx context.Context, req SubscribeRequest) (Subscription, error) {
+	return asSubscription(r.b.Logs.Subscribe(ctx, req))
+}
+
+// asSubscription avoids a non-nil interface that holds a nil pointer.
+func asSubscription(s *logreader.Subscription, err error) (Subscription, error) {
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// NodeSecrets returns the Secrets of a node.
+func NodeSecrets(b *node.Broker) Secrets { return nodeSecrets{b.Usage, b.Nodes} }
+
+type nodeSecrets struct {
+	*health.UsageMeter
+	*clusterops.Nodes
+}
