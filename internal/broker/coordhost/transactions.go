@@ -69,7 +69,7 @@ func (h *Host) dryRuns(effects []outbox.Effect) (batches []*kv.WriteBatch) {
 		}
 		// The key is copied because the batch may outlive the request.
 		w.Ops = append(w.Ops, leader.KeyWrite{
-			Topic: e.Topic.Name, Key: append([]byte{}, e.Key...), Change: leader.KeyWriteOf(e).Change, If: leader.DryRun,
+			Topic: e.Topic.Name, Key: append([]byte{}, e.Key...), Change: leader.KeyWriteOf(e).Change, DryRun: true,
 		})
 	}
 	return batches

@@ -19,7 +19,6 @@ import (
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/durablestream"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/record"
@@ -33,7 +32,7 @@ type Topic interface {
 	// Newest returns the newest record of a key.
 	Newest(ctx context.Context, key string) (kv.KeyValue, error)
 	// Append appends a batch, which it takes ownership of, and returns the version of its last record.
-	Append(ctx context.Context, encoded []byte, c leader.Condition) (keyindex.Version, error)
+	Append(ctx context.Context, encoded []byte, c keyindex.Condition) (keyindex.Version, error)
 	// Fetch reads records. It ignores req.Topic.
 	Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error)
 	// Lock serializes this broker's changes of a key.
@@ -181,7 +180,7 @@ func (st Store) writeState(ctx context.Context, key, version string, data [][]by
 	case err != nil:
 		return keyindex.Version{}, invalid("%w", err)
 	}
-	return st.Topic.Append(ctx, b.Finish(), leader.Condition{IfAbsent: version == "", IfVersion: version})
+	return st.Topic.Append(ctx, b.Finish(), keyindex.Condition{IfAbsent: version == "", IfVersion: version})
 }
 
 // builders pools batch builders so that their buffers are reused.

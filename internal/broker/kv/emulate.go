@@ -3,7 +3,6 @@ package kv
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/sequencer"
@@ -56,7 +55,7 @@ func (k *Store) emulateOne(t *topics.Topic, w *leader.KeyWrite, s *sequencer.Ser
 		if !write {
 			return out
 		}
-		put := leader.KeyWrite{Key: w.Key, Value: next.Bytes, IfAbsent: !now.Found, IfVersion: w.IfVersion, Number: w.Number, ID: w.ID}
+		put := leader.KeyWrite{Key: w.Key, Value: next.Bytes, Condition: keyindex.Condition{IfAbsent: !now.Found, IfVersion: w.IfVersion}, Number: w.Number, ID: w.ID}
 		if now.Found && w.IfVersion == "" {
 			put.IfVersion = now.Version.String()
 		}
@@ -64,10 +63,9 @@ func (k *Store) emulateOne(t *topics.Topic, w *leader.KeyWrite, s *sequencer.Ser
 		case !next.Found:
 			put.Change = leader.KeyDelete
 		case next.Expiry != 0 && next.Expiry == now.Expiry:
-			put.KeepTTL = true
+			put.Expiry.Keep = true
 		case next.Expiry != 0:
-			put.TTLMicros = max(int64(next.Expiry-at), 1)
-			put.TTL = time.Duration(min(put.TTLMicros, leader.MaxTTLMicros)) * time.Microsecond
+			put.Expiry.TTL = max(keyindex.TTL(next.Expiry-at), 1)
 		}
 		if k.writeAndWait(t, put, s, &out); status.CodeOf(out.Err) != status.ConditionFailed || w.IfVersion != "" {
 			return out

@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
 
@@ -91,7 +92,7 @@ func TestSkewedLeaderClockExpiresNothing(t *testing.T) {
 		}
 		first, second := c.nodes[0].Broker, c.nodes[1].Broker
 		createKeyed(t, first, "c", catalog.Cache)
-		w := leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("v"), TTL: 10 * time.Minute}
+		w := leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("v"), Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(10 * time.Minute)}}
 		if _, err := write(first, w); err != nil {
 			t.Fatal(err)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -85,16 +86,16 @@ func TestKeysExpireOnTimeAfterClockIsSetBack(t *testing.T) {
 		for _, restart := range []bool{false, true} {
 			withSkew(t, skew, func(t *testing.T, b *skewed) {
 				// The log records the time at which x expires, and continues from there after a restart.
-				b.put("x", leader.KeyWrite{TTL: 2*time.Second - time.Millisecond})
-				b.put("o", leader.KeyWrite{TTL: 12 * time.Second})
+				b.put("x", leader.KeyWrite{Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(2*time.Second - time.Millisecond)}})
+				b.put("o", leader.KeyWrite{Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(12 * time.Second)}})
 				b.pass(2 * time.Second)
 				b.expectKeys("xo", "-o")
 				if b.skew.Store(0); restart {
 					b.restart()
 				}
 				due := ident.TimestampOf(time.Now().Add(10 * time.Second))
-				b.put("r", leader.KeyWrite{TTL: 10 * time.Second})
-				b.put("a", leader.KeyWrite{ExpireAt: due})
+				b.put("r", leader.KeyWrite{Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(10 * time.Second)}})
+				b.put("a", leader.KeyWrite{Expiry: keyindex.Expiry{At: due}})
 				records := batch.NewBuilder(batch.Options{})
 				if err := records.Add(&batch.Record{Key: []byte("p"), Value: []byte("p"), Time: due, Expiry: due}); err != nil {
 					t.Fatal(err)
@@ -121,7 +122,7 @@ func TestKeysExpireOnTimeAfterClockIsSetBack(t *testing.T) {
 
 func TestIdleLogThatIsAheadKeepsTimeAcrossRestart(t *testing.T) {
 	withSkew(t, year, func(_ *testing.T, b *skewed) {
-		b.put("k", leader.KeyWrite{TTL: time.Minute})
+		b.put("k", leader.KeyWrite{Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Minute)}})
 		b.skew.Store(0)
 		b.pass(30 * time.Second)
 		b.restart()

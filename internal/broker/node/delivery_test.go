@@ -64,7 +64,7 @@ func TestDeliveriesApplyOnceThroughEveryNode(t *testing.T) {
 			appends = append(appends, outbox.Effect{Kind: outbox.Append, Value: []byte(value)})
 			adds = append(adds, outbox.Effect{Kind: outbox.Add, Key: fmt.Append(nil, i%10), Delta: 1})
 		}
-		claim := boundDelivery(t, b, "stock", 1, outbox.Effect{Kind: outbox.Put, Key: []byte("tea"), Value: []byte("6"), IfAbsent: true})
+		claim := boundDelivery(t, b, "stock", 1, outbox.Effect{Kind: outbox.Put, Key: []byte("tea"), Value: []byte("6"), Condition: keyindex.Condition{IfAbsent: true}})
 		all := []*outbox.Delivery{claim, boundDelivery(t, b, "events", 2, appends...), boundDelivery(t, b, "sold", 2, adds...)}
 		deliverAll := func(nodes []*member) {
 			t.Helper()
@@ -146,7 +146,7 @@ func TestBindEffectsChecksTopicsAndPinsLevel(t *testing.T) {
 	createKeyed(t, b, "stock", catalog.Cache)
 	createKeyed(t, b, "sold", catalog.Counter)
 	effect := func(kind outbox.Kind, topic string, valueBytes int, ifAbsent bool) outbox.Effect {
-		return outbox.Effect{Kind: kind, Topic: outbox.Target{Name: topic}, Key: []byte("k"), Value: make([]byte, valueBytes), IfAbsent: ifAbsent}
+		return outbox.Effect{Kind: kind, Topic: outbox.Target{Name: topic}, Key: []byte("k"), Value: make([]byte, valueBytes), Condition: keyindex.Condition{IfAbsent: ifAbsent}}
 	}
 	valid := effect(outbox.Add, "sold", 0, false)
 	valid.Key = []byte("other")

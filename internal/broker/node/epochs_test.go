@@ -7,6 +7,7 @@ import (
 
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -22,7 +23,7 @@ func TestForeignVersionFailsCondition(t *testing.T) {
 	createKeyed(t, b, "c", catalog.Cache)
 	put(t, b, "c", "k", "somebody else's")
 	for _, version := range []string{old, other} {
-		_, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("stolen"), IfVersion: version})
+		_, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("stolen"), Condition: keyindex.Condition{IfVersion: version}})
 		if status.CodeOf(err) != status.ConditionFailed {
 			t.Errorf("version %s: %v", version, err)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -142,7 +143,7 @@ func TestBusyCachePurgesExpiredKeysBetweenTicks(t *testing.T) {
 		b := open(t, vfs.NewMem(), roomFor(500))
 		createKeyed(t, b, "c", catalog.Cache)
 		for i := range 1500 { // 440 keys are live at a time, and 200 more expire between two ticks
-			if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte(scatteredKey(i)), TTL: 2100 * time.Millisecond}); err != nil {
+			if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte(scatteredKey(i)), Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(2100 * time.Millisecond)}}); err != nil {
 				t.Fatalf("key %d: %v", i, err)
 			}
 			tasks.Pause(t.Context(), 5*time.Millisecond)

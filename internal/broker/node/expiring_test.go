@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
 // The segments have the default size of 1 GiB, so only an early roll lets the expired values go. The log must not have to
@@ -18,7 +19,7 @@ func TestCacheOfShortLivedValuesStaysSmall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, vfs.NewMem(), everySecond)
 		createKeyed(t, b, "c", catalog.Cache)
-		w := leader.KeyWrite{Topic: "c", Value: make([]byte, 1<<20), TTL: time.Second}
+		w := leader.KeyWrite{Topic: "c", Value: make([]byte, 1<<20), Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Second)}}
 		for i := range leader.MinDeadBytes>>20 + 1 {
 			w.Key = fmt.Append(nil, i)
 			if _, err := write(b, w); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/status"
@@ -56,7 +57,7 @@ func (c *fullCache) start() {
 func (c *fullCache) key(n int) []byte { return fmt.Appendf(nil, "%*d", c.keyBytes, n) }
 
 func (c *fullCache) put(key int, ttl time.Duration) leader.KeyWrite {
-	return leader.KeyWrite{Key: c.key(key), Value: make([]byte, fullCacheValueBytes), TTL: ttl}
+	return leader.KeyWrite{Key: c.key(key), Value: make([]byte, fullCacheValueBytes), Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(ttl)}}
 }
 
 func (c *fullCache) delete(key int) leader.KeyWrite {

@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -30,7 +31,7 @@ func keyed(key string, values ...string) []byte {
 }
 
 // appendIf appends a batch conditionally and returns the version of its last record.
-func appendIf(b *node.Broker, topic string, c leader.Condition, raw []byte) (string, error) {
+func appendIf(b *node.Broker, topic string, c keyindex.Condition, raw []byte) (string, error) {
 	type result struct {
 		leader.Result
 		err error
@@ -68,9 +69,9 @@ func TestConditionalAppend(t *testing.T) {
 	want, versions := make([][]string, keys), make([]string, keys)
 	for i := range 200 {
 		k := i % keys
-		key, condition := fmt.Sprint("k", k), leader.Condition{IfVersion: versions[k]}
+		key, condition := fmt.Sprint("k", k), keyindex.Condition{IfVersion: versions[k]}
 		if versions[k] == "" {
-			condition = leader.Condition{IfAbsent: true}
+			condition = keyindex.Condition{IfAbsent: true}
 		}
 		two := []string{fmt.Sprint(i), strings.Repeat("x", 500)}
 		version, err := appendIf(b, "log", condition, keyed(key, two...))
@@ -78,7 +79,7 @@ func TestConditionalAppend(t *testing.T) {
 			t.Fatalf("append %d: %v", i, err)
 		}
 		want[k], versions[k] = append(want[k], two...), version
-		for _, c := range []leader.Condition{condition, {IfAbsent: true}} {
+		for _, c := range []keyindex.Condition{condition, {IfAbsent: true}} {
 			_, err := appendIf(b, "log", c, keyed(key, "no", "no"))
 			if status.CodeOf(err) != status.ConditionFailed || !strings.Contains(err.Error(), version) {
 				t.Fatalf("append %d, then %+v: %v", i, c, err)
@@ -108,7 +109,7 @@ func TestConditionalAppend(t *testing.T) {
 func TestConcurrentConditionalAppendsHaveOneWinner(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		create(t, c.nodes[0].Broker, "log", map[string]string{"key-index": "true"})
-		version, err := appendIf(c.nodes[1].Broker, "log", leader.Condition{IfAbsent: true}, keyed("k", "0"))
+		version, err := appendIf(c.nodes[1].Broker, "log", keyindex.Condition{IfAbsent: true}, keyed("k", "0"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,7 +121,7 @@ func TestConcurrentConditionalAppendsHaveOneWinner(t *testing.T) {
 			}
 			answers := make(chan result, 3)
 			for _, n := range c.nodes {
-				n.Topics.Produce(topics.ProduceRequest{Topic: "log", Batch: keyed("k", fmt.Sprint(i)), If: leader.Condition{IfVersion: version}},
+				n.Topics.Produce(topics.ProduceRequest{Topic: "log", Batch: keyed("k", fmt.Sprint(i)), If: keyindex.Condition{IfVersion: version}},
 					func(r leader.Result, err error) { answers <- result{r, err} })
 			}
 			first := 0
@@ -145,7 +146,7 @@ func TestConcurrentConditionalAppendsHaveOneWinner(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, "an append after the leader ended", func() bool {
-			_, err := appendIf(c.nodes[1].Broker, "log", leader.Condition{IfVersion: version}, keyed("k", "last"))
+			_, err := appendIf(c.nodes[1].Broker, "log", keyindex.Condition{IfVersion: version}, keyed("k", "last"))
 			return err == nil
 		})
 	})
@@ -164,19 +165,19 @@ func TestInvalidConditionsAreRejected(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	absent := leader.Condition{IfAbsent: true}
+	absent := keyindex.Condition{IfAbsent: true}
 	for _, x := range []struct {
 		topic string
-		c     leader.Condition
+		c     keyindex.Condition
 		raw   []byte
 		want  status.Code
 	}{
 		{"plain", absent, keyed("k", "v"), status.NoKeyIndex},
 		{"log", absent, keyless.Finish(), status.InvalidArgument},
 		{"log", absent, two.Finish(), status.NotAtomic},
-		{"log", leader.Condition{IfAbsent: true, IfVersion: "vAQA"}, keyed("k", "v"), status.InvalidArgument},
-		{"log", leader.Condition{IfVersion: "what"}, keyed("k", "v"), status.InvalidArgument},
-		{"log", leader.Condition{IfVersion: "vAQA"}, keyed("k", "v"), status.ConditionFailed},
+		{"log", keyindex.Condition{IfAbsent: true, IfVersion: "vAQA"}, keyed("k", "v"), status.InvalidArgument},
+		{"log", keyindex.Condition{IfVersion: "what"}, keyed("k", "v"), status.InvalidArgument},
+		{"log", keyindex.Condition{IfVersion: "vAQA"}, keyed("k", "v"), status.ConditionFailed},
 	} {
 		if _, err := appendIf(b, x.topic, x.c, x.raw); status.CodeOf(err) != x.want {
 			t.Errorf("%s, %+v: %v, want %s", x.topic, x.c, err, x.want)
@@ -249,7 +250,7 @@ func TestTrimmedKeyIsAbsent(t *testing.T) {
 	soon := func(c *node.Config) { c.MaintenanceInterval = time.Millisecond }
 	b := open(t, fs, soon)
 	create(t, b, "log", map[string]string{"key-index": "true", "segment-bytes": "65536", "retention-bytes": "65536"})
-	first, err := appendIf(b, "log", leader.Condition{IfAbsent: true}, keyed("k", "v"))
+	first, err := appendIf(b, "log", keyindex.Condition{IfAbsent: true}, keyed("k", "v"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -263,10 +264,10 @@ func TestTrimmedKeyIsAbsent(t *testing.T) {
 	}
 	fill()
 	eventually(t, "the record is gone", func() bool { return len(historyOf(t, b, "log", "k")) == 0 })
-	if _, err := appendIf(b, "log", leader.Condition{IfVersion: first}, keyed("k", "v")); status.CodeOf(err) != status.ConditionFailed {
+	if _, err := appendIf(b, "log", keyindex.Condition{IfVersion: first}, keyed("k", "v")); status.CodeOf(err) != status.ConditionFailed {
 		t.Errorf("append at the version of a deleted record = %v, want condition_failed", err)
 	}
-	if _, err := appendIf(b, "log", leader.Condition{IfAbsent: true}, keyed("k", "w")); err != nil {
+	if _, err := appendIf(b, "log", keyindex.Condition{IfAbsent: true}, keyed("k", "w")); err != nil {
 		t.Errorf("IfAbsent append after retention deleted the key: %v", err)
 	}
 	same(t, historyOf(t, b, "log", "k"), []string{"w"})
@@ -276,7 +277,7 @@ func TestTrimmedKeyIsAbsent(t *testing.T) {
 		t.Fatal(err)
 	}
 	b = open(t, fs, soon)
-	if _, err := appendIf(b, "log", leader.Condition{IfAbsent: true}, keyed("k", "x")); err != nil {
+	if _, err := appendIf(b, "log", keyindex.Condition{IfAbsent: true}, keyed("k", "x")); err != nil {
 		t.Errorf("IfAbsent append after a restart: %v", err)
 	}
 }

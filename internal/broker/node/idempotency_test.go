@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/status"
 )
@@ -95,7 +96,7 @@ func TestRetriedPutAndDeleteDoNotUndoLaterWrites(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	createKeyed(t, b, "c", catalog.Cache)
 	for _, w := range []leader.KeyWrite{
-		{Topic: "c", Key: []byte("k"), Value: []byte("first"), IfAbsent: true},
+		{Topic: "c", Key: []byte("k"), Value: []byte("first"), Condition: keyindex.Condition{IfAbsent: true}},
 		{Topic: "c", Key: []byte("k"), Change: leader.KeyDelete},
 	} {
 		first, err := write(b, withID(t, w, "job"))

@@ -9,12 +9,13 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
 // atomicPuts returns a group that checks the key "k" and puts a value into n keys.
 func atomicPuts(version, value string, n int) []leader.KeyWrite {
-	ops := []leader.KeyWrite{{Key: []byte("k"), Change: leader.KeyCheck, IfVersion: version, WithNext: true}}
+	ops := []leader.KeyWrite{{Key: []byte("k"), Change: leader.KeyCheck, Condition: keyindex.Condition{IfVersion: version}, WithNext: true}}
 	for i := range n {
 		ops = append(ops, leader.KeyWrite{Key: fmt.Append(nil, "k", i), Value: []byte(value), WithNext: i < n-1})
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/internal/testing/pipenet"
 	"github.com/quirelog/quire/status"
@@ -76,7 +77,7 @@ func TestKeyBatchesWorkThroughEveryNode(t *testing.T) {
 							out := writeBatch(nodes[i/2],
 								leader.KeyWrite{Key: []byte("shared"), Change: leader.KeyIncrement, Delta: step},
 								leader.KeyWrite{Key: own, Change: leader.KeyAppend, Value: []byte("x")},
-								leader.KeyWrite{Key: own, IfAbsent: true},
+								leader.KeyWrite{Key: own, Condition: keyindex.Condition{IfAbsent: true}},
 								leader.KeyWrite{Key: own, Change: leader.KeyGet})
 							if out[0].Err != nil || out[1].Sum != int64(round+1) || status.CodeOf(out[2].Err) != status.ConditionFailed || len(out[3].Bytes) != round+1 {
 								t.Errorf("client %d, round %d: got %+v", i, round, out)

@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -80,14 +81,14 @@ func TestCacheReturnsNewestValue(t *testing.T) {
 	}
 	check("at first")
 	for name, cond := range map[string]leader.KeyWrite{
-		"absent": {IfAbsent: true}, "an old version": {IfVersion: first},
+		"absent": {Condition: keyindex.Condition{IfAbsent: true}}, "an old version": {Condition: keyindex.Condition{IfVersion: first}},
 	} {
 		cond.Topic, cond.Key, cond.Value = "c", []byte("ada"), []byte("no")
 		if _, err := write(b, cond); status.CodeOf(err) != status.ConditionFailed {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("ada"), Value: []byte("two"), IfVersion: second}); err != nil {
+	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("ada"), Value: []byte("two"), Condition: keyindex.Condition{IfVersion: second}}); err != nil {
 		t.Errorf("put at the current version: %v", err)
 	}
 	if err := b.Topics.SplitTopic(context.Background(), "c", nil); err != nil {
@@ -142,7 +143,7 @@ func TestValueExpires(t *testing.T) {
 	now := func() time.Time { return time.Unix(1_700_000_000, later.Load()) }
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.Clock = now })
 	createKeyed(t, b, "c", catalog.Cache)
-	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("v"), TTL: time.Minute}); err != nil {
+	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("v"), Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Minute)}}); err != nil {
 		t.Fatal(err)
 	}
 	later.Add(int64(59 * time.Second))
@@ -153,7 +154,7 @@ func TestValueExpires(t *testing.T) {
 	if got := value(t, b, "c", "k"); got != "-" {
 		t.Errorf("value after expiry = %s, want none", got)
 	}
-	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("w"), IfAbsent: true}); err != nil {
+	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("w"), Condition: keyindex.Condition{IfAbsent: true}}); err != nil {
 		t.Errorf("IfAbsent put of an expired key: %v", err)
 	}
 }
@@ -242,7 +243,7 @@ func TestConditionFailureRequiresQuorum(t *testing.T) {
 		createKeyed(t, b, "c", catalog.Cache)
 		put(t, b, "c", "k", "v")
 		absent := func() status.Code {
-			_, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("w"), IfAbsent: true})
+			_, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("w"), Condition: keyindex.Condition{IfAbsent: true}})
 			return status.CodeOf(err)
 		}
 		if got := absent(); got != status.ConditionFailed {

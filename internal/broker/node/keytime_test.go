@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -61,14 +62,14 @@ func (b *timed) do(w leader.KeyWrite, want status.Code) kv.KeyResult {
 func TestPutKeepsExpiryOnlyWithKeepTTL(t *testing.T) {
 	b := newTimed(t)
 	createKeyed(t, b.Broker, "c", catalog.Cache)
-	w := leader.KeyWrite{Topic: "c", Key: []byte("kept"), Value: []byte("v"), TTL: time.Minute}
+	w := leader.KeyWrite{Topic: "c", Key: []byte("kept"), Value: []byte("v"), Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Minute)}}
 	b.do(w, "")
 	w.Key = []byte("plain")
 	b.do(w, "")
-	w.Key, w.KeepTTL = []byte("new"), true // a new key has no expiry to keep, so it gets the TTL
+	w.Key, w.Expiry.Keep = []byte("new"), true // a new key has no expiry to keep, so it gets the TTL
 	b.do(w, "")
 	b.pass(30 * time.Second)
-	again := leader.KeyWrite{Topic: "c", Key: []byte("kept"), Value: []byte("w"), KeepTTL: true}
+	again := leader.KeyWrite{Topic: "c", Key: []byte("kept"), Value: []byte("w"), Expiry: keyindex.Expiry{Keep: true}}
 	again.IfVersion = b.do(again, "").Version
 	b.do(again, "")
 	b.do(leader.KeyWrite{Topic: "c", Key: []byte("plain"), Value: []byte("w")}, "")
@@ -86,8 +87,8 @@ func TestPutKeepsExpiryOnlyWithKeepTTL(t *testing.T) {
 func TestTouchChangesOnlyExpiry(t *testing.T) {
 	b := newTimed(t)
 	createKeyed(t, b.Broker, "c", catalog.Cache)
-	b.do(leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("v"), TTL: time.Minute}, "")
-	touch := leader.KeyWrite{Topic: "c", Key: []byte("k"), Change: leader.KeyTouch, TTL: time.Minute}
+	b.do(leader.KeyWrite{Topic: "c", Key: []byte("k"), Value: []byte("v"), Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Minute)}}, "")
+	touch := leader.KeyWrite{Topic: "c", Key: []byte("k"), Change: leader.KeyTouch, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Minute)}}
 	for range 5 {
 		b.pass(40 * time.Second)
 		version := b.do(touch, "").Version
@@ -98,7 +99,7 @@ func TestTouchChangesOnlyExpiry(t *testing.T) {
 	}
 	touch.IfVersion = "vAQA"
 	b.do(touch, status.ConditionFailed)
-	touch.IfVersion, touch.TTL = "", 0
+	touch.IfVersion, touch.Expiry.TTL = "", 0
 	b.do(touch, "")
 	b.pass(time.Hour)
 	if got := value(t, b.Broker, "c", "k"); got != "v" {
@@ -117,7 +118,7 @@ func TestTouchDoesNotUndoConcurrentPut(t *testing.T) {
 	for range 4 {
 		writing.Go(func() {
 			for range 20 {
-				if _, err := write(b.Broker, leader.KeyWrite{Topic: "c", Key: []byte("k"), Change: leader.KeyTouch, TTL: time.Hour}); err != nil {
+				if _, err := write(b.Broker, leader.KeyWrite{Topic: "c", Key: []byte("k"), Change: leader.KeyTouch, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Hour)}}); err != nil {
 					t.Error(err)
 				}
 			}
@@ -154,7 +155,7 @@ func TestCountersAreListedDeletedAndExpire(t *testing.T) {
 	createKeyed(t, b.Broker, "n", catalog.Counter)
 	add := func(key string, delta int64, ttl time.Duration, keep bool) int64 {
 		t.Helper()
-		return b.do(leader.KeyWrite{Topic: "n", Key: []byte(key), Change: leader.KeyAdd, Delta: delta, TTL: ttl, KeepTTL: keep}, "").Sum
+		return b.do(leader.KeyWrite{Topic: "n", Key: []byte(key), Change: leader.KeyAdd, Delta: delta, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(ttl), Keep: keep}}, "").Sum
 	}
 	want := func(when string, want ...string) {
 		t.Helper()
@@ -185,7 +186,7 @@ func TestCountersAreListedDeletedAndExpire(t *testing.T) {
 	b.pass(40 * time.Second)
 	add("b", 1, 0, false)          // keeps its expiry
 	add("c", 1, time.Minute, true) // also keeps its expiry
-	b.do(leader.KeyWrite{Topic: "n", Key: []byte("a"), Change: leader.KeyTouch, TTL: time.Minute}, "")
+	b.do(leader.KeyWrite{Topic: "n", Key: []byte("a"), Change: leader.KeyTouch, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Minute)}}, "")
 	want("before the minute has passed", "a=5", "b=3", "c=8")
 	b.pass(21 * time.Second)
 	want("after it", "a=5")
@@ -223,8 +224,8 @@ func TestKeyWritesRequireFeature(t *testing.T) {
 	createKeyed(t, b, "n", catalog.Counter)
 	put(t, b, "c", "k", "v")
 	for name, w := range map[string]leader.KeyWrite{
-		"a put that keeps the expiry": {Topic: "c", KeepTTL: true},
-		"a counter that expires":      {Topic: "n", Change: leader.KeyAdd, Delta: 1, TTL: time.Minute},
+		"a put that keeps the expiry": {Topic: "c", Expiry: keyindex.Expiry{Keep: true}},
+		"a counter that expires":      {Topic: "n", Change: leader.KeyAdd, Delta: 1, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Minute)}},
 		"a deleted counter":           {Topic: "n", Change: leader.KeyDelete},
 		"a touched counter":           {Topic: "n", Change: leader.KeyTouch},
 	} {
@@ -236,7 +237,7 @@ func TestKeyWritesRequireFeature(t *testing.T) {
 	if _, err := b.Keys.ScanKeys(t.Context(), kv.KeyScan{Topic: "n", Sums: true}); status.CodeOf(err) != status.NotSupported {
 		t.Errorf("scan of counters = %v, want not_supported", err)
 	}
-	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Change: leader.KeyTouch, TTL: time.Minute}); err != nil {
+	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Change: leader.KeyTouch, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Minute)}}); err != nil {
 		t.Errorf("touch of a cache key must work at every feature level: %v", err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -60,7 +61,7 @@ func TestWriteSucceedsIfRetentionInterruptsRecovery(t *testing.T) {
 		b, resume := openWithBlockedReads(t, fs)
 		appended := make(chan error, 1)
 		go func() {
-			_, err := appendIf(b, "t", leader.Condition{IfAbsent: true}, keyed("0", "again"))
+			_, err := appendIf(b, "t", keyindex.Condition{IfAbsent: true}, keyed("0", "again"))
 			appended <- err
 		}()
 		time.Sleep(time.Second)

@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/outbox"
 	"github.com/quirelog/quire/status"
 )
@@ -63,12 +64,12 @@ func TestIndexedLogServesCacheOperationsAndKeepsHistory(t *testing.T) {
 		first, b, keys := c.nodes[0].Broker, c.nodes[1].Broker, []string{"appended", "deleted", "expiring", "once"}
 		createIndexed(t, first)
 		expectProduce(t, first, "t", keyed("appended", "a long value"), "appended")
-		writeLogKey(t, b, "appended", leader.KeyWrite{IfAbsent: true}, status.ConditionFailed)
-		writeLogKey(t, b, "appended", leader.KeyWrite{Change: leader.KeyTouch, TTL: time.Hour}, "")
-		version := writeLogKey(t, b, "deleted", leader.KeyWrite{Value: []byte("1"), IfAbsent: true}, "").Version
-		writeLogKey(t, b, "deleted", leader.KeyWrite{Change: leader.KeyDelete, IfVersion: version}, "")
+		writeLogKey(t, b, "appended", leader.KeyWrite{Condition: keyindex.Condition{IfAbsent: true}}, status.ConditionFailed)
+		writeLogKey(t, b, "appended", leader.KeyWrite{Change: leader.KeyTouch, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Hour)}}, "")
+		version := writeLogKey(t, b, "deleted", leader.KeyWrite{Value: []byte("1"), Condition: keyindex.Condition{IfAbsent: true}}, "").Version
+		writeLogKey(t, b, "deleted", leader.KeyWrite{Change: leader.KeyDelete, Condition: keyindex.Condition{IfVersion: version}}, "")
 		writeLogKey(t, b, "deleted", leader.KeyWrite{Change: leader.KeyTouch}, status.KeyNotFound)
-		writeLogKey(t, b, "expiring", leader.KeyWrite{Value: []byte("1"), TTL: 3 * time.Second}, "")
+		writeLogKey(t, b, "expiring", leader.KeyWrite{Value: []byte("1"), Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(3 * time.Second)}}, "")
 		once := leader.KeyWrite{Key: []byte("once"), Value: []byte("1")}
 		if err := once.Identify([]byte("id")); err != nil {
 			t.Fatal(err)
@@ -77,7 +78,7 @@ func TestIndexedLogServesCacheOperationsAndKeepsHistory(t *testing.T) {
 		if err := first.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
-		writeLogKey(t, b, "expiring", leader.KeyWrite{Value: []byte("2"), KeepTTL: true}, "")
+		writeLogKey(t, b, "expiring", leader.KeyWrite{Value: []byte("2"), Expiry: keyindex.Expiry{Keep: true}}, "")
 		tasks.Pause(t.Context(), time.Second)
 		for _, m := range c.nodes {
 			expectLogKeys(t, m.Broker, keys, "appended=a long value", "expiring=2", "once=1")
@@ -105,20 +106,20 @@ func TestAppendConditionCountsDeletedAndExpiredRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, vfs.NewMem(), everySecond)
 		createIndexed(t, b)
-		for key, last := range map[string]leader.KeyWrite{"deleted": {Change: leader.KeyDelete}, "expired": {TTL: time.Second}} {
+		for key, last := range map[string]leader.KeyWrite{"deleted": {Change: leader.KeyDelete}, "expired": {Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Second)}}} {
 			version := writeLogKey(t, b, key, last, "").Version
 			tasks.Pause(t.Context(), time.Minute) // a cache would have purged the key
-			writeLogKey(t, b, key, leader.KeyWrite{IfVersion: version}, status.ConditionFailed)
-			_, err := appendIf(b, "t", leader.Condition{IfAbsent: true}, keyed(key, "v"))
+			writeLogKey(t, b, key, leader.KeyWrite{Condition: keyindex.Condition{IfVersion: version}}, status.ConditionFailed)
+			_, err := appendIf(b, "t", keyindex.Condition{IfAbsent: true}, keyed(key, "v"))
 			if status.CodeOf(err) != status.ConditionFailed || !strings.Contains(err.Error(), version) {
 				t.Errorf("append to the %s key if absent: %v, want condition_failed with version %s", key, err, version)
 			}
-			if _, err := appendIf(b, "t", leader.Condition{IfVersion: version}, keyed(key, "v")); err != nil {
+			if _, err := appendIf(b, "t", keyindex.Condition{IfVersion: version}, keyed(key, "v")); err != nil {
 				t.Errorf("append to the %s key at its last version: %v", key, err)
 			}
 			writeLogKey(t, b, key, last, "")
 			tasks.Pause(t.Context(), 2*time.Second)
-			writeLogKey(t, b, key, leader.KeyWrite{IfAbsent: true}, "")
+			writeLogKey(t, b, key, leader.KeyWrite{Condition: keyindex.Condition{IfAbsent: true}}, "")
 		}
 	})
 }
@@ -178,7 +179,7 @@ func TestConditionalPutSeesAppendOfItsDelivery(t *testing.T) {
 		b := open(t, vfs.NewMem())
 		createIndexed(t, b)
 		d := boundDelivery(t, b, "t", 1, outbox.Effect{Kind: outbox.Append, Key: []byte("k"), Value: []byte("appended")})
-		later := boundDelivery(t, b, "t", 2, outbox.Effect{Kind: outbox.Put, Key: []byte("k"), Value: []byte("put"), IfAbsent: true})
+		later := boundDelivery(t, b, "t", 2, outbox.Effect{Kind: outbox.Put, Key: []byte("k"), Value: []byte("put"), Condition: keyindex.Condition{IfAbsent: true}})
 		d.Items = append(d.Items, later.Items...)
 		if receipt, _ := deliverUntilDone(t, b, d); len(receipt.Held) > 0 || value(t, b, "t", "k") != "appended" {
 			t.Errorf("the put missed the earlier append: %+v", receipt)
@@ -198,7 +199,7 @@ func TestNewReadingsRequireUpgradedCluster(t *testing.T) {
 		b := openWithAttributes(t, full)[0]
 		createIndexed(t, b)
 		writeLogKey(t, b, "k", leader.KeyWrite{}, status.NotSupported)
-		if _, err := appendIf(b, "t", leader.Condition{IfAbsent: true}, keyed("k", "v")); err != nil || value(t, b, "t", "k") != "v" {
+		if _, err := appendIf(b, "t", keyindex.Condition{IfAbsent: true}, keyed("k", "v")); err != nil || value(t, b, "t", "k") != "v" {
 			t.Errorf("appends and gets must work at every level: %v", err)
 		}
 		createKeyed(t, b, "c", catalog.Cache)

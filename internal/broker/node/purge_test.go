@@ -18,6 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -52,8 +53,8 @@ func TestDeadKeysLeaveMemoryOfAllReplicas(t *testing.T) {
 		put(t, b, "expiring", "permanent", "v")
 		tasks.Pause(t.Context(), time.Second)
 		oneKey := b.Topics.KeyIndexBytes()
-		writeKeys(t, b, 70, leader.KeyWrite{Topic: "expiring", TTL: 20 * time.Second})
-		writeKeys(t, b, 70, leader.KeyWrite{Topic: "counter", Change: leader.KeyAdd, Delta: 1, TTL: 5 * time.Second})
+		writeKeys(t, b, 70, leader.KeyWrite{Topic: "expiring", Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(20 * time.Second)}})
+		writeKeys(t, b, 70, leader.KeyWrite{Topic: "counter", Change: leader.KeyAdd, Delta: 1, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(5 * time.Second)}})
 		writeKeys(t, b, 70, leader.KeyWrite{Topic: "deleted"})
 		writeKeys(t, b, 70, leader.KeyWrite{Topic: "deleted", Change: leader.KeyDelete})
 		if tasks.Pause(t.Context(), 19*time.Second); value(t, b, "expiring", "0") == "-" {
@@ -75,7 +76,7 @@ func TestExpiredValuesLeaveDiskOfIdleCacheAfterRestart(t *testing.T) {
 		b := open(t, fs, everySecond)
 		createKeyed(t, b, "c", catalog.Cache)
 		put(t, b, "c", "permanent", "v")
-		writeKeys(t, b, 40, leader.KeyWrite{Topic: "c", Value: page, TTL: 10 * time.Second})
+		writeKeys(t, b, 40, leader.KeyWrite{Topic: "c", Value: page, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(10 * time.Second)}})
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}

@@ -7,14 +7,14 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
 // The key index keeps the keys of a segment that is only partly trimmed.
 func TestKeyTrimmedWithinSegmentIsAbsent(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", map[string]string{"key-index": "true"})
-	version, err := appendIf(b, "t", leader.Condition{IfAbsent: true}, keyed("old", "1"))
+	version, err := appendIf(b, "t", keyindex.Condition{IfAbsent: true}, keyed("old", "1"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func TestKeyTrimmedWithinSegmentIsAbsent(t *testing.T) {
 	if page, err := b.Keys.ScanKeys(t.Context(), kv.KeyScan{Topic: "t"}); err != nil || len(page.Items) != 1 || string(page.Items[0].Key) != "new" {
 		t.Errorf("the scan returned %+v, %v", page, err)
 	}
-	if _, err := appendIf(b, "t", leader.Condition{IfAbsent: true}, keyed("old", "3")); err != nil {
+	if _, err := appendIf(b, "t", keyindex.Condition{IfAbsent: true}, keyed("old", "3")); err != nil {
 		t.Errorf("an append on condition that the trimmed key is absent failed: %v", err)
 	}
 }

@@ -20,7 +20,7 @@ import (
 // the state and wakes blocked readers if necessary. On failure it rolls the state back.
 func (q *Queue) append(events []redisstream.Event) error {
 	version := q.history.Version.String()
-	last, err := q.produce(events, leader.Condition{IfAbsent: version == "", IfVersion: version})
+	last, err := q.produce(events, keyindex.Condition{IfAbsent: version == "", IfVersion: version})
 	if err != nil {
 		q.state.Rollback()
 		return err
@@ -44,7 +44,7 @@ func (q *Queue) append(events []redisstream.Event) error {
 }
 
 // produce appends events as one idempotent batch and returns the version of the last.
-func (q *Queue) produce(events []redisstream.Event, condition leader.Condition) (keyindex.Version, error) {
+func (q *Queue) produce(events []redisstream.Event, condition keyindex.Condition) (keyindex.Version, error) {
 	s := q.store
 	as := s.sequencer.Next(len(events))
 	defer s.sequencer.Done(as.ID, as.First)
@@ -112,7 +112,7 @@ const (
 // competes for the next append as before.
 func (q *Queue) requestTurn() {
 	if q.store.broker.Level().Has(feature.RedisStreamRewrites) && q.state.Exists {
-		q.servedTurn, _ = q.produce([]redisstream.Event{redisstream.Turn()}, leader.Condition{})
+		q.servedTurn, _ = q.produce([]redisstream.Event{redisstream.Turn()}, keyindex.Condition{})
 	}
 }
 

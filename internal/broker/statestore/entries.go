@@ -89,7 +89,7 @@ type Mark struct {
 func (s *Store) WriteMarks(marks []Mark) error {
 	writes := make([]leader.KeyWrite, len(marks))
 	for i, m := range marks {
-		writes[i] = leader.KeyWrite{Key: m.Key, Value: []byte{MessageKind}, TTL: m.TTL}
+		writes[i] = leader.KeyWrite{Key: m.Key, Value: []byte{MessageKind}, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(m.TTL)}}
 	}
 	_, errs := s.writeEach(writes)
 	return cmp.Or(errs...)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -36,7 +37,7 @@ func IsReservation(value []byte) bool { return bytes.Equal(value, []byte(reserva
 func (s *Store) WriteFenced(ctx context.Context, confirm func(context.Context) error, changes ...kv.Change) error {
 	writes := make([]leader.KeyWrite, len(changes))
 	for i, c := range changes {
-		writes[i] = leader.KeyWrite{Key: c.Key, Value: []byte(reservation), TTL: reservationTTL, IfAbsent: true}
+		writes[i] = leader.KeyWrite{Key: c.Key, Value: []byte(reservation), Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(reservationTTL)}, Condition: keyindex.Condition{IfAbsent: true}}
 	}
 	versions, errs := s.writeEach(writes)
 	for i, c := range changes {
@@ -46,7 +47,7 @@ func (s *Store) WriteFenced(ctx context.Context, confirm func(context.Context) e
 		if errs[i] != nil {
 			return errs[i]
 		}
-		writes[i] = leader.KeyWrite{Key: c.Key, Value: c.Value, IfVersion: versions[i]}
+		writes[i] = leader.KeyWrite{Key: c.Key, Value: c.Value, Condition: keyindex.Condition{IfVersion: versions[i]}}
 	}
 	if err := confirm(ctx); err != nil {
 		return err

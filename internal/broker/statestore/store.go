@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -53,7 +54,7 @@ var ErrDeposed = errors.New("another broker has taken over as coordinator")
 // unknown_outcome if ctx is done, or if another writer changed the key after an ambiguous attempt and may have
 // seen the value. In the latter case the error also wraps ErrDeposed.
 func (s *Store) Put(ctx context.Context, key, value []byte, version string) (string, error) {
-	w := leader.KeyWrite{Key: key, Value: value, IfVersion: version, IfAbsent: version == ""}
+	w := leader.KeyWrite{Key: key, Value: value, Condition: keyindex.Condition{IfVersion: version, IfAbsent: version == ""}}
 	type answer struct {
 		res kv.KeyResult
 		err error
@@ -125,7 +126,7 @@ func (s *Store) Delete(ctx context.Context, gone ...[]byte) error {
 
 // DeleteVersion deletes a key if it is at the given version, and otherwise returns ErrDeposed. It tries only once.
 func (s *Store) DeleteVersion(key []byte, version string) error {
-	_, errs := s.writeEach([]leader.KeyWrite{{Key: key, Change: leader.KeyDelete, IfVersion: version}})
+	_, errs := s.writeEach([]leader.KeyWrite{{Key: key, Change: leader.KeyDelete, Condition: keyindex.Condition{IfVersion: version}}})
 	if status.CodeOf(errs[0]) == status.ConditionFailed {
 		return ErrDeposed
 	}

@@ -23,11 +23,11 @@ func (r *Range) forward(to ident.StoreID, a leader.Append) {
 	var err error
 	payload := a.Batch
 	switch {
-	case a.Delivery != nil:
+	case a.Kind == leader.AppendDelivery:
 		method, payload = rpc.Deliver, a.Delivery.Encode()
-	case len(a.Ops) > 0:
+	case a.Kind == leader.AppendKeyOps:
 		method, req, err = r.keyRequest(&a)
-	case a.Fences:
+	case a.Kind == leader.AppendFence:
 		produce.FenceProducer, produce.FenceSession = a.Producer().ID[:], a.Producer().Session
 	default:
 		produce.IfAbsent, produce.IfVersion, produce.UploadKey = a.If().IfAbsent, a.If().IfVersion, []byte(a.UploadKey)
@@ -73,10 +73,10 @@ func (r *Range) onForwardResponse(a leader.Append, m peer.Message, err error) {
 
 // parseForwardResponse decodes the leader's response to a forwarded append or key write.
 func parseForwardResponse(a *leader.Append, m *peer.Message) (leader.Result, error) {
-	if len(a.Ops) > 0 {
+	if a.Kind == leader.AppendKeyOps {
 		return parseKeyResponse(a, m.Type, m.Body)
 	}
-	if a.Delivery != nil {
+	if a.Kind == leader.AppendDelivery {
 		receipt, err := outbox.DecodeReceipt(m.Body)
 		return leader.Result{Receipt: receipt}, err
 	}

@@ -9,9 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/base/tasks"
-	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/rpc"
-	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer"
@@ -19,7 +17,6 @@ import (
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/cache"
 	"github.com/quirelog/quire/internal/state/keyindex"
-	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/status"
 )
 
@@ -77,19 +74,10 @@ func (r *Range) keyRequest(a *leader.Append) (*rpc.Ordered, wire.Message, error)
 		return nil, nil, ErrOldLeader
 	}
 	ops, list := make([]peerpb.WriteKeyRequest, len(a.Ops)), make([]*peerpb.WriteKeyRequest, len(a.Ops))
+	level := r.b.Level()
 	for i := range ops {
-		w, m := &a.Ops[i], &ops[i]
-		m.Key, m.Change, m.Value, m.Delta = w.Key, uint32(w.Change), w.Value, w.Delta
-		m.TtlUs, m.KeepTtl, m.ExpireAtUs = w.TTL.Microseconds(), w.KeepTTL, int64(w.ExpireAt)
-		m.IfAbsent, m.IfVersion, m.Conditions, m.ReturnOld = w.IfAbsent, w.IfVersion, uint32(w.If), w.ReturnOld
-		m.WithNext = w.WithNext
-		if w.TTLMicros > 0 && r.b.Level().Has(feature.LongTTLs) {
-			m.TtlUs = w.TTLMicros
-		}
-		if w.ID != (producers.MessageID{}) {
-			m.MessageId = w.ID[:]
-		}
-		list[i] = m
+		list[i] = &ops[i]
+		encodeKeyOp(list[i], &a.Ops[i], level)
 	}
 	first := list[0]
 	first.Topic, first.Range = r.t.id[:], uint64(r.id)
@@ -145,18 +133,7 @@ func (r *Range) parseKeyOps(list []*peerpb.WriteKeyRequest) ([]leader.KeyWrite, 
 	// leader checks each operation itself, so an oversized value does not fail the whole batch.
 	unlimited := catalog.Settings{MaxValueBytes: math.MaxUint64, KeyIndex: info.Settings.KeyIndex}
 	for i, q := range list {
-		var number *batch.Producer
-		if len(q.Producer) > 0 {
-			number = leader.NumberOf(membership.StoreOf(q.Producer), q.Session, q.Sequence, q.Floor)
-		}
-		ops[i] = leader.KeyWrite{
-			Topic: name, Key: q.Key, Change: leader.KeyChange(q.Change), Value: q.Value, Delta: q.Delta, Number: number,
-			TTL: time.Duration(min(q.TtlUs, math.MaxInt64/int64(time.Microsecond))) * time.Microsecond, TTLMicros: q.TtlUs,
-			KeepTTL: q.KeepTtl, ExpireAt: ident.Timestamp(q.ExpireAtUs),
-			IfAbsent: q.IfAbsent, IfVersion: q.IfVersion, If: leader.KeyCondition(q.Conditions), ReturnOld: q.ReturnOld,
-			WithNext: q.WithNext,
-		}
-		copy(ops[i].ID[:], q.MessageId)
+		ops[i] = decodeKeyOp(q, name)
 		if err := ops[i].Check(info.Type, &unlimited); err != nil {
 			return nil, err
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/status"
 )
@@ -134,7 +135,7 @@ func (s peerServer) handleProduce(m peer.Message, reply rpc.Reply) {
 		a = leader.Fence(batch.ProducerID(membership.StoreOf(q.FenceProducer)), q.FenceSession, r.Catalog().KeyRange, s.b.replicas.Now(), done)
 	} else if a, err = r.t.acceptTrusted(m.Payload, done); err == nil {
 		a.UploadKey, a.Priority = string(q.UploadKey), batch.Priority(min(q.Priority, uint32(batch.Freeing)))
-		err = a.SetCondition(r.t.Info(), leader.Condition{IfAbsent: q.IfAbsent, IfVersion: q.IfVersion})
+		err = a.SetCondition(r.t.Info(), keyindex.Condition{IfAbsent: q.IfAbsent, IfVersion: q.IfVersion})
 	}
 	if err == nil {
 		err = r.SubmitFromPeer(a)

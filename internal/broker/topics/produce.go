@@ -245,7 +245,7 @@ func (b *Manager) completeAppend(a *leader.Completion, now quorum.Instant, led *
 	switch {
 	case !due:
 		return
-	case a.Internal && a.Records == 0, a.Fences:
+	case a.Internal && a.Records == 0, a.Kind == leader.AppendFence:
 	case err != nil:
 		m.ProduceFailed(err)
 	case res.Duplicate:

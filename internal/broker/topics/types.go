@@ -6,7 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
 // ProduceRequest is a request to append one batch to a topic.
@@ -19,7 +19,7 @@ type ProduceRequest struct {
 	KeyRanges int
 	// If is a condition on the state of one key. The batch is appended only if the condition holds, and all its
 	// records must have that key.
-	If leader.Condition
+	If keyindex.Condition
 	// Fence fences the earlier sessions of the batch's producer in all ranges before the batch is
 	// appended. Producers that called OpenProducer do not need it. Such a batch may be overtaken by later ones.
 	Fence bool

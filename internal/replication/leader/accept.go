@@ -79,18 +79,9 @@ func InvalidBatch(err error) error {
 	return status.New(status.BatchCorrupt, "batch rejected: %w", err)
 }
 
-// Condition is a precondition on a key, for an append to a log with a key index. At most one field may be set.
-// The zero value means no condition.
-type Condition struct {
-	// IfAbsent requires that the log has no record with the key, not even a tombstone or an expired one.
-	IfAbsent bool
-	// IfVersion requires that the key's newest record has this version.
-	IfVersion string
-}
-
 // condition is a parsed Condition and the key to which it applies.
 type condition struct {
-	requested Condition
+	requested keyindex.Condition
 	key       []byte
 	history.Condition
 }
@@ -98,11 +89,11 @@ type condition struct {
 // SetCondition makes the append conditional, or returns an error if c is invalid for the topic. All records of
 // a conditional append must have the same key, so that they go to one range and are appended atomically.
 // Appends to a counter topic are rejected even without a condition.
-func (a *Append) SetCondition(t *catalog.Topic, c Condition) error {
+func (a *Append) SetCondition(t *catalog.Topic, c keyindex.Condition) error {
 	switch {
 	case t.Type == catalog.Counter:
 		return status.New(status.WrongTopicType, "cannot append records to counter topic %q: use an add operation", t.Name.Short())
-	case c == (Condition{}):
+	case c == (keyindex.Condition{}):
 		return nil
 	case t.Type != catalog.Log:
 		return status.New(status.WrongTopicType,

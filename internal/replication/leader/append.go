@@ -14,6 +14,21 @@ import (
 	"github.com/quirelog/quire/internal/state/producers"
 )
 
+// AppendKind is the kind of request that an Append makes.
+type AppendKind uint8
+
+// The kinds of Append.
+const (
+	// AppendBatch appends the records of Append.Batch; see Accept.
+	AppendBatch AppendKind = iota
+	// AppendKeyOps executes Append.Ops, from which the leader builds a batch; see KeyBatch.
+	AppendKeyOps
+	// AppendDelivery applies Append.Delivery, from which the leader builds batches; see Deliver.
+	AppendDelivery
+	// AppendFence has no records, and only makes the range reject a producer's earlier sessions; see Fence.
+	AppendFence
+)
+
 // Append is an append request in flight.
 type Append struct {
 	Batch   []byte
@@ -22,23 +37,21 @@ type Append struct {
 	// Located is set and the batch has keys.
 	Span    keyspace.KeyRange
 	Located bool
-	// Ops, if not empty, lists key operations, such as puts and deletes, from which the leader builds Batch;
-	// see KeyBatch. Single is set if KeyWrite.Append created the append for one operation. Loads holds the
-	// current values of keys that the operations need, which the driver has read from disk.
+	Kind    AppendKind
+	// Ops, Single and Loads belong to AppendKeyOps. Ops lists the operations, such as puts and deletes. Single is set
+	// if KeyWrite.Append created the append for one operation. Loads holds the current values of keys that the
+	// operations need, which the driver has read from disk.
 	Ops    []KeyWrite
 	Single bool
 	Loads  []Load
 	Began  quorum.Instant
 	Done   func(Result, error)
-	// Delivery, if not nil, holds effects of transactions from which the leader builds batches; see Deliver.
+	// Delivery holds the effects of transactions that an AppendDelivery applies.
 	Delivery *outbox.Delivery
 	// Internal is set if the broker itself issued the append. It is not retried automatically.
 	Internal bool
 	// Ambiguous is set if an earlier attempt on another broker got no response and may be in the log.
 	Ambiguous bool
-	// Fences is set if the append has no records and only makes the range reject a producer's earlier sessions;
-	// see Fence.
-	Fences bool
 	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
 	UploadKey string
 	// Priority determines whether Batch may use the reserve of a full disk. Only the broker sets it, for records that it
@@ -100,7 +113,7 @@ func (a *Append) Size() int64 {
 	for i := range a.Ops {
 		n += int64(len(a.Ops[i].Key) + len(a.Ops[i].Value))
 	}
-	if a.Delivery != nil {
+	if a.Kind == AppendDelivery {
 		n += int64(a.Delivery.Size())
 	}
 	if a.sequenced != nil {
@@ -118,9 +131,9 @@ func (a *Append) Producer() *batch.Producer {
 }
 
 // If returns the append's condition as it was passed to SetCondition.
-func (a *Append) If() Condition {
+func (a *Append) If() keyindex.Condition {
 	if a.condition == nil {
-		return Condition{}
+		return keyindex.Condition{}
 	}
 	return a.condition.requested
 }
@@ -211,7 +224,7 @@ func (b *Budget) add(n int64) { b.used.Add(n) }
 
 // Appended returns the number of records that the append has added to the log, given its result.
 func (a *Append) Appended(res *Result) (records int) {
-	if len(a.Ops) == 0 {
+	if a.Kind != AppendKeyOps {
 		return a.Records
 	}
 	for i := range res.Keys {
@@ -224,7 +237,7 @@ func (a *Append) Appended(res *Result) (records int) {
 
 // AppendedBytes returns the size of the append's data in the log, which for a delivery is an estimate.
 func (a *Append) AppendedBytes() int {
-	if a.Delivery != nil {
+	if a.Kind == AppendDelivery {
 		return a.Delivery.Size()
 	}
 	return len(a.Batch)

@@ -106,7 +106,7 @@ func (r *Leader) requeue(p *pending) {
 	if p.token != 0 {
 		p.a = p.a.cloneForRetry()
 	}
-	if p.a.acked && p.a.sequenced != nil && p.a.Ops == nil {
+	if p.a.acked && p.a.sequenced != nil && p.a.Kind != AppendKeyOps {
 		// This write was acknowledged before it committed and must now be retried. Meanwhile the producer may
 		// have declared its sequence number complete or started a new session. Rolling back the log undoes
 		// neither, so deduplication would discard the retry. Rebuild the deduplication state from the log

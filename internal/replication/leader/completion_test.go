@@ -65,8 +65,8 @@ func TestAmbiguousAppendReportsUnknownOutcome(t *testing.T) {
 		"in doubt by itself":           {Append{Ambiguous: true}, errNoQuorum, status.NoQuorum},
 		"made":                         {Append{Ambiguous: true}, nil, ""},
 		"its producer asks again":      {Append{Ambiguous: true}, moved, status.RangeMoved},
-		"a version that is over":       {Append{Ambiguous: true, Single: true, Ops: []KeyWrite{{IfVersion: "v"}}}, unmet, status.ConditionFailed},
-		"a key that may be free again": {Append{Ambiguous: true, Single: true, Ops: []KeyWrite{{IfAbsent: true}}}, unmet, status.Unknown},
+		"a version that is over":       {Append{Ambiguous: true, Kind: AppendKeyOps, Single: true, Ops: []KeyWrite{{Condition: keyindex.Condition{IfVersion: "v"}}}}, unmet, status.ConditionFailed},
+		"a key that may be free again": {Append{Ambiguous: true, Kind: AppendKeyOps, Single: true, Ops: []KeyWrite{{Condition: keyindex.Condition{IfAbsent: true}}}}, unmet, status.Unknown},
 	} {
 		answer := Reject(&c.a, c.err)
 		if _, got, _ := answer.Finish(); (got != nil || c.want != "") && status.CodeOf(got) != c.want {
@@ -101,7 +101,7 @@ func TestRejectionWithoutLeaseWaitsForCommit(t *testing.T) {
 	for _, alone := range []bool{false, true} {
 		r, w := serve(t, catalog.Cache)
 		put := func() []Completion {
-			change := &KeyWrite{Key: []byte("k"), IfAbsent: true}
+			change := &KeyWrite{Key: []byte("k"), Condition: keyindex.Condition{IfAbsent: true}}
 			if err := r.Append(change.Append(w.Elapsed(), func(Result, error) {})); err != nil {
 				t.Fatal(err)
 			}
@@ -129,7 +129,7 @@ func TestRejectionWithoutLeaseWaitsForCommit(t *testing.T) {
 func TestDiskFullRollsBackKeyIndex(t *testing.T) {
 	r, w := serve(t, catalog.Cache)
 	for _, fate := range []quorum.AppendOutcome{quorum.Rejected, quorum.Committed} {
-		change := &KeyWrite{Key: []byte("k"), IfAbsent: true}
+		change := &KeyWrite{Key: []byte("k"), Condition: keyindex.Condition{IfAbsent: true}}
 		if err := r.Append(change.Append(w.Elapsed(), func(Result, error) {})); err != nil {
 			t.Fatal(err)
 		}
@@ -151,7 +151,7 @@ func TestEarlyAckOutlivesKeyWriteMemory(t *testing.T) {
 	w.topic.Settings.Ack = catalog.AckPrimary
 	for n, version := range []string{"", keyindex.Version{Epoch: 1, Offset: 99}.String()} {
 		number := NumberOf(producers.RandomID([16]byte{}), 1, uint64(n+1), 0)
-		change := KeyWrite{Key: []byte("k"), IfVersion: version, Number: number}
+		change := KeyWrite{Key: []byte("k"), Condition: keyindex.Condition{IfVersion: version}, Number: number}
 		a := change.Append(w.Elapsed(), func(Result, error) {})
 		change, *number, a.Ambiguous = KeyWrite{}, batch.Producer{}, true
 		if err := r.Append(a); err != nil {

@@ -19,7 +19,7 @@ import (
 // applied before. On success, Result.Receipt is set and all effects are committed. After an error any of them may
 // have been applied, and the delivery can be repeated.
 func Deliver(d *outbox.Delivery, began quorum.Instant, done func(Result, error)) Append {
-	return Append{Delivery: d, Records: len(d.Items), Span: d.KeyRange, Located: true, Began: began, Done: done}
+	return Append{Kind: AppendDelivery, Delivery: d, Records: len(d.Items), Span: d.KeyRange, Located: true, Began: began, Done: done}
 }
 
 // deliveryWriter turns the effects of a delivery into log batches. Each batch carries a mark that records up to which
@@ -111,7 +111,7 @@ func (w *deliveryWriter) dependsOnBatch(it *outbox.Item) bool {
 	if it.Kind == outbox.Append {
 		return it.Conditional()
 	}
-	return (it.Conditional() || it.KeepTTL) && w.builder.Count() > len(w.records)
+	return (it.Conditional() || it.Expiry.Keep) && w.builder.Count() > len(w.records)
 }
 
 // isFullFor reports whether the current batch must be appended before an effect is added.
@@ -141,7 +141,7 @@ func (w *deliveryWriter) addRecord(it *outbox.Item, _ ident.Position) (written b
 	}
 	rec := batch.Record{
 		Key: it.Key, Value: it.Value, Headers: it.Headers, Time: cmp.Or(it.Time, w.at), Sequence: w.nextSequence(),
-		Expiry: w.r.ExpiryLead().ToLog(it.Expires),
+		Expiry: w.r.ExpiryLead().ToLog(it.Expiry.At),
 	}
 	if it.NotBefore > rec.Time {
 		rec.NotBefore = it.NotBefore
@@ -220,10 +220,7 @@ func (w *deliveryWriter) flush(held bool) (err error) {
 
 // KeyWriteOf returns the key operation for a put, delete or add of a transaction.
 func KeyWriteOf(e *outbox.Effect) KeyWrite {
-	w := KeyWrite{
-		Topic: e.Topic.Name, Key: e.Key, Value: e.Value, Delta: e.Delta, TTL: e.TTL, KeepTTL: e.KeepTTL,
-		IfAbsent: e.IfAbsent, IfVersion: e.IfVersion,
-	}
+	w := KeyWrite{Topic: e.Topic.Name, Key: e.Key, Value: e.Value, Delta: e.Delta, Expiry: e.Expiry, Condition: e.Condition}
 	switch e.Kind {
 	case outbox.Delete:
 		w.Change = KeyDelete

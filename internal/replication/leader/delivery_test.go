@@ -75,7 +75,7 @@ func recoverProducers(t *testing.T, r *Leader, w *fakeEnv) {
 }
 
 func effectOf(kind outbox.Kind, key, value string, ifAbsent bool) outbox.Effect {
-	return outbox.Effect{Kind: kind, Key: []byte(key), Value: []byte(value), IfAbsent: ifAbsent}
+	return outbox.Effect{Kind: kind, Key: []byte(key), Value: []byte(value), Condition: keyindex.Condition{IfAbsent: ifAbsent}}
 }
 
 func TestAppliedEffectsAreSkippedAfterSnapshotAndLongOutage(t *testing.T) {

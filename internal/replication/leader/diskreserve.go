@@ -52,7 +52,7 @@ func (r *Leader) admit(b []byte, p *pending) (batch.Priority, error) {
 
 // priorityOf returns the priority of batch b, which was built for p.
 func (r *Leader) priorityOf(b []byte, p *pending) batch.Priority {
-	if len(p.a.Ops) > 0 {
+	if p.a.Kind == AppendKeyOps {
 		lowest := batch.Freeing
 		for i, n := 0, 0; i < len(p.res.Keys) && lowest > batch.Ordinary; i += n {
 			if n = GroupLen(p.a.Ops[i:]); n > 1 || p.res.Keys[i].Stored > 0 && p.res.Keys[i].Found {
@@ -120,7 +120,7 @@ func (r *Leader) mayUseReserve(a *Append) bool {
 			return true
 		}
 	}
-	return a.Priority > batch.Ordinary || a.Fences || len(a.Ops) == 0 && a.Delivery == nil && r.recordsPriority(a.Batch) > batch.Ordinary
+	return a.Priority > batch.Ordinary || a.Kind == AppendFence || a.Kind == AppendBatch && r.recordsPriority(a.Batch) > batch.Ordinary
 }
 
 // checkSpace rejects an ordinary append before it is queued or forwarded, if the disks are full.
@@ -138,7 +138,7 @@ func (r *Leader) checkSpace(a *Append) error {
 // awaitCompaction retries deletes that have to wait for compaction, and reports whether it did. A batch of records from a client
 // is rejected instead, because later ones could overtake it.
 func (r *Leader) awaitCompaction(a *Append) bool {
-	if len(a.Ops) == 0 && r.cfg.Disk.PutPriority() == batch.Ordinary || r.cfg.Env.Elapsed() >= a.Began.Add(maxCompactionWait) {
+	if a.Kind != AppendKeyOps && r.cfg.Disk.PutPriority() == batch.Ordinary || r.cfg.Env.Elapsed() >= a.Began.Add(maxCompactionWait) {
 		return false
 	}
 	r.reroute(&pending{a: *a})

@@ -62,7 +62,7 @@ func (everyValue) Put([]byte, *cache.Value)      {}
 func TestAcknowledgedOpsAreReroutedOneByOne(t *testing.T) {
 	r, w := serve(t, catalog.Cache)
 	w.topic.Settings.Ack = catalog.AckPrimary
-	submitOps(t, r, w, false, KeyWrite{Key: []byte("a")}, KeyWrite{Key: []byte("a"), IfAbsent: true}, KeyWrite{Key: []byte("b")})
+	submitOps(t, r, w, false, KeyWrite{Key: []byte("a")}, KeyWrite{Key: []byte("a"), Condition: keyindex.Condition{IfAbsent: true}}, KeyWrite{Key: []byte("b")})
 	r.Completions()
 	w.settle(r, quorum.Returned)
 	var got []string

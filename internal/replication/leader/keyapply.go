@@ -53,7 +53,7 @@ func CanonicalError(err *status.Error) error {
 
 // IsBlind reports whether the operation can be applied without looking up the key's current state.
 func (w *KeyWrite) IsBlind() bool {
-	return w.Change <= KeyDelete && !w.IfAbsent && w.IfVersion == "" && w.If == 0 && !w.KeepTTL && !w.ReturnOld
+	return w.Change <= KeyDelete && !w.Conditional() && w.If == 0 && !w.DryRun && !w.Expiry.Keep && !w.ReturnOld
 }
 
 // ReturnsValue reports whether the outcome holds the key's existing value.
@@ -79,7 +79,7 @@ func (w *KeyWrite) Apply(now *cache.Value, isCounter bool, at ident.Timestamp, m
 		out.Err = w.valueTooLarge(uint64(maxBytes))
 		return next, false
 	}
-	expiry := w.expiry(at)
+	expiry := w.Expiry.After(at)
 	if out.Err = w.checkConditions(now, isCounter, expiry); out.Err != nil || w.Change == KeyGet {
 		return next, false
 	}
@@ -88,7 +88,7 @@ func (w *KeyWrite) Apply(now *cache.Value, isCounter bool, at ident.Timestamp, m
 	case KeyDelete:
 		next = cache.Value{Written: at}
 	case KeyPut:
-		if !w.KeepTTL || !now.Found {
+		if !w.Expiry.Keep || !now.Found {
 			next.Expiry = expiry
 		}
 	case KeyTouch:
@@ -98,7 +98,7 @@ func (w *KeyWrite) Apply(now *cache.Value, isCounter bool, at ident.Timestamp, m
 		}
 	case KeyAdd:
 		next.Sum, out.Err = (&counter.Sum{Sum: now.Sum}).Plus(w.Delta)
-		if !now.Found || expiry != 0 && !w.KeepTTL {
+		if !now.Found || expiry != 0 && !w.Expiry.Keep {
 			next.Expiry = expiry
 		}
 	case KeyIncrement:
@@ -108,7 +108,7 @@ func (w *KeyWrite) Apply(now *cache.Value, isCounter bool, at ident.Timestamp, m
 	case KeyAppend:
 		next.Bytes, out.Err = now.SetRange(int64(len(now.Bytes)), w.Value, maxBytes)
 	case KeySetRange:
-		next.Bytes, out.Err = now.SetRange(w.Delta, w.Value, maxBytes)
+		next.Bytes, out.Err = now.SetRange(w.Offset, w.Value, maxBytes)
 	}
 	if out.Err == nil && len(next.Bytes) > maxBytes {
 		out.Err = cache.ErrTooLong
@@ -116,7 +116,7 @@ func (w *KeyWrite) Apply(now *cache.Value, isCounter bool, at ident.Timestamp, m
 	if out.Err != nil {
 		return next, false
 	}
-	if w.ExpireAt != 0 && next.Expiry != 0 && next.Expiry <= at {
+	if w.Expiry.At != 0 && next.Expiry != 0 && next.Expiry <= at {
 		next = cache.Value{Written: at}
 	}
 	out.Found, out.Sum, out.Expiry, out.Written = next.Found, next.Sum, next.Expiry, at

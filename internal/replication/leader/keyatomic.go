@@ -58,7 +58,7 @@ func CheckGroup(ops []KeyWrite) error {
 	size := 0
 	for i := range ops {
 		w := &ops[i]
-		if w.Change > KeyDelete && w.Change != KeyCheck || w.If != 0 || w.KeepTTL || w.ReturnOld || w.hasID() {
+		if w.Change > KeyDelete && w.Change != KeyCheck || w.If != 0 || w.DryRun || w.Expiry.Keep || w.ReturnOld || w.hasID() {
 			return status.New(status.InvalidArgument, "an atomic write can have only checks, puts and deletes, with conditions on versions")
 		}
 		size += AtomicSize(w.Key, w.Value)
@@ -97,7 +97,7 @@ func (r *Leader) draftGroup(d *draft, a *Append, at ident.Timestamp) bool {
 	for i := range ops {
 		if !r.groupConditionHolds(d, a, &ops[i], at, &outcomes[i]) {
 			failAll(outcomes, ErrGroupFailed)
-			if outcomes[i].Err = ErrKeyChanged; ops[i].Delta != 0 {
+			if outcomes[i].Err = ErrKeyChanged; ops[i].Claimant != 0 {
 				r.claim(ops)
 			}
 			return true
@@ -171,7 +171,7 @@ func (r *Leader) nextVersion(d *draft) keyindex.Version {
 
 // draftGroupWrite adds the record of a put or delete whose group has passed all checks.
 func (r *Leader) draftGroupWrite(d *draft, w KeyWrite, sequence uint64, at ident.Timestamp, out *KeyOutcome) {
-	w.IfAbsent, w.IfVersion = false, ""
+	w.Condition = keyindex.Condition{}
 	next, _ := r.inLogTime(&w).Apply(&cache.Value{}, false, at, len(w.Value), out)
 	next.Version = r.nextVersion(d)
 	out.Version = next.Version
@@ -216,7 +216,8 @@ func unconditionalGroup(applied []KeyWrite) []KeyWrite {
 	ops := slices.Clone(applied)
 	for i := range ops {
 		w := &ops[i]
-		if w.IfAbsent, w.IfVersion, w.Number = false, "", nil; w.Change == KeyGet {
+		w.Condition, w.Number = keyindex.Condition{}, nil
+		if w.Change == KeyGet {
 			w.Change = KeyCheck
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/state/cache"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/status"
 )
@@ -26,8 +27,8 @@ func TestKeyOpsSeeEarlierOpsAndUncommittedRecords(t *testing.T) {
 	r, w := serve(t, catalog.Cache)
 	k := []byte("k")
 	submitOps(t, r, w, false,
-		KeyWrite{Key: k, Value: []byte("100000000"), IfAbsent: true},
-		KeyWrite{Key: k, Value: []byte("other"), IfAbsent: true},
+		KeyWrite{Key: k, Value: []byte("100000000"), Condition: keyindex.Condition{IfAbsent: true}},
+		KeyWrite{Key: k, Value: []byte("other"), Condition: keyindex.Condition{IfAbsent: true}},
 		KeyWrite{Key: k, Change: KeyIncrement, Delta: 1})
 	submitOps(t, r, w, false, KeyWrite{Key: k, Change: KeyAppend, Value: []byte("x")}, KeyWrite{Key: k, Change: KeyIncrement}, KeyWrite{Key: k, Change: KeyGet})
 	if early := r.Completions(); len(early) > 0 || len(w.batches) != 2 {
@@ -72,7 +73,7 @@ func TestRetriedKeyOpsAreNotEvaluatedAgain(t *testing.T) {
 	r, w := serve(t, catalog.Cache)
 	k := []byte("k")
 	submitOps(t, r, w, false, KeyWrite{Key: k, Value: []byte("old")})
-	ops := []KeyWrite{{Key: k, Value: []byte("new"), IfAbsent: true}, {Key: k, Change: KeyDelete, If: IfExists}}
+	ops := []KeyWrite{{Key: k, Value: []byte("new"), Condition: keyindex.Condition{IfAbsent: true}}, {Key: k, Change: KeyDelete, If: IfExists}}
 	submitOps(t, r, w, true, ops...)
 	w.settle(r, quorum.Committed)
 	written := len(w.batches)

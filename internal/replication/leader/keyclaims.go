@@ -31,8 +31,8 @@ type keyClaim struct {
 	positions []ident.Position // sorted
 }
 
-// claimantOf returns the ID of the caller that submitted an atomic group, or 0; see KeyWrite.Delta.
-func claimantOf(group []KeyWrite) int64 { return group[len(group)-1].Delta }
+// claimantOf returns the ID of the caller that submitted an atomic group, or 0; see KeyWrite.Claimant.
+func claimantOf(group []KeyWrite) int64 { return group[len(group)-1].Claimant }
 
 // claim reserves the keys of a failed group for its next attempt. No other claim may cover any of them.
 func (r *Leader) claim(group []KeyWrite) {

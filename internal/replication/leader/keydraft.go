@@ -139,7 +139,7 @@ func (r *Leader) draftOps(d *draft, a *Append, at ident.Timestamp) {
 			return
 		case full != nil && r.keys.needsMemory(w.Key, !next.Found):
 			*out = KeyOutcome{Err: full}
-		case w.If&DryRun != 0:
+		case w.DryRun:
 			*out = KeyOutcome{}
 		default:
 			next.Version = keyindex.Version{Epoch: first.Epoch, Offset: first.Offset + ident.Offset(len(d.records))}

@@ -12,7 +12,7 @@ import (
 func TestReadRequestsTickOnlyOnceExpiryTakesEffect(t *testing.T) {
 	r, w := serve(t, catalog.Cache)
 	key, expiry := []byte("k"), keyindex.ExpiryOf(w.wallTime+1)+1
-	submitOps(t, r, w, false, KeyWrite{Key: key, Value: []byte("1"), ExpireAt: expiry})
+	submitOps(t, r, w, false, KeyWrite{Key: key, Value: []byte("1"), Expiry: keyindex.Expiry{At: expiry}})
 	w.settle(r, quorum.Committed)
 	w.wallTime = keyindex.ExpiryOf(expiry) - 1
 	if f := r.FindKey(key, keyindex.Version{}); f.Tick || f.Expiry != expiry || f.Short == 0 {

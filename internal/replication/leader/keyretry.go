@@ -116,7 +116,7 @@ func appliedOps(ops []KeyWrite, outcomes []KeyOutcome) []KeyWrite {
 // own: a combined append might execute only some of them, for example after a split, and no caller would be left
 // to submit the rest.
 func (a *Append) retries(returned bool) (list []Append) {
-	if !a.acked || a.Ops == nil {
+	if !a.acked || a.Kind != AppendKeyOps {
 		return []Append{*a}
 	}
 	for i, n := 0, 0; i < len(a.Ops); i += n {

@@ -2,9 +2,7 @@ package leader
 
 import (
 	"bytes"
-	"math"
 	"slices"
-	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
@@ -12,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -33,7 +32,7 @@ const (
 	// KeyIncrement adds Delta to a decimal integer, and KeyIncrementFloat adds Value to a decimal fraction.
 	KeyIncrement
 	KeyIncrementFloat
-	// KeyAppend appends Value to the key's value, and KeySetRange writes it at the offset Delta.
+	// KeyAppend appends Value to the key's value, and KeySetRange writes it at Offset.
 	KeyAppend
 	KeySetRange
 	// KeyCheck writes nothing, and only adds a condition on a key to its atomic group; see WithNext. With both IfAbsent
@@ -45,7 +44,7 @@ const (
 // KeyCondition is a set of conditions on a key's existence and expiry.
 type KeyCondition uint8
 
-// The conditions. The values are part of the peer protocol.
+// The conditions. The values are part of the peer protocol, in which the next bit is KeyWrite.DryRun.
 const (
 	// IfExists requires that the key has a value.
 	IfExists KeyCondition = 1 << iota
@@ -56,45 +55,40 @@ const (
 	// without an expiry counts as expiring last.
 	IfLater
 	IfEarlier
-	// DryRun is not a condition: the operation writes nothing, and fails only if the leader would reject it. It needs
-	// feature.KeyDryRuns.
-	DryRun
 )
 
 // KeyWrite is an operation on one key of a cache, a counter or a log with a key index.
 type KeyWrite struct {
-	Topic  string
-	Key    []byte
-	Change KeyChange
+	Topic string
+	Key   []byte
 	// Value is the value to put.
 	Value []byte
-	// TTL is the key's time to live. Zero means no expiry, except that an add keeps the counter's existing
-	// expiry. With KeepTTL, an existing key keeps its expiry and TTL applies only to a new key.
-	TTL     time.Duration
-	KeepTTL bool
-	// TTLMicros, if positive, replaces a TTL that does not fit into a time.Duration. TTL must be set too,
-	// for nodes of an older release.
-	TTLMicros int64
-	// ExpireAt, if not zero, replaces TTL with an absolute time. A time that has passed deletes the key.
-	ExpireAt ident.Timestamp
-	// IfAbsent and IfVersion make a put or delete conditional on the key having no value, or having this
-	// version. At most one may be set.
-	IfAbsent  bool
-	IfVersion string
-	// If holds conditions on whether the key exists and on its expiry, in addition to IfAbsent and IfVersion.
-	If KeyCondition
+	// Expiry is the key's new expiry. The zero value means none, except that an add keeps the counter's existing
+	// expiry. An absolute time that has passed deletes the key.
+	Expiry keyindex.Expiry
+	// Condition makes the operation conditional on the key's version, and If on its existence and expiry.
+	keyindex.Condition
+	If     KeyCondition
+	Change KeyChange
 	// ReturnOld asks for the previous value, whether or not the conditions hold.
 	ReturnOld bool
 	// Uncached keeps the new value out of the value cache.
 	Uncached bool
+	// DryRun makes the operation write nothing, and fail only if the leader would reject it. It needs
+	// feature.KeyDryRuns.
+	DryRun bool
 	// WithNext links the operation with the next one into an atomic group, which takes effect entirely or not at all.
 	// A group consists of checks, puts and deletes, whose only conditions are IfAbsent and IfVersion. It needs
 	// feature.AtomicKeys.
 	WithNext bool
-	// Delta is the amount to add. In an atomic group it is instead zero or a random ID that identifies the caller. A
-	// group that uses an ID must also set it in its last operation. If the condition of an operation with an ID fails,
-	// the leader reserves the group's keys briefly for the caller's next attempt.
+	// Claimant is zero, or a random ID that identifies the caller of an atomic group. A group that uses an ID must also
+	// set it in its last operation. If the condition of an operation with an ID fails, the leader reserves the group's
+	// keys briefly for the caller's next attempt.
+	Claimant int64
+	// Delta is the amount to add.
 	Delta int64
+	// Offset is the position in the value at which KeySetRange writes.
+	Offset int64
 	// Number, if not nil, holds the producer ID, session and sequence number by which retries are deduplicated.
 	// Key writes may be applied in any order, so Number must not name an earlier write that has to be in the
 	// log first. NumberOf returns such a value, in which Prev equals Floor.
@@ -124,7 +118,7 @@ func (w *KeyWrite) hasID() bool { return w.ID != producers.MessageID{} && w.Numb
 
 // Check returns an error if the write is invalid for a topic with this type and these settings.
 func (w *KeyWrite) Check(typ catalog.TopicType, settings *catalog.Settings) error {
-	conditional, counts := w.IfAbsent || w.IfVersion != "", typ == catalog.Counter
+	counts := typ == catalog.Counter
 	switch {
 	case typ == catalog.Log && !settings.KeyIndex:
 		return status.New(status.WrongTopicType,
@@ -137,18 +131,18 @@ func (w *KeyWrite) Check(typ catalog.TopicType, settings *catalog.Settings) erro
 		return w.valueTooLarge(settings.MaxValueBytes)
 	case w.Change > KeyCheck:
 		return status.New(status.InvalidArgument, "unknown key operation %d", w.Change)
-	case w.Change == KeySetRange && w.Delta < 0:
-		return status.New(status.InvalidArgument, "offset must not be negative, got %d", w.Delta)
-	case w.TTL < 0:
-		return status.New(status.InvalidArgument, "TTL must not be negative, got %v", w.TTL)
+	case w.Offset < 0:
+		return status.New(status.InvalidArgument, "offset must not be negative, got %d", w.Offset)
+	case w.Expiry.TTL < 0:
+		return status.New(status.InvalidArgument, "TTL must not be negative, got %v", w.Expiry.TTL.Duration())
 	case w.IfAbsent && w.IfVersion != "" && w.Change != KeyCheck:
 		return status.New(status.InvalidArgument, "a write cannot have both an if-absent and an if-version condition")
-	case w.Change == KeyDelete && (w.TTL > 0 || w.KeepTTL):
+	case w.Change == KeyDelete && (w.Expiry.TTL > 0 || w.Expiry.Keep):
 		return status.New(status.InvalidArgument, "a delete cannot set or keep a TTL")
-	case w.Change == KeyTouch && (w.IfAbsent || w.KeepTTL):
+	case w.Change == KeyTouch && (w.IfAbsent || w.Expiry.Keep):
 		return status.New(status.InvalidArgument,
 			"a touch sets a new TTL on an existing key and cannot be combined with if-absent or keep-TTL")
-	case counts && conditional:
+	case counts && w.Conditional():
 		return status.New(status.InvalidArgument, "counter updates cannot be conditional")
 	}
 	_, err := ParseVersion(w.IfVersion)
@@ -162,11 +156,11 @@ func (w *KeyWrite) valueTooLarge(limit uint64) error {
 // Needs returns the feature without which the write must be rejected, and describes it for the error message.
 func (w *KeyWrite) Needs(typ catalog.TopicType) (f feature.Feature, what string) {
 	switch {
-	case w.KeepTTL:
+	case w.Expiry.Keep:
 		return feature.KeepTTL, "keeping a key's TTL"
 	case typ == catalog.Counter && w.Change == KeyDelete:
 		return feature.CounterLifecycle, "deleting a counter"
-	case typ == catalog.Counter && (w.Change == KeyTouch || w.TTL > 0):
+	case typ == catalog.Counter && (w.Change == KeyTouch || w.Expiry.TTL > 0):
 		return feature.CounterLifecycle, "setting a TTL on a counter"
 	}
 	return feature.Initial, ""
@@ -174,7 +168,7 @@ func (w *KeyWrite) Needs(typ catalog.TopicType) (f feature.Feature, what string)
 
 // NeedsBatch reports whether a leader without feature.KeyBatches would reject or misread the operation.
 func (w *KeyWrite) NeedsBatch(typ catalog.TopicType) bool {
-	return w.Change > KeyTouch || w.Change == KeyTouch && typ != catalog.Counter || w.ExpireAt != 0 || w.If != 0 || w.ReturnOld
+	return w.Change > KeyTouch || w.Change == KeyTouch && typ != catalog.Counter || w.Expiry.At != 0 || w.If != 0 || w.DryRun || w.ReturnOld
 }
 
 // Append wraps a single write, which must have passed Check, in an append request. It copies w and w.Number.
@@ -190,7 +184,9 @@ func (w *KeyWrite) Append(began quorum.Instant, done func(Result, error)) Append
 // KeyBatch. It copies the producer fields, which may be nil, but not the operations.
 func KeyAppendOf(ops []KeyWrite, number *batch.Producer, began quorum.Instant, done func(Result, error)) Append {
 	at := keyspace.PositionOf(ops[0].Key)
-	a := Append{Ops: ops, Span: keyspace.KeyRange{First: at, Last: at}, Located: true, Records: len(ops), Began: began, Done: done}
+	a := Append{
+		Kind: AppendKeyOps, Ops: ops, Span: keyspace.KeyRange{First: at, Last: at}, Located: true, Records: len(ops), Began: began, Done: done,
+	}
 	if number == nil {
 		return a
 	}
@@ -215,25 +211,6 @@ func cloneOps(ops []KeyWrite) []KeyWrite {
 		}
 	}
 	return ops
-}
-
-// MaxTTLMicros is the longest time to live that a time.Duration holds, about 292 years. It leaves room for a
-// leader of an older release, which overflows when it rounds up the largest duration.
-const MaxTTLMicros = math.MaxInt64/int64(time.Microsecond) - 1
-
-// lastExpiry is the end of the year 9999, the latest time that RFC 3339 can represent.
-const lastExpiry = 253_402_300_799_999_000
-
-// expiry returns the expiry time of a key that this operation writes at the given time, or zero for none.
-func (w *KeyWrite) expiry(at ident.Timestamp) ident.Timestamp {
-	if w.TTL <= 0 || w.ExpireAt != 0 {
-		return min(w.ExpireAt, lastExpiry)
-	}
-	micros := w.TTLMicros
-	if micros <= 0 {
-		micros = int64((w.TTL-1)/time.Microsecond) + 1 // rounds up without overflowing
-	}
-	return min(at+ident.Timestamp(min(micros, lastExpiry)), lastExpiry)
 }
 
 // completeRead completes a request that appends nothing, such as a get or a rejected write, once the records

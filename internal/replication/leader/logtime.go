@@ -54,11 +54,11 @@ func (r *Leader) KeepTime() bool {
 
 // inLogTime returns the operation with its absolute expiry in log time. It does not change w, which may be retried.
 func (r *Leader) inLogTime(w *KeyWrite) *KeyWrite {
-	if w.ExpireAt == 0 || r.clock.Lead() == 0 {
+	if w.Expiry.At == 0 || r.clock.Lead() == 0 {
 		return w
 	}
 	converted := *w
-	converted.ExpireAt = r.clock.Lead().ToLog(w.ExpireAt)
+	converted.Expiry.At = r.clock.Lead().ToLog(w.Expiry.At)
 	return &converted
 }
 

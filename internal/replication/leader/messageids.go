@@ -113,7 +113,7 @@ func (a *Append) cloneForRetry() Append {
 		return *a.original
 	}
 	next := *a
-	if next.Batch = nil; len(a.Ops) == 0 {
+	if next.Batch = nil; a.Kind != AppendKeyOps {
 		next.Batch = bytes.Clone(a.Batch)
 	}
 	return next

@@ -129,7 +129,7 @@ func (r *Leader) ackLocallyDurable() {
 			return
 		}
 		// A delivery always waits for a quorum, because the outbox entry is deleted once the delivery is acknowledged.
-		if p.a.Done != nil && !p.a.acked && !p.load && !p.needsQuorum && p.a.Delivery == nil {
+		if p.a.Done != nil && !p.a.acked && !p.load && !p.needsQuorum && p.a.Kind != AppendDelivery {
 			early := *p
 			// The append may still be retried after this early acknowledgement. The pending entry therefore
 			// keeps the pooled memory, and needs its own copy of the key operations.

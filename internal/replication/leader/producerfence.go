@@ -13,7 +13,7 @@ import (
 // range_moved if that range has been split.
 func Fence(id batch.ProducerID, session uint64, keyRange keyspace.KeyRange, began quorum.Instant, done func(Result, error)) Append {
 	return Append{
-		Fences: true, Span: keyRange, Located: true, Began: began, Done: done,
+		Kind: AppendFence, Span: keyRange, Located: true, Began: began, Done: done,
 		sequenced: &sequenced{fields: batch.Producer{ID: id, Session: session, KeyRange: keyRange}},
 	}
 }

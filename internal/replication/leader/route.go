@@ -75,7 +75,7 @@ func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 	if len(s.ranges) == 1 {
 		return []Part{{0, *a}}, nil
 	}
-	if a.Delivery != nil {
+	if a.Kind == AppendDelivery {
 		return s.splitDelivery(a), nil
 	}
 	if !a.Located {

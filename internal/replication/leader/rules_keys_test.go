@@ -38,8 +38,8 @@ func (r *ruleRange) wantVersion(want keyindex.Version) error {
 }
 
 func createKeyTwice(r *ruleRange) error {
-	r.writeKey(KeyWrite{IfAbsent: true})
-	second := r.writeKey(KeyWrite{IfAbsent: true})
+	r.writeKey(KeyWrite{Condition: keyindex.Condition{IfAbsent: true}})
+	second := r.writeKey(KeyWrite{Condition: keyindex.Condition{IfAbsent: true}})
 	r.commit()
 	return second.want("condition_failed")
 }
@@ -52,12 +52,12 @@ func getUncommittedKey(r *ruleRange) error {
 
 func conflictWithUncommittedWrite(r *ruleRange) error {
 	r.writeKey(KeyWrite{})
-	return r.writeKey(KeyWrite{IfAbsent: true}).want("pending")
+	return r.writeKey(KeyWrite{Condition: keyindex.Condition{IfAbsent: true}}).want("pending")
 }
 
 // A successor with a slower clock would still return the value, unless the log shows that its time has passed.
 func getExpiredKey(r *ruleRange) error {
-	r.mustWriteKey(KeyWrite{TTL: time.Second})
+	r.mustWriteKey(KeyWrite{Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Second)}})
 	r.env.wallTime += ident.Timestamp(time.Minute.Microseconds())
 	if !r.FindKey(keyInHalf(0), keyindex.Version{}).Tick {
 		return errors.New("a get of an expired key does not wait for the time to be logged")
@@ -79,13 +79,13 @@ func getWithoutLease(r *ruleRange) error {
 func conflictWithoutLease(r *ruleRange) error {
 	r.mustWriteKey(KeyWrite{})
 	r.env.noLease = true
-	return r.writeKey(KeyWrite{IfAbsent: true}).want("pending")
+	return r.writeKey(KeyWrite{Condition: keyindex.Condition{IfAbsent: true}}).want("pending")
 }
 
 func createTruncatedKey(r *ruleRange) error {
 	r.writeKey(KeyWrite{})
 	r.rejectAll()
-	retry := r.writeKey(KeyWrite{IfAbsent: true})
+	retry := r.writeKey(KeyWrite{Condition: keyindex.Condition{IfAbsent: true}})
 	r.commit()
 	return retry.want("appended")
 }

@@ -66,7 +66,7 @@ func (r *Leader) submit(a Append) error {
 // checkKeyMemory rejects a batch of records that adds a key while the key indexes are at their memory limit. Key
 // operations such as puts and deletes are checked individually instead.
 func (r *Leader) checkKeyMemory(a *Append) error {
-	if r.keys == nil || a.Fences || len(a.Ops) > 0 || a.Delivery != nil {
+	if r.keys == nil || a.Kind != AppendBatch {
 		return nil
 	}
 	if err := r.cfg.Env.RoomForKeys(); err != nil && r.keys.addsKey(a.Batch) {
@@ -101,13 +101,12 @@ func (r *Leader) tryAppend(a *Append) bool {
 			return r.handleAppendError(a, err)
 		}
 	}
-	if a.Fences {
+	switch a.Kind {
+	case AppendFence:
 		return r.fence(a, at)
-	}
-	if a.Delivery != nil {
+	case AppendDelivery:
 		return r.tryDelivery(a, at)
-	}
-	if len(a.Ops) > 0 {
+	case AppendKeyOps:
 		handled := r.tryKeyOps(a, at)
 		if a.shortened {
 			a.shortened = false

@@ -70,7 +70,7 @@ func (k Keys) Write(ctx context.Context, w KeyWrite, opts WriteOptions) (res Key
 		if c.IfAbsent && w.Change == KeyTouch { // only a key that exists can be touched
 			c = falseCondition()
 		}
-		w.IfAbsent, w.IfVersion = c.IfAbsent, c.IfVersion
+		w.Condition = c
 		res, err = await(ctx, func(done func(KeyResult, error)) { k.submit(&w, done) })
 		return err
 	})

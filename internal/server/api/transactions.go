@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -103,7 +104,7 @@ func (t Transactions) bindEffects(req *quirev1.CommitRequest) (use Use, size int
 		if err := targets.bind(e); err != nil {
 			return use, 0, effectError(i, e, err)
 		}
-		e.TtlUs = min(e.TtlUs, uint64(MaxTTLMicros))
+		e.TtlUs = min(e.TtlUs, uint64(keyindex.MaxDurationTTL))
 		if e.Kind != quirev1.Effect_KIND_DELETE || use == Free && t.s.useOfDelete(targets.bound[e.Target].Topic) == Write {
 			use = Write
 		}

@@ -48,7 +48,7 @@ type (
 	// AppendResult is the result of a successful append.
 	AppendResult = leader.Result
 	// Condition makes a write depend on the absence or the version of a key.
-	Condition = leader.Condition
+	Condition = keyindex.Condition
 	// Rejection is an append error that tells a producer how to split the batch before retrying.
 	Rejection = leader.Rejection
 	// FetchRequest is a request for one Delivery.
@@ -97,6 +97,10 @@ type (
 	KeyChange = leader.KeyChange
 	// KeyCondition is a set of conditions of a KeyWrite.
 	KeyCondition = leader.KeyCondition
+	// Expiry determines when a value that is written expires.
+	Expiry = keyindex.Expiry
+	// TTL is a time to live in microseconds.
+	TTL = keyindex.TTL
 	// KeyOutcome is the result of an operation of a WriteBatch.
 	KeyOutcome = leader.KeyOutcome
 	// KeyLookup is the read of one key of a ReadBatch.
@@ -135,8 +139,7 @@ const (
 	IfLater      = leader.IfLater
 	IfEarlier    = leader.IfEarlier
 
-	MaxKeyOps    = leader.MaxKeyOps
-	MaxTTLMicros = leader.MaxTTLMicros
+	MaxKeyOps = leader.MaxKeyOps
 
 	ByLease  = topics.ByLease
 	ByQuorum = topics.ByQuorum
@@ -151,6 +154,9 @@ var (
 	ErrOverflow   = cache.ErrOverflow
 	ErrNotFinite  = cache.ErrNotFinite
 )
+
+// TTLOf converts a duration.
+func TTLOf(d time.Duration) TTL { return keyindex.TTLOf(d) }
 
 // ParseInteger parses a decimal integer as KeyIncrement does.
 func ParseInteger(b []byte) (int64, bool) { return cache.ParseInteger(b) }

@@ -128,10 +128,7 @@ func (q *request) put() error {
 		return err
 	}
 	w := api.KeyWrite{Change: api.KeyPut}
-	if w.TTL, err = q.duration("ttl", 0); err != nil {
-		return err
-	}
-	if w.KeepTTL, err = q.flag("keep-ttl"); err != nil {
+	if w.Expiry, err = q.expiry(); err != nil {
 		return err
 	}
 	value, release, err := q.readBody(int(t.Settings.MaxValueBytes))
@@ -171,7 +168,7 @@ func (q *request) touch() error {
 	if err != nil {
 		return err
 	}
-	res, err := q.write(api.KeyWrite{Change: api.KeyTouch, TTL: ttl})
+	res, err := q.write(api.KeyWrite{Change: api.KeyTouch, Expiry: api.Expiry{TTL: api.TTLOf(ttl)}})
 	if err != nil {
 		return err
 	}
@@ -187,10 +184,7 @@ func (q *request) add() error {
 			return invalid("delta must be an integer between %d and %d, got %q", math.MinInt64, math.MaxInt64, text)
 		}
 	}
-	if w.TTL, err = q.duration("ttl", 0); err != nil {
-		return err
-	}
-	if w.KeepTTL, err = q.flag("keep-ttl"); err != nil {
+	if w.Expiry, err = q.expiry(); err != nil {
 		return err
 	}
 	res, err := q.write(w)
@@ -285,4 +279,14 @@ func parseScanCursor(s *api.KeyScan, cursor string) ([]byte, error) {
 		return b[:len(b)-4], nil
 	}
 	return nil, status.New(status.CursorInvalid, "%q is not a valid cursor for this scan of topic %q", cursor, s.Topic)
+}
+
+// expiry parses the parameters ttl and keep-ttl.
+func (q *request) expiry() (api.Expiry, error) {
+	ttl, err := q.duration("ttl", 0)
+	if err != nil {
+		return api.Expiry{}, err
+	}
+	keep, err := q.flag("keep-ttl")
+	return api.Expiry{TTL: api.TTLOf(ttl), Keep: keep}, err
 }

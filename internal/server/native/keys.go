@@ -2,7 +2,6 @@ package native
 
 import (
 	"context"
-	"time"
 
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -76,8 +75,9 @@ func (c *writeKeyDecoder) read(f wire.Frame) (*quirev1.WriteKeyRequest, error) {
 // write's producer ID and sequence number.
 func keyWrite(m *quirev1.WriteKeyRequest, value []byte, number *batch.Producer) (api.KeyWrite, error) {
 	w := api.KeyWrite{
-		Topic: m.Topic, Key: keyOf(m.Key), Value: value, TTL: time.Duration(min(m.TtlUs, maxTTL)) * time.Microsecond,
-		KeepTTL: m.KeepTtl, IfAbsent: m.IfAbsent, IfVersion: m.IfVersion, Delta: m.Delta,
+		Topic: m.Topic, Key: keyOf(m.Key), Value: value, Delta: m.Delta,
+		Expiry:    api.Expiry{TTL: api.TTL(min(m.TtlUs, maxTTL)), Keep: m.KeepTtl},
+		Condition: api.Condition{IfAbsent: m.IfAbsent, IfVersion: m.IfVersion},
 	}
 	switch m.Change {
 	case quirev1.WriteKeyRequest_CHANGE_UNSPECIFIED, quirev1.WriteKeyRequest_CHANGE_PUT:

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"math"
 	"strings"
-	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/server/api"
@@ -73,12 +72,11 @@ func (u timeUnit) setExpiry(o *op, w *api.KeyWrite, n int64) (fault string) {
 	case !ok:
 		return expiryError(o)
 	case u.absolute || at == lastExpiryMillis*1_000:
-		w.ExpireAt = at
+		w.Expiry.At = at
 	case at <= now:
-		w.ExpireAt = 1
+		w.Expiry.At = 1
 	default:
-		w.TTLMicros = int64(at - now)
-		w.TTL = time.Duration(min(w.TTLMicros, api.MaxTTLMicros)) * time.Microsecond
+		w.Expiry.TTL = api.TTL(at - now)
 	}
 	return ""
 }

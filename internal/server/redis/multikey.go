@@ -76,7 +76,7 @@ func rename(k *call) {
 		_, ok = k.applyTo(1, api.KeyWrite{Change: api.KeyDelete})
 	}
 	if ok && !skip {
-		_, ok = k.applyTo(2, api.KeyWrite{Change: api.KeyPut, Value: source.Bytes, ExpireAt: source.Expiry})
+		_, ok = k.applyTo(2, api.KeyWrite{Change: api.KeyPut, Value: source.Bytes, Expiry: api.Expiry{At: source.Expiry}})
 	}
 	if ok && ifAbsent {
 		k.reply.bool(!skip)

@@ -107,7 +107,7 @@ func parseSet(o *op, w *api.KeyWrite) string {
 	if !ok {
 		return errSyntax
 	}
-	w.Change, w.Value, w.IfAbsent, w.KeepTTL, w.ReturnOld = api.KeyPut, o.args[2], s.nx, s.keep, s.get
+	w.Change, w.Value, w.IfAbsent, w.Expiry.Keep, w.ReturnOld = api.KeyPut, o.args[2], s.nx, s.keep, s.get
 	if s.xx {
 		w.If = api.IfExists
 	}
@@ -202,7 +202,7 @@ func parseSetRange(o *op, w *api.KeyWrite) string {
 	case len(o.args[3]) == 0:
 		o.respond = replyLength
 	default:
-		w.Change, w.Delta, w.Value = api.KeySetRange, offset, o.args[3]
+		w.Change, w.Offset, w.Value = api.KeySetRange, offset, o.args[3]
 	}
 	return ""
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/record"
 )
 
@@ -36,8 +37,8 @@ func flagIf(set bool, flag uint64) uint64 {
 // appendEffect appends the encoding of an effect without its topic.
 func appendEffect(b []byte, e *Effect) []byte {
 	flags := uint64(e.Kind) | flagIf(e.Key != nil, flagKey) | flagIf(len(e.Headers) > 0, flagHeaders) |
-		flagIf(e.Time != 0, flagTime) | flagIf(e.Delta != 0, flagDelta) | flagIf(e.TTL != 0, flagTTL) |
-		flagIf(e.NotBefore != 0, flagNotBefore) | flagIf(e.Expires != 0, flagExpires) | flagIf(e.KeepTTL, flagKeepTTL) |
+		flagIf(e.Time != 0, flagTime) | flagIf(e.Delta != 0, flagDelta) | flagIf(e.Expiry.TTL != 0, flagTTL) |
+		flagIf(e.NotBefore != 0, flagNotBefore) | flagIf(e.Expiry.At != 0, flagExpires) | flagIf(e.Expiry.Keep, flagKeepTTL) |
 		flagIf(e.Tombstone, flagTombstone) | flagIf(e.IfAbsent, flagIfAbsent) | flagIf(e.IfVersion != "", flagIfVersion)
 	b = binary.AppendUvarint(b, flags)
 	if e.Key != nil {
@@ -50,7 +51,7 @@ func appendEffect(b []byte, e *Effect) []byte {
 			b = appendBytes(appendBytes(b, h.Key), h.Value)
 		}
 	}
-	for _, n := range [...]int64{int64(e.Time), e.Delta, int64(e.TTL), int64(e.NotBefore), int64(e.Expires)} {
+	for _, n := range [...]int64{int64(e.Time), e.Delta, int64(e.Expiry.TTL.Duration()), int64(e.NotBefore), int64(e.Expiry.At)} {
 		if n != 0 {
 			b = varint.AppendDifference(b, uint64(n), 0)
 		}
@@ -67,10 +68,8 @@ func takeEffect(in *varint.Scanner, topic Target) Effect {
 	if flags >= flagsEnd {
 		fail(in)
 	}
-	e := Effect{
-		Kind: Kind(flags & kindMask), Topic: topic,
-		KeepTTL: flags&flagKeepTTL != 0, Tombstone: flags&flagTombstone != 0, IfAbsent: flags&flagIfAbsent != 0,
-	}
+	e := Effect{Kind: Kind(flags & kindMask), Topic: topic, Tombstone: flags&flagTombstone != 0}
+	e.Expiry.Keep, e.IfAbsent = flags&flagKeepTTL != 0, flags&flagIfAbsent != 0
 	if flags&flagKey != 0 {
 		e.Key = in.Take(in.Uvarint())
 	}
@@ -86,8 +85,8 @@ func takeEffect(in *varint.Scanner, topic Target) Effect {
 		}
 		return int64(in.Difference(0))
 	}
-	e.Time, e.Delta, e.TTL = ident.Timestamp(number(flagTime)), number(flagDelta), time.Duration(number(flagTTL))
-	e.NotBefore, e.Expires = ident.Timestamp(number(flagNotBefore)), ident.Timestamp(number(flagExpires))
+	e.Time, e.Delta, e.Expiry.TTL = ident.Timestamp(number(flagTime)), number(flagDelta), keyindex.TTLOf(time.Duration(number(flagTTL)))
+	e.NotBefore, e.Expiry.At = ident.Timestamp(number(flagNotBefore)), ident.Timestamp(number(flagExpires))
 	if flags&flagIfVersion != 0 {
 		e.IfVersion = string(takeBytes(in))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/record"
 )
 
@@ -25,12 +26,12 @@ var testStore = ident.TopicID{0xee}
 // sampleEntry uses every field of the format.
 func sampleEntry() *Entry {
 	return &Entry{Reader: "shipping", Input: []byte{1, 2}, Effects: []Effect{
-		{Kind: Put, Topic: stock, Key: []byte("tea"), Value: []byte("6"), TTL: time.Minute, KeepTTL: true, IfVersion: version(2, 9).String()},
+		{Kind: Put, Topic: stock, Key: []byte("tea"), Value: []byte("6"), Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Minute), Keep: true}, Condition: keyindex.Condition{IfVersion: version(2, 9).String()}},
 		{Kind: Delete, Topic: stock, Key: []byte{}},
 		add("tea", -3),
 		{
 			Kind: Append, Topic: events, Value: []byte("shipped"), Headers: []record.Header{{Key: "h", Value: []byte("v")}},
-			Time: 1_700_000_000_000_000, NotBefore: 1_700_000_001_000_000, Expires: 1_700_000_002_000_000,
+			Time: 1_700_000_000_000_000, NotBefore: 1_700_000_001_000_000, Expiry: keyindex.Expiry{At: 1_700_000_002_000_000},
 		},
 		{Kind: Append, Topic: events, Key: []byte("tea"), Tombstone: true},
 	}}

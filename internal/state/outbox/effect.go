@@ -10,7 +10,6 @@ package outbox
 import (
 	"bytes"
 	"fmt"
-	"time"
 	"unicode/utf8"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -68,26 +67,22 @@ type Effect struct {
 	// Value is the value of an append or a put.
 	Value []byte
 
-	// Headers, Time, NotBefore, Expires and Tombstone apply only to appends; see record.Record. A zero Time
+	// Headers, Time, NotBefore and Tombstone apply only to appends; see record.Record. A zero Time
 	// means the time at which the effect is applied.
-	Headers                  []record.Header
-	Time, NotBefore, Expires ident.Timestamp
-	Tombstone                bool
+	Headers         []record.Header
+	Time, NotBefore ident.Timestamp
+	Tombstone       bool
 
 	// Delta is the amount of an add.
 	Delta int64
-	// TTL and KeepTTL apply to puts and adds, as in a plain write. The TTL starts when the effect is applied.
-	TTL     time.Duration
-	KeepTTL bool
+	// Expiry is an absolute time for an append. For a put or an add it is a TTL, as in a plain write, which starts when
+	// the effect is applied.
+	Expiry keyindex.Expiry
 
-	// IfAbsent and IfVersion make the whole transaction conditional on this effect's key. At most one effect may
-	// have a condition, and its topic must be a cache or a log with a key index.
-	IfAbsent  bool
-	IfVersion string
+	// Condition makes the whole transaction conditional on this effect's key. At most one effect may have a condition,
+	// and its topic must be a cache or a log with a key index.
+	keyindex.Condition
 }
-
-// Conditional reports whether the effect has a condition.
-func (e *Effect) Conditional() bool { return e.IfAbsent || e.IfVersion != "" }
 
 // Size returns the size of the effect's key, value and headers in bytes.
 func (e *Effect) Size() int { return len(e.Key) + len(e.Value) + e.headerBytes() }
@@ -154,7 +149,7 @@ const (
 
 func (e *Effect) check() error {
 	invalid := func(format string, args ...any) error { return status.New(status.InvalidArgument, format, args...) }
-	recordFields := len(e.Headers) > 0 || e.Time != 0 || e.NotBefore != 0 || e.Expires != 0 || e.Tombstone
+	recordFields := len(e.Headers) > 0 || e.Time != 0 || e.NotBefore != 0 || e.Expiry.At != 0 || e.Tombstone
 	switch {
 	case e.Kind < Append || e.Kind > Add:
 		return invalid("an effect must be an append, a put, a delete or an add")
@@ -168,15 +163,15 @@ func (e *Effect) check() error {
 		return invalid("only a put or an appended record that is not a tombstone can have a value")
 	case recordFields && e.Kind != Append:
 		return invalid("only an append can have headers, times or the tombstone flag")
-	case e.Tombstone && e.Expires != 0:
+	case e.Tombstone && e.Expiry.At != 0:
 		return invalid("a tombstone cannot have an expiry")
-	case min(e.Time, e.NotBefore, e.Expires) < firstTime || max(e.Time, e.NotBefore, e.Expires) > lastTime:
+	case min(e.Time, e.NotBefore, e.Expiry.At) < firstTime || max(e.Time, e.NotBefore, e.Expiry.At) > lastTime:
 		return invalid("the times of a record must be in the years 0 to 9999")
 	case e.Delta != 0 && e.Kind != Add:
 		return invalid("only an add can have a delta")
-	case e.TTL < 0:
-		return invalid("TTL must not be negative, got %v", e.TTL)
-	case (e.TTL > 0 || e.KeepTTL) && e.Kind != Put && e.Kind != Add:
+	case e.Expiry.TTL < 0:
+		return invalid("TTL must not be negative, got %v", e.Expiry.TTL.Duration())
+	case (e.Expiry.TTL > 0 || e.Expiry.Keep) && e.Kind != Put && e.Kind != Add:
 		return invalid("only a put or an add can set or keep a TTL")
 	case e.IfAbsent && e.IfVersion != "":
 		return invalid("a write cannot have both an if-absent and an if-version condition")

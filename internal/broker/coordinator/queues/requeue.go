@@ -8,6 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
 )
@@ -41,7 +42,7 @@ func (rd *redriver) requeue(ctx context.Context, dead *statestore.Store, letters
 		if l.overflowed {
 			ops = append(ops, leader.KeyWrite{Key: overflowKey(l.key), Change: leader.KeyDelete, WithNext: true})
 		}
-		ops = append(ops, leader.KeyWrite{Key: l.key, Change: leader.KeyDelete, IfVersion: l.version})
+		ops = append(ops, leader.KeyWrite{Key: l.key, Change: leader.KeyDelete, Condition: keyindex.Condition{IfVersion: l.version}})
 	}
 	if err := q.own.ConfirmOwnership(ctx); err != nil {
 		return err

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
-	"math"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -13,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/outbox"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -65,9 +65,11 @@ func (rs *Relays) NewDraft(ctx context.Context, m *quirev1.CommitRequest, identi
 func effectOf(e *quirev1.Effect, topic string) outbox.Effect {
 	out := outbox.Effect{
 		Kind: effectKinds[e.Kind], Topic: outbox.Target{Name: topic}, Key: e.Key, Value: e.Value, Delta: e.Delta,
-		TTL: time.Duration(min(e.TtlUs, math.MaxInt64/1000-1)) * time.Microsecond, KeepTTL: e.KeepTtl,
-		IfAbsent: e.IfAbsent, IfVersion: e.IfVersion, Tombstone: e.Deleted,
-		Time: ident.Timestamp(e.GetTimeUs()), NotBefore: ident.Timestamp(e.GetNotBeforeUs()), Expires: ident.Timestamp(e.GetExpiresUs()),
+		Expiry: keyindex.Expiry{
+			TTL: keyindex.TTL(min(e.TtlUs, uint64(keyindex.MaxDurationTTL))), Keep: e.KeepTtl, At: ident.Timestamp(e.GetExpiresUs()),
+		},
+		Condition: keyindex.Condition{IfAbsent: e.IfAbsent, IfVersion: e.IfVersion}, Tombstone: e.Deleted,
+		Time: ident.Timestamp(e.GetTimeUs()), NotBefore: ident.Timestamp(e.GetNotBeforeUs()),
 	}
 	for _, h := range e.Headers {
 		out.Headers = append(out.Headers, record.Header{Key: h.GetKey(), Value: h.GetValue()})

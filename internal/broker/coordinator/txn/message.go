@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/outbox"
 	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/status"
@@ -132,7 +133,7 @@ func (r *relay) storeMessage(ctx context.Context, id []byte, d *Draft) (repeated
 		return mark.Found, err
 	}
 	// Do not retry through a new relay: it would not have the message ID registered, and could accept a duplicate.
-	_, err = r.write(&leader.KeyWrite{Key: id, Change: leader.KeyCheck, IfAbsent: true}, d)
+	_, err = r.write(&leader.KeyWrite{Key: id, Change: leader.KeyCheck, Condition: keyindex.Condition{IfAbsent: true}}, d)
 	switch {
 	case err == nil:
 		return false, nil

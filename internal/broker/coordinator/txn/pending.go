@@ -26,6 +26,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/outbox"
 	"github.com/quirelog/quire/status"
 )
@@ -222,7 +223,7 @@ func (p *Pending) Take() bool {
 func (p *Pending) Put(key, value []byte, version string) (string, error) {
 	entries := p.taken
 	p.taken = nil
-	version, err := p.relays.writeEntries(p.own.Store, leader.KeyWrite{Key: key, Value: value, IfVersion: version}, entries)
+	version, err := p.relays.writeEntries(p.own.Store, leader.KeyWrite{Key: key, Value: value, Condition: keyindex.Condition{IfVersion: version}}, entries)
 	switch {
 	case err == nil:
 		return version, nil

@@ -7,6 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/outbox"
 	"github.com/quirelog/quire/status"
 )
@@ -97,7 +98,7 @@ func (r *relay) send(writes []*entryWrite) {
 
 func (w *entryWrite) appendOps(ops []leader.KeyWrite, fence string) []leader.KeyWrite {
 	first := len(ops)
-	ops = append(ops, leader.KeyWrite{Key: []byte(statestore.FenceKey), Change: leader.KeyCheck, IfVersion: fence})
+	ops = append(ops, leader.KeyWrite{Key: []byte(statestore.FenceKey), Change: leader.KeyCheck, Condition: keyindex.Condition{IfVersion: fence}})
 	if w.guard != nil {
 		ops = append(ops, *w.guard)
 	}

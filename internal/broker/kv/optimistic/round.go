@@ -63,8 +63,8 @@ type keyChanges struct {
 	// read is set if a transaction depends on the stored value, so that the commit must check its version. dirty is set
 	// if the commit must write or delete the key.
 	read, dirty bool
-	// ttlMicros is set if the value's expiry was given as a duration, which is then measured by the leader's clock.
-	ttlMicros int64
+	// ttl is set if the value's expiry was given as a duration, which is then measured by the leader's clock.
+	ttl keyindex.TTL
 }
 
 func newRound(ctx context.Context, e *Engine) *round {
@@ -263,21 +263,21 @@ func (rd *round) group(watches []Watch, claimant int64) (ops []leader.KeyWrite, 
 	}
 	for _, e := range rd.entries {
 		if e.read {
-			absent := e.version == keyindex.Version{}
-			ops = append(ops, leader.KeyWrite{Key: e.key, Change: leader.KeyCheck, IfAbsent: absent, IfVersion: e.version.String(), Delta: claimant})
+			unchanged := keyindex.Condition{IfAbsent: e.version == keyindex.Version{}, IfVersion: e.version.String()}
+			ops = append(ops, leader.KeyWrite{Key: e.key, Change: leader.KeyCheck, Condition: unchanged, Claimant: claimant})
 		}
 	}
 	for _, e := range rd.entries {
-		w := leader.KeyWrite{Key: e.key, Value: e.value.Bytes, Delta: claimant}
+		w := leader.KeyWrite{Key: e.key, Value: e.value.Bytes, Claimant: claimant}
 		switch {
 		case !e.dirty:
 			continue
 		case !e.value.Found:
 			w.Change = leader.KeyDelete
-		case e.ttlMicros > 0:
-			w.TTLMicros, w.TTL = e.ttlMicros, time.Duration(min(e.ttlMicros, leader.MaxTTLMicros))*time.Microsecond
+		case e.ttl > 0:
+			w.Expiry.TTL = e.ttl
 		default:
-			w.ExpireAt = e.value.Expiry
+			w.Expiry.At = e.value.Expiry
 		}
 		ops, writes = append(ops, w), true
 	}

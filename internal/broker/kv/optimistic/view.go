@@ -127,10 +127,10 @@ func (v *View) Apply(at *Location, w *leader.KeyWrite, anyType bool, out *leader
 
 // after returns the state of a key after the write w has changed its value to next.
 func (c keyChanges) after(w *leader.KeyWrite, next cache.Value, now ident.Timestamp) keyChanges {
-	if w.TTLMicros > 0 && next.Expiry == now+ident.Timestamp(w.TTLMicros) {
-		c.ttlMicros = w.TTLMicros
+	if w.Expiry.TTL > 0 && next.Expiry == now+ident.Timestamp(w.Expiry.TTL) {
+		c.ttl = w.Expiry.TTL
 	} else if next.Expiry != c.value.Expiry {
-		c.ttlMicros = 0
+		c.ttl = 0
 	}
 	c.value, c.dirty = next, true
 	return c
