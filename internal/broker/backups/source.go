@@ -131,7 +131,7 @@ func (src *Source) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRe
 			return nil, err
 		}
 	}
-	s, err := t.Log().ReadStored(ctx, ident.RangeID(q.Log), ident.SegmentID(q.File), ident.Offset(q.From), ident.Offset(q.End), backupBytes)
+	s, err := t.Log().Segments().ReadStored(ctx, ident.RangeID(q.Log), ident.SegmentID(q.File), ident.Offset(q.From), ident.Offset(q.End), backupBytes)
 	// Compaction may have moved live Redis stream entries out of this segment and deleted it. An older client
 	// would assume that a missing sealed segment had expired, and its backup would silently lack those entries.
 	// A request without an end offset is safe: it is for an open segment, and every client restarts if that is

@@ -22,7 +22,7 @@ import (
 
 // recordAt reads the value of v.Key from the committed record at p.
 func recordAt(ctx context.Context, t *topics.Topic, p keyindex.Place, v *KeyValue) error {
-	list, err := t.Log().CommittedAt(ctx, p)
+	list, err := t.Log().Segments().CommittedAt(ctx, p)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (k *Store) recordsAt(ctx context.Context, t *topics.Topic, items []keyindex
 		} else {
 			list.Release()
 			var err error
-			if list, err = t.Log().CommittedAt(ctx, p); err == nil {
+			if list, err = t.Log().Segments().CommittedAt(ctx, p); err == nil {
 				err = logreader.ReadAt(&r, list, p)
 			}
 			if err != nil {

@@ -21,63 +21,63 @@ type RawChunk struct {
 
 // ReadStored reads approximately the given number of bytes of a segment in its stored format, for a backup. The
 // end offset should be the End of an earlier result. If it is 0, the read stops at the known committed end.
-func (l *Log) ReadStored(ctx context.Context, in ident.RangeID, id ident.SegmentID, from, end ident.Offset, bytes int) (s RawChunk, err error) {
-	seg, err := l.findSegment(ctx, in, id)
+func (s *Segments) ReadStored(ctx context.Context, in ident.RangeID, id ident.SegmentID, from, end ident.Offset, bytes int) (chunk RawChunk, err error) {
+	seg, err := s.findSegment(ctx, in, id)
 	if err != nil || seg == nil {
 		return RawChunk{Gone: seg == nil}, err
 	}
 	if end > 0 {
 		seg.End = end
 	}
-	s.End = seg.End
-	for list, err := range seg.Windows(from, s.End) {
+	chunk.End = seg.End
+	for list, err := range seg.Windows(from, chunk.End) {
 		if err != nil {
-			return l.classifyReadError(ctx, s, in, id, from, err)
+			return s.classifyReadError(ctx, chunk, in, id, from, err)
 		}
-		for _, b := range list {
-			s.Batches = append(s.Batches, b...)
+		for _, raw := range list {
+			chunk.Batches = append(chunk.Batches, raw...)
 		}
-		if len(s.Batches) >= bytes {
+		if len(chunk.Batches) >= bytes {
 			break
 		}
 	}
-	return s, nil
+	return chunk, nil
 }
 
 // classifyReadError turns a failed read into a partial result, a Gone or Lost result, or an error.
-func (l *Log) classifyReadError(ctx context.Context, s RawChunk, in ident.RangeID, id ident.SegmentID, from ident.Offset, err error) (RawChunk, error) {
-	if len(s.Batches) > 0 {
-		return s, nil // the next call will hit the error
+func (s *Segments) classifyReadError(ctx context.Context, chunk RawChunk, in ident.RangeID, id ident.SegmentID, from ident.Offset, err error) (RawChunk, error) {
+	if len(chunk.Batches) > 0 {
+		return chunk, nil // the next call will hit the error
 	}
-	l.topic.Refresh() // the segment may have been deleted since the topic was last looked up
-	if now, e := l.findSegment(ctx, in, id); now == nil && e == nil {
+	s.topic.Refresh() // the segment may have been deleted since the topic was last looked up
+	if now, e := s.findSegment(ctx, in, id); now == nil && e == nil {
 		return RawChunk{Gone: true}, nil // the segment was deleted during the read
 	}
-	cr, ok := l.info().Range(in)
-	s.Lost = errors.Is(err, errLost) || ok && l.lostAt(cr, from) != nil
-	if s.Lost {
+	cr, ok := s.info().Range(in)
+	chunk.Lost = errors.Is(err, errLost) || ok && s.lostAt(cr, from) != nil
+	if chunk.Lost {
 		err = nil
 	}
-	return s, err
+	return chunk, err
 }
 
 // findSegment returns a reader for a segment, or nil if the segment does not exist even after syncing the
 // catalog.
-func (l *Log) findSegment(ctx context.Context, in ident.RangeID, id ident.SegmentID) (*Segment, error) {
+func (s *Segments) findSegment(ctx context.Context, in ident.RangeID, id ident.SegmentID) (*Segment, error) {
 	for asked := false; ; asked = true {
-		if cr, ok := l.info().Range(in); ok {
+		if cr, ok := s.info().Range(in); ok {
 			for _, open := range cr.All() {
 				if open.ID == id {
-					return l.Segment(cr, &open), nil
+					return s.Segment(cr, &open), nil
 				}
 			}
 		}
 		if asked {
 			return nil, nil
 		}
-		if err := l.host.BarrierOf(ctx, l.name); err != nil {
+		if err := s.host.BarrierOf(ctx, s.name); err != nil {
 			return nil, err
 		}
-		l.topic.Refresh()
+		s.topic.Refresh()
 	}
 }

@@ -78,34 +78,34 @@ type PageItem struct {
 // ReadBackward returns the newest records between two positions, newest first. It omits the copies that compaction
 // has made. The page is shorter than requested if it reaches MaxPageBytes, or if a filter or search has scanned
 // 64 MiB. The errors are those of Fetch.
-func (l *Log) ReadBackward(ctx context.Context, req BackwardRequest) (Page, error) {
+func (b *Browser) ReadBackward(ctx context.Context, req BackwardRequest) (Page, error) {
 	if err := cmp.Or(req.Filter.check(), req.Search.check()); err != nil {
 		return Page{}, err
 	}
 	const attempts = 10
 	for range attempts {
-		page, err := l.readBackward(ctx, &req)
+		page, err := b.readBackward(ctx, &req)
 		if !errors.Is(err, storage.ErrOutOfRange) {
-			return page, cmp.Or(l.topic.Err(), err)
+			return page, cmp.Or(b.topic.Err(), err)
 		}
 	}
-	return Page{}, status.New(status.Unavailable, "cannot read topic %q backwards: its segments were rolled or deleted during every attempt", l.name.Short())
+	return Page{}, status.New(status.Unavailable, "cannot read topic %q backwards: its segments were rolled or deleted during every attempt", b.name.Short())
 }
 
 // readBackward returns storage.ErrOutOfRange if a segment was rolled or deleted during the read.
-func (l *Log) readBackward(ctx context.Context, req *BackwardRequest) (Page, error) {
-	from, err := l.resolveBound(ctx, req.From)
+func (b *Browser) readBackward(ctx context.Context, req *BackwardRequest) (Page, error) {
+	from, err := b.locator.resolveBound(ctx, req.From)
 	if err != nil {
 		return Page{}, err
 	}
-	before, err := l.resolveBound(ctx, req.Before)
+	before, err := b.locator.resolveBound(ctx, req.Before)
 	if err != nil {
 		return Page{}, err
 	}
-	r := backwardRead{l: l, filter: req.Filter, left: clampLimit(cmp.Or(req.MaxRecords, defaultPageRecords), maxFetchRecords)}
+	r := backwardRead{b: b, filter: req.Filter, left: clampLimit(cmp.Or(req.MaxRecords, defaultPageRecords), maxFetchRecords)}
 	r.search = newValueMatcher(req.Search)
-	defer func() { l.metrics.Scanned.Add(float64(r.page.Scanned)) }()
-	if err := r.open(l.info(), from, before); err != nil {
+	defer func() { b.metrics.Scanned.Add(float64(r.page.Scanned)) }()
+	if err := r.open(b.info(), from, before); err != nil {
 		return Page{}, err
 	}
 	for len(r.ranges) > 0 && !r.full() {
@@ -121,7 +121,7 @@ func (l *Log) readBackward(ctx context.Context, req *BackwardRequest) (Page, err
 	}
 	r.page.Cursor, r.page.AtStart = r.cursor.Encode(), r.page.Remaining == 0 && (!r.redriven || len(r.ranges) == 0)
 	if r.page.AtStart {
-		r.addGap(l.removedBetween(from, before, req.From.Kind == StartBeginning))
+		r.addGap(b.removedBetween(from, before, req.From.Kind == StartBeginning))
 	}
 	return r.page, nil
 }
@@ -129,20 +129,20 @@ func (l *Log) readBackward(ctx context.Context, req *BackwardRequest) (Page, err
 // removedBetween returns a gap if the oldest records that a backward read asks for have been removed, and
 // otherwise nil. As with a forward read, a read whose lower bound is the beginning of the topic reports no gap,
 // unless its upper bound has been removed too.
-func (l *Log) removedBetween(from, before cursors.Cursor, fromBeginning bool) *Gap {
-	if _, gap, _ := l.skipRemoved(before); gap != nil { // both cursors have been validated
+func (b *Browser) removedBetween(from, before cursors.Cursor, fromBeginning bool) *Gap {
+	if _, gap, _ := b.locator.skipRemoved(before); gap != nil { // both cursors have been validated
 		return &Gap{Reason: gap.Reason}
 	}
 	if fromBeginning {
 		return nil
 	}
-	_, gap, _ := l.skipRemoved(from)
+	_, gap, _ := b.locator.skipRemoved(from)
 	return gap
 }
 
 // backwardRead is the state of one ReadBackward.
 type backwardRead struct {
-	l      *Log
+	b      *Browser
 	filter Filter
 	search valueMatcher
 	// left is the number of records that the page still has room for.
@@ -173,7 +173,7 @@ type backwardRange struct {
 
 func (r *backwardRead) open(info *catalog.Topic, from, before cursors.Cursor) (err error) {
 	low, high := boundaryOf(info, from), boundaryOf(info, before)
-	if r.cursor, err = r.l.cursorAt(info, high); err != nil {
+	if r.cursor, err = r.b.locator.cursorAt(info, high); err != nil {
 		return err
 	}
 	r.page.End = r.cursor.Encode()
@@ -185,10 +185,10 @@ func (r *backwardRead) open(info *catalog.Topic, from, before cursors.Cursor) (e
 		if cr.Sealed() {
 			in.time = cr.LastTime
 		}
-		if in.low, err = r.l.placeAt(cr, low[cr.ID]); err != nil {
+		if in.low, err = r.b.segments.placeAt(cr, low[cr.ID]); err != nil {
 			return err
 		}
-		if in.at, err = r.l.placeAt(cr, high[cr.ID]); err != nil {
+		if in.at, err = r.b.segments.placeAt(cr, high[cr.ID]); err != nil {
 			return err
 		}
 		r.ranges = append(r.ranges, in)
@@ -264,13 +264,13 @@ func (r *backwardRead) load(in *backwardRange) error {
 			in.nextSpan = max(min(at-from, end-at)/2, 1)
 			return nil
 		}
-		if r.l.lostAt(in.cr, at) != nil {
+		if r.b.segments.lostAt(in.cr, at) != nil {
 			r.addGap(&Gap{Reason: GapLost, Records: uint64(end - at), Known: true})
 			r.moveTo(in, cursors.Place{Range: in.cr.ID, Epoch: open.Epoch, Offset: at, Hidden: min(in.at.Hidden, uint64(at))})
 			break
 		}
 		next, n, err := r.extendSpan(in, at)
-		if errors.Is(err, errLost) && r.l.markLost(in.cr, at) && r.l.lostAt(in.cr, at) != nil {
+		if errors.Is(err, errLost) && r.b.segments.markLost(in.cr, at) && r.b.segments.lostAt(in.cr, at) != nil {
 			continue
 		}
 		if err != nil {
@@ -285,7 +285,7 @@ func (r *backwardRead) load(in *backwardRange) error {
 // extendSpan loads more of a range's batches into memory for a backward read, starting at the given offset. It
 // returns their end offset and their size.
 func (r *backwardRead) extendSpan(in *backwardRange, at ident.Offset) (end ident.Offset, size int, err error) {
-	list, err := r.l.ReadRange(in.cr, at, storage.Limit{Bytes: spanBytes, Records: int(in.at.Offset - at)})
+	list, err := r.b.segments.ReadRange(in.cr, at, storage.Limit{Bytes: spanBytes, Records: int(in.at.Offset - at)})
 	if err != nil {
 		return at, 0, err
 	}
@@ -319,12 +319,12 @@ func (r *backwardRead) readBatch(in *backwardRange) error {
 	placeOf := func(at ident.Offset) cursors.Place {
 		return cursors.Place{Range: in.cr.ID, Epoch: h.Epoch, Offset: at, Hidden: h.Hidden(at)}
 	}
-	r.redriven = r.redriven || h.Kind == batch.Restated && r.l.inStream(h)
+	r.redriven = r.redriven || h.Kind == batch.Restated && r.b.inStream(h)
 	first := max(h.Base, in.low.Offset)
 	r.page.Scanned += max(len(raw), int(h.RawSize))
 	r.views = r.views[:0]
 	r.reader.Skip(int(first - h.Base))
-	for r.l.inStream(h) && r.reader.Next() && r.reader.Record().Offset < in.at.Offset {
+	for r.b.inStream(h) && r.reader.Next() && r.reader.Record().Offset < in.at.Offset {
 		if v := r.reader.Record(); r.filter.matches(v) && r.search.matches(v.Value) {
 			r.views = append(r.views, *v)
 		}
@@ -332,7 +332,7 @@ func (r *backwardRead) readBatch(in *backwardRange) error {
 	if err := r.reader.Err(); err != nil {
 		return status.New(status.DataCorrupt, "corrupt batch: %w", err)
 	}
-	if end := in.at.Offset; r.l.inStream(h) {
+	if end := in.at.Offset; r.b.inStream(h) {
 		defer func() { // the page may become full in the middle of the batch
 			r.page.ScannedRecords, r.page.ScannedTo = r.page.ScannedRecords+uint64(end-in.at.Offset), h.AppendTime
 		}()
@@ -340,7 +340,7 @@ func (r *backwardRead) readBatch(in *backwardRange) error {
 	for i := range slices.Backward(r.views) {
 		v := &r.views[i]
 		r.moveTo(in, placeOf(v.Offset))
-		rec := r.l.storedRecord(in.cr.ID, h, v, r.cursor)
+		rec := r.b.storedRecord(in.cr.ID, h, v, r.cursor)
 		r.page.Items, r.page.Bytes = append(r.page.Items, PageItem{StoredRecord: rec}), r.page.Bytes+rec.Size()
 		if r.left--; r.full() {
 			return nil

@@ -51,7 +51,7 @@ func readUpTo(cr *catalog.Range, c cursors.Cursor) ident.Offset {
 
 // resolveBound converts the position at which a read or a trim starts or ends to a cursor. It fails unless the
 // position covers all keys of the topic.
-func (l *Log) resolveBound(ctx context.Context, s Start) (cursors.Cursor, error) {
+func (l *locator) resolveBound(ctx context.Context, s Start) (cursors.Cursor, error) {
 	c, _, err := l.resolve(ctx, s)
 	if err == nil && slices.ContainsFunc(c.Entries, func(e cursors.Entry) bool { return e.Unassigned() }) {
 		err = status.New(status.InvalidArgument,
@@ -61,42 +61,19 @@ func (l *Log) resolveBound(ctx context.Context, s Start) (cursors.Cursor, error)
 }
 
 // cursorAt returns a cursor that has read each range up to the given offset.
-func (l *Log) cursorAt(info *catalog.Topic, b boundary) (cursors.Cursor, error) {
+func (l *locator) cursorAt(info *catalog.Topic, b boundary) (cursors.Cursor, error) {
 	c := cursors.Cursor{Topic: l.id, Entries: []cursors.Entry{{KeyRange: keyspace.Full()}}}
 	for _, cr := range slices.Backward(info.Ranges) {
 		if cr.Sealed() && b[cr.ID] >= cr.End() {
 			continue
 		}
-		p, err := l.placeAt(cr, b[cr.ID])
+		p, err := l.segments.placeAt(cr, b[cr.ID])
 		if err != nil {
 			return c, err
 		}
 		rewind(&c, cr.KeyRange, p)
 	}
 	return c, nil
-}
-
-// placeAt returns the location of a readable offset of a range, with an exact count of the records before it.
-func (l *Log) placeAt(cr *catalog.Range, at ident.Offset) (cursors.Place, error) {
-	if end := l.Committed(cr); at == end.Offset {
-		return end, nil
-	}
-	if first := firstPlace(cr); at == first.Offset {
-		return first, nil
-	}
-	users, ok := l.usersBefore(cr, at)
-	if !ok {
-		return cursors.Place{}, status.New(status.Unavailable, "no reachable replica has offset %v of range %v", at, cr.ID)
-	}
-	return cursors.Place{Range: cr.ID, Epoch: cr.EpochAt(at), Offset: at, Hidden: uint64(at) - users}, nil
-}
-
-// firstPlace returns the location of the first record of a range that readers may see.
-func firstPlace(cr *catalog.Range) cursors.Place {
-	first := cr.First()
-	return cursors.Place{
-		Range: cr.ID, Epoch: cr.EpochAt(first.Offset), Offset: first.Offset, Hidden: uint64(first.Offset) - first.UserBefore,
-	}
 }
 
 // rewind sets the cursor's position for one key range to the given log location. The positions of other keys

@@ -50,15 +50,15 @@ func hasObject(cr *catalog.Range, id ident.SegmentID) bool {
 
 // object returns the reader of a segment's object. It returns nil if the segment has no committed object, and an error
 // if this broker has no bucket to read it from.
-func (l *Log) object(cr *catalog.Range, id ident.SegmentID) (Object, error) {
+func (s *Segments) object(cr *catalog.Range, id ident.SegmentID) (Object, error) {
 	i, sealed := cr.FindSegment(id)
 	switch {
 	case !sealed || !cr.Segments[i].Object.Committed():
 		return nil, nil
-	case l.maps.bucket == nil:
+	case s.cache.bucket == nil:
 		return nil, status.NewReason(status.ReasonBucketUnavailable, "segment %v is stored in a bucket, but this node was started without --bucket", id)
 	}
-	return l.maps.bucket.Object(l.id, cr.ID, cr.Segments[i:]), nil
+	return s.cache.bucket.Object(s.id, cr.ID, cr.Segments[i:]), nil
 }
 
 // tryObject calls f for the segment's object, after the replicas have failed with the given error. It returns that
@@ -68,29 +68,29 @@ func (l *Log) object(cr *catalog.Range, id ident.SegmentID) (Object, error) {
 // whole catalog may be just as stale, because other nodes delete their replicas as soon as they learn of the release.
 // tryObject therefore syncs the catalog before it returns an error that could be mistaken for data loss.
 func (r *Segment) tryObject(f func(Replica) error, failure error) error {
-	l := r.l
-	if l.info().ReadByKey() || r.in.Segment(r.open.ID) == nil && l.maps.bucket == nil {
+	s := r.source
+	if s.info().ReadByKey() || r.in.Segment(r.open.ID) == nil && s.cache.bucket == nil {
 		return failure
 	}
 	gone := errors.Is(failure, errLost) || errors.Is(failure, storage.ErrOutOfRange)
 	for synced := false; ; synced = true {
 		var info *catalog.Topic
-		l.host.View(func(c *catalog.Catalog) { info, _ = c.Topic(l.id) })
+		s.host.View(func(c *catalog.Catalog) { info, _ = c.Topic(s.id) })
 		if info == nil {
 			return failure
 		}
 		if cr, ok := info.Range(r.in.ID); ok {
-			if o, err := l.object(cr, r.open.ID); err != nil {
+			if o, err := s.object(cr, r.open.ID); err != nil {
 				return err
 			} else if o != nil {
 				return f(o)
 			}
 		}
-		if synced || !gone || l.maps.bucket == nil && !info.Settings.Tiered() {
+		if synced || !gone || s.cache.bucket == nil && !info.Settings.Tiered() {
 			return failure
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), barrierTimeout)
-		err := l.host.BarrierOf(ctx, l.name)
+		err := s.host.BarrierOf(ctx, s.name)
 		if cancel(); err != nil && info.Settings.Tiered() {
 			return errNoReplica(r.open.ID)
 		}
@@ -98,8 +98,8 @@ func (r *Segment) tryObject(f func(Replica) error, failure error) error {
 }
 
 // readObject reads from a segment's object, after its only replica has failed with the given error.
-func (l *Log) readObject(cr *catalog.Range, open *catalog.OpenSegment, at ident.Offset, limit storage.Limit, failure error) (list storage.Batches, err error) {
-	err = l.Segment(cr, open).tryObject(func(o Replica) (err error) {
+func (s *Segments) readObject(cr *catalog.Range, open *catalog.OpenSegment, at ident.Offset, limit storage.Limit, failure error) (list storage.Batches, err error) {
+	err = s.Segment(cr, open).tryObject(func(o Replica) (err error) {
 		list, err = o.Read(at, limit)
 		return err
 	}, failure)
@@ -108,7 +108,7 @@ func (l *Log) readObject(cr *catalog.Range, open *catalog.OpenSegment, at ident.
 
 // wouldWait reports whether reading an offset would have to wait for the bucket. If so, the request is started. A read
 // that already has records returns them instead of waiting.
-func (l *Log) wouldWait(cr *catalog.Range, at ident.Offset) bool {
+func (s *Segments) wouldWait(cr *catalog.Range, at ident.Offset) bool {
 	if cr.Open != nil && at >= cr.Open.Base {
 		return false
 	}
@@ -116,14 +116,14 @@ func (l *Log) wouldWait(cr *catalog.Range, at ident.Offset) bool {
 	if !ok || !open.Released() {
 		return false
 	}
-	o, err := l.object(cr, open.ID)
+	o, err := s.object(cr, open.ID)
 	return err != nil || !o.Ready(at)
 }
 
 // nextReleasedRecord returns the first user record at or after an offset, in a segment that is stored only in the
 // bucket.
-func (l *Log) nextReleasedRecord(cr *catalog.Range, open *catalog.OpenSegment, from ident.Offset) (TimedOffset, error) {
-	o, err := l.object(cr, open.ID)
+func (s *Segments) nextReleasedRecord(cr *catalog.Range, open *catalog.OpenSegment, from ident.Offset) (TimedOffset, error) {
+	o, err := s.object(cr, open.ID)
 	if err != nil {
 		return TimedOffset{}, err
 	}

@@ -186,10 +186,10 @@ func (l *Log) indexedKey(f Filter) *ident.Position {
 func (l *Log) readOrSkip(cr *catalog.Range, s *readResult, at *cursors.Place, limit storage.Limit) (list storage.Batches, moved bool, err error) {
 	open, ok := cr.Find(at.Offset)
 	if s.indexedKey == nil || !ok {
-		list, err = l.ReadRange(cr, at.Offset, limit)
+		list, err = l.segments.ReadRange(cr, at.Offset, limit)
 		return list, false, err
 	}
-	m, end := l.maps.getOrCreate(open.ID, open.Base), l.Segment(cr, &open).End
+	m, end := l.cache.getOrCreate(open.ID, open.Base), l.segments.Segment(cr, &open).End
 	m.mu.Lock()
 	to, more := m.Next(history.Point{Offset: at.Offset, Hidden: at.Hidden}, end, *s.indexedKey)
 	if to.Offset < m.End() {
@@ -201,8 +201,8 @@ func (l *Log) readOrSkip(cr *catalog.Range, s *readResult, at *cursors.Place, li
 		at.Epoch, at.Offset, at.Hidden = open.Epoch, to.Offset, to.Hidden
 		return list, true, nil
 	}
-	if list, err = l.ReadRange(cr, at.Offset, limit); err == nil {
-		err = l.maps.add(open.ID, m, list.List...)
+	if list, err = l.segments.ReadRange(cr, at.Offset, limit); err == nil {
+		err = l.cache.add(open.ID, m, list.List...)
 	}
 	return list, false, err
 }

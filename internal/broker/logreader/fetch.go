@@ -16,12 +16,12 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 	if err := req.Filter.check(); err != nil {
 		return Delivery{}, err
 	}
-	at, gap, err := l.resolve(ctx, req.Start)
+	at, gap, err := l.locator.resolve(ctx, req.Start)
 	if err != nil {
 		return Delivery{}, err
 	}
 	if req.End != nil {
-		end, err := l.resolveBound(ctx, *req.End)
+		end, err := l.locator.resolveBound(ctx, *req.End)
 		if err != nil {
 			return Delivery{}, err
 		}

@@ -53,7 +53,7 @@ func TestInvalidRequestsAreRejected(t *testing.T) {
 	c := newFakeCluster(t)
 	c.produce("a")
 	changed := func(change func(*cursors.Cursor)) FetchRequest {
-		at := c.log.end()
+		at := c.log.locator.end()
 		change(&at)
 		return FetchRequest{Start: after(at.Encode())}
 	}
@@ -80,7 +80,7 @@ func TestCursorAheadOfStaleWatermarkIsAccepted(t *testing.T) {
 	c := newFakeCluster(t)
 	c.lagging = true
 	c.produce("a", "b")
-	at := c.log.end()
+	at := c.log.locator.end()
 	at.Entries[0].Place.Offset = 1 // as issued by a broker that is up to date
 	c.want(c.fetch(FetchRequest{Start: after(at.Encode())}), "b")
 }

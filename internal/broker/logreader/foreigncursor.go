@@ -36,7 +36,7 @@ func areFarApart(earlier, later ident.Epoch) bool { return earlier+maxIdleEpochs
 
 // anchorAtRestore gives each entry that is exactly at the point of a restore the epoch of the preceding record. That
 // record exists in all descendants of the backup, so none of them takes the cursor for a foreign one.
-func (l *Log) anchorAtRestore(c cursors.Cursor) cursors.Cursor {
+func (l *locator) anchorAtRestore(c cursors.Cursor) cursors.Cursor {
 	info := l.info()
 	for i := range c.Entries {
 		at := &c.Entries[i].Place
@@ -61,7 +61,7 @@ func outlived(cr *catalog.Range, e *cursors.Entry) bool {
 
 // rewindToRestore returns a copy of the entries. Those in ranges that the original cluster created after the backup are moved
 // to the point of the restore, in the ranges that have their keys here. The reader has seen everything before that point.
-func (l *Log) rewindToRestore(t *catalog.Topic, entries []cursors.Entry) (rewound []cursors.Entry, gap *Gap) {
+func (l *locator) rewindToRestore(t *catalog.Topic, entries []cursors.Entry) (rewound []cursors.Entry, gap *Gap) {
 	rewound = make([]cursors.Entry, 0, len(entries))
 	for _, e := range entries {
 		if _, known := t.Range(e.Place.Range); !known && !e.Unassigned() {
@@ -76,7 +76,7 @@ func (l *Log) rewindToRestore(t *catalog.Topic, entries []cursors.Entry) (rewoun
 }
 
 // entriesAtRestore returns false unless all keys of e are in ranges that were restored from the history that issued e.
-func (l *Log) entriesAtRestore(t *catalog.Topic, e *cursors.Entry) (list []cursors.Entry, ok bool) {
+func (l *locator) entriesAtRestore(t *catalog.Topic, e *cursors.Entry) (list []cursors.Entry, ok bool) {
 	for _, cr := range t.Ranges {
 		if !outlived(cr, e) {
 			continue
@@ -88,7 +88,7 @@ func (l *Log) entriesAtRestore(t *catalog.Topic, e *cursors.Entry) (list []curso
 		}
 		keys, _ := cr.KeyRange.Intersect(e.KeyRange)
 		at := cursors.Place{Range: cr.ID}
-		l.setOffset(cr, &at, segments[i].Base)
+		l.segments.setOffset(cr, &at, segments[i].Base)
 		list = append(list, cursors.Entry{KeyRange: keys, Place: at})
 	}
 	slices.SortFunc(list, func(a, b cursors.Entry) int { return cmp.Compare(a.KeyRange.First, b.KeyRange.First) })

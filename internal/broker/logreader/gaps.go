@@ -27,7 +27,7 @@ func newCursorGap(keyRange keyspace.KeyRange, at, on cursors.Place) cursors.Gap 
 // addStartGaps records a gap for each cursor entry that starts at the first retained record of a compacted
 // topic, so that the reader sees copies of the trimmed records. An entry that starts later, for example at a
 // timestamp, gets no gap.
-func (l *Log) addStartGaps(c *cursors.Cursor) {
+func (l *locator) addStartGaps(c *cursors.Cursor) {
 	info := l.info()
 	if !info.Type.Compacts() {
 		return
@@ -60,10 +60,10 @@ func (l *Log) skipGaps(s *readResult, parts []rangePart) (moved bool) {
 	for i := range parts {
 		p := &parts[i]
 		if s.place(p).Offset < p.cr.First().Offset {
-			l.skipTrimmed(s, p)
+			l.locator.skipTrimmed(s, p)
 			moved = true
 		}
-		if lost := l.lostAt(p.cr, s.place(p).Offset); lost != nil && lost.offset > s.place(p).Offset {
+		if lost := l.segments.lostAt(p.cr, s.place(p).Offset); lost != nil && lost.offset > s.place(p).Offset {
 			lost.Known = lost.Known && p.Whole
 			s.gap = s.gap.merge(&lost.Gap)
 			*s.place(p) = cursors.Place{Range: p.cr.ID, Epoch: lost.epoch, Offset: lost.offset, Hidden: lost.hidden}
@@ -78,7 +78,7 @@ func (l *Log) skipGaps(s *readResult, parts []rangePart) (moved bool) {
 // compacted topic it records the gap in the cursor, so that the reader gets copies of the live records. No Gap
 // is reported if only internal records were skipped. If the reader covers only some of the range's keys, the
 // reported count is an upper bound.
-func (l *Log) skipTrimmed(s *readResult, p *rangePart) {
+func (l *locator) skipTrimmed(s *readResult, p *rangePart) {
 	cr := p.cr
 	to := firstPlace(cr)
 	gap := Gap{Reason: GapRetention, Records: to.Users() - min(to.Users(), s.place(p).Users()), Known: p.Whole}
@@ -112,7 +112,7 @@ func (l *Log) skipTrimmed(s *readResult, p *rangePart) {
 // firstEpoch returns the epoch in which a range began, which is above the epochs of its parents. The range's
 // own segments cannot be used for this, because they may have been trimmed. It returns 0 if no parent is in the
 // catalog.
-func (l *Log) firstEpoch(cr *catalog.Range) (first ident.Epoch) {
+func (l *locator) firstEpoch(cr *catalog.Range) (first ident.Epoch) {
 	for _, id := range cr.Parents {
 		if parent, ok := l.info().Range(id); ok {
 			first = max(first, parent.Epoch+1)

@@ -47,16 +47,16 @@ type RangeCounts struct {
 
 // Histogram counts records by append time. It scans nothing: it seeks to the start of each interval, and subtracts
 // the running record counts that the batches there carry. now is the current time, which stands for the topic's end.
-func (l *Log) Histogram(ctx context.Context, req HistogramRequest, now ident.Timestamp) (Histogram, error) {
+func (b *Browser) Histogram(ctx context.Context, req HistogramRequest, now ident.Timestamp) (Histogram, error) {
 	steps := cmp.Or(req.Steps, defaultHistogramSteps)
 	if steps < 1 || steps > MaxHistogramSteps {
 		return Histogram{}, status.New(status.InvalidArgument, "a histogram must have between 1 and %d steps, got %d", MaxHistogramSteps, steps)
 	}
-	if err := l.topic.SyncWatermarks(ctx); err != nil {
+	if err := b.topic.SyncWatermarks(ctx); err != nil {
 		return Histogram{}, err
 	}
-	info := l.info()
-	from, to, err := l.histogramSpan(info, &req, now)
+	info := b.info()
+	from, to, err := b.histogramSpan(info, &req, now)
 	if err != nil {
 		return Histogram{}, err
 	}
@@ -66,7 +66,7 @@ func (l *Log) Histogram(ctx context.Context, req HistogramRequest, now ident.Tim
 	counting.SetLimit(histogramConcurrency)
 	for i, cr := range info.Ranges {
 		counting.Go(func() (err error) {
-			byRange[i], err = l.countRange(ctx, cr, &h)
+			byRange[i], err = b.countRange(ctx, cr, &h)
 			return err
 		})
 	}
@@ -84,7 +84,7 @@ func (l *Log) Histogram(ctx context.Context, req HistogramRequest, now ident.Tim
 	return h, nil
 }
 
-func (l *Log) histogramSpan(info *catalog.Topic, req *HistogramRequest, now ident.Timestamp) (from, to ident.Timestamp, err error) {
+func (b *Browser) histogramSpan(info *catalog.Topic, req *HistogramRequest, now ident.Timestamp) (from, to ident.Timestamp, err error) {
 	from, to = req.From.Time, req.To.Time
 	switch {
 	case req.From.Kind != StartBeginning && req.From.Kind != StartTime, req.To.Kind != StartEnd && req.To.Kind != StartTime:
@@ -93,7 +93,7 @@ func (l *Log) histogramSpan(info *catalog.Topic, req *HistogramRequest, now iden
 		to = now + 1
 	}
 	if req.From.Kind == StartBeginning {
-		if from, err = l.oldestAppendTime(info); err != nil {
+		if from, err = b.oldestAppendTime(info); err != nil {
 			return 0, 0, err
 		}
 		from = min(cmp.Or(from, info.Created), to-1)
@@ -105,12 +105,12 @@ func (l *Log) histogramSpan(info *catalog.Topic, req *HistogramRequest, now iden
 }
 
 // oldestAppendTime returns the append time of the oldest readable record, or 0 if there is none.
-func (l *Log) oldestAppendTime(info *catalog.Topic) (oldest ident.Timestamp, err error) {
+func (b *Browser) oldestAppendTime(info *catalog.Topic) (oldest ident.Timestamp, err error) {
 	// Ranges whose ancestors have records are skipped, because their own records are newer.
 	younger := map[ident.RangeID]bool{}
 	for _, cr := range info.Ranges {
 		if !younger[cr.ID] {
-			at, err := l.firstAppendTime(cr, cr.First().Offset, l.Committed(cr).Offset)
+			at, err := b.segments.firstAppendTime(cr, cr.First().Offset, b.segments.Committed(cr).Offset)
 			if err != nil {
 				return 0, err
 			}
@@ -128,7 +128,7 @@ func (l *Log) oldestAppendTime(info *catalog.Topic) (oldest ident.Timestamp, err
 
 // countRange returns the counts of one range, or nil if they are all zero. It bisects the intervals, so that a period
 // without records costs no further seeks.
-func (l *Log) countRange(ctx context.Context, cr *catalog.Range, h *Histogram) ([]uint64, error) {
+func (b *Browser) countRange(ctx context.Context, cr *catalog.Range, h *Histogram) ([]uint64, error) {
 	var err error
 	usersBefore := func(step int) uint64 {
 		if err == nil && ctx.Err() != nil {
@@ -137,7 +137,7 @@ func (l *Log) countRange(ctx context.Context, cr *catalog.Range, h *Histogram) (
 		if err != nil {
 			return 0
 		}
-		p, seekErr := l.seekRange(cr, min(h.From+h.Step*ident.Timestamp(step), h.To))
+		p, seekErr := b.segments.seekRange(cr, min(h.From+h.Step*ident.Timestamp(step), h.To))
 		err = seekErr
 		return p.Users()
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
@@ -34,7 +33,7 @@ func (l *Log) Lag(ctx context.Context, c cursors.Cursor) (lag Lag, err error) {
 		return Lag{}, nil
 	}
 	l.eachUnread(c, func(a unreadSpan) {
-		at, e := l.firstAppendTime(a.cr, a.from, a.to)
+		at, e := l.segments.firstAppendTime(a.cr, a.from, a.to)
 		if open, _ := a.cr.Find(a.from); e != nil && open.ID != 0 && open.Released() {
 			// The lag matters most when the bucket is down, so estimate the time from the catalog.
 			at, e = a.cr.Segment(open.ID).LastTime, nil
@@ -57,47 +56,6 @@ func (l *Log) LagRecords(ctx context.Context, readers []cursors.Cursor) ([]uint6
 		records[i] = l.unreadRecords(c).Records
 	}
 	return records, nil
-}
-
-// firstAppendTime returns the append time of the first user record in [from, to), or 0 if there is none.
-func (l *Log) firstAppendTime(cr *catalog.Range, from, to ident.Offset) (ident.Timestamp, error) {
-	for _, open := range cr.All() {
-		seg := l.Segment(cr, &open)
-		if open.Released() && from < seg.End && open.Base < to {
-			next, err := l.nextReleasedRecord(cr, &open, max(from, open.Base))
-			if err != nil || next.Time != 0 && next.Offset < to {
-				return next.Time, err
-			}
-			continue
-		}
-		for b, err := range seg.Scan(max(from, open.Base), min(to, seg.End)) {
-			if err != nil {
-				return 0, err
-			}
-			h, err := batch.ParseHeader(b)
-			if err != nil || h.Kind == batch.Data {
-				return h.AppendTime, err
-			}
-		}
-	}
-	return 0, nil
-}
-
-// Resolve returns the normalized cursor for a start position.
-func (l *Log) Resolve(ctx context.Context, s Start) (cursors.Cursor, error) {
-	at, _, err := l.resolve(ctx, s)
-	if err != nil {
-		return at, err
-	}
-	f, err := l.graph(l.topic.State()).Normalize(at)
-	return f.Cursor, err
-}
-
-// Normalize returns the canonical form of a cursor for the topic's current ranges.
-func (l *Log) Normalize(c cursors.Cursor) (cursors.Cursor, error) {
-	l.topic.Refresh()
-	f, err := l.graph(l.topic.State()).Normalize(c)
-	return f.Cursor, err
 }
 
 // EachUnread calls f with the start of each run of records that the cursor has yet to read. A range can occur

@@ -25,10 +25,10 @@ type Load struct {
 }
 
 // RecentLoad samples the newest records of a range. It returns an empty Load if they cannot be read.
-func (l *Log) RecentLoad(cr *catalog.Range) Load {
-	end := l.Committed(cr).Offset
+func (s *Segments) RecentLoad(cr *catalog.Range) Load {
+	end := s.Committed(cr).Offset
 	from := max(firstLocal(cr), end-min(end, sampleRecords))
-	batches, err := l.ReadRange(cr, from, storage.Limit{Bytes: sampleBytes, Records: sampleRecords})
+	batches, err := s.ReadRange(cr, from, storage.Limit{Bytes: sampleBytes, Records: sampleRecords})
 	if err != nil {
 		return Load{}
 	}

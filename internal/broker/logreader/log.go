@@ -1,8 +1,12 @@
 // Package logreader reads the committed records of a topic from a cursor onwards, across ranges, segments and
 // replicas. [Log.Fetch] serves pull reads and long polls, and [Log.Subscribe] serves push reads with flow
 // control. Any broker can serve a read. The package learns about the catalog and the high watermarks through
-// the [Host] and [Topic] interfaces. [Log.ReadBackward], [Log.Record] and [Log.Histogram] serve people who browse a
-// topic. No read returns a record below catalog.Range.First, although such records may still be stored.
+// the [Host] and [Topic] interfaces. No read returns a record below catalog.Range.First, although such records
+// may still be stored.
+//
+// The package has three layers, each of which uses only those before it. [Segments] reads stored batches by range and
+// offset. A locator turns start positions into cursors. [Log] reads forwards and measures lag, and [Browser] serves people
+// who browse a topic.
 //
 // # The read path
 //
@@ -30,9 +34,7 @@ package logreader
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -109,31 +111,46 @@ type Metrics struct {
 	Delivered func(id ident.TopicID, name catalog.Name, records, bytes int)
 }
 
-// Log reads the log of one topic. It is safe for concurrent use.
+// Log reads the log of one topic forwards. It is safe for concurrent use.
 type Log struct {
-	id      ident.TopicID
-	name    catalog.Name
-	host    Host
-	topic   Topic
-	maps    *Cache
-	metrics *Metrics
+	*topicView
+	segments Segments
+	locator  locator
+	cache    *Cache
+	metrics  *Metrics
 
 	// Notifier wakes the readers that are waiting for new records.
 	Notifier Notifier
-	// roundRobin rotates the range and the remote replica that a read starts with.
+	// roundRobin rotates the range that a read starts with.
 	roundRobin atomic.Uint64
-	// lost holds the segments whose last records are missing from every replica. It maps each segment's ID to
-	// the first lost offset.
-	lost sync.Map
+}
+
+// topicView is the topic that a Log and its parts read, and the broker on which they run.
+type topicView struct {
+	id    ident.TopicID
+	name  catalog.Name
+	host  Host
+	topic Topic
 }
 
 // New returns a reader for a topic's log.
-func New(info *catalog.Topic, host Host, topic Topic, maps *Cache, metrics *Metrics) *Log {
-	return &Log{id: info.ID, name: info.Name, host: host, topic: topic, maps: maps, metrics: metrics}
+func New(info *catalog.Topic, host Host, topic Topic, cache *Cache, metrics *Metrics) *Log {
+	view := &topicView{id: info.ID, name: info.Name, host: host, topic: topic}
+	l := &Log{topicView: view, segments: Segments{topicView: view, cache: cache}, cache: cache, metrics: metrics}
+	l.locator = locator{topicView: view, segments: &l.segments}
+	return l
+}
+
+// Segments returns the reader of the topic's stored batches.
+func (l *Log) Segments() *Segments { return &l.segments }
+
+// Browser returns the reader for people who browse the topic.
+func (l *Log) Browser() *Browser {
+	return &Browser{topicView: l.topicView, segments: &l.segments, locator: &l.locator, metrics: l.metrics}
 }
 
 // info returns the topic's catalog entry from the current snapshot.
-func (l *Log) info() *catalog.Topic { return l.topic.State().Info }
+func (v *topicView) info() *catalog.Topic { return v.topic.State().Info }
 
 // StateOf builds a State, including the lineage graph, from a catalog entry and its active ranges.
 func StateOf(info *catalog.Topic, activeRanges []*catalog.Range) *State {
@@ -159,24 +176,4 @@ func (s *State) readable(e *cursors.Entry) *catalog.Range {
 	}
 	cr, _ := s.Info.Range(e.Place.Range)
 	return cr
-}
-
-// barrierTimeout limits a best-effort catalog sync.
-const barrierTimeout = time.Second
-
-// Trimmed reports whether an offset of a range has been trimmed. It may sync the catalog, so it is meant for
-// diagnosing a failed read.
-func (l *Log) Trimmed(id ident.RangeID, at ident.Offset) bool {
-	gone := func() bool {
-		l.topic.Refresh()
-		cr, ok := l.info().Range(id)
-		return !ok || at < cr.First().Offset
-	}
-	if gone() {
-		return true
-	}
-	// Other stores may have applied the trim and deleted their replicas before this one learned of it.
-	ctx, cancel := context.WithTimeout(context.Background(), barrierTimeout)
-	defer cancel()
-	return l.host.BarrierOf(ctx, l.name) == nil && gone()
 }

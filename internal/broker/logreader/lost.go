@@ -19,7 +19,7 @@ type lostGap struct {
 // lostAt returns the lost tail of a segment if offset lies in it, and nil otherwise. A tail is lost when a repair
 // truncates the only replica, or when a power failure drops unsynced writes from all replicas (R11). Once a segment has a
 // committed object, only the records that the object lacks are lost.
-func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
+func (s *Segments) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 	open, ok := cr.Find(offset)
 	if !ok {
 		return nil
@@ -31,10 +31,10 @@ func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 		}
 		return gapToEnd(g, offset)
 	}
-	if !open.OnlyOn(l.host.Self()) {
-		return l.lostReplicatedTail(cr, open.ID, offset)
+	if !open.OnlyOn(s.host.Self()) {
+		return s.lostReplicatedTail(cr, open.ID, offset)
 	}
-	seg, there := l.host.Local(open.ID)
+	seg, there := s.host.Local(open.ID)
 	if !there || seg.Lost() == 0 {
 		return nil
 	}
@@ -50,34 +50,34 @@ func (l *Log) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 
 // markLost is called when no replica has the record at an offset. If the loss is permanent, it remembers that for
 // lostAt and returns true.
-func (l *Log) markLost(cr *catalog.Range, offset ident.Offset) bool {
+func (s *Segments) markLost(cr *catalog.Range, offset ident.Offset) bool {
 	open, ok := cr.Find(offset)
-	if !ok || !l.mayHaveLost(&open) {
+	if !ok || !s.mayHaveLost(&open) {
 		return false
 	}
-	l.lost.Store(open.ID, offset)
+	s.lost.Store(open.ID, offset)
 	return true
 }
 
 // mayHaveLost reports whether records that are missing from all replicas of a segment are an accepted loss, rather
 // than corruption.
-func (l *Log) mayHaveLost(g *catalog.OpenSegment) bool {
-	return l.info().Settings.Weak() || l.allReplicasLost(g)
+func (s *Segments) mayHaveLost(g *catalog.OpenSegment) bool {
+	return s.info().Settings.Weak() || s.allReplicasLost(g)
 }
 
 // LostAt reports whether a read at an offset failed with err because the rest of the segment is permanently lost, so
 // that readers get a gap there.
 func (r *Segment) LostAt(offset ident.Offset, err error) bool {
-	if r.open.OnlyOn(r.l.host.Self()) {
-		return r.l.lostAt(r.in, offset) != nil
+	if r.open.OnlyOn(r.source.host.Self()) {
+		return r.source.lostAt(r.in, offset) != nil
 	}
-	return errors.Is(err, errLost) && r.l.mayHaveLost(r.open)
+	return errors.Is(err, errLost) && r.source.mayHaveLost(r.open)
 }
 
 // allReplicasLost reports whether every node that had a replica of the segment is marked as permanently lost.
-func (l *Log) allReplicasLost(g *catalog.OpenSegment) bool {
+func (s *Segments) allReplicasLost(g *catalog.OpenSegment) bool {
 	gone := false
-	l.host.View(func(s *catalog.Catalog) {
+	s.host.View(func(s *catalog.Catalog) {
 		gone = !slices.ContainsFunc(g.Replicas, func(store ident.StoreID) bool {
 			return !store.IsZero() && !s.Root().Lost(store)
 		})
@@ -85,8 +85,8 @@ func (l *Log) allReplicasLost(g *catalog.OpenSegment) bool {
 	return gone
 }
 
-func (l *Log) lostReplicatedTail(cr *catalog.Range, id ident.SegmentID, offset ident.Offset) *lostGap {
-	from, lost := l.lost.Load(id)
+func (s *Segments) lostReplicatedTail(cr *catalog.Range, id ident.SegmentID, offset ident.Offset) *lostGap {
+	from, lost := s.lost.Load(id)
 	i := slices.IndexFunc(cr.Segments, func(g catalog.SealedSegment) bool { return g.ID == id })
 	if !lost || i < 0 || offset < from.(ident.Offset) {
 		return nil

@@ -10,9 +10,9 @@ import (
 )
 
 // graph returns the topic's range lineage, configured for the cluster's feature level.
-func (l *Log) graph(s *State) *cursors.Graph {
+func (v *topicView) graph(s *State) *cursors.Graph {
 	g := s.Graph
-	g.Whole = !l.host.Level().Has(feature.PartialRanges)
+	g.Whole = !v.host.Level().Has(feature.PartialRanges)
 	return &g
 }
 

@@ -43,9 +43,9 @@ func (r *StoredRecord) Size() int {
 	return n
 }
 
-func (l *Log) storedRecord(in ident.RangeID, h *batch.Header, v *batch.View, before cursors.Cursor) StoredRecord {
+func (b *Browser) storedRecord(in ident.RangeID, h *batch.Header, v *batch.View, before cursors.Cursor) StoredRecord {
 	r := StoredRecord{
-		Record: v.ToRecord(), ID: queue.RecordID(l.id, keyindex.Place{Range: in, Offset: v.Offset}, v.AppendTime),
+		Record: v.ToRecord(), ID: queue.RecordID(b.id, keyindex.Place{Range: in, Offset: v.Offset}, v.AppendTime),
 		Version: keyindex.VersionOf(h, v).String(), Counter: v.Kind == batch.Delta || v.Kind == batch.Checkpoint,
 	}
 	if len(before.Entries) <= maxRecordCursorEntries {
@@ -59,18 +59,18 @@ func (l *Log) storedRecord(in ident.RangeID, h *batch.Header, v *batch.View, bef
 // Record returns the record with the given ID. The result includes a cursor just before the record, which
 // positions the topic's other ranges at the record's append time. The errors are record_not_found,
 // invalid_argument, data_corrupt and unavailable.
-func (l *Log) Record(ctx context.Context, id string) (StoredRecord, error) {
+func (b *Browser) Record(ctx context.Context, id string) (StoredRecord, error) {
 	p, ok := placeOfID(id)
 	if !ok {
 		return StoredRecord{}, status.New(status.InvalidArgument, "%.80q is not a record ID", id)
 	}
-	notFound := status.New(status.RecordNotFound, "topic %q has no record with ID %s", l.name.Short(), id)
-	if _, known := l.info().Range(p.Range); !known { // the range may be newer than the local catalog
-		if err := l.host.BarrierOf(ctx, l.name); err != nil {
+	notFound := status.New(status.RecordNotFound, "topic %q has no record with ID %s", b.name.Short(), id)
+	if _, known := b.info().Range(p.Range); !known { // the range may be newer than the local catalog
+		if err := b.host.BarrierOf(ctx, b.name); err != nil {
 			return StoredRecord{}, err
 		}
 	}
-	list, err := l.CommittedAt(ctx, p)
+	list, err := b.segments.CommittedAt(ctx, p)
 	if errors.Is(err, ErrCompacted) || err == nil && len(list.List) == 0 {
 		return StoredRecord{}, notFound
 	}
@@ -86,34 +86,34 @@ func (l *Log) Record(ctx context.Context, id string) (StoredRecord, error) {
 		return StoredRecord{}, status.New(status.DataCorrupt, "corrupt batch: %w", r.Err())
 	}
 	h, v := r.Header(), r.Record()
-	if h.Kind == batch.Control || queue.RecordID(l.id, p, v.AppendTime) != id {
+	if h.Kind == batch.Control || queue.RecordID(b.id, p, v.AppendTime) != id {
 		return StoredRecord{}, notFound
 	}
-	before, err := l.cursorBefore(p, h.AppendTime)
+	before, err := b.cursorBefore(p, h.AppendTime)
 	if err != nil {
 		return StoredRecord{}, err
 	}
-	return l.storedRecord(p.Range, h, v, before), nil
+	return b.storedRecord(p.Range, h, v, before), nil
 }
 
 // cursorBefore returns a cursor that is just before the given record in that record's range, and at the given
 // time in ranges that hold other keys.
-func (l *Log) cursorBefore(p keyindex.Place, at ident.Timestamp) (cursors.Cursor, error) {
-	c, err := l.seekTime(at)
+func (b *Browser) cursorBefore(p keyindex.Place, at ident.Timestamp) (cursors.Cursor, error) {
+	c, err := b.locator.seekTime(at)
 	if err != nil {
 		return c, err
 	}
-	info := l.info()
-	b := boundaryOf(info, c)
+	info := b.info()
+	offsets := boundaryOf(info, c)
 	if cr, ok := info.Range(p.Range); ok {
 		// Mark the ancestors as fully read. A seek by time would not, if their last records have the same append
 		// time.
 		for _, ancestor := range info.Lineage(cr) {
-			b[ancestor.ID] = ancestor.End()
+			offsets[ancestor.ID] = ancestor.End()
 		}
-		b[cr.ID] = max(p.Offset, cr.First().Offset)
+		offsets[cr.ID] = max(p.Offset, cr.First().Offset)
 	}
-	return l.cursorAt(info, b)
+	return b.locator.cursorAt(info, offsets)
 }
 
 // placeOfID returns the location that an ID from queue.RecordID encodes. The caller must check the rest of the ID

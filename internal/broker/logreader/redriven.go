@@ -8,9 +8,9 @@ import "github.com/quirelog/quire/internal/format/batch"
 // queues that skip it, nor to the records that they miss.
 
 // showsRedriven reports whether a read with the given filter returns the copies that redrives have appended.
-func (l *Log) showsRedriven(f Filter) bool { return !f.OmitRedriven && !l.info().ReadByKey() }
+func (v *topicView) showsRedriven(f Filter) bool { return !f.OmitRedriven && !v.info().ReadByKey() }
 
 // inStream reports whether a stream reader that has missed nothing receives the records of a batch.
-func (l *Log) inStream(h *batch.Header) bool {
-	return h.Kind == batch.Data || h.Kind == batch.Restated && l.showsRedriven(Filter{})
+func (v *topicView) inStream(h *batch.Header) bool {
+	return h.Kind == batch.Data || h.Kind == batch.Restated && v.showsRedriven(Filter{})
 }

@@ -37,7 +37,7 @@ func (r Removals) After(c cursors.Cursor) Gap {
 	if err != nil {
 		return Gap{} // the reader's own reads report an invalid cursor
 	}
-	if _, gap, err := r.l.skipRemoved(c); err == nil && gap != nil {
+	if _, gap, err := r.l.locator.skipRemoved(c); err == nil && gap != nil {
 		return *gap
 	}
 	return Gap{}

@@ -16,16 +16,16 @@ var ErrCompacted = errors.New("the record was moved or removed by compaction")
 
 // BatchAt reads the batch that contains the record at p. The result is empty if p is beyond the known high
 // watermark.
-func (l *Log) BatchAt(p keyindex.Place) (storage.Batches, error) {
-	cr, ok := l.info().Range(p.Range)
+func (s *Segments) BatchAt(p keyindex.Place) (storage.Batches, error) {
+	cr, ok := s.info().Range(p.Range)
 	if !ok || p.Offset < cr.First().Offset {
 		return storage.Batches{}, ErrCompacted
 	}
-	list, err := l.ReadRange(cr, p.Offset, storage.Limit{Records: 1})
+	list, err := s.ReadRange(cr, p.Offset, storage.Limit{Records: 1})
 	gone := errors.Is(err, storage.ErrOutOfRange)
 	if err == nil && len(list.List) == 0 {
 		// The range may have been sealed and its last segment trimmed since the lookup.
-		gone = l.Trimmed(p.Range, p.Offset)
+		gone = s.Trimmed(p.Range, p.Offset)
 	}
 	if gone {
 		list.Release()
@@ -36,16 +36,16 @@ func (l *Log) BatchAt(p keyindex.Place) (storage.Batches, error) {
 
 // CommittedAt is like BatchAt for a record that the caller knows to be committed. It syncs the high watermarks
 // if they do not cover the record yet.
-func (l *Log) CommittedAt(ctx context.Context, p keyindex.Place) (storage.Batches, error) {
-	l.topic.Refresh() // the record may be in a segment that was just opened
-	list, err := l.BatchAt(p)
+func (s *Segments) CommittedAt(ctx context.Context, p keyindex.Place) (storage.Batches, error) {
+	s.topic.Refresh() // the record may be in a segment that was just opened
+	list, err := s.BatchAt(p)
 	if err != nil || len(list.List) > 0 {
 		return list, err
 	}
-	if err := l.topic.SyncWatermarks(ctx); err != nil {
+	if err := s.topic.SyncWatermarks(ctx); err != nil {
 		return list, err
 	}
-	return l.BatchAt(p)
+	return s.BatchAt(p)
 }
 
 // ReadAt positions r so that its next record is the one at p, which must be in the first of the given batches.
@@ -62,11 +62,11 @@ func ReadAt(r *batch.Reader, list storage.Batches, p keyindex.Place) error {
 
 // RecordsAt rereads the records at the given locations, which this or another broker has read before. It calls
 // f for each record that has not been trimmed. f must not retain v or its contents.
-func (l *Log) RecordsAt(ctx context.Context, places []keyindex.Place, f func(i int, h *batch.Header, v *batch.View)) error {
-	l.topic.Refresh()
+func (s *Segments) RecordsAt(ctx context.Context, places []keyindex.Place, f func(i int, h *batch.Header, v *batch.View)) error {
+	s.topic.Refresh()
 	var r batch.Reader
 	for i := 0; i < len(places); i++ {
-		list, err := l.existingBatchAt(ctx, places[i])
+		list, err := s.existingBatchAt(ctx, places[i])
 		if errors.Is(err, ErrCompacted) {
 			continue
 		}
@@ -97,9 +97,9 @@ func followsInBatch(next, p keyindex.Place, h *batch.Header) bool {
 
 // existingBatchAt is like CommittedAt, but returns ErrCompacted only if the catalog confirms that the record
 // was trimmed. If the reachable replicas merely lack it, the error is unavailable.
-func (l *Log) existingBatchAt(ctx context.Context, p keyindex.Place) (storage.Batches, error) {
-	list, err := l.CommittedAt(ctx, p)
-	if errors.Is(err, ErrCompacted) && !l.Trimmed(p.Range, p.Offset) {
+func (s *Segments) existingBatchAt(ctx context.Context, p keyindex.Place) (storage.Batches, error) {
+	list, err := s.CommittedAt(ctx, p)
+	if errors.Is(err, ErrCompacted) && !s.Trimmed(p.Range, p.Offset) {
 		err = status.New(status.Unavailable, "the record at offset %v of range %v is unavailable", p.Offset, p.Range)
 	}
 	return list, err

@@ -18,7 +18,7 @@ func TestRecordsAtReadsBatchOnceForAscendingOffsets(t *testing.T) {
 		places = append(places, keyindex.Place{Range: 1, Offset: offset})
 	}
 	got := make([]string, len(places))
-	err := c.log.RecordsAt(t.Context(), places, func(i int, _ *batch.Header, v *batch.View) { got[i] = string(v.Value) })
+	err := c.log.Segments().RecordsAt(t.Context(), places, func(i int, _ *batch.Header, v *batch.View) { got[i] = string(v.Value) })
 	if want := []string{"a", "b", "d", "e", "f", "c", "c"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q and error %v, want %q", got, err, want)
 	}

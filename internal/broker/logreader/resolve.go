@@ -4,18 +4,22 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sort"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/status"
 )
 
+// locator turns the positions that clients name into cursors, and validates the cursors that they present.
+type locator struct {
+	*topicView
+	segments *Segments
+}
+
 // resolve converts a start position to a cursor, and returns the gap before it, if any. It takes into account
 // all records acknowledged before the call.
-func (l *Log) resolve(ctx context.Context, s Start) (cursors.Cursor, *Gap, error) {
+func (l *locator) resolve(ctx context.Context, s Start) (cursors.Cursor, *Gap, error) {
 	l.topic.Refresh()
 	switch s.Kind {
 	case StartBeginning:
@@ -40,7 +44,7 @@ func (l *Log) resolve(ctx context.Context, s Start) (cursors.Cursor, *Gap, error
 // resolveTime returns the cursor before the first records appended at or after a time. If the leaders are
 // unreachable, it succeeds only if it finds such a record in every range. The locally known end of a range may
 // be stale, so older records could still follow it.
-func (l *Log) resolveTime(ctx context.Context, at ident.Timestamp) (cursors.Cursor, error) {
+func (l *locator) resolveTime(ctx context.Context, at ident.Timestamp) (cursors.Cursor, error) {
 	unconfirmed := l.topic.SyncWatermarks(ctx)
 	if unconfirmed != nil {
 		l.topic.LearnFromReplicas()
@@ -55,14 +59,14 @@ func (l *Log) resolveTime(ctx context.Context, at ident.Timestamp) (cursors.Curs
 
 // atOpenEnd reports whether a cursor's position in a range is at the locally known end, and the range still
 // accepts appends.
-func (l *Log) atOpenEnd(e cursors.Entry) bool {
+func (l *locator) atOpenEnd(e cursors.Entry) bool {
 	cr, ok := l.info().Range(e.Place.Range)
-	return ok && cr.Open != nil && e.Place.Offset >= l.Committed(cr).Offset
+	return ok && cr.Open != nil && e.Place.Offset >= l.segments.Committed(cr).Offset
 }
 
 // start returns the cursor before the first retained records. Earlier records are not reported as a gap, even
 // if they spanned several ranges.
-func (l *Log) start() (cursors.Cursor, error) {
+func (l *locator) start() (cursors.Cursor, error) {
 	c := l.graph(l.topic.State()).Start(l.id)
 	l.addStartGaps(&c)
 	c, _, err := l.skipRemoved(c)
@@ -70,7 +74,7 @@ func (l *Log) start() (cursors.Cursor, error) {
 }
 
 // skipRemoved moves a cursor past the records that retention, compaction or a trim has removed, and returns the gap.
-func (l *Log) skipRemoved(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
+func (l *locator) skipRemoved(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
 	state := l.topic.State()
 	graph := l.graph(state)
 	s := readResult{next: c}
@@ -95,54 +99,18 @@ func (l *Log) skipRemoved(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
 }
 
 // end returns the cursor at the known high watermarks of the active ranges.
-func (l *Log) end() cursors.Cursor {
+func (l *locator) end() cursors.Cursor {
 	state := l.topic.State()
 	c := cursors.Cursor{Topic: l.id}
 	for _, cr := range state.ActiveRanges {
-		c.Entries = append(c.Entries, cursors.Entry{KeyRange: cr.KeyRange, Place: l.Committed(cr)})
+		c.Entries = append(c.Entries, cursors.Entry{KeyRange: cr.KeyRange, Place: l.segments.Committed(cr)})
 	}
 	return c
 }
 
-// Committed returns the known committed end of a range.
-func (l *Log) Committed(cr *catalog.Range) cursors.Place {
-	p := cursors.Place{Range: cr.ID, Epoch: cr.Epoch, Offset: cr.End(), Hidden: hiddenAtEnd(cr)}
-	if cr.Open == nil {
-		return p
-	}
-	p.Epoch = cr.Open.Epoch
-	if now := l.topic.HighWatermark(cr); now.End > p.Offset {
-		p.Offset, p.Hidden = now.End, uint64(now.End)-min(uint64(now.End), now.Users)
-	}
-	return p
-}
-
-// hiddenAtEnd returns the number of internal records in a range up to the end of its last sealed segment.
-func hiddenAtEnd(cr *catalog.Range) uint64 {
-	if n := len(cr.Segments); n > 0 {
-		last := &cr.Segments[n-1]
-		return uint64(last.End) - last.UserBefore - last.Users
-	}
-	return uint64(cr.Start) - cr.UserBefore
-}
-
-// hiddenAt returns the number of internal records in a range up to the end of a local segment. Lost records
-// count as user records.
-func hiddenAt(info *storage.Info) uint64 { return uint64(info.Tail.Base) - info.Tail.UserBefore }
-
-// setOffset moves p to another offset of its range. If the internal records before that offset cannot be
-// counted, p keeps its previous count.
-func (l *Log) setOffset(cr *catalog.Range, p *cursors.Place, to ident.Offset) {
-	p.Epoch, p.Offset = cr.EpochAt(to), to
-	if users, ok := l.usersBefore(cr, to); ok {
-		p.Hidden = uint64(to) - users
-	}
-	p.Hidden = min(p.Hidden, uint64(to))
-}
-
 // seekTime returns the cursor before the first records appended at or after a time. A child's records are never
 // older than its parents', so it skips sealed ranges that ended earlier and continues with their children.
-func (l *Log) seekTime(at ident.Timestamp) (cursors.Cursor, error) {
+func (l *locator) seekTime(at ident.Timestamp) (cursors.Cursor, error) {
 	state := l.topic.State()
 	graph := l.graph(state)
 	c := graph.Start(l.id)
@@ -159,10 +127,10 @@ func (l *Log) seekTime(at ident.Timestamp) (cursors.Cursor, error) {
 			switch {
 			case cr == nil:
 			case cr.Sealed() && cr.LastTime < at && e.Place.Offset < cr.End():
-				l.setOffset(cr, &e.Place, cr.End())
+				l.segments.setOffset(cr, &e.Place, cr.End())
 				passed = true
 			default:
-				if e.Place, err = l.seekRange(cr, at); err != nil {
+				if e.Place, err = l.segments.seekRange(cr, at); err != nil {
 					return c, err
 				}
 				// If the cursor is at the end of a sealed range, continue in its children. A trim may have
@@ -176,38 +144,9 @@ func (l *Log) seekTime(at ident.Timestamp) (cursors.Cursor, error) {
 	}
 }
 
-func (l *Log) seekRange(cr *catalog.Range, at ident.Timestamp) (cursors.Place, error) {
-	first := firstPlace(cr)
-	i := sort.Search(len(cr.Segments), func(i int) bool {
-		return cr.Segments[i].LastTime >= at && cr.Segments[i].End > first.Offset
-	})
-	switch {
-	case i < len(cr.Segments):
-		return l.seekIn(cr, &cr.Segments[i].OpenSegment, at)
-	case cr.Open == nil:
-		return l.Committed(cr), nil
-	}
-	return l.seekIn(cr, cr.Open, at)
-}
-
-func (l *Log) seekIn(cr *catalog.Range, open *catalog.OpenSegment, at ident.Timestamp) (cursors.Place, error) {
-	p := cursors.Place{Range: cr.ID, Epoch: open.Epoch, Offset: open.Base, Hidden: uint64(open.Base) - open.UserBefore}
-	seg := l.Segment(cr, open)
-	to, err := seg.SeekTime(at)
-	if err != nil {
-		return p, err
-	}
-	if to < cr.Floor.Offset {
-		return firstPlace(cr), nil
-	}
-	users, err := seg.UserBefore(to)
-	p.Offset, p.Hidden = to, uint64(to)-users
-	return p, err
-}
-
 // resolveCursor decodes and validates a cursor token, and returns any gap caused by lost records. Another
 // broker may have just issued the token, so it is rejected only after syncing with the cluster (S3).
-func (l *Log) resolveCursor(ctx context.Context, token string) (cursors.Cursor, *Gap, error) {
+func (l *locator) resolveCursor(ctx context.Context, token string) (cursors.Cursor, *Gap, error) {
 	c, err := decodeCursor(token)
 	if err != nil {
 		return c, nil, err
@@ -224,7 +163,7 @@ func (l *Log) resolveCursor(ctx context.Context, token string) (cursors.Cursor, 
 // locate calls the find callback, and retries it with fresher metadata as long as it returns cursor_invalid. It
 // first updates the high watermarks from the local replicas, and then syncs with the control plane and the
 // leaders.
-func (l *Log) locate(ctx context.Context, find func() (cursors.Cursor, *Gap, error)) (cursors.Cursor, *Gap, error) {
+func (l *locator) locate(ctx context.Context, find func() (cursors.Cursor, *Gap, error)) (cursors.Cursor, *Gap, error) {
 	c, gap, err := find()
 	if status.CodeOf(err) == status.CursorInvalid {
 		l.topic.LearnFromReplicas()
@@ -244,7 +183,7 @@ func (l *Log) locate(ctx context.Context, find func() (cursors.Cursor, *Gap, err
 
 // validateCursor checks each entry of a cursor of this topic. It returns a copy of the cursor that is corrected
 // for lost records.
-func (l *Log) validateCursor(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
+func (l *locator) validateCursor(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
 	state := l.topic.State()
 	var gap *Gap
 	if c.Entries, gap = l.rewindToRestore(state.Info, c.Entries); state.Graph.Behind(c) {
@@ -268,18 +207,18 @@ func (l *Log) validateCursor(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
 	return c, gap, nil
 }
 
-func (l *Log) neverExisted() error {
+func (l *locator) neverExisted() error {
 	return status.New(status.CursorInvalid, "the cursor refers to a position that never existed in topic %q", l.name.Short())
 }
 
 // validatePlace rejects a cursor position that the range never had. If the position was among unsynced records
 // that a crash lost, it moves the position back to the last offset that survived from that leader epoch, and
 // returns the gap.
-func (l *Log) validatePlace(cr *catalog.Range, e *cursors.Entry) (*Gap, error) {
+func (l *locator) validatePlace(cr *catalog.Range, e *cursors.Entry) (*Gap, error) {
 	if both, ok := e.KeyRange.Intersect(cr.KeyRange); !ok || both != e.KeyRange {
 		return nil, l.neverExisted()
 	}
-	end := l.Committed(cr)
+	end := l.segments.Committed(cr)
 	at := e.Place
 	sealed := at.Offset
 	switch {
@@ -289,13 +228,13 @@ func (l *Log) validatePlace(cr *catalog.Range, e *cursors.Entry) (*Gap, error) {
 		return nil, status.New(status.CursorInvalid, "the cursor is beyond the end of topic %q", l.name.Short())
 	}
 	if hasForeignEpoch(cr, at) {
-		l.setOffset(cr, &e.Place, sealed)
+		l.segments.setOffset(cr, &e.Place, sealed)
 		return &Gap{Reason: GapLost}, nil
 	}
 	if sealed >= at.Offset {
 		return nil, nil
 	}
-	l.setOffset(cr, &e.Place, sealed)
+	l.segments.setOffset(cr, &e.Place, sealed)
 	return &Gap{Reason: GapLost, Records: at.Users() - min(at.Users(), e.Place.Users()), Known: true}, nil
 }
 
@@ -359,7 +298,7 @@ func (s Start) RefineNotFound(host Host, err error) error {
 
 // newest returns the cursor before approximately the newest n records. It steps back from the end of each
 // active range by an equal share of n.
-func (l *Log) newest(n uint64) cursors.Cursor {
+func (l *locator) newest(n uint64) cursors.Cursor {
 	state := l.topic.State()
 	c := l.end()
 	share := ident.Offset(n / uint64(len(c.Entries)))
@@ -369,7 +308,24 @@ func (l *Log) newest(n uint64) cursors.Cursor {
 		if cr == nil {
 			continue
 		}
-		l.setOffset(cr, p, p.Offset-min(p.Offset-min(p.Offset, cr.First().Offset), share))
+		l.segments.setOffset(cr, p, p.Offset-min(p.Offset-min(p.Offset, cr.First().Offset), share))
 	}
 	return c
+}
+
+// Resolve returns the normalized cursor for a start position.
+func (l *Log) Resolve(ctx context.Context, s Start) (cursors.Cursor, error) {
+	at, _, err := l.locator.resolve(ctx, s)
+	if err != nil {
+		return at, err
+	}
+	f, err := l.graph(l.topic.State()).Normalize(at)
+	return f.Cursor, err
+}
+
+// Normalize returns the canonical form of a cursor for the topic's current ranges.
+func (l *Log) Normalize(c cursors.Cursor) (cursors.Cursor, error) {
+	l.topic.Refresh()
+	f, err := l.graph(l.topic.State()).Normalize(c)
+	return f.Cursor, err
 }

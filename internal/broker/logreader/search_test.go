@@ -39,7 +39,7 @@ func TestValueSearchContinuesWithoutSkippingOrRepeating(t *testing.T) {
 	req := BackwardRequest{Before: Start{Kind: StartEnd}, Search: ValueSearch{Text: []byte("hit")}, MaxRecords: 1}
 	var found []string
 	for scanned, done := uint64(0), false; !done; {
-		page, err := c.log.ReadBackward(t.Context(), req)
+		page, err := c.log.Browser().ReadBackward(t.Context(), req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,6 +55,6 @@ func TestValueSearchContinuesWithoutSkippingOrRepeating(t *testing.T) {
 		t.Errorf("found %q, want %q", found, want)
 	}
 	req.Search.Text = []byte(strings.Repeat("x", MaxSearchBytes+1))
-	_, err := c.log.ReadBackward(t.Context(), req)
+	_, err := c.log.Browser().ReadBackward(t.Context(), req)
 	wantCode(t, err, status.InvalidArgument)
 }

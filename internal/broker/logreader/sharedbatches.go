@@ -177,7 +177,7 @@ func (l *Log) canShareRead(s *readResult, p *rangePart) bool {
 // readShared is the variant of readNext that uses the shared cache.
 func (l *Log) readShared(s *readResult, p *rangePart, b readLimits) (some, done bool, err error) {
 	at := s.place(p).Offset
-	next, err := l.maps.shared.getOrLoad(rangeKey{l.id, p.cr.ID}, at, func() ([]*sharedBatch, error) { return l.unpack(p.cr, at) })
+	next, err := l.cache.shared.getOrLoad(rangeKey{l.id, p.cr.ID}, at, func() ([]*sharedBatch, error) { return l.unpack(p.cr, at) })
 	if next == nil || err != nil {
 		return false, false, err
 	}
@@ -198,7 +198,7 @@ func (l *Log) readShared(s *readResult, p *rangePart, b readLimits) (some, done 
 
 // unpack reads and unpacks batches of a range for the shared cache, starting at the given offset.
 func (l *Log) unpack(cr *catalog.Range, at ident.Offset) ([]*sharedBatch, error) {
-	batches, err := l.ReadRange(cr, at, storage.Limit{Bytes: filterReadBytes})
+	batches, err := l.segments.ReadRange(cr, at, storage.Limit{Bytes: filterReadBytes})
 	if err != nil {
 		return nil, err
 	}

@@ -17,7 +17,7 @@ import (
 // readHalves reads the topic as two group members that each own half of the keys, and returns all their values.
 func (c *fakeCluster) readHalves() (all []string) {
 	c.t.Helper()
-	start, err := c.log.start()
+	start, err := c.log.locator.start()
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestSharedCacheEvictsOldestAtLimit(t *testing.T) {
 	if got := c.readHalves(); len(got) != batches {
 		t.Errorf("got %d records, want %d", len(got), batches)
 	}
-	cache := &c.log.maps.shared
+	cache := &c.log.cache.shared
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
 	if n := len(cache.order); cache.bytes > defaultSharedBytes || n == 0 || cache.order[n-1].header.End() != batches {

@@ -23,7 +23,7 @@ func StartAtVersion(key []byte, v keyindex.Version) Start {
 }
 
 // resolveVersion returns the cursor for StartVersion, and the gap before it.
-func (l *Log) resolveVersion(ctx context.Context, at ident.Position, v keyindex.Version) (cursors.Cursor, *Gap, error) {
+func (l *locator) resolveVersion(ctx context.Context, at ident.Position, v keyindex.Version) (cursors.Cursor, *Gap, error) {
 	return l.locate(ctx, func() (cursors.Cursor, *Gap, error) {
 		info := l.info()
 		// Leader epochs keep increasing across splits and merges. So among the ranges that have held the key,
@@ -34,17 +34,17 @@ func (l *Log) resolveVersion(ctx context.Context, at ident.Position, v keyindex.
 		}
 		cr := info.Ranges[i]
 		offset, gap := offsetOfVersion(info, cr, v)
-		if offset > l.Committed(cr).Offset {
+		if offset > l.segments.Committed(cr).Offset {
 			return cursors.Cursor{}, nil, l.versionAhead()
 		}
 		p := cursors.Place{Range: cr.ID}
-		l.setOffset(cr, &p, offset)
+		l.segments.setOffset(cr, &p, offset)
 		c := cursors.Cursor{Topic: l.id, Entries: []cursors.Entry{{KeyRange: keyspace.Full(), Place: p}}}
 		return c.Share([]keyspace.KeyRange{{First: at, Last: at}}), gap, nil
 	})
 }
 
-func (l *Log) versionAhead() error {
+func (l *locator) versionAhead() error {
 	return status.New(status.CursorInvalid, "the version is beyond the end of topic %q", l.name.Short())
 }
 

@@ -66,7 +66,7 @@ func (l *Log) Subscribe(ctx context.Context, req SubscribeRequest) (*Subscriptio
 	if req.Overflow > OverflowDisconnect {
 		return nil, status.New(status.InvalidArgument, "unknown overflow policy: %d", req.Overflow)
 	}
-	at, gap, err := l.resolve(ctx, req.Start)
+	at, gap, err := l.locator.resolve(ctx, req.Start)
 	if err != nil {
 		return nil, err
 	}
@@ -229,12 +229,12 @@ func (s *Subscription) applyOverflowPolicy() {
 	}
 	switch s.overflow {
 	case OverflowDropOldest:
-		s.skipTo(s.l.newest(s.maxBacklog))
+		s.skipTo(s.l.locator.newest(s.maxBacklog))
 	case OverflowDropNewest:
 		if s.dropped == nil {
 			s.dropped = &pendingSkip{after: s.maxBacklog}
 		}
-		s.dropped.to = s.l.end()
+		s.dropped.to = s.l.locator.end()
 	}
 }
 

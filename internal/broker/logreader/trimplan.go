@@ -21,13 +21,13 @@ type TrimPlan struct {
 // PlanTrim computes, for each range, the new first readable offset that removes the records before a position.
 // It returns the same errors as Fetch.
 func (l *Log) PlanTrim(ctx context.Context, before Start) (TrimPlan, error) {
-	at, err := l.resolveBound(ctx, before)
+	at, err := l.locator.resolveBound(ctx, before)
 	if err != nil {
 		return TrimPlan{}, err
 	}
 	info := l.info()
 	b := boundaryOf(info, at)
-	if at, err = l.cursorAt(info, b); err != nil {
+	if at, err = l.locator.cursorAt(info, b); err != nil {
 		return TrimPlan{}, err
 	}
 	plan := TrimPlan{Before: at.Encode()}
@@ -35,7 +35,7 @@ func (l *Log) PlanTrim(ctx context.Context, before Start) (TrimPlan, error) {
 		if b[cr.ID] == cr.First().Offset {
 			continue
 		}
-		p, err := l.placeAt(cr, b[cr.ID])
+		p, err := l.segments.placeAt(cr, b[cr.ID])
 		if err != nil {
 			return TrimPlan{}, err
 		}

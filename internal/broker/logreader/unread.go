@@ -42,7 +42,7 @@ func (l *Log) eachUnread(c cursors.Cursor, f func(unreadSpan)) {
 	state := l.topic.State()
 	var stretches []unreadSpan
 	for _, cr := range state.Info.Ranges {
-		end := l.Committed(cr).Offset
+		end := l.segments.Committed(cr).Offset
 		stretches = stretches[:0]
 		// For each of its key ranges that overlaps this range, the cursor is either in an ancestor (so all of
 		// this range is unread), in this range, or in a descendant (so nothing is unread).
@@ -113,20 +113,5 @@ func (l *Log) usersBeforeCursor(c cursors.Cursor, cr *catalog.Range, at ident.Of
 			}
 		}
 	}
-	return l.usersBefore(cr, at)
-}
-
-// usersBefore returns the number of user records in a range before an offset, and whether it could be
-// determined.
-func (l *Log) usersBefore(cr *catalog.Range, at ident.Offset) (uint64, bool) {
-	open, ok := cr.Find(at)
-	if !ok {
-		last := len(cr.Segments) - 1
-		if last < 0 || at != cr.End() {
-			return cr.UserBefore, at == cr.Start
-		}
-		return cr.Segments[last].UserBefore + cr.Segments[last].Users, true
-	}
-	n, err := l.Segment(cr, &open).UserBefore(at)
-	return n, err == nil
+	return l.segments.usersBefore(cr, at)
 }

@@ -37,7 +37,7 @@ func (rd *Reader) RecordsAt(ctx context.Context, topic string, places []keyindex
 	if err != nil {
 		return err
 	}
-	return t.Log().RecordsAt(ctx, places, f)
+	return t.Log().Segments().RecordsAt(ctx, places, f)
 }
 
 // Fetch reads records from a topic; see logreader.Log.Fetch. It can also fail with topic_not_found.

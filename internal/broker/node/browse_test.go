@@ -98,7 +98,7 @@ func valuesOf(list []appended, keep func(appended) bool) (out []string) {
 func readBackward(t *testing.T, b *node.Broker, req logreader.BackwardRequest) (items []logreader.PageItem) {
 	t.Helper()
 	for {
-		page, err := topicT(t, b).Log().ReadBackward(t.Context(), req)
+		page, err := topicT(t, b).Log().Browser().ReadBackward(t.Context(), req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -163,7 +163,7 @@ func checkBrowsingOfReshapedTopic(t *testing.T, rng *rand.Rand) {
 	for range 5 {
 		i := rng.IntN(len(all))
 		j := i + rng.IntN(len(all)-i)
-		found, err := log.Record(t.Context(), items[i].ID)
+		found, err := log.Browser().Record(t.Context(), items[i].ID)
 		if err != nil || string(found.Value) != all[i].value {
 			t.Fatalf("the ID of %s returned %q, %v", all[i].value, found.Value, err)
 		}
@@ -177,7 +177,7 @@ func checkBrowsingOfReshapedTopic(t *testing.T, rng *rand.Rand) {
 		same(t, got, want)
 		same(t, itemValues(readBackward(t, b, logreader.BackwardRequest{From: from, Before: to, Filter: filter, MaxRecords: 3})), want)
 
-		tail, err := log.ReadBackward(t.Context(), logreader.BackwardRequest{From: from, Before: topicEnd, MaxRecords: 1})
+		tail, err := log.Browser().ReadBackward(t.Context(), logreader.BackwardRequest{From: from, Before: topicEnd, MaxRecords: 1})
 		if want := uint64(len(all) - i - 1); err != nil || tail.Remaining != want {
 			t.Fatalf("a page of one record skipped %d, %v; want %d", tail.Remaining, err, want)
 		}
@@ -187,7 +187,7 @@ func checkBrowsingOfReshapedTopic(t *testing.T, rng *rand.Rand) {
 
 func expectHistogram(t *testing.T, b *node.Broker, all []appended) {
 	t.Helper()
-	h, err := topicT(t, b).Log().Histogram(t.Context(), logreader.HistogramRequest{To: topicEnd, Steps: 13}, b.Now())
+	h, err := topicT(t, b).Log().Browser().Histogram(t.Context(), logreader.HistogramRequest{To: topicEnd, Steps: 13}, b.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,7 +211,7 @@ func TestBackwardPagesOfLargeRecordsAreBounded(t *testing.T) {
 	want = append(want, numbers(0, 500)...)
 	expectProduce(t, b, "t", encode(want[12:]...), "appended")
 	req := logreader.BackwardRequest{Before: topicEnd, MaxRecords: 1000}
-	page, err := topicT(t, b).Log().ReadBackward(t.Context(), req)
+	page, err := topicT(t, b).Log().Browser().ReadBackward(t.Context(), req)
 	if err != nil || page.AtStart || page.Bytes > logreader.MaxPageBytes+501<<10 {
 		t.Errorf("the first page has %d bytes and AtStart=%v, %v", page.Bytes, page.AtStart, err)
 	}
@@ -234,7 +234,7 @@ func TestRecordIDOfOtherTopicIsNotFound(t *testing.T) {
 	for id, want := range map[string]status.Code{
 		id: status.RecordNotFound, own[:3] + id[3:]: status.RecordNotFound, "i": status.InvalidArgument, own[1:]: status.InvalidArgument,
 	} {
-		if _, err := topicT(t, b).Log().Record(t.Context(), id); status.CodeOf(err) != want {
+		if _, err := topicT(t, b).Log().Browser().Record(t.Context(), id); status.CodeOf(err) != want {
 			t.Errorf("ID %q returned %v, want %s", id, err, want)
 		}
 	}

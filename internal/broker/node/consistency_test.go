@@ -116,7 +116,7 @@ func TestSurvivorServesCommittedRecordsOnly(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				committed := topic.Log().Committed(topic.Info().Ranges[0]).Offset
+				committed := topic.Log().Segments().Committed(topic.Info().Ranges[0]).Offset
 				stale := func() (string, error) {
 					v, err := b.Keys.ReadKey(t.Context(), kv.KeyRead{Topic: "c", Key: []byte("k"), By: topics.Stale})
 					return string(v.Value), err

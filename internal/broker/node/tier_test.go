@@ -200,7 +200,7 @@ func TestEveryKindOfReadWorksOnReleasedSegments(t *testing.T) {
 				same(t, got, valuesOf(all, func(r appended) bool { return r.time >= all[i].time }))
 				got, _ = readForward(t, b, logreader.FetchRequest{Filter: logreader.Filter{Key: []byte(all[i].key)}})
 				same(t, got, valuesOf(all, func(r appended) bool { return r.key == all[i].key }))
-				if found, err := topicT(t, b).Log().Record(t.Context(), local[i].ID); err != nil || string(found.Value) != all[i].value {
+				if found, err := topicT(t, b).Log().Browser().Record(t.Context(), local[i].ID); err != nil || string(found.Value) != all[i].value {
 					t.Errorf("the ID of %s returned %q, %v", all[i].value, found.Value, err)
 				}
 			}

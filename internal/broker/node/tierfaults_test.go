@@ -434,7 +434,7 @@ func TestReadWithCatalogEntryFromBeforeUploadFindsObject(t *testing.T) {
 // expectFirstSegment reads the first segment of the topic "t" with the given, outdated catalog entry.
 func expectFirstSegment(t *testing.T, b *node.Broker, r *catalog.Range) {
 	t.Helper()
-	list, err := topicT(t, b).Log().ReadRange(r, 0, storage.Limit{Bytes: 1 << 20, Records: 100})
+	list, err := topicT(t, b).Log().Segments().ReadRange(r, 0, storage.Limit{Bytes: 1 << 20, Records: 100})
 	if err != nil || len(slices.Concat(list.List...)) != int(r.Segments[0].Bytes) {
 		t.Errorf("got %d batches and %v, want the %d bytes of the segment", len(list.List), err, r.Segments[0].Bytes)
 	}

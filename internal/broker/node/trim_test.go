@@ -65,7 +65,7 @@ func checkTrimOfReshapedTopic(t *testing.T, rng *rand.Rand) {
 		if same(t, itemValues(bounded[1:]), kept); bounded[0].Gap == nil || bounded[0].Gap.Records != uint64(i) {
 			t.Errorf("a backward read ended with %+v, want a gap of %d records", bounded[0], i)
 		}
-		if _, err := topicT(t, b).Log().Record(t.Context(), items[i-1].ID); status.CodeOf(err) != status.RecordNotFound {
+		if _, err := topicT(t, b).Log().Browser().Record(t.Context(), items[i-1].ID); status.CodeOf(err) != status.RecordNotFound {
 			t.Errorf("the look-up of a trimmed record returned %v", err)
 		}
 		expectHistogram(t, b, all[i:])

@@ -91,7 +91,7 @@ func streamsWithGroups(t *topics.Topic, info *catalog.Topic, gone []planner.Expi
 		cr, _ := info.Range(x.Range)
 		for i := 0; i < len(cr.Segments) && cr.Segments[i].ID <= x.Through; i++ {
 			for at := cr.Segments[i].Base; at < cr.Segments[i].End; {
-				batches, err := t.Log().ReadRange(cr, at, storage.Limit{Bytes: fetchBytes, Records: batch.MaxRecords})
+				batches, err := t.Log().Segments().ReadRange(cr, at, storage.Limit{Bytes: fetchBytes, Records: batch.MaxRecords})
 				if err == nil && len(batches.List) == 0 {
 					err = logreader.ErrShortReplica
 				}

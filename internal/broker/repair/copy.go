@@ -85,7 +85,7 @@ func (r *Repairer) copyFrom(ctx context.Context, x *copyJob, seg *storage.Segmen
 	from := seg.Tail().Base
 	reading.Go(func() error {
 		defer close(pieces)
-		for list, err := range x.log.Segment(x.in, &x.seg.OpenSegment).Windows(from, x.seg.End) {
+		for list, err := range x.log.Segments().Segment(x.in, &x.seg.OpenSegment).Windows(from, x.seg.End) {
 			if err != nil {
 				return err
 			}
@@ -122,7 +122,7 @@ func (r *Repairer) copyFrom(ctx context.Context, x *copyJob, seg *storage.Segmen
 // the segment was sealed.
 func (r *Repairer) verifyOthers(x *copyJob) error {
 	g := x.seg
-	others := x.log.Segment(x.in, &g.OpenSegment)
+	others := x.log.Segments().Segment(x.in, &g.OpenSegment)
 	others.RemoteOnly = true
 	at, chain := g.Base, g.Chain
 	for raw, err := range others.Scan(g.Base, g.End) {

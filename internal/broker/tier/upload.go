@@ -84,7 +84,7 @@ func (t *Tier) put(ctx context.Context, s source, in *catalog.Range, g *catalog.
 		return s.Object, errNotServed
 	}
 	// The upload fails if the segment's end is unreadable, so read that before uploading anything.
-	segment := log.Segment(in, &g.OpenSegment)
+	segment := log.Segments().Segment(in, &g.OpenSegment)
 	for _, err := range segment.Windows(g.End-1, g.End) {
 		if err != nil && !segment.LostAt(g.End-1, err) {
 			return s.Object, fmt.Errorf("read the end of the segment: %w", err)

@@ -138,7 +138,7 @@ func (c *compactor) sealedSegment(next *leader.Step) (*logreader.Segment, error)
 		cr, ok := c.r.t.Info().Range(next.Range)
 		if ok && (cr.Open == nil || cr.Open.Base >= next.To) {
 			if open, ok := cr.Find(next.Base); ok {
-				return c.r.t.log.Segment(cr, &open), nil
+				return c.r.t.log.Segments().Segment(cr, &open), nil
 			}
 		}
 		if asked {

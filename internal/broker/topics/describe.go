@@ -57,14 +57,14 @@ func originOf(info *catalog.Topic, cr *catalog.Range) string {
 
 // readableRecords counts the user records of a range that readers can see, up to the known high watermark.
 func (t *Topic) readableRecords(cr *catalog.Range) uint64 {
-	end := t.log.Committed(cr).Users()
+	end := t.log.Segments().Committed(cr).Users()
 	return end - min(end, cr.First().UserBefore)
 }
 
 func (t *Topic) describeRange(cr *catalog.Range) RangeDescription {
 	d := RangeDescription{
 		ID: cr.ID, First: cr.KeyRange.First, Last: cr.KeyRange.Last, Epoch: cr.Epoch,
-		Start: cr.First().Offset, End: t.log.Committed(cr).Offset, Parents: cr.Parents, Children: cr.Children,
+		Start: cr.First().Offset, End: t.log.Segments().Committed(cr).Offset, Parents: cr.Parents, Children: cr.Children,
 		ByLoad: cr.ByLoad, Records: t.readableRecords(cr),
 	}
 	for i := range cr.Segments {

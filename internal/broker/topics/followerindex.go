@@ -181,9 +181,9 @@ func (r *Range) BatchAt(p keyindex.Place) (storage.Batches, error) {
 	end, ok := r.followerIndex.committedEnd(cr)
 	if !ok || p.Range != cr.ID || p.Offset < cr.Open.Base {
 		r.t.Refresh() // the record may be in a segment that was just opened
-		return r.t.log.BatchAt(p)
+		return r.t.log.Segments().BatchAt(p)
 	}
-	log := r.t.log.Segment(cr, cr.Open)
+	log := r.t.log.Segments().Segment(cr, cr.Open)
 	log.End = end
 	return log.Read(p.Offset, storage.Limit{Records: 1})
 }

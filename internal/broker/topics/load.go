@@ -51,7 +51,7 @@ func (t *Topic) SplitByLoad(ctx context.Context, r *Range) (hotKey []byte, perce
 	if cr.Open == nil {
 		return nil, 0, nil
 	}
-	load := t.log.RecentLoad(cr)
+	load := t.log.Segments().RecentLoad(cr)
 	at, ok := planner.Halve(load.Positions)
 	if !ok {
 		at, ok = r.keyRange.Middle()

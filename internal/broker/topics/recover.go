@@ -93,7 +93,7 @@ type segmentReader struct{ t *Topic }
 // End returns the readable end of a segment. It excludes a damaged tail that a repair discarded from the only
 // replica.
 func (l segmentReader) End(in *catalog.Range, g *catalog.OpenSegment) ident.Offset {
-	end := l.t.log.Segment(in, g).End
+	end := l.t.log.Segments().Segment(in, g).End
 	if seg, here := l.t.b.store.Segment(g.ID); here && g.OnlyOn(l.t.b.owner.Store) && seg.Lost() > 0 {
 		end = min(end, seg.Info().Tail.Base)
 	}
@@ -102,7 +102,7 @@ func (l segmentReader) End(in *catalog.Range, g *catalog.OpenSegment) ident.Offs
 
 // Read iterates over the batches of a segment in [from, to).
 func (l segmentReader) Read(in *catalog.Range, g *catalog.OpenSegment, from, to ident.Offset) iter.Seq2[[][]byte, error] {
-	log := l.t.log.Segment(in, g)
+	log := l.t.log.Segments().Segment(in, g)
 	log.End = max(log.End, to) // a follower's commit offset may be past the known high watermark
 	return log.SurvivingWindows(from, to)
 }

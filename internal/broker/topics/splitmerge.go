@@ -379,7 +379,7 @@ func (s *topicState) smallestPair() []*Range {
 // the key range if the sample has fewer than two keys or cannot be read.
 func (t *Topic) splitPoint(r *Range) ident.Position {
 	if cr, ok := t.Info().Range(r.id); ok && cr.Open != nil {
-		if at, ok := planner.Halve(t.log.RecentLoad(cr).Positions); ok {
+		if at, ok := planner.Halve(t.log.Segments().RecentLoad(cr).Positions); ok {
 			return at
 		}
 	}

@@ -50,7 +50,7 @@ var (
 )
 
 // open checks the client's permission and quota for a read, and returns a reader for the topic's log.
-func (l Log) open(ctx context.Context, op *Operation, topic string) (*logreader.Log, error) {
+func (l Log) open(ctx context.Context, op *Operation, topic string) (*logreader.Browser, error) {
 	if err := l.s.begin(ctx, op.Permission, Read, &topic); err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (l Log) open(ctx context.Context, op *Operation, topic string) (*logreader.
 	if err != nil {
 		return nil, err
 	}
-	return t.Log(), nil
+	return t.Log().Browser(), nil
 }
 
 // openTopic looks up a topic. The name must already be qualified with the client's tenant.
@@ -71,22 +71,22 @@ func (s *Session) openTopic(ctx context.Context, topic string) (*topics.Topic, e
 
 // ReadBackward returns the newest records between two positions, newest first.
 func (l Log) ReadBackward(ctx context.Context, req BackwardRequest) (Page, error) {
-	log, err := l.open(ctx, ReadBackward, req.Topic)
+	browser, err := l.open(ctx, ReadBackward, req.Topic)
 	if err != nil {
 		return Page{}, err
 	}
-	page, err := log.ReadBackward(ctx, req)
+	page, err := browser.ReadBackward(ctx, req)
 	l.s.meter.CountRead(page.Bytes)
 	return page, l.s.redactCursorError(err)
 }
 
 // Record returns the record with the given ID.
 func (l Log) Record(ctx context.Context, topic, id string) (StoredRecord, error) {
-	log, err := l.open(ctx, GetRecord, topic)
+	browser, err := l.open(ctx, GetRecord, topic)
 	if err != nil {
 		return StoredRecord{}, err
 	}
-	r, err := log.Record(ctx, id)
+	r, err := browser.Record(ctx, id)
 	if err == nil {
 		l.s.meter.CountRead(r.Size())
 	}
@@ -95,11 +95,11 @@ func (l Log) Record(ctx context.Context, topic, id string) (StoredRecord, error)
 
 // Histogram counts a topic's records by append time.
 func (l Log) Histogram(ctx context.Context, req HistogramRequest) (Histogram, error) {
-	log, err := l.open(ctx, CountRecords, req.Topic)
+	browser, err := l.open(ctx, CountRecords, req.Topic)
 	if err != nil {
 		return Histogram{}, err
 	}
-	return log.Histogram(ctx, req, l.s.backend.State.Now())
+	return browser.Histogram(ctx, req, l.s.backend.State.Now())
 }
 
 // TrimTopic removes the records before a cursor. A dry run accepts any position, returns the cursor for it, and is not
