@@ -49,3 +49,30 @@ func TestFastPathAcksCompleteAfterSharedWrite(t *testing.T) {
 		}
 	})
 }
+
+// BenchmarkFastPathClaimAndAck has one worker that claims and acks a backlog through Begin, without disk or network I/O.
+func BenchmarkFastPathClaimAndAck(b *testing.B) {
+	d := openWith(b, vfs.NewMem(), 0, coordinator.Config{})
+	d.create("t")
+	d.backlog(b.N+20_000, 10_000)
+	d.settle(ack, d.await(1000)...)
+	claim := &quirev1.ClaimRequest{Topic: "t", Queue: "q"}
+	b.ReportAllocs()
+	b.ResetTimer()
+	for range b.N {
+		var records []*quirev1.QueueRecord
+		if claimed := d.Begin(claim); claimed != nil {
+			answer, _ := claimed.Answer(b.Context())
+			records = answer.(*quirev1.ClaimResponse).Records
+		} else {
+			records = d.await(1)
+		}
+		acked := d.Begin(&quirev1.SettleRequest{Topic: "t", Queue: "q", Verdict: ack, Receipts: []string{records[0].Receipt}})
+		if acked.Save != nil {
+			acked.Save()
+		}
+		if _, err := acked.Answer(b.Context()); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
