@@ -37,7 +37,10 @@ func IsReservation(value []byte) bool { return bytes.Equal(value, []byte(reserva
 func (s *Store) WriteFenced(ctx context.Context, confirm func(context.Context) error, changes ...kv.Change) error {
 	writes := make([]leader.KeyWrite, len(changes))
 	for i, c := range changes {
-		writes[i] = leader.KeyWrite{Key: c.Key, Value: []byte(reservation), Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(reservationTTL)}, Condition: keyindex.Condition{IfAbsent: true}}
+		writes[i] = leader.KeyWrite{
+			Key: c.Key, Value: []byte(reservation),
+			Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(reservationTTL)}, Condition: keyindex.Condition{IfAbsent: true},
+		}
 	}
 	versions, errs := s.writeEach(writes)
 	for i, c := range changes {

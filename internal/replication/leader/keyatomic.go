@@ -85,7 +85,7 @@ func (r *Leader) draftGroup(d *draft, a *Append, at ident.Timestamp) bool {
 	if !r.cfg.KeyRange.Contains(keyspace.PositionOf(ops[0].Key)) || len(d.records) > 0 && d.builder.Size()+size > KeyedBatchBytes {
 		return false
 	}
-	if r.releaseClaim(ops); r.isClaimed(a, ops) {
+	if r.keys.claims.release(ops); r.isClaimed(a, ops) {
 		return false
 	}
 	d.outcomes = d.outcomes[:first+len(ops)]
@@ -98,7 +98,7 @@ func (r *Leader) draftGroup(d *draft, a *Append, at ident.Timestamp) bool {
 		if !r.groupConditionHolds(d, a, &ops[i], at, &outcomes[i]) {
 			failAll(outcomes, ErrGroupFailed)
 			if outcomes[i].Err = ErrKeyChanged; ops[i].Claimant != 0 {
-				r.claim(ops)
+				r.keys.claims.add(ops, r.cfg.Env.Elapsed())
 			}
 			return true
 		}

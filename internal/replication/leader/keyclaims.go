@@ -25,6 +25,9 @@ const (
 	ClaimPollInterval = time.Millisecond
 )
 
+// keyClaims holds the claims of one range.
+type keyClaims []keyClaim
+
 type keyClaim struct {
 	owner     int64
 	until     quorum.Instant
@@ -34,41 +37,42 @@ type keyClaim struct {
 // claimantOf returns the ID of the caller that submitted an atomic group, or 0; see KeyWrite.Claimant.
 func claimantOf(group []KeyWrite) int64 { return group[len(group)-1].Claimant }
 
-// claim reserves the keys of a failed group for its next attempt. No other claim may cover any of them.
-func (r *Leader) claim(group []KeyWrite) {
-	if len(r.keys.claims) == maxClaims {
+// add reserves the keys of a failed group for its next attempt. No other claim may cover any of them.
+func (cs *keyClaims) add(group []KeyWrite, now quorum.Instant) {
+	if len(*cs) == maxClaims {
 		return
 	}
-	c := keyClaim{owner: claimantOf(group), until: r.cfg.Env.Elapsed().Add(claimTimeout)}
+	c := keyClaim{owner: claimantOf(group), until: now.Add(claimTimeout)}
 	for i := range group {
 		c.positions = append(c.positions, keyspace.PositionOf(group[i].Key))
 	}
 	slices.Sort(c.positions)
-	r.keys.claims = append(r.keys.claims, c)
+	*cs = append(*cs, c)
 }
 
-// releaseClaim drops the claim of the caller that submitted group. A caller therefore never holds a claim while it
+// release drops the claim of the caller that submitted group. A caller therefore never holds a claim while it
 // waits for another caller's claim.
-func (r *Leader) releaseClaim(group []KeyWrite) {
-	r.keys.claims = slices.DeleteFunc(r.keys.claims, func(c keyClaim) bool { return c.owner == claimantOf(group) })
+func (cs *keyClaims) release(group []KeyWrite) {
+	*cs = slices.DeleteFunc(*cs, func(c keyClaim) bool { return c.owner == claimantOf(group) })
 }
 
-// isClaimed reports whether ops, which are operations of the append a, must wait because a failed atomic group has
-// reserved one of their keys. Single writes and retries of acknowledged writes never wait, because later writes of
-// their client could overtake them.
-func (r *Leader) isClaimed(a *Append, ops []KeyWrite) bool {
-	if len(r.keys.claims) == 0 || a.Single || a.acked {
-		return false
-	}
-	now := r.cfg.Env.Elapsed()
-	r.keys.claims = slices.DeleteFunc(r.keys.claims, func(c keyClaim) bool { return c.until <= now })
+// covers drops the claims that have expired, and reports whether one of the others has a key of ops.
+func (cs *keyClaims) covers(ops []KeyWrite, now quorum.Instant) bool {
+	*cs = slices.DeleteFunc(*cs, func(c keyClaim) bool { return c.until <= now })
 	for i := range ops {
 		position := keyspace.PositionOf(ops[i].Key)
-		for _, c := range r.keys.claims {
+		for _, c := range *cs {
 			if _, found := slices.BinarySearch(c.positions, position); found {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// isClaimed reports whether ops, which are operations of the append a, must wait because a failed atomic group has
+// reserved one of their keys. Single writes and retries of acknowledged writes never wait, because later writes of
+// their client could overtake them.
+func (r *Leader) isClaimed(a *Append, ops []KeyWrite) bool {
+	return len(r.keys.claims) > 0 && !a.Single && !a.acked && r.keys.claims.covers(ops, r.cfg.Env.Elapsed())
 }

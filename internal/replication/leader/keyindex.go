@@ -27,7 +27,7 @@ type KeyIndex struct {
 	// evictedUntil is the offset after the last tombstone of an eviction.
 	evictedUntil ident.Offset
 	// claims lists the keys that are reserved for the retries of failed atomic groups.
-	claims []keyClaim
+	claims keyClaims
 	// open is the segment that is currently being appended to.
 	open ident.SegmentID
 	// trimmedAs is the catalog entry whose trims RetainedKeys has last applied.
