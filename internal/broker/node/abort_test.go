@@ -16,7 +16,7 @@ func TestAbortFailsAppendThatLacksQuorum(t *testing.T) {
 		appended := make(chan error, 1)
 		go func() { appended <- produce(b, "t", "b") }()
 		synctest.Wait()
-		b.Topics.Abort()
+		b.Abort()
 		if synctest.Wait(); len(appended) == 0 {
 			t.Fatal("the append still waits, so its caller would keep the broker from closing")
 		}

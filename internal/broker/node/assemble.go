@@ -72,7 +72,7 @@ func (b *Broker) assembleOperations(servers Servers) {
 	}
 	b.Eraser = erasure.New(erasure.Config{
 		Self: self, Control: b.control, Topics: b.Topics, Members: b.members, Clock: b.clock, Store: b.store, RPC: b.rpc, Log: b.log,
-		Registry: cfg.Registry, Standalone: b.cluster == nil, HasBucket: cfg.Bucket != nil, Context: b.Topics.Context(), Go: b.Topics.Spawn,
+		Registry: cfg.Registry, Standalone: b.cluster == nil, HasBucket: cfg.Bucket != nil, Context: b.ctx, Go: b.tasks.Go,
 		Sweep: b.Coordinator.SweepDeleted, Streams: b.Streams, Deadline: cfg.EraseDeadline,
 	})
 	b.Roster = roster.New(roster.Config{

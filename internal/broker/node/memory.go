@@ -1,12 +1,9 @@
 package node
 
 import (
-	"cmp"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/quirelog/quire/internal/base/membudget"
 )
 
 // memoryUse is a Prometheus collector that reports how much memory each component with a share of the broker's
@@ -32,13 +29,6 @@ func (b *Broker) ReportMemory(share string, used func() int64) { b.memoryUse.sha
 // defaultDeduplicationBytes is the memory for producers and message IDs in a broker without a budget.
 const defaultDeduplicationBytes = 1 << 30
 
-// newDeduplicationPool returns the memory for the producers and message IDs of all ranges, and exports its metrics.
-func (b *Broker) newDeduplicationPool() *membudget.Pool {
-	pool := membudget.NewPool(cmp.Or(b.cfg.Memory.Deduplication, defaultDeduplicationBytes), func() { b.metrics.Limit("deduplication_bytes") })
-	b.ReportMemory("deduplication", pool.Used)
-	return pool
-}
-
 // reportBudget logs how the memory budget is divided among the components and exports that as metrics, along
 // with the current use of the broker's own caches and buffers.
 func (b *Broker) reportBudget() {
@@ -60,6 +50,7 @@ func (b *Broker) reportBudget() {
 	if m.Total > 0 {
 		b.log.Info("memory budget", attrs...)
 	}
+	b.ReportMemory("deduplication", b.deduplication.Used)
 	b.ReportMemory("key_index", b.Topics.KeyIndexBytes)
 	b.ReportMemory("values", b.Keys.ValueCacheBytes)
 	b.ReportMemory("read_ahead", b.Coordinator.ReadAheadBytes)

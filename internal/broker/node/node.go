@@ -1,6 +1,11 @@
-// Package node assembles a broker from its components: the segment store, the control plane with its catalog,
-// cluster membership, replication and the topics. It is the only package that wires them together. The protocol
-// servers call it, and it imports none of them.
+// Package node assembles a broker from its components, starts them and stops them. It implements no operation: callers use the
+// fields of a [Broker]. No other package of the broker imports it.
+//
+// [Open] opens the store, the control plane and the replicas, builds every other component, and only then starts the topics, the
+// background loops and the connections from other nodes. A component therefore never finds another one missing.
+//
+// [Broker.Close] stops the coordinator, whose last writes need the topics; then the background goroutines and the topics; and
+// finally the replicas, the control plane, the connections to other nodes and the store.
 //
 // A Broker is safe for concurrent use.
 package node
@@ -14,6 +19,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/access"
 	"github.com/quirelog/quire/internal/broker/backups"
@@ -83,6 +89,8 @@ type Broker struct {
 	balancer *balancer.Balancer
 	clock    *membership.Clock
 	metrics  *metrics.Metrics
+	// deduplication is the memory for the producers and message IDs of all ranges.
+	deduplication *membudget.Pool
 	// writeLoops is returned by WriteLoops.
 	writeLoops eventloop.Loops
 
@@ -99,6 +107,12 @@ type Broker struct {
 	rpc       *rpc.Endpoint
 	started   time.Time // when the traffic counters began
 	memoryUse memoryUse
+
+	// ctx is done once the broker is closing. tasks holds the goroutines of all components except the coordinator, the control
+	// plane and the store, which stop at other times.
+	ctx    context.Context
+	cancel context.CancelFunc
+	tasks  tasks.Group
 
 	closeOnce sync.Once
 	closeErr  error
@@ -140,7 +154,7 @@ func (b *Broker) Refused() <-chan error {
 
 // Ready returns nil if the broker can serve requests, and the reason otherwise.
 func (b *Broker) Ready() error {
-	if b.Topics.Context().Err() != nil {
+	if b.ctx.Err() != nil {
 		return membership.ErrClosed
 	}
 	if err := b.store.Err(); err != nil {
@@ -166,6 +180,13 @@ func (b *Broker) RequireFeature(f feature.Feature, what string) error {
 // HandOver transfers this node's ranges, groups and queues to other nodes before a shutdown; see clusterops.Handover.HandOver.
 func (b *Broker) HandOver(ctx context.Context) { b.handover.HandOver(ctx) }
 
+// Abort stops the background work, and fails the appends that are being replicated with an unknown outcome. It releases the
+// requests that would otherwise wait for a quorum until Close, which must still be called.
+func (b *Broker) Abort() {
+	b.cancel()
+	b.Topics.Abort(b.tasks.Stop)
+}
+
 // yieldInterval is how long a closing broker keeps leading the control plane if it is stuck, as on a hung disk. It no
 // longer detects failures, so it would keep the other nodes from taking over its ranges.
 const yieldInterval = 300 * time.Millisecond
@@ -176,7 +197,8 @@ func (b *Broker) Close() error {
 	b.closeOnce.Do(func() {
 		b.Coordinator.Close() // it writes to the topics
 		tasks.RepeatDuring(yieldInterval, b.control.Yield, func() {
-			b.Topics.Stop()
+			b.cancel()
+			b.Topics.Stop(b.tasks.Stop)
 			b.replicas.Close()
 		})
 		b.control.Close()
@@ -185,32 +207,4 @@ func (b *Broker) Close() error {
 		b.Topics.FailRanges(membership.ErrClosed)
 	})
 	return b.closeErr
-}
-
-// watchStoreFailure fails all ranges if the store fails.
-func (b *Broker) watchStoreFailure(ctx context.Context) {
-	select {
-	case <-ctx.Done():
-	case <-b.store.Done():
-		b.Topics.FailRanges(b.store.Err())
-	}
-}
-
-// scrub periodically verifies all stored data and reports corruption. In a cluster, a damaged sealed segment is
-// restored from other nodes. On a single node it stays damaged, and reads of it return data_corrupt.
-func (b *Broker) scrub(ctx context.Context) {
-	timer := time.NewTimer(b.cfg.ScrubInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		}
-		_ = b.store.Scrub(ctx, b.cfg.ScrubRate, func(err error) {
-			b.metrics.Damaged()
-			b.log.Error("scrub found corrupt data", "err", err)
-		})
-		timer.Reset(b.cfg.ScrubInterval)
-	}
 }

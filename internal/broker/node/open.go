@@ -28,6 +28,7 @@ import (
 func Open(cfg Config) (*Broker, error) {
 	cfg = cfg.withDefaults()
 	b := &Broker{cfg: cfg, log: cfg.Log, metrics: metrics.New(cfg.Registry, cfg.Log)}
+	b.ctx, b.cancel = context.WithCancel(context.Background())
 	b.clock = membership.NewClock(cfg.Clock, cfg.Log, cfg.Cluster == nil)
 	storeConfig := cfg.Store
 	storeConfig.Observer, storeConfig.Log = b.metrics, cfg.Log
@@ -39,20 +40,7 @@ func Open(cfg Config) (*Broker, error) {
 	b.store, b.started = store, cfg.Clock()
 	b.owner = catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
 	b.members = membership.NewMembers(b.owner.Store, cfg.Cluster == nil)
-	deduplication := b.newDeduplicationPool()
-	values, queues := kv.NewValues(cfg.Memory.Values), new(kv.Queues)
-	b.Topics = topics.New(topics.Config{
-		Values: values, RangeRetired: queues.Drop,
-		Owner: b.owner, Store: store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics, RetentionHolds: b.retentionHolds,
-		Deduplication: deduplication, Rescue: b.rescueOpenJobs,
-		StateTopics: statestore.StateTopics(), MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
-		HistoryBytes: cfg.Memory.Positions, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
-	})
-	b.rpc = b.Topics.RPC()
-	b.writeLoops.Commit = b.Topics.CommitInLoop
-	b.Topics.ReadCache().LimitShared(cfg.Memory.SharedReads)
-	b.tier = b.newTier()
-	b.Keys = kv.New(b.Topics, values, queues)
+	b.newTopics()
 	controlConfig := controlplane.Config{Clock: cfg.Clock, Log: cfg.Log, Changed: b.catalogChanged, Voters: []ident.StoreID{store.Identity()}}
 	controlConfig.RollBytes, controlConfig.KeepBytes = cfg.CatalogLogBytes, int(min(cfg.CatalogLogBytes/4, 128<<10))
 	if cfg.Cluster != nil {
@@ -86,11 +74,39 @@ func Open(cfg Config) (*Broker, error) {
 		b.tier.Start(b.control)
 	}
 	served := b.Topics.Serve(b.replicas, b.cluster)
-	b.start(deduplication)
+	b.start()
+	b.reportBudget()
+	b.registerMetrics()
 	r := store.Recovery()
 	b.log.Info("store open", "store", store.Identity(), "segments", r.Segments, "topics", served,
 		"replayed_rounds", r.Rounds, "replayed_bytes", r.Replayed, "kept_bytes", r.Kept, "torn_bytes", r.Torn, "took", r.Took)
 	return b, nil
+}
+
+// newTopics creates the topics, with their keys and their bucket. They cannot be used before the catalog is open.
+func (b *Broker) newTopics() {
+	cfg := &b.cfg
+	b.deduplication = membudget.NewPool(cmp.Or(cfg.Memory.Deduplication, defaultDeduplicationBytes), func() { b.metrics.Limit("deduplication_bytes") })
+	values, queues := kv.NewValues(cfg.Memory.Values), new(kv.Queues)
+	b.Topics = topics.New(topics.Config{
+		Values: values, RangeRetired: queues.Drop,
+		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics,
+		Context: b.ctx, Go: b.tasks.Go, Deduplication: b.deduplication,
+		StateTopics: statestore.StateTopics(), MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
+		HistoryBytes: cfg.Memory.Positions, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
+		// The coordinator is built after the topics, but before they run.
+		RetentionHolds: func(ctx context.Context, topic ident.TopicID) ([]cursors.Cursor, []keyindex.Place, error) {
+			return b.Coordinator.RetentionHolds(ctx, topic)
+		},
+		Rescue: func(ctx context.Context, topic ident.TopicID, before keyindex.Place) error {
+			return b.Coordinator.RescueOpenJobs(ctx, topic, before)
+		},
+	})
+	b.rpc = b.Topics.RPC()
+	b.writeLoops.Commit = b.Topics.CommitInLoop
+	b.Topics.ReadCache().LimitShared(cfg.Memory.SharedReads)
+	b.tier = b.newTier()
+	b.Keys = kv.New(b.Topics, values, queues)
 }
 
 // newCluster creates the broker's cluster membership. Open starts it later.
@@ -98,7 +114,7 @@ func (b *Broker) newCluster(cfg ClusterConfig) (*membership.Cluster, error) {
 	cfg.SendQueueBytes = int(b.cfg.Memory.PeerQueue)
 	return membership.New(membership.Broker{
 		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
-		Context: b.Topics.Context(), Go: func(f func()) { b.Topics.Spawn(f) }, Propose: b.Topics.Propose, RPC: b.rpc,
+		Context: b.ctx, Go: func(f func()) { b.tasks.Go(f) }, Propose: b.Topics.Propose, RPC: b.rpc,
 		Coalesce: b.Topics.BatchWrites,
 		Loops:    &b.writeLoops, WakeReaders: b.Topics.WakeReaders,
 	}, cfg, b.brokersChanged.Notify)
@@ -120,46 +136,10 @@ func (b *Broker) newTier() *tier.Tier {
 	return t
 }
 
-// retentionHolds and rescueOpenJobs pass the topics' callbacks to the coordinator, which is built after the topics, but before
-// they run.
-func (b *Broker) retentionHolds(ctx context.Context, topic ident.TopicID) ([]cursors.Cursor, []keyindex.Place, error) {
-	return b.Coordinator.RetentionHolds(ctx, topic)
-}
-
-func (b *Broker) rescueOpenJobs(ctx context.Context, topic ident.TopicID, before keyindex.Place) error {
-	return b.Coordinator.RescueOpenJobs(ctx, topic, before)
-}
-
 // catalogChanged is the control plane's callback for each command that changes the catalog.
 func (b *Broker) catalogChanged(x controlplane.Change) {
 	b.Topics.OnCatalogChange(x)
 	if x.Nodes || x.All {
 		b.accessChanged.Notify()
 	}
-}
-
-// start starts the background loops, and then accepts connections from other nodes.
-func (b *Broker) start(deduplication *membudget.Pool) {
-	loops := []func(context.Context){b.watchStoreFailure, deduplication.Run, b.Vnodes.Run, b.balancer.Run}
-	if b.cluster != nil {
-		loops = append(loops, b.repairer.Run, b.handover.Run)
-	}
-	if b.cfg.ScrubInterval > 0 {
-		loops = append(loops, b.scrub)
-	}
-	for _, loop := range loops {
-		b.spawn(loop)
-	}
-	b.Coordinator.Start()
-	b.Eraser.Start()
-	if b.cluster != nil {
-		b.cluster.Run()
-	}
-	b.reportBudget()
-	b.registerMetrics()
-}
-
-// spawn runs f in a goroutine that Close cancels and waits for. It returns false if the broker is closed.
-func (b *Broker) spawn(f func(context.Context)) bool {
-	return b.Topics.Spawn(func() { f(b.Topics.Context()) })
 }

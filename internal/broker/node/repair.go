@@ -13,9 +13,13 @@ import (
 
 // newRepairer returns the background job that fetches missing and damaged segments from other nodes.
 func (b *Broker) newRepairer() *repair.Repairer {
+	ask := func(ctx context.Context, store ident.StoreID) ([]byte, error) {
+		_, list, err := rpc.MissingSegments.CallForPayload(ctx, b.rpc, store, &peerpb.Done{})
+		return list, err
+	}
 	r := repair.New(repair.Config{
 		Self: b.owner.Store, Store: b.store, Control: b.control, Members: b.members, Propose: b.Topics.Propose, Forget: b.replicas.Forget,
-		Ask: b.fetchMissing, Stream: b.Topics.Stream, Interval: b.cfg.MaintenanceInterval, Log: b.log,
+		Ask: ask, Stream: b.Topics.Stream, Interval: b.cfg.MaintenanceInterval, Log: b.log,
 	})
 	gauge := func(name, help string, f func() float64) {
 		b.cfg.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, f))
@@ -37,10 +41,4 @@ func (b *Broker) newRepairer() *repair.Repairer {
 		return &peerpb.Done{}, r.EncodeMissing(), nil
 	})
 	return r
-}
-
-// fetchMissing asks another broker which of its assigned segments it lacks.
-func (b *Broker) fetchMissing(ctx context.Context, store ident.StoreID) ([]byte, error) {
-	_, list, err := rpc.MissingSegments.CallForPayload(ctx, b.rpc, store, &peerpb.Done{})
-	return list, err
 }

@@ -29,7 +29,7 @@ import (
 	"github.com/quirelog/quire/internal/state/redisstream"
 )
 
-// Broker is the subset of node.Broker that a Store uses.
+// Broker is what a Store needs from its node. LocalBroker implements it, and tests wrap that.
 type Broker interface {
 	Now() ident.Timestamp
 	Level() feature.Level

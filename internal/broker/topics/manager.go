@@ -79,6 +79,11 @@ import (
 
 // Config holds the dependencies and limits of a Manager. It has no defaults.
 type Config struct {
+	// Context is canceled when the broker closes. Go runs f in a goroutine that the broker waits for, or returns false if it is
+	// closed.
+	Context context.Context
+	Go      func(f func()) bool
+
 	Owner   catalog.Owner
 	Store   *storage.Store
 	Members *membership.Members
@@ -163,13 +168,12 @@ type Manager struct {
 	// retired wakes the segment deleter.
 	retired chan struct{}
 	ctx     context.Context
-	stop    context.CancelFunc
-	tasks   tasks.Group
 }
 
 // New returns a Manager. Call SetControlPlane and then Serve to start it.
 func New(cfg Config) *Manager {
 	b := &Manager{
+		ctx: cfg.Context,
 		cfg: cfg, owner: cfg.Owner, store: cfg.Store, members: cfg.Members, clock: cfg.Clock, log: cfg.Log, metrics: cfg.Metrics,
 		queueBudget: leader.NewBudget(cfg.WaitingBytes), maps: logreader.NewCache(cfg.HistoryBytes),
 		topics: map[ident.TopicID]*Topic{}, names: map[string]*Topic{}, retired: make(chan struct{}, 1),
@@ -178,7 +182,6 @@ func New(cfg Config) *Manager {
 		pace:          compactionPace{fixed: cfg.CompactRate},
 		written:       topicSet{flag: func(t *Topic) *atomic.Bool { return &t.written }},
 	}
-	b.ctx, b.stop = context.WithCancel(context.Background())
 	b.writeReports.b, b.sessions.b = b, b
 	b.scheduler = scheduler{b: b, due: topicSet{flag: func(t *Topic) *atomic.Bool { return &t.needsMaintenance }}}
 	b.retries = retryTimer{b: b, waiting: newRangeSet()}
@@ -228,7 +231,7 @@ func (b *Manager) startLoops() {
 		loops = append(loops, func() { saver.Run(b.ctx) })
 	}
 	for _, loop := range loops {
-		b.tasks.Go(loop)
+		b.cfg.Go(loop)
 	}
 }
 
@@ -245,19 +248,17 @@ func (b *Manager) Stream(id ident.TopicID) *logreader.Log {
 // Context returns a context that is canceled when the broker is closed.
 func (b *Manager) Context() context.Context { return b.ctx }
 
-// Stop stops the background goroutines and waits for them. Queued and future appends are rejected.
-func (b *Manager) Stop() {
-	b.mu.Lock()
-	b.stop()
-	b.mu.Unlock()
-	tasks.RepeatDuring(stopTimeout, func() { b.retries.expireAppends(stopTimeout) }, b.tasks.Stop)
+// Stop rejects queued and future appends. Config.Context must be done, and wait must return once the goroutines of Config.Go
+// have. Stop calls it, because it must time out the appends that they are waiting for in the meantime.
+func (b *Manager) Stop(wait func()) {
+	tasks.RepeatDuring(stopTimeout, func() { b.retries.expireAppends(stopTimeout) }, wait)
 	b.eachRange(func(r *Range) { r.close(errClosed) })
 }
 
 // Abort is like Stop, but also fails the appends that are being replicated, with an unknown outcome. After Stop, those
 // complete only when the store is closed, which a caller that waits for them would prevent.
-func (b *Manager) Abort() {
-	b.Stop()
+func (b *Manager) Abort(wait func()) {
+	b.Stop(wait)
 	b.retries.expireAppends(0)
 }
 
@@ -396,7 +397,7 @@ func (b *Manager) SpawnOr(f, otherwise func()) {
 }
 
 // Spawn runs f in a goroutine that Stop waits for. If the broker is closed, it returns false without running f.
-func (b *Manager) Spawn(f func()) bool { return b.tasks.Go(f) }
+func (b *Manager) Spawn(f func()) bool { return b.cfg.Go(f) }
 
 // wakeDeleter notifies the deleter that the catalog has retired more segments. It does not block.
 func (b *Manager) wakeDeleter() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/membudget"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/metrics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -26,7 +27,9 @@ func newManager(t *testing.T) *Manager {
 		t.Fatal(err)
 	}
 	log, owner := slog.New(slog.DiscardHandler), catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
+	var running tasks.Group
 	b := New(Config{
+		Context: t.Context(), Go: running.Go,
 		Owner: owner, Store: store, Members: membership.NewMembers(owner.Store, true), Clock: membership.NewClock(time.Now, log, true), Log: log,
 		Metrics: metrics.New(prometheus.NewRegistry(), log), MaxTopics: 10, WaitingBytes: 1 << 20, SnapshotBytes: 1 << 20,
 		Deduplication: membudget.NewPool(1<<20, func() {}),
@@ -43,7 +46,7 @@ func newManager(t *testing.T) *Manager {
 	}
 	b.Serve(replicas, nil)
 	t.Cleanup(func() {
-		b.Stop()
+		b.Stop(running.Stop)
 		replicas.Close()
 		plane.Close()
 		if err := store.Close(); err != nil {

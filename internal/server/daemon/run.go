@@ -185,7 +185,7 @@ func (d *daemon) stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), DrainTimeout)
 	defer cancel()
 	// Some requests ignore their own cancellation and wait for a quorum until the broker stops.
-	overdue := time.AfterFunc(DrainTimeout+abortTimeout, d.broker.Topics.Abort)
+	overdue := time.AfterFunc(DrainTimeout+abortTimeout, d.broker.Abort)
 	defer overdue.Stop()
 	if d.http != nil {
 		d.http.PrepareShutdown()

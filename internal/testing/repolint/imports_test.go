@@ -56,6 +56,10 @@ func TestImportsKeepProtocolServersAboveAPI(t *testing.T) {
 	report(t, apiProblems(repository(t)))
 }
 
+func TestImportsKeepNodeOnTopOfBroker(t *testing.T) {
+	report(t, nodeProblems(repository(t)))
+}
+
 func TestImportsKeepBrokerOutOfClient(t *testing.T) {
 	report(t, clientProblems(repository(t)))
 }
@@ -144,6 +148,20 @@ func apiProblems(t *tree) (problems []string) {
 				if imp != "internal/server/api" && slices.Contains(behindAPI, groupOf(imp)) {
 					problems = append(problems, fmt.Sprintf("%s: imports %s; use or extend internal/server/api instead", s.path, imp))
 				}
+			}
+		}
+	}
+	slices.Sort(problems)
+	return problems
+}
+
+// nodeProblems finds components of the broker that import the package which assembles them.
+func nodeProblems(t *tree) (problems []string) {
+	const node = "internal/broker/node"
+	for pkg, sources := range t.packages() {
+		for _, s := range sources {
+			if groupOf(pkg) == "broker" && !s.test && slices.Contains(s.internalImports(), node) {
+				problems = append(problems, fmt.Sprintf("%s: imports %s; take what it needs in a Config, which node fills in", s.path, node))
 			}
 		}
 	}

@@ -12,6 +12,7 @@ var rules = map[string]func(*tree) []string{
 	"imports":      importProblems,
 	"servers":      serverProblems,
 	"api":          apiProblems,
+	"node":         nodeProblems,
 	"client":       clientProblems,
 	"faults":       faultProblems,
 	"purity":       purityProblems,
