@@ -260,9 +260,9 @@ func (r *restartable) splitOrMerge(round int) {
 	r.t.Helper()
 	var err error
 	if round%5 < 3 {
-		err = r.node.Topics.SplitTopic(r.t.Context(), "numbers", nil)
+		err = r.node.Topics.Admin().SplitTopic(r.t.Context(), "numbers", nil)
 	} else {
-		err = r.node.Topics.MergeTopic(r.t.Context(), "numbers")
+		err = r.node.Topics.Admin().MergeTopic(r.t.Context(), "numbers")
 	}
 	if err != nil && status.CodeOf(err) != status.InvalidArgument {
 		r.t.Error(err)

@@ -110,7 +110,7 @@ func (h *Host) Produce(req topics.ProduceRequest, done func(leader.Result, error
 	h.cfg.Topics.Produce(req, done)
 }
 
-// MergeTopic merges two ranges of a topic; see topics.Manager.MergeTopic.
+// MergeTopic merges two ranges of a topic; see topics.Admin.MergeTopic.
 func (h *Host) MergeTopic(ctx context.Context, name string) error {
-	return h.cfg.Topics.MergeTopic(ctx, name)
+	return h.cfg.Topics.Admin().MergeTopic(ctx, name)
 }

@@ -10,15 +10,15 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// BindEffects validates the effects of a transaction; see topics.Manager.BindEffects.
-func (h *Host) BindEffects(effects []outbox.Effect) error { return h.cfg.Topics.BindEffects(effects) }
+// BindEffects validates the effects of a transaction; see topics.Effects.Bind.
+func (h *Host) BindEffects(effects []outbox.Effect) error { return h.cfg.Topics.Effects().Bind(effects) }
 
 // CheckKeyMemory returns an error if this broker has no memory for the entry of a transaction.
 func (h *Host) CheckKeyMemory() error { return h.cfg.Topics.CheckTransactionMemory() }
 
-// Deliver applies effects of transactions to their topic; see topics.Manager.Deliver.
+// Deliver applies effects of transactions to their topic; see topics.Effects.Deliver.
 func (h *Host) Deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) {
-	h.cfg.Topics.Deliver(d, done)
+	h.cfg.Topics.Effects().Deliver(d, done)
 }
 
 // BatchWrites flushes the writes that f submits together; see topics.Manager.BatchWrites.

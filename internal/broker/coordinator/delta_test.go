@@ -137,7 +137,7 @@ func BenchmarkCommitOfLargeGroup(b *testing.B) {
 		eachStorageMode(b, fmt.Sprint("members=", members), func(b *testing.B, d *session) func(int) {
 			d.create("t")
 			for range 15 {
-				if err := d.Topics.SplitTopic(b.Context(), "t", nil); err != nil {
+				if err := d.Topics.Admin().SplitTopic(b.Context(), "t", nil); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -131,7 +131,7 @@ func TestKeyOrderSurvivesEachFault(t *testing.T) {
 	withEachFault(t, func(t *testing.T, r faultRun) {
 		r.send(wire.TypeAlterQueueRequest, alterRequest("order", "key"))
 		r.produce("t", "a1", "a2", "b1", "a3")
-		if err := r.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := r.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		r.produce("t", "a4", "b2")

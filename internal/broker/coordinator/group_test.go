@@ -73,7 +73,7 @@ func TestLegacyGroupSplitsAreMerged(t *testing.T) {
 		d := open(t, vfs.NewMem())
 		d.create("t")
 		for range 3 {
-			if err := d.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+			if err := d.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 				t.Fatal(err)
 			}
 		}

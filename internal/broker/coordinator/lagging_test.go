@@ -34,7 +34,7 @@ func TestKeyBacklogDoesNotBlockOtherKeys(t *testing.T) {
 	d.want(cold, "c0/1")
 	d.settle(ack, cold...)
 	d.settle(ack, held...)
-	if err := d.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+	if err := d.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 		t.Fatal(err)
 	}
 	d.produce("t", "h12000", "c1")
@@ -125,9 +125,9 @@ func TestDepthIncludesKeyBacklogAcrossSplitsAndMerges(t *testing.T) {
 		}
 		var err error
 		if round%2 == 0 {
-			err = d.Topics.SplitTopic(t.Context(), "t", nil)
+			err = d.Topics.Admin().SplitTopic(t.Context(), "t", nil)
 		} else {
-			err = d.Topics.MergeTopic(t.Context(), "t")
+			err = d.Topics.Admin().MergeTopic(t.Context(), "t")
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -151,7 +151,7 @@ func TestDepthOfLargeKeyBacklogIsEstimatedAfterSplit(t *testing.T) {
 		for range c.thousands {
 			d.produce("t", slices.Repeat([]string{"hot"}, 1000)...)
 		}
-		if err := d.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := d.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		d.produce("t", "cold")

@@ -261,7 +261,7 @@ func TestMovedQueueIsMeasuredHeldAndDeleted(t *testing.T) {
 		}
 
 		ask[*peerpb.MoveReaderResponse](d, coord.TypeMoveReader, &peerpb.MoveReaderRequest{Topic: "t", Queue: "q", Store: 1})
-		if err := d.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+		if err := d.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		tasks.Pause(t.Context(), 3*time.Second)

@@ -405,7 +405,7 @@ func TestQueueIsDeletedWithTopic(t *testing.T) {
 		d.settle(quirev1.SettleRequest_VERDICT_REJECT, records[0])
 		d.settle(ack, records[1])
 		eventually(t, "a dead letter and one in the schedule", func() bool { return len(d.dead()) == 1 && d.describe().Delayed == 1 })
-		if err := d.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+		if err := d.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		d.awaitEmpty("_quire.readers", "_quire.dead", "_quire.delayed")

@@ -20,7 +20,7 @@ func TestQueueIsDeletedAfterTombstoneHasExpired(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := d.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+		if err := d.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		remove := catalog.DeleteTopic{Topic: later.ID(), Deleted: d.Topics.Clock().Timestamp().Add(catalog.TombstoneLifetime), TombstoneSeconds: 1}

@@ -26,7 +26,7 @@ func TestShardedQueueOfCacheLeavesNoCopies(t *testing.T) {
 		leased := d.wantAll(old...)
 		d.produce("t", current...)
 		time.Sleep(2 * time.Second)
-		if err := d.Topics.CompactTopic(t.Context(), "t"); err != nil {
+		if err := d.Topics.Admin().CompactTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the trim", func() bool { return d.start() > 0 })

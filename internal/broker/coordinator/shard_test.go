@@ -82,7 +82,7 @@ func (d *session) cut() {
 		}
 		return len(d.describe().Brokers) == 3
 	})
-	if err := d.Topics.DeleteTopic(d.t.Context(), "busy"); err != nil {
+	if err := d.Topics.Admin().DeleteTopic(d.t.Context(), "busy"); err != nil {
 		d.t.Fatal(err)
 	}
 }
@@ -267,7 +267,7 @@ func TestDeleteQueueRemovesAllParts(t *testing.T) {
 			t.Errorf("recreated queue delivered %d records: %v", len(again), got)
 		}
 		d.cut()
-		if err := d.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+		if err := d.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		d.awaitEmpty(statestore.StateTopics()...)

@@ -288,7 +288,7 @@ func TestTransactionSurvivesDeletionOfInputAndTarget(t *testing.T) {
 		tx.Effects = append(tx.Effects, &quirev1.Effect{Kind: quirev1.Effect_KIND_PUT, Target: 1, Key: []byte("k")})
 		d.stall(tx)
 		for _, topic := range []string{"t", "state"} {
-			if err := d.Topics.DeleteTopic(t.Context(), topic); err != nil {
+			if err := d.Topics.Admin().DeleteTopic(t.Context(), topic); err != nil {
 				t.Fatal(err)
 			}
 		}

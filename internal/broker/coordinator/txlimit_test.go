@@ -38,7 +38,7 @@ func TestMessageIDsCountAsStorageUntilTheirTopicIsDeleted(t *testing.T) {
 		if n, err := new(statestore.Meter).Measure(t.Context(), stores, []ident.TopicID{id}); n < marks*32 || err != nil {
 			t.Errorf("%d message IDs count as %d bytes, %v; want at least 32 bytes each", marks, n, err)
 		}
-		if err := d.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+		if err := d.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Minute) // until the sweep, which is before the marks expire
@@ -98,7 +98,7 @@ func TestQueueReportsDeadLetterThatWaitsForKeyMemory(t *testing.T) {
 		if got := d.describe(); got.OverQuota != 1 || !strings.Contains(got.QuotaError, "memory for keys") {
 			t.Errorf("the queue is described as %v, want a record that waits for key memory", got)
 		}
-		if err := d.Topics.DeleteTopic(t.Context(), "filler"); err != nil {
+		if err := d.Topics.Admin().DeleteTopic(t.Context(), "filler"); err != nil {
 			t.Fatal(err)
 		}
 		pass(5 * time.Second)
@@ -148,7 +148,7 @@ func TestFullKeyMemoryRejectsTransactionAndKeepsLeases(t *testing.T) {
 		b.late = true
 		d.wantOutcome(adding(2, jobs[1]), "committed")
 
-		if err := d.Topics.DeleteTopic(t.Context(), "filler"); err != nil {
+		if err := d.Topics.Admin().DeleteTopic(t.Context(), "filler"); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Second)

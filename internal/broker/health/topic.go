@@ -69,9 +69,9 @@ func topicHealth(t *catalog.Topic, nodes []*catalog.Node, alive, full func(ident
 	return h
 }
 
-// DescribeTopic extends topics.Manager.DescribeTopic with the nodes that hold each segment.
+// DescribeTopic extends topics.Admin.DescribeTopic with the nodes that hold each segment.
 func (rp *Reporter) DescribeTopic(ctx context.Context, name string) (topics.TopicDescription, error) {
-	d, err := rp.cfg.Topics.DescribeTopic(ctx, name)
+	d, err := rp.cfg.Topics.Admin().DescribeTopic(ctx, name)
 	if err != nil || rp.cfg.Cluster == nil {
 		return d, err
 	}

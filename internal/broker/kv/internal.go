@@ -39,7 +39,7 @@ func (k *Store) OpenInternalCache(ctx context.Context, name string) (*InternalCa
 		if status.CodeOf(err) != status.TopicNotFound {
 			return nil, err
 		}
-		_, err = k.manager.Create(ctx, n, catalog.Cache, map[string]string{"max-value-bytes": "8128KiB"})
+		_, err = k.manager.Admin().Create(ctx, n, catalog.Cache, map[string]string{"max-value-bytes": "8128KiB"})
 		if err != nil && status.CodeOf(err) != status.TopicExists {
 			return nil, err
 		}

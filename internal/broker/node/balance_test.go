@@ -76,7 +76,7 @@ func TestRangesSplitAndMergeWithLoad(t *testing.T) {
 		c.startInZones("", "", "")
 		b := c.nodes[0].Broker
 		create(t, b, "t", map[string]string{"split-rate": "64KiB"})
-		if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		stop := load(t, b, "t", 100)
@@ -161,7 +161,7 @@ func TestLargeRangeStaysSplitUntilTrimmed(t *testing.T) {
 		}
 		<-time.After(15 * time.Minute)
 		has("above the size, and idle for long,", 2)
-		if _, err := b.Topics.AlterTopic(t.Context(), "t", map[string]string{"retention-bytes": "128KiB"}); err != nil {
+		if _, err := b.Topics.Admin().AlterTopic(t.Context(), "t", map[string]string{"retention-bytes": "128KiB"}); err != nil {
 			t.Fatal(err)
 		}
 		<-time.After(time.Minute)
@@ -173,7 +173,7 @@ func TestManualSplitSurvivesLightLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, faultfs.New(faultfs.Config{}))
 		create(t, b, "t", map[string]string{"split-bytes": "0"}) // so that its size does not keep it split
-		if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		for i := range 600 { // keep writing, because the balancer skips idle topics

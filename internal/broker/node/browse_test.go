@@ -56,10 +56,10 @@ func writeReshapedTopic(t *testing.T, b *node.Broker, rng *rand.Rand) (all []app
 		var err error
 		switch topic := topicT(t, b); rng.IntN(10) {
 		case 0, 1:
-			err = b.Topics.SplitTopic(t.Context(), "t", nil)
+			err = b.Topics.Admin().SplitTopic(t.Context(), "t", nil)
 		case 2:
 			if len(topic.ActiveRanges()) > 1 {
-				err = b.Topics.MergeTopic(t.Context(), "t")
+				err = b.Topics.Admin().MergeTopic(t.Context(), "t")
 			}
 		case 3:
 			_, err = topic.SealSegments(t.Context())
@@ -225,7 +225,7 @@ func TestRecordIDOfOtherTopicIsNotFound(t *testing.T) {
 	create(t, b, "t", nil)
 	expectProduce(t, b, "t", encode("a"), "appended")
 	id := readBackward(t, b, logreader.BackwardRequest{Before: topicEnd})[0].ID
-	if err := b.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+	if err := b.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
 	create(t, b, "t", nil)

@@ -30,11 +30,11 @@ func TestReturningLeaderSeesInterveningWrites(t *testing.T) {
 		put(t, first, "c", "k", "one")
 		add(first, 1)
 		for _, topic := range []string{"c", "n"} {
-			if err := first.Topics.SplitTopic(t.Context(), topic, nil); err != nil {
+			if err := first.Topics.Admin().SplitTopic(t.Context(), topic, nil); err != nil {
 				t.Fatal(err)
 			}
 			// Merging makes the second broker the leader of both halves.
-			eventually(t, "a merge by the second one", func() bool { return second.Topics.MergeTopic(t.Context(), topic) == nil })
+			eventually(t, "a merge by the second one", func() bool { return second.Topics.Admin().MergeTopic(t.Context(), topic) == nil })
 		}
 		put(t, second, "c", "k", "two")
 		add(second, 2)
@@ -42,10 +42,10 @@ func TestReturningLeaderSeesInterveningWrites(t *testing.T) {
 			return fmt.Sprint(value(t, first, "c", "k")) == "two"
 		})
 		for _, topic := range []string{"c", "n"} {
-			if err := second.Topics.SplitTopic(t.Context(), topic, nil); err != nil {
+			if err := second.Topics.Admin().SplitTopic(t.Context(), topic, nil); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "a merge by the first one", func() bool { return first.Topics.MergeTopic(t.Context(), topic) == nil })
+			eventually(t, "a merge by the first one", func() bool { return first.Topics.Admin().MergeTopic(t.Context(), topic) == nil })
 		}
 		if got := value(t, first, "c", "k"); got != "two" {
 			t.Errorf("%q, want the last value", got)
@@ -96,10 +96,10 @@ func TestSkewedLeaderClockExpiresNothing(t *testing.T) {
 		if _, err := write(first, w); err != nil {
 			t.Fatal(err)
 		}
-		if err := first.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
+		if err := first.Topics.Admin().SplitTopic(t.Context(), "c", nil); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "a merge by the one whose clock is ahead", func() bool { return second.Topics.MergeTopic(t.Context(), "c") == nil })
+		eventually(t, "a merge by the one whose clock is ahead", func() bool { return second.Topics.Admin().MergeTopic(t.Context(), "c") == nil })
 		put(t, second, "c", "other", "v") // advances the log clock
 		if got := value(t, second, "c", "k"); got != "v" {
 			t.Errorf("%q, want a value that has ten minutes to live", got)

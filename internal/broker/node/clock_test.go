@@ -133,17 +133,17 @@ func TestIdleLogThatIsAheadKeepsTimeAcrossRestart(t *testing.T) {
 
 func TestCacheRangeThatIsAheadIsNotMerged(t *testing.T) {
 	withSkew(t, 0, func(t *testing.T, b *skewed) {
-		if err := b.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(t.Context(), "c", nil); err != nil {
 			t.Fatal(err)
 		}
 		b.skew.Store(int64(time.Minute))
 		b.put("k", leader.KeyWrite{})
 		b.skew.Store(0)
-		if err := b.Topics.MergeTopic(t.Context(), "c"); status.CodeOf(err) != status.InvalidArgument {
+		if err := b.Topics.Admin().MergeTopic(t.Context(), "c"); status.CodeOf(err) != status.InvalidArgument {
 			t.Errorf("merge returned %v, want invalid_argument", err)
 		}
 		b.pass(2 * time.Minute)
-		if err := b.Topics.MergeTopic(t.Context(), "c"); err != nil {
+		if err := b.Topics.Admin().MergeTopic(t.Context(), "c"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -197,7 +197,7 @@ func TestTieringFollowsElapsedTimeAcrossClockSteps(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			b.expectStates("ru")
 
-			if err := b.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+			if err := b.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(tierSettle)

@@ -234,10 +234,10 @@ func TestAnyBrokerSplitsAndMerges(t *testing.T) {
 		}
 		more()
 		for i, change := range []func(*node.Broker) error{
-			func(b *node.Broker) error { return b.Topics.SplitTopic(t.Context(), "t", nil) },
-			func(b *node.Broker) error { return b.Topics.SplitTopic(t.Context(), "t", nil) },
-			func(b *node.Broker) error { return b.Topics.RestripeTopic(t.Context(), "t") },
-			func(b *node.Broker) error { return b.Topics.MergeTopic(t.Context(), "t") },
+			func(b *node.Broker) error { return b.Topics.Admin().SplitTopic(t.Context(), "t", nil) },
+			func(b *node.Broker) error { return b.Topics.Admin().SplitTopic(t.Context(), "t", nil) },
+			func(b *node.Broker) error { return b.Topics.Admin().RestripeTopic(t.Context(), "t") },
+			func(b *node.Broker) error { return b.Topics.Admin().MergeTopic(t.Context(), "t") },
 		} {
 			if err := change(c.nodes[(i+1)%3].Broker); err != nil {
 				t.Fatalf("change %d: %v", i, err)

@@ -64,7 +64,7 @@ func compaction(b *testing.B, perSecond int64) {
 		var took time.Duration
 		during := putsFor(b, br, func() {
 			began := time.Now()
-			if err := br.Topics.CompactTopic(context.Background(), "c"); err != nil {
+			if err := br.Topics.Admin().CompactTopic(context.Background(), "c"); err != nil {
 				b.Fatal(err)
 			}
 			for {

@@ -143,7 +143,7 @@ func TestCompactedStreamShowsEachValueOnce(t *testing.T) {
 	for i := range 3000 {
 		put(t, b, "c", "hot", fmt.Sprintf("%04d", i)+pad)
 	}
-	if err := b.Topics.CompactTopic(t.Context(), "c"); err != nil {
+	if err := b.Topics.Admin().CompactTopic(t.Context(), "c"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "nothing but copies", func() bool { return bytesOf(t, b, "c") < (keys+1)*1100 })
@@ -185,7 +185,7 @@ func TestCaughtUpReaderSeesNoCompactionGap(t *testing.T) {
 	_, all := read(t, b, "c", "", 1000)
 	for range 2 {
 		start := describe(t, b, "c").Start
-		if err := b.Topics.CompactTopic(t.Context(), "c"); err != nil {
+		if err := b.Topics.Admin().CompactTopic(t.Context(), "c"); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "a compacted cache", func() bool { return describe(t, b, "c").Start > start })
@@ -225,11 +225,11 @@ func TestParentLogIsDeletedAfterCompaction(t *testing.T) {
 	createSmall(t, b, "c", catalog.Cache)
 	all := fill(t, b, "c", 200)
 	for range 3 {
-		if err := b.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(t.Context(), "c", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := b.Topics.MergeTopic(t.Context(), "c"); err != nil {
+	if err := b.Topics.Admin().MergeTopic(t.Context(), "c"); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 1500 {
@@ -273,7 +273,7 @@ func TestCompactionStopsAtLastLiveKey(t *testing.T) {
 			}
 		}
 		whole := bytesOf(t, b, "n")
-		if err := b.Topics.CompactTopic(t.Context(), "n"); err != nil {
+		if err := b.Topics.Admin().CompactTopic(t.Context(), "n"); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "a compacted counter", func() bool { return bytesOf(t, b, "n") < whole/100 })
@@ -289,7 +289,7 @@ func TestCompactionStopsAtLastLiveKey(t *testing.T) {
 func TestManualCompactionKeepsLiveData(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "log", nil)
-	if err := b.Topics.CompactTopic(t.Context(), "log"); status.CodeOf(err) != status.WrongTopicType {
+	if err := b.Topics.Admin().CompactTopic(t.Context(), "log"); status.CodeOf(err) != status.WrongTopicType {
 		t.Errorf("CompactTopic of a log = %v, want wrong_topic_type", err)
 	}
 	createKeyed(t, b, "n", catalog.Counter)
@@ -310,7 +310,7 @@ func TestManualCompactionKeepsLiveData(t *testing.T) {
 	if before.Dead < 10*before.Live || before.Reclaimable != 0 {
 		t.Errorf("before: %+v", before)
 	}
-	if err := b.Topics.CompactTopic(t.Context(), "n"); err != nil {
+	if err := b.Topics.Admin().CompactTopic(t.Context(), "n"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "a compacted counter", func() bool { u := usage(); return u.Dead < before.Dead/10 && u.Reclaimable == 0 })
@@ -332,7 +332,7 @@ func TestManualCompactionToleratesStaleCatalog(t *testing.T) {
 			for range 3 {
 				put(t, c.nodes[0].Broker, name, "k", "v")
 			}
-			if err := c.nodes[i%3].Topics.CompactTopic(t.Context(), name); err != nil {
+			if err := c.nodes[i%3].Topics.Admin().CompactTopic(t.Context(), name); err != nil {
 				t.Fatal(err)
 			}
 			eventually(t, name+" compacted", func() bool { return describe(t, c.nodes[0].Broker, name).Start > 0 })
@@ -360,7 +360,7 @@ func TestCompactionWaitsForInFlightPuts(t *testing.T) {
 	})
 	for range 20 {
 		end := describe(t, b, "c").End
-		if err := b.Topics.CompactTopic(t.Context(), "c"); err != nil {
+		if err := b.Topics.Admin().CompactTopic(t.Context(), "c"); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "a compacted cache", func() bool { return describe(t, b, "c").Start >= end })
@@ -379,7 +379,7 @@ func TestReplicatedCacheStaysSmall(t *testing.T) {
 				return err == nil && got.Found
 			})
 		}
-		if err := c.nodes[1].Topics.SplitTopic(t.Context(), "c", nil); err != nil {
+		if err := c.nodes[1].Topics.Admin().SplitTopic(t.Context(), "c", nil); err != nil {
 			t.Fatal(err)
 		}
 		for i := range 1200 {
@@ -452,9 +452,9 @@ func TestCompactionIsTransparentToClients(t *testing.T) {
 			}
 			followed[key] = now
 		}
-		change := b.Topics.SplitTopic
+		change := b.Topics.Admin().SplitTopic
 		if step%2 == 1 {
-			change = func(ctx context.Context, topic string, _ []byte) error { return b.Topics.MergeTopic(ctx, topic) }
+			change = func(ctx context.Context, topic string, _ []byte) error { return b.Topics.Admin().MergeTopic(ctx, topic) }
 		}
 		if step < reshapes {
 			if err := change(t.Context(), "c", nil); err != nil {
@@ -502,7 +502,7 @@ func TestCompactionCopiesMatchOriginals(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := b.Topics.CompactTopic(t.Context(), "c"); err != nil {
+	if err := b.Topics.Admin().CompactTopic(t.Context(), "c"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the log begins with copies", func() bool { return describe(t, b, "c").Start >= batches*records })
@@ -518,10 +518,10 @@ func TestParentLogStaysWhileChildNeedsIt(t *testing.T) {
 	b := open(t, vfs.NewMem(), func(c *node.Config) { c.MaintenanceInterval = time.Hour })
 	createSmall(t, b, "c", catalog.Cache)
 	all := fill(t, b, "c", 200)
-	if err := b.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
+	if err := b.Topics.Admin().SplitTopic(t.Context(), "c", nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Topics.CompactTopic(t.Context(), "c"); err != nil {
+	if err := b.Topics.Admin().CompactTopic(t.Context(), "c"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the log of the range that was split is gone", func() bool { return describe(t, b, "c").Bytes == 0 })
@@ -549,7 +549,7 @@ func TestRetriedAddKeepsSumAfterCompaction(t *testing.T) {
 	check(b, "at first")
 	check(b, "again")
 	end := describe(t, b, "n").End
-	if err := b.Topics.CompactTopic(t.Context(), "n"); err != nil {
+	if err := b.Topics.Admin().CompactTopic(t.Context(), "n"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "a compacted counter", func() bool { return describe(t, b, "n").Start >= end })

@@ -70,10 +70,10 @@ func TestForwardedKeyReadsSurviveSplitsAndMerges(t *testing.T) {
 			})
 		}
 		for range 4 {
-			if err := first.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
+			if err := first.Topics.Admin().SplitTopic(t.Context(), "c", nil); err != nil {
 				t.Fatal(err)
 			}
-			if err := first.Topics.MergeTopic(t.Context(), "c"); err != nil {
+			if err := first.Topics.Admin().MergeTopic(t.Context(), "c"); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -19,14 +19,14 @@ func TestOldLeaderDoesNotContestMerge(t *testing.T) {
 		"writes": func(b *node.Broker, i int) {
 			_, _ = write(b, leader.KeyWrite{Topic: "n", Key: fmt.Append(nil, i), Change: leader.KeyAdd, Delta: 1})
 		},
-		"compactions": func(b *node.Broker, _ int) { _ = b.Topics.CompactTopic(t.Context(), "n") },
+		"compactions": func(b *node.Broker, _ int) { _ = b.Topics.Admin().CompactTopic(t.Context(), "n") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newTestCluster(t, 3)
 			first, second := c.nodes[0].Broker, c.nodes[1].Broker
 			createKeyed(t, first, "n", catalog.Counter)
 			born := describe(t, first, "n").Epoch
-			if err := first.Topics.SplitTopic(t.Context(), "n", nil); err != nil {
+			if err := first.Topics.Admin().SplitTopic(t.Context(), "n", nil); err != nil {
 				t.Fatal(err)
 			}
 			if err := c.nodes[2].Close(); err != nil { // the second broker now needs the first for a majority
@@ -46,7 +46,7 @@ func TestOldLeaderDoesNotContestMerge(t *testing.T) {
 					}
 				})
 			}
-			eventually(t, "a merge", func() bool { return second.Topics.MergeTopic(t.Context(), "n") == nil })
+			eventually(t, "a merge", func() bool { return second.Topics.Admin().MergeTopic(t.Context(), "n") == nil })
 			close(merged)
 			others.Wait()
 			d, err := second.Health.DescribeTopic(t.Context(), "n")

@@ -43,7 +43,7 @@ func TestHoldDelaysAppendsAndReportsRangeThatIsSplit(t *testing.T) {
 		sendHold(t, b, rpc.HoldAppends.Number, &peerpb.HoldResponse{})
 		appended := make(chan error, 1)
 		go func() { appended <- produce(b, "t", "b") }()
-		if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		if synctest.Wait(); len(appended) > 0 {

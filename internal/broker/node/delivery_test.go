@@ -30,7 +30,7 @@ func boundDelivery(t *testing.T, b *node.Broker, topic string, offset ident.Offs
 		id := outbox.ID{Version: keyindex.Version{Epoch: 1, Offset: offset}, Index: uint32(i)}
 		d.Items = append(d.Items, outbox.Item{ID: id, Effect: &effects[i]})
 	}
-	if err := b.Topics.BindEffects(effects); err != nil {
+	if err := b.Topics.Effects().Bind(effects); err != nil {
 		t.Fatal(err)
 	}
 	d.Topic = effects[0].Topic
@@ -42,7 +42,7 @@ func deliverUntilDone(t *testing.T, b *node.Broker, d *outbox.Delivery) (receipt
 	t.Helper()
 	eventually(t, "the delivery", func() bool {
 		done := make(chan error, 1)
-		b.Topics.Deliver(d, func(r outbox.Receipt, err error) {
+		b.Topics.Effects().Deliver(d, func(r outbox.Receipt, err error) {
 			receipt = r
 			done <- err
 		})
@@ -77,8 +77,8 @@ func TestDeliveriesApplyOnceThroughEveryNode(t *testing.T) {
 			}
 		}
 		for _, change := range []func(topic string) error{
-			func(topic string) error { return b.Topics.SplitTopic(ctx, topic, nil) },
-			func(topic string) error { return b.Topics.MergeTopic(ctx, topic) },
+			func(topic string) error { return b.Topics.Admin().SplitTopic(ctx, topic, nil) },
+			func(topic string) error { return b.Topics.Admin().MergeTopic(ctx, topic) },
 		} {
 			deliverAll(c.nodes)
 			for _, d := range all[:3] {
@@ -90,7 +90,7 @@ func TestDeliveriesApplyOnceThroughEveryNode(t *testing.T) {
 		}
 		deliverAll(c.nodes)
 		for _, topic := range []string{"stock", "sold"} {
-			if err := b.Topics.CompactTopic(ctx, topic); err != nil {
+			if err := b.Topics.Admin().CompactTopic(ctx, topic); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -126,7 +126,7 @@ func TestEffectsAreDroppedOnlyForDeletedTopic(t *testing.T) {
 	if _, deleted := deliverUntilDone(t, b, first); deleted {
 		t.Fatal("effects for an existing topic were dropped after a restart")
 	}
-	if err := b.Topics.DeleteTopic(t.Context(), "events"); err != nil {
+	if err := b.Topics.Admin().DeleteTopic(t.Context(), "events"); err != nil {
 		t.Fatal(err)
 	}
 	if _, deleted := deliverUntilDone(t, b, second); !deleted {
@@ -166,7 +166,7 @@ func TestBindEffectsChecksTopicsAndPinsLevel(t *testing.T) {
 		{effect(outbox.Append, "events", 1, true), status.NoKeyIndex},
 		{effect(outbox.Delete, "sold", 0, true), status.InvalidArgument},
 	} {
-		err := b.Topics.BindEffects([]outbox.Effect{valid, c.effect})
+		err := b.Topics.Effects().Bind([]outbox.Effect{valid, c.effect})
 		if status.CodeOf(err) != c.want || !strings.Contains(err.Error(), "effect 2") {
 			t.Errorf("%v to %s: %v, want %s for effect 2", c.effect.Kind, c.effect.Topic.Name, err, c.want)
 		}
@@ -181,7 +181,7 @@ func TestBindEffectsChecksTopicsAndPinsLevel(t *testing.T) {
 	if pinned() {
 		t.Error("a rejected transaction pinned the feature level")
 	}
-	if err := b.Topics.BindEffects([]outbox.Effect{valid}); err != nil {
+	if err := b.Topics.Effects().Bind([]outbox.Effect{valid}); err != nil {
 		t.Fatal(err)
 	}
 	if res, err := b.Topics.Propose(t.Context(), catalog.PinLevel{Level: feature.Transactions.Level()}); err != nil || !res.Repeated {
@@ -198,7 +198,7 @@ func TestTransactionsRequireUpgradedCluster(t *testing.T) {
 		}
 		b := openWithAttributes(t, full)[0]
 		create(t, b, "events", nil)
-		err := b.Topics.BindEffects([]outbox.Effect{{Kind: outbox.Append, Topic: outbox.Target{Name: "events"}}})
+		err := b.Topics.Effects().Bind([]outbox.Effect{{Kind: outbox.Append, Topic: outbox.Target{Name: "events"}}})
 		if status.CodeOf(err) != status.NotSupported {
 			t.Errorf("BindEffects = %v, want not_supported", err)
 		}

@@ -20,9 +20,9 @@ func TestEndCursorIsCurrentDuringSplits(t *testing.T) {
 		changed := make(chan error, 1)
 		go func() {
 			if round%2 == 0 {
-				changed <- c.nodes[0].Topics.SplitTopic(context.Background(), "t", nil)
+				changed <- c.nodes[0].Topics.Admin().SplitTopic(context.Background(), "t", nil)
 			} else {
-				changed <- c.nodes[0].Topics.MergeTopic(context.Background(), "t")
+				changed <- c.nodes[0].Topics.Admin().MergeTopic(context.Background(), "t")
 			}
 		}()
 		for over := false; !over; n++ {

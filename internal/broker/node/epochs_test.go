@@ -17,7 +17,7 @@ func TestForeignVersionFailsCondition(t *testing.T) {
 	createKeyed(t, b, "c", catalog.Cache)
 	createKeyed(t, b, "other", catalog.Cache)
 	old, other := put(t, b, "c", "k", "mine"), put(t, b, "other", "k", "theirs")
-	if err := b.Topics.DeleteTopic(t.Context(), "c"); err != nil {
+	if err := b.Topics.Admin().DeleteTopic(t.Context(), "c"); err != nil {
 		t.Fatal(err)
 	}
 	createKeyed(t, b, "c", catalog.Cache)

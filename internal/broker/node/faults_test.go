@@ -67,7 +67,7 @@ func TestFullDiskRejectsAppendsAndServesReads(t *testing.T) {
 	if got, _ = readAll(t, b, "big", logreader.Start{}, 0); len(got) != acked {
 		t.Errorf("%d records of the topic that filled the disk, %d were acknowledged", len(got), acked)
 	}
-	if err := b.Topics.DeleteTopic(context.Background(), "big"); err != nil {
+	if err := b.Topics.Admin().DeleteTopic(context.Background(), "big"); err != nil {
 		t.Fatalf("DeleteTopic on a full disk: %v", err)
 	}
 	eventually(t, "appends after space returned", func() bool { return produce(b, "kept", "v10") == nil })
@@ -196,7 +196,7 @@ func TestTrimmedCursorGetsGap(t *testing.T) {
 	for range 500 {
 		produceAll(t, b, "t", []string{filler})
 	}
-	if _, err := b.Topics.AlterTopic(context.Background(), "t", map[string]string{"retention-bytes": "100000"}); err != nil {
+	if _, err := b.Topics.Admin().AlterTopic(context.Background(), "t", map[string]string{"retention-bytes": "100000"}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "retention", func() bool { return describe(t, b, "t").Start > 100 })

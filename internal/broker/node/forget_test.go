@@ -38,7 +38,7 @@ func TestLostNodeIsForgottenOnceUnused(t *testing.T) {
 		if n := entries(); n != 3 {
 			t.Fatalf("the catalog has %d nodes while a segment names the lost one, want 3", n)
 		}
-		if err := b.Topics.DeleteTopic(t.Context(), "only"); err != nil {
+		if err := b.Topics.Admin().DeleteTopic(t.Context(), "only"); err != nil {
 			t.Fatal(err)
 		}
 		if n := entries(); n != 2 {
@@ -83,7 +83,7 @@ func TestFailedCopyIsRetriedWhenLinkReturns(t *testing.T) {
 		if err := source.Nodes.DrainNode(t.Context(), "n1", true); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := source.Topics.AlterTopic(t.Context(), "t", map[string]string{"replicas": "2"}); err != nil {
+		if _, err := source.Topics.Admin().AlterTopic(t.Context(), "t", map[string]string{"replicas": "2"}); err != nil {
 			t.Fatal(err)
 		}
 		for began := time.Now(); s.logged("at=n3", "failed to copy missing segment") < 5; tasks.Pause(t.Context(), time.Second) {

@@ -50,7 +50,7 @@ func TestGracePeriodRetainsBoundedBytes(t *testing.T) {
 func TestManualCompactionSkipsGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := overwritten(t, 150)
-		if err := b.Topics.CompactTopic(t.Context(), "c"); err != nil {
+		if err := b.Topics.Admin().CompactTopic(t.Context(), "c"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)

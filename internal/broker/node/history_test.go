@@ -87,9 +87,9 @@ func TestConditionalAppend(t *testing.T) {
 		}
 		switch i % 50 {
 		case 10, 20:
-			err = b.Topics.SplitTopic(context.Background(), "log", nil)
+			err = b.Topics.Admin().SplitTopic(context.Background(), "log", nil)
 		case 30:
-			err = b.Topics.MergeTopic(context.Background(), "log")
+			err = b.Topics.Admin().MergeTopic(context.Background(), "log")
 		case 40:
 			if err = b.Close(); err == nil {
 				b = open(t, fs)
@@ -183,7 +183,7 @@ func TestInvalidConditionsAreRejected(t *testing.T) {
 			t.Errorf("%s, %+v: %v, want %s", x.topic, x.c, err, x.want)
 		}
 	}
-	if _, err := b.Topics.AlterTopic(context.Background(), "plain", map[string]string{"key-index": "true"}); status.CodeOf(err) != status.InvalidArgument {
+	if _, err := b.Topics.Admin().AlterTopic(context.Background(), "plain", map[string]string{"key-index": "true"}); status.CodeOf(err) != status.InvalidArgument {
 		t.Errorf("enabling the index on an existing log = %v, want invalid_argument", err)
 	}
 }

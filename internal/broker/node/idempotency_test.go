@@ -46,10 +46,10 @@ func TestAddWithMessageIDCountsOnce(t *testing.T) {
 	var firsts []kv.KeyResult
 	for i, event := range []func() error{
 		func() error { return nil },
-		func() error { return b.Topics.SplitTopic(t.Context(), "n", nil) },
+		func() error { return b.Topics.Admin().SplitTopic(t.Context(), "n", nil) },
 		func() error { fs = fs.CrashClone(vfs.CrashCloneCfg{}); b = open(t, fs); return nil },
-		func() error { return b.Topics.CompactTopic(t.Context(), "n") },
-		func() error { return b.Topics.MergeTopic(t.Context(), "n") },
+		func() error { return b.Topics.Admin().CompactTopic(t.Context(), "n") },
+		func() error { return b.Topics.Admin().MergeTopic(t.Context(), "n") },
 		func() error { fs = fs.CrashClone(vfs.CrashCloneCfg{}); b = open(t, fs); return nil },
 	} {
 		for k := range 4 { // one ID for several keys
@@ -131,7 +131,7 @@ func TestNewSessionFencesEveryRange(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		create(t, c.nodes[0].Broker, "t", nil)
 		for range 2 {
-			if err := c.nodes[0].Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+			if err := c.nodes[0].Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -165,7 +165,7 @@ func TestLongUploadIsRememberedByRangesThatItLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, vfs.NewMem(), func(c *node.Config) { c.MaintenanceInterval = time.Minute })
 		create(t, b, "t", nil)
-		if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		const lines = 40

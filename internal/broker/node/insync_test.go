@@ -138,7 +138,7 @@ func TestNodeInSyncIgnoresCopiesOfOtherNodes(t *testing.T) {
 		s.stop("n3")
 		tasks.Pause(t.Context(), 5*time.Second)
 		for _, name := range someTopics(t, s.brokers["n1"], 3) {
-			if err := s.brokers["n1"].Topics.SplitTopic(t.Context(), name, nil); err != nil { // seals a segment that n3 lacks
+			if err := s.brokers["n1"].Topics.Admin().SplitTopic(t.Context(), name, nil); err != nil { // seals a segment that n3 lacks
 				t.Fatal(err)
 			}
 		}

@@ -62,7 +62,7 @@ func TestAtomicGroupIsAllOrNothing(t *testing.T) {
 			expect(b, "invalid key", writeBatch(b, tooLong...), status.RecordTooLarge, value)
 		}
 		b := s.brokers["a"]
-		if err := b.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(t.Context(), "c", nil); err != nil {
 			t.Fatal(err)
 		}
 		expect(b, "two ranges", writeBatch(b, atomicPuts("", "split", keys)...), status.NotAtomic, value)

@@ -100,7 +100,7 @@ func TestKeyBatchesWorkThroughEveryNode(t *testing.T) {
 func TestKeyBatchLoadsValuesAndKeepsOrderAcrossRanges(t *testing.T) {
 	b := open(t, faultfs.New(faultfs.Config{}), func(c *node.Config) { c.ValueCacheBytes = 1 })
 	createKeyed(t, b, "c", catalog.Cache)
-	if err := b.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
+	if err := b.Topics.Admin().SplitTopic(t.Context(), "c", nil); err != nil {
 		t.Fatal(err)
 	}
 	var ops []leader.KeyWrite

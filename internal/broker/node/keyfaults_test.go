@@ -70,7 +70,7 @@ func TestKeyBatchWaitsOnceForEachUnavailableRange(t *testing.T) {
 	inSite(t, func(t *testing.T, s *site) {
 		s.startWithCache()
 		b := s.brokers["a"]
-		if err := b.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(t.Context(), "c", nil); err != nil {
 			t.Fatal(err)
 		}
 		s.stop("b", "c")

@@ -91,11 +91,11 @@ func TestCacheReturnsNewestValue(t *testing.T) {
 	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("ada"), Value: []byte("two"), Condition: keyindex.Condition{IfVersion: second}}); err != nil {
 		t.Errorf("put at the current version: %v", err)
 	}
-	if err := b.Topics.SplitTopic(context.Background(), "c", nil); err != nil {
+	if err := b.Topics.Admin().SplitTopic(context.Background(), "c", nil); err != nil {
 		t.Fatal(err)
 	}
 	check("after a split")
-	if err := b.Topics.MergeTopic(context.Background(), "c"); err != nil {
+	if err := b.Topics.Admin().MergeTopic(context.Background(), "c"); err != nil {
 		t.Fatal(err)
 	}
 	check("after a merge")
@@ -123,7 +123,7 @@ func TestCounterReturnsSum(t *testing.T) {
 	if _, err := write(b, leader.KeyWrite{Topic: "n", Key: []byte("b"), Change: leader.KeyAdd, Delta: 1 << 62}); status.CodeOf(err) != status.SumOverflow {
 		t.Errorf("add beyond 64 bits = %v, want sum_overflow", err)
 	}
-	if err := b.Topics.SplitTopic(context.Background(), "n", nil); err != nil {
+	if err := b.Topics.Admin().SplitTopic(context.Background(), "n", nil); err != nil {
 		t.Fatal(err)
 	}
 	add("a", 1, -1)
@@ -166,7 +166,7 @@ func TestScanReturnsKeysInOrder(t *testing.T) {
 	for i := range n {
 		put(t, b, "c", fmt.Sprintf("k%03d", (i*7)%n), fmt.Sprint(i))
 		if i%100 == 50 {
-			if err := b.Topics.SplitTopic(context.Background(), "c", nil); err != nil {
+			if err := b.Topics.Admin().SplitTopic(context.Background(), "c", nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -266,7 +266,7 @@ func TestCountersHaveNoRetention(t *testing.T) {
 		t.Errorf("CreateTopic = %v, want invalid_argument", err)
 	}
 	createKeyed(t, b, "n", catalog.Counter)
-	if _, err := b.Topics.AlterTopic(t.Context(), "n", old); status.CodeOf(err) != status.InvalidArgument {
+	if _, err := b.Topics.Admin().AlterTopic(t.Context(), "n", old); status.CodeOf(err) != status.InvalidArgument {
 		t.Errorf("AlterTopic = %v, want invalid_argument", err)
 	}
 }

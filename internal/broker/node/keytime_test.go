@@ -166,11 +166,11 @@ func TestCountersAreListedDeletedAndExpire(t *testing.T) {
 			var err error
 			switch how {
 			case "":
-				err = b.Topics.SplitTopic(t.Context(), "n", nil)
+				err = b.Topics.Admin().SplitTopic(t.Context(), "n", nil)
 			case " after a split":
 				b.restart()
 			case " after a restart":
-				err = b.Topics.MergeTopic(t.Context(), "n")
+				err = b.Topics.Admin().MergeTopic(t.Context(), "n")
 			}
 			if err != nil {
 				t.Fatal(err)

@@ -65,7 +65,7 @@ func TestWriteSucceedsIfRetentionInterruptsRecovery(t *testing.T) {
 			appended <- err
 		}()
 		time.Sleep(time.Second)
-		if _, err := b.Topics.AlterTopic(t.Context(), "t", map[string]string{"retention-bytes": "65536"}); err != nil {
+		if _, err := b.Topics.Admin().AlterTopic(t.Context(), "t", map[string]string{"retention-bytes": "65536"}); err != nil {
 			t.Error(err)
 		}
 		time.Sleep(time.Second)

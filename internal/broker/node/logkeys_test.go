@@ -75,7 +75,7 @@ func TestIndexedLogServesCacheOperationsAndKeepsHistory(t *testing.T) {
 			t.Fatal(err)
 		}
 		writeLogKey(t, b, "once", once, "")
-		if err := first.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := first.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		writeLogKey(t, b, "expiring", leader.KeyWrite{Value: []byte("2"), Expiry: keyindex.Expiry{Keep: true}}, "")
@@ -84,7 +84,7 @@ func TestIndexedLogServesCacheOperationsAndKeepsHistory(t *testing.T) {
 			expectLogKeys(t, m.Broker, keys, "appended=a long value", "expiring=2", "once=1")
 		}
 
-		if err := first.Topics.MergeTopic(t.Context(), "t"); err != nil {
+		if err := first.Topics.Admin().MergeTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		if err := first.Close(); err != nil {
@@ -152,7 +152,7 @@ func TestRemovedKeysOfIdleLogLeaveMemoryOfAllReplicas(t *testing.T) {
 		for _, m := range c.nodes {
 			expectLogKeys(t, m.Broker, []string{"0", "kept"}, "kept=v")
 		}
-		if _, err := b.Topics.AlterTopic(t.Context(), "t", map[string]string{"retention-age": "1s"}); err != nil {
+		if _, err := b.Topics.Admin().AlterTopic(t.Context(), "t", map[string]string{"retention-age": "1s"}); err != nil {
 			t.Fatal(err)
 		}
 		expectMemory(0)
@@ -207,7 +207,7 @@ func TestNewReadingsRequireUpgradedCluster(t *testing.T) {
 			t.Errorf("a queue on a cache: %v, want not_supported", err)
 		}
 		for name, value := range map[string]string{"when-full": "evict", "compact-after": "1h"} {
-			if _, err := b.Topics.AlterTopic(t.Context(), "c", map[string]string{name: value}); status.CodeOf(err) != status.NotSupported {
+			if _, err := b.Topics.Admin().AlterTopic(t.Context(), "c", map[string]string{name: value}); status.CodeOf(err) != status.NotSupported {
 				t.Errorf("setting %s: %v, want not_supported", name, err)
 			}
 		}
@@ -221,7 +221,7 @@ func TestKeyWritesSpareTopicsOfStreams(t *testing.T) {
 		t.Errorf("put = %v, want wrong_topic_type", err)
 	}
 	put := outbox.Effect{Kind: outbox.Put, Topic: outbox.Target{Name: catalog.RedisStreamTopic}, Key: []byte("k")}
-	if err := b.Topics.BindEffects([]outbox.Effect{put}); status.CodeOf(err) != status.WrongTopicType {
+	if err := b.Topics.Effects().Bind([]outbox.Effect{put}); status.CodeOf(err) != status.WrongTopicType {
 		t.Errorf("put in a transaction = %v, want wrong_topic_type", err)
 	}
 }

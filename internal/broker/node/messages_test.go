@@ -46,7 +46,7 @@ func TestKeylessMessagesAreDeduplicated(t *testing.T) {
 	}
 	expectProduce(t, b, "t", batchOf(0, 20), "appended")
 	for range 3 {
-		if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -71,7 +71,7 @@ func TestMessageIDIsDeduplicated(t *testing.T) {
 		t.Errorf("first append returned %+v, but its retry returned %+v", first.Result, again.Result)
 	}
 	expectProduce(t, b, "t", messages(3, "b", "c", "", "c"), "appended")
-	if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+	if err := b.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 		t.Fatal(err)
 	}
 	expectProduce(t, b, "t", messages(4, "c"), "repeated")
@@ -79,11 +79,11 @@ func TestMessageIDIsDeduplicated(t *testing.T) {
 	b = open(t, fs)
 	expectProduce(t, b, "t", messages(5, "a"), "repeated")
 	expectProduce(t, b, "t", messages(6, "d"), "appended")
-	if err := b.Topics.RestripeTopic(t.Context(), "t"); err != nil { // the new segment starts with a deduplication snapshot
+	if err := b.Topics.Admin().RestripeTopic(t.Context(), "t"); err != nil { // the new segment starts with a deduplication snapshot
 		t.Fatal(err)
 	}
 	expectProduce(t, b, "t", messages(7, "d"), "repeated")
-	if err := b.Topics.MergeTopic(t.Context(), "t"); err != nil {
+	if err := b.Topics.Admin().MergeTopic(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
 	expectProduce(t, b, "t", messages(8, "b", "d"), "repeated")
@@ -91,7 +91,7 @@ func TestMessageIDIsDeduplicated(t *testing.T) {
 	if fmt.Sprint(got) != "[a b c  d]" {
 		t.Errorf("the topic has %q", got)
 	}
-	if _, err := b.Topics.AlterTopic(t.Context(), "t", map[string]string{"duplicate-window": "0"}); err != nil {
+	if _, err := b.Topics.Admin().AlterTopic(t.Context(), "t", map[string]string{"duplicate-window": "0"}); err != nil {
 		t.Fatal(err)
 	}
 	expectProduce(t, b, "t", messages(9, "d"), "appended")

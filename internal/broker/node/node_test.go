@@ -222,7 +222,7 @@ func TestCursorErrorsDistinguishDeletedTopics(t *testing.T) {
 	if c := status.CodeOf(fetch("other", cursor)); c != status.CursorInvalid {
 		t.Errorf("cursor of another topic: %v", c)
 	}
-	if err := b.Topics.DeleteTopic(context.Background(), "t"); err != nil {
+	if err := b.Topics.Admin().DeleteTopic(context.Background(), "t"); err != nil {
 		t.Fatal(err)
 	}
 	if c := status.CodeOf(fetch("t", cursor)); c != status.CursorTopicGone {

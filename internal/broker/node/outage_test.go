@@ -71,7 +71,7 @@ func TestRecoveryWaitsForOfflineReplica(t *testing.T) {
 			c.start(i)
 		}
 		eventually(t, "a segment on three stores", func() bool {
-			_ = c.nodes[0].Topics.RestripeTopic(t.Context(), "n")
+			_ = c.nodes[0].Topics.Admin().RestripeTopic(t.Context(), "n")
 			s, err := c.nodes[0].Health.ClusterStatus(t.Context())
 			return err == nil && len(s.Unhealthy) == 1 && s.Unhealthy[0].UnderReplicated == 0
 		})
@@ -197,7 +197,7 @@ func TestFullMajorityReportsDiskFull(t *testing.T) {
 		if len(s.Unhealthy) == 0 || s.Unhealthy[0].Blocked == 0 {
 			t.Errorf("no topic is reported as blocked: %+v", s.Unhealthy)
 		}
-		if err := c.nodes[0].Topics.DeleteTopic(t.Context(), "large"); err != nil {
+		if err := c.nodes[0].Topics.Admin().DeleteTopic(t.Context(), "large"); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "an append with room again", func() bool { return produce(c.nodes[0].Broker, "t", "v") == nil })

@@ -89,9 +89,9 @@ func readParts(t *testing.T, seed uint64) {
 		switch n := activeRangesOf(t, b, "t"); {
 		case rng.IntN(10) > 0:
 		case n == 1 || n < 6 && rng.IntN(2) == 0:
-			err = b.Topics.SplitTopic(ctx, "t", nil)
+			err = b.Topics.Admin().SplitTopic(ctx, "t", nil)
 		default:
-			err = b.Topics.MergeTopic(ctx, "t")
+			err = b.Topics.Admin().MergeTopic(ctx, "t")
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -128,7 +128,7 @@ func TestParentReaderSeesChildCopies(t *testing.T) {
 	createSmall(t, b, "c", catalog.Cache)
 	put(t, b, "c", "before", "read")
 	_, all := read(t, b, "c", "", 1000)
-	if err := b.Topics.SplitTopic(t.Context(), "c", nil); err != nil {
+	if err := b.Topics.Admin().SplitTopic(t.Context(), "c", nil); err != nil {
 		t.Fatal(err)
 	}
 	const keys = 50
@@ -143,7 +143,7 @@ func TestParentReaderSeesChildCopies(t *testing.T) {
 	for i := range 500 {
 		put(t, b, "c", fmt.Sprint("hot", i%10), "hot"+pad)
 	}
-	if err := b.Topics.CompactTopic(t.Context(), "c"); err != nil {
+	if err := b.Topics.Admin().CompactTopic(t.Context(), "c"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "ranges that have lost their beginning", func() bool {
@@ -187,11 +187,11 @@ func TestReadFromBeginningHasNoGap(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := b.Topics.AlterTopic(t.Context(), "t", map[string]string{"retention-bytes": "100000"}); err != nil {
+	if _, err := b.Topics.Admin().AlterTopic(t.Context(), "t", map[string]string{"retention-bytes": "100000"}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "retention", func() bool {

@@ -107,8 +107,8 @@ func TestProducerRetryIsDeduplicated(t *testing.T) {
 			}
 		}
 	}
-	split := reshape(func(ctx context.Context, name string) error { return b.Topics.SplitTopic(ctx, name, nil) })
-	merge := reshape(func(ctx context.Context, name string) error { return b.Topics.MergeTopic(ctx, name) })
+	split := reshape(func(ctx context.Context, name string) error { return b.Topics.Admin().SplitTopic(ctx, name, nil) })
+	merge := reshape(func(ctx context.Context, name string) error { return b.Topics.Admin().MergeTopic(ctx, name) })
 	roll := func() {
 		for range 2 {
 			if err := send(b, "t", numbered("filler", 0, 5000)); err != nil {
@@ -176,12 +176,12 @@ func TestChildRangesDeduplicateRetries(t *testing.T) {
 	h := batch.Producer{ID: randomProducerID(1), Session: 1}
 	expectProduce(t, b, "t", sequences(h, 1, 5, "k"), "appended")
 	for range 4 {
-		if err := b.Topics.SplitTopic(context.Background(), "t", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(context.Background(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		expectProduce(t, b, "t", sequences(h, 1, 5, "k"), "repeated")
 	}
-	if err := b.Topics.MergeTopic(context.Background(), "t"); err != nil {
+	if err := b.Topics.Admin().MergeTopic(context.Background(), "t"); err != nil {
 		t.Fatal(err)
 	}
 	expectProduce(t, b, "t", sequences(h, 1, 5, "k"), "repeated")
@@ -255,7 +255,7 @@ func TestRetryAfterFullDiskIsNotDuplicate(t *testing.T) {
 			break
 		}
 	}
-	if err := b.Topics.DeleteTopic(context.Background(), "big"); err != nil {
+	if err := b.Topics.Admin().DeleteTopic(context.Background(), "big"); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "an append after space returned", func() bool {
@@ -398,7 +398,7 @@ func TestProducerBatchSpanningRangesIsRejected(t *testing.T) {
 	keys := []string{"k0", "k1", "k2"}
 	at := func(key string) ident.Position { return keyspace.PositionOf([]byte(key)) }
 	slices.SortFunc(keys, func(x, y string) int { return cmp.Compare(at(x), at(y)) })
-	if err := b.Topics.SplitTopic(context.Background(), "t", []byte(keys[1])); err != nil {
+	if err := b.Topics.Admin().SplitTopic(context.Background(), "t", []byte(keys[1])); err != nil {
 		t.Fatal(err)
 	}
 	a := <-produceAsync(b, "t", sequences(h, 1, 3))

@@ -46,7 +46,7 @@ func TestDeadNodeIsRemoved(t *testing.T) {
 			err := b.Nodes.RemoveNode(t.Context(), "n2")
 			return status.CodeOf(err) == status.NodeNeeded && strings.Contains(err.Error(), "single")
 		})
-		if err := b.Topics.DeleteTopic(t.Context(), "single"); err != nil {
+		if err := b.Topics.Admin().DeleteTopic(t.Context(), "single"); err != nil {
 			t.Fatal(err)
 		}
 		// One of two replicas is not a majority, so the leader must first roll to a segment on another node.
@@ -80,13 +80,13 @@ func TestReplicasSettingDoesNotCountRemovedNodes(t *testing.T) {
 		eventually(t, "the node is removed", func() bool { return b.Nodes.ForceRemoveNode(t.Context(), "n2") == nil })
 
 		five := map[string]string{"replicas": "5"}
-		if _, err := b.Topics.AlterTopic(t.Context(), "t", five); status.CodeOf(err) != status.NotSupported {
+		if _, err := b.Topics.Admin().AlterTopic(t.Context(), "t", five); status.CodeOf(err) != status.NotSupported {
 			t.Errorf("AlterTopic with five replicas on two nodes = %v, want not_supported", err)
 		}
-		if _, err := b.Topics.CreateTopic(t.Context(), "late", catalog.Log, five); status.CodeOf(err) != status.NotSupported {
+		if _, err := b.Topics.Admin().CreateTopic(t.Context(), "late", catalog.Log, five); status.CodeOf(err) != status.NotSupported {
 			t.Errorf("CreateTopic with five replicas on two nodes = %v, want not_supported", err)
 		}
-		if _, err := b.Topics.AlterTopic(t.Context(), "five", map[string]string{"retention-age": "1h"}); err != nil {
+		if _, err := b.Topics.Admin().AlterTopic(t.Context(), "five", map[string]string{"retention-age": "1h"}); err != nil {
 			t.Errorf("AlterTopic of another setting = %v, want no error", err)
 		}
 		eventually(t, "the existing topic accepts writes", func() bool { return produce(b, "five", "a") == nil })

@@ -125,7 +125,7 @@ func TestRaisedReplicaCountAppliesToOldSegments(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		copied := func() bool {
@@ -133,7 +133,7 @@ func TestRaisedReplicaCountAppliesToOldSegments(t *testing.T) {
 			return err == nil && s.Led && !slices.ContainsFunc(s.Unhealthy, func(h health.TopicHealth) bool { return h.UnderReplicatedSegments > 0 })
 		}
 		for _, replicas := range []string{"2", "3"} {
-			if _, err := b.Topics.AlterTopic(t.Context(), "t", map[string]string{"replicas": replicas}); err != nil {
+			if _, err := b.Topics.Admin().AlterTopic(t.Context(), "t", map[string]string{"replicas": replicas}); err != nil {
 				t.Fatal(err)
 			}
 			eventually(t, replicas+" replicas", copied)

@@ -125,12 +125,12 @@ func TestCursorSurvivesSplitsAndMerges(t *testing.T) {
 			readers = append(readers, r)
 			switch rng.IntN(5) {
 			case 4:
-				err = b.Topics.RestripeTopic(ctx, "t")
+				err = b.Topics.Admin().RestripeTopic(ctx, "t")
 			case 0, 1:
-				err = b.Topics.SplitTopic(ctx, "t", nil)
+				err = b.Topics.Admin().SplitTopic(ctx, "t", nil)
 			case 2:
 				if activeRangesOf(t, b, "t") > 1 {
-					err = b.Topics.MergeTopic(ctx, "t")
+					err = b.Topics.Admin().MergeTopic(ctx, "t")
 				}
 			case 3:
 				if err := b.Close(); err != nil {
@@ -178,9 +178,9 @@ func TestAppendsSurviveSplitsAndMerges(t *testing.T) {
 	for i := range 12 {
 		var err error
 		if i%3 == 2 {
-			err = b.Topics.MergeTopic(ctx, "t")
+			err = b.Topics.Admin().MergeTopic(ctx, "t")
 		} else {
-			err = b.Topics.SplitTopic(ctx, "t", nil)
+			err = b.Topics.Admin().SplitTopic(ctx, "t", nil)
 		}
 		if err != nil {
 			t.Error(err)
@@ -213,7 +213,7 @@ func TestQueuedAppendsKeepOrderAcrossSplit(t *testing.T) {
 		return faultfs.Fault{}
 	})
 	split := make(chan error, 1)
-	go func() { split <- b.Topics.SplitTopic(context.Background(), "t", nil) }()
+	go func() { split <- b.Topics.Admin().SplitTopic(context.Background(), "t", nil) }()
 	<-syncing // the range is frozen, and its segment is being sealed
 	const n = 20
 	appended := make(chan error, n)
@@ -243,7 +243,7 @@ func TestBatchMaySpanRanges(t *testing.T) {
 	create(t, b, "t", nil)
 	ctx := context.Background()
 	for range 3 {
-		if err := b.Topics.SplitTopic(ctx, "t", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(ctx, "t", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -271,7 +271,7 @@ func TestKeylessBatchesSpread(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	for range 3 {
-		if err := b.Topics.SplitTopic(context.Background(), "t", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(context.Background(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -307,7 +307,7 @@ func TestSplitHalvesLoad(t *testing.T) {
 			}
 		}
 	}
-	if err := b.Topics.SplitTopic(context.Background(), "t", nil); err != nil {
+	if err := b.Topics.Admin().SplitTopic(context.Background(), "t", nil); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 100 {
@@ -332,16 +332,16 @@ func TestInvalidSplitsAndMergesAreRejected(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	ctx := context.Background()
-	if err := b.Topics.MergeTopic(ctx, "t"); status.CodeOf(err) != status.InvalidArgument {
+	if err := b.Topics.Admin().MergeTopic(ctx, "t"); status.CodeOf(err) != status.InvalidArgument {
 		t.Errorf("merge of one range: %v", err)
 	}
-	if err := b.Topics.SplitTopic(ctx, "none", nil); status.CodeOf(err) != status.TopicNotFound {
+	if err := b.Topics.Admin().SplitTopic(ctx, "none", nil); status.CodeOf(err) != status.TopicNotFound {
 		t.Errorf("split of a missing topic = %v, want topic_not_found", err)
 	}
-	if err := b.Topics.SplitTopic(ctx, "t", []byte("k")); err != nil {
+	if err := b.Topics.Admin().SplitTopic(ctx, "t", []byte("k")); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Topics.SplitTopic(ctx, "t", []byte("k")); status.CodeOf(err) != status.InvalidArgument {
+	if err := b.Topics.Admin().SplitTopic(ctx, "t", []byte("k")); status.CodeOf(err) != status.InvalidArgument {
 		t.Errorf("split at a range boundary = %v, want invalid_argument", err)
 	}
 	produceAll(t, b, "t", numbers(0, 10))
@@ -357,9 +357,9 @@ func TestConcurrentSplitsAndMerges(t *testing.T) {
 			for range 10 {
 				var err error
 				if i%2 == 0 {
-					err = b.Topics.SplitTopic(context.Background(), "t", nil)
+					err = b.Topics.Admin().SplitTopic(context.Background(), "t", nil)
 				} else {
-					err = b.Topics.MergeTopic(context.Background(), "t")
+					err = b.Topics.Admin().MergeTopic(context.Background(), "t")
 				}
 				switch status.CodeOf(err) {
 				case "", status.Unavailable, status.InvalidArgument:
@@ -395,7 +395,7 @@ func TestSplitAndMergeSurvivePowerLoss(t *testing.T) {
 		}
 		write(b)
 		if seed%2 == 1 {
-			if err := b.Topics.SplitTopic(context.Background(), "t", nil); err != nil {
+			if err := b.Topics.Admin().SplitTopic(context.Background(), "t", nil); err != nil {
 				t.Fatal(err)
 			}
 			write(b)
@@ -403,9 +403,9 @@ func TestSplitAndMergeSurvivePowerLoss(t *testing.T) {
 		// Crash after a seed-dependent number of disk operations.
 		fs.CrashAt(fs.Changes() + int64(seed/2) + 1)
 		if seed%2 == 0 {
-			_ = b.Topics.SplitTopic(context.Background(), "t", nil) // either outcome is valid
+			_ = b.Topics.Admin().SplitTopic(context.Background(), "t", nil) // either outcome is valid
 		} else {
-			_ = b.Topics.MergeTopic(context.Background(), "t")
+			_ = b.Topics.Admin().MergeTopic(context.Background(), "t")
 		}
 		image := fs.Crash(faultfs.CrashOptions{})
 		after := open(t, image)
@@ -423,7 +423,7 @@ func TestRestripeRollsAllRanges(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, "t", nil)
 	ctx := context.Background()
-	if err := b.Topics.SplitTopic(ctx, "t", nil); err != nil {
+	if err := b.Topics.Admin().SplitTopic(ctx, "t", nil); err != nil {
 		t.Fatal(err)
 	}
 	segments := func() (n int) {
@@ -442,13 +442,13 @@ func TestRestripeRollsAllRanges(t *testing.T) {
 		}
 	}
 	before := segments()
-	if err := b.Topics.RestripeTopic(ctx, "t"); err != nil {
+	if err := b.Topics.Admin().RestripeTopic(ctx, "t"); err != nil {
 		t.Fatal(err)
 	}
 	if now := segments(); now != before+2 {
 		t.Errorf("got %d segments, want 2 more than %d", now, before)
 	}
-	if err := b.Topics.RestripeTopic(ctx, "no"); status.CodeOf(err) != status.TopicNotFound {
+	if err := b.Topics.Admin().RestripeTopic(ctx, "no"); status.CodeOf(err) != status.TopicNotFound {
 		t.Errorf("restripe of a missing topic = %v, want topic_not_found", err)
 	}
 }
@@ -459,7 +459,7 @@ func TestSplitRespectsMaxRanges(t *testing.T) {
 	create(t, b, "t", map[string]string{"max-ranges": "3"})
 	ctx := context.Background()
 	for range 2 {
-		if err := b.Topics.SplitTopic(ctx, "t", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(ctx, "t", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -470,17 +470,17 @@ func TestSplitRespectsMaxRanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Topics.SplitTopic(ctx, "t", nil); status.CodeOf(err) != status.LimitReached {
+	if err := b.Topics.Admin().SplitTopic(ctx, "t", nil); status.CodeOf(err) != status.LimitReached {
 		t.Errorf("split beyond the limit of 3 ranges = %v, want limit_reached", err)
 	}
 	after, err := b.Health.DescribeTopic(ctx, "t")
 	if err != nil || fmt.Sprint(after.Ranges) != fmt.Sprint(before.Ranges) {
 		t.Errorf("rejected split changed the ranges from %v to %v, %v", before.Ranges, after.Ranges, err)
 	}
-	if _, err := b.Topics.AlterTopic(ctx, "t", map[string]string{"max-ranges": "1"}); err != nil {
+	if _, err := b.Topics.Admin().AlterTopic(ctx, "t", map[string]string{"max-ranges": "1"}); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Topics.MergeTopic(ctx, "t"); err != nil || activeRangesOf(t, b, "t") != 2 {
+	if err := b.Topics.Admin().MergeTopic(ctx, "t"); err != nil || activeRangesOf(t, b, "t") != 2 {
 		t.Errorf("a merge above the limit: %v", err)
 	}
 }

@@ -180,7 +180,7 @@ func TestQueuesSurviveAsManyFailuresAsTheirTopic(t *testing.T) {
 				Topic: "t0", Queue: rejected.name, Verdict: quirev1.SettleRequest_VERDICT_REJECT, Receipts: []string{s.claim(0, rejected, 1)[0].Receipt},
 			})
 			s.add("n4", "n5")
-			if _, err := s.brokers["n2"].Topics.AlterTopic(t.Context(), "t0", map[string]string{"replicas": "5"}); err != nil {
+			if _, err := s.brokers["n2"].Topics.Admin().AlterTopic(t.Context(), "t0", map[string]string{"replicas": "5"}); err != nil {
 				t.Fatal(err)
 			}
 			s.pause(10 * time.Second)

@@ -46,7 +46,7 @@ func TestStaleReadIsServedLocally(t *testing.T) {
 				told(fmt.Sprint(true, fmt.Sprint(i), 0))
 			}
 			if i == 4 { // split early, so that no compaction is still in flight at the end
-				if err := b.Topics.SplitTopic(context.Background(), "c", nil); err != nil {
+				if err := b.Topics.Admin().SplitTopic(context.Background(), "c", nil); err != nil {
 					t.Fatal(err)
 				}
 			}

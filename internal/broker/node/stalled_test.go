@@ -89,7 +89,7 @@ func TestDrainWithoutRemainingMajorityReportsStall(t *testing.T) {
 			_, s := nodeOf(t, b, "n1")
 			return slices.ContainsFunc(s.Problems(), stalled)
 		})
-		if _, err := b.Topics.AlterTopic(t.Context(), "t", map[string]string{"replicas": "1"}); err != nil {
+		if _, err := b.Topics.Admin().AlterTopic(t.Context(), "t", map[string]string{"replicas": "1"}); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the node is drained", func() bool {

@@ -130,7 +130,7 @@ func TestOverflowGapCountsUserRecords(t *testing.T) {
 		expectProduce(t, b, "t", sequences(h, n, n), "appended")
 		h.Floor, h.Prev = n, n
 		if n%5 == 0 { // each new segment starts with an internal producer snapshot
-			if err := b.Topics.RestripeTopic(context.Background(), "t"); err != nil {
+			if err := b.Topics.Admin().RestripeTopic(context.Background(), "t"); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -162,7 +162,7 @@ func TestRetentionGapCountsUserRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := b.Topics.AlterTopic(context.Background(), "t", map[string]string{"retention-bytes": "300000"}); err != nil {
+	if _, err := b.Topics.Admin().AlterTopic(context.Background(), "t", map[string]string{"retention-bytes": "300000"}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "retention", func() bool { return describe(t, b, "t").Start > 100 })

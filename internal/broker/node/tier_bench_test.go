@@ -157,7 +157,7 @@ func fillSegments(b *testing.B, broker *node.Broker, topic string) {
 // awaitUploads sets a topic's local-bytes and waits until that has taken effect. It returns the size of the uploaded
 // segments or, if the limit is 1, of the released ones.
 func awaitUploads(b *testing.B, broker *node.Broker, name, localBytes string) (size int) {
-	_, err := broker.Topics.AlterTopic(b.Context(), name, map[string]string{"local-bytes": localBytes})
+	_, err := broker.Topics.Admin().AlterTopic(b.Context(), name, map[string]string{"local-bytes": localBytes})
 	topic, lookupErr := broker.Topics.Lookup(name)
 	if err != nil || lookupErr != nil {
 		b.Fatal(err, lookupErr)

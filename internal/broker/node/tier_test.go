@@ -76,7 +76,7 @@ func (b *tieredBroker) write(segments int) {
 
 func alterT(t *testing.T, b *node.Broker, name, value string) {
 	t.Helper()
-	if _, err := b.Topics.AlterTopic(t.Context(), "t", map[string]string{name: value}); err != nil {
+	if _, err := b.Topics.Admin().AlterTopic(t.Context(), "t", map[string]string{name: value}); err != nil {
 		t.Fatal(err)
 	}
 }

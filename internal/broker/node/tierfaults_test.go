@@ -107,7 +107,7 @@ func TestObjectsAreDeletedOnlyAfterGracePeriod(t *testing.T) {
 		if same(t, got, b.want[10:]); gap.Reason != logreader.GapTrim || gap.Records != 10 {
 			t.Errorf("an old cursor had the gap %+v, want 10 trimmed records", gap)
 		}
-		if err := b.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+		if err := b.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		b.expectNoStrayObjects()
@@ -189,14 +189,14 @@ func TestTopicIsSplitOrDeletedDuringUpload(t *testing.T) {
 		b.injectTier(func(objstore.Op) faultbucket.Fault { return faultbucket.Fault{Delay: 100 * time.Millisecond} })
 		b.write(2)
 		time.Sleep(80 * time.Millisecond)
-		if err := b.Topics.SplitTopic(t.Context(), "t", nil); err != nil {
+		if err := b.Topics.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
 		b.expectStates("ru") // the children's failovers read the parent's last segment
 		b.expectRecords()
 		b.write(1)
 		time.Sleep(80 * time.Millisecond)
-		if err := b.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+		if err := b.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		b.expectNoStrayObjects()
@@ -211,7 +211,7 @@ func TestClonedBrokerStopsDeletionsOnBothSides(t *testing.T) {
 		clone := &tieredBroker{t: t, fs: b.fs.CrashClone(vfs.CrashCloneCfg{}), bucket: b.bucket, want: b.want}
 		time.Sleep(100 * time.Millisecond)
 		clone.restart()
-		if err := b.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+		if err := b.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		clone.write(1)
@@ -238,7 +238,7 @@ func TestInheritedObjectsAreDeletedByNeitherCluster(t *testing.T) {
 			return h
 		}
 		deleteTopic := func(b *tieredBroker) {
-			if err := b.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+			if err := b.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(tierGrace + 3*tierSettle)

@@ -144,7 +144,7 @@ func TestBucketStatusFollowsChangesOfTopics(t *testing.T) {
 		b.expectProblems("bucket_failing", "upload_backlog")
 		b.bucket.Inject(nil)
 		expect(1, true, false)
-		if err := b.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+		if err := b.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		expect(0, false, false)

@@ -76,7 +76,7 @@ func checkTrimOfReshapedTopic(t *testing.T, rng *rand.Rand) {
 	}
 	trimBefore(t, b, topicEnd)
 	time.Sleep(time.Second)
-	if d, err := b.Topics.DescribeTopic(t.Context(), "t"); err != nil || d.Records() != 0 ||
+	if d, err := b.Topics.Admin().DescribeTopic(t.Context(), "t"); err != nil || d.Records() != 0 ||
 		slices.ContainsFunc(d.Ranges, func(r topics.RangeDescription) bool { return len(r.Segments) > 0 && r.Segments[0].Start < r.Start }) {
 		t.Errorf("records or segments are left after a trim of everything: %+v, %v", d.Ranges, err)
 	}

@@ -25,7 +25,7 @@ func TestOnlyRetiredSegmentsAreDeleted(t *testing.T) {
 		}
 
 		c.start(0)
-		if err := m.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+		if err := m.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		tasks.Pause(t.Context(), time.Minute)
@@ -49,7 +49,7 @@ func TestSegmentCreatedAfterItsDeletionIsRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := topic.Info().Ranges[0]
-		if err := m.Topics.DeleteTopic(t.Context(), "t"); err != nil {
+		if err := m.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		tasks.Pause(t.Context(), time.Second)

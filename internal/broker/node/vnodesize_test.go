@@ -18,7 +18,7 @@ func sealSegments(t *testing.T, b *node.Broker, topic string, n int) (records in
 	t.Helper()
 	for ; len(describe(t, b, topic).Segments) <= n; records++ {
 		produceAll(t, b, topic, []string{"v"})
-		if err := b.Topics.RestripeTopic(t.Context(), topic); err != nil {
+		if err := b.Topics.Admin().RestripeTopic(t.Context(), topic); err != nil {
 			t.Fatal(err)
 		}
 	}

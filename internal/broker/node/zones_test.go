@@ -58,9 +58,9 @@ func TestTopicsRespectZoneSpread(t *testing.T) {
 		}
 		eventually(t, "a zone is missing", func() bool { return unhealthy("hard").Zones == 2 })
 		for i, change := range []func(topic string) error{
-			func(topic string) error { return b.Topics.RestripeTopic(t.Context(), topic) },
-			func(topic string) error { return b.Topics.SplitTopic(t.Context(), topic, nil) },
-			func(topic string) error { return b.Topics.MergeTopic(t.Context(), topic) },
+			func(topic string) error { return b.Topics.Admin().RestripeTopic(t.Context(), topic) },
+			func(topic string) error { return b.Topics.Admin().SplitTopic(t.Context(), topic, nil) },
+			func(topic string) error { return b.Topics.Admin().MergeTopic(t.Context(), topic) },
 		} {
 			for _, topic := range []string{"hard", "soft"} {
 				if err := change(topic); err != nil {

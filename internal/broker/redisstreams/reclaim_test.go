@@ -38,7 +38,7 @@ func addEntryOf(bytes int) func(*Txn) {
 
 func alter(t *testing.T, s *Store, setting, value string) {
 	t.Helper()
-	if _, err := s.broker.(*LocalBroker).Topics.AlterTopic(t.Context(), topic, map[string]string{setting: value}); err != nil {
+	if _, err := s.broker.(*LocalBroker).Topics.Admin().AlterTopic(t.Context(), topic, map[string]string{setting: value}); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -45,21 +45,21 @@ type Tenants struct {
 // New returns the Tenants of a broker.
 func New(cfg Config) *Tenants { return &Tenants{cfg: cfg} }
 
-// CreateTopic extends topics.Manager.CreateTopic to fail with tenant_not_found if the topic's tenant does not
+// CreateTopic extends topics.Admin.CreateTopic to fail with tenant_not_found if the topic's tenant does not
 // exist.
 func (tn *Tenants) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error) {
 	if err := tn.checkTenantOf(ctx, name); err != nil {
 		return topics.TopicInfo{}, err
 	}
-	return tn.cfg.Topics.CreateTopic(ctx, name, typ, settings)
+	return tn.cfg.Topics.Admin().CreateTopic(ctx, name, typ, settings)
 }
 
-// CreateRestoredTopic extends topics.Manager.CreateRestoredTopic as CreateTopic does.
+// CreateRestoredTopic extends topics.Admin.CreateRestoredTopic as CreateTopic does.
 func (tn *Tenants) CreateRestoredTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error) {
 	if err := tn.checkTenantOf(ctx, name); err != nil {
 		return topics.TopicInfo{}, err
 	}
-	return tn.cfg.Topics.CreateRestoredTopic(ctx, name, typ, settings)
+	return tn.cfg.Topics.Admin().CreateRestoredTopic(ctx, name, typ, settings)
 }
 
 func (tn *Tenants) checkTenantOf(ctx context.Context, topic string) error {

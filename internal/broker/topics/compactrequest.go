@@ -115,8 +115,8 @@ func (c *rangeCompaction) handleRequest(ctx context.Context, q *peerpb.CompactRe
 // CompactTopic starts a compaction of a cache or counter, however little space it would reclaim. It leaves the
 // segments that compact-after or retention-hold-bytes keeps. The errors are
 // topic_not_found, wrong_topic_type and unavailable.
-func (b *Manager) CompactTopic(ctx context.Context, name string) error {
-	t, err := b.Lookup(name)
+func (a *Admin) CompactTopic(ctx context.Context, name string) error {
+	t, err := a.b.Lookup(name)
 	if err != nil {
 		return err
 	}

@@ -17,11 +17,17 @@ import (
 // This file validates the effects (the writes) of transactions, and delivers the effects of committed transactions to
 // their target ranges.
 
-// BindEffects validates the effects of a transaction and sets their topic IDs. It checks everything that could make
+// Effects validates and applies the writes of transactions. It is safe for concurrent use.
+type Effects struct{ b *Manager }
+
+// Effects returns the applier of transactions' writes to the broker's topics.
+func (b *Manager) Effects() *Effects { return &Effects{b} }
+
+// Bind validates the effects of a transaction and sets their topic IDs. It checks everything that could make
 // a range reject them, because nothing can be rejected once the transaction is committed (T2). It does not check
 // permissions or quotas. It may block to sync or change the catalog.
-func (b *Manager) BindEffects(effects []outbox.Effect) error {
-	if err := b.RequireFeature(feature.Transactions, "a transaction"); err != nil {
+func (x *Effects) Bind(effects []outbox.Effect) error {
+	if err := x.b.RequireFeature(feature.Transactions, "a transaction"); err != nil {
 		return err
 	}
 	if err := outbox.Check(effects); err != nil {
@@ -33,7 +39,7 @@ func (b *Manager) BindEffects(effects []outbox.Effect) error {
 		e := &effects[i]
 		info := bound[e.Topic.Name]
 		if info == nil {
-			t, err := b.Lookup(e.Topic.Name)
+			t, err := x.b.Lookup(e.Topic.Name)
 			if err != nil {
 				return outbox.EffectError(i, e, err)
 			}
@@ -42,7 +48,7 @@ func (b *Manager) BindEffects(effects []outbox.Effect) error {
 		}
 		err := leader.CheckEffect(info, e)
 		if err == nil && e.Kind != outbox.Append && info.Type == catalog.Log {
-			needs, err = feature.LogKeys, b.CheckLogKeyWrites(info)
+			needs, err = feature.LogKeys, x.b.CheckLogKeyWrites(info)
 		}
 		if err != nil {
 			return outbox.EffectError(i, e, err)
@@ -56,20 +62,20 @@ func (b *Manager) BindEffects(effects []outbox.Effect) error {
 			return err
 		}
 	}
-	return b.pinTransactionLevel(needs)
+	return x.pinTransactionLevel(needs)
 }
 
 // pinTransactionLevel locks older nodes out of the cluster before its first transaction (T15). Such nodes would ignore
 // unfinished outbox entries, and omit the record of applied effects from their snapshots. Nodes without
 // feature.LogKeys could never apply a committed put or delete to a log.
-func (b *Manager) pinTransactionLevel(needs feature.Feature) error {
+func (x *Effects) pinTransactionLevel(needs feature.Feature) error {
 	var pinned feature.Level
-	if b.control.View(func(c *catalog.Catalog) { pinned = c.Root().PinnedLevel() }); pinned.Has(needs) {
+	if x.b.control.View(func(c *catalog.Catalog) { pinned = c.Root().PinnedLevel() }); pinned.Has(needs) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(b.ctx, leader.AppendTimeout)
+	ctx, cancel := context.WithTimeout(x.b.ctx, leader.AppendTimeout)
 	defer cancel()
-	_, err := b.Propose(ctx, catalog.PinLevel{Level: needs.Level()})
+	_, err := x.b.Propose(ctx, catalog.PinLevel{Level: needs.Level()})
 	if err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied {
 		// The outcome of PinLevel is unknown, but the transaction itself has certainly had no effect.
 		return status.New(status.Unavailable, "cannot enable transactions in the catalog: %s", err.Error())
@@ -81,7 +87,8 @@ func (b *Manager) pinTransactionLevel(needs feature.Feature) error {
 // called exactly once, possibly before Deliver returns, and must not block. After an error any of the effects may
 // have been applied, and the delivery can be repeated. The error is topic_not_found only if an up-to-date catalog
 // shows that the topic was deleted (T10).
-func (b *Manager) Deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) {
+func (x *Effects) Deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) {
+	b := x.b
 	b.mu.RLock()
 	t := b.topics[d.Topic.ID]
 	b.mu.RUnlock()
@@ -90,7 +97,7 @@ func (b *Manager) Deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) 
 		return
 	}
 	b.SpawnOr(func() {
-		t, err := b.findTarget(d.Topic)
+		t, err := x.findTarget(d.Topic)
 		if err != nil {
 			done(outbox.Receipt{}, err)
 			return
@@ -101,7 +108,8 @@ func (b *Manager) Deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) 
 
 // findTarget returns the topic that effects were bound to. It syncs the catalog first, because the local one may
 // still have an earlier topic of the same name.
-func (b *Manager) findTarget(target outbox.Target) (*Topic, error) {
+func (x *Effects) findTarget(target outbox.Target) (*Topic, error) {
+	b := x.b
 	name, err := catalog.ParseName(target.Name)
 	if err != nil {
 		return nil, err

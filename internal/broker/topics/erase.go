@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// This file removes the obsolete records of caches and counters for package erasure. See leader.leader.PlanErasure.
+// This file removes the obsolete records of caches and counters for package erasure. See leader.Leader.PlanErasure.
 
 // erasureResultLifetime is how long a failure of an erasure, or a hold, is reported before the range checks again.
 const erasureResultLifetime = 30 * time.Second

@@ -16,7 +16,7 @@ import (
 // An idle range is maintained once, and then only when something changes or becomes due.
 func TestIdleRangeSkipsMaintenance(t *testing.T) {
 	b := newManager(t)
-	if _, err := b.CreateTopic(context.Background(), "t", catalog.Log, map[string]string{"segment-age": "1h"}); err != nil {
+	if _, err := b.Admin().CreateTopic(context.Background(), "t", catalog.Log, map[string]string{"segment-age": "1h"}); err != nil {
 		t.Fatal(err)
 	}
 	topic, err := b.Lookup("t")
@@ -56,7 +56,7 @@ func TestIdleRangeSkipsMaintenance(t *testing.T) {
 	}
 	produce()
 	maintained("after another one")
-	if _, err := b.AlterTopic(context.Background(), "t", map[string]string{"segment-age": "1m"}); err != nil {
+	if _, err := b.Admin().AlterTopic(context.Background(), "t", map[string]string{"segment-age": "1m"}); err != nil {
 		t.Fatal(err)
 	}
 	maintained("with other settings")

@@ -27,7 +27,7 @@ func TestTopicIsVisitedOnlyWhenDue(t *testing.T) {
 			}
 			return visits
 		}
-		if _, err := b.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"retention-age": "20m"}); err != nil {
+		if _, err := b.Admin().CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"retention-age": "20m"}); err != nil {
 			t.Fatal(err)
 		}
 		topic, err := b.Lookup("t")
@@ -63,7 +63,7 @@ func TestTopicIsVisitedOnlyWhenDue(t *testing.T) {
 		}
 
 		m.schedule(topic, never-1, 0)
-		if err := b.DeleteTopic(t.Context(), "t"); err != nil {
+		if err := b.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		if run(2); len(m.deadlines) > 0 || run(10) > 0 {

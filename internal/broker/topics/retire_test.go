@@ -16,7 +16,7 @@ func TestSplitAndDeletedRangesAreRetired(t *testing.T) {
 		flagged, _ := retired.Load(r)
 		return flagged == true
 	}
-	if _, err := b.CreateTopic(t.Context(), "t", catalog.Log, nil); err != nil {
+	if _, err := b.Admin().CreateTopic(t.Context(), "t", catalog.Log, nil); err != nil {
 		t.Fatal(err)
 	}
 	topic, err := b.Lookup("t")
@@ -24,14 +24,14 @@ func TestSplitAndDeletedRangesAreRetired(t *testing.T) {
 		t.Fatal(err)
 	}
 	parent := topic.ActiveRanges()[0]
-	if err := b.SplitTopic(t.Context(), "t", nil); err != nil {
+	if err := b.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 		t.Fatal(err)
 	}
 	children := topic.ActiveRanges()
 	if !isRetired(parent) || slices.ContainsFunc(children, (*Range).Retired) {
 		t.Fatal("a split must retire the parent, and only the parent")
 	}
-	if err := b.DeleteTopic(t.Context(), "t"); err != nil {
+	if err := b.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
 	if !isRetired(children[0]) || !isRetired(children[1]) {

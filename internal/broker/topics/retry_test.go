@@ -16,7 +16,7 @@ func TestAppendRetriedAtServingLeaderIsCommitted(t *testing.T) {
 		b := newManager(t)
 		name, err := catalog.ParseName("orders")
 		if err == nil {
-			_, err = b.Create(t.Context(), name, catalog.Log, nil)
+			_, err = b.Admin().Create(t.Context(), name, catalog.Log, nil)
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -25,8 +25,8 @@ import (
 // Appends in flight move to the new ranges, and readers continue there once they have finished the old range.
 // The errors are topic_not_found, invalid_argument if the range cannot be split at that position,
 // limit_reached, disk_full, and unavailable if the ranges keep changing.
-func (b *Manager) SplitTopic(ctx context.Context, name string, key []byte) error {
-	t, err := b.Lookup(name)
+func (a *Admin) SplitTopic(ctx context.Context, name string, key []byte) error {
+	t, err := a.b.Lookup(name)
 	if err != nil {
 		return err
 	}
@@ -79,8 +79,8 @@ func (t *Topic) splitAt(ctx context.Context, where func(*topicState) (*Range, id
 
 // MergeTopic merges the two adjacent ranges of a topic that have the smallest combined size. It returns the
 // same errors as SplitTopic.
-func (b *Manager) MergeTopic(ctx context.Context, name string) error {
-	t, err := b.Lookup(name)
+func (a *Admin) MergeTopic(ctx context.Context, name string) error {
+	t, err := a.b.Lookup(name)
 	if err != nil {
 		return err
 	}
@@ -116,8 +116,8 @@ func (t *Topic) mergePair(ctx context.Context, pair func(*topicState) []*Range) 
 
 // RestripeTopic rolls the open segment of every active range, so that new records go to the stores chosen by
 // the current placement. Appends in flight wait for the roll. It returns the same errors as SplitTopic.
-func (b *Manager) RestripeTopic(ctx context.Context, name string) error {
-	t, err := b.Lookup(name)
+func (a *Admin) RestripeTopic(ctx context.Context, name string) error {
+	t, err := a.b.Lookup(name)
 	if err != nil {
 		return err
 	}

@@ -1,15 +1,10 @@
 package topics
 
 import (
-	"cmp"
 	"context"
-	"encoding/binary"
-	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -125,141 +120,6 @@ func (t *Topic) describe() TopicInfo {
 	}
 }
 
-// CreateTopic creates a topic. Omitted settings get their defaults. The errors are invalid_name,
-// invalid_argument, topic_exists, not_supported if the cluster cannot provide the type or settings,
-// limit_reached and disk_full.
-func (b *Manager) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
-	n, err := catalog.ParseName(name)
-	if err != nil {
-		return TopicInfo{}, err
-	}
-	return b.Create(ctx, n, typ, settings)
-}
-
-// CreateRestoredTopic is like CreateTopic for a topic that will receive the data of a backup. Its epochs start after a
-// random jump, so that it does not issue the key versions of its original or of another restore.
-func (b *Manager) CreateRestoredTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
-	n, err := catalog.ParseName(name)
-	if err != nil {
-		return TopicInfo{}, err
-	}
-	var jump ident.Epoch
-	if b.Level().Has(feature.RestoredIDs) {
-		jump = catalog.EpochJump(ident.NewIncarnation())
-	}
-	return b.create(ctx, n, typ, settings, jump)
-}
-
-// Create is like CreateTopic for a parsed name, and can also create internal topics.
-func (b *Manager) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
-	return b.create(ctx, n, typ, settings, 0)
-}
-
-func (b *Manager) create(ctx context.Context, n catalog.Name, typ catalog.TopicType, settings map[string]string, jump ident.Epoch) (TopicInfo, error) {
-	parsed, err := catalog.ParseSettings(settings)
-	if err != nil {
-		return TopicInfo{}, err
-	}
-	if err := cmp.Or(b.validateSettings(typ, parsed), b.validateReplicas(parsed.Replicas)); err != nil {
-		return TopicInfo{}, err
-	}
-	cmd := catalog.CreateTopic{
-		ID: ident.NewIncarnation(), Name: n, Type: typ, Settings: parsed, Created: b.clock.Timestamp(), Owner: b.owner,
-		OwnEpochs: b.Level().Has(feature.TopicEpochs), SkippedEpochs: jump, AnyNamespace: !n.InDefault() && b.Level().Has(feature.Tenants),
-	}
-	nodes, key := b.Nodes(), binary.LittleEndian.Uint64(cmd.ID[:])
-	cmd.Owner = b.members.FirstOwner(nodes, b.owner, key)
-	cmd.Replicas = b.members.Place(nodes, &catalog.Topic{ID: cmd.ID, Type: typ, Settings: parsed}, 0, key, 0, cmd.Owner.Store)
-	topics := 0
-	b.control.View(func(s *catalog.Catalog) { cmd.Deletions, topics = s.Of(n).Deletions(), s.Len() })
-	if topics >= b.cfg.MaxTopics {
-		b.metrics.Limit("topics")
-		return TopicInfo{}, status.NewPermanent(status.LimitReached,
-			"topic limit reached (%d topics): delete unused topics first", topics)
-	}
-	res, err := b.Propose(ctx, cmd)
-	if err != nil {
-		return TopicInfo{}, err
-	}
-	t, _ := b.getOrAddTopic(res.Topic)
-	return t.describe(), nil
-}
-
-// validateSettings rejects settings that the cluster cannot provide or that are invalid for the topic's type.
-func (b *Manager) validateSettings(typ catalog.TopicType, s catalog.Settings) error {
-	if err := b.validateTiering(s); err != nil {
-		return err
-	}
-	if err := b.RequireFeature(s.Needs(), "setting duplicate-window, split-rate, split-bytes, compact-after or when-full"); err != nil {
-		return err
-	}
-	return s.CheckFor(typ)
-}
-
-// validateReplicas rejects a replica count of which the cluster's nodes are not a majority. Removed nodes do not count.
-func (b *Manager) validateReplicas(replicas uint8) error {
-	nodes := max(len(slices.DeleteFunc(slices.Clone(b.Nodes()), func(n *catalog.Node) bool { return n.Lost })), 1)
-	return catalog.CheckReplicas(replicas, nodes)
-}
-
-// DescribeTopic returns the operator's view of a topic. If a leader is unreachable, it uses the last known high
-// watermark.
-func (b *Manager) DescribeTopic(ctx context.Context, name string) (TopicDescription, error) {
-	t, err := b.Lookup(name)
-	if err != nil {
-		return TopicDescription{}, err
-	}
-	if err := t.reads().SyncWatermarks(ctx); err != nil {
-		b.log.Warn("failed to sync high watermarks, topic description may be stale", "topic", t.name, "err", err)
-	}
-	d := TopicDescription{TopicInfo: t.describe(), Ranges: t.describeRanges()}
-	d.Keys = t.keyUsage(ctx, d.Bytes())
-	return d, nil
-}
-
-// AlterTopic changes the settings that are named. A changed fsync policy
-// applies from the next segment, which is opened at once.
-func (b *Manager) AlterTopic(ctx context.Context, name string, changes map[string]string) (TopicInfo, error) {
-	if len(changes) == 0 {
-		return TopicInfo{}, status.New(status.InvalidArgument, "no settings to change were specified")
-	}
-	// The command conflicts if the topic changes after it was read. Read it again and retry.
-	const attempts = 10
-	var err error
-	for range attempts {
-		var t *Topic
-		if t, err = b.Lookup(name); err != nil {
-			return TopicInfo{}, err
-		}
-		info := t.Info()
-		var settings catalog.Settings
-		if settings, err = info.Settings.With(changes); err != nil {
-			return TopicInfo{}, err
-		}
-		if err = b.validateSettings(info.Type, settings); err == nil && settings.Replicas != info.Settings.Replicas {
-			err = b.validateReplicas(settings.Replicas)
-		}
-		if err != nil {
-			return TopicInfo{}, err
-		}
-		if settings == info.Settings {
-			return t.describe(), nil
-		}
-		_, err = b.Propose(ctx, catalog.AlterTopic{
-			Topic: info.ID, Version: info.Version, Token: ident.NewIncarnation(), Settings: settings,
-		})
-		if err == nil {
-			t.onTopicChanged()
-			return t.describe(), nil
-		}
-		if !errors.Is(err, catalog.ErrConflict) {
-			return TopicInfo{}, err
-		}
-		t.Refresh()
-	}
-	return TopicInfo{}, status.New(status.Overloaded, "too many concurrent changes to topic %q: %w", name, err)
-}
-
 // Refresh reloads the topic from the local catalog and reports whether it changed. After a split or merge, it
 // also moves state and queued appends to the new ranges. The caller must not hold a range lock.
 //
@@ -309,23 +169,6 @@ func (t *Topic) onTopicChanged() {
 		r.onSettingsChanged()
 	}
 	t.b.scheduler.due.add(t)
-}
-
-// DeleteTopic deletes a topic and all its records.
-func (b *Manager) DeleteTopic(ctx context.Context, name string) error {
-	t, err := b.Lookup(name)
-	if err != nil {
-		return err
-	}
-	cmd := catalog.DeleteTopic{Topic: t.id, Deleted: b.clock.Timestamp()}
-	if b.Level().Has(feature.TombstoneExpiry) {
-		cmd.TombstoneSeconds = uint32(catalog.TombstoneLifetime.Seconds())
-	}
-	if _, err := b.Propose(ctx, cmd); err != nil {
-		return err
-	}
-	b.markDeleted(t)
-	return nil
 }
 
 // ChangesSince returns the topics that have changed in the local catalog; see controlplane.Control.ChangesSince.

@@ -23,7 +23,7 @@ func NodeBackend(b *node.Broker) Backend {
 		Keys:         b.Keys,
 		Coordinator:  b.Coordinator,
 		Tenants:      b.Tenants,
-		Topics:       b.Topics,
+		Topics:       b.Topics.Admin(),
 		Health:       b.Health,
 		Nodes:        b.Nodes,
 		Vnodes:       b.Vnodes,

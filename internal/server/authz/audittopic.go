@@ -132,7 +132,7 @@ func openAuditTopic(ctx context.Context, b *node.Broker) (*topics.Topic, error) 
 	if t, err := b.Topics.LookupName(name); status.CodeOf(err) != status.TopicNotFound {
 		return t, err
 	}
-	_, err := b.Topics.Create(ctx, name, catalog.Log, map[string]string{"retention-bytes": "128MiB", "segment-bytes": "8MiB"})
+	_, err := b.Topics.Admin().Create(ctx, name, catalog.Log, map[string]string{"retention-bytes": "128MiB", "segment-bytes": "8MiB"})
 	if err != nil && status.CodeOf(err) != status.TopicExists {
 		return nil, err
 	}

@@ -170,7 +170,7 @@ func TestMultiTopicSSEResumesEachTopic(t *testing.T) {
 func TestSSEReportsTopicDeletion(t *testing.T) {
 	s := open(t)
 	l := s.listen("/v1/topics/log/records?from=end")
-	if err := s.broker.Topics.DeleteTopic(t.Context(), "log"); err != nil {
+	if err := s.broker.Topics.Admin().DeleteTopic(t.Context(), "log"); err != nil {
 		t.Fatal(err)
 	}
 	e, _ := l.next()
@@ -188,7 +188,7 @@ func TestSSEReportsTopicDeletion(t *testing.T) {
 func (s *site) deletedTopicCursor() string {
 	s.create("short", catalog.Log, nil)
 	cursor := s.must("GET", "/v1/topics/short/records", "").Header.Get("Quire-Cursor")
-	if err := s.broker.Topics.DeleteTopic(s.t.Context(), "short"); err != nil {
+	if err := s.broker.Topics.Admin().DeleteTopic(s.t.Context(), "short"); err != nil {
 		s.t.Fatal(err)
 	}
 	return cursor

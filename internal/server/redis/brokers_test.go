@@ -86,7 +86,7 @@ func TestGroupIsCheckpointedWithinRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := openBroker(t)
 		c := newServer(t, Config{Service: serviceOf(broker)})
-		if _, err := broker.node.Topics.AlterTopic(t.Context(), api.RedisStreamTopic, map[string]string{"retention-bytes": "1MiB", "retention-age": "4m"}); err != nil {
+		if _, err := broker.node.Topics.Admin().AlterTopic(t.Context(), api.RedisStreamTopic, map[string]string{"retention-bytes": "1MiB", "retention-age": "4m"}); err != nil {
 			t.Fatal(err)
 		}
 		c.fill()

@@ -24,7 +24,7 @@ func countCalls(b *faultyBroker, f func()) (calls int) {
 
 func recreateTopic(t *testing.T, b *testBroker, s *Server, topic string) {
 	t.Helper()
-	if err := b.node.Topics.DeleteTopic(t.Context(), topic); err != nil {
+	if err := b.node.Topics.Admin().DeleteTopic(t.Context(), topic); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.store.CreateTopics(t.Context()); err != nil {
@@ -109,7 +109,7 @@ func TestBlockedReadReportsDeletedTopic(t *testing.T) {
 		reader := newServer(t, Config{Service: serviceOf(broker)})
 		reader.send("xread block 0 streams s $")
 		synctest.Wait()
-		if err := broker.node.Topics.DeleteTopic(t.Context(), api.RedisStreamTopic); err != nil {
+		if err := broker.node.Topics.Admin().DeleteTopic(t.Context(), api.RedisStreamTopic); err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()

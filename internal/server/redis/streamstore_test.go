@@ -87,14 +87,14 @@ func TestTrimmedEntriesFreeDiskSpace(t *testing.T) {
 		stale, _ := newFaultyServer(t, broker) // also reclaims, at the same moments
 		describe := fillIdle(t, broker, c)
 		describe(stale)
-		if _, err := broker.node.Topics.AlterTopic(t.Context(), api.RedisStreamTopic, map[string]string{"max-ranges": "4"}); err != nil {
+		if _, err := broker.node.Topics.Admin().AlterTopic(t.Context(), api.RedisStreamTopic, map[string]string{"max-ranges": "4"}); err != nil {
 			t.Fatal(err)
 		}
 		c.expect("xack s g 1-1", "1") // only in the trimmed part of the log
 		want := describe(c)
 		for round := range 2 {
 			c.churn("capped", 100)
-			if err := broker.node.Topics.SplitTopic(t.Context(), api.RedisStreamTopic, []byte{"sx"[round]}); err != nil {
+			if err := broker.node.Topics.Admin().SplitTopic(t.Context(), api.RedisStreamTopic, []byte{"sx"[round]}); err != nil {
 				t.Fatal(err)
 			}
 			c.churn("gone", 20)
@@ -263,7 +263,7 @@ func TestIdleGroupsSurviveRetention(t *testing.T) {
 		c := newServer(t, Config{Service: serviceOf(broker)})
 		c.fill()
 		settings := map[string]string{"retention-bytes": "128KiB", "segment-bytes": "64KiB"}
-		if _, err := broker.node.Topics.AlterTopic(t.Context(), api.RedisStreamTopic, settings); err != nil {
+		if _, err := broker.node.Topics.Admin().AlterTopic(t.Context(), api.RedisStreamTopic, settings); err != nil {
 			t.Fatal(err)
 		}
 		for range 2 {

@@ -50,7 +50,7 @@ func TestWatchNoticesEveryChange(t *testing.T) {
 		broker := openBroker(t)
 		c, other := newServer(t, Config{Service: serviceOf(broker)}), newServer(t, Config{Service: serviceOf(broker)})
 		compact := func() {
-			if err := broker.node.Topics.CompactTopic(t.Context(), api.RedisStringTopic); err != nil {
+			if err := broker.node.Topics.Admin().CompactTopic(t.Context(), api.RedisStringTopic); err != nil {
 				t.Fatal(err)
 			}
 			tasks.Pause(t.Context(), time.Hour)
@@ -196,7 +196,7 @@ func TestSeveralRangesRejectSeveralKeys(t *testing.T) {
 		broker := openBroker(t)
 		c := newServer(t, Config{Service: serviceOf(broker)})
 		alter := func(ranges string) {
-			if _, err := broker.node.Topics.AlterTopic(t.Context(), api.RedisStringTopic, map[string]string{"max-ranges": ranges}); err != nil {
+			if _, err := broker.node.Topics.Admin().AlterTopic(t.Context(), api.RedisStringTopic, map[string]string{"max-ranges": ranges}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -214,7 +214,7 @@ func TestSeveralRangesRejectSeveralKeys(t *testing.T) {
 		}
 		alter("4")
 		check()
-		if err := broker.node.Topics.SplitTopic(t.Context(), api.RedisStringTopic, nil); err != nil {
+		if err := broker.node.Topics.Admin().SplitTopic(t.Context(), api.RedisStringTopic, nil); err != nil {
 			t.Fatal(err)
 		}
 		check()

@@ -1,0 +1,186 @@
+package topics
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
+)
+
+// Admin creates, alters, describes and deletes topics, and starts the splits, merges and compactions that an operator asks
+// for. It is safe for concurrent use.
+type Admin struct{ b *Manager }
+
+// Admin returns the administration of the broker's topics.
+func (b *Manager) Admin() *Admin { return &Admin{b} }
+
+// CreateTopic creates a topic. Omitted settings get their defaults. The errors are invalid_name,
+// invalid_argument, topic_exists, not_supported if the cluster cannot provide the type or settings,
+// limit_reached and disk_full.
+func (a *Admin) CreateTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
+	n, err := catalog.ParseName(name)
+	if err != nil {
+		return TopicInfo{}, err
+	}
+	return a.Create(ctx, n, typ, settings)
+}
+
+// CreateRestoredTopic is like CreateTopic for a topic that will receive the data of a backup. Its epochs start after a
+// random jump, so that it does not issue the key versions of its original or of another restore.
+func (a *Admin) CreateRestoredTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
+	n, err := catalog.ParseName(name)
+	if err != nil {
+		return TopicInfo{}, err
+	}
+	var jump ident.Epoch
+	if a.b.Level().Has(feature.RestoredIDs) {
+		jump = catalog.EpochJump(ident.NewIncarnation())
+	}
+	return a.create(ctx, n, typ, settings, jump)
+}
+
+// Create is like CreateTopic for a parsed name, and can also create internal topics.
+func (a *Admin) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
+	return a.create(ctx, n, typ, settings, 0)
+}
+
+func (a *Admin) create(ctx context.Context, n catalog.Name, typ catalog.TopicType, settings map[string]string, jump ident.Epoch) (TopicInfo, error) {
+	b := a.b
+	parsed, err := catalog.ParseSettings(settings)
+	if err != nil {
+		return TopicInfo{}, err
+	}
+	if err := cmp.Or(a.validateSettings(typ, parsed), a.validateReplicas(parsed.Replicas)); err != nil {
+		return TopicInfo{}, err
+	}
+	cmd := catalog.CreateTopic{
+		ID: ident.NewIncarnation(), Name: n, Type: typ, Settings: parsed, Created: b.clock.Timestamp(), Owner: b.owner,
+		OwnEpochs: b.Level().Has(feature.TopicEpochs), SkippedEpochs: jump, AnyNamespace: !n.InDefault() && b.Level().Has(feature.Tenants),
+	}
+	nodes, key := b.Nodes(), binary.LittleEndian.Uint64(cmd.ID[:])
+	cmd.Owner = b.members.FirstOwner(nodes, b.owner, key)
+	cmd.Replicas = b.members.Place(nodes, &catalog.Topic{ID: cmd.ID, Type: typ, Settings: parsed}, 0, key, 0, cmd.Owner.Store)
+	topics := 0
+	b.control.View(func(s *catalog.Catalog) { cmd.Deletions, topics = s.Of(n).Deletions(), s.Len() })
+	if topics >= b.cfg.MaxTopics {
+		b.metrics.Limit("topics")
+		return TopicInfo{}, status.NewPermanent(status.LimitReached,
+			"topic limit reached (%d topics): delete unused topics first", topics)
+	}
+	res, err := b.Propose(ctx, cmd)
+	if err != nil {
+		return TopicInfo{}, err
+	}
+	t, _ := b.getOrAddTopic(res.Topic)
+	return t.describe(), nil
+}
+
+// validateSettings rejects settings that the cluster cannot provide or that are invalid for the topic's type.
+func (a *Admin) validateSettings(typ catalog.TopicType, s catalog.Settings) error {
+	if err := a.validateTiering(s); err != nil {
+		return err
+	}
+	if err := a.b.RequireFeature(s.Needs(), "setting duplicate-window, split-rate, split-bytes, compact-after or when-full"); err != nil {
+		return err
+	}
+	return s.CheckFor(typ)
+}
+
+// validateReplicas rejects a replica count of which the cluster's nodes are not a majority. Removed nodes do not count.
+func (a *Admin) validateReplicas(replicas uint8) error {
+	nodes := max(len(slices.DeleteFunc(slices.Clone(a.b.Nodes()), func(n *catalog.Node) bool { return n.Lost })), 1)
+	return catalog.CheckReplicas(replicas, nodes)
+}
+
+// validateTiering rejects local limits that this cluster cannot enforce.
+func (a *Admin) validateTiering(s catalog.Settings) error {
+	if !s.Tiered() {
+		return nil
+	}
+	if err := s.CheckBucket(a.b.maps.HasBucket()); err != nil {
+		return err
+	}
+	return a.b.RequireFeature(feature.Tiering, "setting local-age or local-bytes")
+}
+
+// DescribeTopic returns the operator's view of a topic. If a leader is unreachable, it uses the last known high
+// watermark.
+func (a *Admin) DescribeTopic(ctx context.Context, name string) (TopicDescription, error) {
+	t, err := a.b.Lookup(name)
+	if err != nil {
+		return TopicDescription{}, err
+	}
+	if err := t.reads().SyncWatermarks(ctx); err != nil {
+		a.b.log.Warn("failed to sync high watermarks, topic description may be stale", "topic", t.name, "err", err)
+	}
+	d := TopicDescription{TopicInfo: t.describe(), Ranges: t.describeRanges()}
+	d.Keys = t.keyUsage(ctx, d.Bytes())
+	return d, nil
+}
+
+// AlterTopic changes the settings that are named. A changed fsync policy
+// applies from the next segment, which is opened at once.
+func (a *Admin) AlterTopic(ctx context.Context, name string, changes map[string]string) (TopicInfo, error) {
+	if len(changes) == 0 {
+		return TopicInfo{}, status.New(status.InvalidArgument, "no settings to change were specified")
+	}
+	// The command conflicts if the topic changes after it was read. Read it again and retry.
+	const attempts = 10
+	var err error
+	for range attempts {
+		var t *Topic
+		if t, err = a.b.Lookup(name); err != nil {
+			return TopicInfo{}, err
+		}
+		info := t.Info()
+		var settings catalog.Settings
+		if settings, err = info.Settings.With(changes); err != nil {
+			return TopicInfo{}, err
+		}
+		if err = a.validateSettings(info.Type, settings); err == nil && settings.Replicas != info.Settings.Replicas {
+			err = a.validateReplicas(settings.Replicas)
+		}
+		if err != nil {
+			return TopicInfo{}, err
+		}
+		if settings == info.Settings {
+			return t.describe(), nil
+		}
+		_, err = a.b.Propose(ctx, catalog.AlterTopic{
+			Topic: info.ID, Version: info.Version, Token: ident.NewIncarnation(), Settings: settings,
+		})
+		if err == nil {
+			t.onTopicChanged()
+			return t.describe(), nil
+		}
+		if !errors.Is(err, catalog.ErrConflict) {
+			return TopicInfo{}, err
+		}
+		t.Refresh()
+	}
+	return TopicInfo{}, status.New(status.Overloaded, "too many concurrent changes to topic %q: %w", name, err)
+}
+
+// DeleteTopic deletes a topic and all its records.
+func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
+	b := a.b
+	t, err := b.Lookup(name)
+	if err != nil {
+		return err
+	}
+	cmd := catalog.DeleteTopic{Topic: t.id, Deleted: b.clock.Timestamp()}
+	if b.Level().Has(feature.TombstoneExpiry) {
+		cmd.TombstoneSeconds = uint32(catalog.TombstoneLifetime.Seconds())
+	}
+	if _, err := b.Propose(ctx, cmd); err != nil {
+		return err
+	}
+	b.markDeleted(t)
+	return nil
+}
