@@ -7,8 +7,8 @@
 //
 // Manager, Topic and Range route appends and give access to their parts. Each other job has a type that owns its state:
 //
-//   - Per broker: [Sessions], peerServer, cutHolds, and one type for each background loop (scheduler, retryTimer,
-//     placer, catalogWatcher and diskGuard, and packages deleter and savedcommits).
+//   - Per broker: [Admin], [Sessions], [Effects], peerServer, cutHolds, and one type for each background loop
+//     (scheduler, retryTimer, placer, catalogWatcher and diskGuard, and packages deleter and savedcommits).
 //   - Per topic: retention, segmentAges and topicReads.
 //   - Per range: highWatermark, leaderWatcher, followerIndex, rangeMemory, rangeMaintenance, rangePlacement,
 //     rangeCompaction and rangeErasure.
