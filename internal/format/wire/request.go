@@ -34,8 +34,8 @@ type Traits struct {
 	// Cancels is set if a client sends a Cancel frame when its caller stops waiting.
 	Cancels bool
 
-	// Mutates is set if the request changes durable state, so that the error of an interrupted attempt must report an
-	// unknown outcome. Leases, sessions and the start of background work do not count.
+	// Mutates is set if the error of an interrupted attempt must report an unknown outcome, because the request changes
+	// records, topics, nodes, groups or queues. Leases, sessions and the start of background work do not count.
 	Mutates bool
 	// SavesPosition is set for a heartbeat that commits a group's position. Unlike with Mutates, only the client reports
 	// an unknown outcome, once it has given up retrying.

@@ -49,15 +49,7 @@ var errRerouted = status.New(status.Unavailable, "the queue was split into shard
 
 // IsRoutable reports whether a request is a claim or an acknowledgement, which may go to any shard of a queue.
 // All other requests go to the first shard.
-func IsRoutable(m wire.Message) bool {
-	switch m := m.(type) {
-	case *quirev1.ClaimRequest, *quirev1.SettleRequest:
-		return true
-	case *quirev1.CommitRequest:
-		return m.Queue != ""
-	}
-	return false
-}
+func IsRoutable(m wire.Message) bool { return wire.TraitsOf(m).Shards == wire.AnyShard }
 
 // RouteOf returns the cached routing state of a sharded queue, or nil if the queue is not known to be sharded.
 func (svc *Service) RouteOf(key []byte) *Route {
