@@ -16,7 +16,7 @@ import (
 )
 
 // encodeGroupInput encodes the input of a group's transaction for its outbox entry: the member's ID, the transaction's
-// sequence number, and the cursor to commit. See txn/FORMAT.md.
+// sequence number, and the cursor to commit. See internal/broker/coordinator/txn/FORMAT.md.
 func encodeGroupInput(member, number uint64, cursor string) []byte {
 	return append(binary.AppendUvarint(binary.AppendUvarint(nil, member), number), cursor...)
 }

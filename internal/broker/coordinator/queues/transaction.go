@@ -180,7 +180,7 @@ func (t *transactions) CleanUp(ctx context.Context, finished []outbox.Stored) er
 	return t.scheduled.delete(ctx, keys)
 }
 
-// queueInput identifies the jobs that a transaction acknowledges. It is stored in the outbox entry; see txn/FORMAT.md.
+// queueInput identifies the jobs that a transaction acknowledges. It is stored in the outbox entry; see internal/broker/coordinator/txn/FORMAT.md.
 type queueInput struct {
 	part rq.Part
 	// layout and generation identify the incarnation of the queue. After a reset, or once a sharded queue has been
