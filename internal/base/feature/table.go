@@ -73,6 +73,7 @@ const (
 	KeyDryRuns
 	ValueSearch
 	CreateIdentity
+	Schedule
 
 	count
 )
@@ -151,6 +152,7 @@ var table = [count]Row{
 	KeyDryRuns:      {9, "rejecting a transaction before it commits if its new keys do not fit in memory"},
 	ValueSearch:     {9, "searching values"},
 	CreateIdentity:  {9, "creating an identity only if it does not exist"},
+	Schedule:        {9, "retries and delayed jobs that wait in sorted runs on disk"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

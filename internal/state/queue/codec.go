@@ -22,6 +22,7 @@ const (
 	version2
 	version3
 	version4
+	version5
 )
 
 // Per-record flags, stored in the low bits of the varint that holds the attempt count.
@@ -48,7 +49,7 @@ const (
 // Leases are not stored, so a coordinator that loads the state redelivers leased records; use HandOver to keep
 // them. Call MarkDurable once the write is durable.
 func (s *State) Store(b []byte, now time.Duration, day ident.Timestamp, level feature.Level) []byte {
-	return s.store(s.appendHeaders(b), now, day, level)
+	return s.store(s.appendHeaders(b, moment{now, day}), now, day, level)
 }
 
 // store appends the encoded state, excluding the header of a sharded queue.
@@ -163,6 +164,8 @@ type decoder struct {
 	now            time.Duration
 	day            ident.Timestamp
 	version, flags byte
+	// sections is decoded last.
+	sections []byte
 	// state has the fields of the header, and count is the number of records that the header announces.
 	state *State
 	count uint64
@@ -174,7 +177,9 @@ type decoder struct {
 
 // newDecoder decodes everything that precedes the list of records.
 func newDecoder(b []byte, now time.Duration, day ident.Timestamp) (*decoder, error) {
-	control, _, _ := loadControl(b) // a malformed header is reported by loadLayout below
+	// loadLayout reports it if one of these headers is malformed.
+	encodedSections, _, _ := splitSections(b)
+	control, _, _ := loadControl(b)
 	layout, b, ok := loadLayout(b)
 	if !ok {
 		return nil, fmt.Errorf("%w: cannot decode the layout of the queue's shards", ErrCorrupt)
@@ -197,7 +202,7 @@ func newDecoder(b []byte, now time.Duration, day ident.Timestamp) (*decoder, err
 	s.findLagging()
 	s.Layout, s.Control = layout, control
 	return &decoder{
-		in: in, now: now, version: head[0], flags: head[1], state: s, count: n, records: make([]record, 0, min(n, Window)),
+		in: in, now: now, version: head[0], flags: head[1], sections: encodedSections, state: s, count: n, records: make([]record, 0, min(n, Window)),
 		day: max(day, storedAt), // a slow wall clock must not lengthen delays
 	}, nil
 }
@@ -225,6 +230,9 @@ func (d *decoder) decode() (*State, error) {
 	}
 	if len(in.Rest) > 0 {
 		return nil, fmt.Errorf("%w: %d trailing bytes", ErrCorrupt, len(in.Rest))
+	}
+	if err := loadSections(d.sections, sections(), s, moment{d.now, d.day}); err != nil {
+		return nil, err
 	}
 	return s, nil
 }

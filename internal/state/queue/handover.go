@@ -17,7 +17,7 @@ const leaseTrailerSize = 16
 // next coordinator must adopt the receipt nonce and continue the clock; see HandoverInfo. It requires feature
 // level 2.
 func (s *State) HandOver(b []byte, now time.Duration, day ident.Timestamp, seal [8]byte) []byte {
-	b = s.appendHeaders(b)
+	b = s.appendHeaders(b, moment{now, day})
 	flags := len(b) + 1
 	b = s.store(b, now, day, feature.QueueState2.Level())
 	b[flags] |= hasLeases

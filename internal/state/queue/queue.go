@@ -111,7 +111,10 @@ type record struct {
 	leasedAt   time.Duration
 	extensions uint32
 	attempts   uint32
-	phase      phase
+	// marks holds further facts about the record's deliveries. Like attempts, and unlike all other fields, it is kept while
+	// the record waits on disk.
+	marks uint32
+	phase phase
 	// slotNamed is true if the receipt of the current lease is known to contain the first byte of the key's
 	// hash. That byte routes an ack to the right shard if the queue is sharded during the lease.
 	slotNamed bool

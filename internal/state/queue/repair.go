@@ -21,7 +21,7 @@ func LoadOrRepair(b []byte, now time.Duration, day ident.Timestamp) (s *State, r
 	if s, err = Load(b, now, day); err == nil {
 		return s, false, nil
 	}
-	if d, malformed := newDecoder(b, now, day); malformed == nil && d.repair() {
+	if d, malformed := newDecoder(b, now, day); malformed == nil && d.sections == nil && d.repair() { // no release with that fault had sections
 		return d.state, true, nil
 	}
 	return nil, false, err

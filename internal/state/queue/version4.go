@@ -13,9 +13,11 @@ const (
 	isSweeping
 )
 
-// appendHeaders appends the optional headers of a queue's encoded state: one for pauses and resets (format
-// version 4), then one for sharding (format version 3).
-func (s *State) appendHeaders(b []byte) []byte { return s.Layout.appendTo(s.Control.appendTo(b)) }
+// appendHeaders appends the optional headers of a queue's encoded state: one with its sections (format version 5), one
+// for pauses and resets (format version 4), then one for sharding (format version 3).
+func (s *State) appendHeaders(b []byte, at moment) []byte {
+	return s.Layout.appendTo(s.Control.appendTo(appendSections(b, sections(), s, at)))
+}
 
 // appendTo appends the header that stores a queue's pause and reset state (format version 4). It appends
 // nothing for a queue that is not paused and was never reset.
@@ -44,10 +46,10 @@ func flagIf(set bool, flag byte) byte {
 }
 
 // loadControl decodes the header that stores a queue's pause and reset state (format version 4), if there is
-// one, and returns the bytes that follow it.
+// one, and returns the bytes that follow it. It first skips the sections.
 func loadControl(b []byte) (c Control, rest []byte, ok bool) {
-	if len(b) == 0 || b[0] != version4 {
-		return c, b, true
+	if _, b, ok = splitSections(b); !ok || len(b) == 0 || b[0] != version4 {
+		return c, b, ok
 	}
 	in := varint.Scanner{Rest: b[1:]}
 	flags := in.Uvarint()
