@@ -10,6 +10,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
@@ -78,13 +79,23 @@ func (h *Handover) transferRanges(ctx context.Context, ranges []*topics.Range) i
 }
 
 // transferTarget chooses a live node with free disk space to take over a range. It returns false if there is
-// none.
+// none. A side store goes where its state store has gone, or will go.
 func (h *Handover) transferTarget(nodes []*catalog.Node, r *topics.Range) (heir catalog.Owner, any bool) {
 	cr, ok := r.Topic().Info().Range(r.ID())
 	if !ok {
 		return heir, false
 	}
-	return planner.TransferTarget(nodes, func(s ident.StoreID) bool { return h.cfg.Members.Alive(s) && !h.cfg.Members.Full(s) }, cr)
+	usable := func(s ident.StoreID) bool { return s != h.cfg.Self && h.cfg.Members.Alive(s) && !h.cfg.Members.Full(s) }
+	name := r.Topic().Info().Name
+	h.cfg.Control.View(func(c *catalog.Catalog) {
+		if state, ok := statestore.StateStoreOf(c, name); ok {
+			cr = state.Ranges[0]
+		}
+	})
+	if owner, ok := planner.UsableOwner(nodes, usable, cr); ok {
+		return owner, true
+	}
+	return planner.TransferTarget(nodes, usable, cr)
 }
 
 // Run keeps transferring this node's ranges to other nodes while the node is marked as draining, until ctx is done.

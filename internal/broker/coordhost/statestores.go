@@ -2,7 +2,7 @@ package coordhost
 
 import (
 	"context"
-	"slices"
+	"sync"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/membership"
@@ -35,8 +35,8 @@ func (h *Host) KnowsStateStore(name string) (known bool) {
 
 // PlanMove balances the leadership of state stores (the internal topics that hold group and queue state) across
 // nodes. It considers moving the state store with the given index. If this node leads it, and another node
-// leads at least two fewer state stores, PlanMove returns a function that transfers leadership to that node.
-// Otherwise it returns nil.
+// leads at least two fewer state stores, PlanMove returns a function that transfers it and its side store to that
+// node. Otherwise it returns nil.
 func (h *Host) PlanMove(stores []string, which int) func(context.Context) {
 	r := h.stateStoreRange(stores[which])
 	if r == nil || !r.RemoteLeader().IsZero() {
@@ -65,16 +65,51 @@ func (h *Host) PlanMove(stores []string, which int) func(context.Context) {
 		if !r.RemoteLeader().IsZero() {
 			return
 		}
-		err := r.EnsureLeader(ctx) // an idle range must be acquired before it can be transferred
-		if err == nil {
-			err = r.TransferLeadership(ctx, to)
+		var moving sync.WaitGroup
+		if side := h.stateStoreRange(statestore.SideStore(which)); side != nil {
+			moving.Go(func() { h.transferStore(ctx, side, to) })
 		}
-		if err != nil {
-			h.cfg.Log.Warn("failed to transfer leadership", "topic", stores[which], "range", r.ID(), "err", err)
-			return
-		}
-		h.cfg.Log.Info("moved a state store to another node", "topic", stores[which], "to", membership.NameOf(h.cfg.Control.Nodes(), to.Store))
+		h.transferStore(ctx, r, to)
+		moving.Wait()
 	}
+}
+
+// PlanSideMove returns a function that transfers the side store with the given number to the leader of its state store. It
+// returns nil unless this node leads the side store, and another node that can take it leads the state store.
+func (h *Host) PlanSideMove(number int) func(context.Context) {
+	if h.cfg.Cluster == nil {
+		return nil
+	}
+	side := h.stateStoreRange(statestore.SideStore(number))
+	if side == nil || !side.RemoteLeader().IsZero() {
+		return nil
+	}
+	state := h.stateStoreRange(statestore.StateTopics()[number])
+	if state == nil {
+		return nil
+	}
+	usable := func(s ident.StoreID) bool { return h.cfg.Members.Alive(s) && !h.cfg.Members.Full(s) }
+	to, ok := planner.UsableOwner(h.cfg.Control.Nodes(), usable, state.Catalog())
+	if !ok || to.Store == h.cfg.Self {
+		return nil
+	}
+	return func(ctx context.Context) { h.transferStore(ctx, side, to) }
+}
+
+// transferStore transfers the leadership of a store's range, unless another node has taken it in the meantime.
+func (h *Host) transferStore(ctx context.Context, r *topics.Range, to catalog.Owner) {
+	if !r.RemoteLeader().IsZero() {
+		return
+	}
+	err := r.EnsureLeader(ctx) // an idle range must be acquired before it can be transferred
+	if err == nil {
+		err = r.TransferLeadership(ctx, to)
+	}
+	if err != nil {
+		h.cfg.Log.Warn("failed to transfer leadership", "topic", r.Topic().Name(), "range", r.ID(), "err", err)
+		return
+	}
+	h.cfg.Log.Info("moved a state store to another node", "topic", r.Topic().Name(), "to", membership.NameOf(h.cfg.Control.Nodes(), to.Store))
 }
 
 // ProtectStateStores gives the state stores as many replicas, in as many zones, as the most replicated of readTopics,
@@ -89,7 +124,7 @@ func (h *Host) ProtectStateStores(ctx context.Context, readTopics []ident.TopicI
 				need.Cover(&t.Settings)
 			}
 		}
-		for _, name := range slices.Concat(statestore.StateTopics(), []string{statestore.Dead, statestore.Schedule}) {
+		for _, name := range statestore.AllStores() {
 			if t, ok := s.Lookup(statestore.CatalogName(name)); ok {
 				if stores = append(stores, t); readTopics == nil {
 					need.Cover(&t.Settings)

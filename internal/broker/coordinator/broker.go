@@ -44,5 +44,6 @@ type health interface {
 // placer moves the state stores between brokers, and sets their replication.
 type placer interface {
 	PlanMove(stores []string, which int) func(context.Context)
+	PlanSideMove(number int) func(context.Context)
 	ProtectStateStores(ctx context.Context, topics []ident.TopicID)
 }

@@ -156,6 +156,7 @@ func (c *Coordinator) Start() {
 	c.env.Go(c.sessions.Run)
 	c.env.Go(c.maintainTopics)
 	c.env.Go(c.placementLoop)
+	c.env.Go(c.sideStoreLoop)
 	c.env.Go(c.spreadLoop)
 }
 

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"sync"
 
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -49,4 +50,26 @@ func (c *Coordinator) planStoreMove() (number int, move func(context.Context)) {
 func (c *Coordinator) planMoveOf(number int) func(context.Context) {
 	inUse := min(max(c.b.NodeCount(), number+1), statestore.MaxStores)
 	return c.b.PlanMove(statestore.StateTopics()[:inUse], number)
+}
+
+// sideStoreLoop hands each side store that this broker leads to the leader of its state store. Failovers and handovers
+// normally keep the two together, but can separate them if their replicas differ.
+//
+// A store moves at the second check in a row, because the two halves of a handover do not finish at the same moment.
+func (c *Coordinator) sideStoreLoop() {
+	var separated [statestore.MaxStores]bool
+	for c.env.Await(c.env.Ctx, nil, c.cfg.MaintenanceEvery) == nil {
+		var moving sync.WaitGroup
+		for number, before := range separated {
+			move := c.b.PlanSideMove(number)
+			if separated[number] = move != nil && !before; move != nil && before {
+				moving.Go(func() {
+					ctx, cancel := context.WithTimeout(c.env.Ctx, coord.Timeout)
+					defer cancel()
+					move(ctx)
+				})
+			}
+		}
+		moving.Wait()
+	}
 }

@@ -48,7 +48,7 @@ func (s *sweeper) sweepAll(ctx context.Context) (swept bool, err error) {
 	if err := s.sweepExclusively(ctx); err != nil {
 		return false, err
 	}
-	for _, name := range slices.Concat([]string{statestore.Dead, statestore.Schedule}, statestore.StateTopics()[1:]) {
+	for _, name := range slices.Concat(statestore.RecordStores(), statestore.StateTopics()[1:]) {
 		if !s.b.KnowsStateStore(name) {
 			continue
 		}
@@ -170,7 +170,7 @@ func (s *sweeper) obsoleteFilter(store string, prefix []byte) (func(key []byte) 
 // belong to a group or queue. See package statestore for the layouts.
 func topicPrefixOf(store string, key []byte) []byte {
 	rest := key
-	if store == statestore.Dead || store == statestore.Schedule {
+	if slices.Contains(statestore.RecordStores(), store) {
 		if rest = bytes.TrimPrefix(rest, statestore.OverflowKey(nil)); len(rest) > 0 {
 			rest = rest[1:] // the length of the queue's name
 		}

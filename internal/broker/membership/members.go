@@ -16,7 +16,8 @@ import (
 // Members is this node's view of which nodes are alive, as broadcast by the leader of the control plane. Until
 // the first broadcast, all nodes are considered alive.
 type Members struct {
-	self ident.StoreID
+	self      ident.StoreID
+	placeLike PlaceLikeFunc
 
 	mu        sync.RWMutex
 	verdict   liveness.Verdict
@@ -40,9 +41,9 @@ type Members struct {
 	level atomic.Int32
 }
 
-// NewMembers returns the membership view of store self. alone is true for a standalone broker.
-func NewMembers(self ident.StoreID, alone bool) *Members {
-	return &Members{self: self, alone: alone, updatedAt: time.Now()}
+// NewMembers returns the membership view of store self. alone is true for a standalone broker. placeLike may be nil.
+func NewMembers(self ident.StoreID, alone bool, placeLike PlaceLikeFunc) *Members {
+	return &Members{self: self, alone: alone, placeLike: placeLike, updatedAt: time.Now()}
 }
 
 // Generation returns a counter that changes whenever the set of live nodes or the catalog's node list changes.

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -8,6 +9,10 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
 )
+
+// PlaceLikeFunc returns the topic whose replicas the named internal topic should share, or nil if there is none. With the same
+// replicas in the same order, the two also fail over to the same node.
+type PlaceLikeFunc func(catalog.Name) *catalog.Topic
 
 // Place chooses the stores that will hold the replicas of a range's next segment, starting with the leader's
 // store. It returns nil if there is only one replica.
@@ -19,6 +24,9 @@ func (m *Members) Place(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeI
 	l := planner.LayoutOf(t.Settings, max(planner.Remaining(nodes), 1))
 	if l.Slots == 1 {
 		return nil
+	}
+	if m.placeLike != nil && t.Name.IsInternal() {
+		t = cmp.Or(m.placeLike(t.Name), t)
 	}
 	key := uint64(id)<<32 ^ version
 	if t.Type.Compacts() {

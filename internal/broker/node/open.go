@@ -39,7 +39,10 @@ func Open(cfg Config) (*Broker, error) {
 	}
 	b.store, b.started = store, cfg.Clock()
 	b.owner = catalog.Owner{Store: store.Identity(), Process: ident.NewIncarnation()}
-	b.members = membership.NewMembers(b.owner.Store, cfg.Cluster == nil)
+	b.members = membership.NewMembers(b.owner.Store, cfg.Cluster == nil, func(side catalog.Name) (state *catalog.Topic) {
+		b.control.View(func(c *catalog.Catalog) { state, _ = statestore.StateStoreOf(c, side) })
+		return state
+	})
 	b.newTopics()
 	controlConfig := controlplane.Config{Clock: cfg.Clock, Log: cfg.Log, Changed: b.catalogChanged, Voters: []ident.StoreID{store.Identity()}}
 	controlConfig.RollBytes, controlConfig.KeepBytes = cfg.CatalogLogBytes, int(min(cfg.CatalogLogBytes/4, 128<<10))

@@ -27,16 +27,19 @@ const LeftoverLifetime = time.Hour
 // needed. Store n also holds shard n of every sharded queue. The caller must not modify the result.
 func StateTopics() []string { return stateTopics() }
 
-var stateTopics = sync.OnceValue(func() []string {
-	names := []string{Readers}
+var stateTopics = sync.OnceValue(func() []string { return numbered(Readers) })
+
+// numbered returns MaxStores names, of which the first has no number.
+func numbered(first string) []string {
+	names := []string{first}
 	for number := 1; number < MaxStores; number++ {
-		names = append(names, Readers+"-"+strconv.Itoa(number))
+		names = append(names, first+"-"+strconv.Itoa(number))
 	}
 	return slices.Clip(names)
-})
+}
 
 const (
-	// Dead is the name of the state store that holds the dead letters of all queues.
+	// Dead is the name of the store that holds the rescued records of all queues, and the dead letters that are not in a side store.
 	Dead = "_quire.dead"
 	// Schedule is the name of the state store that holds the copies of delayed records.
 	Schedule = "_quire.delayed"

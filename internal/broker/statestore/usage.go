@@ -160,8 +160,9 @@ func (r *measurement) measure(ctx context.Context, topic ident.TopicID, last top
 	for _, prefix := range now.recordPrefixes {
 		records = append(records, prefix, OverflowKey(prefix))
 	}
-	add(Dead, records, nil)
-	add(Schedule, records, nil)
+	for _, store := range RecordStores() {
+		add(store, records, nil)
+	}
 	return now
 }
 

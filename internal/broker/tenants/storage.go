@@ -20,7 +20,7 @@ func (tn *Tenants) StoredBytes(ctx context.Context, list []*catalog.Topic) uint6
 	ctx, cancel := context.WithTimeout(ctx, stateBytesTimeout)
 	defer cancel()
 	stores := statestore.Stores{}
-	for _, name := range append(statestore.StateTopics(), statestore.Dead, statestore.Schedule) {
+	for _, name := range statestore.AllStores() {
 		if tn.cfg.StateStores.KnowsStateStore(name) {
 			stores[name], _ = tn.cfg.StateStores.StateStore(ctx, name) // nil after an error, which Measure reports
 		}

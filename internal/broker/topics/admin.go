@@ -65,7 +65,7 @@ func (a *Admin) create(ctx context.Context, n catalog.Name, typ catalog.TopicTyp
 	}
 	nodes, key := b.Nodes(), binary.LittleEndian.Uint64(cmd.ID[:])
 	cmd.Owner = b.members.FirstOwner(nodes, b.owner, key)
-	cmd.Replicas = b.members.Place(nodes, &catalog.Topic{ID: cmd.ID, Type: typ, Settings: parsed}, 0, key, 0, cmd.Owner.Store)
+	cmd.Replicas = b.members.Place(nodes, &catalog.Topic{ID: cmd.ID, Name: n, Type: typ, Settings: parsed}, 0, key, 0, cmd.Owner.Store)
 	topics := 0
 	b.control.View(func(s *catalog.Catalog) { cmd.Deletions, topics = s.Of(n).Deletions(), s.Len() })
 	if topics >= b.cfg.MaxTopics {

@@ -30,7 +30,7 @@ func newManager(t *testing.T) *Manager {
 	var running tasks.Group
 	b := New(Config{
 		Context: t.Context(), Go: running.Go,
-		Owner: owner, Store: store, Members: membership.NewMembers(owner.Store, true), Clock: membership.NewClock(time.Now, log, true), Log: log,
+		Owner: owner, Store: store, Members: membership.NewMembers(owner.Store, true, nil), Clock: membership.NewClock(time.Now, log, true), Log: log,
 		Metrics: metrics.New(prometheus.NewRegistry(), log), MaxTopics: 10, WaitingBytes: 1 << 20, SnapshotBytes: 1 << 20,
 		Deduplication: membudget.NewPool(1<<20, func() {}),
 		KeyIndexBytes: 1 << 20, CompactRate: 1 << 20, MaintenanceInterval: time.Hour, // tests call maintain themselves

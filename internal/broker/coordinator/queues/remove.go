@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
@@ -28,7 +27,14 @@ func (svc *Service) Remove(ctx context.Context, key, entry []byte) error {
 // erase deletes the stored data of a queue: its dead letters, its delayed records and the states of
 // its shards. The first shard's state is deleted last, because the other data is found through it.
 func (svc *Service) erase(ctx context.Context, key []byte, parts int) error {
-	for _, name := range []string{deadTopic, scheduleTopic} {
+	// A queue that has moved may have data in any side store, and its state may be too corrupt to tell in which.
+	if err := svc.b.SyncCatalog(ctx); err != nil {
+		return err
+	}
+	for _, name := range statestore.RecordStores() {
+		if !svc.b.KnowsStateStore(name) {
+			continue
+		}
 		for _, prefix := range [][]byte{overflowKey(queuePrefix(key)), queuePrefix(key)} {
 			if err := svc.clear(ctx, name, prefix); err != nil {
 				return err
@@ -60,22 +66,14 @@ func (svc *Service) clear(ctx context.Context, name string, prefix []byte) error
 	if err != nil {
 		return err
 	}
-	list := statestore.Pages{Store: store, Prefix: prefix}
-	for more := true; more; {
-		var items []kv.KeyValue
-		if items, more, err = list.Next(ctx, statestore.MaxPageKeys); err != nil {
-			return err
+	// ScanKeys also lists reservations, whose deletion makes the writes that are still in flight fail.
+	for after := []byte(nil); ; {
+		keys, next, err := store.ScanKeys(ctx, prefix, after)
+		if err == nil {
+			err = store.Delete(ctx, keys...)
 		}
-		if len(items) == 0 {
-			continue
-		}
-		gone := make([][]byte, len(items))
-		for i := range items {
-			gone[i] = items[i].Key
-		}
-		if err := store.Delete(ctx, gone...); err != nil {
+		if after = next; err != nil || next == nil {
 			return err
 		}
 	}
-	return nil
 }

@@ -47,6 +47,7 @@ type Stores interface {
 	StateStore(ctx context.Context, name string) (*statestore.Store, error)
 	HasStateStore(name string) bool
 	KnowsStateStore(name string) bool
+	SyncCatalog(ctx context.Context) error
 }
 
 // Topics looks up a queue's topic in the catalog.
