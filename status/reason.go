@@ -21,6 +21,9 @@ const (
 	ReasonIntegerOverflow        Reason = "integer_overflow"
 	ReasonNotFinite              Reason = "not_finite"
 	ReasonValueTooLong           Reason = "value_too_long"
+	ReasonJobDone                Reason = "job_done"
+	ReasonJobDead                Reason = "job_dead"
+	ReasonJobCommitting          Reason = "job_committing"
 )
 
 // ReasonRow describes a reason.
@@ -49,6 +52,9 @@ var reasons = []ReasonRow{
 	{ReasonIntegerOverflow, SumOverflow, "the incremented value would overflow 64 bits"},
 	{ReasonNotFinite, SumOverflow, "the incremented value would be NaN or infinite"},
 	{ReasonValueTooLong, RecordTooLarge, "the modified value would exceed the topic's max-value-bytes"},
+	{ReasonJobDone, ConditionFailed, "the job to cancel or run is already done"},
+	{ReasonJobDead, ConditionFailed, "the job to cancel or run is a dead letter"},
+	{ReasonJobCommitting, Unavailable, "the transaction of the job to cancel has no outcome yet"},
 }
 
 // Code returns the code of errors with this reason, or [Internal] if the reason is unknown.

@@ -73,6 +73,9 @@ const (
 	KeyDryRuns
 	ValueSearch
 	CreateIdentity
+	AppendIDs
+	JobControl
+	Snooze
 	Schedule
 
 	count
@@ -152,6 +155,9 @@ var table = [count]Row{
 	KeyDryRuns:      {9, "rejecting a transaction before it commits if its new keys do not fit in memory"},
 	ValueSearch:     {9, "searching values"},
 	CreateIdentity:  {9, "creating an identity only if it does not exist"},
+	AppendIDs:       {9, "appends that return the IDs of their records"},
+	JobControl:      {9, "inspecting, canceling and running a job by its ID"},
+	Snooze:          {9, "snoozing a job"},
 	Schedule:        {9, "retries and delayed jobs that wait in sorted runs on disk"},
 }
 

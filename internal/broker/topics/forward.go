@@ -31,7 +31,7 @@ func (r *Range) forward(to ident.StoreID, a leader.Append) {
 		produce.FenceProducer, produce.FenceSession = a.Producer().ID[:], a.Producer().Session
 	default:
 		produce.IfAbsent, produce.IfVersion, produce.UploadKey = a.If().IfAbsent, a.If().IfVersion, []byte(a.UploadKey)
-		produce.Priority = uint32(a.Priority)
+		produce.Priority, produce.WantIds = uint32(a.Priority), a.WantIDs
 	}
 	if err == nil {
 		// The leader modifies only its own copy of the batch, so a.Batch can be sent again.
@@ -87,7 +87,7 @@ func parseForwardResponse(a *leader.Append, m *peer.Message) (leader.Result, err
 	}
 	version := keyindex.Version{Epoch: ident.Epoch(res.Epoch), Offset: ident.Offset(res.Offset)}
 	return leader.Result{
-		AppendTime: ident.Timestamp(res.AppendTimeUs), Duplicate: res.Repeated, Version: version,
+		AppendTime: ident.Timestamp(res.AppendTimeUs), Duplicate: res.Repeated, Version: version, IDs: res.Ids,
 		ShortWindow: time.Duration(res.ShortWindowUs) * time.Microsecond,
 	}, err
 }

@@ -122,7 +122,7 @@ func (s peerServer) handleProduce(m peer.Message, reply rpc.Reply) {
 		case err == nil:
 			reply.Send(&peerpb.ProduceResponse{
 				AppendTimeUs: int64(res.AppendTime), Repeated: res.Duplicate, ShortWindowUs: res.ShortWindow.Microseconds(),
-				Epoch: uint64(res.Version.Epoch), Offset: uint64(res.Version.Offset),
+				Epoch: uint64(res.Version.Epoch), Offset: uint64(res.Version.Offset), Ids: res.IDs,
 			}, nil)
 		case leader.AsRejection(err) != nil:
 			reply.Send(rejectionToPB(err), nil)
@@ -134,7 +134,7 @@ func (s peerServer) handleProduce(m peer.Message, reply rpc.Reply) {
 	if len(q.FenceProducer) > 0 {
 		a = leader.Fence(batch.ProducerID(membership.StoreOf(q.FenceProducer)), q.FenceSession, r.Catalog().KeyRange, s.b.replicas.Now(), done)
 	} else if a, err = r.t.acceptTrusted(m.Payload, done); err == nil {
-		a.UploadKey, a.Priority = string(q.UploadKey), batch.Priority(min(q.Priority, uint32(batch.Freeing)))
+		a.UploadKey, a.Priority, a.WantIDs = string(q.UploadKey), batch.Priority(min(q.Priority, uint32(batch.Freeing))), q.WantIds
 		err = a.SetCondition(r.t.Info(), keyindex.Condition{IfAbsent: q.IfAbsent, IfVersion: q.IfVersion})
 	}
 	if err == nil {

@@ -37,6 +37,9 @@ func (b *Manager) Produce(req ProduceRequest, done func(leader.Result, error)) {
 	if err == nil {
 		err = a.SetCondition(t.Info(), req.If)
 	}
+	if a.WantIDs = req.WantIDs; err == nil && req.WantIDs {
+		err = b.RequireFeature(feature.AppendIDs, "returning record IDs")
+	}
 	if err != nil {
 		b.RejectAppend(&a, err)
 		return

@@ -23,6 +23,8 @@ type ProduceRequest struct {
 	// Fence fences the earlier sessions of the batch's producer in all ranges before the batch is
 	// appended. Producers that called OpenProducer do not need it. Such a batch may be overtaken by later ones.
 	Fence bool
+	// WantIDs asks for the IDs of the records; see leader.Append.WantIDs.
+	WantIDs bool
 	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
 	UploadKey string
 	// Priority lets a batch that the broker has built use the reserve of a full disk. Never take it from a client.

@@ -2,6 +2,7 @@ package topics
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -34,6 +35,16 @@ type Upload struct {
 	// ShortWindow is the shortest effective deduplication window that any response has reported because message
 	// IDs were evicted early, or zero if none has.
 	ShortWindow time.Duration
+	// IDs holds the IDs of the records of all successful calls of Append, in order, if Request.WantIDs is set.
+	IDs []string
+	// received holds the IDs of the current batch.
+	received []sequencedID
+}
+
+// sequencedID is a record's ID and its sequence number, by which the IDs of a divided batch are put back in order.
+type sequencedID struct {
+	sequence uint64
+	id       string
 }
 
 // maxUploadRounds limits how often one batch of an upload is split up and resent after a rejection. Each resend
@@ -71,7 +82,31 @@ func (u *Upload) Append(b []byte) error {
 	if err != nil && stored {
 		return leader.UnknownOutcome("some of the records may be in the log, and others were rejected", err)
 	}
+	if err == nil {
+		u.collectIDs()
+	}
 	return err
+}
+
+// receiveIDs notes the IDs with which a portion of the current batch was acknowledged.
+func (u *Upload) receiveIDs(p *uploadPart) error {
+	var in batch.Reader
+	if err := in.Reset(p.batch); err != nil {
+		return leader.InvalidBatch(err)
+	}
+	for i := 0; i < len(p.res.IDs) && in.Next(); i++ {
+		u.received = append(u.received, sequencedID{in.Record().Sequence, p.res.IDs[i]})
+	}
+	return in.Err()
+}
+
+// collectIDs moves the IDs of a finished batch to u.IDs. A batch without sequence numbers is never divided here.
+func (u *Upload) collectIDs() {
+	slices.SortStableFunc(u.received, func(a, b sequencedID) int { return cmp.Compare(a.sequence, b.sequence) })
+	for _, r := range u.received {
+		u.IDs = append(u.IDs, r.id)
+	}
+	u.received = u.received[:0]
 }
 
 // send appends the per-range portions of a batch concurrently, since they have no key in common, and waits for
@@ -117,7 +152,10 @@ func (u *Upload) handleOutcome(p *uploadPart) (retry [][]byte, err error) {
 	case p.err == nil:
 		u.Appended = u.Appended || !p.res.Duplicate
 		u.ShortWindow = leader.MinShortWindow(u.ShortWindow, p.res.ShortWindow)
-		return nil, nil
+		if !u.Request.WantIDs {
+			return nil, nil
+		}
+		return nil, u.receiveIDs(p)
 	case refusal == nil:
 		return nil, p.err
 	case refusal.Cuts != nil:
@@ -126,8 +164,9 @@ func (u *Upload) handleOutcome(p *uploadPart) (retry [][]byte, err error) {
 	return u.divide(p.batch, refusal.Appended)
 }
 
-// divide splits a batch into one batch per range, leaving out the records with the given sequence numbers. A
-// batch without sequence numbers is left for the broker to split.
+// divide splits a batch into one batch per range, leaving out the records with the given sequence numbers, which are
+// in the log already. If their IDs are wanted, they get batches of their own instead, which the ranges answer as duplicates.
+// A batch without sequence numbers is left for the broker to split.
 func (u *Upload) divide(b []byte, skip []uint64) ([][]byte, error) {
 	var in batch.Reader
 	if err := in.Reset(b); err != nil {
@@ -137,14 +176,18 @@ func (u *Upload) divide(b []byte, skip []uint64) ([][]byte, error) {
 	if !numbered || len(skip) == 0 && (len(u.Cuts) == 0 || u.Cuts[0] == 0) {
 		return [][]byte{b}, nil
 	}
-	builders := make([]*batch.Builder, len(u.Cuts)+1)
+	builders := make([]*batch.Builder, 2*(len(u.Cuts)+1)) // for each range, the new records and then the known ones
 	for in.Next() {
 		v := in.Record()
-		if _, known := slices.BinarySearch(skip, v.Sequence); known {
+		_, known := slices.BinarySearch(skip, v.Sequence)
+		if known && !u.Request.WantIDs {
 			continue
 		}
 		i, atCut := slices.BinarySearch(u.Cuts, producers.RecordOf(&fields, v).Position)
 		if atCut {
+			i++
+		}
+		if i *= 2; known {
 			i++
 		}
 		if builders[i] == nil {

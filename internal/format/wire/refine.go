@@ -24,6 +24,13 @@ func (t Traits) filtering(f *quirev1.Filter) Traits {
 	return t
 }
 
+func refineProduce(m *quirev1.ProduceRequest, t Traits) Traits {
+	if m.WantIds {
+		t.Feature, t.FeatureName = feature.AppendIDs, "returning record IDs"
+	}
+	return t
+}
+
 func refineFetch(m *quirev1.FetchRequest, t Traits) Traits {
 	return t.waiting(m.WaitMs).filtering(m.Filter)
 }
@@ -54,8 +61,11 @@ func refineWriteKey(m *quirev1.WriteKeyRequest, t Traits) Traits {
 func refineClaim(m *quirev1.ClaimRequest, t Traits) Traits { return t.waiting(m.WaitMs) }
 
 func refineSettle(m *quirev1.SettleRequest, t Traits) Traits {
-	if m.Verdict == quirev1.SettleRequest_VERDICT_RELEASE {
+	switch m.Verdict {
+	case quirev1.SettleRequest_VERDICT_RELEASE:
 		t.Feature, t.FeatureName = feature.Release, "releasing jobs"
+	case quirev1.SettleRequest_VERDICT_SNOOZE:
+		t.Feature, t.FeatureName = feature.Snooze, "snoozing jobs"
 	}
 	return t
 }

@@ -144,6 +144,12 @@ const (
 	TypeEraseResponse Type = 151
 )
 
+// Frame types of jobs.proto.
+const (
+	TypeJobRequest  Type = 98
+	TypeJobResponse Type = 99
+)
+
 // requests has one row for each frame that a client may send after the handshake. It must not be modified.
 var requests = index(
 	// Connections.
@@ -152,7 +158,7 @@ var requests = index(
 	control[quirev1.Cancel](TypeCancel),
 
 	// Records.
-	row[quirev1.ProduceRequest, quirev1.ProduceResponse](TypeProduceRequest, Traits{Class: Direct, Payload: true, Mutates: true}),
+	row[quirev1.ProduceRequest, quirev1.ProduceResponse](TypeProduceRequest, Traits{Class: Direct, Payload: true, Mutates: true}).refinedBy(refineProduce),
 	row[quirev1.OpenProducerRequest, quirev1.OpenProducerResponse](TypeOpenProducerRequest, Traits{
 		Retry: RetryAlways,
 	}), // a second producer session is harmless
@@ -218,6 +224,9 @@ var requests = index(
 	}),
 	row[quirev1.SettleDeadByReasonRequest, quirev1.SettleDeadByReasonResponse](TypeSettleDeadByReasonRequest, Traits{
 		Class: Interruptible, Feature: feature.ReaderControl, Retry: RetryBounded, Mutates: true,
+	}),
+	row[quirev1.JobRequest, quirev1.JobResponse](TypeJobRequest, Traits{
+		Class: Interruptible, Feature: feature.JobControl, FeatureName: "controlling single jobs", Retry: RetryAlways, Mutates: true,
 	}),
 
 	// Groups.

@@ -52,6 +52,9 @@ type Append struct {
 	Internal bool
 	// Ambiguous is set if an earlier attempt on another broker got no response and may be in the log.
 	Ambiguous bool
+	// WantIDs asks for Result.IDs of an AppendBatch. The append then waits for a quorum, whatever the topic's settings,
+	// because a batch that has not committed can still be appended again at other offsets.
+	WantIDs bool
 	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
 	UploadKey string
 	// Priority determines whether Batch may use the reserve of a full disk. Only the broker sets it, for records that it
@@ -103,6 +106,9 @@ type Result struct {
 	// ShortWindow is the effective deduplication window, if the write has a message ID and its range had to
 	// evict IDs before the configured window ended. Otherwise it is zero.
 	ShortWindow time.Duration
+	// IDs holds the ID of each record if Append.WantIDs is set. A duplicate has the ID of its original, or "" if that is
+	// no longer known.
+	IDs []string
 	// Receipt is the result of a delivery.
 	Receipt *outbox.Receipt
 }

@@ -81,15 +81,15 @@ func TestPartlyAppendedBatchReportsUnknownOutcome(t *testing.T) {
 	for name, parts := range map[string][]error{"the second": {nil, full}, "the first": {full, nil}} {
 		j := &splitCompletion{left: 2, done: func(_ Result, err error) { got = err }}
 		for _, err := range parts {
-			j.partDone(Result{}, err)
+			j.partDone(nil, Result{}, err)
 		}
 		if status.CodeOf(got) != status.Unknown {
 			t.Errorf("%s was refused: %v", name, got)
 		}
 	}
 	j := &splitCompletion{left: 2, done: func(_ Result, err error) { got = err }}
-	j.partDone(Result{}, full)
-	j.partDone(Result{}, full)
+	j.partDone(nil, Result{}, full)
+	j.partDone(nil, Result{}, full)
 	if status.CodeOf(got) != status.DiskFull {
 		t.Errorf("both were refused: %v", got)
 	}

@@ -44,15 +44,24 @@ func (a *Append) noteRecord(v *batch.View) {
 	a.Records++
 }
 
-// dropDuplicateMessages returns an append without the records whose message IDs are already in the log. If all
-// records are duplicates, it returns answered as true, and the append completes as a duplicate once the
-// originals are committed.
-func (r *Leader) dropDuplicateMessages(a *Append, at ident.Timestamp) (rest *Append, answered bool) {
+// messagesToCheck returns the message IDs by which the records of an append are deduplicated.
+func (r *Leader) messagesToCheck(a *Append) []producers.Message {
 	messages := a.messages
 	if a.UploadKey != "" && r.producers.Messages() > 0 {
 		messages = a.lineMessages()
 	}
 	if len(messages) == 0 || r.producers.Policy.Window == 0 {
+		return nil
+	}
+	return messages
+}
+
+// dropDuplicateMessages returns an append without the records whose message IDs are already in the log. If all
+// records are duplicates, it returns answered as true, and the append completes as a duplicate once the
+// originals are committed, with the given record IDs.
+func (r *Leader) dropDuplicateMessages(a *Append, at ident.Timestamp, ids []string) (rest *Append, answered bool) {
+	messages := r.messagesToCheck(a)
+	if len(messages) == 0 {
 		return a, false
 	}
 	repeated, last := r.producers.Duplicates(messages, at)
@@ -60,7 +69,7 @@ func (r *Leader) dropDuplicateMessages(a *Append, at ident.Timestamp) (rest *App
 		return a, false
 	}
 	if len(repeated) == a.Records {
-		r.completeDuplicate(a, last, at)
+		r.completeDuplicate(a, last, at, ids)
 		return a, true
 	}
 	rest, err := a.without(repeated)
@@ -140,9 +149,9 @@ func (a *Append) lineMessages() []producers.Message {
 }
 
 // completeDuplicate completes an append with the result of its first attempt, once that is committed.
-func (r *Leader) completeDuplicate(a *Append, first producers.Place, at ident.Timestamp) {
-	r.completeAfterCommit(pending{a: *a, res: Result{
-		Duplicate: true, AppendTime: first.AppendTime, Sum: first.Sum,
+func (r *Leader) completeDuplicate(a *Append, first producers.Place, at ident.Timestamp, ids []string) {
+	r.completeAfterCommit(pending{a: *a, needsQuorum: a.WantIDs, res: Result{
+		Duplicate: true, IDs: ids, AppendTime: first.AppendTime, Sum: first.Sum,
 		Version:     keyindex.Version{Epoch: first.Epoch, Offset: first.Offset},
 		ShortWindow: r.shortWindow(a, at),
 	}}, ruleEarlyAnswer)

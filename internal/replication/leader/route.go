@@ -135,6 +135,8 @@ func (s *Routes) splitBatch(a *Append) ([]Part, error) {
 		to      int
 		builder *batch.Builder
 		a       Append
+		// indexes holds the records' indexes in the whole batch, if their IDs are wanted.
+		indexes []int
 	}
 	var r batch.Reader
 	if err := r.Reset(a.Batch); err != nil {
@@ -155,7 +157,7 @@ func (s *Routes) splitBatch(a *Append) ([]Part, error) {
 		return x
 	}
 	to := find(a.Span.First)
-	for r.Next() {
+	for i := 0; r.Next(); i++ {
 		rec := r.Record()
 		if at, some := PositionOf(rec); some {
 			to = find(at)
@@ -164,19 +166,25 @@ func (s *Routes) splitBatch(a *Append) ([]Part, error) {
 		if err := to.builder.AddView(rec); err != nil {
 			return nil, InvalidBatch(err)
 		}
-		to.a.noteRecord(rec)
+		if to.a.noteRecord(rec); a.WantIDs {
+			to.indexes = append(to.indexes, i)
+		}
 	}
 	if err := r.Err(); err != nil {
 		return nil, InvalidBatch(err)
 	}
 	all := &splitCompletion{left: len(targets), done: a.Done}
+	if a.WantIDs {
+		all.ids = make([]string, a.Records)
+	}
 	parts := make([]Part, 0, len(targets))
 	for _, x := range targets {
 		if x.a.Records == 0 {
 			all.left-- // this range received no records, so expect no completion from it
 			continue
 		}
-		x.a.Batch, x.a.Done = x.builder.Finish(), all.partDone
+		indexes := x.indexes
+		x.a.Batch, x.a.Done = x.builder.Finish(), func(res Result, err error) { all.partDone(indexes, res, err) }
 		producers.MarkDuplicates(x.a.messages)
 		parts = append(parts, Part{x.to, x.a})
 	}
@@ -192,12 +200,16 @@ type splitCompletion struct {
 	fresh bool // at least one part was not a duplicate
 	last  ident.Timestamp
 	short time.Duration
+	ids   []string
 	first error
 	done  func(Result, error)
 }
 
-func (j *splitCompletion) partDone(res Result, err error) {
+func (j *splitCompletion) partDone(indexes []int, res Result, err error) {
 	j.mu.Lock()
+	for i := range min(len(indexes), len(res.IDs)) {
+		j.ids[indexes[i]] = res.IDs[i]
+	}
 	j.left--
 	j.made, j.fresh = j.made || err == nil, j.fresh || !res.Duplicate
 	j.last, j.short = max(j.last, res.AppendTime), MinShortWindow(j.short, res.ShortWindow)
@@ -216,7 +228,7 @@ func (j *splitCompletion) partDone(res Result, err error) {
 		j.done(Result{}, j.first)
 		return
 	}
-	j.done(Result{AppendTime: j.last, Duplicate: !j.fresh, ShortWindow: j.short}, nil)
+	j.done(Result{AppendTime: j.last, Duplicate: !j.fresh, ShortWindow: j.short, IDs: j.ids}, nil)
 }
 
 // markAmbiguous returns the error to report for an append that failed with err. If an earlier attempt got no

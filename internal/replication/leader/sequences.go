@@ -102,6 +102,7 @@ func (r *Leader) checkSequences(a *Append, at ident.Timestamp) (answered bool) {
 		return false
 	case v.Decision == producers.Duplicate:
 		p.res.Duplicate, p.res.ShortWindow = true, r.shortWindow(a, at)
+		p.res.IDs, p.needsQuorum = r.originalIDs(a, v.Results), a.WantIDs
 		for i := range v.Results {
 			place := &v.Results[i].Place
 			p.res.AppendTime = max(p.res.AppendTime, place.AppendTime)

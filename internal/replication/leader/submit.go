@@ -114,10 +114,11 @@ func (r *Leader) tryAppend(a *Append) bool {
 		}
 		return handled
 	}
-	answered := r.deduplicate(a, at)
-	if !answered {
-		a, answered = r.dropDuplicateMessages(a, at)
+	if r.deduplicate(a, at) {
+		return true
 	}
+	ids := r.assignIDs(a, at)
+	a, answered := r.dropDuplicateMessages(a, at, ids)
 	if answered {
 		return true
 	}
@@ -126,12 +127,12 @@ func (r *Leader) tryAppend(a *Append) bool {
 		return err == nil || r.handleAppendError(a, err)
 	}
 	// The result carries the version of the batch's last record.
-	res := Result{Version: keyindex.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End + ident.Offset(a.Records) - 1}}
+	res := Result{Version: keyindex.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End + ident.Offset(a.Records) - 1}, IDs: ids}
 	b, err := r.batchInLogTime(a.Batch)
 	if err != nil {
 		return r.handleAppendError(a, InvalidBatch(err))
 	}
-	base, err := r.appendToLog(b, a.Records, at, pending{a: *a, at: at, res: res})
+	base, err := r.appendToLog(b, a.Records, at, pending{a: *a, at: at, res: res, needsQuorum: a.WantIDs})
 	if err != nil {
 		return r.handleAppendError(a, err)
 	}

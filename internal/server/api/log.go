@@ -31,6 +31,8 @@ type ProduceRequest struct {
 	// broker sends the client no hints about the topic's range boundaries.
 	KeyRanges int
 	If        Condition
+	// WantIDs asks for AppendResult.IDs.
+	WantIDs bool
 }
 
 // Produce submits a batch. It blocks only for the client's quota, which is the only use of ctx, so consecutive calls
@@ -40,7 +42,7 @@ func (l Log) Produce(ctx context.Context, req ProduceRequest, done func(AppendRe
 		done(AppendResult{}, err)
 		return
 	}
-	l.s.produce(topics.ProduceRequest{Topic: req.Topic, Batch: req.Batch, KeyRanges: req.KeyRanges, If: req.If}, done)
+	l.s.produce(topics.ProduceRequest{Topic: req.Topic, Batch: req.Batch, KeyRanges: req.KeyRanges, If: req.If, WantIDs: req.WantIDs}, done)
 }
 
 // produce charges a batch to the client's quota and submits it to the broker. The caller must already have
@@ -67,7 +69,7 @@ func (l Log) Append(ctx context.Context, topic string, rec *record.Record, opts 
 			return err
 		}
 		res, err = await(ctx, func(done func(AppendResult, error)) {
-			l.s.produce(topics.ProduceRequest{Topic: topic, Batch: b, If: c, Fence: true}, done)
+			l.s.produce(topics.ProduceRequest{Topic: topic, Batch: b, If: c, Fence: true, WantIDs: opts.WantID}, done)
 		})
 		return err
 	})

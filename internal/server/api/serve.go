@@ -29,6 +29,8 @@ func (s *Session) Serve(ctx context.Context, req wire.Message) (wire.Message, er
 		return s.Queues().CountDeadReasons(ctx, m)
 	case *quirev1.SettleDeadByReasonRequest:
 		return s.Queues().SettleDeadByReason(ctx, m)
+	case *quirev1.JobRequest:
+		return s.Queues().Job(ctx, m)
 	case *quirev1.SyncGroupRequest:
 		return s.Groups().Sync(ctx, m)
 	case *quirev1.DescribeGroupRequest:

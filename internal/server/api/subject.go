@@ -7,8 +7,12 @@ import (
 
 // about returns a view of the session, for one request, whose audit events name a group or a queue.
 func (s *Session) about(group, queue string) *Session {
+	return s.aboutSubject(authz.Subject{Group: group, Queue: queue})
+}
+
+func (s *Session) aboutSubject(subject authz.Subject) *Session {
 	view := *s
-	view.login = s.login.About(authz.Subject{Group: group, Queue: queue})
+	view.login = s.login.About(subject)
 	return &view
 }
 

@@ -21,6 +21,8 @@ const (
 	// smallUploadBytes is the largest upload without a message ID that is sent without a producer ID. Like a
 	// single append, it then leaves no deduplication state in the topic's ranges.
 	smallUploadBytes = 256 << 10
+	// maxUploadIDs limits the lines of an upload that returns their IDs. A range must remember all of them for a retry.
+	maxUploadIDs = 10_000
 )
 
 // UploadRequest describes an Upload.
@@ -30,6 +32,8 @@ type UploadRequest struct {
 	Idempotency
 	// Size is the size of the client's input, or -1 if it is not known.
 	Size int64
+	// WantIDs asks for UploadResult.IDs, and limits the number of records.
+	WantIDs bool
 	// Failed is called from another goroutine when a batch is rejected, so that the caller can stop waiting for input.
 	Failed func()
 }
@@ -44,6 +48,9 @@ type Upload struct {
 	sent chan error
 
 	maxValue int
+	// wantIDs is UploadRequest.WantIDs, and added counts the records.
+	wantIDs bool
+	added   int
 	// firstSequence is the producer sequence number of the record on the first line of the input.
 	firstSequence uint64
 	// lineKey, if set, is the key from which a message ID is derived for each input line. Those IDs deduplicate
@@ -61,6 +68,8 @@ type Upload struct {
 type UploadResult struct {
 	// Records is the number of records that are known to be in the log.
 	Records int
+	// IDs holds the IDs of those records, if they were requested.
+	IDs []string
 	// FailedLine is the first line of the batch that was rejected, or 0.
 	FailedLine int
 	// Repeated is set if all records were duplicates. ShortWindow is the effective deduplication window if
@@ -84,8 +93,8 @@ func (l Log) Upload(ctx context.Context, req UploadRequest) (*Upload, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := &Upload{s: s, sent: make(chan error, 1), maxValue: int(topic.Settings.MaxValueBytes), firstSequence: 1}
-	u.sender = topics.Upload{Request: topics.ProduceRequest{Topic: req.Topic}, Produce: s.produce, Cuts: leader.Cuts(topic)}
+	u := &Upload{s: s, sent: make(chan error, 1), maxValue: int(topic.Settings.MaxValueBytes), firstSequence: 1, wantIDs: req.WantIDs}
+	u.sender = topics.Upload{Request: topics.ProduceRequest{Topic: req.Topic, WantIDs: req.WantIDs}, Produce: s.produce, Cuts: leader.Cuts(topic)}
 	u.chooseProducer(&req, topic.Settings.DuplicateWindow)
 	builder := builders.Get().(*batch.Builder)
 	builder.Reset(batch.Options{Producer: u.producer})
@@ -121,6 +130,9 @@ func (u *Upload) Add(rec *record.Record, line int) error {
 	if len(rec.Value) > u.maxValue {
 		return status.New(status.RecordTooLarge, "value of %d bytes exceeds the topic's limit of %d", len(rec.Value), u.maxValue)
 	}
+	if u.added++; u.wantIDs && u.added > maxUploadIDs {
+		return status.New(status.BatchTooLarge, "an upload that returns IDs is limited to %d records: send the others in another request", maxUploadIDs)
+	}
 	if _, named := producers.MessageIn(rec.Headers); u.lineKey != "" && !named {
 		rec.Headers = append(rec.Headers, record.MessageID(producers.LineID(u.lineKey, uint64(line))))
 	}
@@ -136,6 +148,7 @@ func (u *Upload) Close() (UploadResult, error) {
 	err := <-u.sent
 	builders.Put(u.queue.builder)
 	u.result.Repeated, u.result.ShortWindow = u.result.Records > 0 && !u.sender.Appended, u.sender.ShortWindow
+	u.result.IDs = u.sender.IDs
 	return u.result, err
 }
 
@@ -168,11 +181,16 @@ func (u *Upload) sendAll(ctx context.Context, failed func()) error {
 // finish encodes the next batch and sets the producer's low watermark (Floor), at or below which no sequence
 // number will be sent again. All earlier lines of the upload are in the log by now, so the watermark can be
 // just below the batch. A named producer may have other requests in flight, so its watermark trails by
-// producerWindow, as for single writes.
+// producerWindow, as for single writes. An upload that returns IDs keeps the watermark at 0, because a range forgets the
+// locations of the records below it, which a retry needs.
 func (u *Upload) finish(b *batch.Builder, lines lineSpan) []byte {
 	if p := u.producer; p != nil && lines.records > 0 {
 		first := u.sequenceOf(lines.first)
-		if *p = *newProducer(p.ID, p.Session, first); p.Session == producers.UploadSession {
+		switch *p = *newProducer(p.ID, p.Session, first); {
+		case p.Session != producers.UploadSession:
+		case u.wantIDs:
+			p.Floor, p.Prev = 0, 0
+		default:
 			p.Floor, p.Prev = first-1, first-1
 		}
 	}

@@ -17,6 +17,8 @@ import (
 // WriteOptions make a single write idempotent or conditional. They are for clients that do not encode producer fields
 // themselves.
 type WriteOptions struct {
+	// WantID asks Log.Append for the record's ID, in AppendResult.IDs.
+	WantID bool
 	Idempotency
 	// If is a condition that the range's leader evaluates.
 	If Condition

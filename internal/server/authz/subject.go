@@ -6,6 +6,8 @@ import "github.com/quirelog/quire/internal/auth/acl"
 type Subject struct {
 	Group string `json:"group,omitempty"`
 	Queue string `json:"queue,omitempty"`
+	// Job is the ID of a job of Queue.
+	Job string `json:"job,omitempty"`
 	// Stream is the key of the Redis stream that Group belongs to.
 	Stream string `json:"stream,omitempty"`
 	// Role is set, to the same name as Event.About, if that is a role and not an identity.
@@ -27,5 +29,5 @@ func auditText(text string) string {
 }
 
 func (s Subject) sanitized() Subject {
-	return Subject{Group: auditText(s.Group), Queue: auditText(s.Queue), Stream: auditText(s.Stream), Role: auditText(s.Role)}
+	return Subject{Group: auditText(s.Group), Queue: auditText(s.Queue), Job: auditText(s.Job), Stream: auditText(s.Stream), Role: auditText(s.Role)}
 }

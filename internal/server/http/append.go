@@ -48,6 +48,9 @@ func (q *request) appendValue(maxBytes int, indexed bool) error {
 	if err != nil {
 		return err
 	}
+	if opts.WantID, err = q.flag("ids"); err != nil {
+		return err
+	}
 	value, release, err := q.readBody(maxBytes)
 	if err != nil {
 		return err
@@ -59,6 +62,9 @@ func (q *request) appendValue(maxBytes int, indexed bool) error {
 		return q.asPrecondition(err)
 	}
 	line := jsonl.AppendTime([]byte(`{"records":1,"append_time":`), res.AppendTime.Time())
+	if len(res.IDs) > 0 {
+		line = jsonl.AppendString(append(line, `,"id":`...), res.IDs[0])
+	}
 	if res.Duplicate {
 		line = append(line, `,"repeated":true`...)
 	}

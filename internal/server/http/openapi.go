@@ -23,10 +23,12 @@ var (
 // These types only provide OpenAPI schemas for responses that are encoded by hand.
 type (
 	appendResponse struct {
-		Records    int    `json:"records"`
-		AppendTime string `json:"append_time,omitempty"`
-		Repeated   bool   `json:"repeated,omitempty"`
-		Version    string `json:"version,omitempty"`
+		Records    int      `json:"records"`
+		AppendTime string   `json:"append_time,omitempty"`
+		Repeated   bool     `json:"repeated,omitempty"`
+		Version    string   `json:"version,omitempty"`
+		ID         string   `json:"id,omitempty"`
+		IDs        []string `json:"ids,omitempty"`
 	}
 	versionResponse struct {
 		Version string `json:"version"`

@@ -91,7 +91,9 @@ type settleRequest struct {
 	Extend []string `json:"extend,omitempty"`
 	// Release returns records to the queue without using an attempt.
 	Release []string `json:"release,omitempty"`
-	// Delay postpones the redelivery of the records in Nack. Lease is the new lease duration of those in
+	// Snooze is like Release, but the records are redelivered after Delay.
+	Snooze []string `json:"snooze,omitempty"`
+	// Delay postpones the redelivery of the records in Nack and Snooze. Lease is the new lease duration of those in
 	// Extend. Reason is recorded for Nack and Reject.
 	Delay  string `json:"delay,omitempty"`
 	Lease  string `json:"lease,omitempty"`
@@ -124,6 +126,9 @@ func (q *request) settle() error {
 	if err != nil {
 		return err
 	}
+	if len(s.Snooze) > 0 && delay <= 0 {
+		return invalid(`"snooze" requires a positive "delay", such as "10m"`)
+	}
 	n, refused := 0, []string{}
 	var unknown error
 	for _, part := range []struct {
@@ -135,6 +140,7 @@ func (q *request) settle() error {
 		{quirev1.SettleRequest_VERDICT_REJECT, s.Reject},
 		{quirev1.SettleRequest_VERDICT_EXTEND, s.Extend},
 		{quirev1.SettleRequest_VERDICT_RELEASE, s.Release},
+		{quirev1.SettleRequest_VERDICT_SNOOZE, s.Snooze},
 	} {
 		if len(part.receipts) == 0 {
 			continue
@@ -166,7 +172,7 @@ func (q *request) settle() error {
 			extra: map[string]any{"refused": refused, "settled": n},
 		}
 	case n == 0:
-		return invalid("request body has no receipts: list them in ack, nack, reject, release or extend")
+		return invalid("request body has no receipts: list them in ack, nack, reject, release, snooze or extend")
 	}
 	return q.writeJSON(settleResponse{Settled: n})
 }

@@ -78,8 +78,8 @@ const (
 
 // table returns all routes of the client API.
 func table() []route {
-	all := slices.Concat(recordRoutes(), keyRoutes(), queueRoutes(), groupRoutes(), inspectionRoutes(), streamRoutes(), adminRoutes(), helpRoutes(),
-		accessRoutes(), loginRoutes(), diagnosisRoutes(), transactionRoutes())
+	all := slices.Concat(recordRoutes(), keyRoutes(), queueRoutes(), jobRoutes(), groupRoutes(), inspectionRoutes(), streamRoutes(), adminRoutes(),
+		helpRoutes(), accessRoutes(), loginRoutes(), diagnosisRoutes(), transactionRoutes())
 	for i := range all {
 		all[i].parts = strings.Split(all[i].path[1:], "/")
 	}
@@ -96,6 +96,7 @@ func recordRoutes() []route {
 				{name: "header", description: "a record header, as name=value", repeatable: true},
 				{name: "time", description: "event time of the record (default: now)"},
 				{name: "delay", description: "how long queues wait before delivering the record"},
+				{name: "ids", description: "return the ID of the record, or the IDs of up to 10000 lines"},
 			}, keyParams...),
 		},
 		{
@@ -180,7 +181,7 @@ func queueRoutes() []route {
 		},
 		{
 			method: http.MethodPost, path: queuePath + "/settle", access: reads, serve: (*request).settle, requestBodies: []any{settleRequest{}}, responseBodies: []any{settleResponse{}},
-			summary: "Ack, nack, reject, release or extend claimed records by receipt",
+			summary: "Ack, nack, reject, release, snooze or extend claimed records by receipt",
 		},
 		{method: http.MethodGet, path: topicPath + "/queues", access: reads, serve: (*request).queues, responseBodies: []any{lineOf}, summary: "List the queues of a topic"},
 		{method: http.MethodGet, path: queuePath, access: reads, serve: (*request).describeQueue, responseBodies: []any{view.Queue{}}, summary: "Describe a queue"},

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -77,6 +78,10 @@ func (q *request) appendLines() error {
 	}
 	_ = q.w.control.SetReadDeadline(time.Time{})
 	body := fmt.Appendf(nil, `{"records":%d`, res.Records)
+	if req.WantIDs {
+		ids, _ := json.Marshal(append([]string{}, res.IDs...)) // strings always encode
+		body = append(append(body, `,"ids":`...), ids...)
+	}
 	return q.writeJSONBytes(append(appendWindowWarning(body, res.ShortWindow), '}', '\n'))
 }
 
@@ -92,6 +97,9 @@ func (q *request) uploadRequest() (req api.UploadRequest, err error) {
 	}
 	req.Topic, req.Size = q.topic, q.ContentLength
 	if req.Idempotency, err = q.idempotency(); err != nil {
+		return req, err
+	}
+	if req.WantIDs, err = q.flag("ids"); err != nil {
 		return req, err
 	}
 	return req, q.rejectCompressed()

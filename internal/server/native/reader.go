@@ -179,7 +179,9 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 		return err
 	}
 	id := f.ID
-	req := api.ProduceRequest{Topic: m.Topic, Batch: f.Payload, KeyRanges: int(m.Bands), If: api.Condition{IfAbsent: m.IfAbsent, IfVersion: m.IfVersion}}
+	req := api.ProduceRequest{
+		Topic: m.Topic, Batch: f.Payload, KeyRanges: int(m.Bands), If: api.Condition{IfAbsent: m.IfAbsent, IfVersion: m.IfVersion}, WantIDs: m.WantIds,
+	}
 	conditional := req.If != api.Condition{}
 	c.beginWrite()
 	c.session.Log().Produce(c.stopping, req, func(res api.AppendResult, err error) {
@@ -190,7 +192,7 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 			return
 		}
 		m := &quirev1.ProduceResponse{
-			AppendTimeUs: int64(res.AppendTime), Cuts: positions(res.Cuts), Repeated: res.Duplicate,
+			AppendTimeUs: int64(res.AppendTime), Cuts: positions(res.Cuts), Repeated: res.Duplicate, Ids: res.IDs,
 			BatchBytes: uint32(res.BatchBytes), ShortWindowUs: uint64(res.ShortWindow.Microseconds()),
 		}
 		if conditional {

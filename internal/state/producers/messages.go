@@ -53,22 +53,31 @@ func (s *State) placeOf(e *idEntry) Place {
 // appended within the duplicate window, or occurs earlier in the same batch. It also returns the location of
 // the last original that it found in the log.
 func (s *State) Duplicates(list []Message, now ident.Timestamp) (repeated []int, last Place) {
-	since := windowStart(now, s.Policy.Window)
 	for i := range list {
 		m := &list[i]
-		e := s.messages.appends.find(m.ID, since)
-		if e == nil {
-			e = s.messages.unscoped.find(m.Unscoped, since)
-		}
-		switch {
-		case e != nil:
-			last = s.placeOf(e)
+		switch original, found := s.Original(m, now); {
+		case found:
+			last = original
 		case !m.duplicate:
 			continue
 		}
 		repeated = append(repeated, m.Index)
 	}
 	return repeated, last
+}
+
+// Original returns the location of the record that was appended with m's ID within the duplicate window. Its Range is
+// always this range, although the record may be in an ancestor.
+func (s *State) Original(m *Message, now ident.Timestamp) (_ Place, found bool) {
+	since := windowStart(now, s.Policy.Window)
+	e := s.messages.appends.find(m.ID, since)
+	if e == nil {
+		e = s.messages.unscoped.find(m.Unscoped, since)
+	}
+	if e == nil {
+		return Place{}, false
+	}
+	return s.placeOf(e), true
 }
 
 // Remember stores the message IDs of an appended batch, so that retries are detected as duplicates. The base

@@ -422,6 +422,8 @@ const (
 	SettleRequest_VERDICT_EXTEND SettleRequest_Verdict = 4
 	// Since level 9: redeliver the record at once, without counting this delivery as an attempt.
 	SettleRequest_VERDICT_RELEASE SettleRequest_Verdict = 5
+	// Since level 9: like a release, but redeliver the record after a delay.
+	SettleRequest_VERDICT_SNOOZE SettleRequest_Verdict = 6
 )
 
 // Enum value maps for SettleRequest_Verdict.
@@ -433,6 +435,7 @@ var (
 		3: "VERDICT_REJECT",
 		4: "VERDICT_EXTEND",
 		5: "VERDICT_RELEASE",
+		6: "VERDICT_SNOOZE",
 	}
 	SettleRequest_Verdict_value = map[string]int32{
 		"VERDICT_UNSPECIFIED": 0,
@@ -441,6 +444,7 @@ var (
 		"VERDICT_REJECT":      3,
 		"VERDICT_EXTEND":      4,
 		"VERDICT_RELEASE":     5,
+		"VERDICT_SNOOZE":      6,
 	}
 )
 
@@ -4099,8 +4103,10 @@ type ProduceRequest struct {
 	// At most one condition, for a log with a key index. All records in the batch must have the same
 	// key. if_absent requires that the key has no records, and if_version that its latest record has
 	// this version.
-	IfAbsent      bool   `protobuf:"varint,3,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`
-	IfVersion     string `protobuf:"bytes,4,opt,name=if_version,json=ifVersion,proto3" json:"if_version,omitempty"`
+	IfAbsent  bool   `protobuf:"varint,3,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`
+	IfVersion string `protobuf:"bytes,4,opt,name=if_version,json=ifVersion,proto3" json:"if_version,omitempty"`
+	// Level 9: return the IDs of the records.
+	WantIds       bool `protobuf:"varint,5,opt,name=want_ids,json=wantIds,proto3" json:"want_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4163,6 +4169,13 @@ func (x *ProduceRequest) GetIfVersion() string {
 	return ""
 }
 
+func (x *ProduceRequest) GetWantIds() bool {
+	if x != nil {
+		return x.WantIds
+	}
+	return false
+}
+
 type ProduceResponse struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	AppendTimeUs int64                  `protobuf:"varint,1,opt,name=append_time_us,json=appendTimeUs,proto3" json:"append_time_us,omitempty"`
@@ -4181,6 +4194,9 @@ type ProduceResponse struct {
 	// Set if the range had to drop message IDs early: the time that its IDs still cover, which is
 	// shorter than the duplicate window.
 	ShortWindowUs uint64 `protobuf:"varint,6,opt,name=short_window_us,json=shortWindowUs,proto3" json:"short_window_us,omitempty"`
+	// With want_ids: the ID of each record, in order. A duplicate has the ID of its original, which is
+	// empty if that is no longer known.
+	Ids           []string `protobuf:"bytes,7,rep,name=ids,proto3" json:"ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4255,6 +4271,13 @@ func (x *ProduceResponse) GetShortWindowUs() uint64 {
 		return x.ShortWindowUs
 	}
 	return 0
+}
+
+func (x *ProduceResponse) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
 }
 
 // OpenProducerRequest starts a session for a named producer.
@@ -6165,7 +6188,7 @@ type SettleRequest struct {
 	Verdict SettleRequest_Verdict  `protobuf:"varint,3,opt,name=verdict,proto3,enum=quire.v1.SettleRequest_Verdict" json:"verdict,omitempty"`
 	// At most 1,000.
 	Receipts []string `protobuf:"bytes,4,rep,name=receipts,proto3" json:"receipts,omitempty"`
-	// For a nack: the delay before redelivery.
+	// For a nack or snooze: the delay before redelivery.
 	DelayMs uint64 `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	// For an extend: the new lease duration, as in ClaimRequest.
 	LeaseMs uint64 `protobuf:"varint,6,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
@@ -8491,13 +8514,14 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\rnarrow_ranges\x18\t \x01(\rR\fnarrowRanges\x12\x14\n" +
 	"\x05zones\x18\n" +
 	" \x01(\rR\x05zones\x12!\n" +
-	"\fzones_wanted\x18\v \x01(\rR\vzonesWanted\"x\n" +
+	"\fzones_wanted\x18\v \x01(\rR\vzonesWanted\"\x93\x01\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05bands\x18\x02 \x01(\rR\x05bands\x12\x1b\n" +
 	"\tif_absent\x18\x03 \x01(\bR\bifAbsent\x12\x1d\n" +
 	"\n" +
-	"if_version\x18\x04 \x01(\tR\tifVersion\"\xca\x01\n" +
+	"if_version\x18\x04 \x01(\tR\tifVersion\x12\x19\n" +
+	"\bwant_ids\x18\x05 \x01(\bR\awantIds\"\xdc\x01\n" +
 	"\x0fProduceResponse\x12$\n" +
 	"\x0eappend_time_us\x18\x01 \x01(\x03R\fappendTimeUs\x12\x12\n" +
 	"\x04cuts\x18\x02 \x03(\x06R\x04cuts\x12\x1a\n" +
@@ -8505,7 +8529,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x1f\n" +
 	"\vbatch_bytes\x18\x05 \x01(\rR\n" +
 	"batchBytes\x12&\n" +
-	"\x0fshort_window_us\x18\x06 \x01(\x04R\rshortWindowUs\"?\n" +
+	"\x0fshort_window_us\x18\x06 \x01(\x04R\rshortWindowUs\x12\x10\n" +
+	"\x03ids\x18\a \x03(\tR\x03ids\"?\n" +
 	"\x13OpenProducerRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"L\n" +
@@ -8661,7 +8686,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\faccept_fewer\x18\b \x01(\bR\vacceptFewer\"c\n" +
 	"\rClaimResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.quire.v1.QueueRecordR\arecords\x12!\n" +
-	"\fneeded_bytes\x18\x02 \x01(\rR\vneededBytes\"\xe5\x02\n" +
+	"\fneeded_bytes\x18\x02 \x01(\rR\vneededBytes\"\xf9\x02\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x129\n" +
@@ -8669,14 +8694,15 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\breceipts\x18\x04 \x03(\tR\breceipts\x12\x19\n" +
 	"\bdelay_ms\x18\x05 \x01(\x04R\adelayMs\x12\x19\n" +
 	"\blease_ms\x18\x06 \x01(\x04R\aleaseMs\x12\x16\n" +
-	"\x06reason\x18\a \x01(\tR\x06reason\"\x82\x01\n" +
+	"\x06reason\x18\a \x01(\tR\x06reason\"\x96\x01\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vVERDICT_ACK\x10\x01\x12\x10\n" +
 	"\fVERDICT_NACK\x10\x02\x12\x12\n" +
 	"\x0eVERDICT_REJECT\x10\x03\x12\x12\n" +
 	"\x0eVERDICT_EXTEND\x10\x04\x12\x13\n" +
-	"\x0fVERDICT_RELEASE\x10\x05\"*\n" +
+	"\x0fVERDICT_RELEASE\x10\x05\x12\x12\n" +
+	"\x0eVERDICT_SNOOZE\x10\x06\"*\n" +
 	"\x0eSettleResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x03(\rR\arefused\"\x87\x01\n" +
 	"\rQueueSettings\x12;\n" +

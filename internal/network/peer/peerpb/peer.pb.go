@@ -161,7 +161,9 @@ type ProduceRequest struct {
 	// Level 4: the idempotency key of the upload that the batch belongs to.
 	UploadKey []byte `protobuf:"bytes,7,opt,name=upload_key,json=uploadKey,proto3" json:"upload_key,omitempty"`
 	// Level 9: how much of the disk reserve the batch may use; see batch.Priority.
-	Priority      uint32 `protobuf:"varint,8,opt,name=priority,proto3" json:"priority,omitempty"`
+	Priority uint32 `protobuf:"varint,8,opt,name=priority,proto3" json:"priority,omitempty"`
+	// Level 9: return the IDs of the records.
+	WantIds       bool `protobuf:"varint,9,opt,name=want_ids,json=wantIds,proto3" json:"want_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -252,6 +254,13 @@ func (x *ProduceRequest) GetPriority() uint32 {
 	return 0
 }
 
+func (x *ProduceRequest) GetWantIds() bool {
+	if x != nil {
+		return x.WantIds
+	}
+	return false
+}
+
 type ProduceResponse struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	AppendTimeUs int64                  `protobuf:"varint,1,opt,name=append_time_us,json=appendTimeUs,proto3" json:"append_time_us,omitempty"`
@@ -267,7 +276,8 @@ type ProduceResponse struct {
 	// Set if the range had to drop message IDs early: the time that its IDs still cover.
 	ShortWindowUs int64 `protobuf:"varint,9,opt,name=short_window_us,json=shortWindowUs,proto3" json:"short_window_us,omitempty"`
 	// The reason of the rejection, as in quire.v1.Error.
-	Reason        string `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason        string   `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
+	Ids           []string `protobuf:"bytes,11,rep,name=ids,proto3" json:"ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -370,6 +380,13 @@ func (x *ProduceResponse) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *ProduceResponse) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
 }
 
 // WriteKeyRequest forwards a key change to the leader of its range.
@@ -3263,7 +3280,7 @@ var File_quire_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x18quire/peer/v1/peer.proto\x12\rquire.peer.v1\"\xff\x01\n" +
+	"\x18quire/peer/v1/peer.proto\x12\rquire.peer.v1\"\x9a\x02\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x1b\n" +
@@ -3274,7 +3291,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\rfence_session\x18\x06 \x01(\x04R\ffenceSession\x12\x1d\n" +
 	"\n" +
 	"upload_key\x18\a \x01(\fR\tuploadKey\x12\x1a\n" +
-	"\bpriority\x18\b \x01(\rR\bpriority\"\x9f\x02\n" +
+	"\bpriority\x18\b \x01(\rR\bpriority\x12\x19\n" +
+	"\bwant_ids\x18\t \x01(\bR\awantIds\"\xb1\x02\n" +
 	"\x0fProduceResponse\x12$\n" +
 	"\x0eappend_time_us\x18\x01 \x01(\x03R\fappendTimeUs\x12\x1a\n" +
 	"\brepeated\x18\x02 \x01(\bR\brepeated\x12\x12\n" +
@@ -3286,7 +3304,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x06offset\x18\b \x01(\x04R\x06offset\x12&\n" +
 	"\x0fshort_window_us\x18\t \x01(\x03R\rshortWindowUs\x12\x16\n" +
 	"\x06reason\x18\n" +
-	" \x01(\tR\x06reason\"\x86\x04\n" +
+	" \x01(\tR\x06reason\x12\x10\n" +
+	"\x03ids\x18\v \x03(\tR\x03ids\"\x86\x04\n" +
 	"\x0fWriteKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x10\n" +
