@@ -245,8 +245,10 @@ type QueueDescription struct {
 	// Settings holds "max-attempts", "order" and, if set, "backoff". See [Queue.Alter].
 	Settings map[string]string
 	// Depth is the number of outstanding records. Of these, InFlight are leased to consumers and Delayed are
-	// waiting for their delivery time.
+	// waiting for their delivery time or for a retry.
 	Depth, InFlight, Delayed uint64
+	// Counts divides the outstanding records by what they wait for. It is nil if the broker is too old to report that.
+	Counts *QueueCounts
 	// Dead is the number of dead letters. Missed is the number of records that retention removed before they
 	// were acknowledged.
 	Dead, Missed uint64
@@ -258,7 +260,8 @@ type QueueDescription struct {
 	// records are leased, it also names such a shortage that may be rejecting the writes of their workers.
 	OverQuota  uint64
 	QuotaError string
-	// Oldest is the write time of the oldest outstanding record, or zero if there is none.
+	// Oldest is when the longest-waiting ready or leased record was due: its write time, or the end of its delay.
+	// It is zero if there is no such record.
 	Oldest time.Time
 	// Brokers names the node that serves the queue, or the node of each shard if the queue is sharded. It is
 	// intended for operators, and is empty for a standalone broker.
@@ -270,6 +273,29 @@ type QueueDescription struct {
 	Consumers []ConsumerInfo
 	// Rates is nil if a broker is too old to report them.
 	Rates *QueueRates
+}
+
+// QueueCounts divides a queue's outstanding records by what they wait for. No record is in two counts.
+type QueueCounts struct {
+	// Ready records are due and wait for a consumer. That includes delayed records and retries whose time has come.
+	Ready uint64
+	// Leased records are being processed.
+	Leased uint64
+	// Delayed records wait for the time that their producer has set.
+	Delayed uint64
+	// Retrying records wait for a backoff, the delay of a nack, or a snooze.
+	Retrying uint64
+	// Blocked records wait for an earlier record of their key.
+	Blocked uint64
+	// Estimated indicates that the counts, and the age that comes with them, are not exact.
+	Estimated bool
+}
+
+func queueCountsOf(m *quirev1.QueueCounts) *QueueCounts {
+	if m == nil {
+		return nil
+	}
+	return &QueueCounts{m.Ready, m.Leased, m.Delayed, m.Retrying, m.Blocked, m.Estimated}
 }
 
 // QueueRates are the recent results of a queue's deliveries, in records per second.
@@ -298,6 +324,7 @@ func (q *Queue) Describe(ctx context.Context) (QueueDescription, error) {
 	info := QueueDescription{
 		Settings: res.GetSettings().GetValues(), Depth: res.Depth, InFlight: res.InFlight, Delayed: res.Delayed, Dead: res.Dead, Missed: res.Missed,
 		Full: res.Full, Brokers: res.Brokers, OverQuota: res.OverQuota, QuotaError: res.QuotaError, Paused: res.Paused,
+		Counts: queueCountsOf(res.Counts),
 	}
 	for _, c := range res.Consumers {
 		info.Consumers = append(info.Consumers, ConsumerInfo{c.Name, c.InFlight, ident.Timestamp(c.LastClaimUs).Time()})

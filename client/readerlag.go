@@ -20,6 +20,8 @@ type ReaderInfo struct {
 	Dead    uint64
 	// Unavailable explains why Lag is missing. It is normally empty.
 	Unavailable string
+	// Counts divides the records of a queue by what they wait for. It is nil for a group, or if the broker is too old.
+	Counts *QueueCounts
 }
 
 // Readers returns an iterator over the groups and then the queues of a topic, or of all topics if topic is empty. It
@@ -30,7 +32,7 @@ func (a *Admin) Readers(ctx context.Context, topic string) iter.Seq2[ReaderInfo,
 		var page quirev1.ListReaderLagResponse
 		err = a.c.request(ctx, &quirev1.ListReaderLagRequest{Topic: topic, After: after}, &page, "listing groups and queues")
 		for _, r := range page.Readers {
-			list = append(list, ReaderInfo{r.Topic, r.Name, r.IsQueue, lagOf(r.Lag), r.Paused, int(r.Members), r.Dead, r.Error})
+			list = append(list, ReaderInfo{r.Topic, r.Name, r.IsQueue, lagOf(r.Lag), r.Paused, int(r.Members), r.Dead, r.Error, queueCountsOf(r.Counts)})
 		}
 		return list, page.Next, err
 	})

@@ -202,6 +202,9 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 				return a.printJSON(out)
 			}
 			text := queueText(&info)
+			if info.Counts != nil && a.terminal {
+				text += "jobs       " + countsText(info.Counts) + "\n"
+			}
 			if r := info.Rates; r != nil && a.terminal {
 				text += fmt.Sprintf("rates      %.2f/s processed, %.2f/s failed, over %v\n", r.Acked, r.Failed, r.Window.Round(time.Second))
 			}
@@ -228,6 +231,16 @@ func queueText(info *client.QueueDescription) string {
 		text = fmt.Appendf(text, "consumer   %s leases=%d idle=%.1fs\n", printable(c.Name), c.InFlight, secondsSince(c.LastClaim))
 	}
 	return string(text)
+}
+
+// countsText formats a queue's counts as name=value pairs, with ~ before an estimate.
+func countsText(c *client.QueueCounts) string {
+	about := ""
+	if c.Estimated {
+		about = "~"
+	}
+	return fmt.Sprintf("ready=%[1]s%[2]d leased=%[3]d delayed=%[1]s%[4]d retrying=%[1]s%[5]d blocked=%[1]s%[6]d",
+		about, c.Ready, c.Leased, c.Delayed, c.Retrying, c.Blocked)
 }
 
 // formatSettings formats settings as sorted name=value pairs.

@@ -21,7 +21,9 @@ func (a *app) allReadersCommand() *cobra.Command {
 		Short: "List all consumer groups and queues with their lag",
 		Long: "List the consumer groups and queues of all topics that you may read, or of one topic.\n" +
 			"LAG is the number of uncommitted or unacknowledged records, with ~ before an estimate.\n" +
-			"SECONDS is the age of the oldest of them.",
+			"SECONDS is the age of the oldest of them; in a queue, it counts from when a job was due.\n" +
+			"On a terminal and with --json, a queue also shows how many jobs are ready, leased,\n" +
+			"delayed, retrying, and blocked behind their key.",
 		Example: "  quire readers\n  quire readers orders --json",
 		Args:    cobra.MaximumNArgs(1),
 		GroupID: groupData,
@@ -37,7 +39,7 @@ func (a *app) allReadersCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				rows = append(rows, readerRow(&r))
+				rows = append(rows, a.readerRow(&r))
 			}
 			slices.SortStableFunc(rows, func(x, y []string) int { return cmp.Compare(x[0], y[0]) })
 			return a.table("TOPIC KIND NAME LAG SECONDS STATE", rows)
@@ -77,7 +79,7 @@ func kindOf(r *client.ReaderInfo) readerKind {
 	return groupKind
 }
 
-func readerRow(r *client.ReaderInfo) []string {
+func (a *app) readerRow(r *client.ReaderInfo) []string {
 	row := []string{r.Topic, string(kindOf(r)), r.Name}
 	if r.Unavailable != "" {
 		return append(row, "?", "?", r.Unavailable)
@@ -85,6 +87,9 @@ func readerRow(r *client.ReaderInfo) []string {
 	state := fmt.Sprint("members=", r.Members)
 	if r.IsQueue {
 		state = fmt.Sprint("dead=", r.Dead)
+	}
+	if r.Counts != nil && a.terminal {
+		state = countsText(r.Counts) + " " + state
 	}
 	if r.Paused {
 		state = "paused " + state

@@ -20,6 +20,24 @@ type Queue struct {
 	Paused     bool              `json:"paused,omitempty"`
 	Consumers  []Consumer        `json:"consumers"`
 	Rates      *QueueRates       `json:"rates,omitempty"`
+	Counts     *QueueCounts      `json:"counts,omitempty"`
+}
+
+// QueueCounts is the JSON form of a queue's unacknowledged records, divided by what they wait for.
+type QueueCounts struct {
+	Ready     uint64 `json:"ready"`
+	Leased    uint64 `json:"leased"`
+	Delayed   uint64 `json:"delayed"`
+	Retrying  uint64 `json:"retrying"`
+	Blocked   uint64 `json:"blocked"`
+	Estimated bool   `json:"estimated,omitempty"`
+}
+
+func queueCountsOf(m *quirev1.QueueCounts) *QueueCounts {
+	if m == nil {
+		return nil
+	}
+	return &QueueCounts{m.Ready, m.Leased, m.Delayed, m.Retrying, m.Blocked, m.Estimated}
 }
 
 // Consumer is the JSON form of a consumer of a queue.
@@ -41,7 +59,7 @@ func QueueOf(m *quirev1.DescribeQueueResponse) Queue {
 	out := Queue{
 		Depth: m.Depth, InFlight: m.InFlight, Delayed: m.Delayed, Dead: m.Dead, Missed: m.Missed, Retention: retentionRiskOf(m.Retention),
 		Oldest: secondsSince(m.OldestUs), Settings: Settings(m.GetSettings().GetValues()), Brokers: m.Brokers,
-		OverQuota: m.OverQuota, QuotaError: m.QuotaError, Paused: m.Paused, Consumers: []Consumer{},
+		OverQuota: m.OverQuota, QuotaError: m.QuotaError, Paused: m.Paused, Consumers: []Consumer{}, Counts: queueCountsOf(m.Counts),
 	}
 	for _, c := range m.Consumers {
 		out.Consumers = append(out.Consumers, Consumer{c.Name, c.InFlight, secondsSince(c.LastClaimUs)})

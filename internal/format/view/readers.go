@@ -75,13 +75,16 @@ type Reader struct {
 	// Missed counts the records that were removed before the reader had finished them.
 	Missed    uint64         `json:"missed,omitempty"`
 	Retention *RetentionRisk `json:"retention,omitempty"`
+	Counts    *QueueCounts   `json:"counts,omitempty"`
 }
 
 // ReadersOf renders a page of groups and queues.
 func ReadersOf(m *quirev1.ListReaderLagResponse) []Reader {
 	out := make([]Reader, len(m.Readers))
 	for i, r := range m.Readers {
-		out[i] = Reader{r.Topic, "group", r.Name, lagOf(r.Lag), r.Paused, r.Members, r.Dead, r.Error, r.Missed, retentionRiskOf(r.Retention)}
+		out[i] = Reader{
+			r.Topic, "group", r.Name, lagOf(r.Lag), r.Paused, r.Members, r.Dead, r.Error, r.Missed, retentionRiskOf(r.Retention), queueCountsOf(r.Counts),
+		}
 		if r.IsQueue {
 			out[i].Kind = "queue"
 		}

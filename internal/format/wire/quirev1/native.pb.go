@@ -6488,12 +6488,16 @@ type DescribeQueueResponse struct {
 	Settings *QueueSettings         `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
 	// Level 9. Absent if a shard of the queue does not report its rates.
 	Rates *QueueRates `protobuf:"bytes,30,opt,name=rates,proto3" json:"rates,omitempty"`
-	// Unacknowledged records: the total, those leased to consumers, and those that are delayed.
+	// Absent if the broker is too old to report them.
+	Counts *QueueCounts `protobuf:"bytes,40,opt,name=counts,proto3" json:"counts,omitempty"`
+	// Unacknowledged records: the total, those leased to consumers, and those that are delayed or
+	// wait for a retry.
 	Depth    uint64 `protobuf:"varint,2,opt,name=depth,proto3" json:"depth,omitempty"`
 	InFlight uint64 `protobuf:"varint,3,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
 	Delayed  uint64 `protobuf:"varint,4,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	Dead     uint64 `protobuf:"varint,5,opt,name=dead,proto3" json:"dead,omitempty"`
-	// The append time of the oldest unacknowledged record; 0 if there is none.
+	// When the longest-waiting ready or leased record was due: its append time, or the end of its
+	// delay. 0 if there is none.
 	OldestUs int64 `protobuf:"varint,6,opt,name=oldest_us,json=oldestUs,proto3" json:"oldest_us,omitempty"`
 	// Records that retention deleted before they were acknowledged.
 	Missed uint64 `protobuf:"varint,7,opt,name=missed,proto3" json:"missed,omitempty"`
@@ -6558,6 +6562,13 @@ func (x *DescribeQueueResponse) GetSettings() *QueueSettings {
 func (x *DescribeQueueResponse) GetRates() *QueueRates {
 	if x != nil {
 		return x.Rates
+	}
+	return nil
+}
+
+func (x *DescribeQueueResponse) GetCounts() *QueueCounts {
+	if x != nil {
+		return x.Counts
 	}
 	return nil
 }
@@ -6667,6 +6678,96 @@ func (x *DescribeQueueResponse) GetLongestLease() *ExtendedLease {
 	return nil
 }
 
+// QueueCounts divides a queue's unacknowledged records by what they wait for. None is in two counts.
+type QueueCounts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Due, including delayed records and retries whose time has come.
+	Ready  uint64 `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	Leased uint64 `protobuf:"varint,2,opt,name=leased,proto3" json:"leased,omitempty"`
+	// Waiting for the time that the producer has set.
+	Delayed uint64 `protobuf:"varint,3,opt,name=delayed,proto3" json:"delayed,omitempty"`
+	// Waiting for a backoff, the delay of a nack, or a snooze.
+	Retrying uint64 `protobuf:"varint,4,opt,name=retrying,proto3" json:"retrying,omitempty"`
+	// Waiting for an earlier record of their key.
+	Blocked uint64 `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	// The counts, and the age that comes with them, are not exact.
+	Estimated     bool `protobuf:"varint,6,opt,name=estimated,proto3" json:"estimated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueCounts) Reset() {
+	*x = QueueCounts{}
+	mi := &file_quire_v1_native_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueCounts) ProtoMessage() {}
+
+func (x *QueueCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueCounts.ProtoReflect.Descriptor instead.
+func (*QueueCounts) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *QueueCounts) GetReady() uint64 {
+	if x != nil {
+		return x.Ready
+	}
+	return 0
+}
+
+func (x *QueueCounts) GetLeased() uint64 {
+	if x != nil {
+		return x.Leased
+	}
+	return 0
+}
+
+func (x *QueueCounts) GetDelayed() uint64 {
+	if x != nil {
+		return x.Delayed
+	}
+	return 0
+}
+
+func (x *QueueCounts) GetRetrying() uint64 {
+	if x != nil {
+		return x.Retrying
+	}
+	return 0
+}
+
+func (x *QueueCounts) GetBlocked() uint64 {
+	if x != nil {
+		return x.Blocked
+	}
+	return 0
+}
+
+func (x *QueueCounts) GetEstimated() bool {
+	if x != nil {
+		return x.Estimated
+	}
+	return false
+}
+
 // RetentionRisk says how close retention is to the oldest record that a group or queue has not finished.
 type RetentionRisk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6681,7 +6782,7 @@ type RetentionRisk struct {
 
 func (x *RetentionRisk) Reset() {
 	*x = RetentionRisk{}
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6693,7 +6794,7 @@ func (x *RetentionRisk) String() string {
 func (*RetentionRisk) ProtoMessage() {}
 
 func (x *RetentionRisk) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6706,7 +6807,7 @@ func (x *RetentionRisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRisk.ProtoReflect.Descriptor instead.
 func (*RetentionRisk) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RetentionRisk) GetSetting() string {
@@ -6743,7 +6844,7 @@ type ExtendedLease struct {
 
 func (x *ExtendedLease) Reset() {
 	*x = ExtendedLease{}
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6755,7 +6856,7 @@ func (x *ExtendedLease) String() string {
 func (*ExtendedLease) ProtoMessage() {}
 
 func (x *ExtendedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6768,7 +6869,7 @@ func (x *ExtendedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendedLease.ProtoReflect.Descriptor instead.
 func (*ExtendedLease) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ExtendedLease) GetConsumer() string {
@@ -6805,7 +6906,7 @@ type StuckTransactions struct {
 
 func (x *StuckTransactions) Reset() {
 	*x = StuckTransactions{}
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6817,7 +6918,7 @@ func (x *StuckTransactions) String() string {
 func (*StuckTransactions) ProtoMessage() {}
 
 func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6830,7 +6931,7 @@ func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckTransactions.ProtoReflect.Descriptor instead.
 func (*StuckTransactions) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *StuckTransactions) GetTopic() string {
@@ -6867,7 +6968,7 @@ type QueueConsumer struct {
 
 func (x *QueueConsumer) Reset() {
 	*x = QueueConsumer{}
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6879,7 +6980,7 @@ func (x *QueueConsumer) String() string {
 func (*QueueConsumer) ProtoMessage() {}
 
 func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6892,7 +6993,7 @@ func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
 func (*QueueConsumer) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *QueueConsumer) GetName() string {
@@ -6930,7 +7031,7 @@ type AlterQueueRequest struct {
 
 func (x *AlterQueueRequest) Reset() {
 	*x = AlterQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6942,7 +7043,7 @@ func (x *AlterQueueRequest) String() string {
 func (*AlterQueueRequest) ProtoMessage() {}
 
 func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6955,7 +7056,7 @@ func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueRequest.ProtoReflect.Descriptor instead.
 func (*AlterQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *AlterQueueRequest) GetTopic() string {
@@ -6995,7 +7096,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7007,7 +7108,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7020,7 +7121,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -7045,7 +7146,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7057,7 +7158,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7070,7 +7171,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -7115,7 +7216,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7127,7 +7228,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7140,7 +7241,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -7183,7 +7284,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7195,7 +7296,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7208,7 +7309,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -7242,7 +7343,7 @@ type SettleDeadLettersRequest struct {
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7254,7 +7355,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7267,7 +7368,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -7315,7 +7416,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7327,7 +7428,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7340,7 +7441,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -7384,7 +7485,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7396,7 +7497,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7409,7 +7510,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -7527,7 +7628,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7539,7 +7640,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7552,7 +7653,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -7589,7 +7690,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7601,7 +7702,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7614,7 +7715,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -7648,7 +7749,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7660,7 +7761,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7673,7 +7774,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -7700,7 +7801,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7712,7 +7813,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7725,7 +7826,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -7761,7 +7862,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7773,7 +7874,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7786,7 +7887,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -7852,7 +7953,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7864,7 +7965,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7877,7 +7978,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -7914,7 +8015,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7926,7 +8027,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7939,7 +8040,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -7982,7 +8083,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7994,7 +8095,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8007,7 +8108,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -8040,7 +8141,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8052,7 +8153,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8065,7 +8166,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -8088,7 +8189,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8100,7 +8201,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8113,7 +8214,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -8145,7 +8246,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8157,7 +8258,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8170,7 +8271,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{104}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -8717,10 +8818,11 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"QueueRates\x12\x14\n" +
 	"\x05acked\x18\x01 \x01(\x01R\x05acked\x12\x16\n" +
 	"\x06failed\x18\x02 \x01(\x01R\x06failed\x12\x1b\n" +
-	"\twindow_ms\x18\x03 \x01(\rR\bwindowMs\"\xf3\x04\n" +
+	"\twindow_ms\x18\x03 \x01(\rR\bwindowMs\"\xa2\x05\n" +
 	"\x15DescribeQueueResponse\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\x12*\n" +
-	"\x05rates\x18\x1e \x01(\v2\x14.quire.v1.QueueRatesR\x05rates\x12\x14\n" +
+	"\x05rates\x18\x1e \x01(\v2\x14.quire.v1.QueueRatesR\x05rates\x12-\n" +
+	"\x06counts\x18( \x01(\v2\x15.quire.v1.QueueCountsR\x06counts\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\x04R\x05depth\x12\x1b\n" +
 	"\tin_flight\x18\x03 \x01(\x04R\binFlight\x12\x18\n" +
 	"\adelayed\x18\x04 \x01(\x04R\adelayed\x12\x12\n" +
@@ -8738,7 +8840,14 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\tconsumers\x18\r \x03(\v2\x17.quire.v1.QueueConsumerR\tconsumers\x121\n" +
 	"\x05stuck\x18\x0e \x01(\v2\x1b.quire.v1.StuckTransactionsR\x05stuck\x125\n" +
 	"\tretention\x18\x14 \x01(\v2\x17.quire.v1.RetentionRiskR\tretention\x12<\n" +
-	"\rlongest_lease\x18\x15 \x01(\v2\x17.quire.v1.ExtendedLeaseR\flongestLease\"Y\n" +
+	"\rlongest_lease\x18\x15 \x01(\v2\x17.quire.v1.ExtendedLeaseR\flongestLease\"\xa9\x01\n" +
+	"\vQueueCounts\x12\x14\n" +
+	"\x05ready\x18\x01 \x01(\x04R\x05ready\x12\x16\n" +
+	"\x06leased\x18\x02 \x01(\x04R\x06leased\x12\x18\n" +
+	"\adelayed\x18\x03 \x01(\x04R\adelayed\x12\x1a\n" +
+	"\bretrying\x18\x04 \x01(\x04R\bretrying\x12\x18\n" +
+	"\ablocked\x18\x05 \x01(\x04R\ablocked\x12\x1c\n" +
+	"\testimated\x18\x06 \x01(\bR\testimated\"Y\n" +
 	"\rRetentionRisk\x12\x18\n" +
 	"\asetting\x18\x01 \x01(\tR\asetting\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\tR\x05limit\x12\x18\n" +
@@ -8881,7 +8990,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -8971,44 +9080,45 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*DescribeQueueRequest)(nil),      // 85: quire.v1.DescribeQueueRequest
 	(*QueueRates)(nil),                // 86: quire.v1.QueueRates
 	(*DescribeQueueResponse)(nil),     // 87: quire.v1.DescribeQueueResponse
-	(*RetentionRisk)(nil),             // 88: quire.v1.RetentionRisk
-	(*ExtendedLease)(nil),             // 89: quire.v1.ExtendedLease
-	(*StuckTransactions)(nil),         // 90: quire.v1.StuckTransactions
-	(*QueueConsumer)(nil),             // 91: quire.v1.QueueConsumer
-	(*AlterQueueRequest)(nil),         // 92: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 93: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 94: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 95: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 96: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 97: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 98: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 99: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 100: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 101: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 102: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 103: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 104: quire.v1.DescribeGroupResponse
-	(*Lag)(nil),                       // 105: quire.v1.Lag
-	(*GroupMember)(nil),               // 106: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 107: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 108: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 109: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 110: quire.v1.DeleteReaderResponse
-	nil,                               // 111: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 112: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 113: quire.v1.Tenant.QuotaEntry
-	nil,                               // 114: quire.v1.Identity.QuotaEntry
-	nil,                               // 115: quire.v1.Node.AttributesEntry
-	nil,                               // 116: quire.v1.QueueSettings.ValuesEntry
-	(*RotationRequest)(nil),           // 117: quire.v1.RotationRequest
-	(*RotationStatus)(nil),            // 118: quire.v1.RotationStatus
-	(*Problem)(nil),                   // 119: quire.v1.Problem
-	(*NodeUsage)(nil),                 // 120: quire.v1.NodeUsage
-	(*BucketStatus)(nil),              // 121: quire.v1.BucketStatus
+	(*QueueCounts)(nil),               // 88: quire.v1.QueueCounts
+	(*RetentionRisk)(nil),             // 89: quire.v1.RetentionRisk
+	(*ExtendedLease)(nil),             // 90: quire.v1.ExtendedLease
+	(*StuckTransactions)(nil),         // 91: quire.v1.StuckTransactions
+	(*QueueConsumer)(nil),             // 92: quire.v1.QueueConsumer
+	(*AlterQueueRequest)(nil),         // 93: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 94: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 95: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 96: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 97: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 98: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 99: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 100: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 101: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 102: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 103: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 104: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 105: quire.v1.DescribeGroupResponse
+	(*Lag)(nil),                       // 106: quire.v1.Lag
+	(*GroupMember)(nil),               // 107: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 108: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 109: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 110: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 111: quire.v1.DeleteReaderResponse
+	nil,                               // 112: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 113: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 114: quire.v1.Tenant.QuotaEntry
+	nil,                               // 115: quire.v1.Identity.QuotaEntry
+	nil,                               // 116: quire.v1.Node.AttributesEntry
+	nil,                               // 117: quire.v1.QueueSettings.ValuesEntry
+	(*RotationRequest)(nil),           // 118: quire.v1.RotationRequest
+	(*RotationStatus)(nil),            // 119: quire.v1.RotationStatus
+	(*Problem)(nil),                   // 120: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 121: quire.v1.NodeUsage
+	(*BucketStatus)(nil),              // 122: quire.v1.BucketStatus
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	9,   // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
-	111, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	112, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	13,  // 2: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	13,  // 3: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
 	14,  // 4: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
@@ -9021,22 +9131,22 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	14,  // 11: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	3,   // 12: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	4,   // 13: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	112, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
-	117, // 15: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
+	113, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	118, // 15: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
 	43,  // 16: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
 	42,  // 17: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
 	44,  // 18: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	118, // 19: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
-	113, // 20: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	119, // 19: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
+	114, // 20: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
 	45,  // 21: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	114, // 22: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	115, // 22: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
 	53,  // 23: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
 	54,  // 24: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
 	52,  // 25: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	119, // 26: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
-	120, // 27: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	121, // 28: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
-	115, // 29: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	120, // 26: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	121, // 27: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	122, // 28: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
+	116, // 29: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
 	78,  // 30: quire.v1.Filter.headers:type_name -> quire.v1.Header
 	61,  // 31: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
 	62,  // 32: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
@@ -9054,29 +9164,30 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	78,  // 44: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
 	79,  // 45: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
 	6,   // 46: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	116, // 47: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	117, // 47: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
 	84,  // 48: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
 	86,  // 49: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
-	91,  // 50: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	90,  // 51: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
-	88,  // 52: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
-	89,  // 53: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
-	84,  // 54: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	84,  // 55: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	79,  // 56: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	94,  // 57: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	61,  // 58: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	105, // 59: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	106, // 60: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	90,  // 61: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
-	88,  // 62: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
-	105, // 63: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	61,  // 64: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	65,  // [65:65] is the sub-list for method output_type
-	65,  // [65:65] is the sub-list for method input_type
-	65,  // [65:65] is the sub-list for extension type_name
-	65,  // [65:65] is the sub-list for extension extendee
-	0,   // [0:65] is the sub-list for field type_name
+	88,  // 50: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
+	92,  // 51: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	91,  // 52: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
+	89,  // 53: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
+	90,  // 54: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
+	84,  // 55: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	84,  // 56: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	79,  // 57: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	95,  // 58: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	61,  // 59: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	106, // 60: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	107, // 61: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	91,  // 62: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
+	89,  // 63: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
+	106, // 64: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	61,  // 65: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	66,  // [66:66] is the sub-list for method output_type
+	66,  // [66:66] is the sub-list for method input_type
+	66,  // [66:66] is the sub-list for extension type_name
+	66,  // [66:66] is the sub-list for extension extendee
+	0,   // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -9107,7 +9218,7 @@ func file_quire_v1_native_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   110,
+			NumMessages:   111,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

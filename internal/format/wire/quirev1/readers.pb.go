@@ -624,8 +624,10 @@ type ReaderLag struct {
 	// Why the figures are missing, if they are.
 	Error string `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
 	// As in DescribeQueueResponse and DescribeGroupResponse.
-	Missed        uint64         `protobuf:"varint,20,opt,name=missed,proto3" json:"missed,omitempty"`
-	Retention     *RetentionRisk `protobuf:"bytes,21,opt,name=retention,proto3" json:"retention,omitempty"`
+	Missed    uint64         `protobuf:"varint,20,opt,name=missed,proto3" json:"missed,omitempty"`
+	Retention *RetentionRisk `protobuf:"bytes,21,opt,name=retention,proto3" json:"retention,omitempty"`
+	// Only for a queue.
+	Counts        *QueueCounts `protobuf:"bytes,40,opt,name=counts,proto3" json:"counts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -726,6 +728,13 @@ func (x *ReaderLag) GetMissed() uint64 {
 func (x *ReaderLag) GetRetention() *RetentionRisk {
 	if x != nil {
 		return x.Retention
+	}
+	return nil
+}
+
+func (x *ReaderLag) GetCounts() *QueueCounts {
+	if x != nil {
+		return x.Counts
 	}
 	return nil
 }
@@ -1312,7 +1321,7 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"names_only\x18\v \x01(\bR\tnamesOnly\"Z\n" +
 	"\x15ListReaderLagResponse\x12-\n" +
 	"\areaders\x18\x01 \x03(\v2\x13.quire.v1.ReaderLagR\areaders\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\tR\x04next\"\x9c\x02\n" +
+	"\x04next\x18\x02 \x01(\tR\x04next\"\xcb\x02\n" +
 	"\tReaderLag\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -1323,7 +1332,8 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"\x04dead\x18\a \x01(\x04R\x04dead\x12\x14\n" +
 	"\x05error\x18\b \x01(\tR\x05error\x12\x16\n" +
 	"\x06missed\x18\x14 \x01(\x04R\x06missed\x125\n" +
-	"\tretention\x18\x15 \x01(\v2\x17.quire.v1.RetentionRiskR\tretention\"\x84\x01\n" +
+	"\tretention\x18\x15 \x01(\v2\x17.quire.v1.RetentionRiskR\tretention\x12-\n" +
+	"\x06counts\x18( \x01(\v2\x15.quire.v1.QueueCountsR\x06counts\"\x84\x01\n" +
 	"\x10PeekQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x18\n" +
@@ -1399,7 +1409,8 @@ var file_quire_v1_readers_proto_goTypes = []any{
 	(*Start)(nil),                      // 18: quire.v1.Start
 	(*Lag)(nil),                        // 19: quire.v1.Lag
 	(*RetentionRisk)(nil),              // 20: quire.v1.RetentionRisk
-	(*QueueRecord)(nil),                // 21: quire.v1.QueueRecord
+	(*QueueCounts)(nil),                // 21: quire.v1.QueueCounts
+	(*QueueRecord)(nil),                // 22: quire.v1.QueueRecord
 }
 var file_quire_v1_readers_proto_depIdxs = []int32{
 	18, // 0: quire.v1.ResetQueueRequest.start:type_name -> quire.v1.Start
@@ -1409,14 +1420,15 @@ var file_quire_v1_readers_proto_depIdxs = []int32{
 	9,  // 4: quire.v1.ListReaderLagResponse.readers:type_name -> quire.v1.ReaderLag
 	19, // 5: quire.v1.ReaderLag.lag:type_name -> quire.v1.Lag
 	20, // 6: quire.v1.ReaderLag.retention:type_name -> quire.v1.RetentionRisk
-	12, // 7: quire.v1.PeekQueueResponse.records:type_name -> quire.v1.PeekedRecord
-	21, // 8: quire.v1.PeekedRecord.record:type_name -> quire.v1.QueueRecord
-	15, // 9: quire.v1.CountDeadReasonsResponse.reasons:type_name -> quire.v1.DeadReason
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	21, // 7: quire.v1.ReaderLag.counts:type_name -> quire.v1.QueueCounts
+	12, // 8: quire.v1.PeekQueueResponse.records:type_name -> quire.v1.PeekedRecord
+	22, // 9: quire.v1.PeekedRecord.record:type_name -> quire.v1.QueueRecord
+	15, // 10: quire.v1.CountDeadReasonsResponse.reasons:type_name -> quire.v1.DeadReason
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_readers_proto_init() }

@@ -94,19 +94,22 @@ const (
 	QueuePartRequest_KIND_RELEASE_DEAD QueuePartRequest_Kind = 6
 	// Level 9: durably set the count of missed records to zero.
 	QueuePartRequest_KIND_CLEAR_MISSED QueuePartRequest_Kind = 7
+	// Level 9: count the leased records, without loading the shard or keeping it loaded.
+	QueuePartRequest_KIND_COUNT_LEASES QueuePartRequest_Kind = 40
 )
 
 // Enum value maps for QueuePartRequest_Kind.
 var (
 	QueuePartRequest_Kind_name = map[int32]string{
-		0: "KIND_UNSPECIFIED",
-		1: "KIND_WAIT",
-		2: "KIND_FOLLOW",
-		3: "KIND_DESCRIBE",
-		4: "KIND_CHECK_EMPTY",
-		5: "KIND_COUNT_DEAD",
-		6: "KIND_RELEASE_DEAD",
-		7: "KIND_CLEAR_MISSED",
+		0:  "KIND_UNSPECIFIED",
+		1:  "KIND_WAIT",
+		2:  "KIND_FOLLOW",
+		3:  "KIND_DESCRIBE",
+		4:  "KIND_CHECK_EMPTY",
+		5:  "KIND_COUNT_DEAD",
+		6:  "KIND_RELEASE_DEAD",
+		7:  "KIND_CLEAR_MISSED",
+		40: "KIND_COUNT_LEASES",
 	}
 	QueuePartRequest_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":  0,
@@ -117,6 +120,7 @@ var (
 		"KIND_COUNT_DEAD":   5,
 		"KIND_RELEASE_DEAD": 6,
 		"KIND_CLEAR_MISSED": 7,
+		"KIND_COUNT_LEASES": 40,
 	}
 )
 
@@ -3005,6 +3009,7 @@ type QueuePartResponse struct {
 	Description   []byte `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
 	Cursor        string `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Dead          uint64 `protobuf:"varint,3,opt,name=dead,proto3" json:"dead,omitempty"`
+	Leases        uint64 `protobuf:"varint,40,opt,name=leases,proto3" json:"leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3056,6 +3061,13 @@ func (x *QueuePartResponse) GetCursor() string {
 func (x *QueuePartResponse) GetDead() uint64 {
 	if x != nil {
 		return x.Dead
+	}
+	return 0
+}
+
+func (x *QueuePartResponse) GetLeases() uint64 {
+	if x != nil {
+		return x.Leases
 	}
 	return 0
 }
@@ -3525,12 +3537,12 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x04type\x18\x01 \x01(\rR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\x12\x12\n" +
 	"\x04part\x18\x03 \x01(\rR\x04part\x12\x14\n" +
-	"\x05parts\x18\x04 \x01(\rR\x05parts\"\xc6\x02\n" +
+	"\x05parts\x18\x04 \x01(\rR\x05parts\"\xdd\x02\n" +
 	"\x10QueuePartRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x128\n" +
 	"\x04kind\x18\x03 \x01(\x0e2$.quire.peer.v1.QueuePartRequest.KindR\x04kind\x12!\n" +
-	"\fdead_letters\x18\x04 \x03(\tR\vdeadLetters\"\xa8\x01\n" +
+	"\fdead_letters\x18\x04 \x03(\tR\vdeadLetters\"\xbf\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_WAIT\x10\x01\x12\x0f\n" +
@@ -3539,11 +3551,13 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x10KIND_CHECK_EMPTY\x10\x04\x12\x13\n" +
 	"\x0fKIND_COUNT_DEAD\x10\x05\x12\x15\n" +
 	"\x11KIND_RELEASE_DEAD\x10\x06\x12\x15\n" +
-	"\x11KIND_CLEAR_MISSED\x10\a\"a\n" +
+	"\x11KIND_CLEAR_MISSED\x10\a\x12\x15\n" +
+	"\x11KIND_COUNT_LEASES\x10(\"y\n" +
 	"\x11QueuePartResponse\x12 \n" +
 	"\vdescription\x18\x01 \x01(\fR\vdescription\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +
-	"\x04dead\x18\x03 \x01(\x04R\x04dead\"C\n" +
+	"\x04dead\x18\x03 \x01(\x04R\x04dead\x12\x16\n" +
+	"\x06leases\x18( \x01(\x04R\x06leases\"C\n" +
 	"\rWrittenTopics\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\fR\x06topics\":\n" +
