@@ -25,6 +25,9 @@ type Object interface {
 	Ready(ident.Offset) bool
 	// NextUserRecord returns the first user record at or after an offset. Its time is 0 if there is none.
 	NextUserRecord(ident.Offset) (TimedOffset, error)
+	// Briefly returns a reader of the same object that waits only about a second for the bucket, and not at all while the
+	// bucket is known to be unresponsive.
+	Briefly() Object
 }
 
 // TimedOffset is the offset and the append time of a record.
@@ -121,11 +124,14 @@ func (s *Segments) wouldWait(cr *catalog.Range, at ident.Offset) bool {
 }
 
 // nextReleasedRecord returns the first user record at or after an offset, in a segment that is stored only in the
-// bucket.
-func (s *Segments) nextReleasedRecord(cr *catalog.Range, open *catalog.OpenSegment, from ident.Offset) (TimedOffset, error) {
+// bucket. brief selects Object.Briefly.
+func (s *Segments) nextReleasedRecord(cr *catalog.Range, open *catalog.OpenSegment, from ident.Offset, brief bool) (TimedOffset, error) {
 	o, err := s.object(cr, open.ID)
 	if err != nil {
 		return TimedOffset{}, err
+	}
+	if brief {
+		o = o.Briefly()
 	}
 	return o.NextUserRecord(from)
 }

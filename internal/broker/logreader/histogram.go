@@ -110,7 +110,7 @@ func (b *Browser) oldestAppendTime(info *catalog.Topic) (oldest ident.Timestamp,
 	younger := map[ident.RangeID]bool{}
 	for _, cr := range info.Ranges {
 		if !younger[cr.ID] {
-			at, err := b.segments.firstAppendTime(cr, cr.First().Offset, b.segments.Committed(cr).Offset)
+			at, err := b.segments.firstAppendTime(cr, cr.First().Offset, b.segments.Committed(cr).Offset, false)
 			if err != nil {
 				return 0, err
 			}

@@ -116,12 +116,13 @@ func (s *Segments) seekIn(cr *catalog.Range, open *catalog.OpenSegment, at ident
 	return p, err
 }
 
-// firstAppendTime returns the append time of the first user record in [from, to), or 0 if there is none.
-func (s *Segments) firstAppendTime(cr *catalog.Range, from, to ident.Offset) (ident.Timestamp, error) {
+// firstAppendTime returns the append time of the first user record in [from, to), or 0 if there is none. brief selects
+// Object.Briefly.
+func (s *Segments) firstAppendTime(cr *catalog.Range, from, to ident.Offset, brief bool) (ident.Timestamp, error) {
 	for _, open := range cr.All() {
 		seg := s.Segment(cr, &open)
 		if open.Released() && from < seg.End && open.Base < to {
-			next, err := s.nextReleasedRecord(cr, &open, max(from, open.Base))
+			next, err := s.nextReleasedRecord(cr, &open, max(from, open.Base), brief)
 			if err != nil || next.Time != 0 && next.Offset < to {
 				return next.Time, err
 			}

@@ -40,6 +40,24 @@ func (rd *Reader) RecordsAt(ctx context.Context, topic string, places []keyindex
 	return t.Log().Segments().RecordsAt(ctx, places, f)
 }
 
+// AppendTime returns the append time of a record without waiting long; see logreader.Segments.AppendTime.
+func (rd *Reader) AppendTime(ctx context.Context, topic string, p keyindex.Place) (ident.Timestamp, error) {
+	t, err := rd.cfg.Topics.Lookup(topic)
+	if err != nil {
+		return 0, err
+	}
+	return t.Log().Segments().AppendTime(ctx, p)
+}
+
+// SourceOf returns the storage that holds a record; see logreader.Segments.SourceOf.
+func (rd *Reader) SourceOf(topic string, p keyindex.Place) logreader.Source {
+	t, err := rd.cfg.Topics.Lookup(topic)
+	if err != nil {
+		return logreader.Source{}
+	}
+	return t.Log().Segments().SourceOf(p)
+}
+
 // Fetch reads records from a topic; see logreader.Log.Fetch. It can also fail with topic_not_found.
 func (rd *Reader) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
 	t, err := rd.cfg.Topics.Lookup(req.Topic)

@@ -27,11 +27,16 @@ const (
 	smallObjectBytes = 1 << 20
 	// readTimeout is how long a reader waits for the bucket. The request continues, so a retry may find its result.
 	readTimeout = 10 * time.Second
+	// briefTimeout replaces readTimeout for a reader that can do without the result.
+	briefTimeout = time.Second
 	// streamTimeout is how long a sequential reader keeps its part of the cache after its last read.
 	streamTimeout = 10 * time.Second
 )
 
-var errReadTimeout = errors.New("the bucket did not respond within " + readTimeout.String())
+var (
+	errReadTimeout  = errors.New("the bucket did not respond within " + readTimeout.String())
+	errBriefTimeout = errors.New("the bucket did not respond within " + briefTimeout.String())
+)
 
 // cache holds the indexes and blocks of objects, and fetches the missing ones. Readers of the same bytes share one
 // request, and every block is verified before a reader sees it.
@@ -55,6 +60,9 @@ type cache struct {
 	completed chan struct{}
 	// streams has the time of the last sequential read of each object that is being read that way.
 	streams map[catalog.ObjectID]time.Time
+	// failing is true if a wait has timed out since the last successful fetch. Brief waits then end
+	// at once, so that measuring many readers does not take briefTimeout for each.
+	failing bool
 }
 
 // source identifies an object in the bucket and the segment that it must contain.
@@ -109,12 +117,16 @@ func (c *cache) size() int64 {
 }
 
 // await calls find with the lock held, and waits for the fetch that it returns. If that is nil, because the cache
-// is full of requests in flight, it calls find again when one has completed.
-func (c *cache) await(find func() *fetch) (*fetch, error) {
+// is full of requests in flight, it calls find again when one has completed. brief selects the shorter timeout.
+func (c *cache) await(brief bool, find func() *fetch) (*fetch, error) {
 	var timeout <-chan time.Time
+	limit, errTimeout := readTimeout, errReadTimeout
+	if brief {
+		limit, errTimeout = briefTimeout, errBriefTimeout
+	}
 	for {
 		c.mu.Lock()
-		f, wait := find(), c.completed
+		f, wait, failing := find(), c.completed, c.failing
 		if f != nil && f.element != nil {
 			c.recent.MoveToFront(f.element)
 			c.touch(f.object.trailer)
@@ -122,11 +134,14 @@ func (c *cache) await(find func() *fetch) (*fetch, error) {
 			return f, nil
 		}
 		c.mu.Unlock()
+		if brief && failing {
+			return nil, errTimeout
+		}
 		if f != nil {
 			wait = f.done
 		}
 		if timeout == nil {
-			timeout = time.After(readTimeout)
+			timeout = time.After(limit)
 		}
 		select {
 		case <-wait:
@@ -134,7 +149,10 @@ func (c *cache) await(find func() *fetch) (*fetch, error) {
 				return f, nil
 			}
 		case <-timeout:
-			return nil, errReadTimeout
+			c.mu.Lock()
+			c.failing = true
+			c.mu.Unlock()
+			return nil, errTimeout
 		case <-c.ctx.Done():
 			return nil, c.ctx.Err()
 		}
@@ -148,8 +166,8 @@ func (c *cache) touch(f *fetch) {
 }
 
 // open returns an object with its index.
-func (c *cache) open(s source) (*object, error) {
-	f, err := c.await(func() *fetch { return c.fetchTrailer(s) })
+func (c *cache) open(s source, brief bool) (*object, error) {
+	f, err := c.await(brief, func() *fetch { return c.fetchTrailer(s) })
 	if err != nil {
 		return nil, err
 	}
@@ -161,8 +179,8 @@ func (c *cache) open(s source) (*object, error) {
 
 // block returns the batches of block i. A non-nil following enables read-ahead, and lists the objects that the caller
 // will read after o.
-func (c *cache) block(o *object, i int, following []source) ([][]byte, error) {
-	f, err := c.await(func() *fetch {
+func (c *cache) block(o *object, i int, following []source, brief bool) ([][]byte, error) {
+	f, err := c.await(brief, func() *fetch {
 		if following != nil {
 			c.readAhead(o, i, following)
 		}
@@ -349,6 +367,7 @@ func (c *cache) start(f *fetch, at int64, parse func([]byte), install func()) bo
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.inFlight -= f.size
+		c.failing = c.failing && err != nil
 		install()
 		if f.element = c.recent.PushFront(f); f.err != nil {
 			c.evict(f)

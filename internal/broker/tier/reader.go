@@ -43,6 +43,14 @@ type objectReader struct {
 	source
 	sealed    *catalog.SealedSegment
 	following []source
+	brief     bool
+}
+
+// Briefly implements logreader.Object.
+func (r *objectReader) Briefly() logreader.Object {
+	brief := *r
+	brief.brief = true
+	return &brief
 }
 
 // Ready implements logreader.Object.
@@ -74,11 +82,11 @@ func (r *objectReader) batchesFrom(at ident.Offset, following []source) ([][]byt
 	if at >= r.segment.To.Offset {
 		return nil, nil
 	}
-	o, err := r.t.cache.open(r.source)
+	o, err := r.t.cache.open(r.source, r.brief)
 	if err != nil {
 		return nil, r.explain(err)
 	}
-	list, err := r.t.cache.block(o, o.index.Find(at), following)
+	list, err := r.t.cache.block(o, o.index.Find(at), following, r.brief)
 	if err != nil {
 		return nil, r.explain(err)
 	}
@@ -93,7 +101,7 @@ func headerOf(raw []byte) *batch.Header {
 
 // SeekTime implements logreader.Replica.
 func (r *objectReader) SeekTime(t ident.Timestamp, _ ident.Offset) (ident.Offset, error) {
-	o, err := r.t.cache.open(r.source)
+	o, err := r.t.cache.open(r.source, r.brief)
 	if err != nil {
 		return 0, r.explain(err)
 	}
@@ -101,7 +109,7 @@ func (r *objectReader) SeekTime(t ident.Timestamp, _ ident.Offset) (ident.Offset
 	if i == o.index.Len() {
 		return r.segment.To.Offset, nil
 	}
-	list, err := r.t.cache.block(o, i, nil)
+	list, err := r.t.cache.block(o, i, nil, r.brief)
 	if err != nil {
 		return 0, r.explain(err)
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/planner"
@@ -18,7 +17,7 @@ type Broker interface {
 	Lag(ctx context.Context, topic string, c cursors.Cursor) (logreader.Lag, error)
 	Behind(ctx context.Context, topic ident.TopicID, readers []cursors.Cursor) (name string, records []uint64, err error)
 	Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error)
-	RecordsAt(ctx context.Context, topic string, places []keyindex.Place, f func(i int, h *batch.Header, v *batch.View)) error
+	AppendTime(ctx context.Context, topic string, p keyindex.Place) (ident.Timestamp, error)
 	RetentionUse(topic string, appended ident.Timestamp) (use planner.RetentionUse, limit string)
 }
 
@@ -61,9 +60,9 @@ func (m *Meter) Lag(ctx context.Context, topic string, r *Position, behind uint6
 		lag.Records = behind
 	}
 	for i := 0; err == nil && i < len(r.FirstOpen); i++ {
-		err = m.b.RecordsAt(ctx, topic, r.FirstOpen[i:i+1], func(_ int, h *batch.Header, _ *batch.View) {
-			lag.Oldest = Earlier(lag.Oldest, h.AppendTime)
-		})
+		var appended ident.Timestamp
+		appended, err = m.b.AppendTime(ctx, topic, r.FirstOpen[i])
+		lag.Oldest = Earlier(lag.Oldest, appended)
 	}
 	r.OldestInLog, lag.Oldest = lag.Oldest, Earlier(lag.Oldest, r.FirstDue)
 	return lag, err

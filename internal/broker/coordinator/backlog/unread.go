@@ -18,7 +18,8 @@ const (
 
 // Unread returns the lag of a cursor whose keys are at different positions, such as the merged cursor of a queue's
 // shards. Offsets alone do not show which records between the slowest and the fastest key are unread, so those
-// are read and counted. If there are too many, the rest is extrapolated.
+// are read and counted. If there are too many, the rest is extrapolated. Records in the bucket are only estimated, so
+// that the result does not wait for it.
 func (m *Meter) Unread(ctx context.Context, topic string, from cursors.Cursor) (logreader.Lag, error) {
 	var read logreader.Lag
 	for at, reads := from, 0; ; reads++ {
@@ -26,12 +27,12 @@ func (m *Meter) Unread(ctx context.Context, topic string, from cursors.Cursor) (
 		if err == nil && rest.Estimated && reads == maxCountReads {
 			rest.Records, err = m.extrapolate(ctx, topic, from, rest, read.Records)
 		}
-		if err != nil || !rest.Estimated || reads == maxCountReads {
+		if err != nil || !rest.Estimated || rest.InBucket || reads == maxCountReads {
 			rest.Records, rest.Oldest = rest.Records+read.Records, Earlier(rest.Oldest, read.Oldest)
 			return rest, err
 		}
 		if at, err = m.countFrom(ctx, topic, at, &read); err != nil {
-			if status.CodeOf(err) == status.Unavailable { // the records may be in a bucket that is down
+			if status.CodeOf(err) == status.Unavailable { // their replicas may be down
 				rest.Records, rest.Oldest = rest.Records+read.Records, Earlier(rest.Oldest, read.Oldest)
 				return rest, nil
 			}

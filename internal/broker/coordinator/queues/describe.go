@@ -10,13 +10,11 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/txn"
-	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
-	"github.com/quirelog/quire/status"
 )
 
 // describer reports a queue's settings, counts and ages. describeOpen fills in one shard's numbers, and addPart sums them.
@@ -109,15 +107,23 @@ func (ds *describer) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRe
 	if name := q.b.NodeName(); name != "" && q.b.Level().Has(feature.ShardedQueues) {
 		out.Brokers = []string{name}
 	}
-	records, err := ds.payloads.read(ctx, oldest, 0)
-	if status.CodeOf(err) == status.DataCorrupt {
-		// A corrupt oldest record only hides its age, so report the other statistics.
-		err = nil
+	for _, p := range oldest {
+		out.OldestUs = ds.appendTime(ctx, p)
 	}
-	for _, r := range records {
-		out.OldestUs = r.GetAppendTimeUs()
+	return out, unread, nil
+}
+
+// appendTime returns the append time of an open record, or 0 if it cannot be read, which only hides its age.
+func (ds *describer) appendTime(ctx context.Context, p keyindex.Place) int64 {
+	if ds.q.b.SourceOf(ds.q.topic, p).Bucket {
+		appended, _ := ds.q.b.AppendTime(ctx, ds.q.topic, p)
+		return int64(appended)
 	}
-	return out, unread, err
+	records, err := ds.payloads.read(ctx, []keyindex.Place{p}, 0)
+	if err != nil {
+		return 0
+	}
+	return records[0].GetAppendTimeUs()
 }
 
 // describeHeld reports the records that cannot be dead-lettered or copied to the schedule for lack of space.
@@ -148,7 +154,8 @@ func (ds *describer) describeRemovals(ctx context.Context, out *quirev1.Describe
 	out.Depth -= min(out.Depth, uint64(len(u.open)))
 	if i := slices.IndexFunc(open, func(p keyindex.Place) bool { return !removed.Has(p) }); i >= 0 {
 		// An unreadable record only hides the risk.
-		_ = q.b.RecordsAt(ctx, q.topic, open[i:i+1], func(_ int, h *batch.Header, _ *batch.View) { ds.addRetentionRisk(out, h.AppendTime) })
+		appended, _ := q.b.AppendTime(ctx, q.topic, open[i])
+		ds.addRetentionRisk(out, appended)
 	}
 }
 

@@ -66,6 +66,8 @@ type Log interface {
 	Lag(ctx context.Context, topic string, c cursors.Cursor) (logreader.Lag, error)
 	Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error)
 	RecordsAt(ctx context.Context, topic string, places []keyindex.Place, f func(i int, h *batch.Header, v *batch.View)) error
+	AppendTime(ctx context.Context, topic string, p keyindex.Place) (ident.Timestamp, error)
+	SourceOf(topic string, p keyindex.Place) logreader.Source
 	Produce(req topics.ProduceRequest, done func(leader.Result, error))
 }
 
