@@ -145,7 +145,7 @@ func New(b Broker, cfg Config) *Coordinator {
 	for kind, s := range c.services {
 		c.sessions.Register(kind, s)
 	}
-	c.sweeper = sweeper{env: c.env, b: b, dir: c.dir, relays: c.relays, services: c.services, sweeping: make(chan struct{}, 1)}
+	c.sweeper = sweeper{env: c.env, b: b, dir: c.dir, relays: c.relays, queues: c.queues, services: c.services, sweeping: make(chan struct{}, 1)}
 	c.env.Registry.MustRegister(newBacklogCollector(c))
 	return c
 }

@@ -123,6 +123,7 @@ func TestDeadLetterWaitsUntilRejectIsDurable(t *testing.T) {
 
 func TestDelayedRecordStaysUntilScheduleHasIt(t *testing.T) {
 	withCluster(t, func(_ *testing.T, c *cluster) {
+		c.level.Store(beforeRuns)
 		c.drop(func(op operation) bool { return op.writesTo(statestore.Schedule) })
 		c.produceDelayed(11*time.Second, "a")
 		c.wantAll()
@@ -134,6 +135,7 @@ func TestDelayedRecordStaysUntilScheduleHasIt(t *testing.T) {
 // If the copy came first, the next coordinator would find the record both in the log and in the schedule.
 func TestCopyToScheduleWaitsUntilCursorIsDurable(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
+		c.level.Store(beforeRuns)
 		c.wantAll()
 		c.drop(operation.writesQueueState)
 		c.produceDelayed(11*time.Second, "a")
@@ -149,6 +151,7 @@ func TestCopyToScheduleWaitsUntilCursorIsDurable(t *testing.T) {
 // Two records are due at the same time, but the second reaches the schedule late. The scan for it reads the first too.
 func TestRecordAckedDuringScheduleScanIsNotRedelivered(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
+		c.level.Store(beforeRuns)
 		c.set("order", "key") // such a queue moves even short delays to the schedule
 		due := time.Now().Add(2 * time.Second)
 		c.produceDelayed(time.Until(due), "a")

@@ -45,6 +45,7 @@ func TestInterruptedAckSurvivesSharding(t *testing.T) {
 
 // interruptAck returns a queue whose only record is acked but still in the schedule.
 func interruptAck(t *testing.T, fs vfs.FS, cfg coordinator.Config) *session {
+	withoutRuns(t)
 	b := &noDeleteBroker{}
 	d := openAs(t, fs, 0, cfg, func(inner *host) coordinator.Broker {
 		b.threeNodeBroker = threeNodeBroker{inner}

@@ -13,6 +13,7 @@ import (
 
 func TestLateCopyDoesNotReviveDelayedJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		withoutRuns(t)
 		fs := vfs.NewMem()
 		d, b := openFaulty(t, fs)
 		d.create("t")

@@ -61,6 +61,7 @@ func TestSettleRetryIsDeduplicatedAfterFailover(t *testing.T) {
 // must recognize the retried ack and still delete the record.
 func TestRetriedAckDeletesScheduledRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		withoutRuns(t)
 		fs := vfs.NewMem()
 		d := open(t, fs)
 		d.create("t")

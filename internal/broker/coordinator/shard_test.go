@@ -191,7 +191,7 @@ func TestShardedQueueChangesOrderOnlyWhenEmpty(t *testing.T) {
 }
 
 func TestDelayedRecordsAreDeliveredOnceAcrossSharding(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	withAndWithoutRuns(t, func(t *testing.T) {
 		for _, order := range []string{"none", "key"} {
 			fs := vfs.NewMem()
 			d := openTrio(t, fs, 0)
@@ -203,15 +203,9 @@ func TestDelayedRecordsAreDeliveredOnceAcrossSharding(t *testing.T) {
 					d.cut()
 				}
 			}
-			// The count of delayed records is only an estimate after sharding, so look at the schedule itself.
-			eventually(t, "all in the schedule", func() bool {
-				schedule, err := d.StateStore(t.Context(), "_quire.delayed")
-				if err != nil || len(d.all()) > 0 {
-					return false
-				}
-				page, err := schedule.Scan(t.Context(), nil, nil, 100)
-				return err == nil && len(page.Items) == len(want)
-			})
+			// The count of delayed records is only an estimate after sharding, so list them.
+			eventually(t, "all in the schedule", func() bool { return len(d.all()) == 0 && len(d.peekAll(true)) == len(want) })
+			pass(time.Second)
 			d.close()
 			d = openTrio(t, fs, 2*time.Hour)
 			var got []string

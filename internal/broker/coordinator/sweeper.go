@@ -20,6 +20,7 @@ type sweeper struct {
 	b        Broker
 	dir      *directory.Directory
 	relays   *txn.Relays
+	queues   *queues.Service
 	services map[directory.Kind]service
 	// sweeping holds a token while a goroutine runs sweep. It guards swept.
 	sweeping chan struct{}
@@ -56,7 +57,8 @@ func (s *sweeper) sweepAll(ctx context.Context) (swept bool, err error) {
 			return false, err
 		}
 	}
-	return true, nil
+	err = s.dir.ScanStates(ctx, []byte{byte(directory.Queue)}, func(key, state []byte) error { return s.queues.EraseTrimmed(ctx, key, state) })
+	return err == nil, err
 }
 
 // sweepExclusively runs sweep once no other goroutine does.

@@ -44,6 +44,7 @@ func (k takeoverKeys) Page(ctx context.Context, q kv.KeyScan) (kv.KeyPage, error
 // takeover had copied that record to the schedule, it would be delivered from both the log and the schedule.
 func TestFailedTakeoverDoesNotDuplicateDelayedRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		withoutRuns(t)
 		fs := vfs.NewMem()
 		start := func(blocked bool) (*session, *takeoverBroker) {
 			b := &takeoverBroker{}

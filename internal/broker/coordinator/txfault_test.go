@@ -4,8 +4,10 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
@@ -149,7 +151,11 @@ func TestRelayReplacedDuringItsScanLosesNoEntry(t *testing.T) {
 }
 
 func TestEntryOutlivesScheduledCopy(t *testing.T) {
-	withTxSession(t, func(_ *testing.T, d *txSession) {
+	synctest.Test(t, func(t *testing.T) {
+		withoutRuns(t)
+		d := openTx(t, vfs.NewCrashableMem(), false)
+		d.create("t")
+		d.createTargets()
 		d.set("order", "key")
 		d.produceDelayed(time.Second, "a1")
 		job := d.await(1)[0]

@@ -15,6 +15,7 @@ import (
 // scheduled opens a broker whose queue has n scheduled records that are due, and returns their schedule keys.
 func scheduled(t *testing.T, n int) (d *session, keys [][]byte) {
 	t.Helper()
+	withoutRuns(t)
 	fs := vfs.NewMem()
 	d = open(t, fs)
 	d.create("t")

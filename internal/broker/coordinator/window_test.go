@@ -62,6 +62,7 @@ func (d *session) delayed(n int) {
 // Delayed records become due while a fetch is in flight. Together they must not exceed the window.
 func TestDueRecordsAndFetchShareWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		withoutRuns(t)
 		fs := vfs.NewMem()
 		d := open(t, fs)
 		d.create("t")

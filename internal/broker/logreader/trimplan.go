@@ -2,7 +2,10 @@ package logreader
 
 import (
 	"context"
+	"slices"
 
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
@@ -10,8 +13,8 @@ import (
 type TrimPlan struct {
 	// Before is the position as a cursor. Unlike the end or a future time, it does not move when records are appended.
 	Before string
-	// Floors holds the new first readable offset of each range that loses records. Parent ranges come before
-	// their children.
+	// Floors holds the new first readable offset of each range that loses records, or whose records before the position
+	// retention has already removed: queues may still have copies of those. Parent ranges come before their children.
 	Floors []catalog.RangeFloor
 	// Records is the number of removed records. Bytes is the total size of the segments that contain only
 	// removed records.
@@ -27,12 +30,18 @@ func (l *Log) PlanTrim(ctx context.Context, before Start) (TrimPlan, error) {
 	}
 	info := l.info()
 	b := boundaryOf(info, at)
+	spared := sparedRanges(info, b, before, at)
 	if at, err = l.locator.cursorAt(info, b); err != nil {
 		return TrimPlan{}, err
 	}
+	for _, cr := range slices.Backward(info.Ranges) {
+		if spared[cr.ID] && cr.Floor.Offset < cr.First().Offset { // so that a trim before this cursor spares it too
+			rewind(&at, cr.KeyRange, cursors.Place{Range: cr.ID, Epoch: cr.EpochAt(0)})
+		}
+	}
 	plan := TrimPlan{Before: at.Encode()}
 	for _, cr := range info.Ranges {
-		if b[cr.ID] == cr.First().Offset {
+		if spared[cr.ID] || b[cr.ID] == cr.Floor.Offset {
 			continue
 		}
 		p, err := l.segments.placeAt(cr, b[cr.ID])
@@ -53,4 +62,21 @@ func (l *Log) PlanTrim(ctx context.Context, before Start) (TrimPlan, error) {
 		}
 	}
 	return plan, nil
+}
+
+// sparedRanges returns the ranges that lose no records, and whose removed records are not all known to precede the position.
+// at is that position as a cursor. Unless the position is a cursor or the end, at has skipped the removed records.
+func sparedRanges(info *catalog.Topic, b boundary, before Start, at cursors.Cursor) map[ident.RangeID]bool {
+	spared := map[ident.RangeID]bool{}
+	for _, cr := range slices.Backward(info.Ranges) {
+		passed := b[cr.ID] > cr.First().Offset || slices.ContainsFunc(cr.Children, func(id ident.RangeID) bool { return !spared[id] })
+		switch before.Kind {
+		case StartTime:
+			passed = passed || cr.LastTime < before.Time
+		case StartCursor, StartEnd:
+			passed = passed || readUpTo(cr, at) >= max(cr.First().Offset, 1)
+		}
+		spared[cr.ID] = !passed
+	}
+	return spared
 }

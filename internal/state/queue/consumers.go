@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
@@ -94,7 +95,7 @@ type TimedRecord struct {
 
 // Peek lists the unacknowledged records that are leased, or those that are delayed if wantDelayed is set. It
 // returns only records after the given log location, sorted by location, and changes nothing.
-func (s *State) Peek(now time.Duration, wantDelayed bool, after keyindex.Place) (list []TimedRecord) {
+func (s *State) Peek(now time.Duration, day ident.Timestamp, wantDelayed bool, after keyindex.Place) (list []TimedRecord) {
 	names := map[ConsumerID]string{}
 	for name, c := range s.consumers {
 		names[c.id] = name
@@ -108,6 +109,11 @@ func (s *State) Peek(now time.Duration, wantDelayed bool, after keyindex.Place) 
 			t.Consumer = names[r.holder]
 		}
 		list = append(list, t)
+	}
+	for r := s.first; r != nil && wantDelayed && s.Schedule.direct > 0; r = r.next {
+		if r.direct && r.due > day && comparePlaces(r.place, after) > 0 {
+			list = append(list, TimedRecord{Place: r.place, Until: now + r.due.Sub(day)})
+		}
 	}
 	slices.SortFunc(list, func(a, b TimedRecord) int { return comparePlaces(a.Place, b.Place) })
 	return list

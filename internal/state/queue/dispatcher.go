@@ -40,7 +40,7 @@ func NewDispatcher(s *State) *Dispatcher {
 type Conditions struct {
 	// Now is the time on the queue's clock.
 	Now time.Duration
-	// Day is the cluster time. It is only used while ScanTimer.IsSet.
+	// Day is the cluster time. It is only used while Dispatcher.NeedsDay.
 	Day ident.Timestamp
 	// BufferFull is true if there is no memory for more payloads, so that the queue must read only on demand.
 	BufferFull bool
@@ -86,6 +86,9 @@ const (
 	Read
 	// Scan means that the driver must start a scan of the schedule at Step.From.
 	Scan
+	// Recall means that the driver must take up to Step.Limit due jobs from the runs, check the keys that Schedule.StartCheck
+	// returns, and then call Schedule.EndRecall.
+	Recall
 	// Wait means that the claim sleeps until Step.WakeAt, or until the queue changes.
 	Wait
 	// GiveUp means that the claim ends without records, and with Step.Err.
@@ -96,7 +99,8 @@ const (
 type Step struct {
 	Action Action
 	// From is the earliest due time that a Scan must cover.
-	From ident.Timestamp
+	From  ident.Timestamp
+	Limit int
 	// WakeAt is the end of a Wait.
 	WakeAt time.Duration
 	// Err is set with GiveUp if the log could not be read, so that the queue is not known to be empty.
@@ -121,6 +125,9 @@ func (d *Dispatcher) Next(c *Claim, in Conditions) Step {
 	}
 	if from, ok := d.StartScan(in); ok {
 		return Step{Action: Scan, From: from}
+	}
+	if limit, ok := d.startRecall(c, in); ok {
+		return Step{Action: Recall, Limit: limit}
 	}
 	s.Expire(in.Now)
 	if step, waits := d.topUp(c, in); waits {
@@ -157,12 +164,12 @@ func (d *Dispatcher) topUp(c *Claim, in Conditions) (_ Step, waits bool) {
 	wait := Step{Action: Wait, WakeAt: c.topUpUntil}
 	// If an ordered queue has left the backlog of some keys in the log, the rest of the topic may hold nothing claimable.
 	if d.Reads.sawEndSince(c.number) || d.Reads.err != nil || d.state.HasLaggingKeys() {
-		return wait, d.Scans.running
+		return wait, d.loading()
 	}
 	if d.Reads.expect(c.Max); d.Reads.Start(in) {
 		return Step{Action: Read}, true
 	}
-	return wait, d.Reads.Running() || d.Scans.running
+	return wait, d.Reads.Running() || d.loading()
 }
 
 // search returns the step for a claim that finds no record to lease.
@@ -177,7 +184,7 @@ func (d *Dispatcher) search(c *Claim, in Conditions) Step {
 		}
 	}
 	left := c.Deadline - in.Now
-	searched := c.phase == claimSearching && r.searchEnded(c.search) && !d.Scans.running
+	searched := c.phase == claimSearching && r.searchEnded(c.search) && !d.loading()
 	if searched && (left <= 0 || isPermanent(r.err)) || left < -maxSearchOvertime {
 		return Step{Action: GiveUp, Err: r.failure(in.Now)}
 	}
@@ -195,6 +202,9 @@ func (d *Dispatcher) nextEvent(in Conditions, limit time.Duration) time.Duration
 	}
 	if later := d.Scans.due.Sub(in.Day); d.Scans.IsSet() && later > 0 {
 		at = in.Now + min(at-in.Now, later)
+	}
+	if due := d.state.Schedule.manifest.WakeAt(); due > in.Day {
+		at = in.Now + min(at-in.Now, due.Sub(in.Day))
 	}
 	return at
 }
@@ -253,4 +263,34 @@ func (d *Dispatcher) StartScan(in Conditions) (from ident.Timestamp, ok bool) {
 		return 0, false
 	}
 	return d.Scans.start(in)
+}
+
+// NeedsDay reports whether any job waits on disk, so that a decision depends on Conditions.Day.
+func (d *Dispatcher) NeedsDay() bool { return d.Scans.IsSet() || d.state.Schedule.manifest.Runs() > 0 }
+
+// loading reports whether records may become ready without a read of the log.
+func (d *Dispatcher) loading() bool { return d.Scans.running || d.state.Schedule.recalling }
+
+// startRecall reports whether a claim needs the step Recall, and for how many jobs. Due jobs are read ahead as far as new
+// records are, but independently of them. Both are claimed in the order of their arrival, so neither can starve the other.
+func (d *Dispatcher) startRecall(c *Claim, in Conditions) (limit int, ok bool) {
+	w := &d.state.Schedule
+	if w.recalling {
+		return 0, false
+	}
+	if wanted := max(d.Reads.wanted(), c.Max); w.manifest.Runs() > 0 && w.manifest.WakeAt() <= in.Day && w.untried < wanted {
+		limit = min(2*wanted, w.room(d.Reads.reserved))
+	}
+	w.recalling = limit > 0 || len(w.unchecked) > 0
+	return limit, w.recalling
+}
+
+// StartCheck reports whether the driver must perform the step Recall with a limit of 0, although no claim has asked for it.
+func (d *Dispatcher) StartCheck() bool {
+	w := &d.state.Schedule
+	if w.recalling {
+		return false
+	}
+	w.recalling = len(w.unchecked) > 0 || w.manifest.Stale()
+	return w.recalling
 }

@@ -24,6 +24,8 @@ const maxLaggingKeys = 500
 type keyChain struct {
 	last *record
 	n    int
+	// recheckAt is when the job on disk that holds the key is due; see keyGate.
+	recheckAt ident.Timestamp
 }
 
 // keyLimit returns how many unacknowledged records of one key the queue may hold in memory. The limit shrinks
@@ -38,7 +40,7 @@ func (s *State) deferRecord(t *FetchedRecord, at map[uint64]cursors.Place) bool 
 		return true
 	}
 	full := len(s.lagging)+len(at) >= maxLaggingKeys && !s.lagging[ident.Position(t.Key)]
-	if s.MaxPerKey == 0 || !s.Ordered || full || s.keyChains[t.Key].n < s.keyLimit() {
+	if s.MaxPerKey == 0 || !s.Ordered || full || s.Schedule.keyLoad(t.Key) < s.keyLimit() {
 		return false
 	}
 	at[t.Key] = cursors.Place{Range: t.Place.Range, Epoch: t.Epoch, Offset: t.Place.Offset, Hidden: t.Hidden}
@@ -182,7 +184,7 @@ func (s *State) HasLaggingKeys() bool { return len(s.lagging) > 0 }
 // records in memory are down to half of the per-key limit.
 func (s *State) NeedsRefill() bool {
 	for p := range s.lagging {
-		if s.keyChains[uint64(p)].n <= s.keyLimit()/2 {
+		if s.Schedule.keyLoad(uint64(p)) <= s.keyLimit()/2 {
 			return true
 		}
 	}
@@ -207,7 +209,7 @@ func (s *State) OthersDue(n int) bool {
 func (s *State) refillRanges() (keyRanges []keyspace.KeyRange) {
 	few := s.keyLimit() / 2
 	for _, p := range slices.Sorted(maps.Keys(s.lagging)) {
-		if s.keyChains[uint64(p)].n <= few {
+		if s.Schedule.keyLoad(uint64(p)) <= few {
 			keyRanges = append(keyRanges, singlePosition(p))
 		}
 	}

@@ -40,6 +40,7 @@ func (s *State) ClaimFor(holder ConsumerID, now time.Duration, n int, lease time
 	for len(out) < n && fits(s.ready[0].place) {
 		r := s.ready.pop()
 		s.pinThrough(r)
+		s.Schedule.tried(r)
 		r.attempts++
 		r.slotNamed, r.holder, r.extensions = s.NameSlots, holder, 0
 		r.phase, r.until = leased, now+lease

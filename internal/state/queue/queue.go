@@ -28,6 +28,11 @@
 // head unblocks its successor only once the ack is durable. Otherwise a crash could redeliver the head after
 // its successor.
 //
+// # Waiting jobs
+//
+// A job that waits long, or among many others, leaves the open records until it is due. That is so for a producer's delay
+// and for a retry alike, and in an ordered queue for the jobs behind it. See Schedule.
+//
 // # Waiting claims
 //
 // State knows which records can be claimed. A Dispatcher decides when a claim gets them, and asks the caller to read the
@@ -49,6 +54,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/schedule"
 )
 
 // Window is the maximum number of open records, which are those that the queue has read but that are not yet
@@ -100,10 +106,13 @@ type record struct {
 	key    uint64 // key hash; set only in an ordered queue
 	origin Origin // set only in a cache or counter
 	// seq numbers the records in the order in which they were ingested.
-	seq   uint64
+	seq uint64
+	// turn orders the records of a key. Unlike seq, it stays the same while a record holds its key from disk.
+	turn uint64
+	// from is set if the record came from a run.
+	from  *provenance
 	until time.Duration // expiry of the lease or delay, or 0
-	// due is the delivery time of a record with a long delay, which is being moved to the store of delayed
-	// records or was read from it.
+	// due is the delivery time of a record that is parking, or that was read from a key of its own.
 	due ident.Timestamp
 	// releasedAt is when a consumer last released the record, or 0. Leases granted until then have ended.
 	releasedAt time.Duration
@@ -118,6 +127,11 @@ type record struct {
 	// slotNamed is true if the receipt of the current lease is known to contain the first byte of the key's
 	// hash. That byte routes an ack to the right shard if the queue is sharded during the lease.
 	slotNamed bool
+	// direct is true for a parking record that goes into a run, and not under a key of its own.
+	direct bool
+	// untried is true for a recalled record that has been ready ever since.
+	untried   bool
+	gate      keyGate
 	heapIndex int32      // index in State.ready or State.timed
 	holder    ConsumerID // the consumer that last claimed the record
 	// prev and next link all unacknowledged records in the order in which they were read. prevInKey and
@@ -130,6 +144,7 @@ type State struct {
 	Settings
 	Layout
 	Control
+	Schedule Schedule
 	// NameSlots makes each receipt include the first byte of its key's hash, which routes an ack to the right
 	// shard of a sharded queue. Only brokers that support sharding can parse such receipts.
 	NameSlots bool
@@ -183,8 +198,8 @@ type State struct {
 	// and ackedWriting those in the write in flight. Both block their keys until the ack is durable.
 	ackedUnwritten, ackedWriting []*record
 	// Missed counts the records that retention removed before they were acknowledged or dead-lettered.
-	// Scheduled counts the records that are in the store of delayed records and not in memory. Dead counts dead
-	// letters.
+	// Scheduled counts the delayed and redriven records that are stored under keys of their own, and are not in memory.
+	// Dead counts dead letters.
 	Missed, Scheduled, Dead uint64
 	// StoredAt is the wall-clock time at which a loaded state was encoded.
 	StoredAt ident.Timestamp
@@ -192,10 +207,12 @@ type State struct {
 
 // New returns an empty queue that starts reading at the given cursor.
 func New(s Settings, at cursors.Cursor) *State {
-	return &State{
+	state := &State{
 		Settings: s, cursor: at, records: map[keyindex.Place]*record{}, keyChains: map[uint64]keyChain{}, reasons: map[keyindex.Place]string{},
 		lagging: map[ident.Position]bool{},
 	}
+	state.Schedule.s = state
+	return state
 }
 
 // Cursor returns the position after the last ingested record.
@@ -206,7 +223,7 @@ func (s *State) FreeSlots() int {
 	if s.reordering {
 		return 0
 	}
-	return max(Window-len(s.records), 0)
+	return max(Window-len(s.records)-s.Schedule.reserve(), 0)
 }
 
 // Ready returns the number of records that can be claimed now.
@@ -221,7 +238,10 @@ func (s *State) Open() int { return len(s.records) }
 
 // Delayed returns the number of records that are not yet due, both in memory and in the store of delayed
 // records.
-func (s *State) Delayed() uint64 { return uint64(len(s.timed)-s.leased) + s.Scheduled }
+func (s *State) Delayed() uint64 {
+	parked := s.Schedule.manifest.Counts()
+	return uint64(len(s.timed)-s.leased+s.Schedule.direct) + s.Scheduled + parked[schedule.Delayed] + parked[schedule.Retrying]
+}
 
 // FetchedRecord is the metadata of a record that was read from the log or from the schedule, the store of
 // records with long delays.
@@ -286,7 +306,7 @@ func (s *State) Ingest(now time.Duration, read FetchResult) {
 		}
 		r := &record{place: t.Place, key: t.Key, origin: t.Origin, due: t.Due}
 		if r.due > 0 {
-			r.phase = parking
+			r.phase, r.direct = parking, s.Schedule.Enabled
 		}
 		s.add(r, now, t.Delay)
 	}
@@ -332,15 +352,17 @@ func (s *State) Unpark(now time.Duration, p keyindex.Place) {
 	}
 }
 
-// Moving returns how many records are waiting to be written as dead letters, and how many to the store of
-// delayed records.
+// Moving returns how many records are waiting to be written as dead letters, and how many to be stored as delayed
+// records under keys of their own.
 func (s *State) Moving() (toDead, toSchedule int) {
 	for r := s.first; r != nil; r = r.next {
 		switch r.phase {
 		case dying:
 			toDead++
 		case parking:
-			toSchedule++
+			if !r.direct {
+				toSchedule++
+			}
 		}
 	}
 	return toDead, toSchedule
@@ -382,17 +404,21 @@ func (s *State) add(r *record, now, delay time.Duration) {
 		s.first = r
 	}
 	s.last, s.records[r.place] = r, r
+	s.Schedule.opened(r)
 	if s.Ordered && r.phase != parking { // a record with a long delay does not block its key
 		l := s.keyChains[r.key]
 		if r.prevInKey = l.last; r.prevInKey != nil {
 			r.prevInKey.nextInKey = r
 		}
-		s.keyChains[r.key] = keyChain{r, l.n + 1}
+		l.last, l.n = r, l.n+1
+		s.keyChains[r.key] = l
 	}
 	if delay > 0 {
 		r.until = now + delay
 	}
 	switch {
+	case r.direct:
+		s.pinThrough(r)
 	case r.phase == parking:
 		s.pinThrough(r)
 		s.parking = append(s.parking, r.place)
@@ -406,10 +432,16 @@ func (s *State) add(r *record, now, delay time.Duration) {
 }
 
 // makeAvailable makes a record ready to be claimed or, if it has a delay, schedules it to become ready when the
-// delay ends.
+// delay ends. A record whose key may be held by a job on disk stays blocked.
 func (s *State) makeAvailable(r *record) {
+	if r.gate != gateOpen {
+		r.phase = blocked
+		s.Schedule.recheck(r)
+		return
+	}
 	if r.until > 0 {
 		r.phase = delayed
+		s.Schedule.arrivals++
 		s.timed.push(r)
 		return
 	}
@@ -440,7 +472,7 @@ func (s *State) IsDying(p keyindex.Place) bool { return s.Has(p) && s.records[p]
 // they have no copy in the store of delayed records.
 func (s *State) LogLocations() (places []keyindex.Place) {
 	for r := s.first; r != nil; r = r.next {
-		if r.due == 0 || r.phase == parking {
+		if !r.hasCopy() {
 			places = append(places, r.place)
 		}
 	}
@@ -509,6 +541,7 @@ func (s *State) remove(r *record) {
 // key's next record.
 func (s *State) unlink(r *record) {
 	s.pinThrough(r)
+	s.Schedule.closed(r)
 	delete(s.records, r.place)
 	delete(s.reasons, r.place)
 	if r.prev != nil {

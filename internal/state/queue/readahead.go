@@ -126,6 +126,8 @@ func (r *ReadAhead) wanted() int {
 
 func (r *ReadAhead) needsRead(in Conditions) bool {
 	s := r.state
+	// Records that wait for a check will probably be ready. Recalled ones are left out, so that due jobs and new ones take turns.
+	fresh := s.Ready() + len(s.Schedule.unchecked) - s.Schedule.untried
 	switch {
 	case s.FreeSlots() == 0:
 		return false
@@ -133,10 +135,10 @@ func (r *ReadAhead) needsRead(in Conditions) bool {
 		return s.Ready() == 0 && r.HasWaiters(in.Now)
 	case s.Ordered:
 		// Records that wait behind another record with the same key count as read ahead too.
-		few := s.Ready() < max(r.lastClaim, 1) || s.Open()-s.Leased() < r.wanted()
+		few := fresh < max(r.lastClaim, 1) || s.Open()-s.Leased() < r.wanted()
 		return few || s.NeedsRefill() || s.OthersDue(r.wanted())
 	}
-	return s.Ready() < r.wanted()
+	return fresh < r.wanted()
 }
 
 // Start reports whether the driver must start its reader, because none is running and more records are needed.

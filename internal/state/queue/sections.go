@@ -29,7 +29,9 @@ type moment struct {
 
 // sections returns all sections, in the order of their tags. It is a function because they refer back to the codec.
 func sections() []section {
-	return []section{}
+	return []section{
+		{tag: 1, append: appendSchedule, load: loadSchedule},
+	}
 }
 
 // appendSections appends the header with the sections, or nothing if all are empty.

@@ -175,6 +175,7 @@ func (s *State) narrow(l Layout) {
 			s.Forget(r.place)
 		}
 	}
+	s.Schedule.narrow(l)
 	switch {
 	case l.ByKey:
 		s.Scheduled = l.share(s.Scheduled) // an estimate, until the shard has scanned all delayed records

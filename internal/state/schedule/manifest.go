@@ -19,6 +19,7 @@ type Manifest struct {
 	counts    Counts
 	wakeAt    ident.Timestamp
 	holdsKeys bool
+	stale     bool
 	encoded   []byte
 }
 
@@ -34,7 +35,7 @@ func newManifest(runs []Run) (m Manifest) {
 			m.wakeAt = r.wakeAt()
 		}
 		m.counts, m.holdsKeys = m.counts.plus(r.share.estimate(left)), m.holdsKeys || r.pages[byKey] > 0
-		m.encoded = r.append(m.encoded)
+		m.stale, m.encoded = m.stale || r.startsWithRemoved() && r.err == nil, r.append(m.encoded)
 		m.runs = append(runs[:len(m.runs)], *r)
 	}
 	return m
@@ -83,10 +84,8 @@ func (m Manifest) HoldsKeys() bool { return m.holdsKeys }
 // WakeAt returns the earliest time at which Take has work to do, or 0 if the schedule is empty.
 func (m Manifest) WakeAt() ident.Timestamp { return m.wakeAt }
 
-// Stale reports whether a cursor is at a removed entry. Until the next Take, OldestDue then ignores that run.
-func (m Manifest) Stale() bool {
-	return slices.ContainsFunc(m.runs, func(r Run) bool { return r.startsWithRemoved() })
-}
+// Stale reports whether a Take would move a cursor past a removed entry. Until then, OldestDue ignores that run.
+func (m Manifest) Stale() bool { return m.stale }
 
 // OldestDue returns the earliest due time of any entry, or 0 if there is none.
 func (m Manifest) OldestDue() (due ident.Timestamp) {

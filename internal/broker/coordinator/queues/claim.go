@@ -38,6 +38,7 @@ type claims struct {
 	sharder   *sharder
 	payloads  *payloads
 	scheduler *scheduler
+	recaller  *recaller
 	reader    *logReader
 }
 
@@ -149,6 +150,8 @@ func (c *claims) decide(claim *rq.Claim) (rq.Step, time.Duration) {
 			c.reader.startOrInterrupt()
 		case rq.Scan:
 			c.scheduler.startScan(step.From)
+		case rq.Recall:
+			c.recaller.start(step.Limit)
 		default:
 			return step, in.Now
 		}

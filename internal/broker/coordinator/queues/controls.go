@@ -8,6 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/queuesettings"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/state/schedule"
 	"github.com/quirelog/quire/status"
 )
 
@@ -97,12 +98,12 @@ func (c *controls) checkEmpty() error {
 	if err := c.reader.rest(); err != nil {
 		return err
 	}
-	if c.q.state.Open() > 0 {
+	if m := c.q.state.Schedule.Manifest(); c.q.state.Open() > 0 || m.HoldsKeys() || m.Counts()[schedule.Retrying] > 0 {
 		return status.New(status.ConditionFailed, "cannot change the order setting while the queue has open (unacknowledged) records")
 	}
 	// Ordering assigns records to shards by key, but this shard may hold delayed records whose keys belong to
 	// other shards.
-	if s := c.q.state; s.IsSharded() && s.Number == 0 && !s.ByKey && s.Scheduled > 0 {
+	if s := c.q.state; s.IsSharded() && s.Number == 0 && !s.ByKey && s.Schedule.Len() > 0 {
 		return status.New(status.ConditionFailed, "cannot change the order setting of a sharded queue while it has delayed records")
 	}
 	return nil

@@ -25,6 +25,7 @@ type describer struct {
 	payloads           *payloads
 	missed             *missedRecords
 	toDead, toSchedule *moveJob
+	waiting            *waitingJobs
 	pending            *txn.Pending
 }
 
@@ -83,7 +84,7 @@ func (ds *describer) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRe
 	s := q.state
 	unread := s.Unread()
 	out := &quirev1.DescribeQueueResponse{
-		Settings: q.settings(), Depth: uint64(s.Open()) + s.Scheduled + unread.Skipped, InFlight: uint64(s.Leased()),
+		Settings: q.settings(), Depth: uint64(s.Open()) + s.Schedule.Len() + unread.Skipped, InFlight: uint64(s.Leased()),
 		Delayed: s.Delayed(), Missed: s.Missed, Dead: s.Dead, Full: s.FreeSlots() == 0, Paused: s.Paused,
 	}
 	for _, c := range s.Consumers() {
@@ -102,6 +103,7 @@ func (ds *describer) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRe
 		return nil, unread, err
 	}
 	ds.describeHeld(out)
+	ds.waiting.describe(out)
 	ds.describeRemovals(ctx, out)
 	out.Stuck = ds.pending.Stuck()
 	if name := q.b.NodeName(); name != "" && q.b.Level().Has(feature.ShardedQueues) {

@@ -13,7 +13,8 @@
 //	scheduleStore  reads and deletes the stored copies of delayed and redriven records
 //	rescuer        finds the records that compaction has removed from the log
 //	payloads       reads an open record from wherever it is
-//	scheduler      moves delayed records to the schedule, and loads them when they are due
+//	scheduler      loads the records that are stored under keys of their own when they are due
+//	waitingJobs    moves waiting jobs into runs on disk and back, and maintains the runs
 //	logReader      reads the log ahead of the claims
 //	deadLetters    writes and lists dead letters
 //	claims         leases records to consumers
@@ -33,8 +34,8 @@
 //
 // The logReader adds a record to the state, and its payload to the prefetch buffer. A claim asks the dispatcher what to do
 // until it is told to deliver, and then leases the record, which needs no write. An ack removes the record, and is
-// answered once the session has stored the state. A record with a long delay, or without attempts left, stays in the state
-// until its moveJob has stored a copy. [Service.Begin] takes the same steps as a request that may block, and declines where
+// answered once the session has stored the state. A record that has to wait stays in the state until the parker has
+// written it to a run, and one without attempts left until its moveJob has stored a dead letter. [Service.Begin] takes the same steps as a request that may block, and declines where
 // that would wait.
 //
 // # Locking

@@ -65,7 +65,7 @@ func (q *instance) readConditions() rq.Conditions {
 // conditions returns the inputs for any decision of the dispatcher. The caller must hold q.mu.
 func (q *instance) conditions() rq.Conditions {
 	in := q.readConditions()
-	if q.dispatcher.Scans.IsSet() { // most queues have no delayed records, and their claims need not read a second clock
+	if q.dispatcher.NeedsDay() { // most queues have no delayed records, and their claims need not read a second clock
 		in.Day = q.b.Now()
 	}
 	return in

@@ -31,6 +31,7 @@ const (
 	letterKind   = 0 // the first byte of a range ID
 	rescuedKind  = 'k'
 	redrivenKind = 'r'
+	pageKind     = 's'
 )
 
 // storeKeys builds the keys of one queue's entries in deadTopic and scheduleTopic. All start with queuePrefix, except for
@@ -131,3 +132,6 @@ func placeOf(key []byte) keyindex.Place {
 func dueOf(key []byte) ident.Timestamp {
 	return ident.Timestamp(binary.BigEndian.Uint64(key[len(key)-placeSize-dueSize:]))
 }
+
+// pagePrefix returns the key prefix of the pages of a queue's runs, in any side store.
+func pagePrefix(key []byte) []byte { return append(queuePrefix(key), pageKind) }

@@ -28,6 +28,7 @@ func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Resto
 	if stored == nil {
 		at, err := q.b.Resolve(ctx, q.topic, logreader.Start{})
 		q.adopt(rq.New(rq.Settings{MaxAttempts: rq.DefaultAttempts}, at))
+		q.state.Schedule.Migrated = q.state.Schedule.Enabled
 		return found, err
 	}
 	var state *rq.State
@@ -40,6 +41,7 @@ func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Resto
 	}
 	err = state.ApplyReset(first)
 	q.adopt(state)
+	h.scheduled.supersede(state.Schedule.Superseded)
 	q.dispatcher.Scans.Invalidate() // scan the schedule on the first claim
 	return found, err
 }
@@ -66,6 +68,7 @@ func (q *instance) decodeState(stored []byte) (state *rq.State, repaired bool, e
 // adopt sets the queue's state, whose generation must not change afterwards.
 func (q *instance) adopt(state *rq.State) {
 	q.state, q.dispatcher = state, rq.NewDispatcher(state)
+	q.enableSchedule()
 	q.keys, q.receipts.generation = storeKeys{queue: q.key, generation: state.Generation}, state.Generation
 }
 
@@ -102,6 +105,7 @@ func (h *queue) OnDurable() {
 		h.q.notify()
 	}
 	h.reader.refillLagging()
+	h.waiting.advance()
 }
 
 // Flush implements session.Hooks.
@@ -111,7 +115,7 @@ func (h *queue) Flush(ctx context.Context) error { return h.scheduled.flush(ctx)
 // The caller must hold q.mu.
 func (h *queue) OnClose(err error) {
 	q := h.q
-	if !q.own.IsOpened() {
+	if h.waiting.close(); !q.own.IsOpened() {
 		return // the takeover failed, so this broker never served the queue
 	}
 	if err == coord.ErrDeleted || err == errReset || q.state.NeedsReset(q.state) || q.state.Leased() == 0 {

@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/state/schedule"
 )
 
 // payloads reads open records that are not in the prefetch buffer: from the log, from the schedule, or from the copies
@@ -16,6 +17,7 @@ import (
 type payloads struct {
 	q         *instance
 	scheduled *scheduleStore
+	runs      *runStore
 	rescuer   *rescuer
 }
 
@@ -54,8 +56,12 @@ func (pl *payloads) fillMissing(ctx context.Context, places []keyindex.Place, ou
 func (pl *payloads) read(ctx context.Context, places []keyindex.Place, most int) ([]*quirev1.QueueRecord, error) {
 	q := pl.q
 	scheduled, trimmed := make([][]byte, len(places)), q.b.TrimFilter(q.topic)
+	refs, pages := make([]schedule.Ref, len(places)), pl.runs.source(ctx)
 	q.mu.Lock()
 	for i, p := range places {
+		if ref, redriven := q.state.Schedule.Copy(p); ref.Run != 0 && (trimmed == nil || !trimmed(p) || redriven) {
+			refs[i] = ref
+		}
 		if due := q.state.Due(p); due > 0 && (trimmed == nil || !trimmed(p) || rq.IsRedriven(due)) { // the log omits trimmed records
 			scheduled[i] = q.keys.due(due, p)
 		}
@@ -66,7 +72,7 @@ func (pl *payloads) read(ctx context.Context, places []keyindex.Place, most int)
 	for few := 1; len(out) < len(places) && (len(out) == 0 || most > 0); few = min(2*few, len(places)) {
 		from := len(out)
 		to := from
-		for to < min(from+few, len(places)) && scheduled[to] == nil {
+		for to < min(from+few, len(places)) && scheduled[to] == nil && refs[to].Run == 0 {
 			to++
 		}
 		var err error
@@ -74,7 +80,11 @@ func (pl *payloads) read(ctx context.Context, places []keyindex.Place, most int)
 			out, err = pl.readFromLog(ctx, places[from:to], out, &most)
 		} else {
 			var r *quirev1.QueueRecord
-			r, err = pl.scheduled.read(ctx, scheduled[from])
+			if scheduled[from] != nil {
+				r, err = pl.scheduled.read(ctx, scheduled[from])
+			} else {
+				r, err = pl.runs.readTaken(pages, refs[from], places[from])
+			}
 			out, most = append(out, r), most-r.SizeVT()
 		}
 		switch {

@@ -1,39 +1,47 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/binary"
 	"slices"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/state/schedule"
 )
 
 // peeker lists a queue's leased and delayed records without changing them.
 type peeker struct {
 	q        *instance
 	payloads *payloads
+	runs     *runStore
 }
 
-// peekPosition is the position in a paged listing of a queue's leased or delayed records. The listing first
-// covers the records that each shard of the queue tracks in memory, and then the store of delayed records (the
-// schedule).
+// peekPosition is the position in a paged listing of a queue's leased or delayed records. For each shard, the
+// listing covers the records in memory and then those in runs. It ends with the records under keys of their own.
 type peekPosition struct {
-	// source is the number of the queue shard being listed, or the constant inSchedule while the store of
-	// delayed records is being listed.
+	// source is the number of the shard whose memory is being listed, inRuns plus that number for its runs, or inSchedule.
 	source int
 	// due and place are the delivery time and log location of the last record that was listed. due is set only
-	// for records from the store of delayed records.
+	// for records on disk. In runs, the offset is the next sequence number instead.
 	due   uint64
 	place keyindex.Place
 }
 
-const inSchedule = rq.MaxParts
+const (
+	inSchedule = rq.MaxParts
+	inRuns     = 2 * rq.MaxParts
+)
+
+// shard returns the number of the shard that serves p.
+func (p peekPosition) shard() int { return p.source % rq.MaxParts }
 
 func (p peekPosition) encode() string {
 	b := binary.BigEndian.AppendUint64([]byte{byte(p.source)}, p.due)
@@ -45,7 +53,7 @@ func decodePeekPosition(token string) (p peekPosition, err error) {
 		return p, nil
 	}
 	b, err := base64.RawURLEncoding.DecodeString(token[1:])
-	if err != nil || token[0] != 'p' || len(b) != 1+dueSize+placeSize || b[0] > inSchedule {
+	if err != nil || token[0] != 'p' || len(b) != 1+dueSize+placeSize || b[0] > inSchedule && b[0]/rq.MaxParts != inRuns/rq.MaxParts {
 		return p, coord.PageTokenError(token)
 	}
 	return peekPosition{int(b[0]), uint64(dueOf(b)), placeOf(b)}, nil
@@ -63,10 +71,12 @@ func (pk *peeker) peek(ctx context.Context, m *quirev1.PeekQueueRequest) (*quire
 		return pk.peekSchedule(ctx, at, coord.PageLimit(m.Limit))
 	case at.source == q.state.Number:
 		return pk.peekOpen(ctx, at, m.Delayed, coord.PageLimit(m.Limit))
-	case q.state.Number > 0 || at.source >= q.state.Of:
+	case at.source == inRuns+q.state.Number:
+		return pk.peekRuns(ctx, at, coord.PageLimit(m.Limit))
+	case q.state.Number > 0 || at.shard() >= q.state.Of:
 		return nil, coord.PageTokenError(m.After)
 	}
-	res, err := q.svc.callPart(ctx, q.own.Target, rq.Part{Number: at.source, Of: q.state.Of}, wire.TypePeekQueueRequest, m)
+	res, err := q.svc.callPart(ctx, q.own.Target, rq.Part{Number: at.shard(), Of: q.state.Of}, wire.TypePeekQueueRequest, m)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +87,7 @@ func (pk *peeker) peek(ctx context.Context, m *quirev1.PeekQueueRequest) (*quire
 func (pk *peeker) peekOpen(ctx context.Context, at peekPosition, delayed bool, limit int) (*quirev1.PeekQueueResponse, error) {
 	q := pk.q
 	q.mu.Lock()
-	all := q.state.Peek(q.now(), delayed, at.place)
+	all, hasRuns := q.state.Peek(q.now(), q.b.Now(), delayed, at.place), q.state.Schedule.Manifest().Runs() > 0
 	q.mu.Unlock()
 	if err := q.own.ConfirmOwnership(ctx); err != nil {
 		return nil, err
@@ -100,19 +110,70 @@ func (pk *peeker) peekOpen(ctx context.Context, at peekPosition, delayed bool, l
 	switch {
 	case len(records) < len(all):
 		out.Next = at.encode()
-	case at.source+1 < q.state.Of:
-		out.Next = peekPosition{source: at.source + 1}.encode()
-	case delayed:
-		out.Next = peekPosition{source: inSchedule}.encode()
+	case delayed && hasRuns:
+		out.Next = peekPosition{source: inRuns + at.source}.encode()
+	default:
+		out.Next = pk.afterShard(delayed)
 	}
 	return out, nil
 }
+
+// afterShard returns the token of the page that follows those of this shard.
+func (pk *peeker) afterShard(delayed bool) string {
+	q := pk.q
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	switch s := q.state; {
+	case s.Number+1 < s.Of:
+		return peekPosition{source: s.Number + 1}.encode()
+	case delayed && !s.Schedule.Migrated:
+		return peekPosition{source: inSchedule}.encode()
+	}
+	return ""
+}
+
+// peekRuns returns a page of this shard's jobs in runs that are not due yet, earliest first.
+func (pk *peeker) peekRuns(ctx context.Context, at peekPosition, limit int) (*quirev1.PeekQueueResponse, error) {
+	q := pk.q
+	from := schedule.Position{Due: ident.Timestamp(at.due), Seq: uint64(at.place.Offset)}
+	if now := q.b.Now(); from.Due <= now {
+		from = schedule.Position{Due: now + 1}
+	}
+	out, trimmed, size := &quirev1.PeekQueueResponse{Next: pk.afterShard(true)}, q.b.TrimFilter(q.topic), 0
+	err := pk.runs.withManifest(ctx, func(m schedule.Manifest, src schedule.Source) (failed error) {
+		seen := 0
+		err := m.List(src, from, func(item schedule.Item) bool {
+			// Skipped jobs count too, because no job is recalled while the listing runs.
+			if seen++; len(out.Records) == limit || size+int(item.Size) > statestore.PageBytes && size > 0 || seen > maxPeekedEntries {
+				out.Next = peekPosition{at.source, uint64(item.Due), keyindex.Place{Offset: ident.Offset(item.Seq)}}.encode()
+				return false
+			}
+			if item.Kind == schedule.Blocked || trimmed != nil && trimmed(item.Place) && !item.Redriven {
+				return true
+			}
+			var r *quirev1.QueueRecord
+			if r, failed = readItem(src, &item); r != nil {
+				r.Attempt, r.Id, size = item.Attempts, q.recordID(item.Place, r), size+int(item.Size)
+				out.Records = append(out.Records, &quirev1.PeekedRecord{Record: r, UntilUs: int64(item.Due)})
+			}
+			return failed == nil
+		})
+		return cmp.Or(err, failed)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// maxPeekedEntries limits the entries of runs that one page of a listing reads.
+const maxPeekedEntries = 50_000
 
 // peekSchedule returns a page of the queue's records in the store of delayed records that are not due yet,
 // earliest first. It covers all shards.
 func (pk *peeker) peekSchedule(ctx context.Context, at peekPosition, limit int) (*quirev1.PeekQueueResponse, error) {
 	q := pk.q
-	schedule, err := q.b.StateStore(ctx, scheduleTopic)
+	store, err := q.b.StateStore(ctx, scheduleTopic)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +181,7 @@ func (pk *peeker) peekSchedule(ctx context.Context, at peekPosition, limit int) 
 		at = peekPosition{source: inSchedule, due: now}
 	}
 	prefix, trimmed := q.keys.schedulePrefix(), q.b.TrimFilter(q.topic)
-	list := statestore.Pages{Store: schedule, Prefix: prefix, After: appendPlace(binary.BigEndian.AppendUint64(slices.Clip(prefix), at.due), at.place)}
+	list := statestore.Pages{Store: store, Prefix: prefix, After: appendPlace(binary.BigEndian.AppendUint64(slices.Clip(prefix), at.due), at.place)}
 	out := &quirev1.PeekQueueResponse{}
 	for size, more := 0, true; more; {
 		// Read one extra record to find out whether another page follows.
@@ -137,7 +198,7 @@ func (pk *peeker) peekSchedule(ctx context.Context, at peekPosition, limit int) 
 			if err := decodeStored(item.Value, r); err != nil {
 				return nil, err
 			}
-			if there, err := loadOverflow(ctx, schedule, item.Key, item.Value, r); err != nil {
+			if there, err := loadOverflow(ctx, store, item.Key, item.Value, r); err != nil {
 				return nil, err
 			} else if !there {
 				continue

@@ -25,6 +25,7 @@ type queue struct {
 	rescuer      rescuer
 	payloads     payloads
 	scheduler    scheduler
+	waiting      waitingJobs
 	reader       logReader
 	dead         deadLetters
 	claims       claims
@@ -53,12 +54,13 @@ func (svc *Service) NewSession(own *session.Session) (session.Handler, session.O
 	h.sharder = sharder{q: q}
 	h.scheduled = newScheduleStore(q)
 	h.rescuer = rescuer{q: q, recovering: newRequestLock()}
-	h.payloads = payloads{q: q, scheduled: &h.scheduled, rescuer: &h.rescuer}
+	h.payloads = payloads{q: q, runs: &h.waiting.runs, scheduled: &h.scheduled, rescuer: &h.rescuer}
 	h.scheduler = scheduler{q: q, scheduled: &h.scheduled, payloads: &h.payloads}
-	h.reader = logReader{q: q, scheduler: &h.scheduler}
+	h.waiting.init(q, &h.payloads, &h.scheduled, h.reader.useFreedSlots)
+	h.reader = logReader{q: q, waiting: &h.waiting, scheduler: &h.scheduler}
 	h.dead = deadLetters{q: q, shards: &h.shards, scheduled: &h.scheduled, payloads: &h.payloads}
 	h.scheduler.job, h.dead.job = h.scheduler.newJob(h.reader.useFreedSlots), h.dead.newJob(h.reader.useFreedSlots)
-	h.claims = claims{q: q, sharder: &h.sharder, payloads: &h.payloads, scheduler: &h.scheduler, reader: &h.reader}
+	h.claims = claims{q: q, recaller: &h.waiting.recaller, sharder: &h.sharder, payloads: &h.payloads, scheduler: &h.scheduler, reader: &h.reader}
 	h.settler = settler{q: q, scheduled: &h.scheduled, dead: &h.dead}
 	h.transactions = transactions{q: q, scheduled: &h.scheduled, reader: &h.reader, dead: &h.dead}
 	h.transactions.pending = svc.relays.NewPending(own, &h.transactions)
@@ -66,9 +68,9 @@ func (svc *Service) NewSession(own *session.Session) (session.Handler, session.O
 	h.missed = missedRecords{q: q, shards: &h.shards, payloads: &h.payloads, reader: &h.reader}
 	h.describer = describer{
 		q: q, shards: &h.shards, payloads: &h.payloads, missed: &h.missed,
-		toDead: h.dead.job, toSchedule: h.scheduler.job, pending: h.transactions.pending,
+		toDead: h.dead.job, toSchedule: h.scheduler.job, waiting: &h.waiting, pending: h.transactions.pending,
 	}
-	h.peeker = peeker{q: q, payloads: &h.payloads}
+	h.peeker = peeker{q: q, runs: &h.waiting.runs, payloads: &h.payloads}
 	h.controls = controls{q: q, shards: &h.shards, reader: &h.reader, missed: &h.missed}
 	h.resetter = resetter{q: q, shards: &h.shards, dead: &h.dead, describer: &h.describer, preparing: newRequestLock()}
 	return h, h.transactions.pending
@@ -128,6 +130,8 @@ func (h *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (out 
 		err = h.missed.clearOwn(ctx)
 	case peerpb.QueuePartRequest_KIND_RELEASE_DEAD:
 		err = h.redriver.release(ctx, m.DeadLetters)
+	case peerpb.QueuePartRequest_KIND_ERASE_TRIMMED:
+		err = h.waiting.keeper.eraseTrimmed(ctx)
 	default:
 		return nil, coord.ErrUnexpectedRequest
 	}
@@ -155,6 +159,7 @@ func (h *queue) Maintain() {
 	h.scheduler.park()
 	h.dead.job.retryHeld()
 	h.scheduler.job.retryHeld()
+	h.waiting.maintain()
 	if q.state.Ready() > ready {
 		q.notify()
 	}
@@ -164,7 +169,7 @@ func (h *queue) Maintain() {
 		_ = q.own.Save()
 		return
 	}
-	if q.state.Leased() == 0 && !q.own.Saving() && time.Since(q.used) > coord.IdleTimeout {
+	if q.state.Leased() == 0 && !q.own.Saving() && !h.waiting.keeper.busy() && time.Since(q.used) > coord.IdleTimeout {
 		q.own.Close(coord.ErrNotCoordinator)
 	}
 }

@@ -29,6 +29,7 @@ const (
 type logReader struct {
 	q         *instance
 	scheduler *scheduler
+	waiting   *waitingJobs
 	// interrupt cancels the long poll in flight. It is nil if there is none.
 	interrupt context.CancelFunc
 }
@@ -134,6 +135,7 @@ func (lr *logReader) rest() error {
 		return nil
 	}
 	q.prefetch.drop()
+	lr.waiting.runs.dropCache()
 	return q.dispatcher.Reads.Rest(q.now())
 }
 
@@ -197,6 +199,7 @@ func (lr *logReader) ingest(d *logreader.Delivery, from cursors.Cursor) error {
 	if err != nil {
 		return err
 	}
+	q.enableSchedule()
 	if q.state.MaxPerKey = q.maxPerKey(); len(d.Slices) == 0 {
 		q.state.Ingest(q.now(), rq.FetchResult{Start: from, Next: next, AtEnd: d.AtEnd, Lost: lr.countGap(d.Gap)})
 		return nil
@@ -218,6 +221,7 @@ func (lr *logReader) ingest(d *logreader.Delivery, from cursors.Cursor) error {
 		}
 	}
 	lr.scheduler.park()
+	lr.waiting.advance()
 	return nil
 }
 

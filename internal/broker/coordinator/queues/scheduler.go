@@ -2,7 +2,6 @@ package queues
 
 import (
 	"slices"
-	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
@@ -11,15 +10,8 @@ import (
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
-// A record delayed by at most maxInMemoryDelay waits in memory instead of being copied to the schedule, as long as fewer
-// than maxInMemoryDelayed records are delayed.
-const (
-	maxInMemoryDelay   = 10 * time.Second
-	maxInMemoryDelayed = 1000
-)
-
-// scheduler copies records with a long delay to the schedule, so that they neither count towards the queue's limit on open
-// records nor hold back the log's retention (Q5). It loads them again when rq.ScanTimer reports that one is due.
+// scheduler handles the records that are stored under keys of their own, and loads them when rq.ScanTimer reports that one is
+// due. Those are redriven records and, until all nodes can read runs, records with a long delay, which it also writes.
 type scheduler struct {
 	q         *instance
 	scheduled *scheduleStore
@@ -42,7 +34,7 @@ func (sc *scheduler) delay(t *rq.FetchedRecord, notBefore, now ident.Timestamp) 
 	case wait <= 0:
 	case sc.q.state.Ordered: // a record that waited in memory would block its key
 		t.Due = notBefore
-	case wait <= maxInMemoryDelay && sc.q.state.Delayed() < maxInMemoryDelayed:
+	case wait <= rq.MaxWaitInMemory && sc.q.state.Delayed() < rq.MaxWaitingInMemory:
 		t.Delay = wait
 	default:
 		t.Due = notBefore

@@ -45,7 +45,7 @@ func (sc *scheduler) startScan(from ident.Timestamp) {
 func (sc *scheduler) scan(from ident.Timestamp) error {
 	q := sc.q
 	q.mu.Lock()
-	known := q.state.Scheduled
+	known, migrated := q.state.Scheduled, q.state.Schedule.Migrated
 	q.mu.Unlock()
 	var seen scheduleScan
 	if rq.IsRedriven(from) && q.requeues() && q.b.HasStateStore(deadTopic) {
@@ -53,7 +53,10 @@ func (sc *scheduler) scan(from ident.Timestamp) error {
 			return err
 		}
 	}
-	complete, err := sc.scanDue(scheduleTopic, q.keys.schedulePrefix(), from, &seen)
+	complete, err := true, error(nil)
+	if !migrated {
+		complete, err = sc.scanDue(scheduleTopic, q.keys.schedulePrefix(), from, &seen)
+	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if complete && q.state.Scheduled == known-min(known, seen.fired) {

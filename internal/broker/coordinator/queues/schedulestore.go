@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
 // scheduleStore reads and deletes the stored copies of a queue's delayed and redriven records. A copy stays in its store
@@ -28,6 +29,14 @@ func newScheduleStore(q *instance) scheduleStore {
 
 // hide keeps scans from delivering a finished record again before its copy is deleted. The caller must hold q.mu.
 func (ss *scheduleStore) hide(p keyindex.Place, due ident.Timestamp) { ss.leaving[p] = due }
+
+// supersede hides copies whose jobs have moved into a run. The caller must hold q.mu.
+func (ss *scheduleStore) supersede(copies []rq.KeyedCopy) {
+	for _, c := range copies {
+		ss.hide(c.Place, c.Due)
+		ss.assumeOverflow(c.Place)
+	}
+}
 
 // isHidden reports whether a scan must skip the record at p. The caller must hold q.mu.
 func (ss *scheduleStore) isHidden(p keyindex.Place) bool {

@@ -91,6 +91,9 @@ type Service struct {
 	backlog  *backlog.Meter
 	cfg      Config
 	ahead    prefetchBudget
+	pages    pageCache
+	// largeMerges is a semaphore with maxLargeMerges slots.
+	largeMerges requestLock
 	*metrics
 
 	mu     sync.Mutex
@@ -103,6 +106,7 @@ func NewService(
 ) *Service {
 	svc := &Service{env: env, b: b, dir: dir, sessions: sessions, relays: relays, backlog: meter, cfg: cfg, routes: map[string]*Route{}}
 	svc.ahead.limit, svc.ahead.perQueue = cfg.ReadAheadBytes, cfg.ReadAheadBytes/8
+	svc.pages.memory, svc.largeMerges = &svc.ahead, make(requestLock, maxLargeMerges)
 	svc.metrics = newMetrics(svc)
 	return svc
 }

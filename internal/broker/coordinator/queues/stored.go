@@ -59,7 +59,7 @@ func (svc *Service) Position(ctx context.Context, key, state []byte) (r backlog.
 		}
 		// Records that are waiting to be dead-lettered count as dead letters, not as backlog.
 		given := uint64(len(q.DrainDying()))
-		r.Open, r.Dead = r.Open+unread.Skipped+uint64(q.Open())-given+q.Scheduled, r.Dead+q.Dead+given
+		r.Open, r.Dead = r.Open+unread.Skipped+uint64(q.Open())-given+q.Schedule.Len(), r.Dead+q.Dead+given
 		lost := unnoticedBy(q, removed)
 		r.Open, r.Missed = r.Open-uint64(len(lost.open)), r.Missed+q.Missed+lost.count()
 		if uint64(q.Open()) == given {

@@ -96,6 +96,8 @@ const (
 	QueuePartRequest_KIND_CLEAR_MISSED QueuePartRequest_Kind = 7
 	// Level 9: count the leased records, without loading the shard or keeping it loaded.
 	QueuePartRequest_KIND_COUNT_LEASES QueuePartRequest_Kind = 40
+	// Level 9: delete the pages of waiting jobs that hold trimmed records. Fails until that is done.
+	QueuePartRequest_KIND_ERASE_TRIMMED QueuePartRequest_Kind = 20
 )
 
 // Enum value maps for QueuePartRequest_Kind.
@@ -110,17 +112,19 @@ var (
 		6:  "KIND_RELEASE_DEAD",
 		7:  "KIND_CLEAR_MISSED",
 		40: "KIND_COUNT_LEASES",
+		20: "KIND_ERASE_TRIMMED",
 	}
 	QueuePartRequest_Kind_value = map[string]int32{
-		"KIND_UNSPECIFIED":  0,
-		"KIND_WAIT":         1,
-		"KIND_FOLLOW":       2,
-		"KIND_DESCRIBE":     3,
-		"KIND_CHECK_EMPTY":  4,
-		"KIND_COUNT_DEAD":   5,
-		"KIND_RELEASE_DEAD": 6,
-		"KIND_CLEAR_MISSED": 7,
-		"KIND_COUNT_LEASES": 40,
+		"KIND_UNSPECIFIED":   0,
+		"KIND_WAIT":          1,
+		"KIND_FOLLOW":        2,
+		"KIND_DESCRIBE":      3,
+		"KIND_CHECK_EMPTY":   4,
+		"KIND_COUNT_DEAD":    5,
+		"KIND_RELEASE_DEAD":  6,
+		"KIND_CLEAR_MISSED":  7,
+		"KIND_COUNT_LEASES":  40,
+		"KIND_ERASE_TRIMMED": 20,
 	}
 )
 
@@ -3537,12 +3541,12 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x04type\x18\x01 \x01(\rR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\x12\x12\n" +
 	"\x04part\x18\x03 \x01(\rR\x04part\x12\x14\n" +
-	"\x05parts\x18\x04 \x01(\rR\x05parts\"\xdd\x02\n" +
+	"\x05parts\x18\x04 \x01(\rR\x05parts\"\xf5\x02\n" +
 	"\x10QueuePartRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x128\n" +
 	"\x04kind\x18\x03 \x01(\x0e2$.quire.peer.v1.QueuePartRequest.KindR\x04kind\x12!\n" +
-	"\fdead_letters\x18\x04 \x03(\tR\vdeadLetters\"\xbf\x01\n" +
+	"\fdead_letters\x18\x04 \x03(\tR\vdeadLetters\"\xd7\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_WAIT\x10\x01\x12\x0f\n" +
@@ -3552,7 +3556,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x0fKIND_COUNT_DEAD\x10\x05\x12\x15\n" +
 	"\x11KIND_RELEASE_DEAD\x10\x06\x12\x15\n" +
 	"\x11KIND_CLEAR_MISSED\x10\a\x12\x15\n" +
-	"\x11KIND_COUNT_LEASES\x10(\"y\n" +
+	"\x11KIND_COUNT_LEASES\x10(\x12\x16\n" +
+	"\x12KIND_ERASE_TRIMMED\x10\x14\"y\n" +
 	"\x11QueuePartResponse\x12 \n" +
 	"\vdescription\x18\x01 \x01(\fR\vdescription\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +

@@ -1,0 +1,68 @@
+package queues
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/schedule"
+)
+
+// waitingJobs drives rq.Schedule. It only connects these parts, each of which calls those before it:
+//
+//	runStore   reads and writes pages, through the broker's pageCache
+//	merger     merges runs
+//	parker     writes waiting jobs to new runs
+//	recaller   brings them back, and checks the keys of an ordered queue
+//	sweeper    deletes pages
+//	migrator   moves delayed records from keys of their own into runs
+//	runKeeper  runs the merger, the sweeper and the migrator in the background
+//
+// The caller of its methods, except for describe, must hold q.mu.
+type waitingJobs struct {
+	q        *instance
+	runs     runStore
+	parker   parker
+	recaller recaller
+	keeper   runKeeper
+}
+
+// init connects the parts. readMore is called with q.mu held when the log reader may be able to continue.
+func (w *waitingJobs) init(q *instance, pl *payloads, scheduled *scheduleStore, readMore func()) {
+	w.q, w.runs = q, runStore{q: q, reading: newRequestLock(), busy: map[schedule.RunID]bool{}}
+	changed := func() {
+		readMore()
+		w.advance()
+		q.notify()
+	}
+	mg := &merger{q: q, runs: &w.runs, unreadable: map[schedule.RunID]time.Time{}}
+	w.parker = parker{q: q, runs: &w.runs, payloads: pl, merger: mg, onParked: changed, urgent: make(chan struct{}, 1)}
+	w.recaller = recaller{q: q, runs: &w.runs, onRecalled: changed}
+	w.keeper = runKeeper{
+		q: q, merger: mg, sweeper: &sweeper{q: q, runs: &w.runs}, migrator: &migrator{q: q, runs: &w.runs, scheduled: scheduled, merger: mg},
+	}
+}
+
+// advance starts the work that a change of the open records has made necessary. It is cheap if there is none.
+func (w *waitingJobs) advance() {
+	if !w.q.own.IsOpened() || w.q.own.Err() != nil {
+		return
+	}
+	w.parker.start()
+	w.recaller.startIfNeeded()
+}
+
+func (w *waitingJobs) maintain() {
+	w.parker.maintain()
+	w.advance()
+	w.keeper.maintain()
+}
+
+func (w *waitingJobs) close() {
+	w.keeper.close()
+	w.runs.close()
+}
+
+// describe reports the jobs that cannot be written to runs, or read from them.
+func (w *waitingJobs) describe(out *quirev1.DescribeQueueResponse) {
+	w.parker.describe(out)
+}

@@ -1,0 +1,141 @@
+package queue
+
+import (
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/state/schedule"
+)
+
+// keyGate keeps the order of a key whose earlier jobs may be parked. The queue has no list of such keys, because there can
+// be millions. Instead, while any run holds keys, each record that enters memory stays blocked until the caller has looked
+// its key up in the runs. That look-up rarely reads more than a cached filter.
+//
+// The rule is that a record is delivered only if no job with the same key and a lower turn is on disk. A record that fails
+// the check is parked too, until the first such job is due. It then comes back after that job, and is checked again. The
+// due time is thus only a hint, and the order does not depend on it.
+type keyGate uint8
+
+const (
+	gateOpen      keyGate = iota // no earlier job of the key is on disk
+	gateUnchecked                // in Schedule.unchecked
+	gateChecking                 // in the check that is running
+	gateClosed                   // an earlier job was on disk
+)
+
+// mayBeHeld reports whether a record that enters memory needs a check. One that has been delivered is the first of its key.
+func (w *Schedule) mayBeHeld(r *record) bool {
+	return w.s.Ordered && w.manifest.HoldsKeys() && r.attempts == 0 && (r.phase == ready || r.phase == blocked)
+}
+
+// awaitsParkedJob reports whether r is the first open record of its key, and an earlier job is on disk.
+func (r *record) awaitsParkedJob() bool { return r.gate == gateClosed && r.prevInKey == nil }
+
+func (w *Schedule) requestCheck(r *record) {
+	r.gate, w.unchecked = gateUnchecked, append(w.unchecked, r)
+}
+
+// recheck requests a check of r and the later records of its key, as far as their gates are closed.
+func (w *Schedule) recheck(r *record) {
+	for ; r != nil && r.gate == gateClosed; r = r.nextInKey {
+		w.requestCheck(r)
+	}
+}
+
+// closeKey closes the gates behind head, which is about to be parked. That also voids a check in progress, which has not
+// seen the new run.
+func (w *Schedule) closeKey(head *record) {
+	for r := head.nextInKey; r != nil; r = r.nextInKey {
+		r.gate = gateClosed
+	}
+	if w.s.lagging[ident.Position(head.key)] {
+		w.leaveInLog(head.key)
+	}
+}
+
+// leaveInLog keeps the further records of a key in the log until one of its parked jobs is recalled. Otherwise the whole
+// backlog of a hot key would be parked, and would later crowd out the jobs that fall due after it.
+func (w *Schedule) leaveInLog(key uint64) {
+	if w.parkedKeys == nil {
+		w.parkedKeys = map[uint64]bool{}
+	}
+	w.parkedKeys[key] = true
+}
+
+// keyLoad returns the number of a key's records that count towards State.MaxPerKey.
+func (w *Schedule) keyLoad(key uint64) int {
+	if w.parkedKeys[key] {
+		return max(w.s.MaxPerKey, 1)
+	}
+	return w.s.keyChains[key].n
+}
+
+// displaceAfter removes the open records that must follow r in its key, and appends them to list, to be added again.
+func (w *Schedule) displaceAfter(list []*record, r *record) []*record {
+	for {
+		last := w.s.keyChains[r.key].last
+		if last == nil || last.turn < r.turn || last.gate == gateOpen {
+			return list
+		}
+		w.s.Forget(last.place)
+		again := *last // a new identity, so that a run that is being written does not take it
+		again.prev, again.next, again.prevInKey, again.phase, again.gate = nil, nil, nil, ready, gateOpen
+		list = append(list, &again)
+	}
+}
+
+// KeyCheck is a request to look up keys with schedule.Manifest.Holds.
+type KeyCheck struct {
+	// Keys is sorted. Limit is the number of jobs to count for each.
+	Keys  []uint64
+	Limit int
+
+	records []*record
+}
+
+// StartCheck returns the keys that must be looked up in the current manifest. The caller must pass the result to
+// FinishCheck before any job is recalled.
+func (w *Schedule) StartCheck() KeyCheck {
+	c := KeyCheck{Limit: max(w.s.MaxPerKey, 1)}
+	for _, r := range w.unchecked {
+		if r.gate == gateUnchecked && w.s.records[r.place] == r {
+			r.gate, c.records, c.Keys = gateChecking, append(c.records, r), append(c.Keys, r.key)
+		}
+	}
+	w.unchecked = nil
+	slices.Sort(c.Keys)
+	c.Keys = slices.Compact(c.Keys)
+	return c
+}
+
+// FinishCheck opens or closes the gates of the checked records. holds has an element for each key.
+func (w *Schedule) FinishCheck(c KeyCheck, holds []schedule.Hold, day ident.Timestamp) {
+	s := w.s
+	for _, r := range c.records {
+		if r.gate != gateChecking || s.records[r.place] != r {
+			continue
+		}
+		i, _ := slices.BinarySearch(c.Keys, r.key)
+		h := &holds[i]
+		switch {
+		case h.Count > 0 && h.First.Seq < r.turn:
+			w.closeGate(r, h.First.Due)
+			if s.lagging[ident.Position(r.key)] || h.Count >= c.Limit && len(w.parkedKeys) < maxLaggingKeys {
+				w.leaveInLog(r.key)
+			}
+		case h.Err != nil:
+			w.closeGate(r, day.Add(schedule.RetryInterval))
+		default:
+			if r.gate = gateOpen; r.prevInKey == nil {
+				s.makeAvailable(r)
+			}
+		}
+	}
+}
+
+func (w *Schedule) closeGate(r *record, recheckAt ident.Timestamp) {
+	chain := w.s.keyChains[r.key]
+	r.gate, chain.recheckAt = gateClosed, recheckAt
+	w.s.keyChains[r.key] = chain
+	w.arrivals++
+}
