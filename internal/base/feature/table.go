@@ -77,6 +77,8 @@ const (
 	JobControl
 	Snooze
 	Schedule
+	JobMarks
+	QueueLimits
 
 	count
 )
@@ -159,6 +161,8 @@ var table = [count]Row{
 	JobControl:      {9, "inspecting, canceling and running a job by its ID"},
 	Snooze:          {9, "snoozing a job"},
 	Schedule:        {9, "retries and delayed jobs that wait in sorted runs on disk"},
+	JobMarks:        {9, "retrying suspect jobs alone after a crash, and conflicts that use no attempt"},
+	QueueLimits:     {9, "`max-rate` and `max-concurrency`"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

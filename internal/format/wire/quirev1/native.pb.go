@@ -6517,7 +6517,9 @@ type DescribeQueueResponse struct {
 	// Set if retention is about to delete pending records.
 	Retention *RetentionRisk `protobuf:"bytes,20,opt,name=retention,proto3" json:"retention,omitempty"`
 	// The record that has been leased the longest, among those whose lease was extended.
-	LongestLease  *ExtendedLease `protobuf:"bytes,21,opt,name=longest_lease,json=longestLease,proto3" json:"longest_lease,omitempty"`
+	LongestLease *ExtendedLease `protobuf:"bytes,21,opt,name=longest_lease,json=longestLease,proto3" json:"longest_lease,omitempty"`
+	// Level 9. Absent if the queue holds nothing back.
+	Holds         *QueueHolds `protobuf:"bytes,60,opt,name=holds,proto3" json:"holds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6678,6 +6680,102 @@ func (x *DescribeQueueResponse) GetLongestLease() *ExtendedLease {
 	return nil
 }
 
+func (x *DescribeQueueResponse) GetHolds() *QueueHolds {
+	if x != nil {
+		return x.Holds
+	}
+	return nil
+}
+
+// QueueHolds describes why a queue holds back records that are due, or delivers them again and again.
+type QueueHolds struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Records that are retried alone, because their leases have repeatedly expired together with others.
+	Suspects uint64 `protobuf:"varint,1,opt,name=suspects,proto3" json:"suspects,omitempty"`
+	// Records that cannot be read now, the message of one of their errors, and whether that comes from the bucket.
+	Unreadable      uint64 `protobuf:"varint,2,opt,name=unreadable,proto3" json:"unreadable,omitempty"`
+	UnreadableError string `protobuf:"bytes,3,opt,name=unreadable_error,json=unreadableError,proto3" json:"unreadable_error,omitempty"`
+	InBucket        bool   `protobuf:"varint,4,opt,name=in_bucket,json=inBucket,proto3" json:"in_bucket,omitempty"`
+	// The setting that keeps claims waiting: "max-rate", "max-concurrency" or empty.
+	Limit string `protobuf:"bytes,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The highest number of failed transaction conditions of any open record.
+	Conflicts     uint32 `protobuf:"varint,6,opt,name=conflicts,proto3" json:"conflicts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueHolds) Reset() {
+	*x = QueueHolds{}
+	mi := &file_quire_v1_native_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueHolds) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueHolds) ProtoMessage() {}
+
+func (x *QueueHolds) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueHolds.ProtoReflect.Descriptor instead.
+func (*QueueHolds) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *QueueHolds) GetSuspects() uint64 {
+	if x != nil {
+		return x.Suspects
+	}
+	return 0
+}
+
+func (x *QueueHolds) GetUnreadable() uint64 {
+	if x != nil {
+		return x.Unreadable
+	}
+	return 0
+}
+
+func (x *QueueHolds) GetUnreadableError() string {
+	if x != nil {
+		return x.UnreadableError
+	}
+	return ""
+}
+
+func (x *QueueHolds) GetInBucket() bool {
+	if x != nil {
+		return x.InBucket
+	}
+	return false
+}
+
+func (x *QueueHolds) GetLimit() string {
+	if x != nil {
+		return x.Limit
+	}
+	return ""
+}
+
+func (x *QueueHolds) GetConflicts() uint32 {
+	if x != nil {
+		return x.Conflicts
+	}
+	return 0
+}
+
 // QueueCounts divides a queue's unacknowledged records by what they wait for. None is in two counts.
 type QueueCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6698,7 +6796,7 @@ type QueueCounts struct {
 
 func (x *QueueCounts) Reset() {
 	*x = QueueCounts{}
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6710,7 +6808,7 @@ func (x *QueueCounts) String() string {
 func (*QueueCounts) ProtoMessage() {}
 
 func (x *QueueCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6723,7 +6821,7 @@ func (x *QueueCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueCounts.ProtoReflect.Descriptor instead.
 func (*QueueCounts) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *QueueCounts) GetReady() uint64 {
@@ -6782,7 +6880,7 @@ type RetentionRisk struct {
 
 func (x *RetentionRisk) Reset() {
 	*x = RetentionRisk{}
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6794,7 +6892,7 @@ func (x *RetentionRisk) String() string {
 func (*RetentionRisk) ProtoMessage() {}
 
 func (x *RetentionRisk) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6807,7 +6905,7 @@ func (x *RetentionRisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRisk.ProtoReflect.Descriptor instead.
 func (*RetentionRisk) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RetentionRisk) GetSetting() string {
@@ -6844,7 +6942,7 @@ type ExtendedLease struct {
 
 func (x *ExtendedLease) Reset() {
 	*x = ExtendedLease{}
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6856,7 +6954,7 @@ func (x *ExtendedLease) String() string {
 func (*ExtendedLease) ProtoMessage() {}
 
 func (x *ExtendedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6869,7 +6967,7 @@ func (x *ExtendedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendedLease.ProtoReflect.Descriptor instead.
 func (*ExtendedLease) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ExtendedLease) GetConsumer() string {
@@ -6906,7 +7004,7 @@ type StuckTransactions struct {
 
 func (x *StuckTransactions) Reset() {
 	*x = StuckTransactions{}
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6918,7 +7016,7 @@ func (x *StuckTransactions) String() string {
 func (*StuckTransactions) ProtoMessage() {}
 
 func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6931,7 +7029,7 @@ func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckTransactions.ProtoReflect.Descriptor instead.
 func (*StuckTransactions) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *StuckTransactions) GetTopic() string {
@@ -6968,7 +7066,7 @@ type QueueConsumer struct {
 
 func (x *QueueConsumer) Reset() {
 	*x = QueueConsumer{}
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6980,7 +7078,7 @@ func (x *QueueConsumer) String() string {
 func (*QueueConsumer) ProtoMessage() {}
 
 func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6993,7 +7091,7 @@ func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
 func (*QueueConsumer) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *QueueConsumer) GetName() string {
@@ -7031,7 +7129,7 @@ type AlterQueueRequest struct {
 
 func (x *AlterQueueRequest) Reset() {
 	*x = AlterQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7043,7 +7141,7 @@ func (x *AlterQueueRequest) String() string {
 func (*AlterQueueRequest) ProtoMessage() {}
 
 func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7056,7 +7154,7 @@ func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueRequest.ProtoReflect.Descriptor instead.
 func (*AlterQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *AlterQueueRequest) GetTopic() string {
@@ -7096,7 +7194,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7108,7 +7206,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7121,7 +7219,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -7146,7 +7244,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7158,7 +7256,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7171,7 +7269,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -7216,7 +7314,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7228,7 +7326,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7241,7 +7339,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -7284,7 +7382,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7296,7 +7394,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7309,7 +7407,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -7343,7 +7441,7 @@ type SettleDeadLettersRequest struct {
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7355,7 +7453,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7368,7 +7466,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -7416,7 +7514,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7428,7 +7526,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7441,7 +7539,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -7485,7 +7583,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7497,7 +7595,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7510,7 +7608,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -7628,7 +7726,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7640,7 +7738,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7653,7 +7751,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -7690,7 +7788,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7702,7 +7800,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7715,7 +7813,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -7749,7 +7847,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7761,7 +7859,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7774,7 +7872,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -7801,7 +7899,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7813,7 +7911,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7826,7 +7924,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -7862,7 +7960,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7874,7 +7972,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7887,7 +7985,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -7953,7 +8051,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7965,7 +8063,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7978,7 +8076,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -8015,7 +8113,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8027,7 +8125,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8040,7 +8138,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -8083,7 +8181,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8095,7 +8193,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8108,7 +8206,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -8141,7 +8239,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8153,7 +8251,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8166,7 +8264,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -8189,7 +8287,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8201,7 +8299,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8214,7 +8312,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -8246,7 +8344,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[104]
+	mi := &file_quire_v1_native_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8258,7 +8356,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[104]
+	mi := &file_quire_v1_native_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8271,7 +8369,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{104}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{105}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -8818,7 +8916,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"QueueRates\x12\x14\n" +
 	"\x05acked\x18\x01 \x01(\x01R\x05acked\x12\x16\n" +
 	"\x06failed\x18\x02 \x01(\x01R\x06failed\x12\x1b\n" +
-	"\twindow_ms\x18\x03 \x01(\rR\bwindowMs\"\xa2\x05\n" +
+	"\twindow_ms\x18\x03 \x01(\rR\bwindowMs\"\xce\x05\n" +
 	"\x15DescribeQueueResponse\x123\n" +
 	"\bsettings\x18\x01 \x01(\v2\x17.quire.v1.QueueSettingsR\bsettings\x12*\n" +
 	"\x05rates\x18\x1e \x01(\v2\x14.quire.v1.QueueRatesR\x05rates\x12-\n" +
@@ -8840,7 +8938,18 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\tconsumers\x18\r \x03(\v2\x17.quire.v1.QueueConsumerR\tconsumers\x121\n" +
 	"\x05stuck\x18\x0e \x01(\v2\x1b.quire.v1.StuckTransactionsR\x05stuck\x125\n" +
 	"\tretention\x18\x14 \x01(\v2\x17.quire.v1.RetentionRiskR\tretention\x12<\n" +
-	"\rlongest_lease\x18\x15 \x01(\v2\x17.quire.v1.ExtendedLeaseR\flongestLease\"\xa9\x01\n" +
+	"\rlongest_lease\x18\x15 \x01(\v2\x17.quire.v1.ExtendedLeaseR\flongestLease\x12*\n" +
+	"\x05holds\x18< \x01(\v2\x14.quire.v1.QueueHoldsR\x05holds\"\xc4\x01\n" +
+	"\n" +
+	"QueueHolds\x12\x1a\n" +
+	"\bsuspects\x18\x01 \x01(\x04R\bsuspects\x12\x1e\n" +
+	"\n" +
+	"unreadable\x18\x02 \x01(\x04R\n" +
+	"unreadable\x12)\n" +
+	"\x10unreadable_error\x18\x03 \x01(\tR\x0funreadableError\x12\x1b\n" +
+	"\tin_bucket\x18\x04 \x01(\bR\binBucket\x12\x14\n" +
+	"\x05limit\x18\x05 \x01(\tR\x05limit\x12\x1c\n" +
+	"\tconflicts\x18\x06 \x01(\rR\tconflicts\"\xa9\x01\n" +
 	"\vQueueCounts\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\x04R\x05ready\x12\x16\n" +
 	"\x06leased\x18\x02 \x01(\x04R\x06leased\x12\x18\n" +
@@ -8990,7 +9099,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -9080,45 +9189,46 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*DescribeQueueRequest)(nil),      // 85: quire.v1.DescribeQueueRequest
 	(*QueueRates)(nil),                // 86: quire.v1.QueueRates
 	(*DescribeQueueResponse)(nil),     // 87: quire.v1.DescribeQueueResponse
-	(*QueueCounts)(nil),               // 88: quire.v1.QueueCounts
-	(*RetentionRisk)(nil),             // 89: quire.v1.RetentionRisk
-	(*ExtendedLease)(nil),             // 90: quire.v1.ExtendedLease
-	(*StuckTransactions)(nil),         // 91: quire.v1.StuckTransactions
-	(*QueueConsumer)(nil),             // 92: quire.v1.QueueConsumer
-	(*AlterQueueRequest)(nil),         // 93: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 94: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 95: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 96: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 97: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 98: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 99: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 100: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 101: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 102: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 103: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 104: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 105: quire.v1.DescribeGroupResponse
-	(*Lag)(nil),                       // 106: quire.v1.Lag
-	(*GroupMember)(nil),               // 107: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 108: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 109: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 110: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 111: quire.v1.DeleteReaderResponse
-	nil,                               // 112: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 113: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 114: quire.v1.Tenant.QuotaEntry
-	nil,                               // 115: quire.v1.Identity.QuotaEntry
-	nil,                               // 116: quire.v1.Node.AttributesEntry
-	nil,                               // 117: quire.v1.QueueSettings.ValuesEntry
-	(*RotationRequest)(nil),           // 118: quire.v1.RotationRequest
-	(*RotationStatus)(nil),            // 119: quire.v1.RotationStatus
-	(*Problem)(nil),                   // 120: quire.v1.Problem
-	(*NodeUsage)(nil),                 // 121: quire.v1.NodeUsage
-	(*BucketStatus)(nil),              // 122: quire.v1.BucketStatus
+	(*QueueHolds)(nil),                // 88: quire.v1.QueueHolds
+	(*QueueCounts)(nil),               // 89: quire.v1.QueueCounts
+	(*RetentionRisk)(nil),             // 90: quire.v1.RetentionRisk
+	(*ExtendedLease)(nil),             // 91: quire.v1.ExtendedLease
+	(*StuckTransactions)(nil),         // 92: quire.v1.StuckTransactions
+	(*QueueConsumer)(nil),             // 93: quire.v1.QueueConsumer
+	(*AlterQueueRequest)(nil),         // 94: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 95: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 96: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 97: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 98: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 99: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 100: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 101: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 102: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 103: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 104: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 105: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 106: quire.v1.DescribeGroupResponse
+	(*Lag)(nil),                       // 107: quire.v1.Lag
+	(*GroupMember)(nil),               // 108: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 109: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 110: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 111: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 112: quire.v1.DeleteReaderResponse
+	nil,                               // 113: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 114: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 115: quire.v1.Tenant.QuotaEntry
+	nil,                               // 116: quire.v1.Identity.QuotaEntry
+	nil,                               // 117: quire.v1.Node.AttributesEntry
+	nil,                               // 118: quire.v1.QueueSettings.ValuesEntry
+	(*RotationRequest)(nil),           // 119: quire.v1.RotationRequest
+	(*RotationStatus)(nil),            // 120: quire.v1.RotationStatus
+	(*Problem)(nil),                   // 121: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 122: quire.v1.NodeUsage
+	(*BucketStatus)(nil),              // 123: quire.v1.BucketStatus
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	9,   // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
-	112, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	113, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	13,  // 2: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	13,  // 3: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
 	14,  // 4: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
@@ -9131,22 +9241,22 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	14,  // 11: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	3,   // 12: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	4,   // 13: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	113, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
-	118, // 15: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
+	114, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	119, // 15: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
 	43,  // 16: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
 	42,  // 17: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
 	44,  // 18: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	119, // 19: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
-	114, // 20: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	120, // 19: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
+	115, // 20: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
 	45,  // 21: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	115, // 22: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	116, // 22: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
 	53,  // 23: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
 	54,  // 24: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
 	52,  // 25: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	120, // 26: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
-	121, // 27: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	122, // 28: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
-	116, // 29: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	121, // 26: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	122, // 27: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	123, // 28: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
+	117, // 29: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
 	78,  // 30: quire.v1.Filter.headers:type_name -> quire.v1.Header
 	61,  // 31: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
 	62,  // 32: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
@@ -9164,30 +9274,31 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	78,  // 44: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
 	79,  // 45: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
 	6,   // 46: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	117, // 47: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	118, // 47: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
 	84,  // 48: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
 	86,  // 49: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
-	88,  // 50: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
-	92,  // 51: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	91,  // 52: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
-	89,  // 53: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
-	90,  // 54: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
-	84,  // 55: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	84,  // 56: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	79,  // 57: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	95,  // 58: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	61,  // 59: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	106, // 60: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	107, // 61: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	91,  // 62: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
-	89,  // 63: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
-	106, // 64: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	61,  // 65: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	66,  // [66:66] is the sub-list for method output_type
-	66,  // [66:66] is the sub-list for method input_type
-	66,  // [66:66] is the sub-list for extension type_name
-	66,  // [66:66] is the sub-list for extension extendee
-	0,   // [0:66] is the sub-list for field type_name
+	89,  // 50: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
+	93,  // 51: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	92,  // 52: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
+	90,  // 53: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
+	91,  // 54: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
+	88,  // 55: quire.v1.DescribeQueueResponse.holds:type_name -> quire.v1.QueueHolds
+	84,  // 56: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	84,  // 57: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	79,  // 58: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	96,  // 59: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	61,  // 60: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	107, // 61: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	108, // 62: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	92,  // 63: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
+	90,  // 64: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
+	107, // 65: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	61,  // 66: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	67,  // [67:67] is the sub-list for method output_type
+	67,  // [67:67] is the sub-list for method input_type
+	67,  // [67:67] is the sub-list for extension type_name
+	67,  // [67:67] is the sub-list for extension extendee
+	0,   // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -9218,7 +9329,7 @@ func file_quire_v1_native_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   111,
+			NumMessages:   112,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

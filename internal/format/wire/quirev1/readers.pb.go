@@ -880,7 +880,9 @@ type PeekedRecord struct {
 	// When the lease expires or the delay ends.
 	UntilUs int64 `protobuf:"varint,2,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"`
 	// The holder of the lease, if it is known.
-	Consumer      string `protobuf:"bytes,3,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	Consumer string `protobuf:"bytes,3,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	// Level 9: why the record cannot be read now. It then has only its attempt.
+	Unreadable    string `protobuf:"bytes,4,opt,name=unreadable,proto3" json:"unreadable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -932,6 +934,13 @@ func (x *PeekedRecord) GetUntilUs() int64 {
 func (x *PeekedRecord) GetConsumer() string {
 	if x != nil {
 		return x.Consumer
+	}
+	return ""
+}
+
+func (x *PeekedRecord) GetUnreadable() string {
+	if x != nil {
+		return x.Unreadable
 	}
 	return ""
 }
@@ -1342,11 +1351,14 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"\x05limit\x18\x05 \x01(\rR\x05limit\"Y\n" +
 	"\x11PeekQueueResponse\x120\n" +
 	"\arecords\x18\x01 \x03(\v2\x16.quire.v1.PeekedRecordR\arecords\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\tR\x04next\"t\n" +
+	"\x04next\x18\x02 \x01(\tR\x04next\"\x94\x01\n" +
 	"\fPeekedRecord\x12-\n" +
 	"\x06record\x18\x01 \x01(\v2\x15.quire.v1.QueueRecordR\x06record\x12\x19\n" +
 	"\buntil_us\x18\x02 \x01(\x03R\auntilUs\x12\x1a\n" +
-	"\bconsumer\x18\x03 \x01(\tR\bconsumer\"[\n" +
+	"\bconsumer\x18\x03 \x01(\tR\bconsumer\x12\x1e\n" +
+	"\n" +
+	"unreadable\x18\x04 \x01(\tR\n" +
+	"unreadable\"[\n" +
 	"\x17CountDeadReasonsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
