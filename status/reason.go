@@ -15,7 +15,7 @@ const (
 	ReasonQueueBucketUnavailable Reason = "queue_bucket_unavailable"
 	ReasonKeyChanged             Reason = "key_changed"
 	ReasonOtherKeyChanged        Reason = "other_key_changed"
-	ReasonSeveralRanges          Reason = "several_ranges"
+	ReasonKeysApart              Reason = "keys_apart"
 	ReasonNotInteger             Reason = "not_integer"
 	ReasonNotFloat               Reason = "not_float"
 	ReasonIntegerOverflow        Reason = "integer_overflow"
@@ -46,7 +46,7 @@ var reasons = []ReasonRow{
 	{ReasonQueueBucketUnavailable, Unavailable, "the queue has a coordinator, but its next records are in a bucket that it cannot read"},
 	{ReasonKeyChanged, ConditionFailed, "a key of an atomic write has changed since it was read"},
 	{ReasonOtherKeyChanged, ConditionFailed, "another key of the same atomic write has changed"},
-	{ReasonSeveralRanges, NotAtomic, "the keys of an atomic write belong to several ranges"},
+	{ReasonKeysApart, NotAtomic, "the keys of an atomic write belong to several ranges"},
 	{ReasonNotInteger, InvalidArgument, "the value to increment is not a 64-bit integer"},
 	{ReasonNotFloat, InvalidArgument, "the value to increment is not a number"},
 	{ReasonIntegerOverflow, SumOverflow, "the incremented value would overflow 64 bits"},

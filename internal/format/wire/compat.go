@@ -22,7 +22,7 @@ var releasedTexts = []struct {
 	{status.ReasonBucketUnavailable, regexp.MustCompile(` bucket`)},
 	{status.ReasonKeyChanged, regexp.MustCompile(`^the key has changed$`)},
 	{status.ReasonOtherKeyChanged, regexp.MustCompile(`^another key of the atomic write has changed$`)},
-	{status.ReasonSeveralRanges, regexp.MustCompile(`^the keys of an atomic write belong to several ranges$`)},
+	{status.ReasonKeysApart, regexp.MustCompile(`^the keys of an atomic write belong to several ranges$`)},
 	{status.ReasonNotInteger, regexp.MustCompile(`^value is not an integer or out of range$`)},
 	{status.ReasonNotFloat, regexp.MustCompile(`^value is not a valid float$`)},
 	{status.ReasonIntegerOverflow, regexp.MustCompile(`^increment or decrement would overflow$`)},

@@ -37,7 +37,7 @@ var (
 	ErrKeyChanged  = status.NewReason(status.ReasonKeyChanged, "the key has changed")
 	ErrGroupFailed = status.NewReason(status.ReasonOtherKeyChanged, "another key of the atomic write has changed")
 	// ErrSeveralRanges rejects a group whose keys belong to more than one range.
-	ErrSeveralRanges = status.NewReason(status.ReasonSeveralRanges, "the keys of an atomic write belong to several ranges")
+	ErrSeveralRanges = status.NewReason(status.ReasonKeysApart, "the keys of an atomic write belong to several ranges")
 )
 
 // startsGroup reports whether w is the first operation of an atomic group, given that the previous operation does not

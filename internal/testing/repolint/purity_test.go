@@ -85,7 +85,7 @@ func impure(imp string) bool {
 
 // jitterPackages lists the packages that may use the global random source. They use it only for retry jitter,
 // for tokens that tell concurrent writers apart, and to seed Lua's math.random.
-var jitterPackages = []string{"client", "internal/server/api", "internal/server/redis"}
+var jitterPackages = []string{"client", "internal/broker/kv/optimistic", "internal/server/api", "internal/server/redis"}
 
 // randomnessProblems finds random sources that a test cannot seed. crypto/rand is allowed, because it generates
 // identifiers. So is the global source in the simulation, whose runtime seeds it.

@@ -16,7 +16,7 @@ var comparedByReleases = map[string]status.Reason{
 	"ReasonObjectNotFound": status.ReasonObjectNotFound, "ReasonQuotaReached": status.ReasonQuotaReached,
 	"ReasonBucketUnavailable": status.ReasonBucketUnavailable, "ReasonQueueReadFailed": status.ReasonQueueReadFailed,
 	"ReasonQueueBucketUnavailable": status.ReasonQueueBucketUnavailable, "ReasonKeyChanged": status.ReasonKeyChanged,
-	"ReasonOtherKeyChanged": status.ReasonOtherKeyChanged, "ReasonSeveralRanges": status.ReasonSeveralRanges,
+	"ReasonOtherKeyChanged": status.ReasonOtherKeyChanged, "ReasonKeysApart": status.ReasonKeysApart,
 	"ReasonNotInteger": status.ReasonNotInteger, "ReasonNotFloat": status.ReasonNotFloat, "ReasonIntegerOverflow": status.ReasonIntegerOverflow,
 	"ReasonNotFinite": status.ReasonNotFinite, "ReasonValueTooLong": status.ReasonValueTooLong,
 }
