@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/syserr"
 	"github.com/quirelog/quire/status"
 )
@@ -88,7 +89,8 @@ func (s *Store) logReserveError(err error) {
 // retryOnExhaustion calls f, retrying with backoff while it fails for lack of memory or descriptors, until the
 // store closes. It is for idempotent operations that cannot be rejected.
 func (s *Store) retryOnExhaustion(f func() error) error {
-	for pause := time.Millisecond; ; pause = min(2*pause, spaceInterval) {
+	retry := backoff.Policy{Min: time.Millisecond, Max: spaceInterval}
+	for pause := retry.Min; ; pause = retry.Next(pause) {
 		err := f()
 		if !syserr.IsExhausted(err) || isSyncError(err) {
 			return err

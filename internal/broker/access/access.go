@@ -12,7 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/auth/rotation"
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -26,7 +26,7 @@ type Config struct {
 	Members *membership.Members
 	Clock   *membership.Clock
 	// Changed must be notified whenever the entries may have changed.
-	Changed *logreader.Notifier
+	Changed *tasks.Notifier
 }
 
 // Catalog reads and writes the access entries. It is safe for concurrent use.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/archive"
@@ -96,7 +97,7 @@ func (w *Manifests) step(ctx context.Context, interval time.Duration) {
 		if w.write(ctx) {
 			t.incomplete = 0
 		} else {
-			interval = min(interval, firstManifestRetry<<min(t.incomplete, 16))
+			interval = backoff.Policy{Min: firstManifestRetry, Max: interval}.Delay(t.incomplete + 1)
 			t.incomplete++
 		}
 		// A cluster that needs longer than the interval must not spend all its time on manifests.

@@ -10,6 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
@@ -85,7 +86,7 @@ func (s *spreader) tick() {
 		s.backoff = 0
 		return
 	}
-	s.backoff = min(max(2*s.backoff, c.cfg.MaintenanceEvery), c.cfg.SweepEvery)
+	s.backoff = backoff.Policy{Min: c.cfg.MaintenanceEvery, Max: c.cfg.SweepEvery}.Next(s.backoff)
 	s.due = time.Now().Add(s.backoff)
 	if s.backoff == c.cfg.SweepEvery { // earlier failures are normal during a failover
 		c.env.Log.Warn("failed to spread groups and queues over the nodes", "err", err)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -92,7 +92,7 @@ func (e *Eraser) wipeFor(cutoff ident.Timestamp) *wipeJob {
 			job.err = e.cfg.Store.Wipe(ctx)
 		}
 	}, func() {
-		job.err = membership.ErrClosed
+		job.err = rpc.ErrClosed
 		close(job.done)
 	})
 	return job

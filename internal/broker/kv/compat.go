@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/sequencer"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -28,7 +28,7 @@ func (k *Store) emulate(t *topics.Topic, ops []leader.KeyWrite, done func([]lead
 			outcomes, returned = append(outcomes, out), returned+len(out.Bytes)
 		}
 		done(outcomes)
-	}, func() { done(slices.Repeat([]leader.KeyOutcome{{Err: membership.ErrClosed}}, len(ops))) })
+	}, func() { done(slices.Repeat([]leader.KeyOutcome{{Err: rpc.ErrClosed}}, len(ops))) })
 }
 
 func (k *Store) emulateOne(t *topics.Topic, w *leader.KeyWrite, s *sequencer.Serial) (out leader.KeyOutcome) {

@@ -9,7 +9,6 @@ import (
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -194,7 +193,7 @@ func (k *Store) readInBackground(b *ReadBatch) {
 		b.Done()
 	}, func() {
 		for b.Read < len(b.Keys) {
-			b.fail(membership.ErrClosed)
+			b.fail(rpc.ErrClosed)
 		}
 		b.Done()
 	})

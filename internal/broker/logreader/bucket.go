@@ -36,10 +36,7 @@ type TimedOffset struct {
 	Time   ident.Timestamp
 }
 
-// SetBucket makes the broker's reads use a bucket. It must be called before the cache is used.
-func (h *Cache) SetBucket(b Bucket) { h.bucket = b }
-
-// HasBucket reports whether SetBucket was called.
+// HasBucket reports whether the broker has a bucket.
 func (h *Cache) HasBucket() bool { return h.bucket != nil }
 
 // hasObject reports whether a segment of the range has a committed object.

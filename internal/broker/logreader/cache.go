@@ -29,13 +29,22 @@ type Cache struct {
 	clock uint64
 }
 
-// NewCache returns a Cache that uses at most the given number of bytes for key maps, the per-segment indexes of
-// where each key may occur.
-func NewCache(limit int64) *Cache { return &Cache{limit: limit} }
+// CacheConfig configures a Cache.
+type CacheConfig struct {
+	// HistoryBytes limits the key maps, the per-segment indexes of where each key may occur.
+	HistoryBytes int64
+	// SharedBytes limits the batches that readers share. 0 selects the default.
+	SharedBytes int64
+	// Bucket is nil if the broker has none.
+	Bucket Bucket
+}
 
-// LimitShared limits the batches that readers share to the given size, or to the default if it is 0. It must be
-// called before the cache is used.
-func (h *Cache) LimitShared(bytes int64) { h.shared.limit = int(bytes) }
+// NewCache returns an empty Cache.
+func NewCache(cfg CacheConfig) *Cache {
+	h := &Cache{limit: cfg.HistoryBytes, bucket: cfg.Bucket}
+	h.shared.limit = int(cfg.SharedBytes)
+	return h
+}
 
 // PositionBytes returns the memory used by the cached indexes of where each key may occur in a segment.
 func (h *Cache) PositionBytes() int64 {

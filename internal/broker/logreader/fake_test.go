@@ -59,7 +59,7 @@ func newFakeCluster(t *testing.T) *fakeCluster {
 	}
 	c.addRange(keyspace.Full())
 	counter := func() prometheus.Counter { return prometheus.NewCounter(prometheus.CounterOpts{Name: "c"}) }
-	c.log = New(&c.info, c, c, NewCache(1<<20), &Metrics{
+	c.log = New(&c.info, c, c, NewCache(CacheConfig{HistoryBytes: 1 << 20}), &Metrics{
 		Fetch: prometheus.ObserverFunc(func(float64) {}), Records: counter(), Bytes: counter(), Scanned: counter(),
 		Gaps: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "gaps"}, []string{"reason"}),
 	})

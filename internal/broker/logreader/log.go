@@ -41,6 +41,7 @@ import (
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/storage"
@@ -120,7 +121,7 @@ type Log struct {
 	metrics  *Metrics
 
 	// Notifier wakes the readers that are waiting for new records.
-	Notifier Notifier
+	Notifier tasks.Notifier
 	// roundRobin rotates the range that a read starts with.
 	roundRobin atomic.Uint64
 }

@@ -207,3 +207,11 @@ type Reserver interface {
 	// Release returns the memory for a delivery of n bytes.
 	Release(n int)
 }
+
+// HighWatermark is the committed end of a range's open segment. Readers do not see records at or after End.
+type HighWatermark struct {
+	Open ident.SegmentID
+	End  ident.Offset
+	// Users is the number of user records in the range before End. Bytes is the size of the segment's batches.
+	Users, Bytes uint64
+}

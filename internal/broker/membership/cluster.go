@@ -234,9 +234,6 @@ func (c *Cluster) Run() {
 	}
 }
 
-// ErrClosed is returned for requests to a closed broker.
-var ErrClosed = rpc.ErrClosed
-
 // Joined blocks until the broker is registered in its cluster. It returns an error if the cluster rejects it,
 // the store fails, the broker closes or ctx is done.
 func (c *Cluster) Joined(ctx context.Context) error {
@@ -251,7 +248,7 @@ func (c *Cluster) Joined(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-c.Context.Done():
-		return ErrClosed
+		return rpc.ErrClosed
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/liveness"
@@ -19,14 +20,7 @@ const renewEvery = 300 * time.Millisecond
 // (R9). The message also carries this node's clock, health report, write progress and load.
 func (c *Cluster) renew() {
 	c.tickClock()
-	ticker := time.NewTicker(renewEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-c.Context.Done():
-			return
-		case <-ticker.C:
-		}
+	for range tasks.Every(c.Context, renewEvery) {
 		c.tickClock()
 		clock, clusterTime := c.Clock.report(c.Members.Level())
 		leases, full, reserve := c.replicas.Leases(), c.Store.Full(), int64(0)

@@ -30,7 +30,6 @@ import (
 	"github.com/quirelog/quire/internal/broker/erasure"
 	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/kv"
-	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/logs"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/metrics"
@@ -96,9 +95,9 @@ type Broker struct {
 
 	// cluster is nil on a single-node broker. brokersChanged fires when the list returned by Brokers changes.
 	cluster        *membership.Cluster
-	brokersChanged logreader.Notifier
+	brokersChanged tasks.Notifier
 	// accessChanged fires when the access control entries may have changed.
-	accessChanged logreader.Notifier
+	accessChanged tasks.Notifier
 	// repairer restores missing and damaged segments. It is nil on a single-node broker.
 	repairer *repair.Repairer
 	// tier is nil unless the broker has a bucket.
@@ -155,7 +154,7 @@ func (b *Broker) Refused() <-chan error {
 // Ready returns nil if the broker can serve requests, and the reason otherwise.
 func (b *Broker) Ready() error {
 	if b.ctx.Err() != nil {
-		return membership.ErrClosed
+		return rpc.ErrClosed
 	}
 	if err := b.store.Err(); err != nil {
 		return err
@@ -204,7 +203,7 @@ func (b *Broker) Close() error {
 		b.control.Close()
 		_ = b.cluster.Close()
 		b.closeErr = b.store.Close()
-		b.Topics.FailRanges(membership.ErrClosed)
+		b.Topics.FailRanges(rpc.ErrClosed)
 	})
 	return b.closeErr
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/membudget"
 	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/metrics"
 	"github.com/quirelog/quire/internal/broker/repair"
@@ -74,7 +75,7 @@ func Open(cfg Config) (*Broker, error) {
 	}
 	b.cluster.Attach(b.control, b.replicas)
 	if b.tier != nil {
-		b.tier.Start(b.control)
+		b.tier.Start(b.control, b.Topics)
 	}
 	served := b.Topics.Serve(b.replicas, b.cluster)
 	b.start()
@@ -91,12 +92,16 @@ func (b *Broker) newTopics() {
 	cfg := &b.cfg
 	b.deduplication = membudget.NewPool(cmp.Or(cfg.Memory.Deduplication, defaultDeduplicationBytes), func() { b.metrics.Limit("deduplication_bytes") })
 	values, queues := kv.NewValues(cfg.Memory.Values), new(kv.Queues)
+	reads := logreader.CacheConfig{HistoryBytes: cfg.Memory.Positions, SharedBytes: cfg.Memory.SharedReads}
+	if b.tier = b.newTier(); b.tier != nil {
+		reads.Bucket = b.tier
+	}
 	b.Topics = topics.New(topics.Config{
 		Values: values, RangeRetired: queues.Drop,
 		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics,
 		Context: b.ctx, Go: b.tasks.Go, Deduplication: b.deduplication,
 		StateTopics: statestore.StateTopics(), MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
-		HistoryBytes: cfg.Memory.Positions, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
+		Reads: reads, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
 		// The coordinator is built after the topics, but before they run.
 		RetentionHolds: func(ctx context.Context, topic ident.TopicID) ([]cursors.Cursor, []keyindex.Place, error) {
 			return b.Coordinator.RetentionHolds(ctx, topic)
@@ -107,8 +112,6 @@ func (b *Broker) newTopics() {
 	})
 	b.rpc = b.Topics.RPC()
 	b.writeLoops.Commit = b.Topics.CommitInLoop
-	b.Topics.ReadCache().LimitShared(cfg.Memory.SharedReads)
-	b.tier = b.newTier()
 	b.Keys = kv.New(b.Topics, values, queues)
 }
 
@@ -131,10 +134,9 @@ func (b *Broker) newTier() *tier.Tier {
 	t := tier.New(tier.Config{
 		Bucket: b.cfg.Bucket, Grace: cmp.Or(b.cfg.BucketGrace, tier.DefaultGrace), Interval: b.cfg.MaintenanceInterval,
 		CacheBytes: b.cfg.Memory.BucketReads, Uploads: b.cfg.Memory.Uploads(),
-		Self: b.owner.Store, Members: b.members, Topics: b.Topics, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
+		Self: b.owner.Store, Members: b.members, Context: b.ctx, Go: b.tasks.Go, Clock: b.clock, Log: b.log, Registry: b.cfg.Registry,
 		Pacer: func() func(context.Context) { return repair.Pacer(b.store) },
 	})
-	b.Topics.ReadCache().SetBucket(t)
 	b.ReportMemory("bucket_reads", t.CacheBytes)
 	return t
 }

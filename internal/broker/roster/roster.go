@@ -8,7 +8,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -26,7 +26,7 @@ type Config struct {
 	// Cluster is nil on a single-node broker.
 	Cluster *membership.Cluster
 	// Changed must be notified whenever the result of Brokers may have changed.
-	Changed *logreader.Notifier
+	Changed *tasks.Notifier
 	// Clients is nil if the broker has no servers.
 	Clients Clients
 }

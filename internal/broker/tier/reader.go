@@ -159,7 +159,7 @@ func (r *objectReader) explain(err error) error {
 		return status.NewReason(status.ReasonBucketUnavailable, "segment %v is stored in %s, but this node is configured with the bucket %s",
 			id, location, r.t.cfg.Bucket)
 	case missing:
-		ctx, cancel := context.WithTimeout(r.t.cfg.Topics.Context(), readTimeout)
+		ctx, cancel := context.WithTimeout(r.t.cfg.Context, readTimeout)
 		defer cancel()
 		if err := r.t.ConfirmBucket(ctx); err != nil {
 			return status.NewReason(status.ReasonBucketUnavailable, "cannot read segment %v from the bucket: %v", id, err)

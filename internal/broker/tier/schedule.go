@@ -191,7 +191,7 @@ func (s *scheduler) startNext(ctx context.Context) bool {
 	}
 	s.jobs[next.Segment], next.running = next, true
 	s.running++
-	return s.cfg.Topics.Spawn(func() {
+	return s.cfg.Go(func() {
 		next.err = s.runJob(ctx, next)
 		s.finished <- next
 	})
@@ -213,7 +213,7 @@ func (s *scheduler) finish(j *job) {
 	if errors.As(j.err, new(*objstore.Error)) && !errors.Is(j.err, objstore.ErrNotFound) && !s.retry.waiting() {
 		s.retry.fail(s.cfg.Interval)
 	}
-	if t := s.lookup(j.topic); t != nil && !errors.Is(j.err, catalog.ErrConflict) && s.cfg.Topics.Context().Err() == nil {
+	if t := s.lookup(j.topic); t != nil && !errors.Is(j.err, catalog.ErrConflict) && s.cfg.Context.Err() == nil {
 		s.cfg.Log.Warn("failed to move segment to the bucket", "topic", t.Name.Short(), "segment", j.Segment, "err", j.err)
 	}
 }

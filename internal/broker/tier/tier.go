@@ -41,7 +41,9 @@ type Config struct {
 
 	Self    ident.StoreID
 	Members Members
-	Topics  Topics
+	// Context is canceled when the broker closes, and Go starts a goroutine that the broker then waits for.
+	Context context.Context
+	Go      func(func()) bool
 	Clock   *membership.Clock
 	// Pacer returns a function that pauses a background copy while producers use the disk.
 	Pacer    func() func(context.Context)
@@ -64,15 +66,13 @@ type Topics interface {
 	Stream(ident.TopicID) *logreader.Log
 	// SegmentWritten implements tiering.Env.Written.
 	SegmentWritten(ident.TopicID, *catalog.SealedSegment) ident.Timestamp
-	// Spawn starts a goroutine. When the broker closes, it cancels Context and waits for the goroutine.
-	Spawn(func()) bool
-	Context() context.Context
 }
 
 // Tier uploads, reads and deletes the objects in a broker's bucket. It is safe for concurrent use.
 type Tier struct {
 	cfg      Config
 	control  *controlplane.Control
+	logs     Topics
 	bucket   *observedBucket
 	identity identity
 
@@ -90,17 +90,17 @@ type Tier struct {
 // New returns a Tier. Call Start before any other method.
 func New(cfg Config) *Tier {
 	t := &Tier{cfg: cfg, bucket: observe(cfg.Bucket), topics: map[ident.TopicID]*topic{}}
-	t.cache = newCache(cfg.Topics.Context(), t.bucket, cfg.CacheBytes, cfg.Topics.Spawn)
+	t.cache = newCache(cfg.Context, t.bucket, cfg.CacheBytes, cfg.Go)
 	return t
 }
 
 // Start starts the background work, which ends when the broker closes.
-func (t *Tier) Start(control *controlplane.Control) {
-	t.control = control
+func (t *Tier) Start(control *controlplane.Control, topics Topics) {
+	t.control, t.logs = control, topics
 	t.registerMetrics()
-	ctx := t.cfg.Topics.Context()
-	t.cfg.Topics.Spawn(func() { newScheduler(t).run(ctx) })
-	t.cfg.Topics.Spawn(func() { (&sweeper{Tier: t, markers: map[ident.Incarnation]string{}}).run(ctx) })
+	ctx := t.cfg.Context
+	t.cfg.Go(func() { newScheduler(t).run(ctx) })
+	t.cfg.Go(func() { (&sweeper{Tier: t, markers: map[ident.Incarnation]string{}}).run(ctx) })
 }
 
 // CacheBytes returns the memory that reads from the bucket use.
@@ -132,7 +132,7 @@ func (t *Tier) record() (b catalog.Bucket) {
 func (t *Tier) env() *tiering.Env {
 	e := &tiering.Env{Self: t.cfg.Self, Alive: t.cfg.Members.Alive, Location: t.cfg.Bucket.String(), Bucket: t.record()}
 	e.Now, e.ClockOK = t.cfg.Clock.Check()
-	e.Written = t.cfg.Topics.SegmentWritten
+	e.Written = t.logs.SegmentWritten
 	return e
 }
 
@@ -145,7 +145,7 @@ func (t *Tier) lookup(id ident.TopicID) (info *catalog.Topic) {
 func (t *Tier) propose(ctx context.Context, cmd catalog.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
-	_, err := t.cfg.Topics.Propose(ctx, cmd)
+	_, err := t.logs.Propose(ctx, cmd)
 	return err
 }
 

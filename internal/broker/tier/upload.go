@@ -79,7 +79,7 @@ func (t *Tier) transfer(ctx context.Context, j *job, info *catalog.Topic, step t
 // put uploads a segment from any of its replicas, and returns the object with its size. The upload fails, and stores
 // nothing, unless the batches match the catalog's seal, or all those before a permanently lost tail were read.
 func (t *Tier) put(ctx context.Context, s source, in *catalog.Range, g *catalog.SealedSegment, pace func(context.Context)) (catalog.Object, error) {
-	log := t.cfg.Topics.Stream(s.segment.Topic)
+	log := t.logs.Stream(s.segment.Topic)
 	if log == nil {
 		return s.Object, errNotServed
 	}

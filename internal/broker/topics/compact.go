@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/pacer"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -164,7 +165,7 @@ func (c *rangeCompaction) compactThrough(ctx context.Context, end keyindex.Place
 	if err != nil {
 		return err
 	}
-	run := compactor{Compaction: r.leader.CompactThrough(end), r: r, epoch: part.Epoch(), window: semaphore.NewWeighted(maxCopyWindow), nextReadAt: time.Now()}
+	run := compactor{Compaction: r.leader.CompactThrough(end), r: r, epoch: part.Epoch(), window: semaphore.NewWeighted(maxCopyWindow), pacer: pacer.New(r.b.pace.rate(), compactBurst)}
 	run.SetHolds(holds)
 	part.FlushAndUnlock()
 	run.ctx, run.fail = context.WithCancelCause(ctx)

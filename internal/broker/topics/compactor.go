@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/pacer"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -28,8 +29,8 @@ type compactor struct {
 	epoch  ident.Epoch
 	window *semaphore.Weighted // limits the bytes that compaction has appended but not yet committed
 
-	sources    []keyindex.Source // readers for the batches being copied; reused
-	nextReadAt time.Time         // earliest time that the rate limit allows for the next read
+	sources []keyindex.Source // readers for the batches being copied; reused
+	pacer   *pacer.Pacer      // keeps the reads to the broker's current rate
 }
 
 // step executes the next step of the compaction. It returns false when the compaction is finished.
@@ -101,7 +102,7 @@ func (c *compactor) copy(next *leader.Step) error {
 			return err
 		}
 	}
-	c.nextReadAt = c.throttle(c.nextReadAt, read)
+	c.throttle(read)
 	return nil
 }
 
@@ -150,18 +151,13 @@ func (c *compactor) sealedSegment(next *leader.Step) (*logreader.Segment, error)
 	}
 }
 
-// throttle sleeps as long as needed to keep to the current rate, given the size of the last read
-// and the time at which it began. It returns the start time for the next chunk.
-func (c *compactor) throttle(began time.Time, bytes int) time.Time {
+// throttle sleeps as long as needed to keep to the current rate, given the size of the last read.
+func (c *compactor) throttle(bytes int) {
 	b := c.r.b
 	b.metrics.Compacted.Add(float64(bytes))
-	next := began.Add(b.pace.readTime(bytes))
-	if early := time.Until(next); early > time.Millisecond {
-		tasks.Pause(b.ctx, early)
-		return next
+	c.pacer.SetRate(b.pace.rate())
+	// A shorter sleep would overshoot. The pacer adds it to the next one.
+	if pause := c.pacer.Reserve(bytes); pause > time.Millisecond {
+		tasks.Pause(b.ctx, pause)
 	}
-	if now := time.Now(); now.Sub(next) > 10*time.Millisecond {
-		return now
-	}
-	return next
 }

@@ -13,6 +13,8 @@ const (
 	baseCompactRate = 32 << 20
 	// catchUpTime is the time in which the additional rate would clear the backlog.
 	catchUpTime = 2 * time.Second
+	// compactBurst is how much lost time a compaction makes up for.
+	compactBurst = 10 * time.Millisecond
 
 	// copyWindowDuration limits how much data compaction may have appended but not yet committed: as much as it
 	// copies in this time at its current rate. This keeps a client's write that shares a group commit with
@@ -49,9 +51,4 @@ func (p *compactionPace) report(share *int64, backlog uint64) {
 func (p *compactionPace) windowShare() int64 {
 	window := min(max(p.rate()/int64(time.Second/copyWindowDuration), 2*leader.CopyBytes), maxCopyWindow)
 	return maxCopyWindow / (window / leader.CopyBytes)
-}
-
-// readTime returns how long reading the given number of bytes must take.
-func (p *compactionPace) readTime(bytes int) time.Duration {
-	return time.Duration(float64(bytes) / float64(p.rate()) * float64(time.Second))
 }

@@ -2,21 +2,20 @@ package topics
 
 import (
 	"testing"
-	"time"
 )
 
 func TestCompactionRateFollowsBacklogOfAllRanges(t *testing.T) {
 	var p compactionPace
 	var first, second int64
-	idle, idleShare := p.readTime(64<<20), p.windowShare()
+	idle, idleShare := p.rate(), p.windowShare()
 	p.report(&first, 1<<30)
 	p.report(&first, 64<<20)
 	p.report(&second, 128<<20)
-	if busy := p.readTime(64 << 20); idle != 2*time.Second || busy != time.Second/2 || p.windowShare() >= idleShare {
-		t.Errorf("64 MiB take %v without a backlog and %v with one, want 2s and 500ms with a larger window", idle, busy)
+	if busy := p.rate(); idle != 32<<20 || busy != 128<<20 || p.windowShare() >= idleShare {
+		t.Errorf("the rate is %d without a backlog and %d with one, want 32 and 128 MiB/s with a larger window", idle, busy)
 	}
 	p.report(&first, 0)
-	if p.report(&second, 0); p.readTime(64<<20) != idle {
+	if p.report(&second, 0); p.rate() != idle {
 		t.Errorf("the rate is %d after the backlog has gone", p.rate())
 	}
 }

@@ -108,7 +108,7 @@ type Config struct {
 	MaxTopics           int
 	WaitingBytes        int64
 	SnapshotBytes       int64
-	HistoryBytes        int64
+	Reads               logreader.CacheConfig
 	KeyIndexBytes       int64
 	CompactRate         int64
 	MaintenanceInterval time.Duration
@@ -175,7 +175,7 @@ func New(cfg Config) *Manager {
 	b := &Manager{
 		ctx: cfg.Context,
 		cfg: cfg, owner: cfg.Owner, store: cfg.Store, members: cfg.Members, clock: cfg.Clock, log: cfg.Log, metrics: cfg.Metrics,
-		queueBudget: leader.NewBudget(cfg.WaitingBytes), maps: logreader.NewCache(cfg.HistoryBytes),
+		queueBudget: leader.NewBudget(cfg.WaitingBytes), maps: logreader.NewCache(cfg.Reads),
 		topics: map[ident.TopicID]*Topic{}, names: map[string]*Topic{}, retired: make(chan struct{}, 1),
 		keyMemory:     membudget.NewKeyShare(cfg.KeyIndexBytes),
 		compactionSem: semaphore.NewWeighted(1),
@@ -268,7 +268,7 @@ const stopTimeout = 500 * time.Millisecond
 // FailRanges fails all outstanding appends with err, and makes the ranges reject further ones.
 func (b *Manager) FailRanges(err error) { b.eachRange(func(r *Range) { r.end(err) }) }
 
-var errClosed = membership.ErrClosed
+var errClosed = rpc.ErrClosed
 
 // eachRange calls f for each active range that is attached to its local replica.
 func (b *Manager) eachRange(f func(*Range)) {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
@@ -88,7 +89,7 @@ func (d *Detector) excludeFaulty(v *Verdict, majority int) {
 	for _, f := range v.Faults {
 		probation := d.exclusions[f.Store].probation
 		if !d.onProbation(f.Store) {
-			probation = min(max(2*probation, minProbation), maxProbation)
+			probation = backoff.Policy{Min: minProbation, Max: maxProbation}.Next(probation)
 		}
 		d.exclusions[f.Store] = exclusion{fault: f, lastSeen: d.now, probation: probation}
 	}

@@ -27,6 +27,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/lua"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/network/eventloop"
@@ -167,7 +168,8 @@ func (s *Server) prepare() {
 	}()
 	logging := rate.Sometimes{Interval: 5 * time.Second}
 	// The pause stays short, because the node's readiness waits for the topics.
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
+	retry := backoff.Policy{Min: 50 * time.Millisecond, Max: 500 * time.Millisecond}
+	for pause := retry.Min; ; pause = retry.Next(pause) {
 		err := s.store.CreateTopics(s.serving)
 		if err == nil {
 			close(s.ready)

@@ -1,10 +1,8 @@
-package logreader
+package tasks
 
 import (
 	"sync"
 	"sync/atomic"
-
-	"github.com/quirelog/quire/internal/base/ident"
 )
 
 // Notifier broadcasts changes to waiting goroutines. The zero value is ready to use.
@@ -42,11 +40,3 @@ func (n *Notifier) Watch() <-chan struct{} {
 
 // HasWaiters reports whether Watch has been called since the last Notify.
 func (n *Notifier) HasWaiters() bool { return n.watched.Load() }
-
-// HighWatermark is the committed end of a range's open segment. Readers do not see records at or after End.
-type HighWatermark struct {
-	Open ident.SegmentID
-	End  ident.Offset
-	// Users is the number of user records in the range before End. Bytes is the size of the segment's batches.
-	Users, Bytes uint64
-}
