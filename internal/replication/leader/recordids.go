@@ -51,8 +51,11 @@ func (r *Leader) originalIDs(a *Append, results []producers.Result) []string {
 	}
 	ids := make([]string, len(results))
 	for i := range results {
-		if results[i].Status == producers.Appended {
+		switch results[i].Status {
+		case producers.Appended:
 			ids[i] = r.idOf(results[i].Place)
+		case producers.NotKnown: // see findDroppedMessages
+			ids[i] = r.idOfMessage(results[i].Place, a.sequenced.records[i].Position)
 		}
 	}
 	return ids

@@ -100,7 +100,7 @@ func (r *Leader) checkSequences(a *Append, at ident.Timestamp) (answered bool) {
 	switch {
 	case v.Decision == producers.Append, r.ignoresDecision(&v):
 		return false
-	case v.Decision == producers.Duplicate:
+	case v.Decision == producers.Duplicate, r.findDroppedMessages(a, &v, at):
 		p.res.Duplicate, p.res.ShortWindow = true, r.shortWindow(a, at)
 		p.res.IDs, p.needsQuorum = r.originalIDs(a, v.Results), a.WantIDs
 		for i := range v.Results {
@@ -163,4 +163,26 @@ func (r *Leader) CloseProducer(id batch.ProducerID, session uint64) {
 	if r.appendControl(at, pending{}, &rec) == nil {
 		r.producers.Close(id, session)
 	}
+}
+
+// findDroppedMessages reports whether a batch is a partial duplicate only because its first attempt has dropped records
+// with duplicate message IDs, whose sequence numbers are not in the log. It adds the originals' locations to v.Results.
+func (r *Leader) findDroppedMessages(a *Append, v *producers.Evaluation, at ident.Timestamp) bool {
+	if v.Err == nil || v.Err.Code != status.PartialDuplicate {
+		return false
+	}
+	messages, missing := r.messagesToCheck(a), 0
+	for i := range v.Results {
+		if v.Results[i].Status == producers.NotKnown {
+			missing++
+		}
+	}
+	for i := range messages {
+		result := &v.Results[messages[i].Index]
+		if original, found := r.producers.Original(&messages[i], at); found && result.Status == producers.NotKnown {
+			result.Place = original
+			missing--
+		}
+	}
+	return missing == 0
 }
