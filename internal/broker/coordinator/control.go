@@ -26,6 +26,8 @@ func (c *Coordinator) validate(ctx context.Context, m wire.Message) error {
 		return queues.CheckSettings(m.GetSettings().GetValues(), c.b.Level())
 	case *quirev1.SettleRequest:
 		return queues.CheckVerdict(m.Verdict, c.b.Level())
+	case *quirev1.JobRequest:
+		return queues.CheckJob(m, c.b.Level())
 	case *quirev1.ResetGroupRequest, *quirev1.ResetQueueRequest:
 		return nil // their only argument is a position: a new group resolves it first, and prepareReset does so for a queue
 	}
@@ -93,7 +95,7 @@ func (c *Coordinator) checkCreation(ctx context.Context, s *session.Target) erro
 // timeoutError returns the error for a request that was not served in time for the given cause. last is the error of
 // its last attempt.
 func timeoutError(m wire.Message, last, cause error) error {
-	if queues.IsReadFailure(last) {
+	if queues.IsReadFailure(last) || status.ReasonOf(last) == status.ReasonJobCommitting {
 		return last
 	}
 	if wire.TraitsOf(m).Shards == wire.AllShards {

@@ -2,12 +2,9 @@ package logreader
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
-	"strings"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -59,41 +56,49 @@ func (b *Browser) storedRecord(in ident.RangeID, h *batch.Header, v *batch.View,
 // Record returns the record with the given ID. The result includes a cursor just before the record, which
 // positions the topic's other ranges at the record's append time. The errors are record_not_found,
 // invalid_argument, data_corrupt and unavailable.
-func (b *Browser) Record(ctx context.Context, id string) (StoredRecord, error) {
-	p, ok := placeOfID(id)
-	if !ok {
-		return StoredRecord{}, status.New(status.InvalidArgument, "%.80q is not a record ID", id)
+func (b *Browser) Record(ctx context.Context, id string) (found StoredRecord, err error) {
+	err = b.Visit(ctx, id, func(p keyindex.Place, h *batch.Header, v *batch.View) error {
+		before, err := b.cursorBefore(p, h.AppendTime)
+		if err == nil {
+			found = b.storedRecord(p.Range, h, v, before)
+		}
+		return err
+	})
+	return found, err
+}
+
+// Visit calls f with the record that has the given ID, which is valid only during the call. It fails like Record.
+func (b *Browser) Visit(ctx context.Context, id string, f func(keyindex.Place, *batch.Header, *batch.View) error) error {
+	p, err := queue.PlaceOfID(id)
+	if err != nil {
+		return err
 	}
 	notFound := status.New(status.RecordNotFound, "topic %q has no record with ID %s", b.name.Short(), id)
 	if _, known := b.info().Range(p.Range); !known { // the range may be newer than the local catalog
 		if err := b.host.BarrierOf(ctx, b.name); err != nil {
-			return StoredRecord{}, err
+			return err
 		}
 	}
 	list, err := b.segments.CommittedAt(ctx, p)
 	if errors.Is(err, ErrCompacted) || err == nil && len(list.List) == 0 {
-		return StoredRecord{}, notFound
+		return notFound
 	}
 	if err != nil {
-		return StoredRecord{}, err
+		return err
 	}
 	defer list.Release()
 	var r batch.Reader
 	if err := ReadAt(&r, list, p); err != nil {
-		return StoredRecord{}, err
+		return err
 	}
 	if !r.Next() {
-		return StoredRecord{}, status.New(status.DataCorrupt, "corrupt batch: %w", r.Err())
+		return status.New(status.DataCorrupt, "corrupt batch: %w", r.Err())
 	}
 	h, v := r.Header(), r.Record()
 	if h.Kind == batch.Control || queue.RecordID(b.id, p, v.AppendTime) != id {
-		return StoredRecord{}, notFound
+		return notFound
 	}
-	before, err := b.cursorBefore(p, h.AppendTime)
-	if err != nil {
-		return StoredRecord{}, err
-	}
-	return b.storedRecord(p.Range, h, v, before), nil
+	return f(p, h, v)
 }
 
 // cursorBefore returns a cursor that is just before the given record in that record's range, and at the given
@@ -114,15 +119,4 @@ func (b *Browser) cursorBefore(p keyindex.Place, at ident.Timestamp) (cursors.Cu
 		offsets[cr.ID] = max(p.Offset, cr.First().Offset)
 	}
 	return b.locator.cursorAt(info, offsets)
-}
-
-// placeOfID returns the location that an ID from queue.RecordID encodes. The caller must check the rest of the ID
-// against the record at that location.
-func placeOfID(id string) (keyindex.Place, bool) {
-	const hashBytes = 8
-	text, prefixed := strings.CutPrefix(id, "i")
-	b, err := base64.RawURLEncoding.DecodeString(text)
-	s := varint.Scanner{Rest: b}
-	p := keyindex.Place{Range: ident.RangeID(s.Uvarint()), Offset: ident.Offset(s.Uvarint())}
-	return p, prefixed && err == nil && !s.Bad && len(s.Rest) == hashBytes
 }

@@ -58,6 +58,19 @@ func (rd *Reader) SourceOf(topic string, p keyindex.Place) logreader.Source {
 	return t.Log().Segments().SourceOf(p)
 }
 
+// RecordByID calls f with the record that has the given ID; see logreader.Browser.Visit. It can also fail with
+// topic_not_found.
+func (rd *Reader) RecordByID(ctx context.Context, topic, id string, f func(*batch.Header, *batch.View)) error {
+	t, err := rd.cfg.Topics.Lookup(topic)
+	if err != nil {
+		return err
+	}
+	return t.Log().Browser().Visit(ctx, id, func(_ keyindex.Place, h *batch.Header, v *batch.View) error {
+		f(h, v)
+		return nil
+	})
+}
+
 // Fetch reads records from a topic; see logreader.Log.Fetch. It can also fail with topic_not_found.
 func (rd *Reader) Fetch(ctx context.Context, req logreader.FetchRequest) (logreader.Delivery, error) {
 	t, err := rd.cfg.Topics.Lookup(req.Topic)

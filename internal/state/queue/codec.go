@@ -37,9 +37,10 @@ const (
 
 // Flags in the header of a queue's encoded state.
 const (
-	isOrdered  = 1 << iota
-	hasLeases  // the state includes leases; see HandOver
-	hasOrigins // each record has an Origin; only queues of caches and counters set it
+	isOrdered   = 1 << iota
+	hasLeases   // the state includes leases; see HandOver
+	hasOrigins  // each record has an Origin; only queues of caches and counters set it
+	hasReleases // the leases are followed by the times of releases; see appendReleases
 )
 
 // Store appends the queue's persistent state to b, in a format that all nodes at the given feature level can
@@ -190,7 +191,7 @@ func newDecoder(b []byte, now time.Duration, day ident.Timestamp) (*decoder, err
 	missed, scheduled, dead := in.Uvarint(), in.Uvarint(), in.Uvarint()
 	token := in.Take(in.Uvarint())
 	n := in.Uvarint()
-	if in.Bad || head[0] < version1 || head[0] > version2 || head[1]&^(isOrdered|hasLeases|hasOrigins) != 0 || attempts > 1<<32-1 || n > maxLoadedRecords {
+	if in.Bad || head[0] < version1 || head[0] > version2 || head[1]&^(isOrdered|hasLeases|hasOrigins|hasReleases) != 0 || attempts > 1<<32-1 || n > maxLoadedRecords {
 		return nil, fmt.Errorf("%w: the header is truncated, or has an unsupported version, unknown flags or a count that is too large", ErrCorrupt)
 	}
 	at, err := cursors.Decode(string(token))
@@ -223,7 +224,7 @@ func (d *decoder) decode() (*State, error) {
 		s.loadV2(in, d.now)
 	}
 	if d.flags&hasLeases != 0 {
-		s.loadLeases(in, d.now)
+		s.loadLeases(in, d.now, d.flags&hasReleases != 0)
 	}
 	if in.Bad {
 		return nil, fmt.Errorf("%w: the fields after the list of records, which format version 2 added, are truncated or invalid", ErrCorrupt)

@@ -146,6 +146,7 @@ func (s *State) ApplyReset(first *State) error {
 	s.cursor, s.Generation, s.Sweeping = to, first.committed, s.Number == 0
 	s.Scheduled, s.deferred, s.deferredInexact, s.parking, s.acks = 0, 0, false, nil, ackHistory{}
 	s.Schedule.reset()
+	s.Overrides = Overrides{}
 	clear(s.lagging)
 	s.findLagging()
 	return nil

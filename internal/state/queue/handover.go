@@ -31,8 +31,42 @@ func (s *State) HandOver(b []byte, now time.Duration, day ident.Timestamp, seal 
 		}
 		i++
 	}
+	if withReleases := s.appendReleases(b); len(withReleases) > len(b) {
+		b = withReleases
+		b[flags] |= hasReleases
+	}
 	b = append(b, seal[:]...)
 	return binary.LittleEndian.AppendUint64(b, uint64(now))
+}
+
+// appendReleases appends each record.releasedAt that is set, or nothing if none is. The next coordinator accepts this
+// one's receipts, and needs those times to reject a receipt whose attempt number has been issued again. Only the features
+// of level 9 set them.
+func (s *State) appendReleases(b []byte) []byte {
+	start, skipped := len(b), uint64(0)
+	for r := s.first; r != nil; r = r.next {
+		if skipped++; r.releasedAt > 0 {
+			b, skipped = binary.AppendUvarint(binary.AppendUvarint(b, skipped), uint64(r.releasedAt)), 0
+		}
+	}
+	if len(b) > start {
+		b = append(b, 0)
+	}
+	return b
+}
+
+func (s *State) loadReleases(in *varint.Scanner) {
+	next := s.first
+	for step := in.Uvarint(); step > 0 && !in.Bad; step = in.Uvarint() {
+		for ; step > 1 && next != nil; step-- {
+			next = next.next
+		}
+		if next == nil {
+			in.Bad = true
+			return
+		}
+		next.releasedAt, next = time.Duration(min(in.Uvarint(), 1<<62)), next.next
+	}
 }
 
 // HandoverInfo reads a queue state that HandOver encoded for a new coordinator. It returns the nonce used in
@@ -52,7 +86,7 @@ func HandoverInfo(b []byte, day ident.Timestamp) (seal [8]byte, clock time.Durat
 
 // loadLeases decodes the leases that HandOver appends. The records must already be loaded, in their stored
 // order.
-func (s *State) loadLeases(in *varint.Scanner, now time.Duration) {
+func (s *State) loadLeases(in *varint.Scanner, now time.Duration, withReleases bool) {
 	r := s.first
 	for n := in.Uvarint(); n > 0 && !in.Bad; n-- {
 		for skip := in.Uvarint(); skip > 0 && r != nil; skip-- {
@@ -68,6 +102,9 @@ func (s *State) loadLeases(in *varint.Scanner, now time.Duration) {
 		s.timed.push(r)
 		s.leased++
 		r = r.next
+	}
+	if withReleases {
+		s.loadReleases(in)
 	}
 	in.Take(leaseTrailerSize)
 	s.acks.completeSince = now // the previous coordinator may not have stored all of its acks

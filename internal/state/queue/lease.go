@@ -132,16 +132,16 @@ func (s *State) Reject(now time.Duration, l Lease, reason string) AckResult {
 }
 
 // Release returns a leased record to the queue at once, and does not count the lease as an attempt.
-func (s *State) Release(now time.Duration, l Lease) AckResult {
-	// Check for a retry first. A coordinator that took over the leases does not know releasedAt, and would end the
-	// record's next lease.
-	if s.acks.contains(l, released) {
-		return AckApplied
-	}
+func (s *State) Release(now time.Duration, l Lease) AckResult { return s.Snooze(now, l, 0) }
+
+// Snooze is like Release, but the record becomes ready only after delay. The backoff does not apply.
+func (s *State) Snooze(now time.Duration, l Lease, delay time.Duration) AckResult {
 	r, answer := s.endLease(now, l, released)
 	if r != nil {
 		r.attempts--
-		r.releasedAt = max(now, l.Since)
+		if r.releasedAt = max(now, l.Since); delay > 0 {
+			r.until = now + delay
+		}
 		s.makeAvailable(r)
 	}
 	return answer

@@ -8,13 +8,14 @@
 // # Leases
 //
 // The caller reads the log and passes the records to Ingest. Claim moves ready records to the leased phase,
-// increments their attempt counts and sets a deadline. A lease ends in one of four ways:
+// increments their attempt counts and sets a deadline. A lease ends in one of five ways:
 //
 //   - Ack removes the record.
 //   - Nack, or expiry of the deadline, makes the record ready again after
 //     any delay or backoff. After the last attempt it becomes dying instead.
 //   - Reject makes the record dying at once.
-//   - Release makes the record ready and does not count the attempt.
+//   - Release makes the record ready and does not count the attempt. Snooze does so after a delay.
+//   - Cancel removes the record, at the request of another client.
 //
 // A dying record stays open until the caller has stored its dead letter and calls MarkDeadLettered. A lease is
 // identified by the record's location and attempt number, so a late ack from an expired lease cannot affect the
@@ -40,7 +41,7 @@
 //
 // # Invariants
 //
-// A record has at most one lease, an attempt number is issued again only after a release, and a settled record
+// A record has at most one lease, an attempt number is issued again only after a release or snooze, and a settled record
 // is never delivered again (I11). Only an operator's reset starts a record's attempts anew; see Control.
 //
 // The package is a deterministic state machine without I/O. Times are durations since an arbitrary origin that
@@ -144,7 +145,8 @@ type State struct {
 	Settings
 	Layout
 	Control
-	Schedule Schedule
+	Schedule  Schedule
+	Overrides Overrides
 	// NameSlots makes each receipt include the first byte of its key's hash, which routes an ack to the right
 	// shard of a sharded queue. Only brokers that support sharding can parse such receipts.
 	NameSlots bool
@@ -304,6 +306,9 @@ func (s *State) Ingest(now time.Duration, read FetchResult) {
 			left++
 			continue
 		}
+		if s.applyOverride(t) {
+			continue
+		}
 		r := &record{place: t.Place, key: t.Key, origin: t.Origin, due: t.Due}
 		if r.due > 0 {
 			r.phase, r.direct = parking, s.Schedule.Enabled
@@ -405,6 +410,7 @@ func (s *State) add(r *record, now, delay time.Duration) {
 	}
 	s.last, s.records[r.place] = r, r
 	s.Schedule.opened(r)
+	s.Overrides.opened(r.place)
 	if s.Ordered && r.phase != parking { // a record with a long delay does not block its key
 		l := s.keyChains[r.key]
 		if r.prevInKey = l.last; r.prevInKey != nil {

@@ -3,11 +3,14 @@ package queue
 import (
 	"encoding/base64"
 	"encoding/binary"
+	"strings"
 
 	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/status"
 )
 
 // RecordID returns an ID that is unique within the cluster and the same for every delivery of the record, even
@@ -25,4 +28,18 @@ func RecordID(topic ident.TopicID, p keyindex.Place, appended ident.Timestamp) s
 	binary.LittleEndian.PutUint64(of[len(topic):], uint64(appended))
 	b = binary.LittleEndian.AppendUint64(b, xxh3.Hash(of[:]))
 	return "i" + base64.RawURLEncoding.EncodeToString(b)
+}
+
+// PlaceOfID returns the location that an ID from RecordID encodes, or invalid_argument. The caller must check the rest of
+// the ID against the record at that location.
+func PlaceOfID(id string) (keyindex.Place, error) {
+	const hashBytes = 8
+	text, prefixed := strings.CutPrefix(id, "i")
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	s := varint.Scanner{Rest: b}
+	p := keyindex.Place{Range: ident.RangeID(s.Uvarint()), Offset: ident.Offset(s.Uvarint())}
+	if !prefixed || err != nil || s.Bad || len(s.Rest) != hashBytes {
+		return p, status.New(status.InvalidArgument, "%.80q is not a record ID", id)
+	}
+	return p, nil
 }

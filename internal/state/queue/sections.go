@@ -31,6 +31,7 @@ type moment struct {
 func sections() []section {
 	return []section{
 		{tag: 1, append: appendSchedule, load: loadSchedule},
+		{tag: 4, append: appendOverrides, load: loadOverrides},
 	}
 }
 

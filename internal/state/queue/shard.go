@@ -176,6 +176,7 @@ func (s *State) narrow(l Layout) {
 		}
 	}
 	s.Schedule.narrow(l)
+	s.narrowOverrides()
 	switch {
 	case l.ByKey:
 		s.Scheduled = l.share(s.Scheduled) // an estimate, until the shard has scanned all delayed records

@@ -18,9 +18,11 @@
 //	logReader      reads the log ahead of the claims
 //	deadLetters    writes and lists dead letters
 //	claims         leases records to consumers
-//	settler        acks, nacks, rejects, releases and extends leases
+//	settler        acks, nacks, rejects, releases, snoozes and extends leases
 //	transactions   acks records together with other writes
 //	redriver       redrives and discards dead letters
+//	jobControl     inspects, cancels and runs one job of this shard
+//	jobs           finds the shard or the dead letter for a request about one job
 //	missedRecords  counts the records that retention has removed
 //	describer      reports counts and ages
 //	peeker         lists leased and delayed records

@@ -17,7 +17,7 @@ func newMetrics(svc *Service) *metrics {
 	m := &metrics{
 		records: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "quire_queue_records_total",
-			Help: "Total number of queue records by event: claimed, acked, nacked, rejected, released, extended, dead-lettered, " +
+			Help: "Total number of queue records by event: claimed, acked, nacked, rejected, released, snoozed, extended, canceled, dead-lettered, " +
 				"removed by retention, or presented with a stale receipt.",
 		}, []string{"event"}),
 	}
@@ -42,7 +42,7 @@ func (m *metrics) count(v quirev1.SettleRequest_Verdict, taken, refused int) {
 	event := map[quirev1.SettleRequest_Verdict]string{
 		quirev1.SettleRequest_VERDICT_ACK: "acked", quirev1.SettleRequest_VERDICT_NACK: "nacked",
 		quirev1.SettleRequest_VERDICT_REJECT: "rejected", quirev1.SettleRequest_VERDICT_EXTEND: "extended",
-		quirev1.SettleRequest_VERDICT_RELEASE: "released",
+		quirev1.SettleRequest_VERDICT_RELEASE: "released", quirev1.SettleRequest_VERDICT_SNOOZE: "snoozed",
 	}[v]
 	m.records.WithLabelValues(event).Add(float64(taken))
 	m.records.WithLabelValues("refused").Add(float64(refused))

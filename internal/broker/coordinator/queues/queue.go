@@ -32,6 +32,8 @@ type queue struct {
 	settler      settler
 	transactions transactions
 	redriver     redriver
+	jobControl   jobControl
+	jobs         jobs
 	missed       missedRecords
 	describer    describer
 	peeker       peeker
@@ -65,6 +67,8 @@ func (svc *Service) NewSession(own *session.Session) (session.Handler, session.O
 	h.transactions = transactions{q: q, scheduled: &h.scheduled, reader: &h.reader, dead: &h.dead}
 	h.transactions.pending = svc.relays.NewPending(own, &h.transactions)
 	h.redriver = redriver{q: q, shards: &h.shards, scheduler: &h.scheduler, dead: &h.dead, settling: newRequestLock()}
+	h.jobControl = jobControl{q: q, scheduled: &h.scheduled, recaller: &h.waiting.recaller, payloads: &h.payloads, reader: &h.reader}
+	h.jobs = jobs{q: q, shard: &h.jobControl, dead: &h.dead, redriver: &h.redriver}
 	h.missed = missedRecords{q: q, shards: &h.shards, payloads: &h.payloads, reader: &h.reader}
 	h.describer = describer{
 		q: q, shards: &h.shards, payloads: &h.payloads, missed: &h.missed,
@@ -89,6 +93,8 @@ func (h *queue) Serve(ctx context.Context, m wire.Message) (wire.Message, error)
 		return h.describer.describe(ctx)
 	case *quirev1.PeekQueueRequest:
 		return h.peeker.peek(ctx, m)
+	case *quirev1.JobRequest:
+		return h.jobs.serve(ctx, m)
 	case *quirev1.AlterQueueRequest:
 		return h.controls.alter(ctx, m)
 	case *quirev1.PauseRequest:
@@ -152,6 +158,9 @@ func (h *queue) Maintain() {
 	h.sharder.shardIfBusy()
 	h.resetter.startSweep()
 	q.state.ExpireConsumers(q.now())
+	if q.state.ExpireOverrides(q.b.Now()) {
+		q.own.MarkUnsaved()
+	}
 	ready := q.state.Ready()
 	q.state.Expire(q.now())
 	// These calls also move the records that the previous coordinator did not finish moving.

@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -17,6 +18,14 @@ type redriver struct {
 	dead      *deadLetters
 	// settling is held while dead letters are redriven or discarded, so that two requests cannot both redrive one.
 	settling requestLock
+	// requeues increases at the start and at the end of each requeue, so it is odd during one.
+	requeues atomic.Uint64
+}
+
+// watch returns a function that reports whether no dead letter can have returned to the queue since the call.
+func (rd *redriver) watch() (quiet func() bool) {
+	before := rd.requeues.Load()
+	return func() bool { return before%2 == 0 && rd.requeues.Load() == before }
 }
 
 // settle redrives or discards dead letters.

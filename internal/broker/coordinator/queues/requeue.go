@@ -27,6 +27,8 @@ func (rd *redriver) requeue(ctx context.Context, dead *statestore.Store, letters
 	if len(letters) == 0 {
 		return nil
 	}
+	rd.requeues.Add(1)
+	defer rd.requeues.Add(1)
 	var values []kv.Change
 	var ops []leader.KeyWrite
 	firstOp := make([]int, len(letters))

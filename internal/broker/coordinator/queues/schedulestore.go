@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
 )
 
 // scheduleStore reads and deletes the stored copies of a queue's delayed and redriven records. A copy stays in its store
@@ -21,10 +22,14 @@ type scheduleStore struct {
 	leaving map[keyindex.Place]ident.Timestamp
 	// overflowed marks the records whose values may be stored under a separate key; see Service.encodeStored.
 	overflowed map[keyindex.Place]bool
+	// held has the records that a request about a single job is working on; see hold.
+	held map[keyindex.Place]*copyHold
 }
 
 func newScheduleStore(q *instance) scheduleStore {
-	return scheduleStore{q: q, leaving: map[keyindex.Place]ident.Timestamp{}, overflowed: map[keyindex.Place]bool{}}
+	return scheduleStore{
+		q: q, leaving: map[keyindex.Place]ident.Timestamp{}, overflowed: map[keyindex.Place]bool{}, held: map[keyindex.Place]*copyHold{},
+	}
 }
 
 // hide keeps scans from delivering a finished record again before its copy is deleted. The caller must hold q.mu.
@@ -38,8 +43,13 @@ func (ss *scheduleStore) supersede(copies []rq.KeyedCopy) {
 	}
 }
 
-// isHidden reports whether a scan must skip the record at p. The caller must hold q.mu.
+// isHidden reports whether a scan must skip the record at p. If that is only because of a hold, another scan follows
+// it. The caller must hold q.mu.
 func (ss *scheduleStore) isHidden(p keyindex.Place) bool {
+	if h := ss.held[p]; h != nil {
+		h.skipped = true
+		return true
+	}
 	_, hidden := ss.leaving[p]
 	return hidden
 }
@@ -132,6 +142,22 @@ func (ss *scheduleStore) deleteFrom(ctx context.Context, store string, keys [][]
 		} else {
 			delete(ss.leaving, placeOf(key))
 		}
+	}
+	return nil
+}
+
+// deleteAfter waits for the queue's state to be saved, and then deletes the copies of the records that it no longer lists.
+// A request that finishes records must do that before it responds, or the next coordinator would deliver them again.
+func (ss *scheduleStore) deleteAfter(ctx context.Context, saved <-chan error, keys [][]byte) error {
+	err := ss.q.own.AwaitSave(ctx, saved)
+	if err != nil || len(keys) == 0 {
+		return err
+	}
+	if err = ss.delete(ctx, keys); err == nil {
+		err = ss.q.own.ConfirmOwnership(ctx)
+	}
+	if err != nil {
+		return status.New(status.Unknown, "outcome of the acknowledgement or cancellation is unknown: %w", err)
 	}
 	return nil
 }

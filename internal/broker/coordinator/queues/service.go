@@ -68,6 +68,7 @@ type Log interface {
 	RecordsAt(ctx context.Context, topic string, places []keyindex.Place, f func(i int, h *batch.Header, v *batch.View)) error
 	AppendTime(ctx context.Context, topic string, p keyindex.Place) (ident.Timestamp, error)
 	SourceOf(topic string, p keyindex.Place) logreader.Source
+	RecordByID(ctx context.Context, topic, id string, f func(*batch.Header, *batch.View)) error
 	Produce(req topics.ProduceRequest, done func(leader.Result, error))
 }
 

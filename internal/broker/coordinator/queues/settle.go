@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// settler acks, nacks, rejects, releases and extends leases. Except for an extension, it responds only once the change is
+// settler acks, nacks, rejects, releases, snoozes and extends leases. Except for an extension, it responds only once the change is
 // durable (Q3).
 type settler struct {
 	q         *instance
@@ -24,6 +24,9 @@ func CheckVerdict(v quirev1.SettleRequest_Verdict, level feature.Level) error {
 	if v == quirev1.SettleRequest_VERDICT_RELEASE && !level.Has(feature.Release) {
 		return status.New(status.NotSupported, "releasing a job requires feature level %d, but the cluster has level %d: "+
 			"nack the job, or finish the upgrade", feature.Release.Level(), level)
+	}
+	if v == quirev1.SettleRequest_VERDICT_SNOOZE {
+		return level.Require(feature.Snooze, "snoozing a job")
 	}
 	return nil
 }
@@ -39,7 +42,7 @@ func checkReceipts(m *quirev1.SettleRequest) error {
 type verdict struct {
 	kind   quirev1.SettleRequest_Verdict
 	reason string
-	// delay is for a nack, and lease for an extension.
+	// delay is for a nack or snooze, and lease for an extension.
 	delay, lease time.Duration
 }
 
@@ -51,15 +54,23 @@ func parseSettle(m *quirev1.SettleRequest) (v verdict, err error) {
 	switch v.kind = m.Verdict; v.kind {
 	case quirev1.SettleRequest_VERDICT_ACK, quirev1.SettleRequest_VERDICT_RELEASE:
 	case quirev1.SettleRequest_VERDICT_NACK:
-		v.reason, v.delay = rq.SanitizeReason(m.Reason), time.Duration(min(m.DelayMs, 1<<40))*time.Millisecond
+		v.reason, v.delay = rq.SanitizeReason(m.Reason), delayOf(m)
+	case quirev1.SettleRequest_VERDICT_SNOOZE:
+		if v.delay = delayOf(m); v.delay == 0 {
+			err = status.New(status.InvalidArgument, "a snooze requires a positive delay")
+		}
 	case quirev1.SettleRequest_VERDICT_REJECT:
 		v.reason = rq.SanitizeReason(m.Reason)
 	case quirev1.SettleRequest_VERDICT_EXTEND:
 		v.lease, err = leaseDuration(m.LeaseMs)
 	default:
-		err = status.New(status.InvalidArgument, "the request must specify ack, nack, reject, release or extend")
+		err = status.New(status.InvalidArgument, "the request must specify ack, nack, reject, release, snooze or extend")
 	}
 	return v, err
+}
+
+func delayOf(m *quirev1.SettleRequest) time.Duration {
+	return time.Duration(min(m.DelayMs, 1<<40)) * time.Millisecond
 }
 
 func (v *verdict) applyTo(s *rq.State, now time.Duration, l rq.Lease) rq.AckResult {
@@ -72,6 +83,8 @@ func (v *verdict) applyTo(s *rq.State, now time.Duration, l rq.Lease) rq.AckResu
 		return s.Reject(now, l, v.reason)
 	case quirev1.SettleRequest_VERDICT_RELEASE:
 		return s.Release(now, l)
+	case quirev1.SettleRequest_VERDICT_SNOOZE:
+		return s.Snooze(now, l, v.delay)
 	case quirev1.SettleRequest_VERDICT_EXTEND:
 		if s.Extend(now, l, v.lease) {
 			return rq.AckApplied
@@ -166,7 +179,7 @@ func (st *settler) apply(v *verdict, receipts []string, save func() <-chan error
 		q.wakeIfUnblocked(before)
 		return s
 	}
-	if st.dead.submit(); v.kind == quirev1.SettleRequest_VERDICT_NACK {
+	if st.dead.submit(); v.kind == quirev1.SettleRequest_VERDICT_NACK || v.kind == quirev1.SettleRequest_VERDICT_SNOOZE {
 		q.notify() // waiting claims must learn when the delay ends
 	} else {
 		q.wakeIfUnblocked(before)
@@ -183,7 +196,7 @@ func (st *settler) finish(ctx context.Context, m *quirev1.SettleRequest, s *pend
 	if s.saved == nil {
 		err = st.q.own.ConfirmOwnership(ctx)
 	} else {
-		err = st.awaitDurable(ctx, s.saved, s.scheduled)
+		err = st.scheduled.deleteAfter(ctx, s.saved, s.scheduled)
 	}
 	if err == nil && s.unknown > 0 {
 		err = status.NewPermanent(status.Unknown,
@@ -194,22 +207,4 @@ func (st *settler) finish(ctx context.Context, m *quirev1.SettleRequest, s *pend
 		return nil, err
 	}
 	return &quirev1.SettleResponse{Refused: s.refused}, nil
-}
-
-// awaitDurable waits for the queue's state to be saved, and then deletes the acknowledged records from the
-// store of delayed records.
-func (st *settler) awaitDurable(ctx context.Context, saved <-chan error, scheduled [][]byte) error {
-	err := st.q.own.AwaitSave(ctx, saved)
-	if err != nil || len(scheduled) == 0 {
-		return err
-	}
-	// Delete the acknowledged records from the store of delayed records before responding. Otherwise the next
-	// coordinator would deliver them again.
-	if err = st.scheduled.delete(ctx, scheduled); err == nil {
-		err = st.q.own.ConfirmOwnership(ctx)
-	}
-	if err != nil {
-		return status.New(status.Unknown, "outcome of the acknowledgement is unknown: %w", err)
-	}
-	return nil
 }

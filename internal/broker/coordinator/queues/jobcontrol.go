@@ -1,0 +1,320 @@
+package queues
+
+import (
+	"context"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/state/schedule"
+	"github.com/quirelog/quire/status"
+)
+
+// jobControl inspects, cancels and runs one job of this shard. The job is an open record, waits in a run, is stored under a
+// key of its own, or is unread. After a reset, a redriven job can be in several of these places, and a cancellation
+// covers them all.
+//
+// A request first does the I/O that finds the job, and then decides and makes its change in one hold of q.mu.
+type jobControl struct {
+	q         *instance
+	scheduled *scheduleStore
+	recaller  *recaller
+	payloads  *payloads
+	reader    *logReader
+}
+
+// sighting is what the stores know about a job.
+type sighting struct {
+	copies keyedCopies
+	// parked is the job's entry in a run, or nil.
+	parked *schedule.Item
+	// open is true if the search has ended because the job was an open record.
+	open bool
+}
+
+// serve performs r, and returns the job's state afterwards. That is unspecified if this shard does not have the job.
+func (jc *jobControl) serve(ctx context.Context, r *jobRequest) (*quirev1.JobResponse, error) {
+	for {
+		var seen sighting
+		out, err := jc.attempt(ctx, r, &seen)
+		// A job that was open during the search and is gone now may have been parked.
+		if err != nil || !seen.open || out.State != quirev1.JobResponse_STATE_UNSPECIFIED {
+			return out, err
+		}
+	}
+}
+
+func (jc *jobControl) attempt(ctx context.Context, r *jobRequest, seen *sighting) (*quirev1.JobResponse, error) {
+	release, err := jc.scheduled.hold(ctx, r.Place, &seen.copies)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	identified, err := jc.look(ctx, r, seen)
+	if err != nil {
+		return nil, err
+	}
+	out := &quirev1.JobResponse{}
+	if seen.open = seen.open && identified; identified {
+		if out, err = jc.perform(ctx, r, seen); err != nil {
+			return nil, err
+		}
+	}
+	return out, jc.makeDurable(ctx, r, seen, out)
+}
+
+// look searches the stores for the job. It reports whether the record at the ID's location is known to have that ID.
+func (jc *jobControl) look(ctx context.Context, r *jobRequest, seen *sighting) (identified bool, err error) {
+	q := jc.q
+	records, err := jc.scheduled.findCopies(ctx, r.Place, r.notBefore, &seen.copies)
+	if err != nil {
+		return false, err
+	}
+	// Without a lock, one search can miss a job that is recalled and parked again meanwhile.
+	for range 2 {
+		item, record, found, err := jc.recaller.find(ctx, r.Place)
+		if err != nil {
+			return false, err
+		}
+		if found {
+			seen.parked, records = &item, append(records, record)
+		}
+		if seen.open = jc.isOpen(r.Place); found || seen.open {
+			break
+		}
+	}
+	if r.missing == nil {
+		return true, nil
+	}
+	if seen.open {
+		open, err := jc.payloads.read(ctx, []keyindex.Place{r.Place}, 1)
+		if err != nil {
+			return false, err
+		}
+		records = append(records, open...)
+	}
+	return slices.ContainsFunc(records, func(held *quirev1.QueueRecord) bool { return held != nil && q.recordID(r.Place, held) == r.Id }), nil
+}
+
+func (jc *jobControl) isOpen(p keyindex.Place) bool {
+	jc.q.mu.Lock()
+	defer jc.q.mu.Unlock()
+	return jc.q.state.Has(p)
+}
+
+// perform makes the requested change in memory.
+func (jc *jobControl) perform(ctx context.Context, r *jobRequest, seen *sighting) (out *quirev1.JobResponse, err error) {
+	q := jc.q
+	decide := func() { out, err = jc.decide(r, seen) }
+	q.mu.Lock()
+	pulls, err := jc.mustPull(r, seen)
+	if err == nil && !pulls {
+		decide()
+	}
+	q.mu.Unlock()
+	if pulls {
+		seen.parked = nil
+		if failed := jc.recaller.pull(ctx, r.Place, decide); failed != nil {
+			return nil, failed
+		}
+	}
+	return out, err
+}
+
+// mustPull reports whether the change needs the job in memory, in case it waits in a run. A pull ends the job's delay, so
+// everything that could reject the change is checked here. The caller must hold q.mu.
+func (jc *jobControl) mustPull(r *jobRequest, seen *sighting) (bool, error) {
+	q := jc.q
+	if r.Action == quirev1.JobRequest_ACTION_UNSPECIFIED {
+		return false, nil
+	}
+	if err := jc.checkOverride(r); err != nil || q.state.Has(r.Place) {
+		return false, err
+	}
+	if r.Action == quirev1.JobRequest_ACTION_CANCEL {
+		return true, nil
+	}
+	now := q.b.Now()
+	if p := seen.parked; p != nil && (p.Kind == schedule.Blocked || p.Due <= now) {
+		return false, nil
+	}
+	if (seen.parked != nil || slices.ContainsFunc(seen.copies.waiting, func(due ident.Timestamp) bool { return due > now })) && q.dispatcher.FreeSlots() == 0 {
+		return false, status.NewPermanent(status.LimitReached, "queue %q has reached its limit of open records: run the job once workers have finished some", q.name)
+	}
+	return true, nil
+}
+
+// overrideFor returns the override that the request needs, if the job is unread. The caller must hold q.mu.
+func (jc *jobControl) overrideFor(r *jobRequest) rq.Override {
+	switch {
+	case !jc.isUnread(r) || r.isCopy:
+	case r.Action == quirev1.JobRequest_ACTION_CANCEL:
+		return rq.OverrideCancel
+	case r.Action == quirev1.JobRequest_ACTION_RUN && r.notBefore > jc.q.b.Now():
+		return rq.OverrideRun
+	}
+	return rq.NoOverride
+}
+
+func (jc *jobControl) isUnread(r *jobRequest) bool {
+	return r.missing == nil && jc.q.state.IsUnread(&r.LogRecord)
+}
+
+func (jc *jobControl) checkOverride(r *jobRequest) error {
+	q := jc.q
+	if jc.overrideFor(r) == rq.NoOverride || q.state.Overrides.Fits(r.Place) {
+		return nil
+	}
+	return status.NewPermanent(status.LimitReached, "queue %q already has %d unread jobs that are canceled or set to run: let its workers "+
+		"catch up, or drop the whole backlog with `quire queue purge`", q.name, rq.MaxOverrides)
+}
+
+// decide applies the request to the state. The caller must hold q.mu.
+func (jc *jobControl) decide(r *jobRequest, seen *sighting) (*quirev1.JobResponse, error) {
+	q := jc.q
+	if err := q.own.Err(); err != nil {
+		return nil, err
+	}
+	if q.state.NeedsReset(q.state) {
+		return nil, errReset
+	}
+	before := q.dispatcher.Mark()
+	defer q.wakeIfUnblocked(before)
+	q.state.Expire(q.now())
+	job, open := q.state.Job(q.now(), q.b.Now(), r.Place)
+	if open && job.Phase != rq.JobDying && job.Phase != rq.JobCommitting && seen.copies.lacks(q.state.Due(r.Place)) {
+		jc.payloads.dropMissing(r.Place) // an earlier coordinator has finished the job
+		q.own.MarkUnsaved()
+		job, open = rq.Job{}, false
+	}
+	if r.Action == quirev1.JobRequest_ACTION_UNSPECIFIED || job.Phase == rq.JobDying || job.Phase == rq.JobCommitting {
+		return jc.describe(r, seen)
+	}
+	if err := jc.checkOverride(r); err != nil {
+		return nil, err
+	}
+	if override := jc.overrideFor(r); override != rq.NoOverride {
+		if override == rq.OverrideCancel && !open && q.state.Overrides.Of(&r.LogRecord) != override {
+			q.svc.records.WithLabelValues("canceled").Inc()
+		}
+		q.state.Overrides.Set(&r.LogRecord, override)
+	}
+	if r.Action == quirev1.JobRequest_ACTION_CANCEL {
+		jc.cancel(r.Place, &seen.copies)
+	} else {
+		jc.run(r, &seen.copies)
+	}
+	out, err := jc.describe(r, seen)
+	if err == nil && out.Canceled {
+		out.Attempts = job.Attempts
+	}
+	return out, err
+}
+
+// cancel removes the job's open record, and hides its copies under keys until makeDurable has deleted them.
+func (jc *jobControl) cancel(p keyindex.Place, copies *keyedCopies) {
+	q := jc.q
+	if due := q.state.Due(p); q.state.Cancel(q.b.Now(), p) {
+		if q.prefetch.take(p); due > 0 {
+			jc.scheduled.hide(p, due)
+		}
+		q.svc.records.WithLabelValues("canceled").Inc()
+		jc.reader.useFreedSlots()
+	}
+	for _, due := range copies.waiting {
+		q.state.CancelStored(q.b.Now(), p)
+		jc.scheduled.hide(p, due)
+		q.svc.records.WithLabelValues("canceled").Inc()
+	}
+	copies.waiting = nil
+}
+
+func (jc *jobControl) run(r *jobRequest, copies *keyedCopies) {
+	q := jc.q
+	if len(copies.waiting) > 0 && copies.waiting[0] > q.b.Now() {
+		t := rq.FetchedRecord{Place: r.Place, Due: copies.waiting[0]}
+		if q.state.Ordered {
+			t.Key = r.keyHash
+		}
+		q.state.IngestDue(q.now(), []rq.FetchedRecord{t})
+	}
+	q.state.RunNow(q.now(), r.Place)
+	jc.reader.useFreedSlots()
+	jc.recaller.startIfNeeded()
+}
+
+// describe returns the job's state. The caller must hold q.mu.
+func (jc *jobControl) describe(r *jobRequest, seen *sighting) (*quirev1.JobResponse, error) {
+	q, now := jc.q, jc.q.b.Now()
+	out := &quirev1.JobResponse{State: quirev1.JobResponse_STATE_WAITING, Paused: q.state.Paused}
+	waitsUntil := func(due ident.Timestamp) {
+		if due > now {
+			out.State, out.DueUs = quirev1.JobResponse_STATE_DELAYED, int64(due)
+		}
+	}
+	job, open := q.state.Job(q.now(), now, r.Place)
+	override, unread := q.state.Overrides.Of(&r.LogRecord), jc.isUnread(r)
+	switch p := seen.parked; {
+	case open:
+		describeOpenJob(&job, out)
+	case len(seen.copies.waiting) > 0:
+		out.Redriven = rq.IsRedriven(seen.copies.waiting[0])
+		waitsUntil(seen.copies.waiting[0])
+	case p != nil:
+		if out.Attempts, out.Redriven, out.Blocked = p.Attempts, p.Redriven, p.Kind == schedule.Blocked; !out.Blocked {
+			waitsUntil(p.Due)
+		}
+	case unread && r.isCopy:
+		return nil, copyError(r.Id)
+	case unread && override != rq.OverrideCancel:
+		if out.Unread = true; override != rq.OverrideRun {
+			waitsUntil(r.notBefore)
+		}
+	case unread || q.state.Overrides.WasCanceled(r.Place):
+		return &quirev1.JobResponse{State: quirev1.JobResponse_STATE_DONE, Canceled: true}, nil
+	default:
+		return &quirev1.JobResponse{}, nil
+	}
+	return out, nil
+}
+
+func describeOpenJob(job *rq.Job, out *quirev1.JobResponse) {
+	out.Attempts, out.Redriven, out.Consumer, out.Reason = job.Attempts, job.Redriven, job.Consumer, job.Reason
+	switch job.Phase {
+	case rq.JobBlocked:
+		out.Blocked = true
+	case rq.JobDelayed:
+		out.State, out.DueUs = quirev1.JobResponse_STATE_DELAYED, int64(job.Until)
+	case rq.JobLeased:
+		out.State, out.LeaseEndsUs = quirev1.JobResponse_STATE_LEASED, int64(job.Until)
+	case rq.JobCommitting:
+		out.State, out.Committing = quirev1.JobResponse_STATE_LEASED, true
+	case rq.JobDying:
+		out.State = quirev1.JobResponse_STATE_DEAD
+	}
+}
+
+// makeDurable returns once no later coordinator can contradict the response: a change is stored, and so is the ack or
+// cancellation that has finished the job. As for an ack, the copies of a canceled job are deleted after the state is saved.
+func (jc *jobControl) makeDurable(ctx context.Context, r *jobRequest, seen *sighting, out *quirev1.JobResponse) error {
+	q := jc.q
+	gone := out.Canceled || out.State == quirev1.JobResponse_STATE_UNSPECIFIED
+	changes := r.Action != quirev1.JobRequest_ACTION_UNSPECIFIED && !out.Committing
+	var keys [][]byte
+	q.mu.Lock()
+	if !gone && !changes || gone && !out.Canceled && !q.own.Saving() {
+		q.mu.Unlock()
+		return q.own.ConfirmOwnership(ctx)
+	}
+	for _, due := range seen.copies.stored {
+		if out.Canceled {
+			jc.scheduled.assumeOverflow(r.Place)
+			keys = append(keys, q.keys.due(due, r.Place))
+		}
+	}
+	saved := q.own.Save()
+	q.mu.Unlock()
+	return jc.scheduled.deleteAfter(ctx, saved, keys)
+}

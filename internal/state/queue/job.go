@@ -1,0 +1,118 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// JobPhase is what an open record is doing, as far as a user can tell.
+type JobPhase uint8
+
+// The phases of an open record.
+const (
+	JobReady JobPhase = iota + 1
+	// JobBlocked waits for an earlier job of its key.
+	JobBlocked
+	JobDelayed
+	JobLeased
+	// JobCommitting is reserved by a transaction whose outcome is not known yet.
+	JobCommitting
+	// JobDying is about to become a dead letter.
+	JobDying
+)
+
+// Job describes one open record.
+type Job struct {
+	Phase    JobPhase
+	Attempts uint32
+	// Until is the end of the delay or the lease, in cluster time.
+	Until ident.Timestamp
+	// Consumer is the holder of the lease, and Reason is why a dying record has failed. Both may be unknown.
+	Consumer, Reason string
+	Redriven         bool
+}
+
+// Job describes the open record at p. The caller must call Expire first.
+func (s *State) Job(now time.Duration, day ident.Timestamp, p keyindex.Place) (j Job, open bool) {
+	r := s.records[p]
+	if r == nil {
+		return j, false
+	}
+	_, redriven := s.Schedule.Copy(p)
+	j = Job{Attempts: r.attempts, Redriven: redriven || IsRedriven(r.due)}
+	switch r.phase {
+	case ready:
+		j.Phase = JobReady
+	case blocked:
+		j.Phase = JobBlocked
+	case delayed:
+		j.Phase, j.Until = JobDelayed, day.Add(r.until-now)
+	case parking:
+		if j.Phase = JobReady; r.due > day {
+			j.Phase, j.Until = JobDelayed, r.due
+		}
+	case leased:
+		j.Phase, j.Until, j.Consumer = JobLeased, day.Add(r.until-now), s.consumerName(r.holder)
+	case reserved:
+		j.Phase, j.Consumer = JobCommitting, s.consumerName(r.holder)
+	case dying:
+		j.Phase, j.Reason = JobDying, s.reasons[p]
+	}
+	return j, true
+}
+
+func (s *State) consumerName(id ConsumerID) string {
+	for name, c := range s.consumers {
+		if c.id == id {
+			return name
+		}
+	}
+	return ""
+}
+
+// Cancel finishes the open record at p without an acknowledgement, and ends its lease if it has one. It reports false, and
+// changes nothing, if the record is not open, is dying, or is reserved. A reservation and a cancellation thus exclude each
+// other, so a job is never both committed and canceled.
+func (s *State) Cancel(day ident.Timestamp, p keyindex.Place) bool {
+	r := s.records[p]
+	if r == nil || r.phase == dying || r.phase == reserved {
+		return false
+	}
+	if s.Ordered && r.phase != blocked && r.phase != parking {
+		// As after an ack, the key stays blocked until the change is durable.
+		if r.phase == ready {
+			s.ready.remove(r)
+		} else {
+			s.stopTimer(r)
+		}
+		s.unlink(r)
+		s.ackedUnwritten = append(s.ackedUnwritten, r)
+	} else {
+		s.Forget(p)
+	}
+	s.Overrides.remember(day, p)
+	return true
+}
+
+// CancelStored records the cancellation of a delayed or redriven record that is stored under a key of its own, and is not
+// open. The caller must delete that key.
+func (s *State) CancelStored(day ident.Timestamp, p keyindex.Place) {
+	s.Scheduled -= min(s.Scheduled, 1)
+	s.Overrides.remember(day, p)
+}
+
+// RunNow ends the delay of the open record at p, if it has one. In an ordered queue, a retry keeps its place at the head
+// of its key, and a record with a producer's delay goes behind the key's open records, as it would when it is due.
+func (s *State) RunNow(now time.Duration, p keyindex.Place) {
+	switch r := s.records[p]; {
+	case r == nil:
+	case r.phase == parking:
+		s.Unpark(now, p)
+	case r.phase == delayed:
+		s.pinThrough(r)
+		s.stopTimer(r)
+		s.makeAvailable(r)
+	}
+}
