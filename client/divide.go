@@ -77,6 +77,9 @@ func (k *producerBatch) adoptRecord(whole *producerBatch, i int, sequence uint64
 		}
 		k.dones = append(k.dones, whole.dones[i])
 	}
+	if i < len(whole.ids) && whole.ids[i] != nil {
+		k.wantID(k.records, whole.ids[i])
+	}
 	k.records++
 }
 

@@ -51,7 +51,7 @@ const (
 // If handle returns nil, the record is acknowledged. If it returns an error, the record is redelivered after a
 // backoff. The record becomes a dead letter, with the error text as its reason, when it runs out of attempts or
 // the error is [ErrReject]. A panic or [runtime.Goexit] in handle counts as an error, whose text has the panic's
-// value and source line.
+// value and source line. The result of [Snooze] postpones the record without using an attempt.
 //
 // Delivery is at least once. A handled record is redelivered if the program or the queue's coordinator fails
 // before the acknowledgement. Effects that handle adds to [Job.Tx] are applied exactly once: they commit with the
@@ -200,7 +200,7 @@ func (p *processor) handle(ctx context.Context, handle func(context.Context, Job
 	}
 }
 
-// settle acks, releases, rejects or nacks the job according to the handler's error. held is done if the lease is lost.
+// settle acks, releases, snoozes, rejects or nacks the job according to the handler's error. held is done if the lease is lost.
 func (p *processor) settle(ctx, held context.Context, job Job, err error) error {
 	switch {
 	case err == nil && job.Tx.empty():
@@ -211,6 +211,9 @@ func (p *processor) settle(ctx, held context.Context, job Job, err error) error 
 		return p.release(ctx, job)
 	case errors.Is(err, ErrReject):
 		return p.q.RejectWithReason(ctx, err.Error(), job.Receipt)
+	}
+	if snooze, ok := errors.AsType[*SnoozeError](err); ok {
+		return p.snooze(ctx, job, snooze)
 	}
 	reason := err.Error()
 	if timeout, ok := errors.AsType[*status.Error](err); ok && errors.Is(timeout, ErrHandlerTimeout) {
@@ -224,6 +227,16 @@ func (p *processor) release(ctx context.Context, job Job) error {
 	err := p.q.Release(ctx, job.Receipt)
 	if code := status.CodeOf(err); code == status.NotSupported || code == status.InvalidArgument {
 		return p.q.NackWithReason(ctx, errWorkerStopped.Error(), 0, job.Receipt)
+	}
+	return err
+}
+
+// snooze postpones a job. With a broker that is too old to snooze it, that uses an attempt.
+func (p *processor) snooze(ctx context.Context, job Job, e *SnoozeError) error {
+	delay := max(e.Delay, time.Millisecond)
+	err := p.q.Snooze(ctx, delay, job.Receipt)
+	if status.CodeOf(err) == status.NotSupported {
+		return p.q.NackWithReason(ctx, e.Error(), delay, job.Receipt)
 	}
 	return err
 }

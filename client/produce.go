@@ -34,16 +34,32 @@ var builders = sync.Pool{New: func() any { return batch.NewBuilder(batch.Options
 // If the error is [status.Unknown], [status.Timeout], [status.NoQuorum] or [status.Canceled], the batch may
 // have been written. Produce does not resend such a batch unless [WithProduceRetries] is set.
 func (c *Client) Produce(ctx context.Context, topic string, recs ...record.Record) (time.Time, error) {
+	var resp quirev1.ProduceResponse
+	err := c.produce(ctx, &quirev1.ProduceRequest{Topic: topic}, recs, &resp)
+	return ident.Timestamp(resp.AppendTimeUs).Time(), err
+}
+
+// ProduceIDs is like [Client.Produce], but returns the ID of each record, for [Queue.JobStatus], [Queue.CancelJob] and
+// [Queue.RunJob]. A record with a duplicate [record.MessageID] gets the ID of its original, or "" if the topic no longer
+// has that. ProduceIDs always waits for a majority of replicas, and needs feature level 9.
+func (c *Client) ProduceIDs(ctx context.Context, topic string, recs ...record.Record) ([]string, error) {
+	var resp quirev1.ProduceResponse
+	err := c.produce(ctx, &quirev1.ProduceRequest{Topic: topic, WantIds: true}, recs, &resp)
+	return resp.Ids, err
+}
+
+func (c *Client) produce(ctx context.Context, req *quirev1.ProduceRequest, recs []record.Record, resp *quirev1.ProduceResponse) error {
 	payload, err := encode(recs, nil)
 	if err != nil {
-		return time.Time{}, err
+		return err
 	}
-	var resp quirev1.ProduceResponse
-	call := newCall(&quirev1.ProduceRequest{Topic: topic}, &resp, "writing to "+topic+"; the records may have been written")
-	call.payload, call.traits.Feature, call.retries = payload, featureOfRecords(recs), c.cfg.produceRetries
+	call := newCall(req, resp, "writing to "+req.Topic+"; the records may have been written")
+	if call.payload, call.retries = payload, c.cfg.produceRetries; !req.WantIds { // IDs are newer than any feature of a record
+		call.traits.Feature = featureOfRecords(recs)
+	}
 	_, err = c.do(ctx, call)
-	c.reportShortWindow(topic, resp.ShortWindowUs)
-	return ident.Timestamp(resp.AppendTimeUs).Time(), err
+	c.reportShortWindow(req.Topic, resp.ShortWindowUs)
+	return err
 }
 
 // encode encodes recs as one batch, with the given producer ID and sequence numbers unless they are nil.

@@ -129,10 +129,24 @@ func (c *Client) NewProducer(topic string, opts ...ProducerOption) *Producer {
 // Callbacks run sequentially, in Send order, on one of the producer's goroutines. They should return quickly,
 // and must not call Send, Flush or Close on the same producer, or Close on its client.
 func (p *Producer) Send(ctx context.Context, rec record.Record, done func(error)) error {
+	return p.accept(ctx, &rec, done, nil)
+}
+
+// SendWithID is like [Producer.Send], but also passes the record's ID to done; see [Client.ProduceIDs].
+func (p *Producer) SendWithID(ctx context.Context, rec record.Record, done func(id string, err error)) error {
+	if done == nil {
+		return p.Send(ctx, rec, nil)
+	}
+	id := new(string)
+	return p.accept(ctx, &rec, func(err error) { done(*id, err) }, id)
+}
+
+// accept buffers a record. If id is not nil, the record's ID is stored there before done is called.
+func (p *Producer) accept(ctx context.Context, rec *record.Record, done func(error), id *string) error {
 	if rec.Time.IsZero() {
 		rec.Time = time.Now()
 	}
-	size := sizeOf(&rec)
+	size := sizeOf(rec)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closing || p.ended || p.buffered+size > p.cfg.maxBuffered {
@@ -140,7 +154,13 @@ func (p *Producer) Send(ctx context.Context, rec record.Record, done func(error)
 			return err
 		}
 	}
-	return p.add(&rec, size, done)
+	err := p.add(rec, size, done)
+	if err == nil && id != nil {
+		k := p.order[len(p.order)-1].k
+		k.wantID(k.records-1, id)
+		k.bytes, p.buffered = k.bytes+idSize, p.buffered+idSize
+	}
+	return err
 }
 
 // span is a run of n consecutive records in the same batch.
@@ -285,6 +305,9 @@ const spanSize = 16
 
 // doneSize is the number of bytes counted against the producer's buffer limit for each record's callback.
 const doneSize = 16
+
+// idSize is the number of bytes counted against the producer's buffer limit for a record's ID and its second callback.
+const idSize = 96
 
 // sizeOf estimates the buffer space that rec needs.
 func sizeOf(rec *record.Record) int {

@@ -39,6 +39,8 @@ type producerBatch struct {
 	// whose callbacks have run or are about to run.
 	dones     []func(error)
 	completed int
+	// ids holds the destinations of the records' IDs in order, omitting trailing nils.
+	ids []*string
 
 	// keyRange is the part of the keyspace that contains the batch's records. routingEpoch identifies the
 	// version of the topic's key range boundaries from which keyRange was taken.
@@ -76,6 +78,9 @@ func (k *producerBatch) handleFrame(f wire.Frame) (bool, error) {
 		return false, err
 	}
 	k.p.c.reportShortWindow(k.p.topic.Topic, resp.ShortWindowUs)
+	if len(resp.Ids) > 0 {
+		k.storeIDs(resp.Ids)
+	}
 	k.p.completeBatch(k, nil)
 	if len(resp.Cuts) > 0 || resp.BatchBytes > 0 {
 		k.p.mu.Lock()
@@ -84,6 +89,23 @@ func (k *producerBatch) handleFrame(f wire.Frame) (bool, error) {
 		k.p.mu.Unlock()
 	}
 	return true, nil
+}
+
+// wantID makes the batch request IDs, and store that of its record i in id. Calls must come in the order of the records.
+func (k *producerBatch) wantID(i int, id *string) {
+	k.ids = append(append(k.ids, make([]*string, i-len(k.ids))...), id)
+	k.needs = feature.AppendIDs
+}
+
+// storeIDs passes the IDs of a response to the records that want them, unless their callbacks may already be running.
+func (k *producerBatch) storeIDs(ids []string) {
+	k.p.mu.Lock()
+	defer k.p.mu.Unlock()
+	for i := 0; i < min(len(ids), len(k.ids)) && k.state != batchDone; i++ {
+		if k.ids[i] != nil {
+			*k.ids[i] = ids[i]
+		}
+	}
 }
 
 // fail implements handler. It schedules a retry if possible, and otherwise fails the batch.

@@ -175,7 +175,7 @@ func (p *Producer) send(cn *conn) {
 		p.completeBatch(k, err)
 		return
 	}
-	p.topic.Bands = uint32(k.keyRanges)
+	p.topic.Bands, p.topic.WantIds = uint32(k.keyRanges), len(k.ids) > 0
 	_, err = cn.start(p.ctx, wire.TypeProduceRequest, p.topic, k.payload, k)
 	if err == nil {
 		return

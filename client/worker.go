@@ -200,7 +200,7 @@ func (w *worker) reportWait(cause error) {
 
 // isWaitError reports whether err is a failure that is not the record's fault, so that the worker should wait.
 func isWaitError(err error) bool {
-	if err == nil || errors.Is(err, ErrReject) {
+	if _, snoozes := errors.AsType[*SnoozeError](err); err == nil || snoozes || errors.Is(err, ErrReject) {
 		return false
 	}
 	if errors.Is(err, ErrRetryLater) {

@@ -25,6 +25,7 @@ type produceFlags struct {
 	shape     inputFormat
 	delay     time.Duration
 	cond      conditionFlags
+	ids       bool
 }
 
 // extras holds the headers and the delay that the flags add to every record.
@@ -69,6 +70,8 @@ func (a *app) produceCommand() *cobra.Command {
 			fmt.Sprintf("With --id-field or --message-id, a record with the same key and ID is stored once within\n"+
 				"the topic's duplicate-window (2 minutes by default), even if the input is loaded again.\n"+
 				"A range keeps %d IDs; the command warns when it has to drop some early.\n\n", producers.MaxMessages) +
+			"With --ids, stdout has one line for each acknowledged record: the ID that `quire queue job`\n" +
+			"takes. A duplicate has the ID of its original. --json adds the number of the input line.\n\n" +
 			"With --if-absent or --if-version, all records must have the same key and are written as\n" +
 			"one atomic batch, and the last line ends with version=V. The topic must have been\n" +
 			"created with --key-index.",
@@ -93,7 +96,10 @@ func (a *app) produceCommand() *cobra.Command {
 	f.cond.changed = flags.Changed
 	flags.BoolVar(&f.cond.absent, "if-absent", false, "write the records only if the key has no record yet")
 	flags.StringVar(&f.cond.version, "if-version", "", "write the records only if the key's newest record has this version")
+	flags.BoolVar(&f.ids, "ids", false, "print the ID of each acknowledged record, in order")
 	cmd.MarkFlagsMutuallyExclusive("if-absent", "if-version")
+	cmd.MarkFlagsMutuallyExclusive("ids", "if-absent")
+	cmd.MarkFlagsMutuallyExclusive("ids", "if-version")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("key") {
 			f.key = key
@@ -134,6 +140,9 @@ func (a *app) produce(ctx context.Context, args []string, f produceFlags) error 
 	}
 
 	p := newProduceRun(c, topic, with, a.timeout)
+	if f.ids {
+		p.ids = &idPrinter{out: a.stdout, json: a.json}
+	}
 	begin := time.Now()
 	bar := a.meter("", in.size, decor.SizeB1024(0))
 	err = p.run(ctx, in, func() { bar.Set(in.read.Load()) })
@@ -141,7 +150,7 @@ func (a *app) produce(ctx context.Context, args []string, f produceFlags) error 
 	if status.CodeOf(err) == status.UsageError {
 		return err
 	}
-	if err := a.printProduced(p.snapshot(), time.Since(begin)); err != nil {
+	if err := a.printProduced(p.snapshot(), time.Since(begin), p.ids); err != nil {
 		return err
 	}
 	return p.reportFailures(a.stderr, err)
@@ -159,14 +168,20 @@ func (a *app) lookUp(ctx context.Context, c *client.Client, topic string) (clien
 	return d.Topic, err
 }
 
-// printProduced prints the summary line of produce.
-func (a *app) printProduced(r result, took time.Duration) error {
+// printProduced prints the summary line of produce. If ids is not nil, stdout is reserved for the IDs, unless it is JSON.
+func (a *app) printProduced(r result, took time.Duration, ids *idPrinter) error {
+	out := a.stdout
+	if ids != nil {
+		if out = a.stderr; ids.err != nil {
+			return ids.err
+		}
+	}
 	if a.json {
 		return a.printJSON(map[string]any{
 			"produced": r.acked, "bytes": r.bytes, "seconds": took.Seconds(), "failed": r.unacked(),
 		})
 	}
-	_, err := fmt.Fprintf(a.stdout, "produced=%d bytes=%d seconds=%.3f\n", r.acked, r.bytes, took.Seconds())
+	_, err := fmt.Fprintf(out, "produced=%d bytes=%d seconds=%.3f\n", r.acked, r.bytes, took.Seconds())
 	return err
 }
 
@@ -181,4 +196,22 @@ func parseHeaders(pairs []string) ([]record.Header, error) {
 		headers = append(headers, record.Header{Key: k, Value: []byte(v)})
 	}
 	return headers, nil
+}
+
+// idPrinter prints the IDs of acknowledged records. Only the producer's callbacks use it until the producer is closed.
+type idPrinter struct {
+	out  io.Writer
+	json bool
+	// err is the first error of a write.
+	err error
+}
+
+func (p *idPrinter) print(line uint64, id string) {
+	switch {
+	case p.err != nil:
+	case p.json:
+		_, p.err = fmt.Fprintf(p.out, "{\"line\":%d,\"id\":%q}\n", line, id)
+	default:
+		_, p.err = fmt.Fprintln(p.out, id)
+	}
 }

@@ -21,6 +21,8 @@ type produceRun struct {
 	maxValue uint64
 	with     *extras
 	timeout  time.Duration
+	// ids is nil unless the IDs of the records are printed.
+	ids *idPrinter
 	// throttled returns the time until which a quota delays the producer.
 	throttled func() time.Time
 
@@ -143,9 +145,17 @@ func (p *produceRun) send(ctx context.Context, it item) error {
 	rec := it.rec
 	size := recordSize(&rec)
 	var err error
-	if uint64(len(rec.Value)) > p.maxValue {
+	switch {
+	case uint64(len(rec.Value)) > p.maxValue:
 		err = status.New(status.RecordTooLarge, "the value is %d bytes, which exceeds the topic's limit of %d", len(rec.Value), p.maxValue)
-	} else {
+	case p.ids != nil:
+		err = p.producer.SendWithID(ctx, rec, func(id string, err error) {
+			if err == nil {
+				p.ids.print(it.line, id)
+			}
+			p.recordOutcome(it.line, size, err)
+		})
+	default:
 		err = p.producer.Send(ctx, rec, func(err error) { p.recordOutcome(it.line, size, err) })
 	}
 	if err != nil && !isRecordError(err) {

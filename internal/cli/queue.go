@@ -33,7 +33,7 @@ func (a *app) queueCommand() *cobra.Command {
 		a.queueClaimCommand(),
 		a.receiptCommand("ack", "Acknowledge records as processed", "  quire queue ack mails sender RECEIPT", nil, (*client.Queue).Ack),
 		a.queueCommitCommand(),
-		a.queueNackCommand(), a.queueExtendCommand(),
+		a.queueNackCommand(), a.queueSnoozeCommand(), a.queueExtendCommand(),
 		a.queueRejectCommand(),
 		a.readersCommand("queues", (*client.Admin).Queues), a.queueDescribeCommand(), a.queueSetCommand(),
 		a.queuePeekCommand(),
@@ -45,7 +45,7 @@ func (a *app) queueCommand() *cobra.Command {
 	} {
 		cmd.AddCommand(a.withTopicCompletion(sub, cobra.ShellCompDirectiveNoFileComp))
 	}
-	cmd.AddCommand(a.queueDeadCommand())
+	cmd.AddCommand(a.queueDeadCommand(), a.queueJobCommand())
 	return cmd
 }
 
