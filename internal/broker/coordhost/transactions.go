@@ -4,14 +4,18 @@ import (
 	"context"
 
 	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/outbox"
 	"github.com/quirelog/quire/status"
 )
 
 // BindEffects validates the effects of a transaction; see topics.Effects.Bind.
-func (h *Host) BindEffects(effects []outbox.Effect) error { return h.cfg.Topics.Effects().Bind(effects) }
+func (h *Host) BindEffects(effects []outbox.Effect) error {
+	return h.cfg.Topics.Effects().Bind(effects)
+}
 
 // CheckKeyMemory returns an error if this broker has no memory for the entry of a transaction.
 func (h *Host) CheckKeyMemory() error { return h.cfg.Topics.CheckTransactionMemory() }
@@ -19,6 +23,27 @@ func (h *Host) CheckKeyMemory() error { return h.cfg.Topics.CheckTransactionMemo
 // Deliver applies effects of transactions to their topic; see topics.Effects.Deliver.
 func (h *Host) Deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) {
 	h.cfg.Topics.Effects().Deliver(d, done)
+}
+
+// RangeStarts returns the boundaries of a topic's active ranges as leader.Cuts does, or nil if the topic is not in the
+// local catalog.
+func (h *Host) RangeStarts(topic ident.TopicID) (starts []ident.Position) {
+	h.cfg.Control.View(func(c *catalog.Catalog) {
+		if t, ok := c.Topic(topic); ok {
+			starts = leader.Cuts(t)
+		}
+	})
+	return starts
+}
+
+// Predecessors returns the IDs of the deleted topics that had the same name as the given one, oldest first.
+func (h *Host) Predecessors(topic ident.TopicID) (ids []ident.TopicID) {
+	h.cfg.Control.View(func(c *catalog.Catalog) {
+		if t, ok := c.Topic(topic); ok {
+			ids = c.DeletedNamed(t.Name)
+		}
+	})
+	return ids
 }
 
 // BatchWrites flushes the writes that f submits together; see topics.Manager.BatchWrites.

@@ -19,7 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/storage"
 )
 
-func TestMessageIDsCountAsStorageUntilTheirTopicIsDeleted(t *testing.T) {
+func TestMessageIDsCountAsStorageUntilTheirTopicsAreDeleted(t *testing.T) {
 	withTxSession(t, func(t *testing.T, d *txSession) {
 		store, err := d.StateStore(t.Context(), statestore.Readers)
 		if err != nil {
@@ -38,9 +38,7 @@ func TestMessageIDsCountAsStorageUntilTheirTopicIsDeleted(t *testing.T) {
 		if n, err := new(statestore.Meter).Measure(t.Context(), stores, []ident.TopicID{id}); n < marks*32 || err != nil {
 			t.Errorf("%d message IDs count as %d bytes, %v; want at least 32 bytes each", marks, n, err)
 		}
-		if err := d.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
-			t.Fatal(err)
-		}
+		d.deleteTopics("t", "sums")
 		pass(time.Minute) // until the sweep, which is before the marks expire
 		if n, err := store.Count(t.Context(), []byte{statestore.MessageKind}); n != 1 || err != nil {
 			t.Errorf("%d marks are left, %v; want only the one of the other topic", n, err)

@@ -79,17 +79,36 @@ func (s *Store) Entries(ctx context.Context, prefix []byte) (list []outbox.Store
 	}
 }
 
-// A Mark is an expiring key whose presence records the outcome of a transaction. Its value has no meaning.
+// A Mark is an expiring key whose presence records the outcome of a transaction.
 type Mark struct {
 	Key []byte
 	TTL time.Duration
+	// Topics lists the topics that a committed transaction wrote to, except the one in Key.
+	Topics []ident.TopicID
+}
+
+func (m *Mark) value() []byte {
+	b := []byte{MessageKind}
+	for _, id := range m.Topics {
+		b = append(b, id[:]...)
+	}
+	return b
+}
+
+// MarkTopics returns Mark.Topics, given the value of a mark.
+func MarkTopics(value []byte) (topics []ident.TopicID) {
+	const size = len(ident.TopicID{})
+	for at := 1; at+size <= len(value); at += size {
+		topics = append(topics, ident.TopicID(value[at:]))
+	}
+	return topics
 }
 
 // WriteMarks stores marks unconditionally. It tries only once, and after an error any subset may be stored.
 func (s *Store) WriteMarks(marks []Mark) error {
 	writes := make([]leader.KeyWrite, len(marks))
 	for i, m := range marks {
-		writes[i] = leader.KeyWrite{Key: m.Key, Value: []byte{MessageKind}, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(m.TTL)}}
+		writes[i] = leader.KeyWrite{Key: m.Key, Value: m.value(), Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(m.TTL)}}
 	}
 	_, errs := s.writeEach(writes)
 	return cmp.Or(errs...)

@@ -147,6 +147,17 @@ func (c *Catalog) TopicOf(id ident.RangeID) (*Topic, bool) { return first(c, (*S
 // Deleted returns the tombstone of a deleted topic, if it is still remembered.
 func (c *Catalog) Deleted(id ident.TopicID) (Tombstone, bool) { return first(c, (*State).Deleted, id) }
 
+// DeletedNamed returns the IDs of the remembered deleted topics that had the given name, oldest first. It visits all
+// tombstones of the name's vnode.
+func (c *Catalog) DeletedNamed(n Name) (ids []ident.TopicID) {
+	for _, t := range c.Of(n).tombstones {
+		if t.Name == n {
+			ids = append(ids, t.ID)
+		}
+	}
+	return ids
+}
+
 // Len returns the number of topics.
 func (c *Catalog) Len() (n int) {
 	for _, s := range c.visible {

@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/status"
@@ -14,10 +15,13 @@ const (
 	// MaxStoreBytes and MaxStoreEntries limit the total size and the number of the entries of one state store.
 	MaxStoreBytes   = 64 << 20
 	MaxStoreEntries = 65_536
+	// MaxLaterConditions limits the conditions on a topic that bypass a stuck one. The topic's ranges must remember all
+	// their outcomes until that of the stuck one is stored (T9).
+	MaxLaterConditions = 10_000
 )
 
 // Admit reserves space for a new entry under a key that is not in use. It returns overloaded if a limit is reached or
-// one of the entry's topics is stuck (T2). If the entry is then not stored, the caller must call Remove.
+// the entry would depend on a stuck range (T17). If the entry is then not stored, the caller must call Remove.
 func (r *Relay) Admit(key string, e *Entry, now time.Duration) error {
 	switch size := e.Size(); {
 	case len(e.Reader)+len(e.Input) > MaxInputBytes:
@@ -32,13 +36,50 @@ func (r *Relay) Admit(key string, e *Entry, now time.Duration) error {
 			"unfinished transactions have reached the limit of %d transactions or %d bytes: retry later", MaxStoreEntries, r.MaxBytes)
 	}
 	for i := range e.Effects {
-		if t := r.byTopic[e.Effects[i].Topic.ID]; t != nil && t.stuck(now) {
-			return status.New(status.Overloaded, "topic %q has not accepted the writes of earlier transactions for %v (%s): retry later",
-				t.topic.Name, (now - t.firstAttempt).Round(time.Second), t.failure().Error())
+		effect := &e.Effects[i]
+		if l := r.stuckLaneFor(effect, now); l != nil {
+			l.noteRejection(e.Reader, now)
+			return l.rejection(effect.Topic, now)
 		}
 	}
 	r.track(key, e, now)
 	return nil
+}
+
+// stuckLaneFor returns a stuck lane on which a new effect would depend, or nil.
+func (r *Relay) stuckLaneFor(e *Effect, now time.Duration) *lane {
+	t := r.byTopic[e.Topic.ID]
+	if t == nil {
+		return nil
+	}
+	if e.Key == nil {
+		// The position depends on the version of the entry, so it may be in any range.
+		if i := slices.IndexFunc(t.stalled, func(l *lane) bool { return l.stuck(now) }); i >= 0 {
+			return t.stalled[i]
+		}
+		return nil
+	}
+	if l := t.laneOf(r.store, &Item{Effect: e}).waitsFor; l.stuck(now) {
+		return l
+	}
+	if e.Conditional() && len(t.undecided) > 0 {
+		if oldest := t.undecided[0]; t.conditions-oldest.number > MaxLaterConditions && oldest.entry.waitsFor.stuck(now) {
+			return oldest.entry.waitsFor
+		}
+	}
+	return nil
+}
+
+// rejection returns the error for a transaction whose write to topic would depend on the stuck lane l. It names no other
+// topic, because the client may have no permission on it.
+func (l *lane) rejection(topic Target, now time.Duration) error {
+	waited := (now - l.firstAttempt).Round(time.Second)
+	if l.target.topic.ID != topic.ID {
+		return status.New(status.Overloaded, "a write to topic %q must follow that of an earlier transaction, which has waited %v "+
+			"for another topic: retry later; `quire cluster status` names that topic", topic.Name, waited)
+	}
+	return status.New(status.Overloaded, "topic %q has not accepted the writes of earlier transactions for %v (%s): retry later",
+		topic.Name, waited, l.failure().Error())
 }
 
 // track creates or updates the tracked state of the entry under key, and counts the entry's size against the limits.

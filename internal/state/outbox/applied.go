@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -22,9 +23,9 @@ type Applied struct {
 // progress records which effects of one state store a range has applied. Its slices are never modified, so copies of a
 // progress can share them.
 type progress struct {
-	// spans holds the ID of the last applied effect for each part of the keyspace. After a merge, the two halves of the
-	// range have different IDs until the next delivery. Positions outside the range have the zero ID. spans is nil if
-	// no effect was applied.
+	// spans holds the ID of the last applied effect for each part of the keyspace. The IDs differ after a merge, and
+	// after deliveries that bypassed waiting effects, until a newer effect is delivered for the whole range. Positions
+	// outside the range have the zero ID. spans is nil if no effect was applied.
 	spans []span
 	// held lists, in order, the IDs of the applied conditional effects whose conditions were true and whose outcomes
 	// the relay may still request. Listing successes instead of failures means that a forgotten outcome is reported as
@@ -49,12 +50,9 @@ func (a *Applied) Empty() bool { return len(a.sources) == 0 }
 
 // Has reports whether the range has applied the given state store's effect with this ID and keyspace position.
 func (a *Applied) Has(source Source, at ident.Position, id ID) bool {
-	for _, s := range a.sources[source].spans {
-		if at <= s.last {
-			return id.Compare(s.id) <= 0
-		}
-	}
-	return false
+	spans := a.sources[source].spans
+	i, _ := slices.BinarySearchFunc(spans, at, func(s span, at ident.Position) int { return cmp.Compare(s.last, at) })
+	return i < len(spans) && id.Compare(spans[i].id) <= 0
 }
 
 // Held reports whether the condition of an applied effect was true. It returns false once the outcome is forgotten.
@@ -144,6 +142,7 @@ func combine(a, b []span, pick func(ID, ID) ID) (spans []span) {
 	if a == nil {
 		a = []span{{last: math.MaxUint64}}
 	}
+	spans = make([]span, 0, len(a)+len(b)-1)
 	for len(a) > 0 {
 		next := span{min(a[0].last, b[0].last), pick(a[0].id, b[0].id)}
 		if n := len(spans); n > 0 && spans[n-1].id == next.id {

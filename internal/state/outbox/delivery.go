@@ -20,7 +20,7 @@ type Delivery struct {
 	// Store is the topic ID of the state store.
 	Store ident.TopicID
 	Topic Target
-	// KeyRange is the whole keyspace, unless the delivery is the result of Within.
+	// KeyRange is the part of the keyspace that the delivery covers. It need not match the boundaries of any range.
 	KeyRange keyspace.KeyRange
 	// Items has at least one element, and is sorted by ID.
 	Items []Item
@@ -47,12 +47,14 @@ type Receipt struct {
 // Position returns the position of an item in the keyspace. A record without a key gets a hash of its state store and
 // entry version. Such records of one transaction therefore stay in order, and every retry goes to the range that can
 // detect the duplicate. Stored progress depends on this function, so it must never change.
-func (d *Delivery) Position(it *Item) ident.Position {
+func (d *Delivery) Position(it *Item) ident.Position { return positionOf(d.Store, it) }
+
+func positionOf(store ident.TopicID, it *Item) ident.Position {
 	if it.Key != nil {
 		return keyspace.PositionOf(it.Key)
 	}
 	var b [32]byte
-	copy(b[:], d.Store[:])
+	copy(b[:], store[:])
 	binary.LittleEndian.PutUint64(b[16:], uint64(it.ID.Version.Epoch))
 	binary.LittleEndian.PutUint64(b[24:], uint64(it.ID.Version.Offset))
 	return ident.Position(xxh3.Hash(b[:]))

@@ -23,7 +23,8 @@ func TestKeylessEffectKeepsPositionInLongerRetry(t *testing.T) {
 	s := newScript(t)
 	keyless := Effect{Kind: Append, Topic: events}
 	s.commit("a", keyless)
-	s.now = s.expect("events 1.0") // the delivery times out
+	s.expect("events 1.0")
+	s.now = DeliveryTimeout
 	first := s.sent["events"]
 	s.commit("b", keyless)
 	s.expect("events 1.0 2.0")

@@ -1,4 +1,4 @@
-// Package outbox applies the writes of committed transactions exactly once. It implements the rules T5 to T10 in
+// Package outbox applies the writes of committed transactions exactly once. It implements the rules T5 to T10 and T17 in
 // docs/internals/rules.md. The package is deterministic and does no I/O.
 //
 // A coordinator stores a transaction as one [Entry] in its state store. The entry lists the transaction's writes,

@@ -5,23 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
-)
-
-const (
-	// deliveryBytes is the size at which the relay stops adding effects to a delivery. The last effect may exceed it.
-	deliveryBytes = 1 << 20
-	// maxDeliveryItems is the largest number of effects that fit into deliveryBytes.
-	maxDeliveryItems = deliveryBytes / effectOverhead
-	// DeliveryTimeout is how long the relay waits for the result of a delivery before it sends another.
-	DeliveryTimeout = 15 * time.Second
-	// A failed delivery is retried after a delay that doubles from minRetryDelay to maxRetryDelay.
-	minRetryDelay = 20 * time.Millisecond
-	maxRetryDelay = time.Second
 )
 
 // Stored is an entry with its key and version in the state store.
@@ -39,8 +25,9 @@ type Stored struct {
 // earlier writers, scans the store, and passes the scanned entries and then its own committed writes to Add. After
 // a write with an unknown outcome it must discard the Relay and start again.
 //
-// Each topic has a queue of effects in ID order and at most one delivery in flight. The relay knows nothing about
-// ranges: the write path splits a delivery, and a failed one is repeated as a whole.
+// Normally each topic has one queue of effects, called a lane, and at most one delivery in flight. The write path splits
+// a delivery among the ranges, and a failed one is repeated as a whole. While a lane keeps failing, the relay divides
+// topics into several lanes, so that only the effects that depend on the failure wait; see plan.go.
 type Relay struct {
 	// MaxBytes limits the total size of the unfinished entries. The default is MaxStoreBytes.
 	MaxBytes int
@@ -57,6 +44,9 @@ type Relay struct {
 	byTopic map[ident.TopicID]*target
 	work    Work
 	dropped uint64
+	// planOutdated is set if the lanes must be planned again, which happens no earlier than nextPlan.
+	planOutdated bool
+	nextPlan     time.Duration
 }
 
 // tracked is the relay's state for one outbox entry, from Admit or Add until Remove. Its Version is zero until the
@@ -70,34 +60,9 @@ type tracked struct {
 	// decidedBy is the topic that evaluates the entry's condition. It is nil if the entry has no condition, or once the
 	// outcome is stored.
 	decidedBy *target
+	// waitsFor is a stalled lane on which the entry depended at the last plan, or nil.
+	waitsFor *lane
 }
-
-// target is the state of the deliveries to one topic.
-type target struct {
-	topic Target
-	queue []queued
-	// undecided holds, in ID order, the conditional effects whose outcomes are not stored yet.
-	undecided []ID
-	// inFlight, if not nil, is the delivery that awaits its result, and covers a prefix of queue. nextAttempt is when
-	// the next delivery is sent, even if that result has not arrived by then.
-	inFlight    *Delivery
-	nextAttempt time.Duration
-	// attempts counts the deliveries since the last success. The first of them was sent at firstAttempt, and err
-	// is the latest failure.
-	attempts     int
-	firstAttempt time.Duration
-	err          error
-}
-
-type queued struct {
-	Item
-	late  bool // see step
-	entry *tracked
-}
-
-// ready reports whether the effect may be delivered. An append waits for its entry's puts, deletes and adds, so
-// that a reader of the appended record finds them (T8).
-func (q *queued) ready() bool { return !q.late || q.entry.unappliedKeys == 0 }
 
 // Work lists what the driver of a Relay must do.
 type Work struct {
@@ -111,8 +76,16 @@ type Work struct {
 	// Finished lists the entries that are rejected or whose effects are all applied. The driver acknowledges
 	// their inputs, deletes them from the store and calls Remove.
 	Finished []Stored
+	// Locate lists topics whose deliveries keep failing. The driver passes their range boundaries to SetRanges.
+	Locate []Target
 	// Wake, if not zero, is the time at which Next must be called again.
 	Wake time.Duration
+}
+
+func (w *Work) wakeAt(at time.Duration) {
+	if w.Wake == 0 || at < w.Wake {
+		w.Wake = at
+	}
 }
 
 // NewRelay returns a Relay without entries for the state store with the given topic ID.
@@ -132,12 +105,14 @@ func (r *Relay) Add(s Stored, now time.Duration) {
 	r.newest = s.Version
 	e := r.track(s.Key, s.Entry, now)
 	if t := e.decidedBy; t != nil {
-		t.undecided = slices.DeleteFunc(t.undecided, func(id ID) bool { return id.Version == e.Version })
+		t.forgetCondition(e)
 	}
-	e.Version, e.decidedBy = s.Version, nil
+	e.Version, e.decidedBy, e.waitsFor = s.Version, nil, nil
 	if i := s.Entry.condition(); i >= 0 {
-		e.decidedBy = r.enqueue(e, i, step{Effect: &s.Entry.Effects[i]})
-		e.decidedBy.undecided = append(e.decidedBy.undecided, ID{s.Version, uint32(i)})
+		t := r.enqueue(e, i, step{Effect: &s.Entry.Effects[i]})
+		t.undecided = append(t.undecided, undecided{ID{s.Version, uint32(i)}, e, t.conditions})
+		t.conditions++
+		e.decidedBy = t
 		return
 	}
 	for i, next := range steps(s.Entry.Effects) {
@@ -148,65 +123,56 @@ func (r *Relay) Add(s Stored, now time.Duration) {
 	}
 }
 
-// enqueue adds one of the entry's effects to the queue of its topic. The index becomes part of its ID.
+// enqueue adds one of the entry's effects to its lane. The index becomes part of its ID.
 func (r *Relay) enqueue(e *tracked, index int, s step) *target {
 	effect := s.Effect
 	t := r.byTopic[effect.Topic.ID]
 	if t == nil {
-		t = &target{topic: effect.Topic}
+		t = newTarget(effect.Topic)
 		r.byTopic[effect.Topic.ID], r.targets = t, append(r.targets, t)
 	}
-	t.queue = append(t.queue, queued{Item{ID{e.Version, uint32(index)}, effect}, s.late, e})
+	it := Item{ID{e.Version, uint32(index)}, effect}
+	l := t.laneOf(r.store, &it)
+	l.queue = append(l.queue, queued{it, s.late, e})
+	t.unapplied++
+	r.planOutdated = r.planOutdated || l.waitsFor != nil
 	if e.unapplied++; !s.late {
 		e.unappliedKeys++
 	}
 	return t
 }
 
-// Next returns the work that is due. Call it after Add and Delivered, and at Work.Wake.
+// Next returns the work that is due. Call it after Add, Delivered and SetRanges, and at Work.Wake.
 func (r *Relay) Next(now time.Duration) Work {
 	w := r.work
 	r.work = Work{}
 	r.targets = slices.DeleteFunc(r.targets, func(t *target) bool {
-		idle := len(t.queue)+len(t.undecided) == 0
+		idle := t.unapplied+len(t.undecided) == 0
 		if idle {
 			delete(r.byTopic, t.topic.ID)
 		}
 		return idle
 	})
 	for _, t := range r.targets {
-		if len(t.queue) == 0 || !t.queue[0].ready() {
-			continue
+		if t.detectStalls(now) {
+			r.planOutdated, w.Locate = true, append(w.Locate, t.topic)
 		}
-		if t.attempts == 0 || now >= t.nextAttempt {
-			w.Deliveries = append(w.Deliveries, r.send(t, now))
-		}
-		if w.Wake == 0 || t.nextAttempt < w.Wake {
-			w.Wake = t.nextAttempt
+	}
+	switch {
+	case !r.planOutdated:
+	case now < r.nextPlan:
+		w.wakeAt(r.nextPlan)
+	default:
+		r.plan()
+		r.planOutdated, r.nextPlan = false, now+planInterval
+	}
+	for _, t := range r.targets {
+		// A stalled range may have been split since it was located.
+		if t.sendDue(r.store, now, &w) && !slices.Contains(w.Locate, t.topic) {
+			w.Locate = append(w.Locate, t.topic)
 		}
 	}
 	return w
-}
-
-// send returns a delivery of the longest prefix of a topic's queue that is ready and fits into deliveryBytes. It never
-// skips an effect that is not ready, because the range would later discard that effect as a duplicate (T6).
-func (r *Relay) send(t *target, now time.Duration) *Delivery {
-	n := 0
-	for size := 0; n < len(t.queue) && size < deliveryBytes && t.queue[n].ready(); n++ {
-		size += t.queue[n].Size() + effectOverhead
-	}
-	d := &Delivery{Store: r.store, Topic: t.topic, KeyRange: keyspace.Full(), Items: make([]Item, n), Decided: t.queue[n-1].ID}
-	for i := range d.Items {
-		d.Items[i] = t.queue[i].Item
-	}
-	if len(t.undecided) > 0 {
-		d.Decided = t.undecided[0]
-	}
-	if t.attempts == 0 {
-		t.firstAttempt = now
-	}
-	t.inFlight, t.nextAttempt, t.attempts = d, now+DeliveryTimeout, t.attempts+1
-	return d
 }
 
 // Delivered reports the result of a delivery. The error topic_not_found must mean that the topic was deleted: its
@@ -214,20 +180,22 @@ func (r *Relay) send(t *target, now time.Duration) *Delivery {
 // as it takes (T10).
 func (r *Relay) Delivered(d *Delivery, receipt Receipt, err error, now time.Duration) {
 	t := r.byTopic[d.Topic.ID]
+	if t == nil {
+		return
+	}
+	l := laneAt(t.lanes, d.KeyRange.First)
 	switch {
-	case t == nil || t.inFlight != d:
-		return // the delivery has timed out and was replaced
+	case l.inFlight != d:
+		return // the delivery has timed out, or its lane was divided differently
 	case status.CodeOf(err) == status.TopicNotFound:
 		r.dropped += uint64(len(d.Items))
 		receipt = Receipt{}
 	case err != nil:
-		t.inFlight, t.err = nil, err
-		t.nextAttempt = now + backoff.Policy{Min: minRetryDelay, Max: maxRetryDelay}.Delay(t.attempts)
+		l.fail(err, now)
 		return
 	}
-	t.inFlight, t.attempts, t.err = nil, 0, nil
-	applied := t.queue[:len(d.Items)]
-	for _, q := range applied {
+	r.planOutdated = r.planOutdated || l.stalled
+	l.succeed(func(q *queued) {
 		e := q.entry
 		if e.unapplied--; !q.late {
 			e.unappliedKeys--
@@ -238,9 +206,7 @@ func (r *Relay) Delivered(d *Delivery, receipt Receipt, err error, now time.Dura
 		case e.unapplied == 0:
 			r.work.Finished = append(r.work.Finished, e.Stored)
 		}
-	}
-	clear(applied)
-	t.queue = t.queue[len(applied):]
+	})
 }
 
 // verdict returns the entry that replaces e once the condition of the given effect has been evaluated.

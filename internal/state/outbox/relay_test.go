@@ -126,6 +126,7 @@ func TestFailedDeliveryIsRetriedUntilItSucceeds(t *testing.T) {
 	s := newScript(t)
 	s.commit("a", put("k", "a"))
 	s.expect("stock 1.0")
+	s.now = stallAfter // the relay then wakes only for retries
 	for i := range 100 {
 		s.fail("stock", []status.Code{status.DiskFull, status.LimitReached, status.NoQuorum, status.Internal}[i%4])
 		wake := s.expect()
@@ -155,35 +156,6 @@ func TestDeletedTopicDropsEffectsAndFailsConditions(t *testing.T) {
 	s.expect("events 1.1", "verdict b rejected")
 	if got := s.Status(s.now).Dropped; got != 2 {
 		t.Errorf("Dropped = %d, want 2", got)
-	}
-}
-
-func TestStuckTopicIsReportedAndRejectsNewTransactions(t *testing.T) {
-	s := newScript(t)
-	s.commit("direct", put("k", "a"), appendTo(events, "a"))
-	s.commit("behind", appendTo(events, "b"))
-	s.commit("unrelated", add("k", 1))
-	s.expect("stock 1.0", "sold 3.0")
-	s.succeed("sold")
-	s.fail("stock", status.DiskFull)
-	next := &Entry{Effects: []Effect{put("k", "c")}}
-	if err := s.Admit("early", next, StuckAfter-1); err != nil || len(s.Status(StuckAfter-1).Stuck) > 0 {
-		t.Fatalf("the topic is stuck too early: %v", err)
-	}
-	err := s.Admit("late", next, StuckAfter)
-	if status.CodeOf(err) != status.Overloaded || !strings.Contains(err.Error(), `"stock"`) || !strings.Contains(err.Error(), "disk_full") {
-		t.Errorf("Admit = %v, want overloaded with the topic and the cause", err)
-	}
-	if err := s.Admit("elsewhere", &Entry{Effects: []Effect{add("k", 1)}}, StuckAfter); err != nil {
-		t.Errorf("Admit for a healthy topic = %v", err)
-	}
-	st := s.Status(StuckAfter)
-	if len(st.Stuck) != 1 || st.Entries != 5 || st.Oldest != StuckAfter {
-		t.Fatalf("Status = %+v", st)
-	}
-	if got := st.Stuck[0]; got.Topic != stock || got.For != StuckAfter || status.CodeOf(got.Err) != status.DiskFull ||
-		got.Entries != 2 || !slices.Equal(got.Readers, []string{"behind", "direct"}) {
-		t.Errorf("Stuck = %+v", got)
 	}
 }
 

@@ -8,9 +8,13 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// StuckAfter is how long deliveries to a topic must have failed or gone unanswered for it to count as stuck. It is
-// longer than a failover.
-const StuckAfter = 5 * time.Second
+const (
+	// StuckAfter is how long deliveries to a range must have failed or gone unanswered for it to count as stuck. It is
+	// longer than a failover.
+	StuckAfter = 5 * time.Second
+	// rejectionMemory is how long a reader counts as waiting for a stuck range after a transaction was rejected for it.
+	rejectionMemory = time.Minute
+)
 
 // Status describes the unfinished entries of a Relay.
 type Status struct {
@@ -22,29 +26,40 @@ type Status struct {
 	Dropped uint64
 }
 
-// Stuck describes a topic that does not accept deliveries.
+// Stuck describes a topic with at least one range that does not accept deliveries.
 type Stuck struct {
 	Topic Target
 	For   time.Duration
 	// Err is the latest failure. It is never nil.
 	Err error
-	// Entries counts the outbox entries that wait for the topic, either directly or because they are queued after a
-	// blocked append of another entry. Readers lists the groups and queues of those entries, sorted.
+	// Entries counts the outbox entries that depend on the stuck ranges. Readers lists, sorted, the groups and queues of
+	// those entries, and those whose transactions were recently rejected because they would depend on the ranges too.
 	Entries int
 	Readers []string
 }
 
 var errNoResponse = status.New(status.Timeout, "the topic's leader has not responded")
 
-func (t *target) stuck(now time.Duration) bool {
-	return t.attempts > 0 && now-t.firstAttempt >= StuckAfter
+// stuck reports whether l, which may be nil, has been failing for StuckAfter.
+func (l *lane) stuck(now time.Duration) bool {
+	return l != nil && l.stalled && now-l.firstAttempt >= StuckAfter
 }
 
-func (t *target) failure() error {
-	if t.err == nil {
+func (l *lane) failure() error {
+	if l.err == nil {
 		return errNoResponse
 	}
-	return t.err
+	return l.err
+}
+
+func (l *lane) noteRejection(reader string, now time.Duration) {
+	if l.rejected == nil {
+		l.rejected = map[string]time.Duration{}
+	}
+	if _, known := l.rejected[reader]; !known {
+		maps.DeleteFunc(l.rejected, func(_ string, at time.Duration) bool { return now-at > rejectionMemory })
+	}
+	l.rejected[reader] = now
 }
 
 // Status returns the current state of the relay. It visits all entries.
@@ -54,35 +69,40 @@ func (r *Relay) Status(now time.Duration) Status {
 		s.Oldest = max(s.Oldest, now-e.since)
 	}
 	for _, t := range r.targets {
-		if !t.stuck(now) {
-			continue
+		if stuck, found := r.describeStuck(t, now); found {
+			s.Stuck = append(s.Stuck, stuck)
 		}
-		waiting, readers := r.waitingFor(t), map[string]bool{}
-		for e := range waiting {
-			readers[e.Entry.Reader] = true
-		}
-		s.Stuck = append(s.Stuck, Stuck{
-			Topic: t.topic, For: now - t.firstAttempt, Err: t.failure(), Entries: len(waiting), Readers: slices.Sorted(maps.Keys(readers)),
-		})
 	}
 	return s
 }
 
-// waitingFor returns the entries that a stuck topic blocks: the entries with an effect for that topic, and the entries
-// that are queued for any topic after an append that one of the former cannot deliver yet.
-func (r *Relay) waitingFor(stuck *target) map[*tracked]bool {
-	direct := map[*tracked]bool{}
-	for _, q := range stuck.queue {
-		direct[q.entry] = true
-	}
-	all := maps.Clone(direct)
-	for _, t := range r.targets {
-		blocked := false
-		for _, q := range t.queue {
-			if blocked = blocked || direct[q.entry] && !q.ready(); blocked {
-				all[q.entry] = true
+// describeStuck describes the stuck lanes of a topic, if it has any.
+func (r *Relay) describeStuck(t *target, now time.Duration) (s Stuck, found bool) {
+	waiting, readers := map[*tracked]bool{}, map[string]bool{}
+	for _, l := range t.stalled {
+		if !l.stuck(now) {
+			continue
+		}
+		if now-l.firstAttempt > s.For {
+			s.For, s.Err = now-l.firstAttempt, l.failure()
+		}
+		for i := range l.queue {
+			waiting[l.queue[i].entry] = true
+		}
+		for reader, at := range l.rejected {
+			if now-at <= rejectionMemory {
+				readers[reader] = true
 			}
 		}
 	}
-	return all
+	if len(waiting) == 0 {
+		return Stuck{}, false
+	}
+	for _, e := range r.entries {
+		if waiting[e] || e.waitsFor.stuck(now) && e.waitsFor.target == t {
+			s.Entries, readers[e.Entry.Reader] = s.Entries+1, true
+		}
+	}
+	s.Topic, s.Readers = t.topic, slices.Sorted(maps.Keys(readers))
+	return s, true
 }

@@ -27,6 +27,7 @@ import (
 // duplicate of that request must fail too, but a different transaction may still use the ID.
 //
 // A mark's key starts with the ID of the transaction's first topic, and counts towards that topic's storage quota.
+// recreated.go keeps the ID valid if that topic is deleted and created again.
 
 // minMessageWindow is the shortest time for which a transaction's message ID is remembered. It exceeds the time for
 // which clients retry.
@@ -36,6 +37,8 @@ const minMessageWindow = 2 * time.Minute
 type messageTx struct {
 	*reservation
 	digest uint64
+	// others holds the topics that the transaction writes to, except the first.
+	others []ident.TopicID
 }
 
 // messageInput decodes the outbox entry of a transaction with a message ID. id is the key of the mark that records its
@@ -64,7 +67,12 @@ func (rs *Relays) commitMessage(ctx context.Context, store *statestore.Store, m 
 		if err != nil {
 			return nil, err
 		}
-		running, repeated := relay.trackMessage(id, d.key, d.Digest)
+		if committed, err := relay.committedBeforeRecreation(ctx, id, d); err != nil {
+			return nil, err
+		} else if committed {
+			return &quirev1.CommitResponse{Repeated: true}, nil
+		}
+		running, repeated := relay.trackMessage(id, d)
 		if !repeated {
 			if repeated, err = relay.storeMessage(ctx, id, d); repeated || err != nil {
 				relay.endMessage(id, d.key, err, true)
@@ -98,13 +106,13 @@ func (rs *Relays) draftMessage(ctx context.Context, m *quirev1.CommitRequest) (d
 	return d, slices.Concat(scope, hash[:]), d.Seal(scope, input)
 }
 
-// trackMessage returns the unfinished transaction with the given message ID. If there is none, it registers a new one
-// with the given entry key and digest, and returns found as false.
-func (r *relay) trackMessage(id []byte, key string, digest uint64) (m messageTx, found bool) {
+// trackMessage returns the unfinished transaction with the given message ID. If there is none, it registers d, and
+// returns found as false.
+func (r *relay) trackMessage(id []byte, d *Draft) (m messageTx, found bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if m, found = r.messages[string(id)]; !found {
-		m = messageTx{newReservation(key), digest}
+		m = messageTx{newReservation(d.key), d.Digest, otherTopics(id, &d.entry)}
 		if r.messages[string(id)] = m; r.stopped {
 			m.end(coord.ErrNotCoordinator)
 		}
@@ -122,7 +130,13 @@ func (r *relay) storeMessage(ctx context.Context, id []byte, d *Draft) (repeated
 			return true, ErrConditionFailed
 		}
 	}
-	if err = d.invalid; err == nil {
+	switch {
+	case d.invalid != nil:
+		err = d.invalid
+	case r.b.Deleted(firstTopic(id)):
+		// A retry under the topic's successor may have looked for this transaction before it was registered.
+		err = status.New(status.Unavailable, "the first topic of the transaction was deleted while the request was in progress")
+	default:
 		err = r.admit(d)
 	}
 	if err != nil {
@@ -177,6 +191,8 @@ func (r *relay) finishMessages(finished []outbox.Stored) ([]outbox.Stored, error
 		id, digest, window := messageInput(e.Entry)
 		if marks[i] = (statestore.Mark{Key: id, TTL: window}); e.Entry.Rejected {
 			marks[i].Key = refusalKey(id, digest)
+		} else {
+			marks[i].Topics = r.topicsOfMark(id, e)
 		}
 	}
 	if err := r.store.WriteMarks(marks); err != nil {
@@ -187,19 +203,4 @@ func (r *relay) finishMessages(finished []outbox.Stored) ([]outbox.Stored, error
 		r.endMessage(id, e.Key, outcomeOf(e.Entry), true)
 	}
 	return finished, nil
-}
-
-// SweepMarks deletes the marks of deleted topics. No quota counts them any more, and they could stay for days.
-func (rs *Relays) SweepMarks(store *statestore.Store) error {
-	for after := []byte(nil); ; {
-		keys, next, err := store.ScanKeys(rs.env.Ctx, []byte{statestore.MessageKind}, after)
-		if err != nil {
-			return err
-		}
-		keys = slices.DeleteFunc(keys, func(key []byte) bool { return !rs.b.Deleted(ident.TopicID(key[1:])) })
-		if err := store.Delete(rs.env.Ctx, keys...); err != nil || next == nil {
-			return err
-		}
-		after = next
-	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/state/outbox"
@@ -45,6 +46,9 @@ type relay struct {
 	writing bool
 	// messages holds the unfinished transactions that have a message ID, by the key of their deduplication mark.
 	messages map[string]messageTx
+	// predecessors caches the results of predecessorsInUse. It was last emptied at predecessorsSince.
+	predecessors      map[ident.TopicID][]ident.TopicID
+	predecessorsSince time.Time
 	// collecting batches each session's finished entries for cleanUpDelay, so that they are deleted together.
 	collecting map[*Pending][]outbox.Stored
 	// admitted counts the transactions that admit has accepted. admit rejects all of them until pausedUntil.
@@ -83,7 +87,7 @@ func (r *relay) start() {
 			}
 			// Of several entries with one ID, all but the last have been rejected.
 			id, digest, _ := messageInput(e.Entry)
-			r.messages[string(id)] = messageTx{newReservation(e.Key), digest}
+			r.messages[string(id)] = messageTx{newReservation(e.Key), digest, otherTopics(id, e.Entry)}
 		}
 	})
 }
@@ -184,6 +188,12 @@ func (r *relay) update(f func()) {
 	r.mu.Unlock()
 	if len(work.Deliveries) > 0 {
 		r.env.Go(func() { r.deliver(work.Deliveries) })
+	}
+	for _, t := range work.Locate {
+		r.env.Go(func() {
+			starts := r.b.RangeStarts(t.ID)
+			r.update(func() { r.core.SetRanges(t.ID, starts) })
+		})
 	}
 	for _, v := range work.Verdicts {
 		r.env.Go(func() { r.storeVerdict(v) })

@@ -20,10 +20,10 @@ import (
 type Broker interface {
 	coord.Forwarder
 	Targets
+	MessageScopes
 	BatchWrites(f func())
 	CheckKeyMemory() error
 	KnowsStateStore(name string) bool
-	Deleted(topic ident.TopicID) bool
 	SyncCatalog(ctx context.Context) error
 }
 
@@ -32,7 +32,14 @@ type Targets interface {
 	BindEffects(effects []outbox.Effect) error
 	CheckNewKeys(ctx context.Context, effects []outbox.Effect) error
 	Deliver(d *outbox.Delivery, done func(outbox.Receipt, error))
+	RangeStarts(topic ident.TopicID) []ident.Position
+}
+
+// MessageScopes describes the topics to which message IDs belong.
+type MessageScopes interface {
 	DuplicateWindow(topic string) (ident.TopicID, time.Duration, error)
+	Deleted(topic ident.TopicID) bool
+	Predecessors(topic ident.TopicID) []ident.TopicID
 }
 
 // Config configures Relays.
