@@ -23,12 +23,17 @@ func TestQueueCauses(t *testing.T) {
 	type description = quirev1.DescribeQueueResponse
 	worker := []*quirev1.QueueConsumer{{Name: "w"}}
 	for want, state := range map[string]QueueState{
-		"paused: the queue is paused, with 3":  {&description{Depth: 3, Paused: true}, true},
-		"no_workers: 2 records are waiting":    {&description{Depth: 3, Delayed: 1}, true},
-		"nothing_wrong: 3 records are ready":   {&description{Depth: 3, Consumers: worker}, true},
-		"nothing_wrong: 4 records are ready":   {&description{Depth: 4}, false},
-		"nothing_wrong: 2 records are ready":   {&description{Depth: 3, InFlight: 1}, true},
-		"delayed: 3 records are delayed":       {&description{Depth: 3, Delayed: 3}, true},
+		"paused: the queue is paused, with 3": {&description{Depth: 3, Paused: true}, true},
+		"no_workers: 2 records are waiting":   {&description{Depth: 3, Delayed: 1}, true},
+		"nothing_wrong: 3 records are ready":  {&description{Depth: 3, Consumers: worker}, true},
+		"nothing_wrong: 4 records are ready":  {&description{Depth: 4}, false},
+		"nothing_wrong: 2 records are ready":  {&description{Depth: 3, InFlight: 1}, true},
+		"delayed: 3 records are delayed":      {&description{Depth: 3, Delayed: 3}, true},
+		"no_workers: 1 record is waiting":     {&description{Depth: 5, Counts: &quirev1.QueueCounts{Ready: 1, Blocked: 4}}, true},
+		"no_workers: about 5 records are":     {&description{Depth: 5, Counts: &quirev1.QueueCounts{Ready: 5, Estimated: true}}, true},
+		"delayed: no record is ready: 1 waiting for a retry, 0 delayed, 4 blocked": {
+			&description{Depth: 5, Delayed: 1, Counts: &quirev1.QueueCounts{Retrying: 1, Blocked: 4}}, true,
+		},
 		"at_end: no records are pending, and ": {&description{Dead: 1}, true},
 	} {
 		r, err := Queue(t.Context(), "t", "q", facts{}, func() (QueueState, error) { return state, nil })

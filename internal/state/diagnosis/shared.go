@@ -116,7 +116,7 @@ func Queue(ctx context.Context, topic, queue string, src Source, describe func()
 
 // queueResult returns the first cause that explains why the queue delivers nothing.
 func queueResult(reader readerName, q QueueState) (r Result) {
-	ready := q.Depth - min(q.InFlight+q.Delayed, q.Depth)
+	due := q.Depth - min(q.InFlight+q.Delayed, q.Depth)
 	switch {
 	case q.Stuck != nil:
 		return stuckResult("jobs", q.Stuck)
@@ -146,11 +146,10 @@ func queueResult(reader readerName, q QueueState) (r Result) {
 		if q.LongestLease != nil {
 			r.Do = "wait for the workers, which extend their leases while their handlers run; if a handler can hang, " + setJobTimeout
 		}
-	case ready == 0:
-		r.Cause, r.What = Delayed, fmt.Sprintf("%s delayed and %d are claimed by consumers", recordsAre(q.Delayed), q.InFlight)
-		r.Do = "wait for the delays to expire"
+	case due == 0 || q.Counts.GetReady() == 0 && q.Counts.GetRetrying() > 0:
+		r = delayedResult(reader, q)
 	case q.ListsConsumers && len(q.Consumers) == 0 && q.InFlight == 0:
-		r.Cause, r.What = NoWorkers, fmt.Sprintf("%s waiting, and no worker has asked for any recently", recordsAre(ready))
+		r.Cause, r.What = NoWorkers, fmt.Sprintf("%s waiting, and no worker has asked for any recently", readyRecordsAre(q, due))
 		r.Do = "start a worker, or check that the workers use this topic and queue; a running worker also stops asking when all " +
 			"its handlers hang: restart it, and " + setJobTimeout + "; " + reader.command("describe") + " shows the backlog"
 	case q.Full:
@@ -162,10 +161,37 @@ func queueResult(reader readerName, q QueueState) (r Result) {
 		r.What = recordsAre(q.InFlight) + " claimed, and with order=key a claimed record blocks later records with its key"
 		r.Do = checkWorkers(reader) + "; records with other keys can still be claimed"
 	default:
-		r.Cause, r.What = NothingWrong, recordsAre(ready)+" ready to be claimed"
-		r.Do = "check that the workers are running, or add more"
+		r.Cause, r.What = NothingWrong, readyRecordsAre(q, due)+" ready to be claimed"
+		r.Do = "check that the workers are running, and start them or add more"
 	}
 	return r
+}
+
+// delayedResult returns the diagnosis of a queue whose unclaimed records all wait for a time, or for one that does.
+func delayedResult(reader readerName, q QueueState) Result {
+	r := Result{Cause: Delayed, Do: "wait for the delays to expire"}
+	c := q.Counts
+	if c.GetRetrying() == 0 {
+		r.What = fmt.Sprintf("%s delayed and %d are claimed by consumers", recordsAre(q.Delayed), q.InFlight)
+		return r
+	}
+	r.What = fmt.Sprintf("no record is ready: %d waiting for a retry, %d delayed, %d blocked behind their key and %d claimed by consumers",
+		c.Retrying, c.Delayed, c.Blocked, q.InFlight)
+	r.Do += "; " + reader.command("peek") + " with --state delayed lists the jobs, and `quire queue job run` retries one now"
+	return r
+}
+
+// readyRecordsAre is like recordsAre for the ready records. due also covers blocked ones, and stands in if the broker is too old
+// to tell them apart.
+func readyRecordsAre(q QueueState, due uint64) string {
+	switch c := q.Counts; {
+	case c.GetReady() == 0:
+		return recordsAre(due)
+	case c.Estimated:
+		return "about " + recordsAre(c.Ready)
+	default:
+		return recordsAre(c.Ready)
+	}
 }
 
 // checkWorkers returns the remedy for a queue that waits for claimed records.
