@@ -193,7 +193,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has an unacknowledged record that is {{ $value | humanizeDuration }} old"
+          summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has an unfinished job that has been due for {{ $value | humanizeDuration }}"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quirequeueisstalled
       - alert: QuireTransactionsAreStuck
         expr: quire_transaction_oldest_seconds > 60
@@ -210,7 +210,10 @@ groups:
           summary: "Group {{ $labels.group }} of {{ $labels.topic }} is falling behind"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quiregroupfallsbehind
       - alert: QuireQueueFallsBehind
-        expr: quire_queue_unsettled_records > 10000 and delta(quire_queue_unsettled_records[15m]) > 0 unless quire_queue_paused == 1
+        expr: >-
+          quire_queue_ready_records + quire_queue_blocked_records > 10000
+          and delta(quire_queue_ready_records[15m]) + delta(quire_queue_blocked_records[15m]) > 0
+          unless quire_queue_paused == 1
         for: 15m
         labels: {severity: warning}
         annotations:

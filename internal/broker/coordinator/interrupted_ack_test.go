@@ -54,7 +54,7 @@ func interruptAck(t *testing.T, fs vfs.FS, cfg coordinator.Config) *session {
 	d.create("t")
 	d.later("t", "job", time.Hour)
 	d.want(d.claim(1, 0))
-	eventually(t, "the job in the schedule", func() bool { return d.describe().Delayed == 1 })
+	eventually(t, "the job in the schedule", func() bool { return d.delayedAtRest() == 1 })
 	b.skew.Store((2 * time.Hour).Microseconds())
 	m := &quirev1.SettleRequest{Topic: "t", Queue: "q", Verdict: ack}
 	m.Receipts = append(m.Receipts, d.await(1)[0].Receipt)

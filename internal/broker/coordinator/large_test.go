@@ -126,7 +126,7 @@ func TestLargestRecordsCanBeDeadLetteredAndDelayed(t *testing.T) {
 		eventually(t, "two dead letters", func() bool { dead = d.dead(); return len(dead) == 2 })
 		d.later("t", value, 20*time.Minute)
 		d.want(d.claim(1, 0))
-		eventually(t, "one in the schedule", func() bool { return d.describe().Delayed == 1 })
+		eventually(t, "one in the schedule", func() bool { return d.delayedAtRest() == 1 })
 		d.close()
 		d = openAt(t, fs, 25*time.Minute)
 		late := d.await(1)

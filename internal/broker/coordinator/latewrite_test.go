@@ -22,7 +22,7 @@ func TestLateCopyDoesNotReviveDelayedJob(t *testing.T) {
 		d.later("t", job, time.Hour)
 		d.want(d.claim(1, 0))
 		applyLateCopy := <-b.held
-		eventually(t, "the job in the schedule", func() bool { return d.describe().Delayed == 1 })
+		eventually(t, "the job in the schedule", func() bool { return d.delayedAtRest() == 1 })
 		b.skew.Store(int64(2 * time.Hour))
 		claimed := d.await(1)
 		d.want(claimed, job+"/1")

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -11,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
+	"github.com/quirelog/quire/internal/broker/logreader"
 	brokermetrics "github.com/quirelog/quire/internal/broker/metrics"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -33,6 +35,8 @@ type backlogSource struct {
 	// These maps hold the descriptors of Prometheus metrics with one variant for consumer groups and one for queues.
 	backlog, age, paused, missed, retention map[directory.Kind]*prometheus.Desc
 	dead, unmeasured                        *prometheus.Desc
+	// These describe the fields of a queue's counts.
+	ready, leased, delayed, retrying, blocked, estimated *prometheus.Desc
 }
 
 func newBacklogCollector(c *Coordinator) prometheus.Collector {
@@ -52,7 +56,7 @@ func newBacklogCollector(c *Coordinator) prometheus.Collector {
 			directory.Group: desc("quire_group_oldest_record_age_seconds",
 				"Age of the oldest record that the consumer group has not yet committed, in seconds, or 0 if there is none.", "topic", "group"),
 			directory.Queue: desc("quire_queue_oldest_record_age_seconds",
-				"Age of the queue's oldest unacknowledged record, in seconds, or 0 if there is none. Records scheduled for later are excluded.",
+				"Time since the queue's longest-waiting ready or leased record was due, in seconds, or 0 if there is none.",
 				"topic", "queue"),
 		},
 		paused: map[directory.Kind]*prometheus.Desc{
@@ -73,6 +77,13 @@ func newBacklogCollector(c *Coordinator) prometheus.Collector {
 			directory.Queue: desc("quire_queue_retention_used_ratio",
 				"Fraction of the topic's retention that the queue's backlog has used. At 1, its jobs may be deleted.", "topic", "queue"),
 		},
+		ready:    desc("quire_queue_ready_records", "Number of records in the queue that are due and wait for a consumer.", "topic", "queue"),
+		leased:   desc("quire_queue_leased_records", "Number of records in the queue that are leased to consumers.", "topic", "queue"),
+		delayed:  desc("quire_queue_delayed_records", "Number of records in the queue that are not yet due, and have not failed.", "topic", "queue"),
+		retrying: desc("quire_queue_retrying_records", "Number of records in the queue that have failed and wait for a retry.", "topic", "queue"),
+		blocked:  desc("quire_queue_blocked_records", "Number of records in the queue that wait for an earlier record of their key.", "topic", "queue"),
+		estimated: desc("quire_queue_counts_estimated",
+			"1 if the queue's age or its numbers of ready, leased, delayed, retrying and blocked records are estimates, otherwise 0.", "topic", "queue"),
 		dead: desc("quire_queue_dead_letters", "Number of dead letters in the queue.", "topic", "queue"),
 		unmeasured: desc("quire_readers_unmeasured",
 			"Number of groups and queues without metrics because this broker has more than 1,000 of either."),
@@ -87,6 +98,7 @@ func newBacklogCollector(c *Coordinator) prometheus.Collector {
 type storedReader struct {
 	kind directory.Kind
 	name string
+	key  []byte
 	backlog.Position
 }
 
@@ -132,7 +144,7 @@ func (b *backlogSource) scan(ctx context.Context, k directory.Kind, byTopic map[
 			loadErr = err
 			return ctx.Err()
 		}
-		r.kind, r.name = k, string(key[directory.PrefixSize:])
+		r.kind, r.name, r.key = k, string(key[directory.PrefixSize:]), slices.Clone(key)
 		id := ident.TopicID(key[1:directory.PrefixSize])
 		byTopic[id] = append(byTopic[id], r)
 		return nil
@@ -160,11 +172,7 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 	var corrupt error
 	for i := range list {
 		r := &list[i]
-		paused := 0.0
-		if r.Paused {
-			paused = 1
-		}
-		s.Add(b.paused[r.kind], paused, topic, r.name)
+		s.Add(b.paused[r.kind], gaugeOf(r.Paused), topic, r.name)
 		s.Add(b.missed[r.kind], float64(r.Missed), topic, r.name, cause)
 		if r.kind == directory.Queue {
 			s.Add(b.dead, float64(r.Dead), topic, r.name)
@@ -175,11 +183,14 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 		}
 		// Corrupt data invalidates the count only if it comes from reading the records.
 		if err == nil || !r.NeedsScan {
-			s.Add(b.backlog[r.kind], float64(lag.Records+r.Open), topic, r.name)
+			s.Add(b.backlog[r.kind], float64(r.Unfinished(lag)), topic, r.name)
 		}
 		if err != nil {
 			corrupt = err
 			continue
+		}
+		if r.kind == directory.Queue {
+			lag.Oldest = b.measureJobs(ctx, topic, r, lag, s)
 		}
 		age := time.Duration(0)
 		if lag.Oldest > 0 {
@@ -190,4 +201,23 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 		s.Add(b.retention[r.kind], used, topic, r.name)
 	}
 	return corrupt
+}
+
+// measureJobs adds a queue's counts to s, and returns the time from which its age counts.
+func (b *backlogSource) measureJobs(ctx context.Context, topic string, r *storedReader, unread logreader.Lag, s *brokermetrics.Sample) ident.Timestamp {
+	c := b.c.queues.CountJobs(ctx, r.key, topic, &r.Position, unread)
+	s.Add(b.ready, float64(c.Ready), topic, r.name)
+	s.Add(b.leased, float64(c.Leased), topic, r.name)
+	s.Add(b.delayed, float64(c.Delayed), topic, r.name)
+	s.Add(b.retrying, float64(c.Retrying), topic, r.name)
+	s.Add(b.blocked, float64(c.Blocked), topic, r.name)
+	s.Add(b.estimated, gaugeOf(c.Estimated), topic, r.name)
+	return c.Since
+}
+
+func gaugeOf(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
 }

@@ -404,7 +404,7 @@ func TestQueueIsDeletedWithTopic(t *testing.T) {
 		records := d.claim(10, 0)
 		d.settle(quirev1.SettleRequest_VERDICT_REJECT, records[0])
 		d.settle(ack, records[1])
-		eventually(t, "a dead letter and one in the schedule", func() bool { return len(d.dead()) == 1 && d.describe().Delayed == 1 })
+		eventually(t, "a dead letter and one in the schedule", func() bool { return len(d.dead()) == 1 && d.delayedAtRest() == 1 })
 		if err := d.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
@@ -473,7 +473,7 @@ func TestScheduleSurvivesRestart(t *testing.T) {
 		d.later("t", "late", 20*time.Minute)
 		d.later("t", "later", 30*time.Minute)
 		d.want(d.claim(10, 0))
-		eventually(t, "two records in the schedule", func() bool { return d.describe().Delayed == 2 })
+		eventually(t, "two records in the schedule", func() bool { return d.delayedAtRest() == 2 })
 		d.close()
 		d = openAt(t, fs, 25*time.Minute)
 		first := d.await(10)

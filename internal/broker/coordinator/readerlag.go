@@ -11,6 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
+	"github.com/quirelog/quire/internal/broker/coordinator/queues"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -173,6 +174,10 @@ func (c *Coordinator) measureReader(ctx context.Context, r listedReader, state [
 	lag, err := c.backlog.Lag(ctx, r.Topic, &stored, behind[0])
 	r.Missed = stored.Missed
 	_, r.Retention = c.backlog.RetentionUse(r.Topic, stored.OldestInLog)
-	r.Lag = &quirev1.Lag{Records: lag.Records + stored.Open, OldestUs: int64(lag.Oldest), Estimated: lag.Estimated}
+	r.Lag = &quirev1.Lag{Records: stored.Unfinished(lag), OldestUs: int64(lag.Oldest), Estimated: lag.Estimated}
+	if r.IsQueue && err == nil {
+		counts := c.queues.CountJobs(ctx, r.key, r.Topic, &stored, lag)
+		r.Counts, r.Lag.OldestUs = queues.CountsMessage(counts), int64(counts.Since)
+	}
 	return err
 }

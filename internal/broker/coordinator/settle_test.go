@@ -67,7 +67,7 @@ func TestRetriedAckDeletesScheduledRecord(t *testing.T) {
 		d.create("t")
 		d.later("t", "late", 20*time.Minute)
 		d.want(d.claim(1, 0))
-		eventually(t, "a record in the schedule", func() bool { return d.describe().Delayed == 1 })
+		eventually(t, "a record in the schedule", func() bool { return d.delayedAtRest() == 1 })
 		d.close()
 		d = openAt(t, fs, 25*time.Minute)
 		late := d.await(1)

@@ -23,7 +23,7 @@ func scheduled(t *testing.T, n int) (d *session, keys [][]byte) {
 		d.later("t", fmt.Sprint("late", i), 20*time.Minute+time.Duration(i)*time.Second)
 	}
 	d.want(d.claim(1, 0))
-	eventually(t, "all are in the schedule", func() bool { return d.describe().Delayed == uint64(n) })
+	eventually(t, "all are in the schedule", func() bool { return d.delayedAtRest() == uint64(n) })
 	d.close()
 	d = openAt(t, fs, 25*time.Minute)
 	schedule, err := d.StateStore(t.Context(), "_quire.delayed")

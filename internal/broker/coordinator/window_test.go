@@ -68,7 +68,7 @@ func TestDueRecordsAndFetchShareWindow(t *testing.T) {
 		d.create("t")
 		d.delayed(rq.Window + 20)
 		d.want(d.claim(1, 0))
-		eventually(t, "all are in the schedule", func() bool { return d.describe().Delayed == rq.Window+20 })
+		eventually(t, "all are in the schedule", func() bool { return d.delayedAtRest() == rq.Window+20 })
 		d.close()
 
 		slow := &slowFetch{begun: make(chan struct{}), on: make(chan struct{})}
@@ -77,7 +77,7 @@ func TestDueRecordsAndFetchShareWindow(t *testing.T) {
 			return slow
 		})
 		d.await(1)
-		eventually(t, "the window is full", func() bool { return d.describe().Delayed < 1000 })
+		eventually(t, "the window is full", func() bool { return d.delayedAtRest() < 1000 })
 		d.produce("t", "a1", "a2", "a3")
 		close(slow.on)
 		for delivered := false; !delivered; { // due records may follow a3 in its claim

@@ -52,6 +52,9 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 			continue
 		}
 		if s.records > 0 || s.gap != nil || !s.atEnd || expired == nil {
+			if req.Unmetered {
+				return s.delivery(), nil
+			}
 			l.metrics.Fetch.Observe(time.Since(began).Seconds())
 			return l.delivery(&s), nil
 		}

@@ -67,6 +67,8 @@ type FetchRequest struct {
 	// Skipped is set if the start cursor has moved past records of other group members since the client last
 	// received a cursor. The long poll then ends early, so that the client can commit that progress.
 	Skipped bool
+	// Unmetered keeps the fetch out of the metrics, because it only measures the topic.
+	Unmetered bool
 }
 
 // MaxWait is the maximum duration of a long poll.

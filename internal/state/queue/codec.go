@@ -254,7 +254,10 @@ func (d *decoder) readEntry(maxRun uint64) {
 		r.due = ident.Timestamp(in.Uvarint())
 	}
 	if bits&isDelayed != 0 {
-		r.until = time.Duration(max(ident.Timestamp(in.Uvarint())-d.day, 0)) * time.Microsecond
+		left := time.Duration(ident.Timestamp(in.Uvarint())-d.day) * time.Microsecond
+		if r.until = max(left, 0); r.until == 0 {
+			r.markDue(d.now + left)
+		}
 	}
 	switch {
 	case bits&isDying != 0:

@@ -198,9 +198,10 @@ func (s *State) markDead(r *record, reason string) {
 func (s *State) Expire(now time.Duration) {
 	for len(s.timed) > 0 && s.timed[0].until <= now {
 		r := s.timed[0]
-		was := r.phase
+		was, until := r.phase, r.until
 		s.stopTimer(r)
 		if was == delayed {
+			r.markDue(until)
 			s.makeAvailable(r)
 			continue
 		}

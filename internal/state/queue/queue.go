@@ -115,6 +115,8 @@ type record struct {
 	until time.Duration // expiry of the lease or delay, or 0
 	// due is the delivery time of a record that is parking, or that was read from a key of its own.
 	due ident.Timestamp
+	// dueAt is when a delay in memory last ended or the record was redriven, or 0. Its age counts from then.
+	dueAt time.Duration
 	// releasedAt is when a consumer last released the record, or 0. Leases granted until then have ended.
 	releasedAt time.Duration
 	// leasedAt is when the current lease began. It is valid only once the lease has extensions.
@@ -379,7 +381,11 @@ func (s *State) IngestDue(now time.Duration, due []FetchedRecord) {
 	for i := range due {
 		if s.records[due[i].Place] == nil {
 			s.checkpoints = nil // undoing an earlier read would now lose this record
-			s.add(&record{place: due[i].Place, key: due[i].Key, due: due[i].Due}, now, 0)
+			r := &record{place: due[i].Place, key: due[i].Key, due: due[i].Due}
+			if IsRedriven(r.due) {
+				r.markDue(now)
+			}
+			s.add(r, now, 0)
 			s.Scheduled -= min(s.Scheduled, 1)
 		}
 	}

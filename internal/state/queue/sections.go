@@ -32,6 +32,7 @@ func sections() []section {
 	return []section{
 		{tag: 1, append: appendSchedule, load: loadSchedule},
 		{tag: 4, append: appendOverrides, load: loadOverrides},
+		{tag: 6, append: appendDueTimes, load: loadDueTimes},
 	}
 }
 

@@ -79,6 +79,10 @@ var ruleCases = []ruleCase{
 	}, "QuireHasNoBackup QuireIsOpen QuireReaderIsPaused"},
 	{"stopped readers", 20, stoppedReaders("0"), "QuireGroupIsStalled QuireQueueIsStalled QuireGroupFallsBehind QuireQueueFallsBehind"},
 	{"paused readers", 20, stoppedReaders("1"), ""},
+	{"jobs for next week", 40, queueJobs("delayed", "20000+100", "0"), ""},
+	{"many retries", 40, queueJobs("retrying", "20000+100", "0"), ""},
+	{"overdue jobs", 12, queueJobs("ready", "5", "0+60"), "QuireQueueIsStalled"},
+	{"growing backlog of one key", 20, queueJobs("blocked", "20000+100", "1"), "QuireQueueFallsBehind"},
 	{"stuck transaction", 2, map[string]string{`quire_transaction_oldest_seconds{}`: "90+60"}, "QuireTransactionsAreStuck"},
 	{"backlog within retention", 3, map[string]string{
 		`quire_queue_retention_used_ratio{queue="q"}`: "0.7", `quire_queue_missed_records{queue="q",cause="retention"}`: "0",
@@ -104,9 +108,21 @@ var ruleCases = []ruleCase{
 func stoppedReaders(paused string) map[string]string {
 	return map[string]string{
 		`quire_group_paused{group="g"}`: paused, `quire_group_lag_records{group="g"}`: "20000+1",
-		`quire_queue_paused{queue="q"}`: paused, `quire_queue_unsettled_records{queue="q"}`: "20000+1",
+		`quire_queue_paused{queue="q"}`: paused, `quire_queue_ready_records{queue="q"}`: "20000+1", `quire_queue_blocked_records{queue="q"}`: "0",
 		`quire_group_oldest_record_age_seconds{group="g"}`: "0+60", `quire_queue_oldest_record_age_seconds{queue="q"}`: "0+60",
 	}
+}
+
+// queueJobs returns the series of a queue whose jobs are all of one kind.
+func queueJobs(kind, count, age string) map[string]string {
+	series := map[string]string{`quire_queue_oldest_record_age_seconds{queue="q"}`: age}
+	for name, values := range map[string]string{"unsettled": count, "ready": "0", "blocked": "0", "delayed": "0", "retrying": "0"} {
+		if name == kind {
+			values = count
+		}
+		series["quire_queue_"+name+`_records{queue="q"}`] = values
+	}
+	return series
 }
 
 // promtoolTest returns the case in the format of `promtool test rules`. Series come from instance "a" by default.

@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
 // Broker reads a topic's log and its retention.
@@ -22,10 +23,13 @@ type Broker interface {
 }
 
 // Meter measures backlogs. It is safe for concurrent use.
-type Meter struct{ b Broker }
+type Meter struct {
+	b     Broker
+	scans scanCache
+}
 
 // NewMeter returns a Meter that reads through b.
-func NewMeter(b Broker) *Meter { return &Meter{b} }
+func NewMeter(b Broker) *Meter { return &Meter{b: b, scans: scanCache{scans: map[scanID]*scan{}}} }
 
 // Position is the stored position of one group or queue.
 type Position struct {
@@ -43,14 +47,21 @@ type Position struct {
 	// NeedsScan is set if the records after the cursor must be read to be counted.
 	NeedsScan bool
 	// FirstOpen holds, for each shard of the queue, the log location of its oldest unacknowledged record.
-	// FirstDue is the earliest delivery time among those oldest records that were delayed, or 0 if none was.
 	FirstOpen []keyindex.Place
-	FirstDue  ident.Timestamp
+	// Shards holds the census of each shard. Generation is the queue's, and StoredAt is when its first shard was stored.
+	Shards     []rq.Census
+	Generation uint64
+	StoredAt   ident.Timestamp
 }
 
-// Lag returns the number of records after the cursor of a group or queue, and the time since which its
-// oldest unread or unacknowledged record has been waiting. The caller passes an estimate of that number,
-// computed from offsets alone.
+// Unfinished returns the number of records that the reader has yet to finish, given the result of Lag.
+func (r *Position) Unfinished(unread logreader.Lag) uint64 {
+	all := r.Open + unread.Records
+	return all - min(rq.UnreadCanceled(r.Shards), all)
+}
+
+// Lag returns the number of records after the cursor of a group or queue, and the append time of the oldest of them. The
+// caller passes an estimate of that number, computed from offsets alone.
 func (m *Meter) Lag(ctx context.Context, topic string, r *Position, behind uint64) (lag logreader.Lag, err error) {
 	switch {
 	case r.NeedsScan:
@@ -59,12 +70,12 @@ func (m *Meter) Lag(ctx context.Context, topic string, r *Position, behind uint6
 		lag, err = m.b.Lag(ctx, topic, r.At)
 		lag.Records = behind
 	}
+	r.OldestInLog = lag.Oldest
 	for i := 0; err == nil && i < len(r.FirstOpen); i++ {
 		var appended ident.Timestamp
 		appended, err = m.b.AppendTime(ctx, topic, r.FirstOpen[i])
-		lag.Oldest = Earlier(lag.Oldest, appended)
+		r.OldestInLog = Earlier(r.OldestInLog, appended)
 	}
-	r.OldestInLog, lag.Oldest = lag.Oldest, Earlier(lag.Oldest, r.FirstDue)
 	return lag, err
 }
 

@@ -1,6 +1,8 @@
 package queues
 
 import (
+	"context"
+
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -40,4 +42,21 @@ func (j *moveJob) takePostponed() (places []keyindex.Place) {
 		places, j.postponed = j.postponed, nil
 	}
 	return places
+}
+
+// oldestForOlderShard returns the append time of this shard's oldest open record, or 0. The first shard of an older
+// release derives the queue's age from it.
+func (ds *describer) oldestForOlderShard(ctx context.Context) int64 {
+	q := ds.q
+	if q.b.Level().Has(feature.Schedule) {
+		return 0
+	}
+	q.mu.Lock()
+	oldest := q.state.Oldest()
+	q.mu.Unlock()
+	if len(oldest) == 0 {
+		return 0
+	}
+	appended, _ := q.b.AppendTime(ctx, q.topic, oldest[0]) // an unreadable record only hides its age
+	return int64(appended)
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/txn"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -18,7 +17,7 @@ import (
 )
 
 // describer reports a queue's settings, counts and ages. describeOpen fills in one shard's numbers, and addPart sums them.
-// Service.Position derives the numbers for metrics from the stored state.
+// jobCounter divides the jobs by what they wait for. Service.Position derives the numbers for metrics from the stored state.
 type describer struct {
 	q                  *instance
 	shards             *shardSet
@@ -42,9 +41,42 @@ func (ds *describer) describe(ctx context.Context) (*quirev1.DescribeQueueRespon
 	}
 	lag, err := count(ctx, q.topic, unread.From)
 	out.Depth, out.Dead = out.Depth+lag.Records, rq.DeadTotal(out.Dead)
-	out.OldestUs = backlog.Earlier(out.OldestUs, int64(lag.Oldest))
 	ds.addRetentionRisk(out, lag.Oldest)
-	return out, err
+	if err != nil {
+		return nil, err
+	}
+	jobs, err := ds.counter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out.Depth -= min(rq.UnreadCanceled(jobs.shards), out.Depth)
+	c := withLeases(jobs.count(ctx, lag), out.InFlight)
+	out.Counts, out.OldestUs = CountsMessage(c), int64(c.Since)
+	out.Delayed = min(c.Delayed+c.Retrying, out.Depth-min(out.InFlight, out.Depth))
+	return out, nil
+}
+
+// counter returns the counter of the queue's jobs. For a sharded queue it uses the stored states, because the unread records
+// can be classified only with the keys of all shards.
+func (ds *describer) counter(ctx context.Context) (*jobCounter, error) {
+	q := ds.q
+	jc := &jobCounter{svc: q.svc, key: q.key, topic: q.topic, generation: q.keys.generation}
+	if q.state.IsSharded() {
+		stored, err := q.svc.dir.ReadResident(ctx, q.key, 0)
+		if err != nil {
+			return nil, err
+		} else if stored == nil {
+			return nil, coord.ErrDeleted
+		}
+		p, err := q.svc.Position(ctx, q.key, stored)
+		jc.shards = p.Shards
+		return jc, err
+	}
+	removed := q.b.Removals(q.topic)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	jc.shards = []rq.Census{rq.TakeCensus(q.state, q.now(), q.b.Now(), ds.missed.unnoticed(removed).open)}
+	return jc, nil
 }
 
 // describeParts returns the statistics of a queue's unacknowledged records, summed over all its shards, and the
@@ -70,6 +102,7 @@ func (ds *describer) describeParts(ctx context.Context) (*quirev1.DescribeQueueR
 func (ds *describer) describeShard(ctx context.Context, out *peerpb.QueuePartResponse) error {
 	d, unread, err := ds.describeOpen(ctx)
 	if err == nil {
+		d.OldestUs = ds.oldestForOlderShard(ctx)
 		out.Cursor = unread.From.Encode()
 		out.Description, err = d.MarshalVT()
 	}
@@ -97,7 +130,6 @@ func (ds *describer) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRe
 	if l, ok := s.LongestLease(q.now()); ok {
 		out.LongestLease = &quirev1.ExtendedLease{Consumer: l.Consumer, HeldMs: uint64(l.Held.Milliseconds()), Extensions: l.Extensions}
 	}
-	oldest := s.Oldest()
 	q.mu.Unlock()
 	if err := q.own.ConfirmOwnership(ctx); err != nil {
 		return nil, unread, err
@@ -109,23 +141,7 @@ func (ds *describer) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRe
 	if name := q.b.NodeName(); name != "" && q.b.Level().Has(feature.ShardedQueues) {
 		out.Brokers = []string{name}
 	}
-	for _, p := range oldest {
-		out.OldestUs = ds.appendTime(ctx, p)
-	}
 	return out, unread, nil
-}
-
-// appendTime returns the append time of an open record, or 0 if it cannot be read, which only hides its age.
-func (ds *describer) appendTime(ctx context.Context, p keyindex.Place) int64 {
-	if ds.q.b.SourceOf(ds.q.topic, p).Bucket {
-		appended, _ := ds.q.b.AppendTime(ctx, ds.q.topic, p)
-		return int64(appended)
-	}
-	records, err := ds.payloads.read(ctx, []keyindex.Place{p}, 0)
-	if err != nil {
-		return 0
-	}
-	return records[0].GetAppendTimeUs()
 }
 
 // describeHeld reports the records that cannot be dead-lettered or copied to the schedule for lack of space.
@@ -183,12 +199,11 @@ func addPart(sum *quirev1.DescribeQueueResponse, at cursors.Cursor, part *peerpb
 	}
 	sum.Depth += d.Depth
 	sum.InFlight += d.InFlight
-	sum.Delayed += d.Delayed
 	sum.Missed += d.Missed
 	sum.Dead += d.Dead
 	sum.Rates = addRates(sum.Rates, d.Rates)
 	sum.OverQuota, sum.QuotaError = sum.OverQuota+d.OverQuota, cmp.Or(sum.QuotaError, d.QuotaError)
-	sum.Full, sum.OldestUs = sum.Full || d.Full, backlog.Earlier(sum.OldestUs, d.OldestUs)
+	sum.Full = sum.Full || d.Full
 	if sum.Stuck == nil || d.Stuck.GetWaitedMs() > sum.Stuck.WaitedMs {
 		sum.Stuck = d.Stuck
 	}

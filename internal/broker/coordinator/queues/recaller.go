@@ -124,6 +124,9 @@ func (rc *recaller) pull(ctx context.Context, p keyindex.Place, f func()) error 
 				return err
 			}
 			if searched = m.Runs(); len(items) > 0 {
+				for i := range items {
+					items[i].Due = min(items[i].Due, q.b.Now()) // their age counts from now
+				}
 				rc.open(items, decodeInline(items), edit)
 			}
 		}

@@ -54,6 +54,7 @@ func (svc *Service) Position(ctx context.Context, key, state []byte) (r backlog.
 		unread := q.Unread()
 		if i == 0 {
 			r.At, r.NeedsScan, r.Paused = unread.From, unread.NeedsScan, q.Paused
+			r.Generation, r.StoredAt = q.Generation, q.StoredAt
 		} else {
 			r.At, r.NeedsScan = r.At.With(unread.From), true
 		}
@@ -62,11 +63,10 @@ func (svc *Service) Position(ctx context.Context, key, state []byte) (r backlog.
 		r.Open, r.Dead = r.Open+unread.Skipped+uint64(q.Open())-given+q.Schedule.Len(), r.Dead+q.Dead+given
 		lost := unnoticedBy(q, removed)
 		r.Open, r.Missed = r.Open-uint64(len(lost.open)), r.Missed+q.Missed+lost.count()
+		day := max(svc.b.Now(), q.StoredAt) // the clock of an inspected state starts when it was stored
+		r.Shards = append(r.Shards, rq.TakeCensus(q, day.Sub(q.StoredAt), day, lost.open))
 		if uint64(q.Open()) == given {
 			continue
-		}
-		if due := q.Due(q.Oldest()[0]); !rq.IsRedriven(due) {
-			r.FirstDue = backlog.Earlier(r.FirstDue, due)
 		}
 		if places := q.LogLocations(); len(places) > 0 {
 			r.FirstOpen = append(r.FirstOpen, places[0])

@@ -100,6 +100,9 @@ func (t *Table) Send(ctx context.Context, to *Target, typ wire.Type, m wire.Mess
 
 // Serve handles a request for which this broker is the coordinator.
 func (t *Table) Serve(ctx context.Context, to *Target, m wire.Message) (wire.Message, error) {
+	if part, ok := m.(*peerpb.QueuePartRequest); ok && part.Kind == peerpb.QueuePartRequest_KIND_COUNT_LEASES {
+		return t.countLeases(to), nil
+	}
 	s, err := t.Open(ctx, to)
 	if err != nil {
 		return t.serveUnloaded(ctx, to, m, err)
@@ -123,6 +126,21 @@ func (t *Table) Serve(ctx context.Context, to *Target, m wire.Message) (wire.Mes
 		return nil, err
 	}
 	return s.handler.Serve(ctx, m)
+}
+
+// LeaseHolder is a Handler that holds leases which its stored state does not show.
+type LeaseHolder interface {
+	// Leases returns their number. It is called without the session's lock.
+	Leases() int
+}
+
+// countLeases neither loads a session nor counts as its use, or monitoring would keep every queue in memory.
+func (t *Table) countLeases(to *Target) *peerpb.QueuePartResponse {
+	out := &peerpb.QueuePartResponse{}
+	if h, ok := t.Loaded(to).(LeaseHolder); ok {
+		out.Leases = uint64(h.Leases())
+	}
+	return out
 }
 
 // serveUnloaded handles a request for a group or queue that failed to load with the given error. A corrupt one can

@@ -1,0 +1,184 @@
+package queue
+
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/schedule"
+)
+
+// maxUndated limits Census.Undated, and so the records that are read to find a queue's age.
+const maxUndated = 32
+
+// Counts divides unacknowledged records by what they wait for. A record that is about to be dead-lettered is in none.
+type Counts struct {
+	Ready, Leased, Delayed, Retrying, Blocked uint64
+	// Since is when the longest-waiting ready or leased record was due, or 0. A blocked record has no age: either the first
+	// record of its key is older, or that one waits for a retry, which more workers would not change.
+	Since ident.Timestamp
+	// Estimated is set if a count or Since is not exact.
+	Estimated bool
+}
+
+// Add adds the counts of other records.
+func (c *Counts) Add(other Counts) {
+	c.Ready, c.Leased, c.Blocked = c.Ready+other.Ready, c.Leased+other.Leased, c.Blocked+other.Blocked
+	c.Delayed, c.Retrying = c.Delayed+other.Delayed, c.Retrying+other.Retrying
+	c.Estimated = c.Estimated || other.Estimated
+	c.NoteDue(other.Since)
+}
+
+// NoteDue lowers Since to the time at which a ready or leased record was due. It ignores 0.
+func (c *Counts) NoteDue(at ident.Timestamp) {
+	if at != 0 && (c.Since == 0 || at < c.Since) {
+		c.Since = at
+	}
+}
+
+// Census is a snapshot of one shard for counting its jobs. Counts covers what the State alone shows, and the other fields
+// describe what the caller must read to complete it.
+type Census struct {
+	Counts
+	Ordered bool
+	// Undated lists the first ready or leased records whose due time only the log has.
+	Undated []keyindex.Place
+	// Parked holds the jobs in runs; see CountParked.
+	Parked schedule.Manifest
+	// Keyed is the number of jobs that wait under keys of their own. All of them are redriven if Migrated is set.
+	// OpenCopies holds the open records that have such a key too.
+	Keyed      uint64
+	Migrated   bool
+	OpenCopies map[keyindex.Place]bool
+	// Unread describes the records in the log. Those with one of the HeldKeys are blocked.
+	Unread   Unread
+	HeldKeys map[uint64]bool
+	// Overrides lists the unread records that are canceled, or whose delay no longer applies.
+	Overrides map[keyindex.Place]Override
+	canceled  uint64
+}
+
+// UnreadCanceled returns the number of canceled records that are still ahead of the shards' cursors.
+func UnreadCanceled(shards []Census) (n uint64) {
+	for i := range shards {
+		n += shards[i].canceled
+	}
+	return n
+}
+
+// TakeCensus counts the open records of s, except for the lost ones. It goes by their deadlines, so the result is right
+// although no timer has run, as in a state that was loaded only to be counted.
+func TakeCensus(s *State, now time.Duration, day ident.Timestamp, lost []keyindex.Place) Census {
+	c := Census{Ordered: s.Ordered, Parked: s.Schedule.Manifest(), Keyed: s.Scheduled, Migrated: s.Schedule.Migrated, Unread: s.Unread()}
+	skip := make(map[keyindex.Place]bool, len(lost))
+	for _, p := range lost {
+		skip[p] = true
+	}
+	if c.Keyed > 0 || s.IsSharded() {
+		c.OpenCopies = map[keyindex.Place]bool{}
+	}
+	for r := s.first; r != nil; r = r.next {
+		if r.due > 0 && c.OpenCopies != nil {
+			c.OpenCopies[r.place] = true
+		}
+		if !skip[r.place] {
+			c.count(r, moment{now, day})
+		}
+	}
+	c.Overrides, c.canceled = make(map[keyindex.Place]Override, len(s.Overrides.unread)), s.Overrides.UnreadCanceled()
+	for p, o := range s.Overrides.unread {
+		c.Overrides[p] = o.action
+	}
+	if s.Ordered {
+		c.findHeldKeys(s)
+	}
+	return c
+}
+
+func (c *Census) count(r *record, at moment) {
+	waits := r.phase == delayed
+	switch {
+	case r.phase == dying:
+	case r.phase == blocked:
+		c.Blocked++
+	case r.phase == parking && r.due > at.day:
+		c.Delayed++
+	case waits && r.until > at.now && r.attempts == 0:
+		c.Delayed++
+	case waits && r.until > at.now:
+		c.Retrying++
+	case waits:
+		c.Ready++
+		c.NoteDue(at.clusterTime(r.until))
+	case r.phase == leased || r.phase == reserved:
+		c.Leased++
+		c.noteAge(r, at)
+	default:
+		c.Ready++
+		c.noteAge(r, at)
+	}
+}
+
+// noteAge notes when a ready or leased record was last due.
+func (c *Census) noteAge(r *record, at moment) {
+	switch {
+	case r.dueAt != 0:
+		c.NoteDue(at.clusterTime(r.dueAt))
+	case r.from != nil:
+		c.NoteDue(r.from.due)
+	case IsRedriven(r.due): // before feature level 9, the time of the redrive is lost when the queue is unloaded
+	case r.due > 0 && r.due <= at.day:
+		c.NoteDue(r.due)
+	case len(c.Undated) < maxUndated:
+		c.Undated = append(c.Undated, r.place)
+	}
+}
+
+// findHeldKeys sets HeldKeys, and counts the records that an ordered queue has skipped in the log.
+func (c *Census) findHeldKeys(s *State) {
+	c.HeldKeys = make(map[uint64]bool, len(s.keyChains))
+	for key, chain := range s.keyChains {
+		c.HeldKeys[key] = chain.n > 0
+	}
+	allHeld := true
+	for p := range s.lagging {
+		// A key with a backlog and no open record either waits for a parked job, or is about to be read again.
+		held := c.HeldKeys[uint64(p)] || c.Parked.HoldsKeys()
+		c.HeldKeys[uint64(p)], allHeld = held, allHeld && held
+	}
+	if allHeld {
+		c.Blocked += c.Unread.Skipped
+		c.Unread.Skipped = 0
+	} else {
+		c.Unread.From, c.Unread.NeedsScan = s.cursor, true
+	}
+}
+
+// CountParked returns the counts of the jobs in runs. It reads pages only of runs that are partly due, and estimates those
+// that it cannot read.
+func (c *Census) CountParked(src schedule.Source, day ident.Timestamp) Counts {
+	m := c.Parked
+	due, exact := m.EstimateDue(day)
+	if !exact {
+		if counted, err := m.CountDue(src, day); err == nil {
+			due, exact = counted, m.Exact()
+		}
+	}
+	all := m.Counts()
+	out := Counts{
+		Ready:    due[schedule.Delayed] + due[schedule.Retrying],
+		Delayed:  all[schedule.Delayed] - min(due[schedule.Delayed], all[schedule.Delayed]),
+		Retrying: all[schedule.Retrying] - min(due[schedule.Retrying], all[schedule.Retrying]),
+		Blocked:  all[schedule.Blocked],
+		// A delayed job joins its key only when it is recalled, and may turn out to be blocked.
+		Estimated: !exact || c.Ordered && due[schedule.Delayed] > 0,
+	}
+	if out.Ready > 0 {
+		out.NoteDue(m.OldestDue())
+	} else if due[schedule.Blocked] > 0 && c.Ready+c.Leased+c.Retrying+out.Retrying == 0 {
+		// Nothing is left that could block the first of them.
+		out.Ready, out.Blocked, out.Estimated = 1, max(out.Blocked, 1)-1, true
+		out.NoteDue(m.OldestDue())
+	}
+	return out
+}

@@ -1,0 +1,71 @@
+package queue
+
+import (
+	"testing"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/cursors"
+)
+
+const censusDay = ident.Timestamp(1 << 50)
+
+// censusExample returns an ordered queue at time 0 with one record in each state. The retry is due after 5 s, and the delayed
+// record after an hour.
+func censusExample() *State {
+	s := New(Settings{Ordered: true}, cursorAt(cursors.Place{Range: 1}))
+	s.Schedule.Enabled = true
+	s.Ingest(0, FetchResult{Next: cursorAt(cursors.Place{Range: 1, Offset: 5}), Records: []FetchedRecord{
+		{Place: placeAt(0), Key: 1},
+		{Place: placeAt(1), Key: 1},
+		{Place: placeAt(2), Key: 2},
+		{Place: placeAt(3), Key: 3},
+		{Place: placeAt(4), Key: 4, Due: censusDay.Add(time.Hour)},
+	}})
+	leases := s.Claim(1, 2, 24*time.Hour, anything)
+	s.Nack(1, leases[0], 5*time.Second-1, "")
+	return s
+}
+
+func TestCensusGoesByDeadlinesWithoutTimers(t *testing.T) {
+	s := censusExample()
+	retryDue := censusDay.Add(5 * time.Second)
+	for now, want := range map[time.Duration]Counts{
+		time.Second:   {Ready: 1, Leased: 1, Delayed: 1, Retrying: 1, Blocked: 1},
+		time.Minute:   {Ready: 2, Leased: 1, Delayed: 1, Blocked: 1, Since: retryDue},
+		2 * time.Hour: {Ready: 3, Leased: 1, Blocked: 1, Since: retryDue},
+	} {
+		c := TakeCensus(s, now, censusDay.Add(now), nil)
+		if c.Counts != want || len(c.Undated) != 2 || c.Undated[0] != placeAt(2) {
+			t.Errorf("after %v: %+v with undated records %v, want %+v and the leased and the ready record", now, c.Counts, c.Undated, want)
+		}
+	}
+}
+
+func TestDueTimeOfRetrySurvivesStoring(t *testing.T) {
+	for _, storedAt := range []time.Duration{time.Second, time.Minute} { // before and after the delay ends
+		s := censusExample()
+		s.Expire(storedAt)
+		day := censusDay.Add(10 * time.Minute)
+		loaded, err := Load(s.Store(nil, storedAt, censusDay.Add(storedAt), feature.Latest), 7*time.Second, day)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := TakeCensus(loaded, 7*time.Second, day, nil).Since; got != censusDay.Add(5*time.Second) {
+			t.Errorf("stored after %v: the retry was due after %v, want 5s", storedAt, got.Sub(censusDay))
+		}
+	}
+}
+
+func TestDueTimesSectionHasStableEncoding(t *testing.T) {
+	s := censusExample()
+	s.records[placeAt(3)].markDue(time.Second)
+	at := moment{1100 * time.Millisecond, censusDay}
+	if got := appendDueTimes(nil, s, at); string(got) != "\x03\x64" {
+		t.Errorf("section = %x, want 0364", got)
+	}
+	if s.Schedule.Enabled = false; len(appendDueTimes(nil, s, at)) > 0 {
+		t.Error("the section is written before all nodes can read it")
+	}
+}
