@@ -114,9 +114,12 @@ func (vs *ackHistory) shrink(now time.Duration) {
 func (s *State) endLease(now time.Duration, l Lease, v ackKind) (*record, AckResult) {
 	if r := s.activeLease(now, l); r != nil {
 		s.acks.remember(now, l, v)
-		s.stopTimer(r)
+		if s.stopTimer(r); v != released {
+			s.suspects.acquit(r)
+		}
 		return r, AckApplied
 	}
+	s.limiter.endOrphan(l.Place, l.Attempt)
 	switch {
 	case v == acked && s.Due(l.Place) > 0 && s.acks.contains(l, v):
 		// This coordinator loaded the record from the store of delayed records. The previous coordinator may

@@ -135,6 +135,7 @@ func FuzzLoad(f *testing.F) {
 	}
 	cut, _ := shardedExample(f, 1)
 	f.Add(cut)
+	f.Add(limitedExample(f))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := Load(b, 1, day)
 		if err != nil {

@@ -147,6 +147,7 @@ func (s *State) ApplyReset(first *State) error {
 	s.Scheduled, s.deferred, s.deferredInexact, s.parking, s.acks = 0, 0, false, nil, ackHistory{}
 	s.Schedule.reset()
 	s.Overrides = Overrides{}
+	s.limiter.orphans = nil
 	clear(s.lagging)
 	s.findLagging()
 	return nil

@@ -16,6 +16,8 @@ const (
 	// offerTimeout is how long records that were too large for a claim are hidden from other waiting claims. Without
 	// this, one large record would make every waiting consumer reserve memory and claim again.
 	offerTimeout = 50 * time.Millisecond
+	// slowReadTimeout is how long claims count on records that were set aside while their read is still in flight.
+	slowReadTimeout = 2 * time.Second
 )
 
 // Dispatcher decides what happens to each claim of a queue: whether it receives records now, which read must come first,
@@ -29,6 +31,8 @@ type Dispatcher struct {
 	Reads ReadAhead
 	Scans ScanTimer
 	offer offer
+	// slowReadUntil is when claims stop waiting for a slow read of payloads.
+	slowReadUntil time.Duration
 }
 
 // NewDispatcher returns the dispatcher for the claims of s.
@@ -50,6 +54,8 @@ type Conditions struct {
 type Claim struct {
 	// Max is the number of records that the consumer wants.
 	Max int
+	// Consumer is the result of State.SeeConsumer.
+	Consumer ConsumerID
 	// Deadline is the time until which the claim waits for its first record.
 	Deadline time.Duration
 	// Immediate is set if the caller cannot block. Such a claim never gets Wait. GiveUp then only means that no record is
@@ -111,7 +117,7 @@ type Step struct {
 func (d *Dispatcher) Next(c *Claim, in Conditions) Step {
 	s := d.state
 	if c.phase == claimNew {
-		*c = Claim{Max: c.Max, Deadline: c.Deadline, Immediate: c.Immediate, phase: claimWatching, number: d.Reads.numberClaim()}
+		*c = Claim{Max: c.Max, Consumer: c.Consumer, Deadline: c.Deadline, Immediate: c.Immediate, phase: claimWatching, number: d.Reads.numberClaim()}
 	}
 	expired := c.Immediate || in.Now >= c.Deadline
 	if !s.Delivers() {
@@ -130,12 +136,21 @@ func (d *Dispatcher) Next(c *Claim, in Conditions) Step {
 		return Step{Action: Recall, Limit: limit}
 	}
 	s.Expire(in.Now)
-	if step, waits := d.topUp(c, in); waits {
-		return step
+	g := s.grantFor(c.Consumer, in.Now)
+	if !g.capped {
+		if step, waits := d.topUp(c, in); waits {
+			return step
+		}
 	}
-	if ready := s.Ready(); ready > d.offer.pending(in.Now) || ready > 0 && expired {
+	if g.n > d.offer.pending(in.Now) || g.n > 0 && expired {
 		c.phase = claimNew
 		return Step{Action: Deliver}
+	}
+	if g.capped && s.Ready() > 0 { // the records are held back, so there is no point in searching for more
+		if c.phase = claimWatching; expired {
+			return Step{Action: GiveUp}
+		}
+		return Step{Action: Wait, WakeAt: d.nextEvent(in, c.Deadline)}
 	}
 	if c.Immediate {
 		if d.Reads.expect(c.Max); d.Reads.Start(in) {
@@ -163,7 +178,7 @@ func (d *Dispatcher) topUp(c *Claim, in Conditions) (_ Step, waits bool) {
 	}
 	wait := Step{Action: Wait, WakeAt: c.topUpUntil}
 	// If an ordered queue has left the backlog of some keys in the log, the rest of the topic may hold nothing claimable.
-	if d.Reads.sawEndSince(c.number) || d.Reads.err != nil || d.state.HasLaggingKeys() {
+	if d.Reads.sawEndSince(c.number) || d.Reads.failure(in.Now) != nil || d.state.HasLaggingKeys() {
 		return wait, d.loading()
 	}
 	if d.Reads.expect(c.Max); d.Reads.Start(in) {
@@ -184,7 +199,7 @@ func (d *Dispatcher) search(c *Claim, in Conditions) Step {
 		}
 	}
 	left := c.Deadline - in.Now
-	searched := c.phase == claimSearching && r.searchEnded(c.search) && !d.loading()
+	searched := c.phase == claimSearching && r.searchEnded(c.search) && !d.loading() && in.Now >= d.slowReadUntil
 	if searched && (left <= 0 || isPermanent(r.err)) || left < -maxSearchOvertime {
 		return Step{Action: GiveUp, Err: r.failure(in.Now)}
 	}
@@ -193,11 +208,11 @@ func (d *Dispatcher) search(c *Claim, in Conditions) Step {
 
 // nextEvent returns the earliest time, up to limit, at which the passing of time alone can make a record available.
 func (d *Dispatcher) nextEvent(in Conditions, limit time.Duration) time.Duration {
-	at := limit
+	at := d.state.limiter.nextEvent(d.state, in.Now, d.state.suspects.nextEvent(in.Now, limit))
 	if expiry, ok := d.state.NextDeadline(); ok {
 		at = min(at, expiry)
 	}
-	if d.state.Ready() > 0 {
+	if d.offer.pending(in.Now) > 0 {
 		at = min(at, d.offer.until)
 	}
 	if later := d.Scans.due.Sub(in.Day); d.Scans.IsSet() && later > 0 {
@@ -221,6 +236,13 @@ func (d *Dispatcher) Leased(c *Claim, n int) {
 func (d *Dispatcher) Offer(now time.Duration, n int) {
 	d.offer = offer{d.offer.pending(now) + n, now + offerTimeout}
 }
+
+// AwaitSlowRead keeps claims from reporting an empty queue until EndSlowRead, or for a short time, because records that
+// were set aside may be about to return.
+func (d *Dispatcher) AwaitSlowRead(now time.Duration) { d.slowReadUntil = now + slowReadTimeout }
+
+// EndSlowRead undoes AwaitSlowRead.
+func (d *Dispatcher) EndSlowRead() { d.slowReadUntil = 0 }
 
 // offer counts the ready records for which a repeated claim is expected.
 type offer struct {
@@ -246,14 +268,23 @@ func (d *Dispatcher) crowded() bool { return d.FreeSlots() < MaxReadAhead }
 type Mark struct {
 	ready   int
 	crowded bool
+	// limited is true if the queue had its maximum number of leases, and trials is suspects.changes.
+	limited bool
+	trials  uint64
 }
 
 // Mark is called before leases are ended, and its result is passed to Unblocked afterwards.
-func (d *Dispatcher) Mark() Mark { return Mark{d.state.Ready(), d.crowded()} }
+func (d *Dispatcher) Mark() Mark {
+	s := d.state
+	return Mark{s.Ready(), d.crowded(), s.limiter.isFull(s), s.suspects.changes}
+}
 
-// Unblocked reports whether waiting claims must be woken, because records have become ready since m, or the queue had no
-// space to load more.
-func (d *Dispatcher) Unblocked(m Mark) bool { return d.state.Ready() > m.ready || m.crowded }
+// Unblocked reports whether waiting claims must be woken, because records have become ready since m or are no longer held
+// back, or the queue had no space to load more.
+func (d *Dispatcher) Unblocked(m Mark) bool {
+	s := d.state
+	return s.Ready() > m.ready || m.crowded || m.limited && !s.limiter.isFull(s) || m.trials != s.suspects.changes
+}
 
 // StartScan reports whether the driver must start a scan of the schedule now, and from which due time. A scan has to
 // skip the records that the queue has already loaded, so it is put off until the queue has space for a large batch or has

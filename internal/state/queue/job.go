@@ -43,7 +43,7 @@ func (s *State) Job(now time.Duration, day ident.Timestamp, p keyindex.Place) (j
 	_, redriven := s.Schedule.Copy(p)
 	j = Job{Attempts: r.attempts, Redriven: redriven || IsRedriven(r.due)}
 	switch r.phase {
-	case ready:
+	case ready, suspect, unreadable:
 		j.Phase = JobReady
 	case blocked:
 		j.Phase = JobBlocked
@@ -82,11 +82,7 @@ func (s *State) Cancel(day ident.Timestamp, p keyindex.Place) bool {
 	}
 	if s.Ordered && r.phase != blocked && r.phase != parking {
 		// As after an ack, the key stays blocked until the change is durable.
-		if r.phase == ready {
-			s.ready.remove(r)
-		} else {
-			s.stopTimer(r)
-		}
+		s.withdraw(r)
 		s.unlink(r)
 		s.ackedUnwritten = append(s.ackedUnwritten, r)
 	} else {

@@ -30,15 +30,20 @@ func (s *State) Claim(now time.Duration, n int, lease time.Duration, fits func(k
 	return s.ClaimFor(0, now, n, lease, fits)
 }
 
-// ClaimFor is like Claim, and attributes the leases to a consumer; see SeeConsumer.
+// ClaimFor is like Claim, and attributes the leases to a consumer; see SeeConsumer. It leases either suspects or other
+// records, and no more than the limits allow.
 func (s *State) ClaimFor(holder ConsumerID, now time.Duration, n int, lease time.Duration, fits func(keyindex.Place) bool) []Lease {
 	if s.Expire(now); !s.Delivers() {
 		return nil
 	}
-	n = min(n, len(s.ready))
+	g := s.grantFor(holder, now)
+	n = min(n, g.n)
 	out := make([]Lease, 0, n)
-	for len(out) < n && fits(s.ready[0].place) {
-		r := s.ready.pop()
+	for len(out) < n {
+		r := g.take(s, fits)
+		if r == nil {
+			break
+		}
 		s.pinThrough(r)
 		s.Schedule.tried(r)
 		r.attempts++
@@ -46,8 +51,12 @@ func (s *State) ClaimFor(holder ConsumerID, now time.Duration, n int, lease time
 		r.phase, r.until = leased, now+lease
 		s.timed.push(r)
 		s.leased++
+		if r.leasedAt = now; g.trial {
+			s.suspects.start(r, now, g.final)
+		}
 		out = append(out, Lease{Place: r.place, Attempt: r.attempts, Since: r.leaseStart(now), Due: r.due, Slot: s.slot(r)})
 	}
+	s.limiter.count(s.MaxRate, now, len(out))
 	return out
 }
 
@@ -63,12 +72,23 @@ func (r *record) leaseStart(now time.Duration) time.Duration {
 // Undo cancels leases that never reached a consumer. They do not count as attempts.
 func (s *State) Undo(leases []Lease) {
 	for _, l := range leases {
-		if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt {
-			s.stopTimer(r)
-			r.attempts--
+		if r := s.cancelLease(l); r != nil {
 			s.makeAvailable(r)
 		}
 	}
+}
+
+// cancelLease ends a lease as if it had never been granted. It returns the record, which the caller must file, or nil if
+// the lease has already ended.
+func (s *State) cancelLease(l Lease) *record {
+	r := s.records[l.Place]
+	if r == nil || r.phase != leased || r.attempts != l.Attempt {
+		return nil
+	}
+	s.stopTimer(r)
+	s.limiter.refund(r.leasedAt)
+	r.attempts--
+	return r
 }
 
 // Postpone cancels a lease like Undo, but delays the record's next delivery.
@@ -162,16 +182,17 @@ func (s *State) Extend(now time.Duration, l Lease, lease time.Duration) bool {
 func (s *State) stopTimer(r *record) {
 	if r.phase == leased {
 		s.leased--
+		s.suspects.leaseEnded(r)
 	}
 	s.timed.remove(r)
 	r.until = 0
 }
 
 // requeue makes r available again after a failed attempt, or marks it for dead-lettering if it has no attempts
-// left.
+// left and is not a suspect.
 func (s *State) requeue(r *record, now, delay time.Duration, reason string) {
 	s.outcomes.at(now).failed++
-	if s.MaxAttempts > 0 && r.attempts >= s.MaxAttempts {
+	if s.MaxAttempts > 0 && r.usedAttempts() >= s.MaxAttempts && !r.isSuspect() {
 		s.markDead(r, reason)
 		return
 	}
@@ -198,12 +219,16 @@ func (s *State) markDead(r *record, reason string) {
 func (s *State) Expire(now time.Duration) {
 	for len(s.timed) > 0 && s.timed[0].until <= now {
 		r := s.timed[0]
+		final := finalMark.of(r) > 0
 		was, until := r.phase, r.until
 		s.stopTimer(r)
 		if was == delayed {
 			r.markDue(until)
 			s.makeAvailable(r)
 			continue
+		}
+		if s.UsesMarks {
+			s.suspects.judge(s, r, now, final)
 		}
 		s.requeue(r, now, 0, LeaseEnded)
 	}

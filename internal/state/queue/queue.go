@@ -17,6 +17,9 @@
 //   - Release makes the record ready and does not count the attempt. Snooze does so after a delay.
 //   - Cancel removes the record, at the request of another client.
 //
+// Records whose leases keep expiring together are tried one at a time; see suspects. Limits restricts the number and the
+// rate of leases.
+//
 // A dying record stays open until the caller has stored its dead letter and calls MarkDeadLettered. A lease is
 // identified by the record's location and attempt number, so a late ack from an expired lease cannot affect the
 // next one.
@@ -78,6 +81,7 @@ type Settings struct {
 	// Backoff is the redelivery delay after the first failed attempt. It doubles with each further attempt, up
 	// to MaxBackoff.
 	Backoff time.Duration
+	Limits
 }
 
 // MaxBackoff is the upper limit of the exponential backoff.
@@ -91,13 +95,15 @@ const LeaseEnded = "the lease ended, and the record was not settled"
 type phase uint8
 
 const (
-	ready    phase = iota // can be claimed
-	leased                // being processed by a consumer
-	delayed               // waiting for a delay to elapse
-	blocked               // waiting for an earlier record with the same key
-	dying                 // waiting to be written as a dead letter
-	parking               // waiting to be copied to the store of long-delayed records
-	reserved              // waiting for the outcome of a transaction
+	ready      phase = iota // can be claimed
+	leased                  // being processed by a consumer
+	delayed                 // waiting for a delay to elapse
+	blocked                 // waiting for an earlier record with the same key
+	dying                   // waiting to be written as a dead letter
+	parking                 // waiting to be copied to the store of long-delayed records
+	reserved                // waiting for the outcome of a transaction
+	suspect                 // waiting for a trial
+	unreadable              // waiting until its payload can be read
 )
 
 // record is the in-memory state of a record that the queue has read but that is not yet acknowledged or
@@ -119,7 +125,7 @@ type record struct {
 	dueAt time.Duration
 	// releasedAt is when a consumer last released the record, or 0. Leases granted until then have ended.
 	releasedAt time.Duration
-	// leasedAt is when the current lease began. It is valid only once the lease has extensions.
+	// leasedAt is when the current lease began. After a handover it is 0 until the lease is extended.
 	leasedAt   time.Duration
 	extensions uint32
 	attempts   uint32
@@ -152,6 +158,11 @@ type State struct {
 	// NameSlots makes each receipt include the first byte of its key's hash, which routes an ack to the right
 	// shard of a sharded queue. Only brokers that support sharding can parse such receipts.
 	NameSlots bool
+	// UsesMarks is true once all nodes can store the marks of records. Until then there are no suspects, and a failed
+	// transaction condition uses an attempt. hasMarks is true if an open record may have any.
+	UsesMarks, hasMarks bool
+	suspects            suspects
+	limiter             limiter
 	// reordering is true while a change of the Ordered setting is postponed until all records in memory have
 	// been acknowledged or dead-lettered.
 	reordering bool
@@ -407,7 +418,7 @@ func (s *State) add(r *record, now, delay time.Duration) {
 		return
 	}
 	s.lastSeq++
-	s.hasOrigins = s.hasOrigins || r.origin != 0
+	s.hasOrigins, s.hasMarks = s.hasOrigins || r.origin != 0, s.hasMarks || r.marks != 0
 	r.seq, r.prev = s.lastSeq, s.last
 	if s.last != nil {
 		s.last.next = r
@@ -455,6 +466,10 @@ func (s *State) makeAvailable(r *record) {
 		r.phase = delayed
 		s.Schedule.arrivals++
 		s.timed.push(r)
+		return
+	}
+	if r.isSuspect() {
+		s.suspects.push(r)
 		return
 	}
 	r.phase = ready
@@ -526,19 +541,24 @@ func (s *State) MarkDeadLettered(p keyindex.Place) bool {
 // Forget removes an unacknowledged record from the queue, whatever its delivery state. The typical reason is
 // that it is no longer in the log.
 func (s *State) Forget(p keyindex.Place) {
-	r := s.records[p]
-	if r == nil {
-		return
+	if r := s.records[p]; r != nil {
+		s.withdraw(r)
+		s.remove(r)
 	}
+}
+
+// withdraw takes r out of the heap, line or count of its phase.
+func (s *State) withdraw(r *record) {
 	switch r.phase {
 	case ready:
 		s.ready.remove(r)
+	case suspect:
+		s.suspects.remove(r)
 	case leased, delayed:
 		s.stopTimer(r)
 	case reserved:
 		s.reserved--
 	}
-	s.remove(r)
 }
 
 // remove deletes r from the queue. r must not be in a heap.

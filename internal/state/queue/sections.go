@@ -31,6 +31,8 @@ type moment struct {
 func sections() []section {
 	return []section{
 		{tag: 1, append: appendSchedule, load: loadSchedule},
+		{tag: 2, append: appendMarks, load: loadMarks},
+		{tag: 3, append: appendLimits, load: loadLimits},
 		{tag: 4, append: appendOverrides, load: loadOverrides},
 		{tag: 6, append: appendDueTimes, load: loadDueTimes},
 	}

@@ -30,12 +30,11 @@ const (
 )
 
 const (
-	// MaxConflicts is the number of delivery attempts after which a failed transaction condition dead-letters a record,
-	// unless MaxAttempts is higher or unlimited. A conflict with another writer is not the record's fault, so the usual
-	// limit would be too strict.
+	// MaxConflicts is the number of failed transaction conditions after which a record is dead-lettered, unless MaxAttempts
+	// is higher or unlimited. A conflict with another writer is not the record's fault, so it uses no attempt.
 	MaxConflicts = 100
 	// conflictPause is the maximum delay before a record is redelivered after its transaction's condition first fails.
-	// The maximum grows linearly with the number of attempts.
+	// The maximum grows linearly with the number of conflicts.
 	conflictPause = 5 * time.Millisecond
 )
 
@@ -55,6 +54,9 @@ func (s *State) FindTransaction(digest uint64) (_ TxResult, found bool) {
 // is neither in progress nor known to FindTransaction.
 func (s *State) Reserve(now time.Duration, leases []Lease) TxResult {
 	if slices.ContainsFunc(leases, func(l Lease) bool { return s.activeLease(now, l) == nil }) {
+		for _, l := range leases {
+			s.limiter.endOrphan(l.Place, l.Attempt)
+		}
 		// A committed transaction has removed all of its records.
 		for _, l := range leases {
 			if !s.consistentWith(l, acked) || l.Since > 0 && l.Since >= s.acks.completeSince {
@@ -78,11 +80,15 @@ func (s *State) ReserveStored(p keyindex.Place) bool {
 		return false
 	case r.phase == ready:
 		s.ready.remove(r)
+	case r.phase == suspect:
+		s.suspects.remove(r)
 	case r.phase == leased || r.phase == delayed:
 		s.stopTimer(r)
 	default:
 		return false
 	}
+	s.suspects.acquit(r)
+	s.limiter.endOrphan(p, r.attempts)
 	r.phase = reserved
 	s.reserved++
 	return true
@@ -111,11 +117,20 @@ func (s *State) RefuseReserved(now time.Duration, digest uint64, places []keyind
 		r := s.records[p]
 		s.reserved--
 		s.outcomes.at(now).failed++
-		if s.MaxAttempts > 0 && r.attempts >= max(s.MaxAttempts, MaxConflicts) {
+		conflicts := r.attempts
+		if s.UsesMarks {
+			conflictCount.add(r, 1)
+			conflicts, s.hasMarks = conflictCount.of(r), true
+		}
+		if s.MaxAttempts > 0 && conflicts >= min(max(s.MaxAttempts, MaxConflicts), conflictCount.max) {
 			s.markDead(r, ConditionFailed)
 			continue
 		}
-		longest := conflictPause * time.Duration(min(max(r.attempts, 1), MaxConflicts))
+		if s.UsesMarks {
+			// As after a release. The attempt is missing if an earlier coordinator did not store the claim.
+			r.attempts, r.releasedAt = max(r.attempts, 1)-1, r.leaseStart(now)
+		}
+		longest := conflictPause * time.Duration(min(max(conflicts, 1), MaxConflicts))
 		r.until = now + 1 + time.Duration(digest%uint64(longest))
 		s.makeAvailable(r)
 	}

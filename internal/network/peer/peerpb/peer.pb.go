@@ -96,6 +96,8 @@ const (
 	QueuePartRequest_KIND_CLEAR_MISSED QueuePartRequest_Kind = 7
 	// Level 9: count the leased records, without loading the shard or keeping it loaded.
 	QueuePartRequest_KIND_COUNT_LEASES QueuePartRequest_Kind = 40
+	// Level 9: report the use of the queue's limits.
+	QueuePartRequest_KIND_USAGE QueuePartRequest_Kind = 60
 	// Level 9: delete the pages of waiting jobs that hold trimmed records. Fails until that is done.
 	QueuePartRequest_KIND_ERASE_TRIMMED QueuePartRequest_Kind = 20
 )
@@ -112,6 +114,7 @@ var (
 		6:  "KIND_RELEASE_DEAD",
 		7:  "KIND_CLEAR_MISSED",
 		40: "KIND_COUNT_LEASES",
+		60: "KIND_USAGE",
 		20: "KIND_ERASE_TRIMMED",
 	}
 	QueuePartRequest_Kind_value = map[string]int32{
@@ -124,6 +127,7 @@ var (
 		"KIND_RELEASE_DEAD":  6,
 		"KIND_CLEAR_MISSED":  7,
 		"KIND_COUNT_LEASES":  40,
+		"KIND_USAGE":         60,
 		"KIND_ERASE_TRIMMED": 20,
 	}
 )
@@ -3010,12 +3014,16 @@ func (x *QueuePartRequest) GetDeadLetters() []string {
 type QueuePartResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A DescribeQueueResponse for the records before the cursor, and that cursor.
-	Description   []byte `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
-	Cursor        string `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	Dead          uint64 `protobuf:"varint,3,opt,name=dead,proto3" json:"dead,omitempty"`
-	Leases        uint64 `protobuf:"varint,40,opt,name=leases,proto3" json:"leases,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Description []byte `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
+	Cursor      string `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Dead        uint64 `protobuf:"varint,3,opt,name=dead,proto3" json:"dead,omitempty"`
+	Leases      uint64 `protobuf:"varint,40,opt,name=leases,proto3" json:"leases,omitempty"`
+	// The use of max-concurrency and max-rate, and whether the shard has more records to deliver.
+	UsedLeases     uint32 `protobuf:"varint,60,opt,name=used_leases,json=usedLeases,proto3" json:"used_leases,omitempty"`
+	UsedDeliveries uint32 `protobuf:"varint,61,opt,name=used_deliveries,json=usedDeliveries,proto3" json:"used_deliveries,omitempty"`
+	Waiting        bool   `protobuf:"varint,62,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *QueuePartResponse) Reset() {
@@ -3074,6 +3082,27 @@ func (x *QueuePartResponse) GetLeases() uint64 {
 		return x.Leases
 	}
 	return 0
+}
+
+func (x *QueuePartResponse) GetUsedLeases() uint32 {
+	if x != nil {
+		return x.UsedLeases
+	}
+	return 0
+}
+
+func (x *QueuePartResponse) GetUsedDeliveries() uint32 {
+	if x != nil {
+		return x.UsedDeliveries
+	}
+	return 0
+}
+
+func (x *QueuePartResponse) GetWaiting() bool {
+	if x != nil {
+		return x.Waiting
+	}
+	return false
 }
 
 // WrittenTopics lists the topics in which a node has committed records since its previous response
@@ -3541,12 +3570,12 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x04type\x18\x01 \x01(\rR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\x12\x12\n" +
 	"\x04part\x18\x03 \x01(\rR\x04part\x12\x14\n" +
-	"\x05parts\x18\x04 \x01(\rR\x05parts\"\xf5\x02\n" +
+	"\x05parts\x18\x04 \x01(\rR\x05parts\"\x85\x03\n" +
 	"\x10QueuePartRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x128\n" +
 	"\x04kind\x18\x03 \x01(\x0e2$.quire.peer.v1.QueuePartRequest.KindR\x04kind\x12!\n" +
-	"\fdead_letters\x18\x04 \x03(\tR\vdeadLetters\"\xd7\x01\n" +
+	"\fdead_letters\x18\x04 \x03(\tR\vdeadLetters\"\xe7\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_WAIT\x10\x01\x12\x0f\n" +
@@ -3556,13 +3585,19 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x0fKIND_COUNT_DEAD\x10\x05\x12\x15\n" +
 	"\x11KIND_RELEASE_DEAD\x10\x06\x12\x15\n" +
 	"\x11KIND_CLEAR_MISSED\x10\a\x12\x15\n" +
-	"\x11KIND_COUNT_LEASES\x10(\x12\x16\n" +
-	"\x12KIND_ERASE_TRIMMED\x10\x14\"y\n" +
+	"\x11KIND_COUNT_LEASES\x10(\x12\x0e\n" +
+	"\n" +
+	"KIND_USAGE\x10<\x12\x16\n" +
+	"\x12KIND_ERASE_TRIMMED\x10\x14\"\xdd\x01\n" +
 	"\x11QueuePartResponse\x12 \n" +
 	"\vdescription\x18\x01 \x01(\fR\vdescription\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +
 	"\x04dead\x18\x03 \x01(\x04R\x04dead\x12\x16\n" +
-	"\x06leases\x18( \x01(\x04R\x06leases\"C\n" +
+	"\x06leases\x18( \x01(\x04R\x06leases\x12\x1f\n" +
+	"\vused_leases\x18< \x01(\rR\n" +
+	"usedLeases\x12'\n" +
+	"\x0fused_deliveries\x18= \x01(\rR\x0eusedDeliveries\x12\x18\n" +
+	"\awaiting\x18> \x01(\bR\awaiting\"C\n" +
 	"\rWrittenTopics\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\fR\x06topics\":\n" +

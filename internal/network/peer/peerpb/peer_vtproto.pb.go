@@ -2601,6 +2601,32 @@ func (m *QueuePartResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Waiting {
+		i--
+		if m.Waiting {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xf0
+	}
+	if m.UsedDeliveries != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.UsedDeliveries))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xe8
+	}
+	if m.UsedLeases != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.UsedLeases))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xe0
+	}
 	if m.Leases != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Leases))
 		i--
@@ -3906,6 +3932,15 @@ func (m *QueuePartResponse) SizeVT() (n int) {
 	}
 	if m.Leases != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.Leases))
+	}
+	if m.UsedLeases != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.UsedLeases))
+	}
+	if m.UsedDeliveries != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.UsedDeliveries))
+	}
+	if m.Waiting {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -11057,6 +11092,64 @@ func (m *QueuePartResponse) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 60:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field UsedLeases", wireType)
+			}
+			m.UsedLeases = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.UsedLeases |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 61:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field UsedDeliveries", wireType)
+			}
+			m.UsedDeliveries = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.UsedDeliveries |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 62:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Waiting", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Waiting = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

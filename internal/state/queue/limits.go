@@ -1,0 +1,226 @@
+package queue
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/varint"
+	"github.com/quirelog/quire/internal/state/keyindex"
+)
+
+// Limits restricts the deliveries of a whole queue. The zero value sets no limit, and must be kept until all nodes can
+// store another.
+//
+// The limits hold through a failover only if the caller stores the state before it responds to each claim.
+type Limits struct {
+	// MaxConcurrency is the number of records that may be leased at one time, or 0.
+	MaxConcurrency uint32
+	MaxRate        RateLimit
+}
+
+// RateLimit allows at most Count deliveries in any interval of length Period. The zero value sets no limit.
+type RateLimit struct {
+	Count  uint32
+	Period time.Duration
+}
+
+// MaxRatePeriod is the upper limit of RateLimit.Period.
+const MaxRatePeriod = 24 * time.Hour
+
+// Limit identifies one of the Limits.
+type Limit uint8
+
+// The limits, and the zero value for none.
+const (
+	NoLimit Limit = iota
+	ConcurrencyLimit
+	DeliveryRateLimit
+)
+
+const (
+	// windowSlots is the resolution of the sliding window. Deliveries that are closer together than this fraction of the
+	// period leave the window with the last of them.
+	windowSlots = 64
+	// limitMemory is how long a limit is reported after it has held a claim back, although it has room again.
+	limitMemory = time.Second
+)
+
+// limiter counts what a queue or shard has used of its limits.
+type limiter struct {
+	// window lists the deliveries of the last period, oldest first, and delivered is their sum.
+	window    []windowSlot
+	delivered int
+	// orphans lists the leases that ended with an earlier coordinator, by expiry. Their consumers do not know that, and go on
+	// working, so each counts until it expires or its consumer reports a result.
+	orphans []orphan
+	// shares divides the limits among the shards; see Balancer. It is nil until the first division.
+	shares []Share
+	// heldBy is the limit that last held a claim back, at the time heldAt.
+	heldBy Limit
+	heldAt time.Duration
+}
+
+type windowSlot struct {
+	first, last time.Duration
+	n           int
+}
+
+type orphan struct {
+	place   keyindex.Place
+	attempt uint32
+	until   time.Duration
+}
+
+// IsLimited reports whether any limit is set.
+func (l Limits) IsLimited() bool { return l.MaxConcurrency > 0 || l.MaxRate.Count > 0 }
+
+// share returns the part of the limits that s may use.
+func (l *limiter) share(s *State) Share {
+	switch {
+	case !s.IsSharded():
+		return Share{s.MaxConcurrency, s.MaxRate.Count}
+	case len(l.shares) == s.Of:
+		return l.shares[s.Number]
+	}
+	return Share{}
+}
+
+// used returns what s is using of each limit.
+func (l *limiter) used(s *State, now time.Duration) Share {
+	for len(l.orphans) > 0 && l.orphans[0].until <= now {
+		l.orphans = l.orphans[1:]
+	}
+	for len(l.window) > 0 && l.window[0].last+s.MaxRate.Period <= now {
+		l.delivered, l.window = l.delivered-l.window[0].n, l.window[1:]
+	}
+	return Share{uint32(s.Leased() + len(l.orphans)), uint32(l.delivered)}
+}
+
+// room returns how many records s may lease now, and the limit that determines this.
+func (l *limiter) room(s *State, now time.Duration) (n int, by Limit) {
+	if n = math.MaxInt; !s.IsLimited() {
+		return n, NoLimit
+	}
+	share, used := l.share(s), l.used(s, now)
+	if s.MaxConcurrency > 0 {
+		n, by = int(share.Leases)-int(used.Leases), ConcurrencyLimit
+	}
+	if left := int(share.Deliveries) - int(used.Deliveries); s.MaxRate.Count > 0 && left < n {
+		n, by = left, DeliveryRateLimit
+	}
+	return max(n, 0), by
+}
+
+// isFull reports whether s may have reached its limit on concurrent leases.
+func (l *limiter) isFull(s *State) bool {
+	return s.MaxConcurrency > 0 && s.Leased()+len(l.orphans) >= int(l.share(s).Leases)
+}
+
+// count adds n deliveries to the window.
+func (l *limiter) count(rate RateLimit, now time.Duration, n int) {
+	if rate.Count == 0 || n == 0 {
+		return
+	}
+	if len(l.window) == 0 || now-l.window[len(l.window)-1].first >= rate.Period/windowSlots {
+		l.window = append(l.window, windowSlot{first: now})
+	}
+	slot := &l.window[len(l.window)-1]
+	slot.last, slot.n, l.delivered = now, slot.n+n, l.delivered+n
+}
+
+// refund removes a delivery that was counted at the given time, but has not reached a consumer.
+func (l *limiter) refund(at time.Duration) {
+	for i := range l.window {
+		if slot := &l.window[i]; slot.first <= at && at <= slot.last && slot.n > 0 {
+			slot.n, l.delivered = slot.n-1, l.delivered-1
+			return
+		}
+	}
+}
+
+// endOrphan stops counting a lease of an earlier coordinator.
+func (l *limiter) endOrphan(p keyindex.Place, attempt uint32) {
+	if len(l.orphans) > 0 {
+		l.orphans = slices.DeleteFunc(l.orphans, func(o orphan) bool { return o.place == p && o.attempt == attempt })
+	}
+}
+
+// nextEvent returns the earliest time, up to limit, at which the passing of time makes room, apart from the expiry of s's
+// own leases.
+func (l *limiter) nextEvent(s *State, now, limit time.Duration) time.Duration {
+	if n, _ := l.room(s, now); n > 0 {
+		return limit
+	}
+	if len(l.orphans) > 0 {
+		limit = min(limit, l.orphans[0].until)
+	}
+	if len(l.window) > 0 {
+		limit = min(limit, l.window[0].last+s.MaxRate.Period)
+	}
+	return limit
+}
+
+// appendLimits encodes the limits and their use.
+func appendLimits(b []byte, s *State, at moment) []byte {
+	if !s.IsLimited() {
+		return b
+	}
+	l := &s.limiter
+	put := func(values ...uint64) {
+		for _, v := range values {
+			b = binary.AppendUvarint(b, v)
+		}
+	}
+	stamp := func(t time.Duration) uint64 { return uint64(at.day.Add(t - at.now)) }
+	put(uint64(s.MaxConcurrency), uint64(s.MaxRate.Count), uint64(s.MaxRate.Period.Milliseconds()), uint64(len(l.shares)))
+	for _, share := range l.shares {
+		put(uint64(share.Leases), uint64(share.Deliveries))
+	}
+	put(uint64(len(l.window)))
+	for _, slot := range l.window {
+		put(stamp(slot.last), uint64(slot.n))
+	}
+	if s.MaxConcurrency == 0 {
+		return b
+	}
+	for _, o := range l.orphans {
+		put(uint64(o.place.Range), uint64(o.place.Offset), uint64(o.attempt), stamp(o.until))
+	}
+	for _, r := range s.timed {
+		if r.phase == leased {
+			put(uint64(r.place.Range), uint64(r.place.Offset), uint64(r.attempts), stamp(r.until))
+		}
+	}
+	return b
+}
+
+func loadLimits(in *varint.Scanner, s *State, at moment) {
+	l := &s.limiter
+	upTo := func(limit uint64) uint64 {
+		n := in.Uvarint()
+		in.Bad = in.Bad || n > limit
+		return min(n, limit)
+	}
+	count := func() uint32 { return uint32(upTo(math.MaxUint32)) }
+	instant := func() time.Duration { return at.now + ident.Timestamp(in.Uvarint()).Sub(at.day) }
+	s.MaxConcurrency, s.MaxRate.Count = count(), count()
+	s.MaxRate.Period = time.Duration(upTo(uint64(MaxRatePeriod.Milliseconds()))) * time.Millisecond
+	for range upTo(MaxParts) {
+		l.shares = append(l.shares, Share{count(), count()})
+	}
+	for range upTo(uint64(len(in.Rest))) {
+		last, n := instant(), int(count())
+		l.window, l.delivered = append(l.window, windowSlot{last - s.MaxRate.Period, last, n}), l.delivered+n
+	}
+	for len(in.Rest) > 0 && !in.Bad {
+		o := orphan{keyindex.Place{Range: ident.RangeID(in.Uvarint()), Offset: ident.Offset(in.Uvarint())}, count(), instant()}
+		if r := s.records[o.place]; r == nil || r.phase != leased || r.attempts != o.attempt { // otherwise it was handed over
+			l.orphans = append(l.orphans, o)
+		}
+	}
+	slices.SortStableFunc(l.orphans, func(a, b orphan) int { return cmp.Compare(a.until, b.until) })
+}
