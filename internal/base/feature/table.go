@@ -79,6 +79,7 @@ const (
 	Schedule
 	JobMarks
 	QueueLimits
+	SideStores
 
 	count
 )
@@ -163,6 +164,7 @@ var table = [count]Row{
 	Schedule:        {9, "retries and delayed jobs that wait in sorted runs on disk"},
 	JobMarks:        {9, "retrying suspect jobs alone after a crash, and conflicts that use no attempt"},
 	QueueLimits:     {9, "`max-rate` and `max-concurrency`"},
+	SideStores:      {9, "dead letters that are stored on the node of their queue"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

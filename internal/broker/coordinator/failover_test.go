@@ -98,7 +98,7 @@ func TestNackDelaySurvivesFailover(t *testing.T) {
 
 func TestRejectedRecordStaysUntilDeadLetterIsStored(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
-		c.drop(func(op operation) bool { return op.writesTo(statestore.Dead) })
+		c.drop(operation.writesLetters)
 		c.settle(reject, c.lease("a"))
 		c.crashAndHeal()
 		c.want(c.await(1))

@@ -146,7 +146,7 @@ func TestLargestRecordsCanBeDeadLetteredAndDelayed(t *testing.T) {
 			t.Fatalf("%d records are redriven", len(again))
 		}
 		d.settle(ack, again...)
-		for _, name := range []string{"_quire.dead", "_quire.delayed"} {
+		for _, name := range []string{statestore.SideStore(0), statestore.Schedule} {
 			keys, err := d.StateStore(t.Context(), name)
 			if err != nil {
 				t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -408,7 +409,7 @@ func TestQueueIsDeletedWithTopic(t *testing.T) {
 		if err := d.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
-		d.awaitEmpty("_quire.readers", "_quire.dead", "_quire.delayed")
+		d.awaitEmpty("_quire.readers", statestore.SideStore(0), "_quire.delayed")
 	})
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -145,7 +144,7 @@ func TestRedriveRetryForOtherReadersDeliversOnce(t *testing.T) {
 			d.settle(ack, d.wantAll("a1")...)
 			d.wantAll()
 			d.wantOtherQueue(1)
-			d.awaitEmpty("_quire.dead")
+			d.awaitEmpty(letterStores...)
 		})
 	}
 }
@@ -246,7 +245,7 @@ func TestInterruptedRedriveAppendsOnce(t *testing.T) {
 					}
 					d.settle(ack, d.wantAll("a1", "a2")...)
 					d.wantStream("a1", "a1", "a2", "a2")
-					d.awaitEmpty("_quire.dead")
+					d.awaitEmpty(letterStores...)
 				})
 			})
 		}
@@ -289,13 +288,13 @@ func TestRedriveOfRecordAtHeaderLimits(t *testing.T) {
 func TestRedriveWaitsUntilDeadLetterIsConfirmed(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.intercept(func(op operation) error {
-			if op.apply(); op.writesTo(statestore.Dead) && len(c.contents(statestore.Dead)) > 0 {
+			if op.apply(); op.writesLetters() && len(c.letterKeys()) > 0 {
 				return errLost
 			}
 			return nil
 		})
 		c.settle(reject, c.lease("a"))
-		eventually(t, "the dead letter", func() bool { return len(c.contents(statestore.Dead)) > 0 })
+		eventually(t, "the dead letter", func() bool { return len(c.letterKeys()) > 0 })
 		m := c.redriveOfAll()
 		c.wantError(wire.TypeSettleDeadLettersRequest, m, status.Unavailable)
 		c.crashAndHeal()

@@ -195,7 +195,7 @@ func (d *session) trimAll() {
 
 func TestRecordsTrimmedAfterTheyWereReadCountAsMissed(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
-		c.drop(func(op operation) bool { return op.writesTo(statestore.Schedule) || op.writesTo(statestore.Dead) })
+		c.drop(func(op operation) bool { return op.writesTo(statestore.Schedule) || op.writesLetters() })
 		c.produceDelayed(time.Hour, "delayed")
 		c.settle(reject, c.lease("rejected"))
 		c.settle(nack, c.lease("nacked"))

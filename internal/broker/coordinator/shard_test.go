@@ -255,7 +255,7 @@ func TestDeleteQueueRemovesAllParts(t *testing.T) {
 		d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.all()...)
 		eventually(t, "dead letters", func() bool { return len(d.dead()) == 3 })
 		ask[*quirev1.DeleteReaderResponse](d, wire.TypeDeleteReaderRequest, &quirev1.DeleteReaderRequest{Topic: "t", Queue: "q"})
-		d.awaitEmpty(append(statestore.StateTopics(), "_quire.dead")...)
+		d.awaitEmpty(slices.Concat(statestore.StateTopics(), letterStores)...)
 		again := d.all()
 		if got := d.describe(); len(got.Brokers) != 1 || len(again) < 6 || got.Depth != uint64(len(again)) {
 			t.Errorf("recreated queue delivered %d records: %v", len(again), got)

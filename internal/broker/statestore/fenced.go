@@ -35,37 +35,49 @@ func IsReservation(value []byte) bool { return bytes.Equal(value, []byte(reserva
 // responsible for the keys, and writes each value on condition of its version. A late first step leaves only a
 // reservation, which expires. A late second step fails, because any successful retry has changed the version.
 func (s *Store) WriteFenced(ctx context.Context, confirm func(context.Context) error, changes ...kv.Change) error {
+	keys := make([][]byte, len(changes))
+	for i, c := range changes {
+		keys[i] = c.Key
+	}
+	current, err := s.reserve(ctx, keys)
+	if err != nil {
+		return err
+	}
 	writes := make([]leader.KeyWrite, len(changes))
 	for i, c := range changes {
-		writes[i] = leader.KeyWrite{
-			Key: c.Key, Value: []byte(reservation),
-			Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(reservationTTL)}, Condition: keyindex.Condition{IfAbsent: true},
-		}
-	}
-	versions, errs := s.writeEach(writes)
-	for i, c := range changes {
-		if status.CodeOf(errs[i]) == status.ConditionFailed { // an earlier attempt has stored something
-			versions[i], errs[i] = s.currentVersion(ctx, c.Key)
-		}
-		if errs[i] != nil {
-			return errs[i]
-		}
-		writes[i] = leader.KeyWrite{Key: c.Key, Value: c.Value, Condition: keyindex.Condition{IfVersion: versions[i]}}
+		writes[i] = leader.KeyWrite{Key: c.Key, Value: c.Value, Condition: keyindex.Condition{IfVersion: current[i].Version}}
 	}
 	if err := confirm(ctx); err != nil {
 		return err
 	}
-	_, errs = s.writeEach(writes)
+	_, errs := s.writeEach(writes)
 	return cmp.Or(errs...)
 }
 
-// currentVersion returns the version of a key that holds either a real value or WriteFenced's placeholder.
-func (s *Store) currentVersion(ctx context.Context, key []byte) (string, error) {
-	current, err := s.keys.Value(ctx, key)
-	if err == nil && !current.Found {
-		err = status.New(status.Unavailable, "cannot store group or queue state: its key was deleted or expired while the write was being prepared")
+// reserve stores a reservation under each key that has no value. It returns what the keys hold afterwards.
+func (s *Store) reserve(ctx context.Context, keys [][]byte) ([]kv.KeyValue, error) {
+	writes := make([]leader.KeyWrite, len(keys))
+	for i, key := range keys {
+		writes[i] = leader.KeyWrite{
+			Key: key, Value: []byte(reservation),
+			Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(reservationTTL)}, Condition: keyindex.Condition{IfAbsent: true},
+		}
 	}
-	return current.Version, err
+	versions, errs := s.writeEach(writes)
+	current := make([]kv.KeyValue, len(keys))
+	for i, key := range keys {
+		current[i] = kv.KeyValue{Found: true, Value: writes[i].Value, Version: versions[i]}
+		if status.CodeOf(errs[i]) == status.ConditionFailed { // an earlier attempt has stored something
+			current[i], errs[i] = s.keys.Value(ctx, key)
+		}
+		if errs[i] != nil {
+			return nil, errs[i]
+		}
+		if current[i].Key = key; !current[i].Found {
+			return nil, status.New(status.Unavailable, "cannot store group or queue state: its key was deleted or expired while the write was being prepared")
+		}
+	}
+	return current, nil
 }
 
 // writeEach applies writes together, and returns the new version or the error of each.

@@ -16,3 +16,8 @@ func (s *Store) ScanKeys(ctx context.Context, prefix, after []byte) (keys [][]by
 	}
 	return keys, page.Next, err
 }
+
+// ScanSizes is like ScanKeys, but returns up to limit keys with their sizes and expiry times.
+func (s *Store) ScanSizes(ctx context.Context, prefix, after []byte, limit int) (kv.KeyPage, error) {
+	return s.keys.Page(ctx, kv.KeyScan{Prefix: prefix, After: after, Limit: limit, KeysOnly: true})
+}

@@ -6,11 +6,16 @@ import (
 	"github.com/quirelog/quire/internal/broker/kv"
 )
 
+// Scanner lists keys with their values; see Store.Scan.
+type Scanner interface {
+	Scan(ctx context.Context, prefix, after []byte, limit int) (kv.KeyPage, error)
+}
+
 // Pages scans the keys with a prefix in an internal cache. The broker reads all values of a page before
 // it truncates the page to its size limit, so the iterator starts with a small page and sizes later ones by the
 // values seen.
 type Pages struct {
-	Store  *Store
+	Store  Scanner
 	Prefix []byte
 	// After is the key after which the next page starts. It is nil at the start and at the end of the scan.
 	After    []byte

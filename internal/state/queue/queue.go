@@ -216,6 +216,9 @@ type State struct {
 	// Scheduled counts the delayed and redriven records that are stored under keys of their own, and are not in memory.
 	// Dead counts dead letters.
 	Missed, Scheduled, Dead uint64
+	// Letters says where the dead letters are. recount is set while they are being counted.
+	Letters LetterStores
+	recount *recount
 	// StoredAt is the wall-clock time at which a loaded state was encoded.
 	StoredAt ident.Timestamp
 }
@@ -534,7 +537,9 @@ func (s *State) MarkDeadLettered(p keyindex.Place) bool {
 		return false
 	}
 	s.remove(r)
-	s.Dead++
+	if s.Dead++; s.recount != nil {
+		s.recount.added[p] = true
+	}
 	return true
 }
 

@@ -34,6 +34,7 @@ func sections() []section {
 		{tag: 2, append: appendMarks, load: loadMarks},
 		{tag: 3, append: appendLimits, load: loadLimits},
 		{tag: 4, append: appendOverrides, load: loadOverrides},
+		{tag: 5, append: appendLetterStores, load: loadLetterStores},
 		{tag: 6, append: appendDueTimes, load: loadDueTimes},
 	}
 }

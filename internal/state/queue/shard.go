@@ -208,6 +208,7 @@ func (s *State) PartState(number int, stored []byte) []byte {
 // change of Ordered is postponed until the shard holds no unacknowledged records, and no records are ingested
 // in the meantime; see Reorder.
 func (s *State) ApplySettings(first *State) {
+	s.FollowLetterStores(first)
 	if first.Revision >= s.Revision {
 		s.Revision, s.MaxAttempts, s.Backoff = first.Revision, first.MaxAttempts, first.Backoff
 		s.Paused, s.suspended = first.Paused, first.suspended

@@ -7,12 +7,21 @@ import (
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
 // This file holds what a queue does in a cluster that lacks a feature.
 
 // requeues reports whether a redrive returns records to the queue instead of appending them to the topic.
 func (q *instance) requeues() bool { return q.b.Level().Has(feature.Requeue) }
+
+// wantedLetterStore returns the store that should hold the queue's dead letters. The caller must hold q.mu.
+func (q *instance) wantedLetterStore() rq.LetterStore {
+	if !q.b.Level().Has(feature.SideStores) {
+		return q.state.Letters.Current
+	}
+	return rq.SideLetterStore(q.own.StoreNumber)
+}
 
 // writeCopies writes a batch of dead letters or delayed records. Once all nodes support it, the write is fenced, so
 // that it cannot bring back an acknowledged record if it is applied late.

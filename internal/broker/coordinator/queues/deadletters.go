@@ -8,7 +8,6 @@ import (
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
-	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
@@ -16,9 +15,9 @@ import (
 // deadLetters writes and lists the dead letters of a queue.
 type deadLetters struct {
 	q         *instance
-	shards    *shardSet
 	scheduled *scheduleStore
 	payloads  *payloads
+	counter   *letterCounter
 	job       *moveJob
 }
 
@@ -67,14 +66,13 @@ func (dl *deadLetters) write(places []keyindex.Place, reserve reserveFunc) (int,
 		return 0, err
 	}
 	scheduled := dl.scheduled.prepareDelete(places, later)
-	dead, err := q.b.StateStore(q.env.Ctx, deadTopic)
+	err = q.letters.write(q.env.Ctx, func(to *statestore.Store) error {
+		if err := to.Write(values...); err != nil {
+			return err
+		}
+		return q.writeCopies(to, changes)
+	})
 	if err != nil {
-		return 0, err
-	}
-	if err := dead.Write(values...); err != nil {
-		return 0, err
-	}
-	if err := q.writeCopies(dead, changes); err != nil {
 		return 0, err
 	}
 	if err := dl.scheduled.delete(q.env.Ctx, scheduled); err != nil {
@@ -112,11 +110,7 @@ func (dl *deadLetters) list(ctx context.Context, m *quirev1.ListDeadLettersReque
 	} else if elsewhere, err = dl.awaitWritten(ctx); err != nil {
 		return nil, err
 	}
-	dead, err := q.b.StateStore(ctx, deadTopic)
-	if err != nil {
-		return nil, err
-	}
-	list := statestore.Pages{Store: dead, Prefix: letterPrefix(q.key), After: after}
+	list := statestore.Pages{Store: q.letters, Prefix: letterPrefix(q.key), After: after}
 	out := &quirev1.ListDeadLettersResponse{}
 	for size, more := 0, true; more && len(out.Letters) < limit; {
 		var items []kv.KeyValue
@@ -124,7 +118,7 @@ func (dl *deadLetters) list(ctx context.Context, m *quirev1.ListDeadLettersReque
 			return nil, err
 		}
 		for i := range items {
-			letter, err := dl.decode(ctx, dead, &items[i])
+			letter, err := dl.decode(ctx, &items[i])
 			if err != nil {
 				return nil, err
 			}
@@ -141,7 +135,7 @@ func (dl *deadLetters) list(ctx context.Context, m *quirev1.ListDeadLettersReque
 	if list.After != nil {
 		out.Next = letterPosition(list.After)
 	} else if m.After == "" {
-		dl.setCount(uint64(len(out.Letters)) - elsewhere)
+		dl.checkCount(ctx, uint64(len(out.Letters))-elsewhere)
 	}
 	return out, nil
 }
@@ -152,11 +146,7 @@ func (dl *deadLetters) awaitWritten(ctx context.Context) (elsewhere uint64, err 
 	if err := dl.job.await(ctx); err != nil {
 		return 0, err
 	}
-	others, err := dl.shards.callOthers(ctx, dl.q.partRequest(peerpb.QueuePartRequest_KIND_COUNT_DEAD))
-	for _, other := range others {
-		elsewhere += other.GetDead()
-	}
-	return elsewhere, err
+	return dl.counter.countElsewhere(ctx)
 }
 
 // count waits briefly for this shard's pending dead letters to be written, and returns its number of dead letters.
@@ -168,27 +158,25 @@ func (dl *deadLetters) count(ctx context.Context) (uint64, error) {
 }
 
 // decode decodes a stored dead letter. It returns nil if the letter was already redriven or discarded.
-func (dl *deadLetters) decode(ctx context.Context, dead *statestore.Store, stored *kv.KeyValue) (*quirev1.DeadLetter, error) {
+func (dl *deadLetters) decode(ctx context.Context, stored *kv.KeyValue) (*quirev1.DeadLetter, error) {
 	letter := &quirev1.DeadLetter{}
 	if err := decodeStored(stored.Value, letter); err != nil {
 		return nil, err
 	}
-	if there, err := loadOverflow(ctx, dead, stored.Key, stored.Value, letter.Record); !there || err != nil {
+	if there, err := loadOverflow(ctx, dl.q.letters, stored.Key, stored.Value, letter.Record); !there || err != nil {
 		return nil, err
 	}
 	letter.Id, letter.Record.Id = dl.id(stored), dl.q.recordID(placeOf(stored.Key), letter.Record)
 	return letter, nil
 }
 
-// setCount corrects this queue shard's count of dead letters, after a complete listing has shown the true
-// number.
-func (dl *deadLetters) setCount(n uint64) {
-	q := dl.q
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.state.Dead != n {
-		q.state.Dead = n
-		q.own.MarkUnsaved()
+// checkCount recounts the dead letters if a complete listing disagrees with this shard's count. The listing itself may be outdated.
+func (dl *deadLetters) checkCount(ctx context.Context, listed uint64) {
+	dl.q.mu.Lock()
+	agrees := dl.q.state.Dead == listed
+	dl.q.mu.Unlock()
+	if !agrees {
+		_ = dl.counter.recount(ctx) // after a failure, it is repeated in the background
 	}
 }
 
@@ -222,11 +210,7 @@ func (dl *deadLetters) finishHeld(ctx context.Context, ids []string) error {
 		if !dl.job.holds(p) {
 			continue
 		}
-		dead, err := dl.q.b.StateStore(ctx, deadTopic)
-		if err != nil {
-			return err
-		}
-		if v, err := dead.Get(ctx, key); err != nil {
+		if v, err := dl.q.letters.Get(ctx, key); err != nil {
 			return err
 		} else if v.Found {
 			dl.job.moveWithoutQuota(p)

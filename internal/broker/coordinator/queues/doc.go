@@ -16,6 +16,8 @@
 //	scheduler      loads the records that are stored under keys of their own when they are due
 //	waitingJobs    moves waiting jobs into runs on disk and back, and maintains the runs
 //	logReader      reads the log ahead of the claims
+//	letterMover    moves dead letters to the side store of the queue's node
+//	letterCounter  corrects the count of dead letters
 //	deadLetters    writes and lists dead letters
 //	claims         leases records to consumers
 //	settler        acks, nacks, rejects, releases, snoozes and extends leases
@@ -30,7 +32,9 @@
 //	resetter       purges the queue or moves its cursor
 //
 // The scheduler and deadLetters each write through a moveJob. storeKeys defines the keys of everything that a queue
-// stores apart from its state. A [Route] belongs to the broker of a client, and finds the shard for its requests.
+// stores apart from its state, and letterStore finds its dead letters.
+//
+// A [Route] belongs to the broker of a client, and finds the shard for its requests.
 //
 // # The path of a record
 //

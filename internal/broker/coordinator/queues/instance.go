@@ -33,6 +33,7 @@ type instance struct {
 	// is a cache or counter. began is the origin of the queue's clock.
 	keyed, compacted bool
 	keys             storeKeys
+	letters          letterStore
 	receipts         receipts
 	began            time.Time
 

@@ -90,24 +90,17 @@ func (ss *scheduleStore) findCopies(ctx context.Context, p keyindex.Place, notBe
 // location, so it lists the keys of all redriven records that are not finished. Usually there are none.
 func (ss *scheduleStore) findRedriven(ctx context.Context, p keyindex.Place) (due []ident.Timestamp, err error) {
 	q := ss.q
-	if !q.b.HasStateStore(deadTopic) {
-		return nil, nil
-	}
-	store, err := q.b.StateStore(ctx, deadTopic)
-	if err != nil {
-		return nil, err
-	}
 	for after := []byte(nil); ; {
-		var keys [][]byte
-		if keys, after, err = store.ScanKeys(ctx, q.keys.redrivenPrefix(), after); err != nil {
+		page, err := q.letters.scanKeys(ctx, q.keys.redrivenPrefix(), after)
+		if err != nil {
 			return nil, err
 		}
-		for _, key := range keys {
-			if placeOf(key) == p {
-				due = append(due, dueOf(key))
+		for _, v := range page.Items {
+			if placeOf(v.Key) == p {
+				due = append(due, dueOf(v.Key))
 			}
 		}
-		if after == nil {
+		if after = page.Next; after == nil {
 			return due, nil
 		}
 	}

@@ -169,18 +169,11 @@ func (js *jobs) findLetter(ctx context.Context, r *jobRequest) (*quirev1.JobResp
 // find returns the dead letter of the record at p, or nil.
 func (dl *deadLetters) find(ctx context.Context, p keyindex.Place) (*quirev1.DeadLetter, error) {
 	q := dl.q
-	if !q.b.HasStateStore(deadTopic) {
-		return nil, nil
-	}
-	dead, err := q.b.StateStore(ctx, deadTopic)
-	if err != nil {
-		return nil, err
-	}
-	v, err := dead.Get(ctx, q.keys.letter(p))
+	v, err := q.letters.Get(ctx, q.keys.letter(p))
 	if v.Key = q.keys.letter(p); err != nil || !v.Found {
 		return nil, err
 	}
-	return dl.decode(ctx, dead, &v)
+	return dl.decode(ctx, &v)
 }
 
 // checkChangeable returns an error if a request for a change has left the job as it was because of its state.

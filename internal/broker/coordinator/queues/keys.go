@@ -14,8 +14,8 @@ import (
 
 // The internal caches in which all queues store copies of records.
 const (
-	// deadTopic holds dead letters (Q2), and redriven and rescued records.
-	deadTopic = statestore.Dead
+	// rescueTopic holds rescued records. Dead letters (Q2) and redriven records are in a queue's letterStore.
+	rescueTopic = statestore.Dead
 	// scheduleTopic, the schedule, holds records with a long delay (Q5).
 	scheduleTopic = statestore.Schedule
 )
@@ -34,7 +34,7 @@ const (
 	pageKind     = 's'
 )
 
-// storeKeys builds the keys of one queue's entries in deadTopic and scheduleTopic. All start with queuePrefix, except for
+// storeKeys builds the keys of one queue's entries in these caches and in side stores. All start with queuePrefix, except for
 // overflow entries and markers, and end with the record's location. In the key of a delayed or redriven record the due
 // time precedes the location, so a scan returns records in the order in which they become due.
 type storeKeys struct {
@@ -77,7 +77,7 @@ func (k storeKeys) due(at ident.Timestamp, p keyindex.Place) []byte {
 	return appendPlace(binary.BigEndian.AppendUint64(k.prefixOfDue(at), uint64(at)), p)
 }
 
-// prefixOfDue returns the key prefix of the records with the given due time, in the store that storeOfDue names.
+// prefixOfDue returns the key prefix of the records with the given due time, in the store that scheduleStore.open returns.
 func (k storeKeys) prefixOfDue(at ident.Timestamp) []byte {
 	if rq.IsRedriven(at) {
 		return k.redrivenPrefix()
@@ -102,14 +102,6 @@ func queuePrefix(key []byte) []byte { return statestore.QueuePrefix(key) }
 func letterPrefix(key []byte) []byte { return append(queuePrefix(key), letterKind) }
 
 func rescuedPrefix(key []byte) []byte { return append(queuePrefix(key), rescuedKind) }
-
-// storeOfDue returns the name of the store that holds the records with the given due time.
-func storeOfDue(due ident.Timestamp) string {
-	if rq.IsRedriven(due) {
-		return deadTopic
-	}
-	return scheduleTopic
-}
 
 // ownGeneration filters a page of stored delayed records, dropping those that were written after a later reset
 // of the queue. This is needed for a queue that was never reset, whose key prefix also matches those records.

@@ -29,6 +29,7 @@ func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Resto
 		at, err := q.b.Resolve(ctx, q.topic, logreader.Start{})
 		q.adopt(rq.New(rq.Settings{MaxAttempts: rq.DefaultAttempts}, at))
 		q.state.Schedule.Migrated = q.state.Schedule.Enabled
+		q.state.Letters.Current = q.wantedLetterStore()
 		return found, err
 	}
 	var state *rq.State
@@ -40,7 +41,11 @@ func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Resto
 		first.AbortReset()
 	}
 	err = state.ApplyReset(first)
-	q.adopt(state)
+	if q.adopt(state); first == state {
+		state.SetLetterStore(q.wantedLetterStore())
+	} else {
+		state.FollowLetterStores(first)
+	}
 	h.scheduled.supersede(state.Schedule.Superseded)
 	q.dispatcher.Scans.Invalidate() // scan the schedule on the first claim
 	return found, err
@@ -76,7 +81,15 @@ func (q *instance) adopt(state *rq.State) {
 func (h *queue) Reconcile(ctx context.Context) error { return reconcile(ctx, h.q) }
 
 // OnTakeover implements session.Hooks.
-func (h *queue) OnTakeover(ctx context.Context) error { return h.shards.onTakeover(ctx) }
+func (h *queue) OnTakeover(ctx context.Context) error {
+	if err := h.shards.onTakeover(ctx); err != nil {
+		return err
+	}
+	h.q.mu.Lock()
+	defer h.q.mu.Unlock()
+	h.counter.maintain()
+	return nil
+}
 
 // Admit implements session.Hooks.
 func (h *queue) Admit(part rq.Part, m wire.Message) error { return h.shards.admit(part, m) }

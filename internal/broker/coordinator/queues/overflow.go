@@ -63,7 +63,7 @@ func decodeStored(stored []byte, m message) error {
 // loadOverflow loads r.Value if it was too large for the main entry and is in a separate overflow entry. A
 // missing overflow entry means that a deletion was interrupted; loadOverflow then deletes the main entry and
 // returns false.
-func loadOverflow(ctx context.Context, l *statestore.Store, key, stored []byte, r *quirev1.QueueRecord) (bool, error) {
+func loadOverflow(ctx context.Context, l recordStore, key, stored []byte, r *quirev1.QueueRecord) (bool, error) {
 	if !hasOverflow(stored) {
 		return true, nil
 	}
@@ -80,7 +80,7 @@ func loadOverflow(ctx context.Context, l *statestore.Store, key, stored []byte, 
 
 // readStored returns the record that is stored at key, or nil if there is none. It also reports whether the record's
 // value is in an overflow entry.
-func readStored(ctx context.Context, store *statestore.Store, key []byte) (r *quirev1.QueueRecord, overflowed bool, err error) {
+func readStored(ctx context.Context, store recordStore, key []byte) (r *quirev1.QueueRecord, overflowed bool, err error) {
 	v, err := store.Get(ctx, key)
 	if err != nil || !v.Found {
 		return nil, false, err

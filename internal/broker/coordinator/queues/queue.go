@@ -27,6 +27,8 @@ type queue struct {
 	scheduler    scheduler
 	waiting      waitingJobs
 	reader       logReader
+	mover        letterMover
+	counter      letterCounter
 	dead         deadLetters
 	claims       claims
 	settler      settler
@@ -52,6 +54,7 @@ func (svc *Service) NewSession(own *session.Session) (session.Handler, session.O
 		began: time.Now(), used: time.Now(), changed: make(chan struct{}),
 	}
 	h := &queue{q: q, storesMaintained: time.Now()}
+	q.letters = letterStore{q}
 	h.shards = shardSet{q: q}
 	h.sharder = sharder{q: q}
 	h.scheduled = newScheduleStore(q)
@@ -60,13 +63,16 @@ func (svc *Service) NewSession(own *session.Session) (session.Handler, session.O
 	h.scheduler = scheduler{q: q, scheduled: &h.scheduled, payloads: &h.payloads}
 	h.waiting.init(q, &h.payloads, &h.scheduled, h.reader.useFreedSlots)
 	h.reader = logReader{q: q, waiting: &h.waiting, scheduler: &h.scheduler}
-	h.dead = deadLetters{q: q, shards: &h.shards, scheduled: &h.scheduled, payloads: &h.payloads}
+	settling := newRequestLock()
+	h.mover = letterMover{q: q, shards: &h.shards, settling: settling}
+	h.counter = letterCounter{q: q, shards: &h.shards, settling: settling}
+	h.dead = deadLetters{q: q, counter: &h.counter, scheduled: &h.scheduled, payloads: &h.payloads}
 	h.scheduler.job, h.dead.job = h.scheduler.newJob(h.reader.useFreedSlots), h.dead.newJob(h.reader.useFreedSlots)
 	h.claims = claims{q: q, recaller: &h.waiting.recaller, sharder: &h.sharder, payloads: &h.payloads, scheduler: &h.scheduler, reader: &h.reader}
 	h.settler = settler{q: q, scheduled: &h.scheduled, dead: &h.dead}
 	h.transactions = transactions{q: q, scheduled: &h.scheduled, reader: &h.reader, dead: &h.dead}
 	h.transactions.pending = svc.relays.NewPending(own, &h.transactions)
-	h.redriver = redriver{q: q, shards: &h.shards, scheduler: &h.scheduler, dead: &h.dead, settling: newRequestLock()}
+	h.redriver = redriver{q: q, shards: &h.shards, scheduler: &h.scheduler, dead: &h.dead, mover: &h.mover, counter: &h.counter, settling: settling}
 	h.jobControl = jobControl{q: q, scheduled: &h.scheduled, recaller: &h.waiting.recaller, payloads: &h.payloads, reader: &h.reader}
 	h.jobs = jobs{q: q, shard: &h.jobControl, dead: &h.dead, redriver: &h.redriver}
 	h.missed = missedRecords{q: q, shards: &h.shards, payloads: &h.payloads, reader: &h.reader}
@@ -90,6 +96,7 @@ func (h *queue) Serve(ctx context.Context, m wire.Message) (wire.Message, error)
 	case *quirev1.CommitRequest:
 		return h.transactions.commit(ctx, m)
 	case *quirev1.DescribeQueueRequest:
+		h.counter.awaitFirst(ctx)
 		return h.describer.describe(ctx)
 	case *quirev1.PeekQueueRequest:
 		return h.peeker.peek(ctx, m)
@@ -173,12 +180,14 @@ func (h *queue) Maintain() {
 		q.notify()
 	}
 	h.reader.maintain()
+	h.mover.maintain()
+	h.counter.maintain()
 	h.maintainStores()
 	if q.own.Unsaved() {
 		_ = q.own.Save()
 		return
 	}
-	if q.state.Leased() == 0 && !q.own.Saving() && !h.waiting.keeper.busy() && time.Since(q.used) > coord.IdleTimeout {
+	if q.state.Leased() == 0 && !q.own.Saving() && !h.waiting.keeper.busy() && !h.mover.task.running && time.Since(q.used) > coord.IdleTimeout {
 		q.own.Close(coord.ErrNotCoordinator)
 	}
 }
@@ -186,10 +195,14 @@ func (h *queue) Maintain() {
 // maintainStores periodically looks for redriven records that the queue was not notified of, and deletes the rescued
 // copies of finished records. The caller must hold q.mu.
 func (h *queue) maintainStores() {
-	if !h.q.requeues() || time.Since(h.storesMaintained) < storeMaintenanceInterval || !h.q.b.KnowsStateStore(deadTopic) {
+	if !h.q.requeues() || time.Since(h.storesMaintained) < storeMaintenanceInterval {
 		return
 	}
 	h.storesMaintained = time.Now()
-	h.scheduler.loadRedriven()
-	h.rescuer.startCleanUp()
+	if h.q.letters.isKnown() {
+		h.scheduler.loadRedriven()
+	}
+	if h.q.b.KnowsStateStore(rescueTopic) {
+		h.rescuer.startCleanUp()
+	}
 }

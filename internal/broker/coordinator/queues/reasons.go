@@ -23,11 +23,7 @@ const deadScanTime = time.Second
 // The letters have no record values if those are stored separately. A damaged letter has only its ID.
 func (dl *deadLetters) scan(ctx context.Context, after string, visit func([]*quirev1.DeadLetter) error) (next string, err error) {
 	q := dl.q
-	dead, err := q.b.StateStore(ctx, deadTopic)
-	if err != nil {
-		return "", err
-	}
-	list := statestore.Pages{Store: dead, Prefix: letterPrefix(q.key)}
+	list := statestore.Pages{Store: q.letters, Prefix: letterPrefix(q.key)}
 	if key, ok := q.keys.letterOfID(after); ok {
 		list.After = key
 	} else if after != "" {

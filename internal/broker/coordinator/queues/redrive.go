@@ -49,7 +49,7 @@ const (
 
 // redrive has dead letters delivered again. It returns those that it has appended for all readers, which the caller
 // must delete.
-func (rd *redriver) redrive(ctx context.Context, dead *statestore.Store, letters []*storedLetter, allReaders bool) ([]*storedLetter, error) {
+func (rd *redriver) redrive(ctx context.Context, letters []*storedLetter, allReaders bool) ([]*storedLetter, error) {
 	q := rd.q
 	if allReaders && q.compacted {
 		return nil, status.New(status.WrongTopicType, "cannot redrive to all readers of topic %q, because that would overwrite a newer "+
@@ -60,7 +60,7 @@ func (rd *redriver) redrive(ctx context.Context, dead *statestore.Store, letters
 		return nil, err
 	}
 	if allReaders || !q.requeues() {
-		return letters, rd.appendAgain(ctx, dead, letters, batch.Data, appended)
+		return letters, rd.appendAgain(ctx, letters, batch.Data, appended)
 	}
 	// An interrupted redrive for all readers has reached this queue too, so it only remains to delete the dead letter.
 	var delivered, own []*storedLetter
@@ -72,25 +72,23 @@ func (rd *redriver) redrive(ctx context.Context, dead *statestore.Store, letters
 		}
 	}
 	if !q.keyed {
-		if err := rd.appendAgain(ctx, dead, own, batch.Restated, appended); err != nil {
+		if err := rd.appendAgain(ctx, own, batch.Restated, appended); err != nil {
 			return nil, err
 		}
 		for _, l := range own {
 			setRedriveHeaders(l.letter.Record, rd.redriveID(l.letter, batch.Restated))
 		}
 	}
-	if err := rd.requeue(ctx, dead, own); err != nil {
+	if err := rd.requeue(ctx, own); err != nil {
 		return nil, err
 	}
-	rd.deleteMarkers(ctx, dead, own)
+	rd.deleteMarkers(ctx, own)
 	return delivered, nil
 }
 
 // appendAgain appends the records of dead letters to the topic, in a batch of the given kind. It skips those whose
 // message IDs are in appended.
-func (rd *redriver) appendAgain(
-	ctx context.Context, dead *statestore.Store, letters []*storedLetter, kind batch.Kind, appended map[string]bool,
-) error {
+func (rd *redriver) appendAgain(ctx context.Context, letters []*storedLetter, kind batch.Kind, appended map[string]bool) error {
 	q := rd.q
 	b := batch.NewBuilder(batch.Options{Kind: kind})
 	var pending []*storedLetter
@@ -116,7 +114,7 @@ func (rd *redriver) appendAgain(
 	if len(pending) == 0 {
 		return nil
 	}
-	if err := rd.writeMarkers(ctx, dead, pending); err != nil {
+	if err := rd.writeMarkers(ctx, pending); err != nil {
 		return err
 	}
 	if err := q.own.ConfirmOwnership(ctx); err != nil {
@@ -135,9 +133,9 @@ func (rd *redriver) appendAgain(
 
 // loadMarkers returns, for each interrupted redrive of the queue, the cursor at which the topic ended before
 // the attempt. The result is indexed by storeKeys.marker and is usually empty.
-func (rd *redriver) loadMarkers(ctx context.Context, dead *statestore.Store) (map[string]string, error) {
+func (rd *redriver) loadMarkers(ctx context.Context) (map[string]string, error) {
 	markers := map[string]string{}
-	list := statestore.Pages{Store: dead, Prefix: rd.q.keys.markerPrefix()}
+	list := statestore.Pages{Store: rd.q.letters, Prefix: rd.q.keys.markerPrefix()}
 	for more := rd.q.b.Level().Has(feature.RedriveMarkers); more; {
 		var items []kv.KeyValue
 		var err error
@@ -154,7 +152,7 @@ func (rd *redriver) loadMarkers(ctx context.Context, dead *statestore.Store) (ma
 // writeMarkers stores the topic's current end beside each dead letter that is about to be redriven, so that a
 // retry knows where to search for the record. An existing marker is kept, because the append that followed it
 // may still be applied.
-func (rd *redriver) writeMarkers(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {
+func (rd *redriver) writeMarkers(ctx context.Context, letters []*storedLetter) error {
 	q := rd.q
 	if !q.b.Level().Has(feature.RedriveMarkers) {
 		return nil
@@ -171,12 +169,12 @@ func (rd *redriver) writeMarkers(ctx context.Context, dead *statestore.Store, le
 			changes = append(changes, kv.Change{Key: q.keys.marker(l.key), Value: []byte(cursor)})
 		}
 	}
-	return dead.Write(changes...)
+	return q.letters.write(ctx, func(to *statestore.Store) error { return to.Write(changes...) })
 }
 
 // deleteMarkers deletes the markers of dead letters that no longer exist. Until then, a retry needs them to avoid
 // duplicates. A leftover marker is harmless and is deleted with the queue.
-func (rd *redriver) deleteMarkers(ctx context.Context, dead *statestore.Store, letters []*storedLetter) {
+func (rd *redriver) deleteMarkers(ctx context.Context, letters []*storedLetter) {
 	q := rd.q
 	var markers [][]byte
 	for _, l := range letters {
@@ -184,7 +182,7 @@ func (rd *redriver) deleteMarkers(ctx context.Context, dead *statestore.Store, l
 			markers = append(markers, q.keys.marker(l.key))
 		}
 	}
-	if err := dead.Delete(ctx, markers...); err != nil {
+	if err := q.letters.Delete(ctx, markers...); err != nil {
 		q.env.Log.Warn("failed to delete redrive markers", "topic", q.topic, "queue", q.name, "err", err)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync/atomic"
 
-	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/status"
@@ -16,6 +15,8 @@ type redriver struct {
 	shards    *shardSet
 	scheduler *scheduler
 	dead      *deadLetters
+	mover     *letterMover
+	counter   *letterCounter
 	// settling is held while dead letters are redriven or discarded, so that two requests cannot both redrive one.
 	settling requestLock
 	// requeues increases at the start and at the end of each requeue, so it is odd during one.
@@ -42,10 +43,6 @@ func (rd *redriver) settle(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 			return nil, err
 		}
 	}
-	dead, err := q.b.StateStore(ctx, deadTopic)
-	if err != nil {
-		return nil, err
-	}
 	if err := rd.dead.ensureDurable(ctx, m.Ids); err != nil {
 		return nil, err
 	}
@@ -58,10 +55,13 @@ func (rd *redriver) settle(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 		return nil, err
 	}
 	defer rd.settling.unlock()
-	unknown, err := rd.settleLetters(ctx, dead, m)
+	unknown, err := rd.settleLetters(ctx, m)
 	if err != nil {
+		rd.counter.invalidate()
 		return nil, err
 	}
+	// Save the count now, since the stored state is all that describes a queue until it is loaded again after a crash.
+	_ = q.saveAfter(ctx, func() error { return nil })
 	return &quirev1.SettleDeadLettersResponse{Unknown: unknown}, nil
 }
 
@@ -78,6 +78,8 @@ func (rd *redriver) release(ctx context.Context, ids []string) error {
 type storedLetter struct {
 	key     []byte
 	version string
+	// value is the stored form. It is nil for a discard.
+	value []byte
 	// size is the number of bytes that the letter holds in memory.
 	size int
 	// overflowed is set if the record was too large for one entry, so that its value is stored under a separate
@@ -92,8 +94,8 @@ type storedLetter struct {
 
 // settleLetters redrives or discards dead letters in batches of about maxMoveBytes. It returns the indexes of
 // the IDs that match no dead letter.
-func (rd *redriver) settleLetters(ctx context.Context, dead *statestore.Store, m *quirev1.SettleDeadLettersRequest) (unknown []uint32, err error) {
-	markers, err := rd.loadMarkers(ctx, dead)
+func (rd *redriver) settleLetters(ctx context.Context, m *quirev1.SettleDeadLettersRequest) (unknown []uint32, err error) {
+	markers, err := rd.loadMarkers(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +104,7 @@ func (rd *redriver) settleLetters(ctx context.Context, dead *statestore.Store, m
 	for i, id := range m.Ids {
 		var l *storedLetter
 		if key, ok := rd.q.keys.letterOfID(id); ok && !seen[string(key)] {
-			if l, err = rd.loadLetter(ctx, dead, id, key, m.Redrive); err != nil {
+			if l, err = rd.loadLetter(ctx, id, key, m.Redrive); err != nil {
 				return nil, err
 			}
 			seen[string(key)] = l != nil
@@ -112,7 +114,7 @@ func (rd *redriver) settleLetters(ctx context.Context, dead *statestore.Store, m
 			continue
 		}
 		if size += l.size; size > maxMoveBytes {
-			if err := rd.settleBatch(ctx, dead, letters, m); err != nil {
+			if err := rd.settleBatch(ctx, letters, m); err != nil {
 				return nil, err
 			}
 			letters, size = nil, l.size
@@ -120,32 +122,30 @@ func (rd *redriver) settleLetters(ctx context.Context, dead *statestore.Store, m
 		l.marker = markers[string(rd.q.keys.marker(l.key))]
 		letters = append(letters, l)
 	}
-	return unknown, rd.settleBatch(ctx, dead, letters, m)
+	return unknown, rd.settleBatch(ctx, letters, m)
 }
 
 // loadLetter returns the dead letter at key, with its record if decode is set, or nil if there is none with that ID.
-func (rd *redriver) loadLetter(ctx context.Context, dead *statestore.Store, id string, key []byte, decode bool) (*storedLetter, error) {
-	v, err := dead.Get(ctx, key)
+func (rd *redriver) loadLetter(ctx context.Context, id string, key []byte, decode bool) (*storedLetter, error) {
+	v, err := rd.q.letters.Get(ctx, key)
 	if v.Key = key; err != nil || !v.Found || rd.dead.id(&v) != id {
 		return nil, err
 	}
 	l := &storedLetter{key: key, version: v.Version, overflowed: hasOverflow(v.Value)}
 	if decode {
-		if l.letter, err = rd.dead.decode(ctx, dead, &v); l.letter == nil || err != nil {
+		if l.letter, err = rd.dead.decode(ctx, &v); l.letter == nil || err != nil {
 			return nil, err
 		}
-		l.size = l.letter.SizeVT()
+		l.value, l.size = v.Value, l.letter.SizeVT()
 	}
 	return l, nil
 }
 
 // settleBatch deletes dead letters, after appending or requeueing their records if redrive is set.
-func (rd *redriver) settleBatch(
-	ctx context.Context, dead *statestore.Store, letters []*storedLetter, m *quirev1.SettleDeadLettersRequest,
-) (err error) {
+func (rd *redriver) settleBatch(ctx context.Context, letters []*storedLetter, m *quirev1.SettleDeadLettersRequest) (err error) {
 	q := rd.q
 	if m.Redrive {
-		if letters, err = rd.redrive(ctx, dead, letters, m.AllReaders); err != nil || len(letters) == 0 {
+		if letters, err = rd.redrive(ctx, letters, m.AllReaders); err != nil || len(letters) == 0 {
 			return err
 		}
 	}
@@ -156,16 +156,16 @@ func (rd *redriver) settleBatch(
 			values = append(values, overflowKey(l.key))
 		}
 	}
-	if err := dead.Delete(ctx, values...); err != nil {
+	if err := q.letters.Delete(ctx, values...); err != nil {
 		return err
 	}
-	if err := dead.Delete(ctx, letterKeys...); err != nil {
+	if err := q.letters.Delete(ctx, letterKeys...); err != nil {
 		return err
 	}
 	q.mu.Lock()
 	q.state.DeadSettled(uint64(len(letters)))
 	q.own.MarkUnsaved()
 	q.mu.Unlock()
-	rd.deleteMarkers(ctx, dead, letters)
+	rd.deleteMarkers(ctx, letters)
 	return nil
 }

@@ -22,10 +22,13 @@ import (
 // schedule, so that neither a crash nor a backup can find it in both places or in none.
 
 // requeue replaces dead letters with redriven records.
-func (rd *redriver) requeue(ctx context.Context, dead *statestore.Store, letters []*storedLetter) error {
+func (rd *redriver) requeue(ctx context.Context, letters []*storedLetter) error {
 	q := rd.q
 	if len(letters) == 0 {
 		return nil
+	}
+	if err := rd.mover.moveNow(ctx, letters); err != nil {
+		return err
 	}
 	rd.requeues.Add(1)
 	defer rd.requeues.Add(1)
@@ -49,10 +52,17 @@ func (rd *redriver) requeue(ctx context.Context, dead *statestore.Store, letters
 	if err := q.own.ConfirmOwnership(ctx); err != nil {
 		return err
 	}
-	if err := dead.Write(values...); err != nil {
+	var outcomes []leader.KeyOutcome
+	err := q.letters.write(ctx, func(to *statestore.Store) error { // runs once, because rd.settling is held
+		err := to.Write(values...)
+		if err == nil {
+			outcomes = to.WriteInOrder(ops)
+		}
+		return err
+	})
+	if err != nil {
 		return err
 	}
-	outcomes := dead.WriteInOrder(ops)
 
 	var failed error
 	q.mu.Lock()

@@ -19,7 +19,7 @@ import (
 
 // A queue keeps only the locations of its open records, and compaction may want their segment while they are leased,
 // waiting for a retry or blocked by their key. Before it trims the segment, compaction rescues them: it copies them to
-// the store of dead letters, where the queue looks for any record that the log no longer has. One failing job thus
+// rescueTopic, where the queue looks for any record that the log no longer has. One failing job thus
 // neither is lost nor keeps a segment on disk.
 //
 // A rescued record is only a payload. The queue's state alone decides what is delivered, so a copy that is written late
@@ -38,7 +38,7 @@ type rescuedRecords struct {
 }
 
 func (svc *Service) rescuedOf(ctx context.Context, key []byte) (*rescuedRecords, error) {
-	store, err := svc.b.StateStore(ctx, deadTopic)
+	store, err := svc.b.StateStore(ctx, rescueTopic)
 	return &rescuedRecords{svc: svc, store: store, queue: key}, err
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	rq "github.com/quirelog/quire/internal/state/queue"
@@ -130,9 +131,14 @@ func (rs *resetter) startSweep() {
 	}
 	rs.sweeping = true
 	q.env.Go(func() {
-		err := rs.sweepRecords(scheduleTopic, queuePrefix(q.key), q.keys.schedulePrefix())
-		if err == nil && q.requeues() && q.b.HasStateStore(deadTopic) {
-			err = rs.sweepRecords(deadTopic, append(queuePrefix(q.key), redrivenKind), q.keys.redrivenPrefix())
+		schedule, err := q.b.StateStore(q.env.Ctx, scheduleTopic)
+		if err == nil {
+			err = rs.sweepRecords(schedule, queuePrefix(q.key), q.keys.schedulePrefix())
+		}
+		if err == nil && q.requeues() {
+			err = q.letters.each(q.env.Ctx, func(store *statestore.Store) error {
+				return rs.sweepRecords(store, append(queuePrefix(q.key), redrivenKind), q.keys.redrivenPrefix())
+			})
 		}
 		if coord.IsPermanent(err) && q.env.Ctx.Err() == nil {
 			q.env.Log.Warn("failed to delete the delayed records of a purged queue", "topic", q.topic, "queue", q.name, "err", err)
@@ -147,23 +153,19 @@ func (rs *resetter) startSweep() {
 }
 
 // sweepRecords is like sweepBefore, and first deletes the records' overflow entries.
-func (rs *resetter) sweepRecords(store string, prefix, end []byte) error {
+func (rs *resetter) sweepRecords(store *statestore.Store, prefix, end []byte) error {
 	if err := rs.sweepBefore(store, overflowKey(prefix), overflowKey(end)); err != nil {
 		return err
 	}
 	return rs.sweepBefore(store, prefix, end)
 }
 
-// sweepBefore deletes from the named store all keys that have the given prefix and sort before the given end key.
-func (rs *resetter) sweepBefore(store string, prefix, end []byte) error {
+// sweepBefore deletes from the store all keys that have the given prefix and sort before the given end key.
+func (rs *resetter) sweepBefore(store *statestore.Store, prefix, end []byte) error {
 	q := rs.q
 	ctx := q.env.Ctx
-	schedule, err := q.b.StateStore(ctx, store)
-	if err != nil {
-		return err
-	}
 	for after := []byte(nil); ; {
-		keys, next, err := schedule.ScanKeys(ctx, prefix, after)
+		keys, next, err := store.ScanKeys(ctx, prefix, after)
 		if err != nil {
 			return err
 		}
@@ -171,7 +173,7 @@ func (rs *resetter) sweepBefore(store string, prefix, end []byte) error {
 		if err := q.own.ConfirmOwnership(ctx); err != nil { // the queue may have been deleted and created again
 			return err
 		}
-		if err := schedule.Delete(ctx, keys[:n]...); err != nil || next == nil || n < len(keys) {
+		if err := store.Delete(ctx, keys[:n]...); err != nil || next == nil || n < len(keys) {
 			return err
 		}
 		after = next

@@ -49,7 +49,12 @@ func reconcile(ctx context.Context, q *instance) error {
 		return err
 	}
 	r.deletions.SetLimit(maxConcurrentDeletions)
-	err := r.scan(ctx, deadTopic, letterPrefix(q.key), r.letterIsRedundant)
+	var err error
+	for _, name := range q.letters.names() {
+		if err == nil {
+			err = r.scan(ctx, name, letterPrefix(q.key), r.letterIsRedundant)
+		}
+	}
 	if err == nil {
 		err = r.scan(ctx, scheduleTopic, q.keys.schedulePrefix(), r.scheduledIsRedundant)
 	}

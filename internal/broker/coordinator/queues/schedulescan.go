@@ -48,14 +48,14 @@ func (sc *scheduler) scan(from ident.Timestamp) error {
 	known, migrated := q.state.Scheduled, q.state.Schedule.Migrated
 	q.mu.Unlock()
 	var seen scheduleScan
-	if rq.IsRedriven(from) && q.requeues() && q.b.HasStateStore(deadTopic) {
-		if _, err := sc.scanDue(deadTopic, q.keys.redrivenPrefix(), from, &seen); err != nil || seen.over {
+	if rq.IsRedriven(from) && q.requeues() {
+		if _, err := sc.scanDue(true, q.keys.redrivenPrefix(), from, &seen); err != nil || seen.over {
 			return err
 		}
 	}
 	complete, err := true, error(nil)
 	if !migrated {
-		complete, err = sc.scanDue(scheduleTopic, q.keys.schedulePrefix(), from, &seen)
+		complete, err = sc.scanDue(false, q.keys.schedulePrefix(), from, &seen)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -66,11 +66,11 @@ func (sc *scheduler) scan(from ident.Timestamp) error {
 	return err
 }
 
-// scanDue is the part of scan for the records with a key prefix in the named store. It reports whether it has
+// scanDue is the part of scan for the delayed or the redriven records, given their key prefix. It reports whether it has
 // seen the last of them.
-func (sc *scheduler) scanDue(name string, prefix []byte, from ident.Timestamp, seen *scheduleScan) (complete bool, err error) {
+func (sc *scheduler) scanDue(redriven bool, prefix []byte, from ident.Timestamp, seen *scheduleScan) (complete bool, err error) {
 	q := sc.q
-	store, err := q.b.StateStore(q.env.Ctx, name)
+	store, err := sc.scheduled.open(q.env.Ctx, redriven)
 	if err != nil {
 		return false, err
 	}

@@ -63,10 +63,18 @@ func (ss *scheduleStore) scanEnded() {
 // hold q.mu.
 func (ss *scheduleStore) assumeOverflow(p keyindex.Place) { ss.overflowed[p] = true }
 
+// open returns the store of the delayed or the redriven records.
+func (ss *scheduleStore) open(ctx context.Context, redriven bool) (recordStore, error) {
+	if redriven {
+		return ss.q.letters, nil
+	}
+	return ss.q.b.StateStore(ctx, scheduleTopic)
+}
+
 // read returns the scheduled record at key, or nil if there is none.
 func (ss *scheduleStore) read(ctx context.Context, key []byte) (*quirev1.QueueRecord, error) {
 	q := ss.q
-	store, err := q.b.StateStore(ctx, storeOfDue(dueOf(key)))
+	store, err := ss.open(ctx, rq.IsRedriven(dueOf(key)))
 	if err != nil {
 		return nil, err
 	}
@@ -96,23 +104,23 @@ func (ss *scheduleStore) prepareDelete(places, except []keyindex.Place) (keys []
 // delete deletes delayed and redriven records from their stores, including any large values that are stored
 // under separate keys.
 func (ss *scheduleStore) delete(ctx context.Context, keys [][]byte) error {
-	byStore := map[string][][]byte{}
+	byStore := map[bool][][]byte{}
 	for _, key := range keys {
-		name := storeOfDue(dueOf(key))
-		byStore[name] = append(byStore[name], key)
+		redriven := rq.IsRedriven(dueOf(key))
+		byStore[redriven] = append(byStore[redriven], key)
 	}
-	if err := ss.deleteFrom(ctx, scheduleTopic, byStore[scheduleTopic]); err != nil {
+	if err := ss.deleteFrom(ctx, false, byStore[false]); err != nil {
 		return err
 	}
-	return ss.deleteFrom(ctx, deadTopic, byStore[deadTopic])
+	return ss.deleteFrom(ctx, true, byStore[true])
 }
 
-func (ss *scheduleStore) deleteFrom(ctx context.Context, store string, keys [][]byte) error {
+func (ss *scheduleStore) deleteFrom(ctx context.Context, redriven bool, keys [][]byte) error {
 	q := ss.q
 	if len(keys) == 0 {
 		return nil
 	}
-	schedule, err := q.b.StateStore(ctx, store)
+	schedule, err := ss.open(ctx, redriven)
 	if err != nil {
 		return err
 	}
