@@ -62,29 +62,31 @@ func TestUnreadableRecordDoesNotBlockClaims(t *testing.T) {
 		{"after it was given back", true, []string{"late1/2", "late2/2"}},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			d, keys := scheduled(t, 3)
-			if c.had {
-				var all []*quirev1.QueueRecord
-				for len(all) < 3 {
-					all = append(all, d.await(3)...)
+			synctest.Test(t, func(t *testing.T) {
+				d, keys := scheduled(t, 3)
+				if c.had {
+					var all []*quirev1.QueueRecord
+					for len(all) < 3 {
+						all = append(all, d.await(3)...)
+					}
+					d.damage(keys[0])
+					d.settle(nack, all...)
+				} else {
+					d.damage(keys[0])
 				}
-				d.damage(keys[0])
-				d.settle(nack, all...)
-			} else {
-				d.damage(keys[0])
-			}
-			var got []*quirev1.QueueRecord
-			for len(got) < 2 {
-				more := d.await(3)
-				if len(more) == 0 {
-					t.Fatal("claim returned no records")
+				var got []*quirev1.QueueRecord
+				for len(got) < 2 {
+					more := d.await(3)
+					if len(more) == 0 {
+						t.Fatal("claim returned no records")
+					}
+					got = append(got, more...)
 				}
-				got = append(got, more...)
-			}
-			d.want(got, c.want...)
-			if depth := d.describe().Depth; depth != 3 {
-				t.Errorf("%d records are left, want 3", depth)
-			}
+				d.want(got, c.want...)
+				if depth := d.describe().Depth; depth != 3 {
+					t.Errorf("%d records are left, want 3", depth)
+				}
+			})
 		})
 	}
 }
