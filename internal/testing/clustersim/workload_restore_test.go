@@ -147,9 +147,8 @@ func (s *shop) checkRecovery() {
 	}
 }
 
-// checkRestore starts a single broker from a backup, which must have at least the given number of acknowledged orders.
-func (s *shop) checkRestore(from *archive.Repository, name string, acked int) {
-	w := s.w
+// withRestored starts a single broker from a backup, and calls f with a client of it. The context ends when f returns.
+func (w *world) withRestored(from *archive.Repository, name string, f func(context.Context, *client.Client)) {
 	w.logf("restoring %s from %v", name, from)
 	m := &machine{w: w, name: "restored", fs: newDisk(), alone: true}
 	takeTime := func(_, _ uint64) { time.Sleep(time.Microsecond) } // or a large restore looks like a busy loop
@@ -157,23 +156,31 @@ func (s *shop) checkRestore(from *archive.Repository, name string, acked int) {
 	w.must(err)
 	m.start()
 	c := w.via(m)
-	q := c.Queue("sold", "q")
 	working, stop := context.WithCancel(w.ctx)
-	w.background.Go(func() {
-		_ = q.Process(working, func(_ context.Context, job client.Job) error { bill(job); return nil }, client.ProcessWorkers(16))
-	})
-	w.eventually("restore-not-exact", func(ctx context.Context) error {
-		if err := redriveAll(ctx, q); err != nil {
-			return err
-		}
-		if d, err := q.Describe(ctx); err != nil || d.Depth > 0 {
-			return fmt.Errorf("backup %s: queue %+v, error %v", name, d, err)
-		}
-		return s.checkSums(ctx, c, name, acked)
-	})
+	f(working, c)
 	stop()
 	_ = c.Close()
 	m.terminate(m.proc)
+}
+
+// checkRestore restores a backup, which must have at least the given number of acknowledged orders.
+func (s *shop) checkRestore(from *archive.Repository, name string, acked int) {
+	w := s.w
+	w.withRestored(from, name, func(working context.Context, c *client.Client) {
+		q := c.Queue("sold", "q")
+		w.background.Go(func() {
+			_ = q.Process(working, func(_ context.Context, job client.Job) error { bill(job); return nil }, client.ProcessWorkers(16))
+		})
+		w.eventually("restore-not-exact", func(ctx context.Context) error {
+			if err := redriveAll(ctx, q); err != nil {
+				return err
+			}
+			if d, err := q.Describe(ctx); err != nil || d.Depth > 0 {
+				return fmt.Errorf("backup %s: queue %+v, error %v", name, d, err)
+			}
+			return s.checkSums(ctx, c, name, acked)
+		})
+	})
 }
 
 func (s *shop) checkSums(ctx context.Context, c *client.Client, name string, acked int) error {
