@@ -1,0 +1,67 @@
+package httpfront
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+func TestJobIsControlledByIDOfItsAppend(t *testing.T) {
+	s := open(t)
+	const mail = "/v1/topics/log/queues/mail"
+	s.must("PATCH", mail, "{}")
+	job := mail + "/jobs/" + s.must("POST", "/v1/topics/log/records?ids=true&delay=1h", "order").objects(t)[0]["id"].(string)
+	wantState := func(method, path, state string) {
+		t.Helper()
+		if got := s.must(method, path, "").objects(t)[0]; got["state"] != state || (got["due"] != nil) != (state == "delayed") {
+			t.Errorf("%s %s = %v, want the state %s", method, path, got, state)
+		}
+	}
+	wantState("GET", job, "delayed")
+	wantState("POST", job+"/run", "waiting")
+	receipt := s.must("POST", mail+"/claim?wait=20s", "").objects(t)[0]["receipt"]
+	s.expectProblem(400, "invalid_argument", "POST", mail+"/settle", fmt.Sprintf(`{"snooze":[%q]}`, receipt))
+	s.must("POST", mail+"/settle", fmt.Sprintf(`{"snooze":[%q],"delay":"1h"}`, receipt))
+	wantState("GET", job, "delayed")
+	wantState("POST", job+"/cancel", "done")
+	if got := s.do("POST", job+"/run", "").objects(t)[0]; got["code"] != "condition_failed" || got["reason"] != "job_done" {
+		t.Errorf("running a canceled job: %v", got)
+	}
+	s.expectProblem(400, "invalid_argument", "POST", mail+"/jobs/x/cancel", "")
+}
+
+// The retry has more lines, so its batches are partial duplicates. The topic has two ranges.
+func TestRetriedUploadReturnsOriginalIDs(t *testing.T) {
+	s := open(t)
+	s.must("POST", "/v1/topics/log/split", "")
+	upload := func(lines int) []any {
+		var body strings.Builder
+		for i := range lines {
+			fmt.Fprintf(&body, `{"key":"k%d","value":"%d"}`+"\n", i, i)
+		}
+		reply := s.must("POST", "/v1/topics/log/records?ids=true", body.String(), "Content-Type", linesType, "Idempotency-Key", "u1")
+		return reply.objects(t)[0]["ids"].([]any)
+	}
+	first, second := upload(9000), upload(9100)
+	if len(second) != 9100 || !reflect.DeepEqual(first, second[:9000]) {
+		t.Fatalf("the retry returned other IDs: %d and %d", len(first), len(second))
+	}
+	for i := 0; i < len(second); i += 433 {
+		if got := s.must("GET", fmt.Sprint("/v1/topics/log/records/", second[i]), "").objects(t)[0]; got["value"] != fmt.Sprint(i) {
+			t.Errorf("the ID of line %d belongs to %v", i+1, got)
+		}
+	}
+}
+
+// The first attempt drops the second line, so only the other two have their sequence numbers in the log.
+func TestRetriedBatchWithDroppedMessageReturnsAllIDs(t *testing.T) {
+	s := open(t)
+	const line = `{"value":"v","headers":{"quire-message-id":"m"}}` + "\n"
+	upload := func() any {
+		return s.must("POST", "/v1/topics/log/records?ids=true", line+line+`{"value":"w"}`, "Content-Type", linesType, "Idempotency-Key", "u1").objects(t)[0]["ids"]
+	}
+	if first, second := upload().([]any), upload(); first[0] != first[1] || first[0] == first[2] || !reflect.DeepEqual(first, second) {
+		t.Errorf("the attempts returned %v and %v", first, second)
+	}
+}
