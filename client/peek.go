@@ -24,6 +24,9 @@ type PeekedJob struct {
 	Consumer string
 	// Counter is as in [Job].
 	Counter *CounterChange `json:",omitempty"`
+	// Unreadable says why the broker cannot read the record now, as in an outage of the bucket. If it is not empty, Record
+	// and ID are.
+	Unreadable string `json:",omitempty"`
 }
 
 // Leased returns an iterator over the records that are leased to consumers. The iteration stops after an error.
@@ -41,7 +44,7 @@ func (q *Queue) peek(ctx context.Context, delayed bool) iter.Seq2[PeekedJob, err
 		for _, p := range page.Records {
 			jobs = append(jobs, PeekedJob{
 				Record: recordOf(p.Record), ID: p.Record.Id, Attempts: int(p.Record.Attempt), Until: ident.Timestamp(p.UntilUs).Time(),
-				Consumer: p.Consumer, Counter: counterChangeOf(p.Record),
+				Consumer: p.Consumer, Counter: counterChangeOf(p.Record), Unreadable: p.Unreadable,
 			})
 		}
 		return jobs, page.Next, err

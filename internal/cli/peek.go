@@ -55,8 +55,12 @@ func (a *app) peekedLine(job *client.PeekedJob) []byte {
 	if a.json {
 		return jsonl.AppendPeeked(nil, &jsonl.Peeked{
 			ID: job.ID, Attempt: job.Attempts, Until: job.Until, Consumer: job.Consumer, Record: &job.Record, Counter: job.Counter != nil,
+			Unreadable: job.Unreadable,
 		})
 	}
 	line := fmt.Appendf(nil, a.either(peekColumns, "%s\t%s\t%d\t"), a.moment(job.Until), printable(cmp.Or(job.Consumer, "-")), job.Attempts)
+	if job.Unreadable != "" {
+		return fmt.Appendf(line, "(unreadable: %s)", printable(job.Unreadable))
+	}
 	return a.appendData(line, jobText(&job.Record, job.Counter))
 }

@@ -60,7 +60,7 @@ func (s Syncer) apply(ctx context.Context, c *topicfile.Change) (err error) {
 	switch values := c.Values(); {
 	case c.Queue != "":
 		if len(values) == 0 { // a queue is created by its first request
-			values = queuesettings.Values(queuesettings.Default())
+			values = queuesettings.Shown(queuesettings.Default())
 		}
 		_, err = s.Client.Queue(c.Topic, c.Queue).Alter(ctx, values)
 	case c.Create:

@@ -17,6 +17,8 @@ type Peeked struct {
 	Record   *record.Record
 	// Counter is set if the record is a change of a counter.
 	Counter bool
+	// Unreadable is the reason why the record cannot be read, if so. It then replaces the record's fields.
+	Unreadable string
 }
 
 // AppendPeeked appends p as a JSON object, which includes all fields of its record.
@@ -26,6 +28,9 @@ func AppendPeeked(dst []byte, p *Peeked) []byte {
 	dst = AppendTime(append(dst, `,"until":`...), p.Until)
 	if p.Consumer != "" {
 		dst = AppendString(append(dst, `,"consumer":`...), p.Consumer)
+	}
+	if p.Unreadable != "" {
+		return append(AppendString(append(dst, `,"unreadable":`...), p.Unreadable), '}')
 	}
 	return append(appendMembers(dst, p.Record, p.Counter), '}')
 }

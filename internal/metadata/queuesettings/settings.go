@@ -16,9 +16,11 @@ import (
 
 // The names of the settings.
 const (
-	MaxAttempts = "max-attempts"
-	Order       = "order"
-	Backoff     = "backoff"
+	MaxAttempts    = "max-attempts"
+	Order          = "order"
+	Backoff        = "backoff"
+	MaxRate        = "max-rate"
+	MaxConcurrency = "max-concurrency"
 )
 
 const (
@@ -29,16 +31,30 @@ const (
 )
 
 // Names returns the names of all settings in documentation order.
-func Names() []string { return []string{MaxAttempts, Order, Backoff} }
+func Names() []string { return []string{MaxAttempts, Order, Backoff, MaxRate, MaxConcurrency} }
 
 // Default returns the settings of a new queue.
 func Default() queue.Settings { return queue.Settings{MaxAttempts: queue.DefaultAttempts} }
 
 // Values returns all settings by name, in the text form that Set accepts.
 func Values(s queue.Settings) map[string]string {
-	values := map[string]string{MaxAttempts: strconv.FormatUint(uint64(s.MaxAttempts), 10), Order: "none", Backoff: formatDuration(s.Backoff)}
+	values := map[string]string{
+		MaxAttempts: strconv.FormatUint(uint64(s.MaxAttempts), 10), Order: "none", Backoff: formatDuration(s.Backoff),
+		MaxRate: formatRate(s.MaxRate), MaxConcurrency: strconv.FormatUint(uint64(s.MaxConcurrency), 10),
+	}
 	if s.Ordered {
 		values[Order] = "key"
+	}
+	return values
+}
+
+// Shown is like Values, but omits the settings that not all releases know, unless they are in use.
+func Shown(s queue.Settings) map[string]string {
+	values := Values(s)
+	for _, name := range []string{Backoff, MaxRate, MaxConcurrency} {
+		if values[name] == "0" {
+			delete(values, name)
+		}
 	}
 	return values
 }
@@ -80,9 +96,24 @@ func Set(s *queue.Settings, name, value string) error {
 				"%s must be 0 or a duration between 1ms and %s, got %q", Backoff, formatDuration(queue.MaxBackoff), value)
 		}
 		s.Backoff = d
+	case MaxRate:
+		rate, ok := parseRate(value)
+		if !ok {
+			return status.New(status.InvalidArgument,
+				"%s must be 0 (unlimited) or a number of deliveries per period of 1ms to %s, such as 100/s or 5/10m, got %q",
+				MaxRate, formatDuration(queue.MaxRatePeriod), value)
+		}
+		s.MaxRate = rate
+	case MaxConcurrency:
+		n, err := strconv.ParseUint(value, 10, 32)
+		if err != nil {
+			return status.New(status.InvalidArgument,
+				"%s must be a non-negative integer (0 means unlimited), got %q", MaxConcurrency, value)
+		}
+		s.MaxConcurrency = uint32(n)
 	default:
 		return status.New(status.InvalidArgument,
-			"unknown queue setting %q: valid settings are %s, %s and %s", name, MaxAttempts, Order, Backoff)
+			"unknown queue setting %q: valid settings are %s, %s, %s, %s and %s", name, MaxAttempts, Order, Backoff, MaxRate, MaxConcurrency)
 	}
 	return nil
 }

@@ -21,5 +21,13 @@ func Table() []catalog.Setting {
 			Name: Backoff, Default: defaults[Backoff], Allowed: "0, or 1ms to " + formatDuration(queue.MaxBackoff), Unit: "duration",
 			Meaning: "the delay before a failed record is delivered again; it doubles with each attempt, up to " + formatDuration(queue.MaxBackoff),
 		},
+		{
+			Name: MaxRate, Default: defaults[MaxRate], Allowed: "0, or a number per period of up to " + formatDuration(queue.MaxRatePeriod) + ", such as 100/s or 5/10m",
+			Meaning: "the most deliveries in any such period, to all workers together; 0 sets no limit",
+		},
+		{
+			Name: MaxConcurrency, Default: defaults[MaxConcurrency], Allowed: "0, or a number of records",
+			Meaning: "the most records that are leased at one time, to all workers together; 0 sets no limit",
+		},
 	}
 }

@@ -164,6 +164,7 @@ func (q *request) writePeeked(records []*quirev1.PeekedRecord, next string) erro
 		rec := recordOf(p.Record)
 		out.buf = jsonl.AppendPeeked(out.buf, &jsonl.Peeked{
 			ID: p.Record.Id, Attempt: int(p.Record.Attempt), Until: time.UnixMicro(p.UntilUs), Consumer: p.Consumer, Record: &rec, Counter: p.Record.Counter,
+			Unreadable: p.Unreadable,
 		})
 		out.endLine()
 	}

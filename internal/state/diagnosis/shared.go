@@ -97,7 +97,7 @@ func Queue(ctx context.Context, topic, queue string, src Source, describe func()
 			return Result{}, err
 		}
 		reader := readerName{"queue", topic, queue}
-		r := queueResult(reader, q)
+		r := unlessLimited(reader, q, queueResult(reader, q))
 		if q.InFlight+q.Delayed == 0 { // otherwise the oldest pending record may not be the next one
 			r = unlessBucketFails(ctx, src, h, r, func(p Prober) Read { return p.AtTime(time.UnixMicro(q.OldestUs)) })
 		}
@@ -110,7 +110,11 @@ func Queue(ctx context.Context, topic, queue string, src Source, describe func()
 			}
 		}
 		missed := missedFinding(ctx, src, reader, q.Missed, "then "+reader.command("clear-missed")+" resets the count and ends this problem")
-		return withFindings(r, missed, retentionFinding(reader, q.Retention), hung), nil
+		unreadable := unreadableFinding(q, h)
+		if r.Cause == BucketUnavailable && q.Holds.GetInBucket() {
+			unreadable = nil // it has the same cause and remedy
+		}
+		return withFindings(r, missed, unreadable, retentionFinding(reader, q.Retention), hung, suspectFinding(reader, q), conflictFinding(q)), nil
 	})
 }
 

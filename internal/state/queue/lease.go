@@ -91,16 +91,6 @@ func (s *State) cancelLease(l Lease) *record {
 	return r
 }
 
-// Postpone cancels a lease like Undo, but delays the record's next delivery.
-func (s *State) Postpone(now time.Duration, l Lease, delay time.Duration) {
-	if r := s.records[l.Place]; r != nil && r.phase == leased && r.attempts == l.Attempt {
-		s.stopTimer(r)
-		r.attempts--
-		r.until = now + delay
-		s.makeAvailable(r)
-	}
-}
-
 // activeLease returns l's record if the lease is still valid, and nil otherwise.
 func (s *State) activeLease(now time.Duration, l Lease) *record {
 	if r := s.records[l.Place]; r != nil && IsRedriven(r.due) && r.due != l.Due {

@@ -212,6 +212,7 @@ func (s *State) ApplySettings(first *State) {
 	if first.Revision >= s.Revision {
 		s.Revision, s.MaxAttempts, s.Backoff = first.Revision, first.MaxAttempts, first.Backoff
 		s.Paused, s.suspended = first.Paused, first.suspended
+		s.Limits, s.limiter.shares = first.Limits, first.limiter.shares
 		s.reordering = first.Ordered != s.Ordered
 		s.Reorder()
 	}

@@ -28,8 +28,6 @@ const (
 	defaultLease  = 30 * time.Second
 	minLease      = time.Second
 	maxLease      = 12 * time.Hour
-	// unreadableDelay is how long a record that could not be read is withheld before the next try.
-	unreadableDelay = 30 * time.Second
 )
 
 // claims leases records to consumers. It performs the steps that rq.Dispatcher decides on, and builds the responses.
@@ -45,9 +43,8 @@ type claims struct {
 // claimRequest is a validated request, with the state of its wait.
 type claimRequest struct {
 	rq.Claim
-	m      *quirev1.ClaimRequest
-	lease  time.Duration
-	holder rq.ConsumerID
+	m     *quirev1.ClaimRequest
+	lease time.Duration
 }
 
 func leaseDuration(ms uint64) (time.Duration, error) {
@@ -83,7 +80,7 @@ func (c *claims) serve(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.C
 	}
 	r.Deadline = c.q.now() + time.Duration(m.WaitMs)*time.Millisecond
 	c.q.mu.Lock()
-	r.holder = c.seeConsumer(m)
+	r.Consumer = c.seeConsumer(m)
 	c.q.mu.Unlock()
 	for {
 		leases, out, needed, err := c.awaitLeases(ctx, &r)
@@ -95,7 +92,7 @@ func (c *claims) serve(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.C
 			return answer, err
 		}
 		// The claim has nothing to deliver, because the records that it leased are gone from the log or the
-		// first one is corrupt. Lease other records.
+		// first one cannot be read. Lease other records.
 	}
 }
 
@@ -106,10 +103,10 @@ func (c *claims) begin(m *quirev1.ClaimRequest) *wire.PendingResponse {
 	trimmed := q.b.TrimFilter(q.topic)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err != nil || r.Max > 1 || c.checkServing() != nil || !q.own.HasLeaderLease() {
+	if err != nil || r.Max > 1 || q.state.IsLimited() || c.checkServing() != nil || !q.own.HasLeaderLease() {
 		return nil
 	}
-	r.Immediate, r.holder = true, c.seeConsumer(m)
+	r.Immediate, r.Consumer = true, c.seeConsumer(m)
 	step, now := c.decide(&r.Claim)
 	if step.Action != rq.Deliver {
 		return nil
@@ -200,7 +197,7 @@ func (c *claims) seeConsumer(m *quirev1.ClaimRequest) rq.ConsumerID {
 // lease leases records for r, up to the first one that does not fit. The caller must hold q.mu.
 func (c *claims) lease(r *claimRequest, now time.Duration, fits func(keyindex.Place) bool) []rq.Lease {
 	c.q.state.NameSlots = c.q.b.Level().Has(feature.ShardedQueues)
-	return c.q.state.ClaimFor(r.holder, now, r.Max, r.lease, fits)
+	return c.q.state.ClaimFor(r.Consumer, now, r.Max, r.lease, fits)
 }
 
 // takePayloads removes the payloads of the records that r has leased from the prefetch buffer. A
@@ -217,8 +214,8 @@ func (c *claims) takePayloads(r *claimRequest, leases []rq.Lease) []*quirev1.Que
 
 // deliver builds a claim's response from the records that it has leased. It reads the payloads that were not
 // prefetched, and confirms that this broker still owns the queue. Leases that do not make it into the response
-// are undone and do not count as attempts. If the first record is corrupt, it is postponed so that it does not
-// block the others.
+// are undone and do not count as attempts. If the first record cannot be read, the response is empty; see
+// postponeUnreadable.
 func (c *claims) deliver(
 	ctx context.Context, m *quirev1.ClaimRequest, leases []rq.Lease, out []*quirev1.QueueRecord,
 ) (*quirev1.ClaimResponse, error) {
@@ -232,23 +229,22 @@ func (c *claims) deliver(
 	}
 	var needed uint32
 	var err error
+	buffered := out
 	if slices.Contains(out, nil) {
 		places := make([]keyindex.Place, len(leases))
 		for i, l := range leases {
 			places[i] = l.Place
 		}
 		out, err = c.payloads.fillMissing(ctx, places, out, min(cmp.Or(int(m.MaxBytes), maxClaimBytes), maxClaimBytes))
-		err = readFailure(err)
+		if isUnreadable(err) {
+			c.postponeUnreadable(leases, buffered, err)
+			return &quirev1.ClaimResponse{}, nil
+		}
 		out, needed = c.fitRecords(m, len(leases), out)
-	}
-	unreadable := status.CodeOf(err) == status.DataCorrupt
-	if unreadable {
-		q.env.Log.Error("cannot deliver unreadable record", "topic", q.topic, "queue", q.name, "record", leases[0].Place, "err", err)
-		err = nil
 	}
 	answer := c.response(leases, out)
 	if answer.NeededBytes = needed; err == nil && needed == 0 {
-		err = q.own.ConfirmOwnership(ctx)
+		err = c.confirm(ctx)
 	}
 	if err == nil && ctx.Err() != nil {
 		err = coord.Canceled(ctx) // leave the records for a consumer that is still connected
@@ -259,12 +255,8 @@ func (c *claims) deliver(
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if unreadable {
-		q.state.Postpone(q.now(), leases[0], unreadableDelay)
-	}
 	if given < len(leases) {
-		q.state.Undo(leases[given:])
-		q.notify()
+		c.giveBack(leases[given:], buffered[given:])
 	}
 	for i, r := range out[:given] {
 		if r == nil {
@@ -276,6 +268,50 @@ func (c *claims) deliver(
 	}
 	c.recordDelivery(leases, out, answer)
 	return answer, nil
+}
+
+// confirm checks that this broker still owns the queue. If the queue has limits, it stores the state instead, so that the
+// next coordinator counts the new leases.
+func (c *claims) confirm(ctx context.Context) error {
+	q := c.q
+	q.mu.Lock()
+	limited := q.state.IsLimited()
+	q.mu.Unlock()
+	if !limited {
+		return q.own.ConfirmOwnership(ctx)
+	}
+	err := q.saveAfter(ctx, func() error { return nil })
+	if status.CodeOf(err) == status.Unknown { // the claim has delivered nothing, so it is safe to retry
+		return coord.ErrNotCoordinator
+	}
+	return err
+}
+
+// postponeUnreadable ends the leases of a claim whose first record has failed with cause. It sets that record aside, and
+// any others that are known to be unreadable.
+func (c *claims) postponeUnreadable(leases []rq.Lease, buffered []*quirev1.QueueRecord, cause error) {
+	q := c.q
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for i, l := range leases {
+		if buffered[i] == nil && c.payloads.outages.postpone(l.Place, cause, q.state.MarkReadable) {
+			q.state.SetAside(l)
+		}
+		cause = nil
+	}
+	c.giveBack(leases, buffered)
+}
+
+// giveBack undoes leases, and returns the payloads that the claim has taken to the prefetch buffer. The caller must hold q.mu.
+func (c *claims) giveBack(leases []rq.Lease, buffered []*quirev1.QueueRecord) {
+	q := c.q
+	q.state.Undo(leases)
+	for i, r := range buffered {
+		if r != nil && r.Receipt == "" && q.state.Has(leases[i].Place) && !q.prefetch.full() {
+			q.prefetch.adopt(leases[i].Place, r)
+		}
+	}
+	q.notify()
 }
 
 func (c *claims) response(leases []rq.Lease, out []*quirev1.QueueRecord) *quirev1.ClaimResponse {

@@ -23,6 +23,9 @@ func (q *instance) wantedLetterStore() rq.LetterStore {
 	return rq.SideLetterStore(q.own.StoreNumber)
 }
 
+// enableMarks makes the queue track suspects and conflicts if all nodes can read them. The caller must hold q.mu.
+func (q *instance) enableMarks() { q.state.UsesMarks = q.b.Level().Has(feature.JobMarks) }
+
 // writeCopies writes a batch of dead letters or delayed records. Once all nodes support it, the write is fenced, so
 // that it cannot bring back an acknowledged record if it is applied late.
 func (q *instance) writeCopies(to *statestore.Store, changes []kv.Change) error {

@@ -14,10 +14,11 @@ import (
 
 // controls serves an operator's changes to a running queue.
 type controls struct {
-	q      *instance
-	shards *shardSet
-	reader *logReader
-	missed *missedRecords
+	q        *instance
+	shards   *shardSet
+	balancer *balancer
+	reader   *logReader
+	missed   *missedRecords
 }
 
 // pause stops or resumes the queue's deliveries, and responds once all its shards have done so.
@@ -52,11 +53,15 @@ func (c *controls) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*qu
 		q.mu.Unlock()
 		return nil, err
 	}
-	q.state.Settings = next
-	q.state.Revise()
+	q.state.Configure(next)
+	q.notify() // a limit may have been raised
 	out := &quirev1.AlterQueueResponse{Settings: q.settings()}
 	q.mu.Unlock()
-	return out, c.shards.publish(ctx)
+	if err := c.shards.publish(ctx); err != nil {
+		return nil, err
+	}
+	c.balancer.rebalance(ctx)
+	return out, nil
 }
 
 // changedSettings returns the queue's settings with the requested changes applied, or an error if a change is
@@ -80,6 +85,9 @@ func applySettings(next rq.Settings, values map[string]string, level feature.Lev
 	if next.Backoff > 0 && !level.Has(feature.QueueState2) {
 		return next, status.New(status.NotSupported,
 			"queue setting %s requires a newer version on all nodes: finish the upgrade, see `quire cluster nodes`", queuesettings.Backoff)
+	}
+	if next.IsLimited() {
+		return next, level.Require(feature.QueueLimits, "setting "+queuesettings.MaxRate+" or "+queuesettings.MaxConcurrency)
 	}
 	return next, nil
 }

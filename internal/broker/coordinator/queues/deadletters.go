@@ -22,7 +22,7 @@ type deadLetters struct {
 }
 
 func (dl *deadLetters) newJob(onIdle func()) *moveJob {
-	return &moveJob{q: dl.q, failureMessage: "dead letters are not written yet", moveBatch: dl.write, blocksKeys: true, onIdle: onIdle}
+	return &moveJob{q: dl.q, outages: &dl.payloads.outages, failureMessage: "dead letters are not written yet", moveBatch: dl.write, blocksKeys: true, onIdle: onIdle}
 }
 
 // submit passes the records that were newly marked for dead-lettering to the background job that
@@ -34,7 +34,7 @@ func (dl *deadLetters) submit() { dl.job.submit(dl.q.state.DrainDying()) }
 // tracking the records until the write is known to be durable.
 func (dl *deadLetters) write(places []keyindex.Place, reserve reserveFunc) (int, error) {
 	q := dl.q
-	records, err := dl.payloads.read(q.env.Ctx, places, maxMoveBytes)
+	records, err := dl.payloads.take(q.env.Ctx, places, maxMoveBytes)
 	if err != nil {
 		return 0, err
 	}

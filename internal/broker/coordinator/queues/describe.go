@@ -137,7 +137,7 @@ func (ds *describer) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRe
 	ds.describeHeld(out)
 	ds.waiting.describe(out)
 	ds.describeRemovals(ctx, out)
-	out.Stuck = ds.pending.Stuck()
+	out.Stuck, out.Holds = ds.pending.Stuck(), ds.describeHolds()
 	if name := q.b.NodeName(); name != "" && q.b.Level().Has(feature.ShardedQueues) {
 		out.Brokers = []string{name}
 	}
@@ -201,7 +201,7 @@ func addPart(sum *quirev1.DescribeQueueResponse, at cursors.Cursor, part *peerpb
 	sum.InFlight += d.InFlight
 	sum.Missed += d.Missed
 	sum.Dead += d.Dead
-	sum.Rates = addRates(sum.Rates, d.Rates)
+	sum.Rates, sum.Holds = addRates(sum.Rates, d.Rates), addHolds(sum.Holds, d.Holds)
 	sum.OverQuota, sum.QuotaError = sum.OverQuota+d.OverQuota, cmp.Or(sum.QuotaError, d.QuotaError)
 	sum.Full = sum.Full || d.Full
 	if sum.Stuck == nil || d.Stuck.GetWaitedMs() > sum.Stuck.WaitedMs {

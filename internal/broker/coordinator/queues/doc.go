@@ -9,10 +9,11 @@
 // calls, which come earlier in this list.
 //
 //	shardSet       calls the other shards, and keeps their settings in step
+//	balancer       divides the queue's limits among the shards
 //	sharder        decides when to shard the queue, and does so
 //	scheduleStore  reads and deletes the stored copies of delayed and redriven records
 //	rescuer        finds the records that compaction has removed from the log
-//	payloads       reads an open record from wherever it is
+//	payloads       reads an open record from wherever it is, and postpones it while that fails (outages)
 //	scheduler      loads the records that are stored under keys of their own when they are due
 //	waitingJobs    moves waiting jobs into runs on disk and back, and maintains the runs
 //	logReader      reads the log ahead of the claims

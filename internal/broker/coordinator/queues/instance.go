@@ -125,11 +125,7 @@ func (q *instance) countMissed(n uint64) {
 
 // settings returns the queue's settings as strings. The caller must hold q.mu.
 func (q *instance) settings() *quirev1.QueueSettings {
-	values := queuesettings.Values(q.state.Settings)
-	if q.state.Backoff == 0 {
-		delete(values, queuesettings.Backoff)
-	}
-	return &quirev1.QueueSettings{Values: values}
+	return &quirev1.QueueSettings{Values: queuesettings.Shown(q.state.Settings)}
 }
 
 // recordID returns the stable ID of the record r at location p.

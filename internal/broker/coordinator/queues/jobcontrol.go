@@ -89,7 +89,7 @@ func (jc *jobControl) look(ctx context.Context, r *jobRequest, seen *sighting) (
 		return true, nil
 	}
 	if seen.open {
-		open, err := jc.payloads.read(ctx, []keyindex.Place{r.Place}, 1)
+		open, err := jc.payloads.outages.read(ctx, []keyindex.Place{r.Place}, 1)
 		if err != nil {
 			return false, err
 		}

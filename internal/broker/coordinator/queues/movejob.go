@@ -21,7 +21,8 @@ const (
 
 // moveJob is a background job that moves a queue's records, in batches, to the store of dead letters or to the schedule.
 type moveJob struct {
-	q *instance
+	q       *instance
+	outages *outages
 	// failureMessage is logged when a batch fails.
 	failureMessage string
 	// moveBatch moves the first records of the given list and returns how many it moved.
@@ -125,6 +126,9 @@ func (j *moveJob) moveAll(places []keyindex.Place) (left []keyindex.Place) {
 		case status.DiskFull, status.LimitReached:
 			j.noSpace = err
 		}
+		if isUnreadable(err) {
+			places, err = j.postponeUnreadable(places, err), nil
+		}
 		places = places[n:]
 		j.done += uint64(n)
 		over := q.own.Err() != nil || q.state.Deleting
@@ -152,4 +156,18 @@ func (j *moveJob) moveAll(places []keyindex.Place) (left []keyindex.Place) {
 		}
 	}
 	return nil
+}
+
+// postponeUnreadable sets aside the first record, whose read has failed with cause, and any others that are known to be
+// unreadable. They are submitted again later. It returns the rest. The caller must hold q.mu.
+func (j *moveJob) postponeUnreadable(places []keyindex.Place, cause error) (rest []keyindex.Place) {
+	for _, p := range places {
+		if j.outages.postpone(p, cause, func(p keyindex.Place) { j.submit([]keyindex.Place{p}) }) {
+			j.done++
+		} else {
+			rest = append(rest, p)
+		}
+		cause = nil
+	}
+	return rest
 }

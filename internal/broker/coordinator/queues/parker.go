@@ -1,7 +1,6 @@
 package queues
 
 import (
-	"context"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
@@ -18,8 +17,6 @@ const (
 	parkLinger = 50 * time.Millisecond
 	// maxParkBytes limits the payloads of one run, apart from the last.
 	maxParkBytes = 2 << 20
-	// parkReadTimeout is how long a record that cannot be read holds up the others.
-	parkReadTimeout = 2 * time.Second
 	// parkRetryInterval is the pause after a run could not be written.
 	parkRetryInterval = time.Second
 )
@@ -132,7 +129,7 @@ func (pk *parker) fillPayloads(list []rq.Departure) (out []rq.Departure, more bo
 	}
 	i, size, unreadable := 0, 0, false
 	for skip := 1; i < len(list) && size < maxParkBytes; {
-		read, err := pk.read(places[i:], records[i:], maxParkBytes-size)
+		read, err := pk.payloads.fillMissing(q.env.Ctx, places[i:], records[i:], maxParkBytes-size)
 		for j := 0; j < len(read) && size < maxParkBytes; i, j, skip = i+1, j+1, 1 {
 			if read[j] == nil {
 				missing = append(missing, places[i])
@@ -162,12 +159,6 @@ func (pk *parker) fillPayloads(list []rq.Departure) (out []rq.Departure, more bo
 		}
 	}
 	return out, i < len(list)
-}
-
-func (pk *parker) read(places []keyindex.Place, known []*quirev1.QueueRecord, most int) ([]*quirev1.QueueRecord, error) {
-	ctx, cancel := context.WithTimeout(pk.q.env.Ctx, parkReadTimeout)
-	defer cancel()
-	return pk.payloads.fillMissing(ctx, places, known, most)
 }
 
 // fillEntry sets the fields of e that come from its record.

@@ -19,10 +19,12 @@ type payloads struct {
 	scheduled *scheduleStore
 	runs      *runStore
 	rescuer   *rescuer
+	outages   outages
 }
 
 // fillMissing reads the records that were not prefetched, and fills in their nil entries in the given slice. It
-// returns only a prefix of the slice if the total size exceeds the byte limit or a later record cannot be read.
+// returns only a prefix of the slice if the total size exceeds the byte limit or a later record cannot be read. It
+// does not wait long; see outages.read.
 func (pl *payloads) fillMissing(ctx context.Context, places []keyindex.Place, out []*quirev1.QueueRecord, most int) ([]*quirev1.QueueRecord, error) {
 	var missing []keyindex.Place
 	for i, r := range out {
@@ -34,7 +36,7 @@ func (pl *payloads) fillMissing(ctx context.Context, places []keyindex.Place, ou
 	if len(missing) == 0 {
 		return out, nil
 	}
-	found, err := pl.read(ctx, missing, most)
+	found, err := pl.outages.read(ctx, missing, most)
 	if err != nil && out[0] == nil {
 		return nil, err
 	}
@@ -48,6 +50,20 @@ func (pl *payloads) fillMissing(ctx context.Context, places []keyindex.Place, ou
 		}
 	}
 	return out, nil
+}
+
+// take is like fillMissing, and first takes the records that are in the prefetch buffer.
+func (pl *payloads) take(ctx context.Context, places []keyindex.Place, most int) ([]*quirev1.QueueRecord, error) {
+	q, out := pl.q, make([]*quirev1.QueueRecord, len(places))
+	trimmed := q.b.TrimFilter(q.topic)
+	q.mu.Lock()
+	for i, p := range places {
+		if r := q.prefetch.take(p); trimmed == nil || !trimmed(p) {
+			out[i] = r
+		}
+	}
+	q.mu.Unlock()
+	return pl.fillMissing(ctx, places, out, most)
 }
 
 // read reads the records at the given locations, in order, from the log or the store of delayed records,

@@ -96,16 +96,21 @@ func (pk *peeker) peekOpen(ctx context.Context, at peekPosition, delayed bool, l
 	for i := range places {
 		places[i] = all[i].Place
 	}
-	records, err := pk.payloads.read(ctx, places, statestore.PageBytes)
+	records, unreadable, err := pk.read(ctx, places)
 	if err != nil {
 		return nil, err
 	}
 	out := &quirev1.PeekQueueResponse{}
 	for i, r := range records {
-		if at.place = places[i]; r != nil {
-			r.Attempt, r.Id = all[i].Attempts, q.recordID(places[i], r)
-			out.Records = append(out.Records, &quirev1.PeekedRecord{Record: r, UntilUs: q.wallClockMicros(all[i].Until), Consumer: all[i].Consumer})
+		if at.place = places[i]; r == nil {
+			continue
 		}
+		if r.Attempt = all[i].Attempts; unreadable[i] == "" {
+			r.Id = q.recordID(places[i], r)
+		}
+		out.Records = append(out.Records, &quirev1.PeekedRecord{
+			Record: r, UntilUs: q.wallClockMicros(all[i].Until), Consumer: all[i].Consumer, Unreadable: unreadable[i],
+		})
 	}
 	switch {
 	case len(records) < len(all):
@@ -116,6 +121,24 @@ func (pk *peeker) peekOpen(ctx context.Context, at peekPosition, delayed bool, l
 		out.Next = pk.afterShard(delayed)
 	}
 	return out, nil
+}
+
+// read returns the first of the records, as many as fit in a page. One that cannot be read now is empty, and unreadable has
+// the reason at its index.
+func (pk *peeker) read(ctx context.Context, places []keyindex.Place) (records []*quirev1.QueueRecord, unreadable map[int]string, _ error) {
+	unreadable = map[int]string{}
+	for left := statestore.PageBytes; len(records) < len(places) && left > 0; {
+		more, err := pk.payloads.outages.read(ctx, places[len(records):], left)
+		if isUnreadable(err) {
+			more, unreadable[len(records)] = []*quirev1.QueueRecord{{}}, coord.MessageOf(err)
+		} else if err != nil {
+			return nil, nil, err
+		}
+		for _, r := range more {
+			records, left = append(records, r), left-r.SizeVT()
+		}
+	}
+	return records, unreadable, nil
 }
 
 // afterShard returns the token of the page that follows those of this shard.

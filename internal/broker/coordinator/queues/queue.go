@@ -21,6 +21,7 @@ type queue struct {
 
 	shards       shardSet
 	sharder      sharder
+	balancer     balancer
 	scheduled    scheduleStore
 	rescuer      rescuer
 	payloads     payloads
@@ -57,9 +58,11 @@ func (svc *Service) NewSession(own *session.Session) (session.Handler, session.O
 	q.letters = letterStore{q}
 	h.shards = shardSet{q: q}
 	h.sharder = sharder{q: q}
+	h.balancer = balancer{q: q, shards: &h.shards}
 	h.scheduled = newScheduleStore(q)
 	h.rescuer = rescuer{q: q, recovering: newRequestLock()}
 	h.payloads = payloads{q: q, runs: &h.waiting.runs, scheduled: &h.scheduled, rescuer: &h.rescuer}
+	h.payloads.outages = outages{q: q, readFully: h.payloads.read}
 	h.scheduler = scheduler{q: q, scheduled: &h.scheduled, payloads: &h.payloads}
 	h.waiting.init(q, &h.payloads, &h.scheduled, h.reader.useFreedSlots)
 	h.reader = logReader{q: q, waiting: &h.waiting, scheduler: &h.scheduler}
@@ -81,7 +84,7 @@ func (svc *Service) NewSession(own *session.Session) (session.Handler, session.O
 		toDead: h.dead.job, toSchedule: h.scheduler.job, waiting: &h.waiting, pending: h.transactions.pending,
 	}
 	h.peeker = peeker{q: q, runs: &h.waiting.runs, payloads: &h.payloads}
-	h.controls = controls{q: q, shards: &h.shards, reader: &h.reader, missed: &h.missed}
+	h.controls = controls{q: q, shards: &h.shards, balancer: &h.balancer, reader: &h.reader, missed: &h.missed}
 	h.resetter = resetter{q: q, shards: &h.shards, dead: &h.dead, describer: &h.describer, preparing: newRequestLock()}
 	return h, h.transactions.pending
 }
@@ -135,6 +138,8 @@ func (h *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (out 
 		err = h.shards.syncWithFirstPart(ctx)
 	case peerpb.QueuePartRequest_KIND_DESCRIBE:
 		err = h.describer.describeShard(ctx, out)
+	case peerpb.QueuePartRequest_KIND_USAGE:
+		err = h.balancer.reportUsage(ctx, out)
 	case peerpb.QueuePartRequest_KIND_CHECK_EMPTY:
 		err = h.controls.checkShardEmpty()
 	case peerpb.QueuePartRequest_KIND_COUNT_DEAD:
@@ -163,12 +168,14 @@ func (h *queue) Maintain() {
 		return
 	}
 	h.sharder.shardIfBusy()
+	h.balancer.maintain()
+	q.enableMarks()
 	h.resetter.startSweep()
 	q.state.ExpireConsumers(q.now())
 	if q.state.ExpireOverrides(q.b.Now()) {
 		q.own.MarkUnsaved()
 	}
-	ready := q.state.Ready()
+	before := q.dispatcher.Mark()
 	q.state.Expire(q.now())
 	// These calls also move the records that the previous coordinator did not finish moving.
 	h.dead.submit()
@@ -176,9 +183,7 @@ func (h *queue) Maintain() {
 	h.dead.job.retryHeld()
 	h.scheduler.job.retryHeld()
 	h.waiting.maintain()
-	if q.state.Ready() > ready {
-		q.notify()
-	}
+	q.wakeIfUnblocked(before)
 	h.reader.maintain()
 	h.mover.maintain()
 	h.counter.maintain()

@@ -73,6 +73,12 @@ func (rs *resetter) reset(ctx context.Context, m *quirev1.ResetQueueRequest) (*q
 // the queue, and how many records it skips or repeats.
 func (rs *resetter) prepare(ctx context.Context, start *quirev1.Start) (to cursors.Cursor, e rq.Effect, err error) {
 	q := rs.q
+	// Finding a time may need the bucket. Deliveries must not stop while that fails.
+	if logreader.StartOf(start).Kind == logreader.StartTime {
+		if _, err := q.svc.ResolveReset(ctx, q.topic, start); err != nil {
+			return to, e, err
+		}
+	}
 	q.mu.Lock()
 	q.state.Suspend()
 	q.mu.Unlock()
@@ -109,6 +115,9 @@ func (svc *Service) ResolveReset(ctx context.Context, topic string, start *quire
 	to, err := svc.b.Resolve(ctx, topic, logreader.StartOf(start))
 	if err == nil && slices.ContainsFunc(to.Entries, func(e cursors.Entry) bool { return e.Unassigned() }) {
 		err = status.New(status.InvalidArgument, "the cursor covers only some keys of topic %q: use the cursor of a stream or a whole group", topic)
+	}
+	if status.ReasonOf(err) == status.ReasonBucketUnavailable {
+		err = readFailure(err)
 	}
 	return to, err
 }

@@ -21,7 +21,7 @@ type scheduler struct {
 
 func (sc *scheduler) newJob(onIdle func()) *moveJob {
 	return &moveJob{
-		q: sc.q, failureMessage: "failed to write delayed records to the schedule",
+		q: sc.q, outages: &sc.payloads.outages, failureMessage: "failed to write delayed records to the schedule",
 		moveBatch: sc.copyToSchedule, reviewHeld: sc.unparkDue, onIdle: onIdle,
 	}
 }

@@ -41,6 +41,9 @@ func (sd *sharder) shardIfBusy() {
 	if q.state.IsSharded() || sd.running || !b.Level().Has(feature.ShardedQueues) || !sd.meter.Busy(q.now(), b.BusyQueueRate(), q.svc.cfg.BusyFor) {
 		return
 	}
+	if q.state.IsLimited() { // one coordinator applies the limits more exactly than several
+		return
+	}
 	parts := min(b.NodeCount(), rq.MaxParts)
 	if !sd.meter.Spreads(parts) || !q.state.CanShard() {
 		return

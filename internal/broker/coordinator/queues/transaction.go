@@ -54,6 +54,7 @@ func (t *transactions) commit(ctx context.Context, m *quirev1.CommitRequest) (*q
 			return badReceipt
 		}
 		q.used = time.Now()
+		defer q.wakeIfUnblocked(q.dispatcher.Mark())
 		return resultError(q.state.Reserve(q.now(), leases))
 	})
 	if status.CodeOf(err) == status.StaleReceipt {
