@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -259,6 +260,60 @@ func TestLargeJobsWaitOnDisk(t *testing.T) {
 			d.settle(ack, jobs...)
 		})
 		d.wantNoPages()
+	})
+}
+
+func TestCorruptPagePostponesOnlyItsJobs(t *testing.T) {
+	inBubble(t, func(t *testing.T, d *session, _ vfs.FS) {
+		const n = 3000
+		d.produceJobs(0, n, 1, time.Minute)
+		d.readAll()
+		store, _ := d.StateStore(t.Context(), statestore.SideStore(0))
+		key := d.pageKeys(0)[0]
+		page, err := store.Get(t.Context(), key)
+		if err != nil || store.Write(kv.Change{Key: key, Value: page.Value[1:]}) != nil {
+			t.Fatal(err)
+		}
+		pass(time.Minute)
+		d.produce("t", "new")
+		delivered := d.all()
+		q := d.describe()
+		lost := n + 1 - len(delivered)
+		if lost == 0 || lost > 1024 || q.Holds.GetUnreadable() != uint64(lost) || !strings.Contains(q.Holds.UnreadableError, "checksum") {
+			t.Fatalf("%d jobs are not delivered: %v", lost, q)
+		}
+		if err := store.Write(kv.Change{Key: key, Value: page.Value}); err != nil {
+			t.Fatal(err)
+		}
+		if d.each(lost, func([]*quirev1.QueueRecord) {}); d.describe().Holds.GetUnreadable() != 0 {
+			t.Errorf("after the repair: %v", d.describe())
+		}
+	})
+}
+
+func TestCorruptKeyIndexKeepsOrderAndIsReported(t *testing.T) {
+	inBubble(t, func(t *testing.T, d *session, _ vfs.FS) {
+		d.set("order", "key")
+		d.produce("t", "a1")
+		d.failAll(1, time.Minute)
+		d.readAll()
+		store, _ := d.StateStore(t.Context(), statestore.SideStore(0))
+		if err := store.Delete(t.Context(), d.pageKeys(0)[2]); err != nil { // after the pages by due time and by place
+			t.Fatal(err)
+		}
+		d.produce("t", "a2", "b1")
+		others := d.await(10)
+		d.want(others, "b1/1")
+		d.settle(ack, others...)
+		if d.readAll(); d.describe().Holds.GetUnreadable() != 1 {
+			t.Errorf("%v", d.describe())
+		}
+		pass(time.Minute)
+		for _, want := range []string{"a1/2", "a2/1"} {
+			jobs := d.await(10)
+			d.want(jobs, want)
+			d.settle(ack, jobs...)
+		}
 	})
 }
 
@@ -532,10 +587,13 @@ func TestDelayedRecordsOfOlderVersionsMoveIntoRuns(t *testing.T) {
 		// The keys cannot be deleted yet, and the next coordinator must not deliver them.
 		c.drop(func(op operation) bool { return op.writesTo(statestore.Schedule) })
 		c.crashAndHeal()
+		c.wantAll()
 		if pass(time.Minute); !c.stores("retried") {
 			t.Error("the retry has not moved into a run")
 		}
-		c.settle(ack, c.all()...)
+		jobs = c.all()
+		c.want(jobs, "retried/2", "a/1", "b/1", "c/1")
+		c.settle(ack, jobs...)
 		c.readAll()
 		c.wantAll()
 		if q, left := c.describe(), c.contents(statestore.Schedule); q.Depth != 0 || len(left) > 0 {

@@ -136,6 +136,10 @@ func FuzzLoad(f *testing.F) {
 	cut, _ := shardedExample(f, 1)
 	f.Add(cut)
 	f.Add(limitedExample(f))
+	if text, err := os.ReadFile("testdata/version5.hex"); err == nil {
+		withRuns, _ := hex.DecodeString(strings.TrimSpace(string(text)))
+		f.Add(withRuns)
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := Load(b, 1, day)
 		if err != nil {

@@ -218,6 +218,9 @@ func (d *Dispatcher) nextEvent(in Conditions, limit time.Duration) time.Duration
 	if later := d.Scans.due.Sub(in.Day); d.Scans.IsSet() && later > 0 {
 		at = in.Now + min(at-in.Now, later)
 	}
+	if d.Scans.IsSet() && d.Scans.retryAt > in.Now {
+		at = min(at, d.Scans.retryAt)
+	}
 	if due := d.state.Schedule.manifest.WakeAt(); due > in.Day {
 		at = in.Now + min(at-in.Now, due.Sub(in.Day))
 	}

@@ -110,7 +110,7 @@ func (w *Schedule) StartCheck() KeyCheck {
 
 // FinishCheck opens or closes the gates of the checked records. holds has an element for each key.
 func (w *Schedule) FinishCheck(c KeyCheck, holds []schedule.Hold, day ident.Timestamp) {
-	s := w.s
+	s, failed := w.s, uint64(0)
 	for _, r := range c.records {
 		if r.gate != gateChecking || s.records[r.place] != r {
 			continue
@@ -125,6 +125,8 @@ func (w *Schedule) FinishCheck(c KeyCheck, holds []schedule.Hold, day ident.Time
 			}
 		case h.Err != nil:
 			w.closeGate(r, day.Add(schedule.RetryInterval))
+			failed++
+			w.failedCheck.records, w.failedCheck.err, w.failedCheck.at = failed, h.Err, day
 		default:
 			if r.gate = gateOpen; r.prevInKey == nil {
 				s.makeAvailable(r)
@@ -138,4 +140,14 @@ func (w *Schedule) closeGate(r *record, recheckAt ident.Timestamp) {
 	r.gate, chain.recheckAt = gateClosed, recheckAt
 	w.s.keyChains[r.key] = chain
 	w.arrivals++
+}
+
+// Unreadable returns the number of jobs that are postponed because a page cannot be read, and one of the errors. They are
+// the jobs in that page, or those whose keys it may hold.
+func (w *Schedule) Unreadable(day ident.Timestamp) (jobs uint64, err error) {
+	jobs, err = w.manifest.Unreadable()
+	if f := &w.failedCheck; f.err != nil && day.Sub(f.at) < 2*schedule.RetryInterval { // a check that fails is repeated sooner
+		jobs, err = jobs+f.records, f.err
+	}
+	return jobs, err
 }

@@ -51,6 +51,12 @@ type Schedule struct {
 
 	// unchecked lists the records with gateUnchecked, and possibly some that no longer have it.
 	unchecked []*record
+	// failedCheck describes the last check that could not read a page.
+	failedCheck struct {
+		records uint64
+		err     error
+		at      ident.Timestamp
+	}
 	// parkedKeys holds the keys whose further records must stay in the log until a parked job of theirs is recalled.
 	parkedKeys map[uint64]bool
 }

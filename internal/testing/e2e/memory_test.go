@@ -112,16 +112,23 @@ func newMemoryLoad(t *testing.T) *memoryLoad {
 // checkPeak checks the broker's peak resident memory so far. The race detector multiplies it.
 func (l *memoryLoad) checkPeak(after string) {
 	l.t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", l.m.PID()))
-	_, rest, _ := strings.Cut(string(text), "VmHWM:")
-	var kib int
-	if _, scanErr := fmt.Sscan(rest, &kib); err != nil || scanErr != nil {
-		l.t.Fatalf("read the peak memory: %v", errors.Join(err, scanErr))
-	}
+	kib := l.m.peakMemory(l.t) >> 10
 	l.t.Logf("peak resident memory after %s: %d MiB", after, kib>>10)
 	if kib<<10 > memoryBudget*5/4 && !testscale.Race() {
 		l.t.Errorf("after %s, the peak of %d MiB exceeds 1.25 times the budget", after, kib>>10)
 	}
+}
+
+// peakMemory returns the highest resident memory of the running process so far, in bytes.
+func (m *machine) peakMemory(t testing.TB) int {
+	t.Helper()
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.PID()))
+	_, rest, _ := strings.Cut(string(text), "VmHWM:")
+	var kib int
+	if _, scanErr := fmt.Sscan(rest, &kib); err != nil || scanErr != nil {
+		t.Fatalf("read the peak memory: %v", errors.Join(err, scanErr))
+	}
+	return kib << 10
 }
 
 // redis returns a function that runs commands on one connection and discards their replies. It reconnects as needed.

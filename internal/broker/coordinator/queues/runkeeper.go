@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -28,17 +29,29 @@ type runKeeper struct {
 }
 
 // chore is the state of one kind of background work.
-type chore struct{ running, failed bool }
+type chore struct {
+	running bool
+	// pause is how long the chore rests after its last failure, which was at failedAt. It is 0 after a success.
+	pause    time.Duration
+	failedAt time.Time
+}
+
+// maxChorePause limits the pause after a failure. A merge that fails for lack of space must not be repeated every second.
+const maxChorePause = 30 * time.Second
+
+func (c *chore) canStart() bool { return !c.running && time.Since(c.failedAt) >= c.pause }
+
+func (c *chore) progresses() bool { return c.running && c.pause == 0 }
 
 // maintain starts the work that is needed. The caller must hold q.mu.
 func (k *runKeeper) maintain() {
-	if !k.merging.running && (k.merger.plan(true) != nil || k.merger.plan(false) != nil) {
+	if k.merging.canStart() && (k.merger.plan(true) != nil || k.merger.plan(false) != nil) {
 		k.start(&k.merging, "failed to merge the runs of waiting jobs", k.merge)
 	}
-	if !k.sweeping.running && k.sweeper.needed() {
+	if k.sweeping.canStart() && k.sweeper.needed() {
 		k.start(&k.sweeping, "failed to delete the pages of finished jobs", k.sweeper.sweep)
 	}
-	if !k.migrating.running && k.migrator.needed() {
+	if k.migrating.canStart() && k.migrator.needed() {
 		k.start(&k.migrating, "failed to move delayed records into runs", k.migrator.migrate)
 	}
 }
@@ -58,16 +71,20 @@ func (k *runKeeper) start(c *chore, failure string, work func(context.Context) e
 		err := work(ctx)
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if err != nil && !c.failed && ctx.Err() == nil && !errors.Is(err, coord.ErrNotCoordinator) {
+		if err != nil && c.pause == 0 && ctx.Err() == nil && !errors.Is(err, coord.ErrNotCoordinator) {
 			q.env.Log.Warn(failure, "topic", q.topic, "queue", q.name, "err", err)
 		}
-		c.running, c.failed = false, err != nil
+		if c.running = false; err == nil {
+			c.pause = 0
+			return
+		}
+		c.pause, c.failedAt = min(max(2*c.pause, time.Second), maxChorePause), time.Now()
 	})
 }
 
 // busy reports whether unloading the queue would interrupt work that is making progress. The caller must hold q.mu.
 func (k *runKeeper) busy() bool {
-	return k.merging.running && !k.merging.failed || k.migrating.running && !k.migrating.failed
+	return k.merging.progresses() || k.migrating.progresses()
 }
 
 // close cancels all work. The caller must hold q.mu.

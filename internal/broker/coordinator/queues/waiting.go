@@ -1,8 +1,10 @@
 package queues
 
 import (
+	"cmp"
 	"time"
 
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/schedule"
 )
@@ -65,4 +67,11 @@ func (w *waitingJobs) close() {
 // describe reports the jobs that cannot be written to runs, or read from them.
 func (w *waitingJobs) describe(out *quirev1.DescribeQueueResponse) {
 	w.parker.describe(out)
+	w.q.mu.Lock()
+	defer w.q.mu.Unlock()
+	if jobs, err := w.q.state.Schedule.Unreadable(w.q.b.Now()); err != nil {
+		out.Holds = cmp.Or(out.Holds, &quirev1.QueueHolds{})
+		out.Holds.Unreadable += jobs
+		out.Holds.UnreadableError = cmp.Or(out.Holds.UnreadableError, coord.MessageOf(pageFailure(err)))
+	}
 }
