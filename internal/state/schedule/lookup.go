@@ -93,7 +93,8 @@ func (m Manifest) Holds(src Source, keys []uint64, limit int) []Hold {
 	return holds
 }
 
-// Holders returns the first entries that hold a key, up to limit, in the order of their Seq.
+// Holders returns the first entries that hold a key, up to limit, in the order of their Seq. It leaves out their
+// payloads, which ReadTaken returns.
 func (m Manifest) Holders(src Source, key uint64, limit int) ([]Item, error) {
 	type holder struct {
 		*Entry
@@ -113,6 +114,7 @@ func (m Manifest) Holders(src Source, key uint64, limit int) ([]Item, error) {
 		if items[i], err = all[i].run.read(src, all[i].Position); err != nil {
 			return nil, err
 		}
+		items[i].Payload = nil
 	}
 	return items, nil
 }

@@ -84,6 +84,16 @@ func TestUnreadablePagePostponesOnlyItsOwnEntries(t *testing.T) {
 	}
 }
 
+func TestTakeLimitsPayloadsInMemory(t *testing.T) {
+	d, entries := newDisk(), sequence(1, 40)
+	for i := range entries {
+		entries[i].Payload = make([]byte, pageBytes)
+	}
+	if items, _ := (Manifest{}).With(write(t, d, entries)).Take(d, 100, 100); len(items) != maxTakeBytes/pageBytes {
+		t.Errorf("took %d entries", len(items))
+	}
+}
+
 func TestMergesKeepFewRuns(t *testing.T) {
 	d, m, ids := newDisk(), Manifest{}, uint64(0)
 	for i := range 1000 {

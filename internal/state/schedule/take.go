@@ -11,10 +11,12 @@ const (
 	RetryInterval = 2 * time.Second
 	// maxSkippedPages is the number of consecutive unreadable pages past which one Take looks for a readable one.
 	maxSkippedPages = 16
+	// maxTakeBytes limits the payloads that one Take returns, apart from the last, because each keeps its page in memory.
+	maxTakeBytes = 1 << 20
 )
 
-// Take returns up to limit entries that are due, earliest first, and the edit that removes them. It also moves each cursor
-// past removed entries, even if limit is 0.
+// Take returns up to limit entries that are due, earliest first, and the edit that removes them. It returns fewer if their
+// payloads are large. It also moves each cursor past removed entries, even if limit is 0.
 //
 // Take does not fail. If a page is unreadable, the edit postpones its entries and divides the run, so that the following
 // pages can be taken; see Unreadable.
@@ -24,8 +26,8 @@ func (m Manifest) Take(src Source, now ident.Timestamp, limit int) ([]Item, Edit
 		t.cursors = append(t.cursors, &cursor{Run: r})
 	}
 	var items []Item
-	for {
-		c := t.earliest(len(items) < limit)
+	for size := 0; ; {
+		c := t.earliest(len(items) < limit && size < maxTakeBytes)
 		if c == nil {
 			break
 		}
@@ -33,7 +35,7 @@ func (m Manifest) Take(src Source, now ident.Timestamp, limit int) ([]Item, Edit
 			continue
 		}
 		if e := &c.loaded.rows[c.row]; c.has(e) {
-			items = append(items, Item{*e, Ref{c.id, c.page}})
+			items, size = append(items, Item{*e, Ref{c.id, c.page}}), size+len(e.Payload)
 		}
 		c.advance()
 	}
