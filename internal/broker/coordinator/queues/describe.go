@@ -135,9 +135,9 @@ func (ds *describer) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRe
 		return nil, unread, err
 	}
 	ds.describeHeld(out)
-	ds.waiting.describe(out)
 	ds.describeRemovals(ctx, out)
 	out.Stuck, out.Holds = ds.pending.Stuck(), ds.describeHolds()
+	ds.waiting.describe(out)
 	if name := q.b.NodeName(); name != "" && q.b.Level().Has(feature.ShardedQueues) {
 		out.Brokers = []string{name}
 	}

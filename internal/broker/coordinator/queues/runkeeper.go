@@ -71,7 +71,7 @@ func (k *runKeeper) start(c *chore, failure string, work func(context.Context) e
 		err := work(ctx)
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if err != nil && c.pause == 0 && ctx.Err() == nil && !errors.Is(err, coord.ErrNotCoordinator) {
+		if err != nil && c.pause == 0 && ctx.Err() == nil && q.own.Err() == nil {
 			q.env.Log.Warn(failure, "topic", q.topic, "queue", q.name, "err", err)
 		}
 		if c.running = false; err == nil {
