@@ -85,6 +85,16 @@ func (o *outages) find(src source) *outage {
 	return nil
 }
 
+// countAffected returns how many of the first places have no record in known, and are in a source that cannot be read.
+func (o *outages) countAffected(places []keyindex.Place, known []*quirev1.QueueRecord) (n int) {
+	o.q.mu.Lock()
+	defer o.q.mu.Unlock()
+	for n < len(places) && known[n] == nil && o.find(o.sourceOf(places[n])) != nil {
+		n++
+	}
+	return n
+}
+
 // read is like payloads.read, but does not wait long for any source. If the first record cannot be read now, the error
 // satisfies isUnreadable.
 func (o *outages) read(ctx context.Context, places []keyindex.Place, most int) (out []*quirev1.QueueRecord, _ error) {

@@ -85,8 +85,13 @@ func (pk *parker) parkOnce() (more bool) {
 	list := q.state.Schedule.PlanPark(now, q.b.Now())
 	planned := len(list)
 	var err error
-	if planned > 0 {
+	if overQuota := status.CodeOf(pk.err) == status.Quota; planned > 0 {
 		q.unlocked(func() {
+			if overQuota { // do not read the payloads while they cannot be stored
+				if err = pk.reserve(0); err != nil {
+					return
+				}
+			}
 			if list, more = pk.fillPayloads(list); len(list) > 0 {
 				err = pk.write(list)
 			}
@@ -128,9 +133,9 @@ func (pk *parker) fillPayloads(list []rq.Departure) (out []rq.Departure, more bo
 		}
 	}
 	i, size, unreadable := 0, 0, false
-	for skip := 1; i < len(list) && size < maxParkBytes; {
+	for i < len(list) && size < maxParkBytes {
 		read, err := pk.payloads.fillMissing(q.env.Ctx, places[i:], records[i:], maxParkBytes-size)
-		for j := 0; j < len(read) && size < maxParkBytes; i, j, skip = i+1, j+1, 1 {
+		for j := 0; j < len(read) && size < maxParkBytes; i, j = i+1, j+1 {
 			if read[j] == nil {
 				missing = append(missing, places[i])
 			} else if fillEntry(&list[i].Entry, read[j]) == nil {
@@ -138,14 +143,13 @@ func (pk *parker) fillPayloads(list []rq.Departure) (out []rq.Departure, more bo
 				keep(&list[i])
 			}
 		}
-		// Unreadable records tend to be adjacent, and each can cost a timeout, so skip ever more of them.
-		for end := min(i+skip, len(list)); err != nil && i < end; i++ {
+		if err == nil {
+			continue
+		}
+		for end := i + max(pk.payloads.outages.countAffected(places[i:], records[i:]), 1); i < end; i++ {
 			if unreadable = true; withoutPayloads && list[i].OnlyInLog {
 				keep(&list[i])
 			}
-		}
-		if err != nil {
-			skip *= 8
 		}
 	}
 
