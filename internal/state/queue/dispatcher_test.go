@@ -379,3 +379,13 @@ func TestOfferedRecordIsHiddenFromWaitingClaims(t *testing.T) {
 		t.Fatal("the offer did not expire")
 	}
 }
+
+func TestWaitingClaimWakesToRepeatFailedScan(t *testing.T) {
+	m := newModelDriver(t, Settings{})
+	m.d.Scans.Invalidate()
+	c := m.claim(1, time.Minute, false)
+	m.finishScan(true)
+	if m.serve(c); c.wakeAt != m.now+scanRetryInterval {
+		t.Errorf("the claim wakes after %v, want %v", c.wakeAt-m.now, scanRetryInterval)
+	}
+}
