@@ -237,9 +237,9 @@ func TestFailedConditionRedeliversJobUntilConflictLimit(t *testing.T) {
 	withTxSession(t, func(t *testing.T, d *txSession) {
 		d.produce("t", "a1", "b1")
 		d.wantOutcome(ifFirst(adding(1, d.await(1)...)), "committed")
-		for range rq.MaxConflicts {
+		for attempt := range rq.MaxConflicts {
 			jobs := d.await(1)
-			d.want(jobs, "b1/1")
+			d.want(jobs, fmt.Sprint("b1/", attempt+1))
 			d.wantOutcome(ifFirst(adding(2, jobs...)), "condition_failed")
 			d.wantOutcome(ifFirst(adding(2, jobs...)), "condition_failed")
 			d.wantOutcome(adding(2, jobs...), "stale_receipt")

@@ -32,7 +32,9 @@ func (f markField) add(r *record, n uint32) { f.set(r, f.of(r)+n) }
 func (r *record) isSuspect() bool { return suspectMark.of(r) > 0 }
 
 // usedAttempts returns the number of deliveries that count towards Settings.MaxAttempts.
-func (r *record) usedAttempts() uint32 { return r.attempts - min(excusedCount.of(r), r.attempts) }
+func (r *record) usedAttempts() uint32 {
+	return r.attempts - min(excusedCount.of(r)+conflictCount.of(r), r.attempts)
+}
 
 // appendMarks encodes the marks of the open records.
 func appendMarks(b []byte, s *State, _ moment) []byte {

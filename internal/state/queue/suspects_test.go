@@ -184,12 +184,12 @@ func TestSingleAttemptIsNeverRepeated(t *testing.T) {
 	}
 }
 
-func TestConflictsUseNoAttemptsAndAreLimited(t *testing.T) {
+func TestConflictsHaveLimitOfTheirOwn(t *testing.T) {
 	s, now := queueOf(Settings{MaxAttempts: 2}, 1), time.Duration(0)
 	for conflicts := range uint32(MaxConflicts) {
 		now += time.Second
 		leases := s.Claim(now, 1, time.Minute, anything)
-		if len(leases) != 1 || leases[0].Attempt != 1 || s.Holds(now).Conflicts != conflicts {
+		if len(leases) != 1 || leases[0].Attempt != conflicts+1 || s.Holds(now).Conflicts != conflicts {
 			t.Fatalf("after %d conflicts: claimed %v, with %+v", conflicts, leases, s.Holds(now))
 		}
 		s.Reserve(now, leases)
@@ -201,14 +201,20 @@ func TestConflictsUseNoAttemptsAndAreLimited(t *testing.T) {
 	}
 }
 
-func TestReceiptOfConflictCannotEndNextLease(t *testing.T) {
-	s := queueOf(Settings{}, 1)
-	old := s.Claim(time.Second, 1, time.Minute, anything)
-	s.Reserve(time.Second, old)
-	s.RefuseReserved(time.Second, 0, []keyindex.Place{old[0].Place})
-	next := s.Claim(2*time.Second, 1, time.Minute, anything)
-	if s.Reserve(2*time.Second, old) != TxStale || s.Reserve(2*time.Second, next) != TxReserved {
-		t.Error("the old receipt is valid, or the new one is not")
+func TestFailuresAfterConflictsHaveAllAttempts(t *testing.T) {
+	s, now := queueOf(Settings{MaxAttempts: 3}, 1), time.Duration(0)
+	for range 10 {
+		now += time.Second
+		leases := s.Claim(now, 1, time.Minute, anything)
+		s.Reserve(now, leases)
+		s.RefuseReserved(now, 0, []keyindex.Place{leases[0].Place})
+	}
+	failures := 0
+	for now += time.Second; len(s.DrainDying()) == 0; failures++ {
+		s.Nack(now, s.Claim(now, 1, time.Minute, anything)[0], 0, "")
+	}
+	if failures != 3 {
+		t.Errorf("a dead letter after %d failures, want 3", failures)
 	}
 }
 

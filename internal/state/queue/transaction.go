@@ -31,7 +31,7 @@ const (
 
 const (
 	// MaxConflicts is the number of failed transaction conditions after which a record is dead-lettered, unless MaxAttempts
-	// is higher or unlimited. A conflict with another writer is not the record's fault, so it uses no attempt.
+	// is higher or unlimited. A conflict with another writer is not the record's fault, so it does not count towards MaxAttempts.
 	MaxConflicts = 100
 	// conflictPause is the maximum delay before a record is redelivered after its transaction's condition first fails.
 	// The maximum grows linearly with the number of conflicts.
@@ -125,10 +125,6 @@ func (s *State) RefuseReserved(now time.Duration, digest uint64, places []keyind
 		if s.MaxAttempts > 0 && conflicts >= min(max(s.MaxAttempts, MaxConflicts), conflictCount.max) {
 			s.markDead(r, ConditionFailed)
 			continue
-		}
-		if s.UsesMarks {
-			// As after a release. The attempt is missing if an earlier coordinator did not store the claim.
-			r.attempts, r.releasedAt = max(r.attempts, 1)-1, r.leaseStart(now)
 		}
 		longest := conflictPause * time.Duration(min(max(conflicts, 1), MaxConflicts))
 		r.until = now + 1 + time.Duration(digest%uint64(longest))
