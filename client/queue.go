@@ -273,6 +273,22 @@ type QueueDescription struct {
 	Consumers []ConsumerInfo
 	// Rates is nil if a broker is too old to report them.
 	Rates *QueueRates
+	// Holds is nil if the queue holds nothing back.
+	Holds *QueueHolds `json:",omitempty"`
+}
+
+// QueueHolds describes why a queue holds back records that are due, or delivers them again and again.
+type QueueHolds struct {
+	// Suspects is the number of records that are retried in turn, because one of them may be killing its worker.
+	Suspects uint64
+	// Unreadable is the number of records that are postponed because the broker cannot read them, and UnreadableError
+	// names a cause.
+	Unreadable      uint64
+	UnreadableError string
+	// Limit is the setting that keeps claims waiting: "max-rate", "max-concurrency" or "".
+	Limit string
+	// Conflicts is the highest number of failed transaction conditions of any open record.
+	Conflicts int
 }
 
 // QueueCounts divides a queue's outstanding records by what they wait for. No record is in two counts.
@@ -329,6 +345,9 @@ func (q *Queue) Describe(ctx context.Context) (QueueDescription, error) {
 	for _, c := range res.Consumers {
 		info.Consumers = append(info.Consumers, ConsumerInfo{c.Name, c.InFlight, ident.Timestamp(c.LastClaimUs).Time()})
 	}
+	if h := res.Holds; h != nil {
+		info.Holds = &QueueHolds{h.Suspects, h.Unreadable, h.UnreadableError, h.Limit, int(h.Conflicts)}
+	}
 	if r := res.Rates; r != nil {
 		info.Rates = &QueueRates{r.Acked, r.Failed, time.Duration(r.WindowMs) * time.Millisecond}
 	}
@@ -346,6 +365,10 @@ func (q *Queue) Describe(ctx context.Context) (QueueDescription, error) {
 //     time and in order.
 //   - "backoff" is the redelivery delay after the first failed attempt, such as
 //     "10s", or "0" for none. It doubles with each attempt, up to one hour.
+//   - "max-rate" limits the deliveries to all consumers in any period, such as
+//     "100/s" or "5/10m". The default, "0", means no limit.
+//   - "max-concurrency" limits the records that are leased at one time. The
+//     default, "0", means no limit.
 func (q *Queue) Alter(ctx context.Context, values map[string]string) (map[string]string, error) {
 	var res quirev1.AlterQueueResponse
 	err := q.c.request(ctx, &quirev1.AlterQueueRequest{Topic: q.topic, Queue: q.name, Settings: &quirev1.QueueSettings{Values: values}}, &res,

@@ -221,6 +221,17 @@ func queueText(info *client.QueueDescription) string {
 	if info.OverQuota > 0 {
 		text = fmt.Appendf(text, "over quota %d\n", info.OverQuota)
 	}
+	if h := info.Holds; h != nil {
+		if h.Suspects > 0 {
+			text = fmt.Appendf(text, "suspects   %d\n", h.Suspects)
+		}
+		if h.Unreadable > 0 {
+			text = fmt.Appendf(text, "unreadable %d: %s\n", h.Unreadable, printable(h.UnreadableError))
+		}
+		if h.Limit != "" {
+			text = fmt.Appendf(text, "limited by %s\n", h.Limit)
+		}
+	}
 	if len(info.Brokers) > 0 {
 		text = fmt.Appendf(text, "brokers    %s\n", strings.Join(info.Brokers, " "))
 	}
@@ -257,12 +268,15 @@ func (a *app) queueSetCommand() *cobra.Command {
 		Use:   "set TOPIC QUEUE KEY=VALUE...",
 		Short: "Change settings of a queue",
 		Long: "Change settings of a queue:\n\n" +
-			"  max-attempts  number of deliveries before a record becomes a dead letter\n" +
-			"                (default 5; 0 means no limit)\n" +
-			"  order         none, or key to deliver the records of each key in order, one at a time\n" +
-			"  backoff       delay before an unacknowledged record is redelivered; doubles with\n" +
-			"                each attempt, up to one hour (default 0)",
-		Example: "  quire queue set mails sender max-attempts=10 order=key\n  quire queue set mails sender backoff=10s",
+			"  max-attempts     number of deliveries before a record becomes a dead letter\n" +
+			"                   (default 5; 0 means no limit)\n" +
+			"  order            none, or key to deliver each key's records in order, one at a time\n" +
+			"  backoff          delay before an unacknowledged record is redelivered; doubles with\n" +
+			"                   each attempt, up to one hour (default 0)\n" +
+			"  max-rate         deliveries to all workers in any period, such as 100/s or 5/10m\n" +
+			"                   (default 0, no limit)\n" +
+			"  max-concurrency  records leased to all workers at one time (default 0, no limit)",
+		Example: "  quire queue set mails sender max-attempts=10 order=key\n  quire queue set mails sender backoff=10s max-rate=100/s",
 		Args:    cobra.MinimumNArgs(3),
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {

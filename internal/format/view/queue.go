@@ -21,6 +21,16 @@ type Queue struct {
 	Consumers  []Consumer        `json:"consumers"`
 	Rates      *QueueRates       `json:"rates,omitempty"`
 	Counts     *QueueCounts      `json:"counts,omitempty"`
+	Holds      *QueueHolds       `json:"holds,omitempty"`
+}
+
+// QueueHolds is the JSON form of the reasons why a queue holds records back.
+type QueueHolds struct {
+	Suspects        uint64 `json:"suspects,omitempty"`
+	Unreadable      uint64 `json:"unreadable,omitempty"`
+	UnreadableError string `json:"unreadable_error,omitempty"`
+	Limit           string `json:"limit,omitempty"`
+	Conflicts       uint32 `json:"conflicts,omitempty"`
 }
 
 // QueueCounts is the JSON form of a queue's unacknowledged records, divided by what they wait for.
@@ -63,6 +73,9 @@ func QueueOf(m *quirev1.DescribeQueueResponse) Queue {
 	}
 	for _, c := range m.Consumers {
 		out.Consumers = append(out.Consumers, Consumer{c.Name, c.InFlight, secondsSince(c.LastClaimUs)})
+	}
+	if h := m.Holds; h != nil {
+		out.Holds = &QueueHolds{h.Suspects, h.Unreadable, h.UnreadableError, h.Limit, h.Conflicts}
 	}
 	if r := m.Rates; r != nil {
 		out.Rates = &QueueRates{r.Acked, r.Failed, float64(r.WindowMs) / 1000}
