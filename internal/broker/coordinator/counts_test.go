@@ -2,6 +2,7 @@ package coordinator_test
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -139,9 +140,11 @@ func TestRetryAndJobsBehindItHaveNoAge(t *testing.T) {
 
 		d = openWith(t, fs, time.Hour, coordinator.Config{})
 		d.wantCounts(jobCounts{retrying: 1, blocked: 2})
+		d.produce("t", "a4")
+		d.wantCounts(jobCounts{retrying: 1, blocked: 3})
 		d.close()
 		d = openWith(t, fs, 135*time.Minute, coordinator.Config{})
-		d.wantCounts(jobCounts{ready: 1, blocked: 2, age: 15 * time.Minute})
+		d.wantCounts(jobCounts{ready: 1, blocked: 3, age: 15 * time.Minute})
 	})
 }
 
@@ -188,6 +191,35 @@ func TestCountsCoverAllShards(t *testing.T) {
 		d.produce("t", oneEach('a', "3")...)
 		d.manyLater(7, time.Hour)
 		d.wantCounts(jobCounts{ready: 3, leased: 5, delayed: 37, retrying: 1})
+	})
+}
+
+func TestCountsFromAnotherNodeSurviveFailover(t *testing.T) {
+	withCluster(t, func(_ *testing.T, c *cluster) {
+		c.produce("t", "a", "b", "c")
+		c.manyLater(20, 10*time.Minute)
+		c.manyLater(30, 24*time.Hour)
+		jobs := c.claim(2, time.Hour)
+		c.retryIn(time.Hour, jobs[0])
+		c.wantCounts(jobCounts{ready: 1, leased: 1, delayed: 50, retrying: 1})
+		<-time.After(20 * time.Minute)
+		c.crash()
+		c.elect(1)
+		c.wantCounts(jobCounts{ready: 22, delayed: 30, retrying: 1, age: 20 * time.Minute})
+	})
+}
+
+func TestHotKeyBehindRetryIsBlocked(t *testing.T) {
+	withAndWithoutRuns(t, func(t *testing.T) {
+		d := openCounted(t, vfs.NewMem())
+		d.set("order", "key")
+		d.produce("t", slices.Repeat([]string{"a"}, 500)...)
+		d.retryIn(time.Hour, d.await(1)[0])
+		<-time.After(2 * time.Second)
+		d.produce("t", slices.Repeat([]string{"a"}, 100)...)
+		d.want(d.claim(1, 0))
+		<-time.After(2 * time.Minute)
+		d.wantCounts(jobCounts{retrying: 1, blocked: 599})
 	})
 }
 

@@ -53,6 +53,8 @@ type Census struct {
 	// Unread describes the records in the log. Those with one of the HeldKeys are blocked.
 	Unread   Unread
 	HeldKeys map[uint64]bool
+	// OmitsHeldKeys is set if Unread.From leaves out keys with a backlog, whose newest records only its lag includes.
+	OmitsHeldKeys bool
 	// Overrides lists the unread records that are canceled, or whose delay no longer applies.
 	Overrides map[keyindex.Place]Override
 	canceled  uint64
@@ -148,7 +150,7 @@ func (c *Census) findHeldKeys(s *State) {
 	}
 	if allHeld {
 		c.Blocked += c.Unread.Skipped
-		c.Unread.Skipped = 0
+		c.Unread.Skipped, c.OmitsHeldKeys = 0, s.HasLaggingKeys() && !c.Unread.NeedsScan
 	} else {
 		c.Unread.From, c.Unread.NeedsScan = s.cursor, true
 	}

@@ -28,6 +28,10 @@ const (
 	scanExpiry = 10 * time.Minute
 )
 
+// HeldKeys reports, for each of the sorted key hashes, whether a job that the queue has read holds that key. If exact is
+// false, it may have missed some.
+type HeldKeys func(keys []uint64) (held []bool, exact bool)
+
 // UnreadJobs describes the records that a queue has not read.
 type UnreadJobs struct {
 	Topic string
@@ -35,8 +39,9 @@ type UnreadJobs struct {
 	// Lag has their number and the oldest append time.
 	Lag     logreader.Lag
 	Ordered bool
-	// Held reports whether a record that the queue has read holds the key with the given hash.
-	Held func(key uint64) bool
+	Held    HeldKeys
+	// OmitsHeldKeys is set if Lag includes blocked records that a fetch at From does not return.
+	OmitsHeldKeys bool
 	// Overrides lists the records that are canceled, or whose delay no longer applies.
 	Overrides map[keyindex.Place]rq.Override
 }
@@ -77,7 +82,11 @@ func (m *Meter) Classify(ctx context.Context, u *UnreadJobs, now ident.Timestamp
 	}
 	switch {
 	case atEnd:
-		return s.sample.counts(now, u.Held)
+		c := s.sample.counts(now, u.Held)
+		if u.OmitsHeldKeys {
+			c.Blocked += u.Lag.Records - min(s.sample.records, u.Lag.Records)
+		}
+		return c
 	case s.sample.records == 0:
 		return unknown
 	}

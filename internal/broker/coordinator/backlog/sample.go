@@ -1,7 +1,9 @@
 package backlog
 
 import (
+	"maps"
 	"math/bits"
+	"slices"
 
 	"github.com/zeebo/xxh3"
 
@@ -72,14 +74,16 @@ func bucketOf(wait uint64) int {
 	return shift<<3 + int(wait>>shift)
 }
 
-// counts classifies the sample's records. held reports whether a record that the queue has read holds a key.
-func (s *sample) counts(now ident.Timestamp, held func(key uint64) bool) rq.Counts {
-	c := rq.Counts{Blocked: s.repeats, Since: s.otherSince, Estimated: s.tooManyKeys}
-	for key, due := range s.keys {
-		if held(key) {
+// counts classifies the sample's records.
+func (s *sample) counts(now ident.Timestamp, lookUp HeldKeys) rq.Counts {
+	keys := slices.Sorted(maps.Keys(s.keys))
+	held, exact := lookUp(keys)
+	c := rq.Counts{Blocked: s.repeats, Since: s.otherSince, Estimated: s.tooManyKeys || !exact}
+	for i, key := range keys {
+		if held[i] {
 			c.Blocked++
 		} else {
-			c.NoteDue(due)
+			c.NoteDue(s.keys[key])
 		}
 	}
 	c.Ready = s.due - c.Blocked

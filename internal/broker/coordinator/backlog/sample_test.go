@@ -11,7 +11,7 @@ import (
 
 const day = ident.Timestamp(1 << 50)
 
-func noKey(uint64) bool { return false }
+func noKey(keys []uint64) ([]bool, bool) { return make([]bool, len(keys)), true }
 
 func TestSampleFindsOneOverdueJobAmongManyInConstantSpace(t *testing.T) {
 	const n = 1_000_000

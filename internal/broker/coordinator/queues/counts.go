@@ -174,25 +174,33 @@ func (jc *jobCounter) isOpen(p keyindex.Place) bool {
 
 func (jc *jobCounter) countUnread(ctx context.Context, now ident.Timestamp, lag logreader.Lag) rq.Counts {
 	first := &jc.shards[0]
-	u := backlog.UnreadJobs{Topic: jc.topic, From: first.Unread.From, Lag: lag, Ordered: first.Ordered}
-	u.Held = func(key uint64) bool {
-		return slices.ContainsFunc(jc.shards, func(s rq.Census) bool { return s.HeldKeys[key] })
-	}
+	u := backlog.UnreadJobs{Topic: jc.topic, From: first.Unread.From, Lag: lag, Ordered: first.Ordered, OmitsHeldKeys: first.OmitsHeldKeys}
+	u.Held = func(keys []uint64) ([]bool, bool) { return jc.heldKeys(ctx, keys) }
 	u.Overrides = map[keyindex.Place]rq.Override{}
-	keysParked := false
 	for i := range jc.shards {
 		s := &jc.shards[i]
 		if maps.Copy(u.Overrides, s.Overrides); i > 0 {
 			u.From = u.From.With(s.Unread.From)
 		}
-		u.Lag.Records, keysParked = u.Lag.Records+s.Unread.Skipped, keysParked || s.Parked.HoldsKeys()
+		u.Lag.Records += s.Unread.Skipped
 	}
 	if u.Lag.Records == 0 {
 		return rq.Counts{}
 	}
-	c := jc.svc.backlog.Classify(ctx, &u, now)
-	c.Estimated = c.Estimated || keysParked && c.Ready > 0
-	return c
+	return jc.svc.backlog.Classify(ctx, &u, now)
+}
+
+// heldKeys implements backlog.HeldKeys.
+func (jc *jobCounter) heldKeys(ctx context.Context, keys []uint64) (held []bool, exact bool) {
+	held, exact = make([]bool, len(keys)), true
+	pages := jc.svc.uncachedPages(ctx, jc.key)
+	for i := range jc.shards {
+		s := &jc.shards[i]
+		for k, parked := range s.Parked.Holds(pages, keys, 1) {
+			held[k], exact = held[k] || s.HeldKeys[keys[k]] || parked.Count > 0, exact && parked.Err == nil
+		}
+	}
+	return held, exact
 }
 
 // askLeases returns the number of leases that the coordinators of the queue's shards hold, and whether all responded.

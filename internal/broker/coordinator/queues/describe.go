@@ -51,6 +51,7 @@ func (ds *describer) describe(ctx context.Context) (*quirev1.DescribeQueueRespon
 	}
 	out.Depth -= min(rq.UnreadCanceled(jobs.shards), out.Depth)
 	c := withLeases(jobs.count(ctx, lag), out.InFlight)
+	c.Estimated = c.Estimated || c.Since == 0 && c.Ready+c.Leased > 0
 	out.Counts, out.OldestUs = CountsMessage(c), int64(c.Since)
 	out.Delayed = min(c.Delayed+c.Retrying, out.Depth-min(out.InFlight, out.Depth))
 	return out, nil

@@ -135,5 +135,8 @@ func (sc *scheduler) ingestDue(items []kv.KeyValue, seen *scheduleScan) {
 		}
 	}
 	q.state.IngestDue(q.now(), due)
+	if len(due) > 0 && rq.IsRedriven(due[0].Due) {
+		q.own.MarkUnsaved() // only the state has the time from which their age counts
+	}
 	seen.fired += uint64(len(due))
 }
