@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
 // letterStores lists the stores that can hold dead letters in a test cluster.
@@ -253,6 +255,44 @@ func TestRecordThatDiesAgainAfterResetCountsOnce(t *testing.T) {
 		pass(35 * time.Second)
 		if dead := c.describe().Dead; dead != 1 {
 			t.Errorf("the count is %d, want 1", dead)
+		}
+	})
+}
+
+func TestRestoredQueueFindsLettersThatMovedDuringBackup(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		w := newWorker(c)
+		ids := w.rejectAll("a", "b")
+		pass(3 * time.Second)
+		states := c.snapshot()
+		c.mustMove(2)
+		c.awaitLettersIn(statestore.SideStore(2))
+		c.crash()
+		for number, contents := range states {
+			c.restore(number, contents)
+		}
+		c.epoch.Add(2 * catalog.MinRestoreEpochs)
+		c.crash()
+		w.wantLetters(ids)
+	})
+}
+
+func TestSweepErasesSideStoresOfDeletedTopic(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		// No queue has this key, as after a write that was in flight while its queue was deleted.
+		orphan := kv.Change{Key: append(statestore.QueuePrefix(c.queueKey("gone")), 0), Value: []byte("secret")}
+		if err := c.store(statestore.SideStore(2)).Write(orphan); err != nil {
+			t.Fatal(err)
+		}
+		newWorker(c).rejectAll("a")
+		if err := c.Topics.Admin().DeleteTopic(t.Context(), "t"); err != nil {
+			t.Fatal(err)
+		}
+		if swept, err := c.nodes[0].Load().coordinator.SweepDeleted(t.Context()); !swept || err != nil {
+			t.Fatalf("swept = %v: %v", swept, err)
+		}
+		if left := c.letterKeys(); len(left) > 0 {
+			t.Errorf("keys are left: %v", left)
 		}
 	})
 }

@@ -35,7 +35,7 @@ func (k *sizedKeys) Page(_ context.Context, q kv.KeyScan) (page kv.KeyPage, err 
 
 func TestMeterUsesLastSizesOfFailedStore(t *testing.T) {
 	const topicCount, size = 40, 100
-	names := append(statestore.StateTopics()[:3:3], statestore.Dead)
+	names := append(statestore.StateTopics()[:3:3], statestore.SideStore(2))
 	for _, failing := range names {
 		keys, stores := map[string]*sizedKeys{}, statestore.Stores{}
 		for _, name := range names {
@@ -53,7 +53,7 @@ func TestMeterUsesLastSizesOfFailedStore(t *testing.T) {
 				keys[names[0]].sizes[string(key)] = n
 				keys[names[1]].sizes[string(statestore.HostedKey(key))] = n
 				keys[names[2]].sizes[string(statestore.HostedKey(key))] = n
-				keys[statestore.Dead].sizes[string(statestore.QueuePrefix(key))] = n
+				keys[names[3]].sizes[string(statestore.QueuePrefix(key))] = n
 			}
 		}
 		var m statestore.Meter

@@ -30,14 +30,24 @@ type LetterStores struct {
 	Former []LetterStore
 }
 
-// SetLetterStore makes a store the current one. It must be called on the first shard.
+// SetLetterStore makes a side store the current one. It must be called on the first shard.
 func (s *State) SetLetterStore(to LetterStore) {
 	if to == s.Letters.Current {
 		return
 	}
-	former := append(without(s.Letters.Former, to), s.Letters.Current)
-	slices.Sort(former)
-	s.Letters = LetterStores{Current: to, Former: former}
+	previous := s.Letters.Current
+	s.Letters = LetterStores{Current: to, Former: without(s.Letters.Former, to)}
+	s.AddLetterStore(previous)
+}
+
+// AddLetterStore records that another store may hold entries of the queue. It must be called on the first shard, and does nothing
+// while the cluster has no side stores.
+func (s *State) AddLetterStore(l LetterStore) {
+	if l == s.Letters.Current || s.Letters.Current == SharedLetterStore {
+		return
+	}
+	s.Letters.Former = append(without(s.Letters.Former, l), l)
+	slices.Sort(s.Letters.Former)
 	s.Revise()
 }
 

@@ -26,7 +26,11 @@ func letterPosition(key []byte) string { return encodeLetterID(key[len(key)-plac
 
 // id returns the user-visible ID of a stored dead letter.
 func (dl *deadLetters) id(stored *kv.KeyValue) string {
-	if !writtenAfterRestore(stored) || !dl.q.b.Level().Has(feature.RestoredIDs) {
+	return letterID(stored, dl.q.b.Level())
+}
+
+func letterID(stored *kv.KeyValue, level feature.Level) string {
+	if !writtenAfterRestore(stored) || !level.Has(feature.RestoredIDs) {
 		return letterPosition(stored.Key)
 	}
 	letter := &quirev1.DeadLetter{}

@@ -72,17 +72,21 @@ func (lm *letterMover) step(ctx context.Context, f func(context.Context) error) 
 
 // drain moves all of the queue's entries out of a former store. Redriven records go first, since a consumer is waiting for them.
 func (lm *letterMover) drain(ctx context.Context, former rq.LetterStore) error {
+	from, err := lm.q.letters.open(ctx, former)
+	if from == nil || err != nil {
+		return err
+	}
 	key, began, moved := lm.q.key, time.Now(), 0
 	redriven := append(queuePrefix(key), redrivenKind)
 	// The overflow entries of redriven records share their prefix with the markers.
 	for _, prefix := range [][]byte{overflowKey(redriven), redriven, overflowKey(letterPrefix(key)), letterPrefix(key)} {
 		for after, more := []byte(nil), true; more; more = after != nil {
 			err := lm.step(ctx, func(ctx context.Context) error {
-				keys, next, err := lm.nextBatch(ctx, former, prefix, after)
+				keys, next, err := nextBatch(ctx, from, prefix, after)
 				if err != nil {
 					return err
 				}
-				all, err := lm.moveKeys(ctx, former, keys)
+				all, err := lm.moveKeys(ctx, from, keys)
 				if all {
 					after, moved = next, moved+len(keys)
 				} else if after == nil {
@@ -103,11 +107,7 @@ func (lm *letterMover) drain(ctx context.Context, former rq.LetterStore) error {
 }
 
 // nextBatch lists keys of a former store, including reservations. It also returns where to continue, or nil at the end.
-func (lm *letterMover) nextBatch(ctx context.Context, former rq.LetterStore, prefix, after []byte) (keys [][]byte, next []byte, err error) {
-	store, err := lm.q.letters.open(ctx, former)
-	if store == nil || err != nil {
-		return nil, nil, err
-	}
+func nextBatch(ctx context.Context, store *statestore.Store, prefix, after []byte) (keys [][]byte, next []byte, err error) {
 	page, err := store.ScanSizes(ctx, prefix, after, maxMovedKeys)
 	size := 0
 	for _, v := range page.Items {
@@ -120,20 +120,17 @@ func (lm *letterMover) nextBatch(ctx context.Context, former rq.LetterStore, pre
 }
 
 // moveKeys moves keys from a former store to the current one; see statestore.Move.Keys. The caller must hold lm.settling.
-func (lm *letterMover) moveKeys(ctx context.Context, former rq.LetterStore, keys [][]byte) (all bool, err error) {
+func (lm *letterMover) moveKeys(ctx context.Context, from *statestore.Store, keys [][]byte) (all bool, err error) {
 	q := lm.q
 	if len(keys) == 0 {
 		return true, nil
 	}
-	m := statestore.Move{Confirm: lm.confirm, Rewrite: func(v *kv.KeyValue) []byte {
+	m := statestore.Move{From: from, Confirm: lm.confirm, Rewrite: func(v *kv.KeyValue) []byte {
 		if bytes.HasPrefix(v.Key, letterPrefix(q.key)) {
 			return withFixedID(v)
 		}
 		return v.Value
 	}}
-	if m.From, err = q.letters.open(ctx, former); m.From == nil || err != nil {
-		return err == nil, err
-	}
 	err = q.letters.write(ctx, func(current *statestore.Store) (err error) {
 		m.To = current
 		all, err = m.Keys(ctx, keys)
@@ -167,7 +164,14 @@ func (lm *letterMover) moveNow(ctx context.Context, letters []*storedLetter) err
 			keys = append(keys, overflowKey(l.key))
 		}
 	}
-	for _, from := range former {
+	for _, l := range former {
+		from, err := q.letters.open(ctx, l)
+		if err != nil {
+			return err
+		}
+		if from == nil {
+			continue
+		}
 		if all, err := lm.moveKeys(ctx, from, keys); err != nil {
 			return err
 		} else if !all {

@@ -48,6 +48,7 @@ func reconcile(ctx context.Context, q *instance) error {
 	if err := r.forgetLostRecords(ctx); err != nil {
 		return err
 	}
+	r.includeSideStores()
 	r.deletions.SetLimit(maxConcurrentDeletions)
 	var err error
 	for _, name := range q.letters.names() {
@@ -65,6 +66,16 @@ func reconcile(ctx context.Context, q *instance) error {
 		q.env.Log.Info("removed duplicate jobs from a restored queue", "topic", q.topic, "queue", q.name, "jobs", r.duplicates)
 	}
 	return nil
+}
+
+// includeSideStores makes the queue look for its dead letters in all side stores. If the backup is not one cut, they may have moved
+// after the state was copied.
+func (r *reconciliation) includeSideStores() {
+	for number := range statestore.MaxStores {
+		if r.q.state.Number == 0 && r.q.b.KnowsStateStore(statestore.SideStore(number)) {
+			r.q.state.AddLetterStore(rq.SideLetterStore(number))
+		}
+	}
 }
 
 // forgetLostRecords drops the open records that a partial backup lacks, because new records will get their offsets. The

@@ -46,9 +46,11 @@ func (sc *scheduler) scan(from ident.Timestamp) error {
 	q := sc.q
 	q.mu.Lock()
 	known, migrated := q.state.Scheduled, q.state.Schedule.Migrated
+	// Most queues have no redriven records, and their first claim should not wait for the catalog to confirm that the store is missing.
+	mayHaveRedriven := q.requeues() && (known > 0 || q.letters.isKnown())
 	q.mu.Unlock()
 	var seen scheduleScan
-	if rq.IsRedriven(from) && q.requeues() {
+	if rq.IsRedriven(from) && mayHaveRedriven {
 		if _, err := sc.scanDue(true, q.keys.redrivenPrefix(), from, &seen); err != nil || seen.over {
 			return err
 		}
