@@ -90,10 +90,14 @@ func (d *session) readAll() {
 func (d *session) pageKeys(number int) (all [][]byte) {
 	d.t.Helper()
 	store, err := d.StateStore(d.t.Context(), statestore.SideStore(number))
-	if err == nil {
-		id, _ := d.TopicID("t")
-		prefix := statestore.QueuePrefix(append(statestore.StatePrefix(statestore.QueueKind, id), 'q'))
-		all, _, err = store.ScanKeys(d.t.Context(), append(prefix, 's'), nil)
+	id, _ := d.TopicID("t")
+	prefix := append(statestore.QueuePrefix(append(statestore.StatePrefix(statestore.QueueKind, id), 'q')), 's')
+	for after := []byte(nil); err == nil; {
+		var keys [][]byte
+		keys, after, err = store.ScanKeys(d.t.Context(), prefix, after)
+		if all = append(all, keys...); after == nil {
+			break
+		}
 	}
 	if err != nil {
 		d.t.Fatal(err)
