@@ -19,6 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/replication/leader"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
@@ -29,7 +30,7 @@ const (
 )
 
 // enqueue appends jobs whose keys are the first letters of their values, and returns their IDs.
-func (d *session) enqueue(delay time.Duration, values ...string) (ids []string) {
+func (d *session) enqueue(delay time.Duration, values ...string) []string {
 	d.t.Helper()
 	b := batch.NewBuilder(batch.Options{})
 	for _, v := range values {
@@ -41,15 +42,20 @@ func (d *session) enqueue(delay time.Duration, values ...string) (ids []string) 
 			d.t.Fatal(err)
 		}
 	}
+	return d.appendForIDs(b).IDs
+}
+
+func (d *session) appendForIDs(b *batch.Builder) (result leader.Result) {
+	d.t.Helper()
 	done := make(chan error, 1)
 	d.Topics.Produce(topics.ProduceRequest{Topic: "t", Batch: b.Finish(), WantIDs: true}, func(res leader.Result, err error) {
-		ids = res.IDs
+		result = res
 		done <- err
 	})
 	if err := <-done; err != nil {
 		d.t.Fatal(err)
 	}
-	return ids
+	return result
 }
 
 // wantJob sends a request about a job. want is the state and its flags, or the reason or code of the error.
@@ -308,6 +314,43 @@ func TestSnoozedReceiptIsStaleAfterJobHasWaitedOnDisk(t *testing.T) {
 		d.Coordinator.HandOver(t.Context(), func(context.Context) {})
 		if d.settle(ack, old...) != 1 || d.settle(ack, next...) != 0 {
 			t.Error("the old receipt was accepted, or the new one was not")
+		}
+	})
+}
+
+func TestDelayedJobsOfOlderVersionsAreControlledBeforeMigration(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.level.Store(beforeRuns)
+		ids := c.enqueue(time.Minute, "canceled", "run", "due")
+		c.readAll()
+		c.wantJob(cancelJob, ids[0], "not_supported")
+		c.level.Store(0)
+		c.wantJob(showJob, ids[0], "delayed")
+		c.wantJob(cancelJob, ids[0], "done canceled")
+		c.wantJob(runJob, ids[1], "waiting")
+		c.crashAndHeal()
+		c.settle(ack, c.wantAll("run")...)
+		pass(time.Minute)
+		c.want(c.await(10), "due/1")
+		c.wantAll()
+	})
+}
+
+// The first attempt drops the second record, whose sequence number therefore never reaches the log.
+func TestRetryOfBatchWithDuplicateMessageReturnsSameIDs(t *testing.T) {
+	inBubble(t, func(t *testing.T, d *session, _ vfs.FS) {
+		send := func() leader.Result {
+			b := batch.NewBuilder(batch.Options{Producer: leader.NumberOf([16]byte{1}, 1, 1, 0)})
+			for i, id := range []string{"a", "a", "b"} {
+				if err := b.AddSequenced(&record.Record{Headers: []record.Header{record.MessageID(id)}}, uint64(i+1)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			return d.appendForIDs(b)
+		}
+		first, second := send(), send()
+		if ids := first.IDs; ids[0] != ids[1] || ids[0] == ids[2] || !second.Duplicate || !slices.Equal(ids, second.IDs) {
+			t.Errorf("the attempts returned %+v and %+v", first, second)
 		}
 	})
 }

@@ -115,8 +115,14 @@ func TestDelayedJobCanBeCanceledAfterRetention(t *testing.T) {
 		if _, err := x.c.Record(t.Context(), "t", ids[0]); status.CodeOf(err) != status.RecordNotFound {
 			t.Fatalf("the record is still in the log: %v", err)
 		}
-		if job, err := x.q.CancelJob(t.Context(), ids[0]); !job.Canceled || x.describe().Depth != 0 {
-			t.Errorf("the job is %+v, error %v", job, err)
+		p, _ := rq.PlaceOfID(ids[0])
+		for range 2 { // the second time, nothing is left of the job
+			if _, err := x.q.CancelJob(t.Context(), rq.RecordID(ident.TopicID{}, p, 1)); status.CodeOf(err) != status.RecordNotFound {
+				t.Errorf("a foreign ID: %v", err)
+			}
+			if job, err := x.q.CancelJob(t.Context(), ids[0]); !job.Canceled || x.describe().Depth != 0 {
+				t.Errorf("the job is %+v, error %v", job, err)
+			}
 		}
 	}, "retention-age=1m", "segment-age=10s")
 }

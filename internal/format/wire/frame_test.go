@@ -225,7 +225,7 @@ func TestEveryTypeHasItsMessage(t *testing.T) {
 			t.Errorf("%d: %v", typ, m)
 		}
 	}
-	if New(99) != nil || Type(99).String() != "type 99" {
+	if New(999) != nil || Type(999).String() != "type 999" {
 		t.Error("unknown type has a message or a name")
 	}
 }

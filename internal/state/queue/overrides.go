@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -55,9 +57,10 @@ type Overrides struct {
 	unread map[keyindex.Place]override
 	// byOrigin finds the overrides of records that reach the queue as copies made by compaction.
 	byOrigin map[Origin]keyindex.Place
-	// recent lists the remembered cancellations, oldest first, and canceled is the same as a set.
+	// recent lists the remembered cancellations, oldest first, and canceled has the same keys. Its value is 0, or the
+	// hash of the ID of a record that had left the log; see RememberID.
 	recent     []keyindex.Place
-	canceled   map[keyindex.Place]struct{}
+	canceled   map[keyindex.Place]uint64
 	lastCancel ident.Timestamp
 	// encoded caches the section, which is part of every write. It is nil after a change.
 	encoded []byte
@@ -137,18 +140,33 @@ func (o *Overrides) WasCanceled(p keyindex.Place) bool {
 	return ok
 }
 
+// RememberID adds the record's ID to a remembered cancellation. That is needed if the log no longer has the record, because
+// nothing else could then tell a retry from a request with a foreign ID.
+func (o *Overrides) RememberID(p keyindex.Place, id string) {
+	if o.WasCanceled(p) {
+		o.canceled[p], o.encoded = hashOfID(id), nil
+	}
+}
+
+// RemembersID reports whether RememberID was called with these arguments.
+func (o *Overrides) RemembersID(p keyindex.Place, id string) bool {
+	return o.canceled[p] == hashOfID(id)
+}
+
+func hashOfID(id string) uint64 { return max(xxh3.HashString(id), 1) }
+
 func (o *Overrides) remember(day ident.Timestamp, p keyindex.Place) {
 	if o.lastCancel, o.encoded = day, nil; o.WasCanceled(p) {
 		return
 	}
 	if o.canceled == nil {
-		o.canceled = map[keyindex.Place]struct{}{}
+		o.canceled = map[keyindex.Place]uint64{}
 	}
 	if len(o.recent) == maxRememberedCancels {
 		delete(o.canceled, o.recent[0])
 		o.recent = o.recent[1:]
 	}
-	o.recent, o.canceled[p] = append(o.recent, p), struct{}{}
+	o.recent, o.canceled[p] = append(o.recent, p), 0
 }
 
 // opened forgets the cancellation of a record that is in the queue again, for example after a redrive.

@@ -34,7 +34,7 @@ func (o *Overrides) encode() []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(o.lastCancel)), uint64(len(o.recent)))
 	var last keyindex.Place
 	for _, p := range o.recent {
-		b, last = appendPlaceAfter(b, p, last), p
+		b, last = binary.AppendUvarint(appendPlaceAfter(b, p, last), o.canceled[p]), p
 	}
 	return b
 }
@@ -57,6 +57,7 @@ func loadOverrides(in *varint.Scanner, s *State, _ moment) {
 	for n := in.Uvarint(); n > 0 && !in.Bad; n-- {
 		p = readPlaceAfter(in, p)
 		o.remember(lastCancel, p)
+		o.canceled[p] = in.Uvarint()
 	}
 }
 

@@ -85,7 +85,7 @@ func (jc *jobControl) look(ctx context.Context, r *jobRequest, seen *sighting) (
 			break
 		}
 	}
-	if r.missing == nil {
+	if r.missing == nil || jc.remembers(r) {
 		return true, nil
 	}
 	if seen.open {
@@ -96,6 +96,12 @@ func (jc *jobControl) look(ctx context.Context, r *jobRequest, seen *sighting) (
 		records = append(records, open...)
 	}
 	return slices.ContainsFunc(records, func(held *quirev1.QueueRecord) bool { return held != nil && q.recordID(r.Place, held) == r.Id }), nil
+}
+
+func (jc *jobControl) remembers(r *jobRequest) bool {
+	jc.q.mu.Lock()
+	defer jc.q.mu.Unlock()
+	return jc.q.state.Overrides.RemembersID(r.Place, r.Id)
 }
 
 func (jc *jobControl) isOpen(p keyindex.Place) bool {
@@ -202,7 +208,9 @@ func (jc *jobControl) decide(r *jobRequest, seen *sighting) (*quirev1.JobRespons
 		q.state.Overrides.Set(&r.LogRecord, override)
 	}
 	if r.Action == quirev1.JobRequest_ACTION_CANCEL {
-		jc.cancel(r.Place, &seen.copies)
+		if jc.cancel(r.Place, &seen.copies); r.missing != nil {
+			q.state.Overrides.RememberID(r.Place, r.Id)
+		}
 	} else {
 		jc.run(r, &seen.copies)
 	}
