@@ -1,4 +1,4 @@
-import { impliedReason } from './compat.js';
+import { impliedReason, missingFeature } from './compat.js';
 
 /** The body of an error response (RFC 9457), with the members that Quire adds. */
 export interface Problem {
@@ -92,6 +92,11 @@ export function invalidArgument(message: string, hint = ''): QuireError {
 	return new QuireError('invalid_argument', message, hint);
 }
 
+/** Returns the error for a feature that the broker is too old for. */
+export function notSupported(feature: string): QuireError {
+	return new QuireError('not_supported', `the broker does not support ${feature}`, 'upgrade all brokers; this needs feature level 9');
+}
+
 /** Returns a copy of an error with the given outcome. */
 export function withOutcome(error: QuireError, unknown: boolean): QuireError {
 	const options = { reason: error.reason, ...(error.cause === undefined ? {} : { cause: error.cause }) };
@@ -101,6 +106,10 @@ export function withOutcome(error: QuireError, unknown: boolean): QuireError {
 
 /** Converts a broker's problem document to an error. */
 export function problemError(problem: Problem): QuireError {
+	const feature = missingFeature(problem.code ?? '', problem.detail ?? '');
+	if (feature !== undefined) {
+		return notSupported(feature);
+	}
 	const error = new QuireError(
 		problem.code ?? 'internal',
 		problem.detail ?? problem.title ?? 'the request failed',

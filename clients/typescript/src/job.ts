@@ -45,7 +45,7 @@ export class Job extends QuireRecord {
 		this.redriven = line.redriven ?? false;
 	}
 
-	/** Whether `ack`, `nack`, `reject` or `release` has been called. */
+	/** Whether `ack`, `nack`, `reject`, `release` or `snooze` has been called. */
 	get settled(): boolean {
 		return this.#lease.settled;
 	}
@@ -58,7 +58,7 @@ export class Job extends QuireRecord {
 		return this.#canceled ?? this.#lease.lost;
 	}
 
-	/** Collects effects that are committed with the acknowledgement, all or nothing. A nack or reject discards them. */
+	/** Collects effects that are committed with the acknowledgement, all or nothing. Any other verdict discards them. */
 	get tx(): Transaction {
 		this.#tx ??= new Transaction(this.#queue.tracing);
 		if (this.settled) {
@@ -94,6 +94,15 @@ export class Job extends QuireRecord {
 	async release(): Promise<void> {
 		this.#throwIfCanceled();
 		await this.#lease.settle({ release: [this.receipt] });
+	}
+
+	/**
+	 * Returns the job to the queue for a duration such as `10m`, without using an attempt. It needs feature level 9. After
+	 * `not_supported` or `invalid_argument`, the job is still unsettled.
+	 */
+	async snooze(delay: string): Promise<void> {
+		this.#throwIfCanceled();
+		await this.#lease.snooze(delay);
 	}
 
 	/** Resets the lease to expire after a duration such as `5m`. Automatic extensions then use that duration too. */

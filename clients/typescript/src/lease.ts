@@ -1,4 +1,4 @@
-import { hasCode } from './errors.js';
+import { hasCode, invalidArgument } from './errors.js';
 import type { Extender } from './extender.js';
 import type { RequestLimits } from './request.js';
 import { milliseconds } from './time.js';
@@ -48,12 +48,26 @@ export class Lease {
 	 * unsettled, so that the loop can try again.
 	 */
 	async acknowledge(limits: RequestLimits, commit?: () => Promise<void>): Promise<void> {
+		await this.#trySettle(commit ?? (() => this.#send({ ack: [this.receipt] }, limits)));
+	}
+
+	/** Sends a snooze. The lease stays unsettled as in acknowledge, and also if the broker rejects the request itself. */
+	async snooze(delay: string): Promise<void> {
+		const duration = milliseconds('delay', delay);
+		if (duration === 0) {
+			throw invalidArgument(`the delay of a snooze must be positive, got ${JSON.stringify(delay)}`, 'use release to return the job at once');
+		}
+		await this.#trySettle(() => this.#send({ snooze: [this.receipt], delay: `${duration}ms` }, {}), ['not_supported', 'invalid_argument']);
+	}
+
+	async #trySettle(send: () => Promise<void>, harmlessCodes: string[] = []): Promise<void> {
 		const settledBefore = this.settled;
 		this.settled = true;
 		try {
-			await (commit ? commit() : this.#send({ ack: [this.receipt] }, limits));
+			await send();
 		} catch (error) {
-			this.settled = settledBefore || !this.extending || !isWaitError(error);
+			const stillHeld = (this.extending && isWaitError(error)) || hasCode(error, ...harmlessCodes);
+			this.settled = settledBefore || !stillHeld;
 			throw error;
 		} finally {
 			if (this.settled) {

@@ -18,6 +18,7 @@ export interface Line {
 	delta?: string;
 	record_id?: string;
 	id?: string;
+	ids?: string[];
 	deleted?: boolean;
 	redriven?: boolean;
 	receipt?: string;

@@ -1,6 +1,6 @@
 import { byteString, type Bytes, requireBytes, toArray } from './bytes.js';
 import { checkArgument } from './check.js';
-import { QuireError } from './errors.js';
+import { invalidArgument, QuireError } from './errors.js';
 
 /** Query parameters. An undefined value is omitted, and a list repeats the parameter. */
 export type Query = Record<string, Bytes | Bytes[] | number | undefined>;
@@ -17,6 +17,15 @@ export function pathSegment(name: string): string {
 		throw new QuireError('invalid_name', `a name must not be empty, "." or "..", got ${JSON.stringify(name)}`);
 	}
 	return encodeURIComponent(name);
+}
+
+/** Returns the path of a job in a queue. */
+export function jobPath(queuePath: string, id: string): string {
+	checkArgument('the ID of a job', id, 'string');
+	if (id === '' || id === '.' || id === '..') {
+		throw invalidArgument(`the ID of a job must be a record ID, got ${JSON.stringify(id)}`);
+	}
+	return `${queuePath}/jobs/${encodeURIComponent(id)}`;
 }
 
 /** Appends a query to a path. Unlike URLSearchParams, it can encode bytes that are not UTF-8. */

@@ -5,10 +5,11 @@ import { hasCode, QuireError } from './errors.js';
 import { Extender } from './extender.js';
 import { Gate } from './gate.js';
 import { Job } from './job.js';
+import { type JobStatus, parseJobStatus } from './jobstatus.js';
 import { defaultLease, Lease } from './lease.js';
 import { listAll } from './listing.js';
 import { type Line, parseLines } from './ndjson.js';
-import { withQuery } from './paths.js';
+import { jobPath, withQuery } from './paths.js';
 import { ackOrNack, checkProcessArguments, type JobHandler, processJobs, type ProcessOptions, warnJobFailed } from './process.js';
 import { type CallOptions, pollWait, type RequestLimits } from './request.js';
 import { encodeSettings, type TopicSettings } from './settings.js';
@@ -36,11 +37,29 @@ export interface QueueOptions {
 	signal?: AbortSignal;
 }
 
+/** The outstanding jobs of a queue. No job is in two counts. */
+export interface QueueCounts {
+	/** Jobs that are due. They also count while the queue is paused or at a limit. */
+	ready: number;
+	leased: number;
+	/** Jobs whose producer's delay has not ended. */
+	delayed: number;
+	/** Jobs that were delivered before, and wait for a retry or the end of a snooze. */
+	retrying: number;
+	/** Jobs that wait for an earlier job of their key. */
+	blocked: number;
+	/** Set if the counts are not exact. */
+	estimated?: boolean;
+}
+
 /** The state of a queue. */
 export interface QueueInfo {
 	depth: number;
 	in_flight: number;
+	/** The sum of the delayed and the retrying jobs. */
 	delayed: number;
+	/** Older brokers do not report these. */
+	counts?: QueueCounts;
 	dead: number;
 	missed: number;
 	oldest_seconds: number;
@@ -78,7 +97,7 @@ export class Queue implements AsyncIterable<Job> {
 
 	/** Settles or extends jobs by receipt. If some leases have ended, it applies the rest and throws `stale_receipt`. */
 	async settle(verdicts: Verdicts, { signal }: CallOptions = {}): Promise<void> {
-		const receipts = { ack: 'strings', nack: 'strings', reject: 'strings', release: 'strings', extend: 'strings' } as const;
+		const receipts = { ack: 'strings', nack: 'strings', reject: 'strings', release: 'strings', snooze: 'strings', extend: 'strings' } as const;
 		checkOptions(verdicts, { ...receipts, delay: 'duration', lease: 'duration', reason: 'string' }, 'the verdicts');
 		await this.#settle(verdicts, { signal });
 	}
@@ -146,7 +165,25 @@ export class Queue implements AsyncIterable<Job> {
 		return this.#connection.call({ path: this.#path, signal }, (reply) => JSON.parse(reply.text) as QueueInfo);
 	}
 
-	/** Changes the settings `max_attempts`, `backoff` or `order`. */
+	/** Returns the state of the job with a record ID, such as `job.id` or the result of `appendWithId`. It needs feature level 9. */
+	async jobStatus(id: string, { signal }: CallOptions = {}): Promise<JobStatus> {
+		return this.#connection.call({ path: jobPath(this.#path, id), signal }, parseJobStatus);
+	}
+
+	/**
+	 * Removes a job from this queue, and returns its new state. A running job loses its lease, so its transaction cannot
+	 * commit. It throws `condition_failed` with the reason `job_done` or `job_dead` if it is too late.
+	 */
+	async cancelJob(id: string, { signal }: CallOptions = {}): Promise<JobStatus> {
+		return this.#connection.call({ method: 'POST', path: `${jobPath(this.#path, id)}/cancel`, write: 'idempotent', signal }, parseJobStatus);
+	}
+
+	/** Ends a job's delay, backoff or snooze, and returns its new state. It throws like `cancelJob`, also for a canceled job. */
+	async runJob(id: string, { signal }: CallOptions = {}): Promise<JobStatus> {
+		return this.#connection.call({ method: 'POST', path: `${jobPath(this.#path, id)}/run`, write: 'idempotent', signal }, parseJobStatus);
+	}
+
+	/** Changes the settings `max_attempts`, `backoff`, `order`, `max_rate` (such as `100/s`) or `max_concurrency`. */
 	async configure(settings: TopicSettings, { signal }: CallOptions = {}): Promise<void> {
 		const body = JSON.stringify({ settings: encodeSettings(settings) });
 		await this.#connection.send({ method: 'PATCH', path: this.#path, body, write: 'idempotent', signal });

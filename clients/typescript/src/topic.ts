@@ -12,7 +12,7 @@ import { Queue, type QueueOptions } from './queue.js';
 import { type Reading, type ReadOptions, TopicReading } from './reading.js';
 import type { CallOptions } from './request.js';
 import { withTraceContext } from './tracing.js';
-import { upload } from './upload.js';
+import { upload, uploadForId } from './upload.js';
 import { type Condition, writeHeaders } from './write.js';
 
 /** A log, which can be appended to and read as a stream, by a consumer group or as a work queue. */
@@ -34,6 +34,14 @@ export class Topic {
 	/** Appends one record. The promise resolves when a majority of replicas has it on disk. */
 	async append(record: NewRecord, options: CallOptions = {}): Promise<void> {
 		await upload(this.#connection, this.name, anonymousIdentity, [encodeLine(this.#traced(record))], options.signal);
+	}
+
+	/**
+	 * Like `append`, but returns the record's ID, which identifies its job in every queue. For a duplicate `messageId` it
+	 * returns the ID of the first record, or '' if that has been removed. It needs feature level 9.
+	 */
+	async appendWithId(record: NewRecord, options: CallOptions = {}): Promise<string> {
+		return uploadForId(this.#connection, this.name, encodeLine(this.#traced(record)), options.signal);
 	}
 
 	/** Appends one record if its key meets a condition, and returns the key's new version. The topic needs `key_index`. */

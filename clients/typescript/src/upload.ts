@@ -1,15 +1,29 @@
 import type { Connection } from './connection.js';
-import type { UploadIdentity } from './identity.js';
-import { parseLine } from './ndjson.js';
-import { topicPath } from './paths.js';
+import { notSupported, QuireError } from './errors.js';
+import { anonymousIdentity, type UploadIdentity } from './identity.js';
+import { type Line, parseLine } from './ndjson.js';
+import { type Query, topicPath, withQuery } from './paths.js';
 
-/** Appends encoded lines in one request. Its retries have the same identity and are deduplicated. */
-export async function upload(connection: Connection, topic: string, identity: UploadIdentity, lines: string[], signal?: AbortSignal): Promise<void> {
+/** Appends encoded lines in one request, and returns the response. Its retries have the same identity and are deduplicated. */
+export async function upload(connection: Connection, topic: string, identity: UploadIdentity, lines: string[], signal?: AbortSignal, query: Query = {}): Promise<Line> {
 	const headers = { 'Content-Type': 'application/x-ndjson', ...identity(lines.length) };
-	const path = `${topicPath(topic)}/records`;
-	await connection.call({ method: 'POST', path, headers, body: lines.join(''), write: 'idempotent', topic, signal }, (reply) => {
-		if (parseLine(reply.text).records !== lines.length) {
+	const path = withQuery(`${topicPath(topic)}/records`, query);
+	return connection.call({ method: 'POST', path, headers, body: lines.join(''), write: 'idempotent', topic, signal }, (reply) => {
+		const response = parseLine(reply.text);
+		if (response.records !== lines.length) {
 			throw new SyntaxError('the response does not acknowledge all records');
 		}
+		return response;
 	});
+}
+
+/** Appends one encoded line, and returns the record's ID. */
+export async function uploadForId(connection: Connection, topic: string, line: string, signal?: AbortSignal): Promise<string> {
+	const id = (await upload(connection, topic, anonymousIdentity, [line], signal, { ids: 'true' })).ids?.[0];
+	if (id === undefined) {
+		// Release 7867cce ignores the parameter.
+		const { code, detail, hint } = notSupported('record IDs for appends');
+		throw new QuireError(code, `the record was appended, but ${detail}`, hint, false, true, 1);
+	}
+	return id;
 }

@@ -8,7 +8,9 @@ export interface Verdicts {
 	extend?: string[];
 	/** Returns jobs to the queue without using an attempt. It needs feature level 9. */
 	release?: string[];
-	/** For `nack`: how long to wait before the next delivery. */
+	/** Returns jobs to the queue for `delay`, without using an attempt. It needs feature level 9. */
+	snooze?: string[];
+	/** For `nack` and `snooze`: how long to wait before the next delivery. */
 	delay?: string | undefined;
 	/** For `extend`: the new duration of the leases. */
 	lease?: string | undefined;

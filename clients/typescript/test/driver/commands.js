@@ -16,6 +16,10 @@ const commands = {
 		await Promise.allSettled([...loops.values()].map((loop) => loop.close()));
 	},
 	append: ({ quire }, { topic, record }) => quire.topic(topic).append(toNewRecord(record)),
+	append_with_id: ({ quire }, { topic, record }) => quire.topic(topic).appendWithId(toNewRecord(record)),
+	job_status: async ({ quire }, { topic, job }) => encodeJobStatus(await quire.topic(topic).queue('q').jobStatus(job)),
+	cancel_job: async ({ quire }, { topic, job }) => encodeJobStatus(await quire.topic(topic).queue('q').cancelJob(job)),
+	run_job: async ({ quire }, { topic, job }) => encodeJobStatus(await quire.topic(topic).queue('q').runJob(job)),
 	append_if: ({ quire }, args) => quire.topic(args.topic).appendIf(toNewRecord(args.record), toOptions(args)),
 	produce({ quire, producers }, { topic, records, producer: handle = 'main', name }) {
 		if (!producers.has(handle)) producers.set(handle, quire.topic(topic).producer({ name }));
@@ -65,6 +69,10 @@ const commands = {
 	finish: ({ loops }, { loop, value, outcome }) => loops.get(loop).finish(value, outcome),
 	lease_lost: ({ loops }, { loop, value }) => loops.get(loop).leaseLost(value),
 };
+
+function encodeJobStatus({ state, attempts, canceled }) {
+	return { state, attempts, canceled };
+}
 
 function encodeError(error) {
 	return error instanceof QuireError ? { code: error.code, unknown: error.unknown, message: error.message } : { message: error?.stack ?? JSON.stringify(error) };

@@ -79,8 +79,9 @@ class ProcessLoop {
 	}
 
 	finish(value, outcome) {
-		const { resolve, reject } = this.#running.get(value);
+		const { job, resolve, reject } = this.#running.get(value);
 		if (outcome === 'ok') resolve();
+		else if (outcome === 'snooze') resolve(job.snooze('1h'));
 		else reject(failures[outcome]());
 	}
 
