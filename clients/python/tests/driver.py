@@ -129,7 +129,9 @@ class Processor:
             return outcome
 
         def handle(record):
-            if (outcome := start(record).result()) != "ok":
+            if (outcome := start(record).result()) == "snooze":
+                record.snooze("1h")
+            elif outcome != "ok":
                 raise failure(outcome)
 
         async def handle_async(record):
@@ -137,7 +139,9 @@ class Processor:
             while not outcome.done():
                 with contextlib.suppress(asyncio.CancelledError):
                     await asyncio.wait([outcome])
-            if outcome.result() != "ok":
+            if outcome.result() == "snooze":
+                await record.snooze("1h")
+            elif outcome.result() != "ok":
                 raise failure(outcome.result())
 
         options |= {"stop": self.stop, "on_wait": lambda e: self.waits.append(getattr(e, "code", "retry_later"))}
@@ -229,6 +233,11 @@ class Session:
                 await call(self.client.close)
             case "append" | "append_if":
                 return await call(getattr(topic, args["op"]), decode(record["value"]), **fields(record), **options)
+            case "append_with_id":
+                return await call(topic.append_with_id, decode(record["value"]), **fields(record))
+            case "job_status" | "cancel_job" | "run_job":
+                status = await call(getattr(topic.queue("q"), args["op"]), args["job"])
+                return pick(vars(status), "state", "attempts", "canceled")
             case "produce":
                 return await self.produce(topic, args)
             case "fan_out":

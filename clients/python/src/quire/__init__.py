@@ -6,6 +6,7 @@ from ._errors import QuireError, Reject, RetryLater
 from ._group import AsyncGroup
 from ._groupworker import ProcessedRecord
 from ._jobs import AsyncJob
+from ._jobstatus import JobStatus
 from ._keys import AsyncCache, AsyncCounter
 from ._loops import AsyncLoop
 from ._member import GroupRecord
@@ -41,6 +42,7 @@ __all__ = [
     "Group",
     "GroupRecord",
     "Job",
+    "JobStatus",
     "Loop",
     "Options",
     "ProcessedRecord",

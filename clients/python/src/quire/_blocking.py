@@ -46,17 +46,18 @@ class Job(Record, Wrapper[AsyncJob]):
         self.lease_lost: threading.Event = inner._lost_for_threads
         """Set when the lease was lost or the handler ran out of time. Another worker may have the job by then."""
         self.tx = inner.tx
-        """Collects effects that are committed with the acknowledgement. A nack or reject discards them."""
+        """Collects effects that are committed with the acknowledgement. Any other verdict discards them."""
 
     @property
     def settled(self) -> bool:
-        """Whether ack, nack, reject or release has been called."""
+        """Whether ack, nack, reject, release or snooze has been called."""
         return self._inner.settled
 
     ack = blocking(AsyncJob.ack)
     nack = blocking(AsyncJob.nack)
     reject = blocking(AsyncJob.reject)
     release = blocking(AsyncJob.release)
+    snooze = blocking(AsyncJob.snooze)
     extend = blocking(AsyncJob.extend)
 
 
@@ -107,6 +108,9 @@ class Queue(Wrapper[AsyncQueue]):
     settle = blocking(AsyncQueue.settle)
     commit = blocking(AsyncQueue.commit)
     describe = blocking(AsyncQueue.describe)
+    job_status = blocking(AsyncQueue.job_status)
+    cancel_job = blocking(AsyncQueue.cancel_job)
+    run_job = blocking(AsyncQueue.run_job)
     configure = blocking(AsyncQueue.configure)
     delete = blocking(AsyncQueue.delete)
     dead_letters = looping(AsyncQueue.dead_letters)
@@ -181,6 +185,7 @@ class Topic(Wrapper[AsyncTopic]):
         return self._inner.name
 
     append = blocking(AsyncTopic.append)
+    append_with_id = blocking(AsyncTopic.append_with_id)
     append_if = blocking(AsyncTopic.append_if)
     producer = wrapping(AsyncTopic.producer, Producer)
     read = wrapping(AsyncTopic.read, Reading)

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from ._compat import implied_reason
+from ._compat import implied_reason, missing_feature
 
 log = logging.getLogger("quire")
 
@@ -75,6 +75,12 @@ def invalid(message: str, hint: str = "") -> QuireError:
     return QuireError("invalid_argument", message, hint)
 
 
+def not_supported(feature: str) -> QuireError:
+    """Return the error for a feature that the broker is too old for."""
+    hint = "upgrade all brokers; this needs feature level 9"
+    return QuireError("not_supported", f"the broker does not support {feature}", hint)
+
+
 def malformed() -> QuireError:
     hint = "check that the address is a broker's HTTP port, and any proxy in front of it"
     return QuireError("unavailable", "the response is incomplete or not from a broker", hint, again=True, unknown=True)
@@ -82,6 +88,8 @@ def malformed() -> QuireError:
 
 def from_problem(problem: Mapping[str, Any]) -> QuireError:
     """Convert a broker's problem document (RFC 9457)."""
+    if feature := missing_feature(problem["code"], problem.get("detail") or ""):
+        return not_supported(feature)
     return QuireError(
         problem["code"],
         problem.get("detail") or problem.get("title") or "the request failed",

@@ -5,7 +5,7 @@ import threading
 from collections.abc import Awaitable, Callable
 
 from ._connection import Connection
-from ._errors import QuireError
+from ._errors import QuireError, invalid
 from ._gate import Gate
 from ._leases import Leases, settle
 from ._records import Record
@@ -35,11 +35,11 @@ class AsyncJob(Record):
         self.attempt: int = line.get("attempt", 1)
         """How many times the record has been delivered, including this time."""
         self.settled = False
-        """Whether ack, nack, reject or release has been called."""
+        """Whether ack, nack, reject, release or snooze has been called."""
         self.lease_lost = asyncio.Event()
         """Set when the lease was lost or the handler ran out of time. Another worker may have the job by then."""
         self.tx = Transaction(connection.tracing)
-        """Collects effects that are committed with the acknowledgement. A nack or reject discards them."""
+        """Collects effects that are committed with the acknowledgement. Any other verdict discards them."""
 
     async def ack(self) -> None:
         """Mark the job as done, and commit the effects in `tx`. If their condition fails, it is delivered again."""
@@ -63,6 +63,17 @@ class AsyncJob(Record):
     async def release(self) -> None:
         """Return the job to the queue at once, without using up an attempt. An older broker counts one."""
         await self._finish(self._release)
+
+    async def snooze(self, delay: Duration) -> None:
+        """Return the job to the queue for a duration, without using up an attempt. It needs feature level 9.
+
+        After not_supported or invalid_argument, the job is still unsettled.
+        """
+        if seconds("delay", delay) == 0:
+            hint = "use release to return the job at once"
+            raise invalid(f"the delay of a snooze must be positive, got {delay!r}", hint)
+        text = duration_text("delay", delay)
+        await self._finish(lambda: self._send(snooze=[self.receipt], delay=text), ("not_supported", "invalid_argument"))
 
     async def extend(self, lease: Duration) -> None:
         """Reset the lease to expire after a duration. Automatic extensions then use that duration too."""
@@ -105,17 +116,21 @@ class AsyncJob(Record):
                 raise
             await self._send(nack=[self.receipt], delay="0ms", reason="the worker stopped")
 
-    async def _finish(self, send: Callable[[], Awaitable[object]]) -> None:
+    async def _finish(self, send: Callable[[], Awaitable[object]], harmless_codes: tuple[str, ...] = ()) -> None:
+        """Send the final verdict. After an error with one of the harmless codes, the job is as it was before."""
         self._check_not_revoked()
+        was_settled = self.settled
         self.settled = self.tx._ended = True
         self._settling_failed = False
         try:
             await send()  # extensions continue during its retries
         except QuireError as error:
             self._settling_failed = wait_error(error) is not None
+            if error.code in harmless_codes:
+                self.settled, self.tx._ended = was_settled, was_settled or self._revoked
             raise
         finally:
-            if not self._settling_failed:
+            if self.settled and not self._settling_failed:
                 self._stop_extending()
 
     def _reopen(self) -> bool:

@@ -7,10 +7,21 @@ from ._connection import Connection
 from ._errors import QuireError
 from ._handlers import Handlers, HandlerTasks
 from ._jobs import AsyncJob
+from ._jobstatus import JobStatus, parse_job_status
 from ._leases import Leases, settle
 from ._loops import AsyncLoop, Listing
 from ._records import DeadLetter, decode_dead_letter
-from ._request import POLL_WAIT, Request, json_body, parse_lines, parse_object, segment, topic_path, with_query
+from ._request import (
+    POLL_WAIT,
+    Request,
+    job_path,
+    json_body,
+    parse_lines,
+    parse_object,
+    segment,
+    topic_path,
+    with_query,
+)
 from ._supervisor import Supervisor, WorkerOptions
 from ._tracing import traced
 from ._transaction import Transaction, send_commit
@@ -83,12 +94,13 @@ class AsyncQueue:
         reject: Iterable[str] = (),
         extend: Iterable[str] = (),
         release: Iterable[str] = (),
+        snooze: Iterable[str] = (),
         delay: Duration | None = None,
         lease: Duration | None = None,
         reason: str | None = None,
     ) -> None:
         """Settle or extend jobs by receipt. If some leases have ended, it applies the rest and raises stale_receipt."""
-        receipts = {"ack": ack, "nack": nack, "reject": reject, "extend": extend, "release": release}
+        receipts = {"ack": ack, "nack": nack, "reject": reject, "extend": extend, "release": release, "snooze": snooze}
         verdicts: dict[str, object] = {name: list(items) or None for name, items in receipts.items()}
         verdicts["delay"] = None if delay is None else duration_text("delay", delay)
         verdicts["lease"] = None if lease is None else duration_text("lease", lease)
@@ -103,11 +115,31 @@ class AsyncQueue:
         await send_commit(self._connection, f"{self._path}/commit", tx, ack=list(receipts))
 
     async def describe(self) -> dict[str, Any]:
-        """Return the queue's counts and settings."""
+        """Return the queue's counts and settings.
+
+        "counts" has the numbers of "ready", "leased", "delayed", "retrying" and "blocked" jobs, and "estimated" if they
+        are not exact. Older brokers do not report it.
+        """
         return await self._connection.call(Request("GET", self._path), parse_object)
 
+    async def job_status(self, job_id: str) -> JobStatus:
+        """Return the state of a job. Its ID is `job.id`, or the result of append_with_id. It needs feature level 9."""
+        return await self._connection.call(Request("GET", job_path(self._path, job_id)), parse_job_status)
+
+    async def cancel_job(self, job_id: str) -> JobStatus:
+        """Remove a job from this queue, and return its new state.
+
+        A running job loses its lease, so its transaction cannot commit. If it is too late, the call raises
+        condition_failed with the reason job_done or job_dead.
+        """
+        return await self._change_job(job_id, "cancel")
+
+    async def run_job(self, job_id: str) -> JobStatus:
+        """End a job's delay, backoff or snooze, and return its new state. It raises like cancel_job."""
+        return await self._change_job(job_id, "run")
+
     async def configure(self, /, **settings: str | int | bool) -> None:
-        """Change the settings max_attempts, backoff or order."""
+        """Change the settings max_attempts, backoff, order, max_rate (such as "100/s") or max_concurrency."""
         body = json_body({"settings": encode_settings(settings)})
         await self._connection.send(Request("PATCH", self._path, body, write="idempotent"))
 
@@ -126,6 +158,10 @@ class AsyncQueue:
     async def discard(self, ids: Iterable[str]) -> None:
         """Delete dead letters."""
         await self._settle_dead_letters("discard", list(ids))
+
+    async def _change_job(self, job_id: str, action: str) -> JobStatus:
+        request = Request("POST", f"{job_path(self._path, job_id)}/{action}", write="idempotent")
+        return await self._connection.call(request, parse_job_status)
 
     async def _settle_dead_letters(self, action: str, ids: list[str], **options: object) -> None:
         for at in range(0, len(ids), _MAX_IDS_PER_REQUEST):

@@ -20,7 +20,7 @@ def from_wire(wire: Any) -> bytes:
     return wire.encode() if isinstance(wire, str) else base64.b64decode(wire["base64"])
 
 
-def _optional_time(text: str | None) -> datetime | None:
+def optional_time(text: str | None) -> datetime | None:
     return None if text is None else datetime.fromisoformat(text)
 
 
@@ -117,7 +117,7 @@ class Record:
 
     @property
     def expires(self) -> datetime | None:
-        return _optional_time(self._line.get("expires"))
+        return optional_time(self._line.get("expires"))
 
 
 @dataclass(frozen=True)
@@ -161,7 +161,7 @@ class CacheItem:
 def decode_item(line: Line) -> CacheItem:
     value = from_wire(line.get("value") or str(line.get("sum", "")))
     return CacheItem(
-        from_wire(line.get("key") or ""), value, line.get("version", ""), _optional_time(line.get("expires"))
+        from_wire(line.get("key") or ""), value, line.get("version", ""), optional_time(line.get("expires"))
     )
 
 
@@ -177,7 +177,7 @@ class Sum:
 def decode_sum(line: Line) -> Sum:
     if "sum" not in line:
         raise QuireError("wrong_topic_type", "the topic is not a counter", "read it with Quire.cache")
-    return Sum(from_wire(line.get("key") or ""), line["sum"], _optional_time(line.get("expires")))
+    return Sum(from_wire(line.get("key") or ""), line["sum"], optional_time(line.get("expires")))
 
 
 @dataclass(frozen=True)
@@ -206,5 +206,5 @@ class DeadLetter:
 
 
 def decode_dead_letter(line: Line) -> DeadLetter:
-    died = _optional_time(line.get("died"))
+    died = optional_time(line.get("died"))
     return DeadLetter(line["id"], line.get("attempts", 0), line.get("reason", ""), died, Record(line))

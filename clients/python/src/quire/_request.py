@@ -65,6 +65,12 @@ def topic_path(name: str) -> str:
     return f"/v1/topics/{segment(name)}"
 
 
+def job_path(queue_path: str, job_id: str) -> str:
+    if not isinstance(job_id, str) or job_id in ("", ".", ".."):
+        raise invalid(f"the ID of a job must be a record ID, got {job_id!r}")
+    return f"{queue_path}/jobs/{segment(job_id)}"
+
+
 def with_query(path: str, query: Query) -> str:
     text = urlencode({name: value for name, value in query.items() if value is not None}, doseq=True, quote_via=quote)
     return f"{path}?{text}" if text else path

@@ -12,9 +12,9 @@ import httpx
 
 from ._backlog import Backlog
 from ._connection import Connection
-from ._errors import QuireError
+from ._errors import QuireError, not_supported
 from ._perprocess import PerProcess
-from ._request import Request, parse_object, topic_path, write_headers
+from ._request import Line, Query, Request, parse_object, topic_path, with_query, write_headers
 from ._runtime import Signal
 
 # How often a waiting caller checks that the event loop of the sending task is still running, in seconds.
@@ -23,16 +23,29 @@ _OWNER_CHECK_INTERVAL = 1
 _sending = ContextVar["Sender | None"]("quire_sending", default=None)
 
 
-async def upload(connection: Connection, topic: str, identity: dict[str, str], lines: list[bytes]) -> None:
-    """Append encoded lines in one request. Its retries have the same identity, and are deduplicated."""
+async def upload(
+    connection: Connection, topic: str, identity: dict[str, str], lines: list[bytes], query: Query | None = None
+) -> Line:
+    """Append encoded lines in one request, and return the response. Retries have the same identity."""
 
-    def check(response: httpx.Response) -> None:
-        if parse_object(response)["records"] != len(lines):
+    def parse(response: httpx.Response) -> Line:
+        if (result := parse_object(response))["records"] != len(lines):
             raise ValueError("the response does not acknowledge all records")
+        return result
 
     headers = {"Content-Type": "application/x-ndjson", **identity}
-    path = f"{topic_path(topic)}/records"
-    await connection.call(Request("POST", path, b"".join(lines), headers, write="idempotent", topic=topic), check)
+    path = with_query(f"{topic_path(topic)}/records", query or {})
+    request = Request("POST", path, b"".join(lines), headers, write="idempotent", topic=topic)
+    return await connection.call(request, parse)
+
+
+async def upload_for_id(connection: Connection, topic: str, line: bytes) -> str:
+    """Append one encoded line, and return the record's ID."""
+    result = await upload(connection, topic, write_headers(), [line], {"ids": "true"})
+    if not result.get("ids"):  # release 7867cce ignores the parameter
+        error = not_supported("record IDs for appends")
+        raise replace(error, detail=f"the record was appended, but {error.detail}", unknown=True, records=1)
+    return str(result["ids"][0])
 
 
 class _Sequencer:

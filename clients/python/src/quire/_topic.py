@@ -22,7 +22,7 @@ from ._request import (
     with_query,
     write_headers,
 )
-from ._sender import upload
+from ._sender import upload, upload_for_id
 from ._values import Bytes, Duration, Start, duration_text, encode_value, seconds, start_text, to_bytes
 
 
@@ -40,6 +40,14 @@ class AsyncTopic:
         """Append one record, and return when a majority of replicas has it on disk."""
         line = encode_line(value, fields, self.name, self._connection.tracing)
         await upload(self._connection, self.name, write_headers(), [line])
+
+    async def append_with_id(self, value: object, **fields: Unpack[Fields]) -> str:
+        """Append one record and return its ID, which identifies its job in every queue. It needs feature level 9.
+
+        For a duplicate message_id it returns the ID of the first record, or "" if that has been removed.
+        """
+        line = encode_line(value, fields, self.name, self._connection.tracing)
+        return await upload_for_id(self._connection, self.name, line)
 
     async def append_if(
         self, value: object, *, if_version: str | None = None, if_absent: bool = False, **fields: Unpack[Fields]

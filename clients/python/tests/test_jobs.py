@@ -1,0 +1,144 @@
+"""Single jobs, limits and counts. The shared scenarios cover snoozes and cancels in both kinds of handler."""
+
+import json
+import threading
+from datetime import UTC, datetime, timedelta
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from quire import Quire, QuireError
+
+
+def error_of(call, *args, **kwargs):
+    with pytest.raises(QuireError) as caught:
+        call(*args, **kwargs)
+    return caught.value
+
+
+def test_job_can_be_followed_from_delayed_to_dead(topic):
+    queue, due = topic.queue("q", consumer="w1"), datetime.now(UTC) + timedelta(hours=1)
+    queue.configure(max_attempts=5)
+    job_id = topic.append_with_id("a", delay=due, message_id="m")
+    assert topic.append_with_id("again", message_id="m") == job_id
+    delayed = queue.job_status(job_id)
+    assert (delayed.id, delayed.state, delayed.canceled) == (job_id, "delayed", False)
+    assert abs(delayed.due - due) < timedelta(seconds=1)
+
+    assert queue.run_job(job_id).state == "waiting"
+    [job] = queue.claim(wait=20)
+    leased = queue.job_status(job.id)
+    assert (leased.id, leased.state, leased.attempts, leased.consumer) == (job_id, "leased", 1, "w1")
+    assert leased.lease_ends > datetime.now(UTC)
+
+    job.reject("no such address")
+    while (dead := queue.job_status(job_id)).state == "dead" and not dead.dead_letter:
+        pass
+    [letter] = queue.dead_letters()
+    assert (dead.state, dead.reason, dead.dead_letter, dead.died) == ("dead", "no such address", letter.id, letter.died)
+    error = error_of(queue.cancel_job, job_id)
+    assert (error.code, error.reason) == ("condition_failed", "job_dead")
+
+
+def test_invalid_or_foreign_id_is_rejected(client, topic):
+    queue = topic.queue("q")
+    queue.configure(max_attempts=5)
+    client.create(f"{topic.name}-other")
+    foreign = client.topic(f"{topic.name}-other").append_with_id("a")
+    assert error_of(queue.cancel_job, foreign).code == "record_not_found"
+    for job_id in ("", "..", "a/b", "nonsense", None):
+        assert error_of(queue.cancel_job, job_id).code == "invalid_argument"
+
+
+def test_counts_tell_kinds_of_waiting_apart(topic):
+    queue = topic.queue("q")
+    queue.configure(order="key")
+    for key in "aab":
+        topic.append(key, key=key)
+    topic.append("c", key="c", delay="1h")
+    job, _ = queue.claim(10)
+    assert error_of(job.snooze, 0).code == "invalid_argument"
+    queue.settle(snooze=[job.receipt], delay="1h")
+    assert queue.claim(10) == []
+    counts = queue.describe()["counts"]
+    assert [counts[name] for name in ("ready", "leased", "delayed", "retrying", "blocked")] == [0, 1, 1, 1, 1]
+
+
+@pytest.mark.parametrize("settings", [{"max_concurrency": 2}, {"max_rate": "2/h"}])
+def test_setting_limits_claims(topic, settings):
+    queue = topic.queue("q")
+    queue.configure(**settings)
+    for value in "abc":
+        topic.append(value)
+    assert len(queue.claim(10)) == 2
+    assert queue.claim(10) == []
+
+
+@pytest.fixture
+def old_broker():
+    """Return a topic on a server that responds with `respond(path, body)`. Text stands for an invalid_argument."""
+    started = []
+
+    def start(respond):
+        class Handler(BaseHTTPRequestHandler):
+            def do_POST(self):
+                result = respond(self.path, self.rfile.read(int(self.headers.get("Content-Length", 0))).decode())
+                rejected = isinstance(result, str)
+                self.send_response(400 if rejected else 200)
+                self.end_headers()
+                body = {"code": "invalid_argument", "detail": result} if rejected else result
+                self.wfile.write(json.dumps(body).encode() + b"\n")
+
+            do_GET = do_PATCH = do_POST
+
+        server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        started.append((server, client := Quire(f"http://127.0.0.1:{server.server_port}")))
+        return client.topic("t")
+
+    yield start
+    for server, client in started:
+        client.close()
+        server.shutdown()
+        server.server_close()
+
+
+@pytest.mark.parametrize(
+    ("call", "detail"),
+    [
+        (lambda t: t.append_with_id("a"), 'unknown query parameter "ids": this route accepts header, time, delay'),
+        (lambda t: t.queue("q").job_status("i"), "route /v1/topics/t/queues/q/jobs/i not found"),
+        (lambda t: t.queue("q").cancel_job("i"), "there is no route /v1/topics/t/queues/q/jobs/i/cancel"),
+        (lambda t: t.queue("q").settle(snooze=["r"], delay=1), 'invalid request body: json: unknown field "snooze"'),
+        (lambda t: t.queue("q").configure(max_rate=1), 'unknown queue setting "max-rate": valid settings are'),
+        (lambda t: t.queue("q").configure(max_concurrency=1), 'a queue has no setting "max-concurrency", but'),
+    ],
+)
+def test_rejection_of_released_broker_becomes_not_supported(old_broker, call, detail):
+    error = error_of(call, old_broker(lambda *_: detail))
+    assert (error.code, error.unknown) == ("not_supported", False)
+    assert "upgrade" in str(error)
+
+
+def test_misspelled_setting_stays_invalid(topic):
+    assert error_of(topic.queue("q").configure, max_rat=1).code == "invalid_argument"
+
+
+def test_append_without_id_in_response_is_reported_as_stored(old_broker):
+    error = error_of(old_broker(lambda *_: {"records": 1}).append_with_id, "a")
+    assert (error.code, error.records) == ("not_supported", 1)
+    assert "was appended" in str(error)
+
+
+def test_job_that_older_broker_cannot_snooze_fails_with_that_reason(old_broker):
+    verdicts, stop = [], threading.Event()
+
+    def respond(path, body):
+        if "/settle" not in path:
+            return {"type": "record", "receipt": "r", "value": "a"}
+        verdicts.append(json.loads(body))
+        return 'invalid request body: json: unknown field "snooze"' if "snooze" in verdicts[-1] else {"settled": 1}
+
+    old_broker(respond).queue("q").process(lambda job: job.snooze(60), stop=stop, on_error=lambda *_: stop.set())
+    assert verdicts[1]["nack"] == ["r"]
+    assert "does not support snoozing" in verdicts[1]["reason"]
