@@ -49,6 +49,7 @@ var outcomeErrors = map[string]error{
 	"fail":        errors.New("failed"),
 	"reject":      client.ErrReject,
 	"retry_later": client.ErrRetryLater,
+	"snooze":      client.Snooze(time.Hour),
 	"overloaded":  fmt.Errorf("failed: %w", status.New(status.Overloaded, "busy")),
 }
 

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
@@ -22,6 +23,8 @@ type command struct {
 	Count                   int
 	Value, Outcome          string
 	Effects                 []struct{ Append, Value string }
+	Record                  struct{ Value string }
+	Job                     string
 
 	// The arguments of open.
 	Kind, Consumer, Member string
@@ -77,6 +80,18 @@ func (d *driver) execute(cmd *command) (any, error) {
 			_ = l.close() // a scenario checks the errors that it expects
 		}
 		return nil, c.Close()
+	case "append_with_id":
+		ids, err := c.ProduceIDs(context.Background(), cmd.Topic, record.Record{Value: []byte(cmd.Record.Value)})
+		if err != nil {
+			return nil, err
+		}
+		return ids[0], nil
+	case "job_status":
+		return jobResult(c.Queue(cmd.Topic, "q").JobStatus(context.Background(), cmd.Job))
+	case "cancel_job":
+		return jobResult(c.Queue(cmd.Topic, "q").CancelJob(context.Background(), cmd.Job))
+	case "run_job":
+		return jobResult(c.Queue(cmd.Topic, "q").RunJob(context.Background(), cmd.Job))
 	case "open":
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -84,6 +99,10 @@ func (d *driver) execute(cmd *command) (any, error) {
 		return nil, nil
 	}
 	return l.execute(cmd)
+}
+
+func jobResult(job client.JobStatus, err error) (any, error) {
+	return map[string]any{"state": job.State, "attempts": job.Attempts, "canceled": job.Canceled}, err
 }
 
 func (d *driver) connect(cmd *command) error {
