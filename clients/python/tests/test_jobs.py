@@ -53,15 +53,16 @@ def test_invalid_or_foreign_id_is_rejected(client, topic):
 def test_counts_tell_kinds_of_waiting_apart(topic):
     queue = topic.queue("q")
     queue.configure(order="key")
-    for key in "aab":
+    for key in "aabd":
         topic.append(key, key=key)
     topic.append("c", key="c", delay="1h")
-    job, _ = queue.claim(10)
+    failed, job, _ = queue.claim(10)
+    failed.nack(delay="1h")
     assert error_of(job.snooze, 0).code == "invalid_argument"
     queue.settle(snooze=[job.receipt], delay="1h")
     assert queue.claim(10) == []
     counts = queue.describe()["counts"]
-    assert [counts[name] for name in ("ready", "leased", "delayed", "retrying", "blocked")] == [0, 1, 1, 1, 1]
+    assert [counts[name] for name in ("ready", "leased", "delayed", "retrying", "blocked")] == [0, 1, 2, 1, 1]
 
 
 @pytest.mark.parametrize("settings", [{"max_concurrency": 2}, {"max_rate": "2/h"}])

@@ -42,9 +42,9 @@ export interface QueueCounts {
 	/** Jobs that are due. They also count while the queue is paused or at a limit. */
 	ready: number;
 	leased: number;
-	/** Jobs whose producer's delay has not ended. */
+	/** Jobs whose producer's delay has not ended, or that were snoozed before any attempt had failed. */
 	delayed: number;
-	/** Jobs that were delivered before, and wait for a retry or the end of a snooze. */
+	/** Jobs that have failed, and wait for their next attempt. */
 	retrying: number;
 	/** Jobs that wait for an earlier job of their key. */
 	blocked: number;

@@ -48,14 +48,15 @@ test('an invalid or foreign ID is rejected', async (t) => {
 
 test('the counts tell the kinds of waiting apart', async (t) => {
 	const { topic, queue } = await newQueue(t, { order: 'key' });
-	for (const key of ['a', 'a', 'b']) await topic.append({ key, value: key });
+	for (const key of ['a', 'a', 'b', 'd']) await topic.append({ key, value: key });
 	await topic.append({ key: 'c', value: 'c', delay: '1h' });
-	const [job] = await queue.claim(10);
+	const [failed, job] = await queue.claim(10);
+	await failed.nack({ delay: '1h' });
 	await assert.rejects(job.snooze('0'), { code: 'invalid_argument' });
 	await queue.settle({ snooze: [job.receipt], delay: '1h' });
 	assert.deepEqual(await queue.claim(10), []);
 	const { ready, leased, delayed, retrying, blocked } = (await queue.describe()).counts;
-	assert.deepEqual({ ready, leased, delayed, retrying, blocked }, { ready: 0, leased: 1, delayed: 1, retrying: 1, blocked: 1 });
+	assert.deepEqual({ ready, leased, delayed, retrying, blocked }, { ready: 0, leased: 1, delayed: 2, retrying: 1, blocked: 1 });
 });
 
 for (const settings of [{ max_concurrency: 2 }, { max_rate: '2/h' }]) {
