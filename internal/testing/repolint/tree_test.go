@@ -69,11 +69,11 @@ func newTree(files map[string][]byte) (*tree, error) {
 	return t, nil
 }
 
-// ofModule returns the sources of the main module. It excludes tools, bench/peers and the Redis client tests,
-// which are separate modules.
+// ofModule returns the sources of the main module. It excludes the directories that hold separate modules.
 func (t *tree) ofModule() []source {
 	return slices.DeleteFunc(slices.Clone(t.sources), func(s source) bool {
-		return strings.HasPrefix(s.path, "tools/") || strings.HasPrefix(s.path, "bench/") || strings.HasPrefix(s.path, "clients/")
+		top, _, _ := strings.Cut(s.path, "/")
+		return slices.Contains([]string{"bench", "clients", "examples", "tools"}, top)
 	})
 }
 
