@@ -142,6 +142,31 @@ func (l *limiter) refund(at time.Duration) {
 	}
 }
 
+// Redate counts the deliveries of a claim from now on, when its response is sent, instead of from when it leased them.
+// Otherwise the claims that a slow write has held up would reach their consumers in a burst. It returns how many of the
+// leases the rate still allows. The caller must undo the others.
+func (s *State) Redate(now time.Duration, leases []Lease) int {
+	if s.MaxRate.Count == 0 {
+		return len(leases)
+	}
+	l := &s.limiter
+	redate := func(leases []Lease, change func(*record)) {
+		for _, lease := range leases {
+			if r := s.records[lease.Place]; r != nil && r.phase == leased && r.attempts == lease.Attempt {
+				change(r)
+			}
+		}
+	}
+	redate(leases, func(r *record) {
+		l.refund(r.leasedAt)
+		r.leasedAt = math.MinInt64 // so that Undo refunds nothing
+	})
+	n := min(len(leases), max(int(l.share(s).Deliveries)-int(l.used(s, now).Deliveries), 0))
+	redate(leases[:n], func(r *record) { r.leasedAt = now })
+	l.count(s.MaxRate, now, n)
+	return n
+}
+
 // endOrphan stops counting a lease of an earlier coordinator.
 func (l *limiter) endOrphan(p keyindex.Place, attempt uint32) {
 	if len(l.orphans) > 0 {

@@ -144,3 +144,15 @@ func TestMarksAndLimitsKeepTheirFormat(t *testing.T) {
 		t.Errorf("the state is encoded as %s, %v", got, err)
 	}
 }
+
+func TestClaimsHeldUpBySlowWriteDoNotBurst(t *testing.T) {
+	s := queueOf(Settings{Limits: Limits{MaxRate: RateLimit{2, time.Second}}}, 10)
+	first, second := s.Claim(time.Second, 2, time.Minute, anything), s.Claim(2*time.Second, 2, time.Minute, anything)
+	const now = 5 * time.Second
+	if a, b := s.Redate(now, first), s.Redate(now, second); a != 2 || b != 0 {
+		t.Fatalf("%d and %d deliveries are allowed at once, want 2 and 0", a, b)
+	}
+	if s.Undo(second); len(s.Claim(now, 2, time.Minute, anything)) > 0 {
+		t.Error("undoing the refused leases has made room")
+	}
+}

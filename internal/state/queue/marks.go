@@ -38,7 +38,7 @@ func (r *record) usedAttempts() uint32 {
 
 // appendMarks encodes the marks of the open records.
 func appendMarks(b []byte, s *State, _ moment) []byte {
-	if !s.hasMarks {
+	if s.suspects.unstored = false; !s.hasMarks {
 		return b
 	}
 	start, skipped := len(b), uint64(0)

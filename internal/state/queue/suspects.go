@@ -42,6 +42,8 @@ type suspects struct {
 	// lastLoss is when a lease last expired, and losses is the number of overlapping leases that have expired until then.
 	lastLoss time.Duration
 	losses   int
+	// unstored is true if a lease has expired since the state was last encoded.
+	unstored bool
 	// changes counts the events that may let a waiting claim proceed.
 	changes uint64
 }
@@ -161,7 +163,7 @@ func (t *suspects) judge(s *State, r *record, now time.Duration, wasFinal bool) 
 	if t.lastLoss <= r.leasedAt {
 		t.losses = 0
 	}
-	t.lastLoss, t.losses = now, t.losses+1
+	t.lastLoss, t.losses, t.unstored = now, t.losses+1, true
 	company, used := t.losses-1+s.leased, r.usedAttempts()
 	exhausted := s.MaxAttempts > 0 && used >= s.MaxAttempts
 	switch {
@@ -181,6 +183,10 @@ func (t *suspects) judge(s *State, r *record, now time.Duration, wasFinal bool) 
 		}
 	}
 }
+
+// HasUnstoredExpiry reports whether a lease has expired since the state was last encoded. The caller should then store it
+// soon, or the next coordinator takes the lease for one that ended with the failover, and learns nothing about the record.
+func (s *State) HasUnstoredExpiry() bool { return s.suspects.unstored }
 
 // nextEvent returns the earliest time after now, up to limit, at which a timeout changes the result of admit.
 func (t *suspects) nextEvent(now, limit time.Duration) time.Duration {

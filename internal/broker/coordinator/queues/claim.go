@@ -255,6 +255,10 @@ func (c *claims) deliver(
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if allowed := q.state.Redate(q.now(), leases[:given]); allowed < given {
+		given, out = allowed, out[:allowed]
+		answer = c.response(leases, out)
+	}
 	if given < len(leases) {
 		c.giveBack(leases[given:], buffered[given:])
 	}

@@ -188,7 +188,7 @@ func (h *queue) Maintain() {
 	h.mover.maintain()
 	h.counter.maintain()
 	h.maintainStores()
-	if q.own.Unsaved() {
+	if q.own.Unsaved() || q.state.HasUnstoredExpiry() {
 		_ = q.own.Save()
 		return
 	}
