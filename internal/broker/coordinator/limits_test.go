@@ -21,7 +21,7 @@ func TestConcurrencyLimitHoldsThroughCrash(t *testing.T) {
 		}
 		began := time.Now()
 		go func() {
-			time.Sleep(1234 * time.Millisecond)
+			pass(1234 * time.Millisecond)
 			c.settle(ack, held[0])
 		}()
 		if c.want(c.await(10), "c/1"); (time.Since(began) - 1234*time.Millisecond).Abs() > 20*time.Millisecond {
@@ -65,7 +65,7 @@ func TestShardsShareLimits(t *testing.T) {
 						if n := running.Add(1); n > 2 {
 							t.Errorf("%s=%s: %d jobs have started within a second", name, value, n)
 						}
-						time.Sleep(900 * time.Millisecond)
+						pass(900 * time.Millisecond)
 						running.Add(-1)
 						d.settle(ack, jobs...)
 						done.Add(1)
