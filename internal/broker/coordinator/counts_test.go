@@ -209,6 +209,19 @@ func TestCountsFromAnotherNodeSurviveFailover(t *testing.T) {
 	})
 }
 
+func TestOtherKeysStayReadyBesideParkedRetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := openCounted(t, vfs.NewMem())
+		d.set("order", "key")
+		d.produce("t", "a1", "a2", "b1", "b2", "c1")
+		d.retryIn(time.Hour, d.await(1)[0])
+		<-time.After(20 * time.Second)
+		d.set("max-attempts", "9") // stores the state
+		<-time.After(20 * time.Second)
+		d.wantCounts(jobCounts{ready: 2, retrying: 1, blocked: 2, age: time.Minute})
+	})
+}
+
 func TestHotKeyBehindRetryIsBlocked(t *testing.T) {
 	withAndWithoutRuns(t, func(t *testing.T) {
 		d := openCounted(t, vfs.NewMem())

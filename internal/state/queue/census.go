@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -58,6 +59,15 @@ type Census struct {
 	// Overrides lists the unread records that are canceled, or whose delay no longer applies.
 	Overrides map[keyindex.Place]Override
 	canceled  uint64
+	// unchecked lists the records that are in no count until CheckKeys has looked up their keys.
+	unchecked []uncheckedRecord
+}
+
+// uncheckedRecord is the first open record of a key that a parked job may hold. due is 0 if only the log has that time.
+type uncheckedRecord struct {
+	place     keyindex.Place
+	key, turn uint64
+	due       ident.Timestamp
 }
 
 // UnreadCanceled returns the number of canceled records that are still ahead of the shards' cursors.
@@ -98,10 +108,15 @@ func TakeCensus(s *State, now time.Duration, day ident.Timestamp, lost []keyinde
 }
 
 func (c *Census) count(r *record, at moment) {
-	waits := r.phase == delayed
+	// In a state that has just been loaded, every undelivered record of an ordered queue with parked jobs awaits its check.
+	unchecked := r.phase == blocked && r.prevInKey == nil && (r.gate == gateUnchecked || r.gate == gateChecking)
+	waits := r.phase == delayed || unchecked && r.until > 0
 	switch {
 	case r.phase == dying:
-	case r.phase == blocked:
+	case unchecked && !waits:
+		due, _ := r.dueTime(at)
+		c.unchecked = append(c.unchecked, uncheckedRecord{r.place, r.key, r.turn, due})
+	case r.phase == blocked && !waits:
 		c.Blocked++
 	case r.phase == parking && r.due > at.day:
 		c.Delayed++
@@ -123,17 +138,48 @@ func (c *Census) count(r *record, at moment) {
 
 // noteAge notes when a ready or leased record was last due.
 func (c *Census) noteAge(r *record, at moment) {
-	switch {
-	case r.dueAt != 0:
-		c.NoteDue(at.clusterTime(r.dueAt))
-	case r.from != nil:
-		c.NoteDue(r.from.due)
-	case IsRedriven(r.due): // before feature level 9, the time of the redrive is lost when the queue is unloaded
-	case r.due > 0 && r.due <= at.day:
-		c.NoteDue(r.due)
-	case len(c.Undated) < maxUndated:
+	due, inLog := r.dueTime(at)
+	if c.NoteDue(due); inLog && len(c.Undated) < maxUndated {
 		c.Undated = append(c.Undated, r.place)
 	}
+}
+
+// dueTime returns when r was last due. If that is 0, inLog reports whether the log has the time.
+func (r *record) dueTime(at moment) (due ident.Timestamp, inLog bool) {
+	switch {
+	case r.dueAt != 0:
+		return at.clusterTime(r.dueAt), false
+	case r.from != nil:
+		return r.from.due, false
+	case IsRedriven(r.due): // before feature level 9, the time of the redrive is lost when the queue is unloaded
+		return 0, false
+	case r.due > 0 && r.due <= at.day:
+		return r.due, false
+	}
+	return 0, true
+}
+
+// CheckKeys counts the open records that are blocked if a parked job holds their key, and otherwise ready; see keyGate. It
+// also returns the first of the ready ones whose due time only the log has.
+func (c *Census) CheckKeys(src schedule.Source) (out Counts, undated []keyindex.Place) {
+	keys := make([]uint64, len(c.unchecked))
+	for i, r := range c.unchecked {
+		keys[i] = r.key
+	}
+	slices.Sort(keys)
+	holds := c.Parked.Holds(src, keys, 1)
+	for _, r := range c.unchecked {
+		i, _ := slices.BinarySearch(keys, r.key)
+		if holds[i].Count > 0 && holds[i].First.Seq < r.turn {
+			out.Blocked++
+			continue
+		}
+		out.Ready, out.Estimated = out.Ready+1, out.Estimated || holds[i].Err != nil
+		if out.NoteDue(r.due); r.due == 0 && len(undated) < maxUndated {
+			undated = append(undated, r.place)
+		}
+	}
+	return out, undated
 }
 
 // findHeldKeys sets HeldKeys, and counts the records that an ordered queue has skipped in the log.

@@ -81,7 +81,7 @@ func (jc *jobCounter) count(ctx context.Context, unread logreader.Lag) (c rq.Cou
 		c.Add(jc.shards[i].Counts)
 	}
 	for _, step := range []func(context.Context, ident.Timestamp) rq.Counts{
-		jc.dateOpen, jc.countParked, jc.countKeyed,
+		jc.completeOpen, jc.countParked, jc.countKeyed,
 		func(ctx context.Context, now ident.Timestamp) rq.Counts { return jc.countUnread(ctx, now, unread) },
 	} {
 		ctx, cancel := countStep(ctx)
@@ -91,31 +91,36 @@ func (jc *jobCounter) count(ctx context.Context, unread logreader.Lag) (c rq.Cou
 	return c
 }
 
-// dateOpen finds the earliest due time among the open records for which only the log has one.
-func (jc *jobCounter) dateOpen(ctx context.Context, now ident.Timestamp) (c rq.Counts) {
+// completeOpen adds what a census lacks about the open records: whether a parked job blocks them, and their due times.
+func (jc *jobCounter) completeOpen(ctx context.Context, now ident.Timestamp) (c rq.Counts) {
+	pages := jc.svc.uncachedPages(ctx, jc.key)
 	for i := range jc.shards {
-		// The records are in the order of their appends, so none after the first without a delay can be older.
-		undelayed := false
-		for places := jc.shards[i].Undated; len(places) > 0 && !undelayed; places = places[1:] {
-			if jc.svc.b.SourceOf(jc.topic, places[0]).Bucket {
-				appended, _ := jc.svc.b.AppendTime(ctx, jc.topic, places[0]) // it does not wait, but knows no delay
-				c.NoteDue(appended)
-				c.Estimated = true
-				break
-			}
-			err := jc.svc.b.RecordsAt(ctx, jc.topic, places[:1], func(_ int, h *batch.Header, v *batch.View) {
-				undelayed = v.NotBefore <= h.AppendTime
-				if undelayed || v.NotBefore > now { // the latter was run before its time
-					c.NoteDue(h.AppendTime)
-				} else {
-					c.NoteDue(v.NotBefore)
-				}
-			})
-			if err != nil {
-				c.Estimated = true
-				break
-			}
+		checked, undated := jc.shards[i].CheckKeys(pages)
+		c.Add(checked)
+		c.Add(jc.readAge(ctx, now, undated))
+		c.Add(jc.readAge(ctx, now, jc.shards[i].Undated))
+	}
+	return c
+}
+
+// readAge finds the earliest due time of some records in the log. They are in the order of their appends, so none after
+// the first without a delay can be older.
+func (jc *jobCounter) readAge(ctx context.Context, now ident.Timestamp, places []keyindex.Place) (c rq.Counts) {
+	for undelayed := false; len(places) > 0 && !undelayed && !c.Estimated; places = places[1:] {
+		if jc.svc.b.SourceOf(jc.topic, places[0]).Bucket {
+			appended, _ := jc.svc.b.AppendTime(ctx, jc.topic, places[0]) // it does not wait, but knows no delay
+			c.Add(rq.Counts{Since: appended, Estimated: true})
+			break
 		}
+		err := jc.svc.b.RecordsAt(ctx, jc.topic, places[:1], func(_ int, h *batch.Header, v *batch.View) {
+			undelayed = v.NotBefore <= h.AppendTime
+			if undelayed || v.NotBefore > now { // the latter was run before its time
+				c.NoteDue(h.AppendTime)
+			} else {
+				c.NoteDue(v.NotBefore)
+			}
+		})
+		c.Estimated = err != nil
 	}
 	return c
 }
