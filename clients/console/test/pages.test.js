@@ -37,7 +37,7 @@ function scenario(name, run, expected) {
 	});
 }
 
-const claim = async (max, topic = 'jobs') => parseLines(await cluster.send('POST', `topics/${topic}/queues/mail/claim?max=${max}&wait=20s&lease=10m`));
+const claim = async (max, topic = 'jobs', wait = '20s') => parseLines(await cluster.send('POST', `topics/${topic}/queues/mail/claim?max=${max}&wait=${wait}&lease=10m`));
 const queue = () => cluster.get('topics/jobs/queues/mail');
 
 scenario('an empty cluster is healthy and explains its empty lists', async () => {
@@ -247,6 +247,78 @@ scenario('a queue shows leased and delayed records', async () => {
 	await tab.sees('job-11.');
 	await tab.link('Workers').click();
 	await tab.sees('Last claim');
+});
+
+const inAWeek = () => new Date(Date.now() + 7 * 86_400_000).toISOString();
+const jobState = (id) => cluster.get(`topics/tasks/queues/mail/jobs/${id}`);
+
+async function enqueue(record) {
+	const response = await cluster.send('POST', 'topics/tasks/records?ids=true', `${JSON.stringify(record)}\n`, { 'Content-Type': 'application/x-ndjson' });
+	return JSON.parse(response).ids[0];
+}
+
+scenario('a queue counts its jobs by what they wait for, and shows its limits', async () => {
+	await cluster.run('topic', 'create', 'tasks');
+	await claim(1, 'tasks', '0s');
+	await cluster.run('queue', 'set', 'tasks', 'mail', 'order=key');
+	await cluster.append('tasks', [...'aaaaabc'].map((key) => ({ key, value: 'task' })));
+	const [first] = await claim(1, 'tasks');
+	await cluster.send('POST', 'topics/tasks/queues/mail/settle', { nack: [first.receipt], delay: '1h' });
+	await cluster.append('tasks', [1, 2, 3].map(() => ({ value: 'next week', not_before: inAWeek() })));
+	await tab.go('/topics/tasks/queues/mail?tab=settings');
+	for (const [label, n] of Object.entries({ Ready: 2, Delayed: 3, Retrying: 1, Blocked: 4 })) await tab.seesStat(label, String(n));
+	await tab.seesStat('Limits', 'none');
+	for (const [name, value] of [['max-rate', '100/s'], ['max-concurrency', '8']]) {
+		await tab.begin('Change', { [name]: value }, tab.row(name));
+		await tab.submit(`Changed ${name}`);
+	}
+	await tab.seesStat('Limits', '100/s');
+	await tab.seesStat('Limits', '8 at once');
+	await tab.go('/queues');
+	await eventually('the counts in the list', async () => (await tab.row('tasks').getByRole('cell').allInnerTexts()).slice(3, 8).join() === '2,3,1,4,10');
+	await cluster.run('queue', 'purge', 'tasks', 'mail');
+});
+
+scenario('a job is found by its ID, run now and canceled', async () => {
+	const id = await enqueue({ value: markup, not_before: inAWeek() });
+	await tab.go('/topics/tasks/queues/mail?tab=job');
+	const field = tab.page.getByRole('searchbox', { name: 'Record ID' });
+	await field.fill(markup);
+	await field.press('Enter');
+	await tab.page.getByRole('region', { name: 'Job' }).getByRole('alert').first().waitFor();
+	assert.equal(await tab.page.locator('main img, main script').count(), 0);
+	await field.fill(` ${id} `);
+	await field.press('Enter');
+	await tab.sees('It is not due yet');
+	await tab.begin('Run now');
+	await tab.submit('It waits for a worker');
+	const [job] = parseLines(await cluster.send('POST', `topics/tasks/queues/mail/claim?wait=20s&lease=10m&consumer=${encodeURIComponent('<b>w</b>')}`));
+	assert.equal(job.id, id);
+	await tab.sees('<b>w</b>');
+	await tab.begin('Cancel job');
+	await tab.submit('It was canceled');
+	assert.equal((await jobState(id)).canceled, true);
+	assert.equal(await tab.button('Cancel job').count(), 0);
+}, /status of 400/);
+
+scenario('a job is controlled from its record and from the list of delayed jobs', async () => {
+	const [early, late] = [await enqueue({ value: 'early', not_before: inAWeek() }), await enqueue({ value: 'late', not_before: inAWeek() })];
+	await claim(1, 'tasks', '1s');
+	await tab.go('/topics/tasks/queues/mail?tab=delayed');
+	await tab.row('late').getByRole('link').click();
+	await tab.begin('Cancel job', {}, tab.dialog);
+	await tab.submit('It was canceled');
+	assert.deepEqual([(await jobState(early)).state, (await jobState(late)).state], ['delayed', 'done']);
+	await tab.go(`/topics/tasks/records?id=${early}`);
+	await tab.sees('It is not due yet', tab.dialog);
+	await tab.begin('Run now', {}, tab.dialog);
+	await tab.submit('It waits for a worker');
+	const [{ receipt }] = await claim(1, 'tasks');
+	await cluster.send('POST', 'topics/tasks/queues/mail/settle', { reject: [receipt], reason: markup });
+	await tab.sees(markup, tab.dialog);
+	assert.equal(await tab.dialog.locator('img, script').count(), 0);
+	await tab.go('/topics');
+	await cluster.run('topic', 'delete', 'tasks');
 });
 
 scenario('keys are edited with a version check', async () => {

@@ -69,6 +69,12 @@ async function diagnose(readers, signal) {
 	return findings;
 }
 
+/** Describes the records that a reader could process now, which excludes a queue's delayed jobs and retries. @param {Reader} r */
+function backlogOf({ counts, lag_records: records, estimated }) {
+	const due = counts ? BigInt(counts.ready) + BigInt(counts.leased) + BigInt(counts.blocked) : records;
+	return `${estimated || counts?.estimated ? 'about ' : ''}${plural(due, 'record')}`;
+}
+
 /** @param {Reader[]} readers furthest behind first @param {Map<Reader, Finding[]>} findings */
 function lagProblems(readers, findings) {
 	const behind = readers.filter(isBehind);
@@ -81,7 +87,7 @@ function lagProblems(readers, findings) {
 			r,
 			blocked ? 'reader_blocked' : obstacle || r.paused ? 'reader_stalled' : 'reader_behind',
 			`${nameOf(r)} is ${r.paused ? 'paused' : `${duration(r.lag_seconds)} behind`}`,
-			obstacle?.what ?? `it has not yet processed ${r.estimated ? 'about ' : ''}${plural(r.lag_records, 'record')}`,
+			obstacle?.what ?? `it has not yet processed ${backlogOf(r)}`,
 			obstacle?.do || `if the lag keeps growing, add ${r.kind === 'queue' ? 'workers' : 'members'} or make them faster`,
 			blocked ? 'critical' : 'warning',
 		);

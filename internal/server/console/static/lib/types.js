@@ -49,17 +49,22 @@
  * }} LogRecord
  * @typedef {LogRecord & {id: string, attempts?: number, attempt?: number, died?: string, reason?: string,
  *   until?: string, consumer?: string}} Job
+ * @typedef {{
+ *   state: string, attempts: number, due?: string, blocked?: boolean, paused?: boolean, redriven?: boolean, consumer?: string,
+ *   lease_ends?: string, committing?: boolean, reason?: string, died?: string, canceled?: boolean,
+ * }} JobStatus
  * @typedef {{key: Bytes, value?: Bytes, sum?: Int, version?: string, expires?: string | null, written?: string}} Item
  *
  * @typedef {{lag_records: Int, lag_seconds: number, estimated?: boolean}} Lag
+ * @typedef {{ready: Int, leased: Int, delayed: Int, retrying: Int, blocked: Int, estimated?: boolean}} Counts
  * @typedef {Lag & {topic: string, kind: string, name: string, paused?: boolean, members?: number, dead?: Int,
- *   error?: string, missed?: Int, retention?: {setting: string, limit: string, percent: number}}} Reader
+ *   error?: string, counts?: Counts, missed?: Int, retention?: {setting: string, limit: string, percent: number}}} Reader
  * @typedef {{readers: Reader[], cursor?: string, partial?: boolean}} ReaderPage
  * @typedef {Lag & {paused?: boolean, members: (Lag & {member: string, parts: number})[]}} Group
  * @typedef {{
  *   depth: Int, in_flight: Int, delayed: Int, dead: Int, missed: Int, oldest_seconds: number, paused?: boolean,
  *   settings: Record<string, string>, consumers?: {name: string, in_flight: Int, idle_seconds: number}[],
- *   rates?: {acked_per_second: number, failed_per_second: number, window_seconds: number},
+ *   counts?: Counts, rates?: {acked_per_second: number, failed_per_second: number, window_seconds: number},
  * }} Queue
  * @typedef {{name: string, default: string, allowed: string, meaning: string, unit?: string}} Setting
  * @typedef {{cause: string, severity: 'ok' | 'info' | 'warning' | 'critical', what: string, do?: string}} Finding

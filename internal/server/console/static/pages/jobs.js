@@ -12,6 +12,7 @@ import { RecordDetails, Summary } from '../ui/record.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Pager, table } from '../ui/table.js';
 import { Inline } from '../ui/value.js';
+import { JobState } from './jobstatus.js';
 import { readerRoute } from './readeractions.js';
 
 /** @import {Job} from '../lib/types.js' */
@@ -51,6 +52,7 @@ export function Jobs({ reader, state, actions }) {
 		${id !== undefined && page.data && html`
 			<${Dialog} title=${text.title} kind="drawer" onClose=${closeJob}>
 				${open.current ? renderJob(open.current, reader.topic, text.time) : html`<${Empty} title="This record has left the list" />`}
+				${!dead && html`<${JobState} reader=${reader} id=${id} brief=${Boolean(open.current)} />`}
 				${open.current && actions?.(open.current)}
 			<//>`}`;
 }

@@ -16,14 +16,16 @@ import { Empty, Loaded } from '../ui/states.js';
 import { table } from '../ui/table.js';
 import { DeadLetters } from './deadletters.js';
 import { Jobs } from './jobs.js';
+import { JobFinder } from './jobstatus.js';
 import { ReaderActions, readerRoute } from './readeractions.js';
+import { jobCount } from './readers.js';
 
 /**
  * @import {Queue, TopicPermissions} from '../lib/types.js'
  * @import {Name} from './readeractions.js'
  */
 
-const tabs = [['dead', 'Dead letters'], ['leased', 'In flight'], ['delayed', 'Delayed'], ['workers', 'Workers'], ['settings', 'Settings']];
+const tabs = [['dead', 'Dead letters'], ['leased', 'In flight'], ['delayed', 'Delayed'], ['job', 'Find a job'], ['workers', 'Workers'], ['settings', 'Settings']];
 
 /** @param {{topic: string, name: string}} props */
 export function QueuePage({ topic, name }) {
@@ -31,22 +33,26 @@ export function QueuePage({ topic, name }) {
 	const reader = { topic, kind: 'queue', name };
 	/** @type {import('../lib/poll.js').Polled<Queue>} */
 	const queue = usePoll((signal) => get(readerRoute(reader), { signal }), [topic, name], 1000);
-	const samples = useSamples(queue, (q) => [Number(q.depth), Number(q.in_flight)]);
+	const samples = useSamples(queue, (q) => [Number(q.counts?.ready ?? q.depth), Number(q.in_flight)]);
 	const may = usePermissions(topic).data;
 	const render = (/** @type {Queue} */ q) => html`
-		<div class="stats quartered">
+		<div class="stats sixths">
 			<${Stat} label="Depth" value=${count(q.depth)} note=${Number(q.missed) > 0 ? `${plural(q.missed, 'record')} missed` : 'unacknowledged'}
 				tone=${Number(q.missed) > 0 ? 'critical' : ''} />
-			<${Stat} label="Oldest" value=${duration(q.oldest_seconds)} note="time in the queue" tone=${q.oldest_seconds >= lagThreshold ? 'warning' : ''} />
+			<${Stat} label="Ready" value=${jobCount(q.counts, 'ready')} note=${countNote(q, 'wait for a worker')} />
 			<${Stat} label="In flight" value=${count(q.in_flight)} note="leased to workers" />
-			<${Stat} label="Delayed" value=${count(q.delayed)} note="not yet due" />
+			<${Stat} label="Delayed" value=${jobCount(q.counts, 'delayed')} note=${countNote(q, 'not yet due')} />
+			<${Stat} label="Retrying" value=${jobCount(q.counts, 'retrying')} note=${countNote(q, 'wait for a retry')} />
+			<${Stat} label="Blocked" value=${jobCount(q.counts, 'blocked')} note=${countNote(q, 'behind their key')} />
+			<${Stat} label="Oldest" value=${duration(q.oldest_seconds)} note="since it was due" tone=${q.oldest_seconds >= lagThreshold ? 'warning' : ''} />
 			<${Stat} label="Workers" value=${count(q.consumers?.length ?? 0)} note="in the last 30 s" />
 			<${Stat} label="Processed" value=${perSecond(q.rates?.acked_per_second)} note=${rateNote(q)} />
 			<${Stat} label="Failed" value=${perSecond(q.rates?.failed_per_second)} note=${failureNote(q)} tone=${q.rates?.failed_per_second ? 'warning' : ''} />
 			<${Stat} label="Dead letters" value=${count(q.dead)} note="no longer retried" tone=${Number(q.dead) > 0 ? 'warning' : ''} />
+			<${Stat} label="Limits" ...${limits(q)} />
 		</div>
 		<div class="columns">
-			<${Card} title="Depth over time"><${LineChart} samples=${samples} names=${['Depth', 'In flight']} format=${rate} /><//>
+			<${Card} title="Jobs over time"><${LineChart} samples=${samples} names=${[q.counts ? 'Ready' : 'Depth', 'In flight']} format=${rate} /><//>
 			<${Diagnosis} ...${reader} seconds=${q.oldest_seconds} />
 		</div>
 		<${Tabs} tabs=${tabs.map(([id, label]) => [id, label, `${readerLink(reader)}?tab=${id}`])} current=${tab} />
@@ -75,6 +81,18 @@ function perSecond(n) {
 	return `${n > 0 && n < 1 ? n.toFixed(2) : rate(n)}/s`;
 }
 
+/** @param {Queue} queue @param {string} meaning */
+function countNote({ counts }, meaning) {
+	if (!counts) return 'needs upgraded nodes';
+	return counts.estimated ? 'estimated' : meaning;
+}
+
+/** Returns the value and the note of the figure for max-rate and max-concurrency. @param {Queue} queue */
+function limits({ settings: { max_rate: perTime = '0', max_concurrency: atOnce = '0' } }) {
+	const [value = 'none', note = 'across all workers'] = [perTime !== '0' && perTime, atOnce !== '0' && `${count(atOnce)} at once`].filter(Boolean);
+	return { value, note };
+}
+
 /** @param {Queue} queue */
 const rateNote = ({ rates }) => (rates ? `in the last ${rates.window_seconds > 50 ? 'minute' : duration(rates.window_seconds)}` : 'needs upgraded nodes');
 
@@ -88,6 +106,7 @@ function failureNote(queue) {
 function renderTab(tab, reader, queue, may) {
 	const args = [reader.topic, reader.name];
 	if (tab === 'leased' || tab === 'delayed') return html`<${Jobs} reader=${reader} state=${tab} />`;
+	if (tab === 'job') return html`<${JobFinder} reader=${reader} />`;
 	if (tab !== 'workers' && tab !== 'settings') return html`<${DeadLetters} reader=${reader} total=${queue.dead} permission=${may.share} />`;
 	const target = { route: readerRoute(reader), subcommand: 'queue set', args };
 	return html`

@@ -13,7 +13,8 @@ import { Empty, Forbidden, Loaded } from '../ui/states.js';
 import { Pager, table } from '../ui/table.js';
 
 /**
- * @import {Lag, Reader, TopicProps} from '../lib/types.js'
+ * @import {Counts, Lag, Reader, TopicProps} from '../lib/types.js'
+ * @typedef {'ready' | 'delayed' | 'retrying' | 'blocked'} CountName
  * @typedef {import('../ui/table.js').Column<Reader>} Column
  */
 
@@ -48,6 +49,7 @@ function ReaderList({ kind, topic }) {
 			kind ? ['Topic', (r) => html`<a href=${topicLink(r.topic)}>${r.topic}</a>`, 'fill'] : ['Kind', (r) => r.kind, 'fill'],
 			kind !== 'queue' && ['Members', (r) => r.kind === 'group' && !r.error && count(r.members ?? 0), 'number wide'],
 			kind !== 'group' && ['Dead letters', (r) => r.kind === 'queue' && !r.error && deadCell(r), 'number'],
+			...(kind === 'queue' ? countColumns : []),
 			[kind === 'queue' ? 'Depth' : 'Lag', (r) => (r.error ? '–' : lagRecords(r)), 'number'],
 			[kind === 'queue' ? 'Oldest' : 'Behind', secondsCell(readers), 'number wide'],
 		];
@@ -59,6 +61,17 @@ function ReaderList({ kind, topic }) {
 	};
 	return html`<${Card}><${Loaded} from=${page}>${render}<//><//><${Command} line=${command('readers', topic ? [topic] : [])} />`;
 }
+
+/** Formats one of a queue's counts, with a tilde if it is an estimate. @param {Counts | undefined} counts @param {CountName} name */
+export const jobCount = (counts, name) => (counts ? `${counts.estimated ? '~' : ''}${count(counts[name])}` : '–');
+
+/** @type {Column[]} */
+const countColumns = [
+	['Ready', (r) => jobCount(r.counts, 'ready'), 'number'],
+	['Delayed', (r) => jobCount(r.counts, 'delayed'), 'number wide'],
+	['Retrying', (r) => jobCount(r.counts, 'retrying'), 'number wide'],
+	['Blocked', (r) => jobCount(r.counts, 'blocked'), 'number wide'],
+];
 
 const onlyReadable = 'The list covers only the topics that you may read.';
 

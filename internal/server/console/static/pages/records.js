@@ -16,6 +16,7 @@ import { RecordDetails, Summary, Time } from '../ui/record.js';
 import { Empty, Forbidden, Loaded } from '../ui/states.js';
 import { Pager, table } from '../ui/table.js';
 import { Inline } from '../ui/value.js';
+import { RecordAsJob } from './jobstatus.js';
 
 /**
  * @import {Histogram, LogRecord, TopicProps} from '../lib/types.js'
@@ -127,6 +128,7 @@ function RecordDrawer({ topic, id }) {
 	return html`
 		<${Dialog} title="Record" kind="drawer" onClose=${() => navigate(withParams({ id: undefined }))}>
 			<${Loaded} from=${record}>${(/** @type {LogRecord} */ data) => html`<${RecordDetails} of=${data} />`}<//>
+			${record.data && html`<${RecordAsJob} topic=${topic} id=${id} />`}
 			<${Command} label="Link to this record" line=${new URL(topicLink(topic, 'records', { id }), location.href).href} />
 			<${Command} line=${command('consume', [topic], { id })} />
 		<//>`;
