@@ -297,9 +297,9 @@ type QueueCounts struct {
 	Ready uint64
 	// Leased records are being processed.
 	Leased uint64
-	// Delayed records wait for the time that their producer has set.
+	// Delayed records wait for the time that their producer has set, or were snoozed before any attempt had failed.
 	Delayed uint64
-	// Retrying records wait for a backoff, the delay of a nack, or a snooze.
+	// Retrying records have failed, and wait for their next attempt.
 	Retrying uint64
 	// Blocked records wait for an earlier record of their key.
 	Blocked uint64
