@@ -614,6 +614,32 @@ func TestDelayedRecordsOfOlderVersionsMoveIntoRuns(t *testing.T) {
 	})
 }
 
+// The letter is stored and the delayed record's key is deleted, but the stored state still lists the record.
+func TestLetterOfDelayedRecordIsCountedAfterCrash(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.level.Store(beforeRuns)
+		c.produceDelayed(11*time.Second, "a")
+		c.readAll()
+		job := c.await(1)[0]
+		var deleted atomic.Bool
+		c.intercept(func(op operation) error {
+			if op.writesQueueState() && deleted.Load() {
+				return errLost
+			}
+			if op.apply(); op.writesTo(statestore.Schedule) {
+				deleted.Store(true)
+			}
+			return nil
+		})
+		c.settle(reject, job)
+		c.crashAndHeal()
+		c.describe()
+		if pass(5 * time.Second); c.describe().Dead != 1 || len(c.dead()) != 1 {
+			t.Errorf("%d dead letters, and %v", len(c.dead()), c.describe())
+		}
+	})
+}
+
 func TestMigrationFreesKeysLongBeforeTheyAreDue(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.level.Store(beforeRuns)

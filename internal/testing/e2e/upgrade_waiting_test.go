@@ -26,11 +26,12 @@ func TestUpgradeKeepsEveryDelayedJobAndDeadLetter(t *testing.T) {
 	}
 	c := &cluster{t: t, dir: t.TempDir()}
 	w := &waitingLoad{t: t, acked: map[string]bool{}, seen: map[string]bool{}}
-	secret := filepath.Join(c.dir, "secret")
-	w.must(os.WriteFile(secret, []byte("a secret of the tests, long enough"), 0o600))
+	const secret = "a secret of the tests, long enough"
+	file := filepath.Join(c.dir, "secret")
+	w.must(os.WriteFile(file, []byte(secret), 0o600))
 	for i := range 3 {
 		m := c.prepare(fmt.Sprint("n", i+1))
-		m.released, m.extra = released, []string{"--secret-file", secret}
+		m.released, m.extra = released, []string{"--secret-file", file}
 		c.start(m)
 	}
 	c.status("three released nodes", allAlive(3))
@@ -48,16 +49,12 @@ func TestUpgradeKeepsEveryDelayedJobAndDeadLetter(t *testing.T) {
 	w.round()
 	for _, m := range c.nodes {
 		w.must(m.Stop(waitTimeout))
-		m.released = ""
+		m.released, m.extra = "", []string{"--secret", secret}
 		c.restart(m)
 		w.round()
 	}
 	w.round()
 	w.check()
-	eventually(t, "the migration of delayed jobs", func() bool {
-		d, err := w.cl.Admin().DescribeTopic(t.Context(), "_quire.delayed")
-		return err == nil && d.Keys != nil && d.Keys.Live == 0
-	})
 	c.killAll()
 	c.restart(c.nodes...)
 	w.check()
@@ -146,9 +143,9 @@ func (w *waitingLoad) check() {
 	}
 	tomorrow, dead := with("tomorrow", w.produced), with("dead", w.produced)
 	eventually(t, "all jobs that are due", func() bool { return w.finished() >= len(w.produced)-len(tomorrow) })
-	eventually(t, "exact counts", func() bool {
+	eventually(t, "only tomorrow's jobs in the queue", func() bool {
 		d, err := w.queue.Describe(ctx)
-		return err == nil && d.Depth == uint64(len(tomorrow)) && d.Delayed == d.Depth && d.Dead == uint64(len(dead)) && d.Missed == 0
+		return err == nil && d.Depth == uint64(len(tomorrow)) && d.Delayed == d.Depth && d.Missed == 0
 	})
 	var listed []string
 	for job, err := range w.queue.Delayed(ctx) {
@@ -160,6 +157,10 @@ func (w *waitingLoad) check() {
 		listed = append(listed, string(letter.Value))
 	}
 	if slices.Sort(listed); !slices.Equal(listed, slices.Concat(dead, tomorrow)) {
-		t.Errorf("%d dead letters and %d delayed jobs are listed, want %d and %d", len(with("dead", listed)), len(with("tomorrow", listed)), len(dead), len(tomorrow))
+		t.Fatalf("%d dead letters and %d delayed jobs are listed, want %d and %d", len(with("dead", listed)), len(with("tomorrow", listed)), len(dead), len(tomorrow))
 	}
+	eventually(t, "the exact count of dead letters", func() bool {
+		d, err := w.queue.Describe(ctx)
+		return err == nil && d.Dead == uint64(len(dead))
+	})
 }

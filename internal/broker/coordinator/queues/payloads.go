@@ -154,6 +154,8 @@ func (pl *payloads) dropMissing(p keyindex.Place) {
 		// The record was trimmed from the topic, so mark its copy in the delayed-record store for deletion.
 		pl.scheduled.hide(p, due)
 		pl.scheduled.assumeOverflow(p)
+	} else {
+		q.state.MarkDeadLettered(p) // if the record is dying, that coordinator has stored its letter
 	}
 	q.state.Forget(p)
 }
