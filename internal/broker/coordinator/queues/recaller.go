@@ -155,12 +155,3 @@ func takeWithFollowers(m schedule.Manifest, src schedule.Source, p keyindex.Plac
 	edit, err := m.Remove(items...)
 	return items, edit, err
 }
-
-// countDue returns the number of jobs in runs that are due.
-func (rc *recaller) countDue(ctx context.Context) (due schedule.Counts, err error) {
-	err = rc.runs.withManifest(ctx, func(m schedule.Manifest, src schedule.Source) (err error) {
-		due, err = m.CountDue(src, rc.q.b.Now())
-		return err
-	})
-	return due, err
-}
