@@ -26,7 +26,7 @@ const maxBackupChunk = 1 << 20
 // BackupCatalog returns the metadata of one topic or, if topic is empty, of the topics whose names sort after
 // the given name. Like [Admin.BackupRecords], it is intended for `quire backup`.
 func (a *Admin) BackupCatalog(ctx context.Context, topic, after string) (BackupCatalog, error) {
-	resp, err := a.backupCatalog(ctx, &quirev1.BackupCatalogRequest{Topic: topic, After: after, AllStateStores: true})
+	resp, err := a.backupCatalog(ctx, &quirev1.BackupCatalogRequest{Topic: topic, After: after, AllStateStores: true, TakesCuts: true})
 	if err != nil {
 		return BackupCatalog{}, err
 	}
@@ -90,7 +90,7 @@ type BackupRecords struct {
 func (a *Admin) BackupRecords(ctx context.Context, p BackupPart) (BackupRecords, error) {
 	var resp quirev1.BackupRecordsResponse
 	err := a.c.request(ctx, &quirev1.BackupRecordsRequest{
-		Topic: p.Topic, Log: p.Log, File: p.File, From: p.From, End: p.End, FollowsRewrites: p.FollowsRewrites,
+		Topic: p.Topic, Log: p.Log, File: p.File, From: p.From, End: p.End, FollowsRewrites: p.FollowsRewrites, TakesCuts: true,
 	}, &resp, "reading records for a backup")
 	return BackupRecords{resp.Gone, resp.End, resp.Batches, resp.Lost}, err
 }

@@ -25,7 +25,7 @@ type BackupCut struct {
 // follows previous, or fails with condition_failed if the broker no longer has the cut. Taking a cut delays the cluster's
 // writes for a few round trips between its nodes. Like [Admin.BackupRecords], BackupCut is intended for `quire backup`.
 func (a *Admin) BackupCut(ctx context.Context, previous *BackupCut) (BackupCut, error) {
-	req := &quirev1.BackupCatalogRequest{Cut: true, AllStateStores: true}
+	req := &quirev1.BackupCatalogRequest{Cut: true, AllStateStores: true, TakesCuts: true}
 	if previous != nil {
 		req.CutId, req.After = previous.ID, previous.More
 	}

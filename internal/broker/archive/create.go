@@ -136,7 +136,7 @@ func (c *backupJob) run(ctx context.Context) (Created, error) {
 	base, err := c.copyCut(ctx)
 	isCut := !errors.Is(err, errNoCuts)
 	if !isCut {
-		base, err = c.copyWithoutCut(ctx, state)
+		base, isCut, err = c.copyOlderCluster(ctx, state)
 	}
 	if err != nil {
 		return Created{}, err

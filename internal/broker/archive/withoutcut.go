@@ -19,6 +19,19 @@ import (
 // them during the backup is therefore found in a topic that is copied later.
 var ledgers = append(statestore.StateTopics(), "_quire.delayed", "_quire.dead")
 
+// copyOlderCluster is like copyWithoutCut, but copies a cut after all if the cluster's level has risen meanwhile. Its queues have then
+// begun to move jobs between stores, which no order of copies can follow.
+func (c *backupJob) copyOlderCluster(ctx context.Context, state *catalog.State) (base *catalog.State, isCut bool, err error) {
+	if base, err = c.copyWithoutCut(ctx, state); err != nil {
+		return nil, false, err
+	}
+	ofCut, err := c.copyCut(ctx)
+	if errors.Is(err, errNoCuts) {
+		return base, false, nil
+	}
+	return ofCut, true, err
+}
+
 // copyWithoutCut copies the topics in two passes, and returns the rest of the catalog. The first pass copies the bulk of the data
 // and may take hours. The second copies only the changes since, and defines the backup's contents. A recovery manifest skips
 // the first pass, because the bulk was copied for the previous manifest.

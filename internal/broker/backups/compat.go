@@ -1,6 +1,8 @@
 package backups
 
 import (
+	"slices"
+
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -14,6 +16,21 @@ const knownStateStores = 8
 
 // laterStateStores returns the names of the state stores that older clients do not request.
 func laterStateStores() []string { return statestore.StateTopics()[knownStateStores:] }
+
+// unlistedStores returns the names of the stores to leave out of the list of all topics, because the client gets them with another one.
+func unlistedStores(q *quirev1.BackupCatalogRequest, c *catalog.Catalog) []string {
+	switch {
+	case !q.TakesCuts && hasSideStores(c):
+		return statestore.AllStores() // see Session
+	case !q.AllStateStores:
+		return laterStateStores()
+	}
+	return nil
+}
+
+func isOneOf(stores []string, name catalog.Name) bool {
+	return name.IsInternal() && slices.Contains(stores, name.Short())
+}
 
 // requestedTopics returns the topics with which to respond to a request for the named topic.
 func requestedTopics(q *quirev1.BackupCatalogRequest, name catalog.Name) []catalog.Name {

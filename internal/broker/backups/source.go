@@ -14,7 +14,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Source serves the requests of a backup. It is safe for concurrent use.
+// Source serves the requests of a backup. Clients reach it through a [Session]. It is safe for concurrent use.
 type Source struct {
 	cfg       Config
 	askRelays AskRelaysFunc
@@ -63,9 +63,8 @@ func (src *Source) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRe
 			}
 		} else {
 			topics, answer.More = catalogPage(s.After(name))
-			topics = slices.DeleteFunc(topics, func(t *catalog.Topic) bool {
-				return !q.AllStateStores && t.Name.IsInternal() && slices.Contains(laterStateStores(), t.Name.Short())
-			})
+			unlisted := unlistedStores(q, s)
+			topics = slices.DeleteFunc(topics, func(t *catalog.Topic) bool { return isOneOf(unlisted, t.Name) })
 		}
 		excerpt = s.Excerpt(topics)
 	})

@@ -121,7 +121,7 @@ func (a Admin) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogReques
 	if q.After == "" {
 		_ = a.s.login.Audit(BackUpCatalog.Audit, q.Topic, nil)
 	}
-	return a.s.backend.Backups.BackupCatalog(ctx, q)
+	return a.s.backups().BackupCatalog(ctx, q)
 }
 
 // Access manages identities, roles, tenants and quotas. The required permission depends on which of them is

@@ -19,19 +19,20 @@ import (
 // already be qualified with their tenant, and it checks no permissions and charges no quotas. NodeBackend returns that of a real
 // broker. A test replaces or omits fields.
 type Backend struct {
-	State        StateBackend
-	Roster       RosterBackend
-	Reader       ReadBackend
-	Writer       WriteBackend
-	Producers    ProducerBackend
-	Keys         KeyBackend
-	Coordinator  CoordinatorBackend
-	Tenants      TenantBackend
-	Topics       TopicBackend
-	Health       HealthBackend
-	Nodes        NodesBackend
-	Vnodes       VnodesBackend
-	Backups      BackupBackend
+	State       StateBackend
+	Roster      RosterBackend
+	Reader      ReadBackend
+	Writer      WriteBackend
+	Producers   ProducerBackend
+	Keys        KeyBackend
+	Coordinator CoordinatorBackend
+	Tenants     TenantBackend
+	Topics      TopicBackend
+	Health      HealthBackend
+	Nodes       NodesBackend
+	Vnodes      VnodesBackend
+	// Backups returns the backend for one session, which keeps state between the requests of a backup.
+	Backups      func() BackupBackend
 	Bucket       BucketBackend
 	RedisStreams redisstreams.Broker
 }

@@ -27,7 +27,7 @@ func NodeBackend(b *node.Broker) Backend {
 		Health:       b.Health,
 		Nodes:        b.Nodes,
 		Vnodes:       b.Vnodes,
-		Backups:      b.Backups,
+		Backups:      func() BackupBackend { return b.Backups.NewSession() },
 		Bucket:       b.Bucket,
 		RedisStreams: b.Streams,
 	}

@@ -79,7 +79,7 @@ var Operations = []*Operation{
 	BackUpCatalog,
 	bind(Operation{Permission: MayBackUp}, handler[*quirev1.BackupRecordsRequest]{
 		run: func(ctx context.Context, s *Session, m *quirev1.BackupRecordsRequest) (wire.Message, error) {
-			return s.backend.Backups.BackupRecords(ctx, m)
+			return s.backups().BackupRecords(ctx, m)
 		},
 	}),
 	checkBucket, deleteOrphans, AdoptBucket,

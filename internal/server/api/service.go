@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"sync"
 
 	"github.com/zeebo/xxh3"
 
@@ -73,7 +74,10 @@ func (s *Service) Login(c tlsconf.Credentials) (*Session, error) {
 }
 
 func (s *Service) newSession(login *authz.Session) *Session {
-	return &Session{service: s, backend: &s.cfg.Backend, login: login, who: login.Principal(), meter: login.Meter()}
+	return &Session{
+		service: s, backend: &s.cfg.Backend, login: login, who: login.Principal(), meter: login.Meter(),
+		backups: sync.OnceValue(s.cfg.Backend.Backups),
+	}
 }
 
 // Ready returns nil if the broker can serve requests, and the reason otherwise.

@@ -19,6 +19,8 @@ type Session struct {
 	login   *authz.Session
 	who     *acl.Principal
 	meter   quota.Meter
+	// backups returns the same backend on each call.
+	backups func() BackupBackend
 	// conn is the connection that the client logged in on. It is nil for a session of Service.Login.
 	conn *Connection
 	// admission is set only in the per-request sessions that Admit returns. It records that the request's quota

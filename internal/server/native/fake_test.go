@@ -332,6 +332,6 @@ func deliveryOf(n int, cursor string) logreader.Delivery {
 func serviceOf(b backend) *api.Service {
 	return api.New(api.Config{Backend: api.Backend{
 		State: b, Roster: b, Reader: b, Writer: b, Producers: b, Keys: b, Coordinator: b,
-		Tenants: b, Topics: b, Health: b, Nodes: b, Vnodes: b, Backups: b,
+		Tenants: b, Topics: b, Health: b, Nodes: b, Vnodes: b, Backups: func() api.BackupBackend { return b },
 	}})
 }

@@ -3095,6 +3095,10 @@ type BackupCatalogRequest struct {
 	// With `after`: return a later page of this cut. Fails with condition_failed if the broker does not
 	// have the cut.
 	CutId []byte `protobuf:"bytes,6,opt,name=cut_id,json=cutId,proto3" json:"cut_id,omitempty"`
+	// The client copies a cut whenever the cluster can take one. Without this flag, a cluster that has
+	// side stores leaves all stores of groups and queues out of the list of all topics, and returns them
+	// together with "_quire.readers", as of one moment. They must be read on the same connection.
+	TakesCuts bool `protobuf:"varint,7,opt,name=takes_cuts,json=takesCuts,proto3" json:"takes_cuts,omitempty"`
 	// If set, read nothing, and reject new transactions for this long, at most a minute; 0 ends the
 	// pause. Requires level 7.
 	PauseTransactionsMs *uint32 `protobuf:"varint,14,opt,name=pause_transactions_ms,json=pauseTransactionsMs,proto3,oneof" json:"pause_transactions_ms,omitempty"`
@@ -3172,6 +3176,13 @@ func (x *BackupCatalogRequest) GetCutId() []byte {
 		return x.CutId
 	}
 	return nil
+}
+
+func (x *BackupCatalogRequest) GetTakesCuts() bool {
+	if x != nil {
+		return x.TakesCuts
+	}
+	return false
 }
 
 func (x *BackupCatalogRequest) GetPauseTransactionsMs() uint32 {
@@ -3322,8 +3333,11 @@ type BackupRecordsRequest struct {
 	// The client copies a topic of Redis streams again if one of its files is gone, because the live
 	// entries have then moved. Without this field, such a request fails with not_supported.
 	FollowsRewrites bool `protobuf:"varint,6,opt,name=follows_rewrites,json=followsRewrites,proto3" json:"follows_rewrites,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// As in BackupCatalogRequest. Without this flag, a request about a store of groups and queues fails
+	// with not_supported if the client's copies of these stores would not be of one moment.
+	TakesCuts     bool `protobuf:"varint,7,opt,name=takes_cuts,json=takesCuts,proto3" json:"takes_cuts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupRecordsRequest) Reset() {
@@ -3394,6 +3408,13 @@ func (x *BackupRecordsRequest) GetEnd() uint64 {
 func (x *BackupRecordsRequest) GetFollowsRewrites() bool {
 	if x != nil {
 		return x.FollowsRewrites
+	}
+	return false
+}
+
+func (x *BackupRecordsRequest) GetTakesCuts() bool {
+	if x != nil {
+		return x.TakesCuts
 	}
 	return false
 }
@@ -8613,14 +8634,16 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"created_us\x18\x02 \x01(\x03R\tcreatedUs\x12\x1d\n" +
 	"\n" +
 	"expires_us\x18\x03 \x01(\x03R\texpiresUs\x12\x17\n" +
-	"\aused_us\x18\x04 \x01(\x03R\x06usedUs\"\x86\x02\n" +
+	"\aused_us\x18\x04 \x01(\x03R\x06usedUs\"\xa5\x02\n" +
 	"\x14BackupCatalogRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x1c\n" +
 	"\tcompleted\x18\x03 \x01(\bR\tcompleted\x12(\n" +
 	"\x10all_state_stores\x18\x04 \x01(\bR\x0eallStateStores\x12\x10\n" +
 	"\x03cut\x18\x05 \x01(\bR\x03cut\x12\x15\n" +
-	"\x06cut_id\x18\x06 \x01(\fR\x05cutId\x127\n" +
+	"\x06cut_id\x18\x06 \x01(\fR\x05cutId\x12\x1d\n" +
+	"\n" +
+	"takes_cuts\x18\a \x01(\bR\ttakesCuts\x127\n" +
 	"\x15pause_transactions_ms\x18\x0e \x01(\rH\x00R\x13pauseTransactionsMs\x88\x01\x01B\x18\n" +
 	"\x16_pause_transactions_ms\"\xe5\x02\n" +
 	"\x15BackupCatalogResponse\x12\x16\n" +
@@ -8635,14 +8658,16 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\topen_ends\x18\a \x03(\x04R\bopenEnds\x12-\n" +
 	"\x12unavailable_topics\x18\b \x03(\fR\x11unavailableTopics\x127\n" +
 	"\x17unfinished_transactions\x18\x0e \x01(\x04R\x16unfinishedTransactions\x121\n" +
-	"\x14transaction_activity\x18\x0f \x01(\fR\x13transactionActivity\"\xa3\x01\n" +
+	"\x14transaction_activity\x18\x0f \x01(\fR\x13transactionActivity\"\xc2\x01\n" +
 	"\x14BackupRecordsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x10\n" +
 	"\x03log\x18\x02 \x01(\x04R\x03log\x12\x12\n" +
 	"\x04file\x18\x03 \x01(\x04R\x04file\x12\x12\n" +
 	"\x04from\x18\x04 \x01(\x04R\x04from\x12\x10\n" +
 	"\x03end\x18\x05 \x01(\x04R\x03end\x12)\n" +
-	"\x10follows_rewrites\x18\x06 \x01(\bR\x0ffollowsRewrites\"k\n" +
+	"\x10follows_rewrites\x18\x06 \x01(\bR\x0ffollowsRewrites\x12\x1d\n" +
+	"\n" +
+	"takes_cuts\x18\a \x01(\bR\ttakesCuts\"k\n" +
 	"\x15BackupRecordsResponse\x12\x12\n" +
 	"\x04gone\x18\x01 \x01(\bR\x04gone\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x18\n" +

@@ -2479,6 +2479,16 @@ func (m *BackupCatalogRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 		i--
 		dAtA[i] = 0x70
 	}
+	if m.TakesCuts {
+		i--
+		if m.TakesCuts {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x38
+	}
 	if len(m.CutId) > 0 {
 		i -= len(m.CutId)
 		copy(dAtA[i:], m.CutId)
@@ -2691,6 +2701,16 @@ func (m *BackupRecordsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.TakesCuts {
+		i--
+		if m.TakesCuts {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x38
 	}
 	if m.FollowsRewrites {
 		i--
@@ -8075,6 +8095,9 @@ func (m *BackupCatalogRequest) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.TakesCuts {
+		n += 2
+	}
 	if m.PauseTransactionsMs != nil {
 		n += 1 + protohelpers.SizeOfVarint(uint64(*m.PauseTransactionsMs))
 	}
@@ -8163,6 +8186,9 @@ func (m *BackupRecordsRequest) SizeVT() (n int) {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.End))
 	}
 	if m.FollowsRewrites {
+		n += 2
+	}
+	if m.TakesCuts {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -16301,6 +16327,26 @@ func (m *BackupCatalogRequest) UnmarshalVT(dAtA []byte) error {
 				m.CutId = []byte{}
 			}
 			iNdEx = postIndex
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field TakesCuts", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.TakesCuts = bool(v != 0)
 		case 14:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field PauseTransactionsMs", wireType)
@@ -16941,6 +16987,26 @@ func (m *BackupRecordsRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.FollowsRewrites = bool(v != 0)
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field TakesCuts", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.TakesCuts = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
