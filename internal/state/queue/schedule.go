@@ -123,6 +123,16 @@ func (w *Schedule) DropCopies(matches func(keyindex.Place) bool) {
 	}
 }
 
+// DropPage makes the open records whose payloads were in a lost page read them from the log.
+func (w *Schedule) DropPage(ref schedule.Ref) {
+	for r := w.s.first; r != nil; r = r.next {
+		if r.from != nil && r.from.ref == ref {
+			r.from.ref = schedule.Ref{}
+			w.changes++
+		}
+	}
+}
+
 // Needed returns a function that reports whether the state, as it is now, needs a page. A page that is not needed never
 // becomes needed again, unless its run is still being written.
 func (w *Schedule) Needed() func(schedule.PageID) bool {
@@ -174,7 +184,7 @@ func (w *Schedule) Recall(now time.Duration, items []schedule.Item, e schedule.E
 // EndRecall ends the work that Dispatcher.StartRecall has requested.
 func (w *Schedule) EndRecall() { w.recalling = false }
 
-// Trimmed records that a merge has dropped jobs, which may have held any key.
+// Trimmed records that a merge or a salvage has dropped jobs, which may have held any key.
 func (w *Schedule) Trimmed() { clear(w.parkedKeys) }
 
 // opened is called for each record that is added to the queue, before it is filed.

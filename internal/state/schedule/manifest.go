@@ -132,7 +132,7 @@ func (m Manifest) Unreadable() (entries uint64, err error) {
 // needs.
 func (m Manifest) Needs(id PageID) bool {
 	for i := range m.runs {
-		if r := &m.runs[i]; r.id == id.Run && (id.table != byDue || r.page <= id.number && id.number < r.pages[byDue]) {
+		if m.runs[i].needs(id) {
 			return true
 		}
 	}

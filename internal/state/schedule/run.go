@@ -113,6 +113,10 @@ func (r *Run) pageID(t table, number uint32) PageID {
 	return PageID{Run: r.id, table: t, number: number}
 }
 
+func (r *Run) needs(id PageID) bool {
+	return r.id == id.Run && (id.table != byDue || r.page <= id.number && id.number < r.pages[byDue])
+}
+
 // firstPage returns the first page of a table that can have entries of r.
 func (r *Run) firstPage(t table) uint32 {
 	if t == byDue {

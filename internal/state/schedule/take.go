@@ -77,14 +77,10 @@ func (t *taker) load(c *cursor) bool {
 	}
 	id := c.pageID(byDue, c.page)
 	p, err := t.src.Page(id)
-	if err == nil {
-		var found bool
-		if c.row, found = p.search(c.next); !found || p.countBefore(c.row) != c.from {
-			err = corruptPage(id, "does not match the cursor of its run")
-		}
+	if err == nil && !c.enter(p) {
+		err = corruptPage(id, "does not match the cursor of its run")
 	}
 	if c.err, c.retryAt = err, 0; err == nil {
-		c.loaded = p
 		return true
 	}
 	c.retryAt = t.now.Add(RetryInterval)
@@ -101,6 +97,16 @@ func (t *taker) skipUnreadable(c *cursor) {
 			return
 		}
 	}
+}
+
+// enter makes p the loaded page, and reports whether it matches the cursor.
+func (c *cursor) enter(p *Page) bool {
+	row, found := p.search(c.next)
+	if !found || p.countBefore(row) != c.from {
+		return false
+	}
+	c.loaded, c.row = p, row
+	return true
 }
 
 func (c *cursor) advance() {

@@ -71,7 +71,7 @@ func (mg *merger) mergeOnce(ctx context.Context, quick bool) (merged bool, err e
 	}
 	q.unlocked(func() {
 		err = mg.runs.write(ctx, func(sink schedule.Sink, id schedule.RunID) error {
-			return g.Write(q.svc.uncachedPages(ctx, q.key), sink, id)
+			return g.Write(mg.runs.uncachedSource(ctx), sink, id)
 		}, func() error { return mg.commit(ctx, g) })
 	})
 	if id := g.Unreadable(); id != 0 {

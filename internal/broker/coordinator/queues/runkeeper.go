@@ -13,16 +13,17 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// runKeeper does the slow work on a queue's runs in the background: merges, sweeps and the migration of older records. Each
-// has its own goroutine, so that a long merge does not keep the space of taken jobs.
+// runKeeper does the slow work on a queue's runs in the background: merges, sweeps, the migration of older records and the
+// salvage of damaged runs. Each has its own goroutine, so that a long merge does not keep the space of taken jobs.
 type runKeeper struct {
 	q        *instance
 	merger   *merger
 	sweeper  *sweeper
 	migrator *migrator
+	salvager *salvager
 
 	// The fields below are guarded by q.mu.
-	merging, sweeping, migrating chore
+	merging, sweeping, migrating, salvaging chore
 	// ctx is canceled by stop. It is nil until the first chore starts.
 	ctx  context.Context
 	stop context.CancelFunc
@@ -54,6 +55,9 @@ func (k *runKeeper) maintain() {
 	if k.migrating.canStart() && k.migrator.needed() {
 		k.start(&k.migrating, "failed to move delayed records into runs", k.migrator.migrate)
 	}
+	if k.salvaging.canStart() && k.salvager.needed() {
+		k.start(&k.salvaging, "failed to recover the jobs of a lost page", k.salvager.salvage)
+	}
 }
 
 func (k *runKeeper) merge(ctx context.Context) error {
@@ -84,7 +88,7 @@ func (k *runKeeper) start(c *chore, failure string, work func(context.Context) e
 
 // busy reports whether unloading the queue would interrupt work that is making progress. The caller must hold q.mu.
 func (k *runKeeper) busy() bool {
-	return k.merging.progresses() || k.migrating.progresses()
+	return k.merging.progresses() || k.migrating.progresses() || k.salvager.pending() && k.salvaging.pause == 0
 }
 
 // close cancels all work. The caller must hold q.mu.

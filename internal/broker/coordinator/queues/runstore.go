@@ -37,6 +37,7 @@ type runStore struct {
 	// announced is true once the stored state names the side store. It is guarded by q.mu.
 	announced bool
 	closed    atomic.Bool
+	damaged   damagedPages
 }
 
 func (rs *runStore) open(ctx context.Context, number int) (*statestore.Store, error) {
@@ -73,16 +74,26 @@ type pageSource struct {
 	// queue is the key of the queue's state. If owner is nil, the source does not use the cache.
 	queue []byte
 	owner *runStore
+	// damaged, if not nil, is notified of the pages that are missing or corrupt.
+	damaged *damagedPages
 	// failed holds the pages that could not be read, and silent the stores that did not respond. Neither is tried again.
 	failed map[schedule.PageID]error
 	silent map[int]error
 }
 
 func (rs *runStore) source(ctx context.Context) *pageSource {
-	return &pageSource{svc: rs.q.svc, ctx: ctx, queue: rs.q.key, owner: rs}
+	return &pageSource{svc: rs.q.svc, ctx: ctx, queue: rs.q.key, owner: rs, damaged: &rs.damaged}
 }
 
-// uncachedPages returns a source of a queue's pages for a caller that reads each page once, or does not coordinate the queue.
+// uncachedSource is like source, for a caller that reads each page once.
+func (rs *runStore) uncachedSource(ctx context.Context) *pageSource {
+	s := rs.source(ctx)
+	s.owner = nil
+	return s
+}
+
+// uncachedPages returns a source of a queue's pages that neither caches them nor notes their damage. The caller need not
+// coordinate the queue.
 func (svc *Service) uncachedPages(ctx context.Context, key []byte) *pageSource {
 	return &pageSource{svc: svc, ctx: ctx, queue: key}
 }
@@ -105,7 +116,9 @@ func (s *pageSource) Page(id schedule.PageID) (*schedule.Page, error) {
 		err = status.New(status.Unavailable, "%s, which holds the queue's waiting jobs, does not respond", statestore.SideStore(id.Run.Store()))
 		s.silent = with(s.silent, id.Run.Store(), err)
 	case err != nil:
-		s.failed = with(s.failed, id, err)
+		if s.failed = with(s.failed, id, err); s.damaged != nil && isLostPage(err) {
+			s.damaged.add(id)
+		}
 	}
 	return p, err
 }

@@ -17,7 +17,8 @@ import (
 //	recaller   brings them back, and checks the keys of an ordered queue
 //	sweeper    deletes pages
 //	migrator   moves delayed records from keys of their own into runs
-//	runKeeper  runs the merger, the sweeper and the migrator in the background
+//	salvager   recovers the jobs of pages that are lost
+//	runKeeper  runs the merger, the sweeper, the migrator and the salvager in the background
 //
 // The caller of its methods, except for describe, must hold q.mu.
 type waitingJobs struct {
@@ -41,6 +42,7 @@ func (w *waitingJobs) init(q *instance, pl *payloads, scheduled *scheduleStore, 
 	w.recaller = recaller{q: q, runs: &w.runs, onRecalled: changed}
 	w.keeper = runKeeper{
 		q: q, merger: mg, sweeper: &sweeper{q: q, runs: &w.runs}, migrator: &migrator{q: q, runs: &w.runs, scheduled: scheduled, merger: mg},
+		salvager: &salvager{q: q, runs: &w.runs},
 	}
 }
 
