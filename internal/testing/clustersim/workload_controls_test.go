@@ -236,7 +236,7 @@ func (tq *taskQueue) finish(c *client.Client, canceled map[int]bool) {
 			err = fmt.Errorf("job %d of %s is %+v, error %v", n, tq.name, job, runErr)
 			return false
 		})
-		if d, describeErr := q.Describe(ctx); err == nil && (describeErr != nil || d.Depth > 0) {
+		if d, describeErr := q.Describe(ctx); err == nil && (describeErr != nil || d.Depth > 0 || d.Dead > 0) {
 			return fmt.Errorf("all jobs are done, but queue %s is %+v, error %v", tq.name, d, describeErr)
 		}
 		return err

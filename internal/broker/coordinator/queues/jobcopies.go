@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"encoding/binary"
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -86,19 +87,17 @@ func (ss *scheduleStore) findCopies(ctx context.Context, p keyindex.Place, notBe
 	return records, nil
 }
 
-// findRedriven returns the due times under which the record at p is stored as a redriven one. There is no index by
-// location, so it lists the keys of all redriven records that are not finished. Usually there are none.
+// findRedriven returns the due times under which the record at p is stored as a redriven one. Only a reset can
+// lead to more than one.
 func (ss *scheduleStore) findRedriven(ctx context.Context, p keyindex.Place) (due []ident.Timestamp, err error) {
 	q := ss.q
 	for after := []byte(nil); ; {
-		page, err := q.letters.scanKeys(ctx, q.keys.redrivenPrefix(), after)
+		page, err := q.letters.scanKeys(ctx, q.keys.redrivenIndex(p), after)
 		if err != nil {
 			return nil, err
 		}
 		for _, v := range page.Items {
-			if placeOf(v.Key) == p {
-				due = append(due, dueOf(v.Key))
-			}
+			due = append(due, ident.Timestamp(binary.BigEndian.Uint64(v.Key[len(v.Key)-dueSize:])))
 		}
 		if after = page.Next; after == nil {
 			return due, nil

@@ -35,8 +35,8 @@ const (
 )
 
 // storeKeys builds the keys of one queue's entries in these caches and in side stores. All start with queuePrefix, except for
-// overflow entries and markers, and end with the record's location. In the key of a delayed or redriven record the due
-// time precedes the location, so a scan returns records in the order in which they become due.
+// overflow entries and markers, and all but index entries end with the record's location. In the key of a delayed or
+// redriven record the due time precedes the location, so a scan returns records in the order in which they become due.
 type storeKeys struct {
 	// queue is the key of the queue's state.
 	queue      []byte
@@ -70,6 +70,18 @@ func (k storeKeys) schedulePrefix() []byte {
 // redrivenPrefix returns the key prefix of the queue's redriven records. Like schedulePrefix, it changes with each reset.
 func (k storeKeys) redrivenPrefix() []byte {
 	return binary.BigEndian.AppendUint64(append(queuePrefix(k.queue), redrivenKind), k.generation)
+}
+
+// redrivenIndex returns the key prefix of the index entries of the redriven records at p. The entries take the due time 0, so
+// they are moved and purged together with the records, and precede them.
+func (k storeKeys) redrivenIndex(p keyindex.Place) []byte {
+	return appendPlace(binary.BigEndian.AppendUint64(k.redrivenPrefix(), 0), p)
+}
+
+// indexEntryOf returns the key of the index entry of a redriven record, given the record's key. It ends with the due time.
+func indexEntryOf(key []byte) []byte {
+	at := len(key) - placeSize - dueSize
+	return slices.Concat(key[:at], make([]byte, dueSize), key[at+dueSize:], key[at:at+dueSize])
 }
 
 // due returns the key of a delayed or redriven record.

@@ -19,7 +19,8 @@ import (
 //
 // One atomic write replaces the dead letter with a redriven record, which the queue loads, delivers and deletes like a
 // delayed record that is due; see rq.RedrivenDue. It stays in the store of dead letters instead of moving to the
-// schedule, so that neither a crash nor a backup can find it in both places or in none.
+// schedule, so that neither a crash nor a backup can find it in both places or in none. The same write adds an index entry,
+// by which a request about one job finds the record.
 
 // requeue replaces dead letters with redriven records.
 func (rd *redriver) requeue(ctx context.Context, letters []*storedLetter) error {
@@ -44,6 +45,7 @@ func (rd *redriver) requeue(ctx context.Context, letters []*storedLetter) error 
 		}
 		firstOp[i] = len(ops)
 		ops = append(ops, leader.KeyWrite{Key: entry[0].Key, Value: entry[0].Value, WithNext: true})
+		ops = append(ops, leader.KeyWrite{Key: indexEntryOf(entry[0].Key), Value: []byte{1}, WithNext: true})
 		if l.overflowed {
 			ops = append(ops, leader.KeyWrite{Key: overflowKey(l.key), Change: leader.KeyDelete, WithNext: true})
 		}

@@ -76,6 +76,7 @@ func (sc *scheduler) scanDue(redriven bool, prefix []byte, from ident.Timestamp,
 	if err != nil {
 		return false, err
 	}
+	from = max(from, 1) // skips the index of the redriven records
 	list := statestore.Pages{Store: store, Prefix: prefix, After: binary.BigEndian.AppendUint64(slices.Clip(prefix), uint64(from))}
 	more := true
 	for more && !seen.over {

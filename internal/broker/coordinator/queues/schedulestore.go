@@ -137,7 +137,11 @@ func (ss *scheduleStore) deleteFrom(ctx context.Context, redriven bool, keys [][
 			return err
 		}
 	}
-	if err := schedule.Delete(ctx, keys...); err != nil {
+	all := slices.Clip(keys)
+	for i := 0; i < len(keys) && redriven; i++ {
+		all = append(all, indexEntryOf(keys[i])) // last, so that no record is ever without its entry
+	}
+	if err := schedule.Delete(ctx, all...); err != nil {
 		return err
 	}
 	q.mu.Lock()
