@@ -33,6 +33,8 @@ type backupClient struct {
 	// afterRequest is called after each request of the second pass, apart from those for data.
 	afterRequest func()
 	secondPass   bool
+	// loseSegment makes the next request for data name a segment that the catalog lacks, as it would after a compaction.
+	loseSegment bool
 }
 
 func (b *backupClient) requested() {
@@ -61,6 +63,9 @@ func (b *backupClient) Catalog(ctx context.Context, topic string) (*catalog.Stat
 }
 
 func (b *backupClient) Records(ctx context.Context, q archive.Span) (logreader.RawChunk, error) {
+	if b.loseSegment && q.End > 0 {
+		b.loseSegment, q.Segment = false, math.MaxUint32
+	}
 	res, err := b.session.BackupRecords(ctx, &quirev1.BackupRecordsRequest{
 		Topic: q.Topic[:], Log: uint64(q.Range), File: uint64(q.Segment), From: uint64(q.From), End: uint64(q.End),
 		FollowsRewrites: true, TakesCuts: b.current,
@@ -155,14 +160,8 @@ func TestBackupWithoutCutLosesNoJob(t *testing.T) {
 
 func TestReleasedBackupFailsUnlessStoresAreOfOneMoment(t *testing.T) {
 	for name, disturb := range map[string]func(*backupClient){
-		"new connection": func(b *backupClient) { b.session = b.c.node.Backups.NewSession() },
-		"compaction": func(b *backupClient) {
-			b.c.produceJobs(0, 1, 1, time.Hour)
-			b.c.readAll()
-			if err := b.c.Topics.Admin().CompactTopic(b.c.t.Context(), statestore.Readers); err != nil {
-				b.c.t.Fatal(err)
-			}
-		},
+		"new connection":  func(b *backupClient) { b.session = b.c.node.Backups.NewSession() },
+		"segment is gone": func(b *backupClient) { b.loseSegment = true },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *cluster) {
