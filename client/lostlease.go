@@ -21,7 +21,7 @@ type lostLeaseLog struct {
 
 func (l *lostLeaseLog) warn(job Job) {
 	if l.allow() {
-		slog.Warn("quire: a job lost its lease, so another worker may get it", "job", job.ID, "attempt", job.Attempt)
+		slog.Warn("quire: a job lost its lease: it was canceled, or another worker may get it", "job", job.ID, "attempt", job.Attempt)
 	}
 }
 

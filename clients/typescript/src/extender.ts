@@ -60,7 +60,7 @@ export class Extender {
 			this.#warningsSince = performance.now();
 		}
 		if (++this.#warnings <= maxWarnings) {
-			console.warn(`quire: attempt ${attempt} of job ${id} lost its lease, so another worker may get the job`);
+			console.warn(`quire: attempt ${attempt} of job ${id} lost its lease: it was canceled, or another worker may get it`);
 		}
 	}
 

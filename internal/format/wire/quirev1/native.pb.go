@@ -6805,7 +6805,7 @@ type QueueCounts struct {
 	Leased uint64 `protobuf:"varint,2,opt,name=leased,proto3" json:"leased,omitempty"`
 	// Waiting for the time that the producer has set.
 	Delayed uint64 `protobuf:"varint,3,opt,name=delayed,proto3" json:"delayed,omitempty"`
-	// Waiting for a backoff, the delay of a nack, or a snooze.
+	// Failed before, and waiting for a backoff, the delay of a nack, or a snooze.
 	Retrying uint64 `protobuf:"varint,4,opt,name=retrying,proto3" json:"retrying,omitempty"`
 	// Waiting for an earlier record of their key.
 	Blocked uint64 `protobuf:"varint,5,opt,name=blocked,proto3" json:"blocked,omitempty"`
