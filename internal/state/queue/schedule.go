@@ -104,14 +104,6 @@ func (w *Schedule) Copy(p keyindex.Place) (_ schedule.Ref, redriven bool) {
 	return schedule.Ref{}, false
 }
 
-// DueSince returns when the open record at p was due, if it came from a run, and otherwise 0.
-func (w *Schedule) DueSince(p keyindex.Place) ident.Timestamp {
-	if r := w.s.records[p]; r != nil && r.from != nil {
-		return r.from.due
-	}
-	return 0
-}
-
 // DropCopies makes the matching open records read their payloads from the log, so that their pages can be deleted. A
 // former dead letter keeps its copy.
 func (w *Schedule) DropCopies(matches func(keyindex.Place) bool) {
