@@ -51,6 +51,8 @@ type Owner[W any] struct {
 	version string
 	// header holds the fields of the next value, except for the state.
 	header Value
+	// firstSerial is the serial number from which the writes of this owner count upwards.
+	firstSerial uint64
 	// inherited, if not nil, is what writes store in place of the state in memory; see TakeOver.
 	inherited []byte
 	// leaseEpoch is this broker's leader epoch at the last successful write.
@@ -95,7 +97,12 @@ func (o *Owner[W]) Load(l *Location, store int, epoch ident.Epoch) error {
 func (o *Owner[W]) TakeOver(serial uint64, inherited []byte) {
 	o.advance(Loading, TakingOver)
 	o.header.Term++
-	o.header.Serial, o.inherited = serial, inherited
+	o.header.Serial, o.firstSerial, o.inherited = serial, serial, inherited
+}
+
+// Wrote reports whether this owner has written v. It also works once the owner is closed.
+func (o *Owner[W]) Wrote(v *Value) bool {
+	return o.firstSerial < v.Serial && v.Serial <= o.header.Serial
 }
 
 // Inherit makes later writes store the state in memory, and reports whether that changes anything. If so, the driver

@@ -101,15 +101,18 @@ func (d *Directory) Settle(ctx context.Context, key []byte) (ownership.Location,
 	}
 }
 
-// Delete deletes the state of a group or queue, wherever it is stored. It calls onConflict before it retries a
-// deletion that a concurrent write has prevented.
+// Delete deletes the state of a group or queue, wherever it is stored. Before each attempt it calls prepare with the
+// state that the attempt would delete, and gives up if that fails.
 //
 // The deletion is conditional on the version. Otherwise a delayed deletion could remove a newer directory pointer while
 // a coordinator keeps serving the hosted state.
-func (d *Directory) Delete(ctx context.Context, key []byte, onConflict func()) error {
+func (d *Directory) Delete(ctx context.Context, key []byte, prepare func(*ownership.Location) error) error {
 	for {
 		l, err := d.Settle(ctx, key)
 		if err == nil && l.Entry.Found() {
+			if err := prepare(&l); err != nil {
+				return err
+			}
 			err = d.deleteAt(ctx, key, &l)
 		}
 		if err == nil && l.Entry.Base|l.Hosted.Base != 0 {
@@ -120,8 +123,7 @@ func (d *Directory) Delete(ctx context.Context, key []byte, onConflict func()) e
 			return nil
 		case ctx.Err() != nil:
 			return status.New(status.Unknown, "outcome of the deletion is unknown: %w", err)
-		case errors.Is(err, statestore.ErrDeposed):
-			onConflict()
+		case errors.Is(err, statestore.ErrDeposed): // a concurrent write has prevented the deletion
 		case !status.Lookup(code).Retryable || code == status.DiskFull:
 			return err
 		case d.env.Await(ctx, nil, coord.PollInterval) != nil:

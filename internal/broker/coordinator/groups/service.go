@@ -18,6 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	rg "github.com/quirelog/quire/internal/state/group"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/ownership"
 )
 
 // Broker is the part of a broker that groups need.
@@ -89,7 +90,10 @@ func (svc *Service) Remove(ctx context.Context, key, _ []byte) error {
 	svc.sessions.CloseDeleted(key)
 	// A member's heartbeat may load the group again before its state is deleted. That session would keep serving the
 	// deleted group until its next write.
-	err := svc.dir.Delete(ctx, key, func() { svc.sessions.CloseDeleted(key) })
+	err := svc.dir.Delete(ctx, key, func(*ownership.Location) error {
+		svc.sessions.CloseDeleted(key)
+		return nil
+	})
 	if err == nil {
 		svc.sessions.CloseDeleted(key)
 	}

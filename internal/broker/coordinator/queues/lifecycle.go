@@ -15,6 +15,9 @@ import (
 // Restore loads the stored state, or creates the state of a new queue.
 func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Restored, err error) {
 	q := h.q
+	if q.svc.isRemoving(q.key) {
+		return found, coord.ErrDeleted
+	}
 	_, _, found.HandedOver = rq.HandoverInfo(stored, 0)
 	if q.keyed, q.compacted, err = q.b.KeyedTopic(q.topic); err != nil {
 		return found, err

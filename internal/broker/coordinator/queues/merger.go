@@ -84,7 +84,7 @@ func (mg *merger) mergeOnce(ctx context.Context, quick bool) (merged bool, err e
 func (mg *merger) commit(ctx context.Context, g *schedule.Merge) error {
 	q := mg.q
 	return mg.runs.withManifest(ctx, func(m schedule.Manifest, _ schedule.Source) error {
-		edit, trimmed, err := g.Finish(q.svc.uncachedPages(ctx, q.key), m)
+		edit, trimmed, err := g.Finish(mg.runs.plainSource(ctx), m)
 		if err != nil {
 			return err
 		}

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/broker/coordinator/session"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -74,6 +76,8 @@ type pageSource struct {
 	// queue is the key of the queue's state. If owner is nil, the source does not use the cache.
 	queue []byte
 	owner *runStore
+	// session is that of the coordinator whose state names the pages. It is nil if the caller has read a stored state.
+	session *session.Session
 	// damaged, if not nil, is notified of the pages that are missing or corrupt.
 	damaged *damagedPages
 	// failed holds the pages that could not be read, and silent the stores that did not respond. Neither is tried again.
@@ -82,18 +86,24 @@ type pageSource struct {
 }
 
 func (rs *runStore) source(ctx context.Context) *pageSource {
-	return &pageSource{svc: rs.q.svc, ctx: ctx, queue: rs.q.key, owner: rs, damaged: &rs.damaged}
+	s := rs.uncachedSource(ctx)
+	s.owner = rs
+	return s
 }
 
 // uncachedSource is like source, for a caller that reads each page once.
 func (rs *runStore) uncachedSource(ctx context.Context) *pageSource {
-	s := rs.source(ctx)
-	s.owner = nil
+	s := rs.plainSource(ctx)
+	s.damaged = &rs.damaged
 	return s
 }
 
-// uncachedPages returns a source of a queue's pages that neither caches them nor notes their damage. The caller need not
-// coordinate the queue.
+// plainSource is like uncachedSource, but does not note damage.
+func (rs *runStore) plainSource(ctx context.Context) *pageSource {
+	return &pageSource{svc: rs.q.svc, ctx: ctx, queue: rs.q.key, session: rs.q.own}
+}
+
+// uncachedPages is like plainSource, for a caller that does not coordinate the queue. A missing page then proves no damage.
 func (svc *Service) uncachedPages(ctx context.Context, key []byte) *pageSource {
 	return &pageSource{svc: svc, ctx: ctx, queue: key}
 }
@@ -144,10 +154,21 @@ func (s *pageSource) read(ctx context.Context, id schedule.PageID) (*schedule.Pa
 		return nil, err
 	}
 	if !v.Found {
-		return nil, status.New(status.DataCorrupt, "page %v of the queue's waiting jobs is missing", id)
+		return nil, s.explainMissing(ctx, id)
 	}
 	p, err := schedule.DecodePage(id, v.Value)
 	return p, pageFailure(err)
+}
+
+// explainMissing returns the error for a page that was not found. A later coordinator deletes the pages that its own state does
+// not need, so the page is lost only if there was none at the time of the read.
+func (s *pageSource) explainMissing(ctx context.Context, id schedule.PageID) error {
+	if s.session != nil {
+		if err := s.session.ConfirmOwnership(ctx); err != nil {
+			return coord.Unavailable(err)
+		}
+	}
+	return status.New(status.DataCorrupt, "page %v of the queue's waiting jobs is missing", id)
 }
 
 // readTaken reads the payload of the open record at p from the page that it was recalled from.

@@ -76,7 +76,7 @@ func (sv *salvager) needed() bool {
 func (sv *salvager) salvage(ctx context.Context) error {
 	for sv.needed() {
 		p, _ := sv.runs.damaged.oldest()
-		_, err := sv.q.svc.uncachedPages(ctx, sv.q.key).Page(p.id)
+		_, err := sv.runs.plainSource(ctx).Page(p.id)
 		if isLostPage(err) {
 			err = sv.giveUp(ctx, p.id, err)
 		}
@@ -96,13 +96,9 @@ func (sv *salvager) giveUp(ctx context.Context, id schedule.PageID, cause error)
 	if !q.state.Schedule.Needed()(id) {
 		return nil
 	}
-	// A coordinator that has been replaced also finds pages missing, because its successor has deleted them.
-	var err error
-	if q.unlocked(func() { err = q.own.ConfirmOwnership(ctx) }); err != nil {
-		return err
-	}
 	q.env.Log.Error("giving up a page of waiting jobs, and recovering them from the topic", "topic", q.topic, "queue", q.name, "err", cause)
 	for q.state.Schedule.Manifest().Needs(id) {
+		var err error
 		if q.unlocked(func() { err = sv.step(ctx, id) }); err != nil {
 			return err
 		}
@@ -114,9 +110,8 @@ func (sv *salvager) giveUp(ctx context.Context, id schedule.PageID, cause error)
 
 // step moves some jobs of the damaged run to a new one. No job is recalled meanwhile.
 func (sv *salvager) step(ctx context.Context, id schedule.PageID) error {
-	q := sv.q
 	return sv.runs.withManifest(ctx, func(m schedule.Manifest, _ schedule.Source) error {
-		s, err := m.Salvage(q.svc.uncachedPages(ctx, q.key), id, isLostPage)
+		s, err := m.Salvage(sv.runs.plainSource(ctx), id, isLostPage)
 		if err != nil {
 			return err
 		}

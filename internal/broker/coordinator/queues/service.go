@@ -99,6 +99,8 @@ type Service struct {
 
 	mu     sync.Mutex
 	routes map[string]*Route
+	// removing counts the deletions in progress, by the key of the queue.
+	removing map[string]int
 }
 
 // NewService returns a Service, which the caller must register with sessions.
@@ -106,6 +108,7 @@ func NewService(
 	env *coord.Env, b Broker, dir *directory.Directory, sessions *session.Table, relays *txn.Relays, meter *backlog.Meter, cfg Config,
 ) *Service {
 	svc := &Service{env: env, b: b, dir: dir, sessions: sessions, relays: relays, backlog: meter, cfg: cfg, routes: map[string]*Route{}}
+	svc.removing = map[string]int{}
 	svc.ahead.limit, svc.ahead.perQueue = cfg.ReadAheadBytes, cfg.ReadAheadBytes/8
 	svc.pages.memory, svc.largeMerges = &svc.ahead, make(requestLock, maxLargeMerges)
 	svc.metrics = newMetrics(svc)

@@ -84,7 +84,7 @@ func (sh *shardSet) resume() {
 		err := sh.publish(q.env.Ctx)
 		if err == nil && deleting {
 			if err = q.own.ConfirmOwnership(q.env.Ctx); err == nil {
-				err = q.svc.erase(q.env.Ctx, q.key, q.state.Of)
+				err = q.eraser().erase(q.env.Ctx)
 			}
 		}
 		if coord.IsPermanent(err) && q.env.Ctx.Err() == nil {

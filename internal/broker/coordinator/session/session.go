@@ -118,6 +118,17 @@ func (s *Session) ConfirmOwnership(ctx context.Context) error {
 	return err
 }
 
+// CheckNoSuccessor returns an error if another session has written the state at l. Unlike ConfirmOwnership it needs no
+// write, so it also works on a full disk, and once the session is closed.
+func (s *Session) CheckNoSuccessor(l *ownership.Location) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l.State() != nil && !s.owner.Wrote(&l.Current().Value) {
+		return coord.ErrNotCoordinator
+	}
+	return nil
+}
+
 // Close gives up ownership. Pending and later requests fail with err. The caller must hold s.mu.
 func (s *Session) Close(err error) {
 	if closed, abandoned := s.owner.Close(err); closed {
