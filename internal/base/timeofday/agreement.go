@@ -15,6 +15,9 @@ const (
 	// like clocks that are behind, and a sample may come from a clock that has been corrected since. Both have expired
 	// by then.
 	confirmTime = 2 * time.Second
+	// maxOutage is how far past the last append a clock may be for that append to speak for it. This limits the harm if
+	// the log was ahead, and the clock is the wrong one after all.
+	maxOutage = time.Hour
 )
 
 // Agreement is one node's estimate of the cluster time. The zero value does not know the time yet.
@@ -29,6 +32,8 @@ type Agreement struct {
 	support int
 	// updated is the time of the last update, and undisputed the last time at which no majority showed a step.
 	updated, undisputed time.Duration
+	// lastAppend is the latest append time from before this node started, or 0.
+	lastAppend ident.Timestamp
 }
 
 // sample holds the origins of another node's clock and of its cluster time, which is 0 if it reported none.
@@ -76,7 +81,7 @@ func (a *Agreement) Update(elapsed time.Duration, own ident.Timestamp, nodes int
 	clocks := a.clocks(own)
 	nodes = max(nodes, len(clocks))
 	if !a.known {
-		if a.origin, a.known = a.initial(clocks, nodes); !a.known {
+		if a.origin, a.known = a.initial(elapsed, clocks, nodes); !a.known {
 			a.origin = own
 			return
 		}
@@ -88,6 +93,10 @@ func (a *Agreement) Update(elapsed time.Duration, own ident.Timestamp, nodes int
 	}
 	a.support = max(a.support, countAgreeing(clocks, a.origin))
 }
+
+// Recall records the latest append time from before this node started, which can settle a dispute between clocks. It must
+// not be called before the size of the cluster is known.
+func (a *Agreement) Recall(lastAppend ident.Timestamp) { a.lastAppend = lastAppend }
 
 // Assume stops waiting for more clocks, and takes the median of those at hand if the time is not known yet. Of two
 // middle clocks it takes the earlier one, because expiring late does less harm than expiring early.
@@ -109,7 +118,7 @@ func (a *Agreement) clocks(own ident.Timestamp) []ident.Timestamp {
 
 // initial returns the origin for a node that has just started. The local clock alone never suffices, because a starting
 // node may not know all members yet.
-func (a *Agreement) initial(clocks []ident.Timestamp, nodes int) (origin ident.Timestamp, ok bool) {
+func (a *Agreement) initial(elapsed time.Duration, clocks []ident.Timestamp, nodes int) (origin ident.Timestamp, ok bool) {
 	if len(clocks) > 1 && countAgreeing(clocks, median(clocks)) > nodes/2 {
 		return median(clocks), true
 	}
@@ -120,10 +129,24 @@ func (a *Agreement) initial(clocks []ident.Timestamp, nodes int) (origin ident.T
 		}
 	}
 	if len(reported) == 0 {
-		return 0, false
+		return a.afterLastAppend(elapsed, clocks, nodes)
 	}
 	slices.Sort(reported)
 	return median(reported), true
+}
+
+// afterLastAppend returns the earliest clock that has reached the last append, if the median has not. Under the median, logs
+// would continue from their last appends. They would skip the outage when the clock is corrected, and the TTLs set until then
+// would end early by as much.
+//
+// It does not wait like Assume, so that nodes with older logs learn the result before they assume another time.
+func (a *Agreement) afterLastAppend(elapsed time.Duration, clocks []ident.Timestamp, nodes int) (origin ident.Timestamp, ok bool) {
+	reached := func(clock ident.Timestamp) bool { return clock.Add(elapsed+Tolerance) >= a.lastAppend }
+	first := slices.IndexFunc(clocks, reached)
+	if len(clocks) <= nodes/2 || first < 0 || reached(median(clocks)) {
+		return 0, false
+	}
+	return clocks[first], clocks[first].Add(elapsed) <= a.lastAppend.Add(maxOutage)
 }
 
 // followMajority moves the cluster time if a majority of the clocks is on the same side of it.

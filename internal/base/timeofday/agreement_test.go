@@ -87,3 +87,25 @@ func TestJoiningNodesOutvoteFounderAtOnce(t *testing.T) {
 		t.Errorf("cluster time is off by %v", got)
 	}
 }
+
+func TestLastAppendSettlesDisputeAtStart(t *testing.T) {
+	for name, c := range map[string]struct {
+		lastAppend, own time.Duration
+		others          []time.Duration
+		known           bool
+	}{
+		"own clock is behind the log":      {-time.Minute, -year, []time.Duration{0}, true},
+		"peer is behind the log":           {-time.Minute, 0, []time.Duration{-2 * time.Minute}, true},
+		"both are past the log":            {-time.Minute, time.Minute, []time.Duration{0}, false},
+		"both are behind the log":          {year, time.Minute, []time.Duration{0}, false},
+		"one is far past a log that leads": {time.Minute, year, []time.Duration{0}, false},
+		"a majority is behind the log":     {time.Minute, 2 * time.Minute, []time.Duration{0, 0}, true},
+		"alone":                            {-time.Minute, 0, nil, false},
+	} {
+		var m member
+		m.Recall(epoch.Add(c.lastAppend))
+		if off := m.run(time.Second, c.own, c.others...); m.known != c.known || m.known && off != 0 {
+			t.Errorf("%s: known is %t, want %t; the time is off by %v", name, m.known, c.known, off)
+		}
+	}
+}

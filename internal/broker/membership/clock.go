@@ -135,6 +135,14 @@ func (c *Clock) tick(nodes int) {
 	c.update()
 }
 
+// recall passes on the latest append time from before this process started.
+func (c *Clock) recall(lastAppend ident.Timestamp) {
+	c.mu.Lock()
+	c.agreement.Recall(lastAppend)
+	c.mu.Unlock()
+	c.update()
+}
+
 // assume makes the cluster time known without waiting for more clocks.
 func (c *Clock) assume() {
 	c.mu.Lock()
@@ -194,8 +202,9 @@ func (c *Clock) logChanges(old, s *clockState) {
 const clockTimeout = 3 * time.Second
 
 // awaitClusterTime blocks until the cluster time is known. The node must have joined, so that it knows all members.
-func (c *Cluster) awaitClusterTime() {
+func (c *Cluster) awaitClusterTime(lastAppend ident.Timestamp) {
 	if c.tickClock() > 1 {
+		c.Clock.recall(lastAppend)
 		ctx, cancel := context.WithTimeout(c.Context, clockTimeout)
 		defer cancel()
 		c.Clock.Wait(ctx)
@@ -203,6 +212,16 @@ func (c *Cluster) awaitClusterTime() {
 	if c.Context.Err() == nil {
 		c.Clock.assume()
 	}
+}
+
+// lastAppendTime returns the latest append time of the local replicas, or 0.
+func (c *Cluster) lastAppendTime() (last ident.Timestamp) {
+	for _, s := range c.Store.Segments() {
+		if s.Range != 0 { // the logs of the node itself are stamped with its own clock, which may be the wrong one
+			last = max(last, s.Tail.LastTime)
+		}
+	}
+	return last
 }
 
 // tickClock updates the cluster time, and returns the number of nodes whose clocks count.

@@ -262,13 +262,13 @@ const notJoinedLogInterval = 5 * time.Second
 // joinLoop joins or bootstraps the cluster and registers this process in the catalog. It retries until it
 // succeeds or is permanently rejected.
 func (c *Cluster) joinLoop() {
-	ctx := c.Context
+	ctx, lastAppend := c.Context, c.lastAppendTime()
 	var since time.Time // time of the first of the consecutive rejections
 	var warned time.Time
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		err := c.tryJoin(ctx)
 		if err == nil {
-			c.awaitClusterTime()
+			c.awaitClusterTime(lastAppend)
 			close(c.joined)
 			return
 		}

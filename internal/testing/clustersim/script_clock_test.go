@@ -158,6 +158,28 @@ func TestLeaderWaitsForClusterTime(t *testing.T) {
 	})
 }
 
+// After a blackout, one of two clocks is behind the last append. Its correction must not shorten the timers started until then.
+func TestClockBehindAfterBlackoutEndsNothingEarly(t *testing.T) {
+	scenario(t, func(w *world, n1, n2, n3 *machine) {
+		s := w.newTimers(n1, "a")
+		write := func(ctx context.Context) error {
+			_, err := w.via(n1).Cache(s.cache).Put(ctx, []byte("other"), []byte("v"))
+			return err
+		}
+		w.must(write(w.ctx))
+		start1, start2 := faults["kill"](w, n1), faults["kill"](w, n2)
+		defer faults["kill"](w, n3)()
+		time.Sleep(20 * time.Second)
+		n2.skew = -5 * time.Minute
+		start1()
+		start2()
+		w.eventually("write", write)
+		s.start(n1)
+		n2.skew = 0
+		s.expectPunctual(n2, 5*time.Second)
+	})
+}
+
 func TestTimersWorkAfterAllClocksAreCorrected(t *testing.T) {
 	scenario(t, func(w *world, n1, n2, _ *machine) {
 		setAll := func(skew time.Duration) {
