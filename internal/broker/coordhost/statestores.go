@@ -42,22 +42,7 @@ func (h *Host) PlanMove(stores []string, which int) func(context.Context) {
 	if r == nil || !r.RemoteLeader().IsZero() {
 		return nil
 	}
-	led := map[ident.StoreID]int{}
-	for _, name := range stores {
-		if other := h.stateStoreRange(name); other != nil {
-			led[h.cfg.Members.LeaderOf(other.Catalog())]++
-		}
-	}
-	nodes, fewest := h.cfg.Control.Nodes(), led[h.cfg.Self]-2
-	usable := func(s ident.StoreID) bool {
-		return led[s] <= fewest && h.cfg.Members.Alive(s) && !h.cfg.Members.Full(s)
-	}
-	for _, n := range nodes {
-		if !n.Lost && !n.Draining && usable(n.Store) {
-			fewest = led[n.Store]
-		}
-	}
-	to, ok := planner.TransferTarget(nodes, usable, r.Catalog())
+	to, ok := h.balanceTarget(stores, r.Catalog())
 	if !ok {
 		return nil
 	}
@@ -72,6 +57,36 @@ func (h *Host) PlanMove(stores []string, which int) func(context.Context) {
 		h.transferStore(ctx, r, to)
 		moving.Wait()
 	}
+}
+
+// IsMisplaced reports whether PlanMove would move the state store with the given index, if it were called at that store's leader.
+func (h *Host) IsMisplaced(stores []string, which int) bool {
+	r := h.stateStoreRange(stores[which])
+	if r == nil {
+		return false
+	}
+	_, ok := h.balanceTarget(stores, r.Catalog())
+	return ok
+}
+
+// balanceTarget returns a node that leads the fewest of stores, if that is at least two fewer than the leader of cr does.
+func (h *Host) balanceTarget(stores []string, cr *catalog.Range) (to catalog.Owner, ok bool) {
+	led := map[ident.StoreID]int{}
+	for _, name := range stores {
+		if other := h.stateStoreRange(name); other != nil {
+			led[h.cfg.Members.LeaderOf(other.Catalog())]++
+		}
+	}
+	nodes, fewest := h.cfg.Control.Nodes(), led[h.cfg.Members.LeaderOf(cr)]-2
+	usable := func(s ident.StoreID) bool {
+		return led[s] <= fewest && h.cfg.Members.Alive(s) && !h.cfg.Members.Full(s)
+	}
+	for _, n := range nodes {
+		if !n.Lost && !n.Draining && usable(n.Store) {
+			fewest = led[n.Store]
+		}
+	}
+	return planner.TransferTarget(nodes, usable, cr)
 }
 
 // PlanSideMove returns a function that transfers the side store with the given number to the leader of its state store. It

@@ -44,6 +44,8 @@ type health interface {
 // placer moves the state stores between brokers, and sets their replication.
 type placer interface {
 	PlanMove(stores []string, which int) func(context.Context)
+	// IsMisplaced reports whether PlanMove would move a state store, if it were called at that store's leader.
+	IsMisplaced(stores []string, which int) bool
 	PlanSideMove(number int) func(context.Context)
 	ProtectStateStores(ctx context.Context, topics []ident.TopicID)
 }

@@ -46,14 +46,29 @@ func (c *Coordinator) planStoreMove() (number int, move func(context.Context)) {
 }
 
 // planMoveOf returns a function that transfers a state store to a broker that leads fewer stores, or nil if there is
-// none. It counts only one store per node, because the surplus stores of a cluster that has shrunk are mostly empty.
+// none.
 func (c *Coordinator) planMoveOf(number int) func(context.Context) {
-	inUse := min(max(c.b.NodeCount(), number+1), statestore.MaxStores)
-	return c.b.PlanMove(statestore.StateTopics()[:inUse], number)
+	return c.b.PlanMove(c.balancedWith(number), number)
+}
+
+// balancedWith returns the state stores that count for the placement of the given one. That is only one store per node,
+// because the surplus stores of a cluster that has shrunk are mostly empty.
+func (c *Coordinator) balancedWith(number int) []string {
+	return statestore.StateTopics()[:min(max(c.b.NodeCount(), number+1), statestore.MaxStores)]
+}
+
+// planSideMove returns a function that transfers a side store to the leader of its state store, or nil if it should stay.
+// It does not follow a state store that placementLoop will move as soon as it is in use, because each move stops its writes.
+func (c *Coordinator) planSideMove(number int) func(context.Context) {
+	move := c.b.PlanSideMove(number)
+	if move == nil || number != 0 && c.b.IsMisplaced(c.balancedWith(number), number) {
+		return nil
+	}
+	return move
 }
 
 // sideStoreLoop hands each side store that this broker leads to the leader of its state store. Failovers and handovers
-// normally keep the two together, but can separate them if their replicas differ.
+// normally keep the two together, but can separate them if their replicas differ, even just in order.
 //
 // A store moves at the second check in a row, because the two halves of a handover do not finish at the same moment.
 func (c *Coordinator) sideStoreLoop() {
@@ -61,7 +76,7 @@ func (c *Coordinator) sideStoreLoop() {
 	for c.env.Await(c.env.Ctx, nil, c.cfg.MaintenanceEvery) == nil {
 		var moving sync.WaitGroup
 		for number, before := range separated {
-			move := c.b.PlanSideMove(number)
+			move := c.planSideMove(number)
 			if separated[number] = move != nil && !before; move != nil && before {
 				moving.Go(func() {
 					ctx, cancel := context.WithTimeout(c.env.Ctx, coord.Timeout)

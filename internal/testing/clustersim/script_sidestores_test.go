@@ -168,3 +168,32 @@ func TestSideStoresFollowTheirStateStores(t *testing.T) {
 		check("drain", 0)
 	})
 }
+
+// A failover can leave a state store on a node that leads too many, and its side store on another.
+func TestSideStoreWaitsUntilStateStoreIsBalanced(t *testing.T) {
+	scenario(t, func(w *world, n1, _, _ *machine) {
+		w.createAt(n1, "t", client.TopicLog)
+		queues := w.spreadQueues(w.via(n1), 9)
+		sideEpoch := func() uint64 {
+			side, err := n1.proc.broker.Topics.LookupName(statestore.CatalogName(statestore.SideStore(1)))
+			w.must(err)
+			side.Refresh()
+			return uint64(side.ActiveRange(0).Catalog().Epoch)
+		}
+		before := sideEpoch()
+		state, err := n1.proc.broker.Topics.LookupName(statestore.CatalogName(statestore.StateTopics()[1]))
+		w.must(err)
+		w.must(state.ActiveRange(0).EnsureLeader(w.ctx)) // n1 leads the directory too
+		for range 20 {
+			time.Sleep(500 * time.Millisecond)
+			for _, q := range queues {
+				_, err := q.Describe(w.ctx)
+				w.must(err)
+			}
+		}
+		w.within(0, "balance", w.sideStoresAreWithStateStores)
+		if now := sideEpoch(); now != before {
+			w.failf("flapping", "the epoch of the side store went from %d to %d", before, now)
+		}
+	})
+}
