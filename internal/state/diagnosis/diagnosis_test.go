@@ -178,3 +178,23 @@ func TestRemediesForFaultsAnnounceLosses(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyOrderIsBlamedOnlyIfNothingIsReady(t *testing.T) {
+	for _, c := range []struct {
+		counts      *quirev1.QueueCounts
+		delayed     uint64
+		cause, what string
+	}{
+		{&quirev1.QueueCounts{Ready: 2}, 0, NothingWrong, "2 records are ready"},
+		{&quirev1.QueueCounts{Ready: 1, Blocked: 1}, 0, NothingWrong, "1 record is ready"},
+		{&quirev1.QueueCounts{Blocked: 2}, 0, Held, "order=key"},
+		{nil, 0, Held, "order=key"},
+		{&quirev1.QueueCounts{Delayed: 2}, 2, Delayed, "2 records are delayed and 1 record is claimed"},
+	} {
+		d := &quirev1.DescribeQueueResponse{Depth: 3, InFlight: 1, Delayed: c.delayed, Counts: c.counts}
+		d.Settings = &quirev1.QueueSettings{Values: map[string]string{"order": "key"}}
+		if r := queueResult(readerName{"queue", "t", "q"}, QueueState{d, true}); r.Cause != c.cause || !strings.Contains(r.What, c.what) {
+			t.Errorf("with %v: got %+v, want %s", c.counts, r, c.cause)
+		}
+	}
+}

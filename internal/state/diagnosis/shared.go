@@ -158,9 +158,9 @@ func queueResult(reader readerName, q QueueState) (r Result) {
 			"its handlers hang: restart it, and " + setJobTimeout + "; " + reader.command("describe") + " shows the backlog"
 	case q.Full:
 		r.Cause = TooManyOpen
-		r.What = fmt.Sprintf("the queue has reached its limit of outstanding records: %d are claimed by consumers", q.InFlight)
+		r.What = fmt.Sprintf("the queue has reached its limit of outstanding records: %s claimed by consumers", recordsAre(q.InFlight))
 		r.Do = checkWorkers(reader) + "; with order=key, records waiting for an earlier record of their key also count"
-	case q.GetSettings().GetValues()["order"] == "key" && q.InFlight > 0:
+	case q.GetSettings().GetValues()["order"] == "key" && q.InFlight > 0 && mayAllBeBlocked(q.Counts):
 		r.Cause = Held
 		r.What = recordsAre(q.InFlight) + " claimed, and with order=key a claimed record blocks later records with its key"
 		r.Do = checkWorkers(reader) + "; records with other keys can still be claimed"
@@ -171,12 +171,15 @@ func queueResult(reader readerName, q QueueState) (r Result) {
 	return r
 }
 
+// mayAllBeBlocked reports whether key order can explain why no due record is claimed. An old broker reports no counts.
+func mayAllBeBlocked(c *quirev1.QueueCounts) bool { return c == nil || c.Ready == 0 && c.Blocked > 0 }
+
 // delayedResult returns the diagnosis of a queue whose unclaimed records all wait for a time, or for one that does.
 func delayedResult(reader readerName, q QueueState) Result {
 	r := Result{Cause: Delayed, Do: "wait for the delays to expire"}
 	c := q.Counts
 	if c.GetRetrying() == 0 {
-		r.What = fmt.Sprintf("%s delayed and %d are claimed by consumers", recordsAre(q.Delayed), q.InFlight)
+		r.What = fmt.Sprintf("%s delayed and %s claimed by consumers", recordsAre(q.Delayed), recordsAre(q.InFlight))
 		return r
 	}
 	r.What = fmt.Sprintf("no record is ready: %d waiting for a retry, %d delayed, %d blocked behind their key and %d claimed by consumers",
