@@ -12,6 +12,8 @@ export type JobHandler = (job: Job) => unknown;
 export interface ProcessOptions extends WorkerOptions {
 	/** How many jobs are worked on at the same time, from 1 to 1000. Default: 1. */
 	concurrency?: number;
+	/** Overrides the queue's `lease` option for this worker. */
+	lease?: string;
 	/**
 	 * Called when a handler throws or times out, or a job cannot be settled. If it throws, `process` fails. Default: a
 	 * warning on the console.
@@ -30,7 +32,7 @@ const maxReasonLength = 250;
 /** Checks the types of the arguments of `Queue.process`. */
 export function checkProcessArguments(handler: JobHandler, options: ProcessOptions): void {
 	checkArgument('the handler', handler, 'function');
-	checkOptions(options, { onError: 'function' });
+	checkOptions(options, { lease: 'duration', onError: 'function' });
 	const { concurrency = 1 } = options;
 	if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > maxConcurrency) {
 		throw invalidArgument(`concurrency must be a whole number between 1 and ${maxConcurrency}, got ${show(concurrency)}`);

@@ -134,7 +134,7 @@ export class Queue implements AsyncIterable<Job> {
 		const signal = options.signal ?? this.#options.signal;
 		const { tracing } = this.#connection;
 		const traced: JobHandler = tracing === undefined ? handler : (job) => tracing.process(this.#topic, job, () => handler(job));
-		const claim = (max: number, stopped: AbortSignal) => this.#claim(max, pollWait, stopped, true);
+		const claim = (max: number, stopped: AbortSignal) => this.#claim(max, pollWait, stopped, true, options.lease);
 		await processJobs(this.#connection, claim, traced, signal ? { ...options, signal } : options);
 	}
 
@@ -230,8 +230,8 @@ export class Queue implements AsyncIterable<Job> {
 	}
 
 	/** Claims jobs. For a loop, it also survives outages and starts extending the leases. */
-	async #claim(max: number, wait: number, signal: AbortSignal | undefined, forLoop: boolean): Promise<Job[]> {
-		const duration = milliseconds('lease', this.#options.lease ?? '0') || defaultLease;
+	async #claim(max: number, wait: number, signal: AbortSignal | undefined, forLoop: boolean, leaseOption?: string): Promise<Job[]> {
+		const duration = milliseconds('lease', leaseOption ?? this.#options.lease ?? '0') || defaultLease;
 		const lines = await this.#withConsumerName((consumer) => {
 			const path = withQuery(`${this.#path}/claim`, { max, wait: `${wait}ms`, lease: `${duration}ms`, consumer });
 			return this.#connection.call({ method: 'POST', path, signal, wait, longRunning: forLoop, waitsForQuota: forLoop }, parseLines);

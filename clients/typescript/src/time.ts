@@ -51,3 +51,16 @@ export function repeat(interval: number, task: (signal: AbortSignal) => Promise<
 		stopped.abort();
 	};
 }
+
+/**
+ * Keeps a Node process alive until a promise settles. A handler may wait only for its record's signal, which a timer of
+ * `repeat` aborts. Those timers must not do this themselves, or an abandoned iterator would keep its program from ending.
+ */
+export async function keepAliveUntil<T>(promise: Promise<T>): Promise<T> {
+	const timer = setInterval(() => undefined, maxTimerDelay);
+	try {
+		return await promise;
+	} finally {
+		clearInterval(timer);
+	}
+}

@@ -2,7 +2,7 @@ import { onAbort } from './abort.js';
 import { checkOptions } from './check.js';
 import type { Connection } from './connection.js';
 import { describeError, hasCode, invalidArgument, QuireError, RejectError, RetryLaterError } from './errors.js';
-import { milliseconds, sleep } from './time.js';
+import { keepAliveUntil, milliseconds, sleep } from './time.js';
 
 /** The options that `Queue.process` and `Group.process` have in common. */
 export interface WorkerOptions {
@@ -94,10 +94,10 @@ export class Worker {
 		const started = performance.now();
 		const result = outcomeOf(handler);
 		if (this.#timeout === undefined && this.#shutdownTimeout === undefined) {
-			return result;
+			return keepAliveUntil(result);
 		}
 		const decided = new AbortController();
-		const outcome = await Promise.race([result, this.#expiry(started, decided.signal)]);
+		const outcome = await keepAliveUntil(Promise.race([result, this.#expiry(started, decided.signal)]));
 		decided.abort();
 		if (outcome.type === 'timeout' || outcome.type === 'stopped') {
 			cancel.abort(outcome.type === 'timeout' ? outcome.error : new QuireError('canceled', 'the worker stopped'));

@@ -91,3 +91,25 @@ test('an older broker gets no default name, and a nack in place of a release', a
 	await queue.process(handler, { signal: stop.signal, shutdownTimeout: '1ms' });
 	assert.deepEqual(verdicts, [{ nack: ['r1'], reason: 'the worker stopped' }]);
 });
+
+test('the lease option of process overrides that of the queue', async () => {
+	const { quire, requests } = mockQueue(1);
+	const queue = quire.topic('t').queue('q', { lease: '5s' });
+	const stop = new AbortController();
+	await queue.process(() => stop.abort(), { lease: '2m', signal: stop.signal });
+	assert.equal(requests[0].url.searchParams.get('lease'), '120000ms');
+	await assert.rejects(queue.process(never, { lease: 30 }), { code: 'invalid_argument' });
+});
+
+test('a handler that waits only for its signal keeps the program running', () => {
+	const program = `
+		import { lines, mockClient, problem } from ${JSON.stringify(new URL('./support.js', import.meta.url))};
+		const { quire } = mockClient(({ url }) => url.pathname.endsWith('/claim') ? lines({ type: 'record', receipt: 'r' }) : problem(409, { code: 'stale_receipt' }));
+		const stop = new AbortController();
+		await quire.topic('t').queue('q', { lease: '1s' }).process(async (job) => {
+			await new Promise((resolve) => job.signal.addEventListener('abort', resolve));
+			stop.abort();
+		}, { signal: stop.signal });
+		console.log('returned');`;
+	assert.equal(execFileSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8', stdio: 'pipe', timeout: 30_000 }), 'returned\n');
+});
