@@ -170,7 +170,7 @@ var table = []Row{
 	{ConditionFailed, false, NotApplied, 4, "a precondition failed", "check the current state, and retry if the request still applies"},
 	{SumOverflow, false, NotApplied, 4, "the sum would overflow 64 bits", "use a smaller delta; the counter was not changed"},
 	{ReaderNotFound, false, NotApplied, 3, "the group or queue does not exist", "check the name with `quire group list` or `quire queue list`; a group or queue is created by its first consumer"},
-	{StaleReceipt, false, NotApplied, 4, "the receipt does not match an active lease", "stop processing the record: it was already acknowledged or will be redelivered. A lease ends when it expires, or when the queue's coordinator crashes or restarts"},
+	{StaleReceipt, false, NotApplied, 4, "the receipt does not match an active lease", "stop processing the record: it is finished or canceled, or will be redelivered. A lease ends when it expires, when its job is canceled, or when the queue's coordinator crashes or restarts"},
 	{DeadLetterNotFound, false, NotApplied, 3, "the dead letter does not exist", "check the ID with `quire queue dead list`; it may already have been redriven or discarded"},
 	{MemberFenced, false, NotApplied, 4, "the group reassigned this member's keys", "rejoin the group; uncommitted records are redelivered to the members that now own their keys"},
 	{ProducerFenced, false, NotApplied, 4, "the producer was fenced by a newer session", "stop this producer, or start a new session to take over again"},

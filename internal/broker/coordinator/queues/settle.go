@@ -11,6 +11,9 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
+// maxSnooze is below the delay at which delayOf saturates.
+const maxSnooze = 30 * 365 * 24 * time.Hour
+
 // settler acks, nacks, rejects, releases, snoozes and extends leases. Except for an extension, it responds only once the change is
 // durable (Q3).
 type settler struct {
@@ -58,6 +61,8 @@ func parseSettle(m *quirev1.SettleRequest) (v verdict, err error) {
 	case quirev1.SettleRequest_VERDICT_SNOOZE:
 		if v.delay = delayOf(m); v.delay == 0 {
 			err = status.New(status.InvalidArgument, "a snooze requires a positive delay")
+		} else if v.delay > maxSnooze {
+			err = status.New(status.InvalidArgument, "a snooze must be at most %dh (30 years): use a shorter delay", maxSnooze/time.Hour)
 		}
 	case quirev1.SettleRequest_VERDICT_REJECT:
 		v.reason = rq.SanitizeReason(m.Reason)
