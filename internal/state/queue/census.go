@@ -109,7 +109,7 @@ func TakeCensus(s *State, now time.Duration, day ident.Timestamp, lost []keyinde
 
 func (c *Census) count(r *record, at moment) {
 	// In a state that has just been loaded, every undelivered record of an ordered queue with parked jobs awaits its check.
-	unchecked := r.phase == blocked && r.prevInKey == nil && (r.gate == gateUnchecked || r.gate == gateChecking)
+	unchecked := r.awaitsCheck()
 	waits := r.phase == delayed || unchecked && r.until > 0
 	switch {
 	case r.phase == dying:

@@ -32,6 +32,8 @@ type Job struct {
 	// Consumer is the holder of the lease, and Reason is why a dying record has failed. Both may be unknown.
 	Consumer, Reason string
 	Redriven         bool
+	// Check is set for a job that is JobReady unless a parked job holds its key.
+	Check *KeyQuery
 }
 
 // Job describes the open record at p. The caller must call Expire first.
@@ -46,7 +48,9 @@ func (s *State) Job(now time.Duration, day ident.Timestamp, p keyindex.Place) (j
 	case ready, suspect, unreadable:
 		j.Phase = JobReady
 	case blocked:
-		j.Phase = JobBlocked
+		if j.Phase = JobBlocked; r.awaitsCheck() {
+			j.Phase, j.Check = JobReady, &KeyQuery{r.key, r.turn}
+		}
 	case delayed:
 		j.Phase, j.Until = JobDelayed, day.Add(r.until-now)
 	case parking:

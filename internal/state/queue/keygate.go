@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"math"
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -30,6 +31,29 @@ func (w *Schedule) mayBeHeld(r *record) bool {
 
 // awaitsParkedJob reports whether r is the first open record of its key, and an earlier job is on disk.
 func (r *record) awaitsParkedJob() bool { return r.gate == gateClosed && r.prevInKey == nil }
+
+// awaitsCheck reports whether nothing but the look-up of its key keeps r from being delivered.
+func (r *record) awaitsCheck() bool {
+	return r.phase == blocked && r.prevInKey == nil && (r.gate == gateUnchecked || r.gate == gateChecking)
+}
+
+// KeyQuery asks whether one job waits for a parked job of its key.
+type KeyQuery struct{ key, turn uint64 }
+
+// IsHeld answers the query. A key that cannot be looked up counts as held, as it does for a delivery.
+func (q KeyQuery) IsHeld(m schedule.Manifest, src schedule.Source) bool {
+	h := m.Holds(src, []uint64{q.key}, 1)[0]
+	return h.Count > 0 && h.First.Seq < q.turn || h.Err != nil
+}
+
+// BlocksUnread reports whether an open record blocks the unread records of a key. If none does but a parked job may, it
+// returns the query for that.
+func (w *Schedule) BlocksUnread(key uint64) (bool, *KeyQuery) {
+	if open := w.s.Ordered && w.s.keyChains[key].n > 0; open || !w.s.Ordered || !w.manifest.HoldsKeys() {
+		return open, nil
+	}
+	return false, &KeyQuery{key, math.MaxUint64}
+}
 
 func (w *Schedule) requestCheck(r *record) {
 	r.gate, w.unchecked = gateUnchecked, append(w.unchecked, r)

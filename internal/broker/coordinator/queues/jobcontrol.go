@@ -32,6 +32,8 @@ type sighting struct {
 	parked *schedule.Item
 	// open is true if the search has ended because the job was an open record.
 	open bool
+	// check is set if only the runs can tell whether the job is blocked.
+	check *rq.KeyQuery
 }
 
 // serve performs r, and returns the job's state afterwards. That is unspecified if this shard does not have the job.
@@ -62,7 +64,13 @@ func (jc *jobControl) attempt(ctx context.Context, r *jobRequest, seen *sighting
 			return nil, err
 		}
 	}
-	return out, jc.makeDurable(ctx, r, seen, out)
+	if err := jc.makeDurable(ctx, r, seen, out); err != nil || seen.check == nil {
+		return out, err
+	}
+	return out, jc.recaller.runs.withManifest(ctx, func(m schedule.Manifest, src schedule.Source) error {
+		out.Blocked = seen.check.IsHeld(m, src)
+		return nil
+	})
 }
 
 // look searches the stores for the job. It reports whether the record at the ID's location is known to have that ID.
@@ -267,6 +275,7 @@ func (jc *jobControl) describe(r *jobRequest, seen *sighting) (*quirev1.JobRespo
 	switch p := seen.parked; {
 	case open:
 		describeOpenJob(&job, out)
+		seen.check = job.Check
 	case len(seen.copies.waiting) > 0:
 		out.Redriven = rq.IsRedriven(seen.copies.waiting[0])
 		waitsUntil(seen.copies.waiting[0])
@@ -279,6 +288,9 @@ func (jc *jobControl) describe(r *jobRequest, seen *sighting) (*quirev1.JobRespo
 	case unread && override != rq.OverrideCancel:
 		if out.Unread = true; override != rq.OverrideRun {
 			waitsUntil(r.notBefore)
+		}
+		if out.State == quirev1.JobResponse_STATE_WAITING {
+			out.Blocked, seen.check = q.state.Schedule.BlocksUnread(r.keyHash)
 		}
 	case unread || q.state.Overrides.WasCanceled(r.Place):
 		return &quirev1.JobResponse{State: quirev1.JobResponse_STATE_DONE, Canceled: true}, nil
