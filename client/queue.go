@@ -133,7 +133,13 @@ func (q *Queue) Claim(ctx context.Context, n int, opts ...ClaimOption) ([]Job, e
 		Consumer: cmp.Or(cfg.consumer, defaultConsumer()),
 	}
 	var res quirev1.ClaimResponse
-	err := q.c.request(ctx, m, &res, "claiming from queue "+q.name+" of "+q.topic)
+	what, until := "claiming from queue "+q.name+" of "+q.topic, time.Now().Add(cfg.wait)
+	err := q.c.request(ctx, m, &res, what)
+	for err == nil && res.ClaimAgain && time.Until(until) > 0 {
+		res.Reset()
+		m.WaitMs = uint32(min(millis(time.Until(until)), 1<<31))
+		err = q.c.request(ctx, m, &res, what)
+	}
 	jobs := make([]Job, len(res.Records))
 	for i, r := range res.Records {
 		jobs[i] = Job{Record: recordOf(r), Receipt: r.Receipt, Attempt: int(r.Attempt), ID: r.Id, Counter: counterChangeOf(r), Redriven: r.Redriven, queue: q}

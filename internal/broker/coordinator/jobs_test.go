@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/view"
@@ -352,5 +353,57 @@ func TestRetryOfBatchWithDuplicateMessageReturnsSameIDs(t *testing.T) {
 		if ids := first.IDs; ids[0] != ids[1] || ids[0] == ids[2] || !second.Duplicate || !slices.Equal(ids, second.IDs) {
 			t.Errorf("the attempts returned %+v and %+v", first, second)
 		}
+	})
+}
+
+func TestOpenLongPollOfFrozenWorkerGetsNoSuspect(t *testing.T) {
+	// With the second lease, the long poll is sent to the coordinator again just before the expiry.
+	for _, lease := range []time.Duration{time.Second, coord.MaxLongPoll + 100*time.Millisecond} {
+		inBubble(t, func(t *testing.T, d *session, _ vfs.FS) {
+			d.set("max-attempts", "2")
+			d.enqueue(0, "a", "b")
+			d.want(d.claim(2, lease), "a/1", "b/1")
+			start := time.Now()
+			res := ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: "q", WaitMs: 600_000})
+			if len(res.Records) > 0 || !res.ClaimAgain || time.Since(start) > lease {
+				t.Fatalf("the long poll returned %v after %v", res, time.Since(start))
+			}
+			if jobs := d.claim(2, lease); len(jobs) != 1 || jobs[0].Attempt != 2 {
+				t.Errorf("a new claim got %v, want one suspect", jobs)
+			}
+		})
+	}
+}
+
+func TestJobIsBlockedOnlyBehindJobOfItsKey(t *testing.T) {
+	for _, wait := range []time.Duration{9 * time.Second, time.Hour} { // in memory, and on disk
+		inBubble(t, func(_ *testing.T, d *session, _ vfs.FS) {
+			d.set("order", "key")
+			d.enqueue(0, "a1")
+			ids := d.enqueue(2*time.Hour, "a2", "b1")
+			d.retryAfter(wait, d.await(1)...)
+			d.readAll()
+			d.wantJob(runJob, ids[0], "waiting blocked")
+			d.wantJob(runJob, ids[1], "waiting")
+			d.Coordinator.HandOver(d.t.Context(), func(context.Context) {})
+			ids = d.enqueue(0, "a3", "c1")
+			d.wantJob(showJob, ids[0], "waiting unread blocked")
+			d.wantJob(showJob, ids[1], "waiting unread")
+		})
+	}
+}
+
+func TestSnoozeBeyondLongestDelayIsRejected(t *testing.T) {
+	inBubble(t, func(t *testing.T, d *session, _ vfs.FS) {
+		id := d.enqueue(0, "a")[0]
+		m := retryRequest(2_000_000*time.Hour, d.await(1)...)
+		m.Verdict = quirev1.SettleRequest_VERDICT_SNOOZE
+		if _, err := d.Handle(t.Context(), wire.TypeSettleRequest, m); status.CodeOf(err) != status.InvalidArgument {
+			t.Errorf("got %v, want invalid_argument", err)
+		}
+		d.wantJob(showJob, id, "leased")
+		m.Verdict = quirev1.SettleRequest_VERDICT_NACK
+		ask[*quirev1.SettleResponse](d, wire.TypeSettleRequest, m)
+		d.wantJob(showJob, id, "delayed")
 	})
 }

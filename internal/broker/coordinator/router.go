@@ -145,7 +145,9 @@ func (c *Coordinator) sendWithRetries(
 ) (_ wire.Message, interrupted bool, _ error) {
 	claim, waits := m.(*quirev1.ClaimRequest)
 	until := time.Now()
+	var clock queues.WaitClock
 	if waits {
+		clock = queues.StartWaitClock(claim, c.b.Level())
 		until = until.Add(time.Duration(claim.WaitMs) * time.Millisecond)
 	}
 	for since, first := time.Now(), true; ; first = false {
@@ -157,6 +159,7 @@ func (c *Coordinator) sendWithRetries(
 		if waits {
 			// Round up, or the last fraction of a millisecond would be spent in a busy loop.
 			claim.WaitMs = uint32((min(max(time.Until(until), 0), coord.MaxLongPoll) + time.Millisecond - 1).Milliseconds())
+			claim.WaitedMs = clock.WaitedMs()
 		}
 		var via *queues.Route
 		if queues.IsRoutable(m) {

@@ -24,7 +24,9 @@ func (q Queues) Claim(
 	if err := q.s.begin(ctx, MayShare, Read, &req.Topic); err != nil {
 		return nil, 0, err
 	}
-	until := time.Now().Add(time.Duration(req.WaitMs) * time.Millisecond)
+	req.WaitedMs = 0
+	start := time.Now()
+	until := start.Add(time.Duration(req.WaitMs) * time.Millisecond)
 	for {
 		// Once memory is reserved, accept the records that fit in it instead of waiting for a larger reservation.
 		req.MaxBytes, req.AcceptFewer = uint32(max(reserved, unreservedClaimBytes)), reserved > 0
@@ -42,10 +44,10 @@ func (q Queues) Claim(
 			if err := memory.Reserve(ctx, reserved); err != nil {
 				return nil, 0, err
 			}
-		case err != nil || reserved == 0 || left <= 0:
+		case err != nil || reserved == 0 || res.GetClaimAgain() || left <= 0:
 			return res, 0, err
 		default: // another consumer has taken the records
-			reserved, req.WaitMs = 0, uint32(Millis(left))
+			reserved, req.WaitMs, req.WaitedMs = 0, uint32(Millis(left)), uint32(Millis(time.Since(start)))
 		}
 	}
 }

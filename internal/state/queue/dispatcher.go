@@ -56,8 +56,8 @@ type Claim struct {
 	Max int
 	// Consumer is the result of State.SeeConsumer.
 	Consumer ConsumerID
-	// Deadline is the time until which the claim waits for its first record.
-	Deadline time.Duration
+	// Began is when the consumer sent the claim, and Deadline is the time until which it waits for its first record.
+	Began, Deadline time.Duration
 	// Immediate is set if the caller cannot block. Such a claim never gets Wait. GiveUp then only means that no record is
 	// ready in memory.
 	Immediate bool
@@ -111,13 +111,16 @@ type Step struct {
 	WakeAt time.Duration
 	// Err is set with GiveUp if the log could not be read, so that the queue is not known to be empty.
 	Err error
+	// Again is set with GiveUp if the consumer must send a new claim to show that it is alive; see suspects.
+	Again bool
 }
 
 // Next returns the next step for c. It also expires leases and delays.
 func (d *Dispatcher) Next(c *Claim, in Conditions) Step {
 	s := d.state
 	if c.phase == claimNew {
-		*c = Claim{Max: c.Max, Consumer: c.Consumer, Deadline: c.Deadline, Immediate: c.Immediate, phase: claimWatching, number: d.Reads.numberClaim()}
+		*c = Claim{Max: c.Max, Consumer: c.Consumer, Began: c.Began, Deadline: c.Deadline, Immediate: c.Immediate}
+		c.phase, c.number = claimWatching, d.Reads.numberClaim()
 	}
 	expired := c.Immediate || in.Now >= c.Deadline
 	if !s.Delivers() {
@@ -136,7 +139,11 @@ func (d *Dispatcher) Next(c *Claim, in Conditions) Step {
 		return Step{Action: Recall, Limit: limit}
 	}
 	s.Expire(in.Now)
-	g := s.grantFor(c.Consumer, in.Now)
+	stale := in.Now-c.Began > freshClaimAge
+	g := s.grantFor(c.Consumer, in.Now, stale)
+	if stale && g.trial && g.n > 0 {
+		return Step{Action: GiveUp, Again: true}
+	}
 	if !g.capped {
 		if step, waits := d.topUp(c, in); waits {
 			return step

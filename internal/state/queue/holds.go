@@ -57,10 +57,10 @@ type grant struct {
 	capped bool
 }
 
-// grantFor applies the rules for suspects and the limits to a consumer's claim.
-func (s *State) grantFor(consumer ConsumerID, now time.Duration) grant {
+// grantFor applies the rules for suspects and the limits to a consumer's claim. See suspects.admit for stale.
+func (s *State) grantFor(consumer ConsumerID, now time.Duration, stale bool) grant {
 	g := grant{n: len(s.ready)}
-	if n, final, others := s.suspects.admit(s, consumer, now); n > 0 || !others {
+	if n, final, others := s.suspects.admit(s, consumer, now, stale); n > 0 || !others {
 		g = grant{n: n, trial: true, final: final, capped: true}
 	}
 	if room, by := s.limiter.room(s, now); room <= g.n {

@@ -36,7 +36,7 @@ func (s *State) ClaimFor(holder ConsumerID, now time.Duration, n int, lease time
 	if s.Expire(now); !s.Delivers() {
 		return nil
 	}
-	g := s.grantFor(holder, now)
+	g := s.grantFor(holder, now, false)
 	n = min(n, g.n)
 	out := make([]Lease, 0, n)
 	for len(out) < n {
@@ -52,7 +52,9 @@ func (s *State) ClaimFor(holder ConsumerID, now time.Duration, n int, lease time
 		s.timed.push(r)
 		s.leased++
 		if r.leasedAt = now; g.trial {
-			s.suspects.start(r, now, g.final)
+			s.suspects.start(s, r, now, g.final)
+		} else {
+			s.suspects.noteLease(holder)
 		}
 		out = append(out, Lease{Place: r.place, Attempt: r.attempts, Since: r.leaseStart(now), Due: r.due, Slot: s.slot(r)})
 	}
@@ -209,7 +211,7 @@ func (s *State) markDead(r *record, reason string) {
 func (s *State) Expire(now time.Duration) {
 	for len(s.timed) > 0 && s.timed[0].until <= now {
 		r := s.timed[0]
-		final := finalMark.of(r) > 0
+		conclusive := s.suspects.isConclusive(r, s.MaxAttempts)
 		was, until := r.phase, r.until
 		s.stopTimer(r)
 		if was == delayed {
@@ -218,7 +220,7 @@ func (s *State) Expire(now time.Duration) {
 			continue
 		}
 		if s.UsesMarks {
-			s.suspects.judge(s, r, now, final)
+			s.suspects.judge(s, r, now, conclusive)
 		}
 		s.requeue(r, now, 0, LeaseEnded)
 	}

@@ -69,7 +69,7 @@ func loadMarks(in *varint.Scanner, s *State, at moment) {
 		switch {
 		case !r.isSuspect():
 		case r.phase == leased:
-			s.suspects.start(r, at.now, final)
+			s.suspects.start(s, r, at.now, final)
 		case r.phase == ready:
 			s.ready.remove(r)
 			s.makeAvailable(r)

@@ -11,9 +11,12 @@ import (
 //   - One such expiry changes nothing, because deployments and lost machines cause them all the time.
 //   - After a second one the record is a suspect. Suspects wait in a line of their own and are leased one at a time in the
 //     whole queue, or a sixteenth of them if there are many. Such a lease is a trial. Other records are delivered as usual.
+//   - A suspect goes only to a fresh claim, because the long poll of a frozen worker stays open. An older claim is ended
+//     instead, and a consumer that is alive claims again.
 //   - A suspect whose consumer reports any result is acquitted, and its expiries no longer count as attempts.
 //   - An expiry that took other leases with it never makes a dead letter, except in a final trial. That is a suspect's last
-//     attempt, during which no other suspect is leased, and its consumer has no other record.
+//     attempt, during which no other suspect is leased, and its consumer has no other record. If the consumer does get
+//     another, and loses both, a suspect that has not exceeded its attempts is tried once more.
 //
 // Only the last rule depends on the names of consumers, which several workers may share, and it applies only for a few seconds.
 
@@ -26,6 +29,9 @@ const (
 	trialTimeout = 30 * time.Second
 	// isolationTimeout limits how long a consumer gets no other records, both before a final trial and during it.
 	isolationTimeout = 5 * time.Second
+	// freshClaimAge is how long a claim shows that its consumer is alive. The shortest lease, extended after each third of
+	// its duration, outlasts its consumer by more than this.
+	freshClaimAge = 500 * time.Millisecond
 	// massFailure is the number of consecutive convictions that shows that the failures are not caused by a few jobs. Each
 	// further one doubles the number of concurrent final trials, because otherwise suspects would fill the queue.
 	massFailure = 8
@@ -55,6 +61,8 @@ type isolation struct {
 	// draining is true until the trial starts, and leases is then the number that the consumer has yet to end.
 	draining bool
 	leases   int
+	// shared is true if the consumer has held another record during the trial.
+	shared bool
 }
 
 func (t *suspects) push(r *record) {
@@ -98,8 +106,9 @@ func (t *suspects) next(now time.Duration, maxAttempts uint32) (n int, final boo
 }
 
 // admit returns the number of suspects that a consumer of s may lease now, whether their trials are final, and whether
-// the consumer may lease other records instead. It sets the consumer aside if a final trial needs one.
-func (t *suspects) admit(s *State, consumer ConsumerID, now time.Duration) (n int, final, others bool) {
+// the consumer may lease other records instead. It sets the consumer aside if a final trial needs one, unless its
+// claim is stale. The caller must not lease suspects to a stale claim.
+func (t *suspects) admit(s *State, consumer ConsumerID, now time.Duration, stale bool) (n int, final, others bool) {
 	iso := &t.isolation
 	// The shards of a queue do not know of each other's leases, so they cannot keep a consumer idle.
 	if n, final = t.next(now, s.MaxAttempts); n == 0 || !final || s.IsSharded() || t.convictions >= massFailure {
@@ -109,6 +118,9 @@ func (t *suspects) admit(s *State, consumer ConsumerID, now time.Duration) (n in
 		return n, final, iso.consumer != consumer || now >= iso.until
 	}
 	if !iso.draining {
+		if stale {
+			return n, true, false
+		}
 		*iso = isolation{consumer: consumer, until: now + isolationTimeout, draining: true, leases: s.countLeases()[consumer]}
 	}
 	if now >= iso.until || iso.consumer == consumer && iso.leases <= 0 {
@@ -117,15 +129,27 @@ func (t *suspects) admit(s *State, consumer ConsumerID, now time.Duration) (n in
 	return 0, true, iso.consumer != consumer
 }
 
+// noteLease must be called when a consumer leases a record that is not a suspect.
+func (t *suspects) noteLease(consumer ConsumerID) {
+	if iso := &t.isolation; t.finals > 0 && iso.consumer == consumer {
+		iso.shared = true
+	}
+}
+
+// isConclusive reports whether the expiry of r's lease, which has not ended yet, convicts r even if others expire too.
+func (t *suspects) isConclusive(r *record, maxAttempts uint32) bool {
+	return finalMark.of(r) > 0 && (!t.isolation.shared || r.usedAttempts() > maxAttempts)
+}
+
 // start records the beginning of r's trial.
-func (t *suspects) start(r *record, now time.Duration, final bool) {
+func (t *suspects) start(s *State, r *record, now time.Duration, final bool) {
 	t.running, t.lastStart = t.running+1, now
 	if !final {
 		return
 	}
 	finalMark.set(r, 1)
 	if t.finals++; t.isolation.draining {
-		t.isolation = isolation{consumer: r.holder, until: now + isolationTimeout}
+		t.isolation = isolation{consumer: r.holder, until: now + isolationTimeout, shared: s.countLeases()[r.holder] > 1}
 		t.changes++
 	}
 }
@@ -159,7 +183,7 @@ func (t *suspects) acquit(r *record) {
 
 // judge updates the marks of a record of s whose lease has expired. A record that is a suspect afterwards must be retried,
 // even if it has no attempts left.
-func (t *suspects) judge(s *State, r *record, now time.Duration, wasFinal bool) {
+func (t *suspects) judge(s *State, r *record, now time.Duration, conclusive bool) {
 	if t.lastLoss <= r.leasedAt {
 		t.losses = 0
 	}
@@ -167,9 +191,9 @@ func (t *suspects) judge(s *State, r *record, now time.Duration, wasFinal bool) 
 	company, used := t.losses-1+s.leased, r.usedAttempts()
 	exhausted := s.MaxAttempts > 0 && used >= s.MaxAttempts
 	switch {
-	case s.MaxAttempts == 1, exhausted && (wasFinal || company == 0): // a limit of 1 forbids any retry
+	case s.MaxAttempts == 1, exhausted && (conclusive || company == 0): // a limit of 1 forbids any retry
 		suspectMark.set(r, 0)
-		if t.convictions += int(flagIf(wasFinal, 1)); len(t.waiting) == 0 {
+		if t.convictions += int(flagIf(conclusive, 1)); len(t.waiting) == 0 {
 			t.convictions = 0
 		}
 	case company > 0:

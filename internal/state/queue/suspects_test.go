@@ -231,3 +231,40 @@ func TestSuspectAndUnreadableJobsCanBeCanceled(t *testing.T) {
 		t.Errorf("claimed %v, with %+v", got, s.Holds(now))
 	}
 }
+
+func TestSuspectGoesOnlyToFreshClaim(t *testing.T) {
+	for _, attempts := range []uint32{3, 5} { // a final trial, and an ordinary one
+		s := queueOf(Settings{MaxAttempts: attempts}, 3)
+		now := loseLeases(t, s, loseLeases(t, s, 1, 3), 3)
+		d, in := NewDispatcher(s), Conditions{Now: now}
+		frozen := Claim{Max: 5, Consumer: s.SeeConsumer(now, "frozen"), Began: now - time.Second, Deadline: now + time.Minute}
+		if step := d.Next(&frozen, in); step.Action != GiveUp || !step.Again {
+			t.Errorf("an old claim gets %+v", step)
+		}
+		healthy := Claim{Max: 5, Consumer: s.SeeConsumer(now, "healthy"), Began: now, Deadline: now + time.Minute}
+		if step := d.Next(&healthy, in); step.Action != Deliver {
+			t.Errorf("a new claim gets %+v", step)
+		}
+	}
+}
+
+func TestFinalTrialBesideAnotherJobIsRepeatedOnce(t *testing.T) {
+	s := queueOf(Settings{MaxAttempts: 3}, 4)
+	now := loseLeases(t, s, loseLeases(t, s, 1, 2), 2)
+	for _, dies := range []bool{false, true} {
+		worker := s.SeeConsumer(now, "w")
+		trial := s.ClaimFor(worker, now, 1, time.Minute, anything)
+		tried := trial[0].Place
+		s.Forget(keyindex.Place{Range: 1, Offset: 1 - tried.Offset}) // the other suspect
+		other := s.ClaimFor(worker, now+isolationTimeout, 1, time.Minute, anything)
+		if len(other) != 1 {
+			t.Fatal("the consumer is still set aside")
+		}
+		now += time.Hour
+		s.Expire(now)
+		if dying := s.DrainDying(); slices.Contains(dying, tried) != dies {
+			t.Fatalf("after attempt %d, the dying records are %v", trial[0].Attempt, dying)
+		}
+		s.Forget(other[0].Place)
+	}
+}

@@ -78,14 +78,14 @@ func (c *claims) serve(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.C
 	if err != nil {
 		return nil, err
 	}
-	r.Deadline = c.q.now() + time.Duration(m.WaitMs)*time.Millisecond
+	r.Began, r.Deadline = c.began(m), c.q.now()+time.Duration(m.WaitMs)*time.Millisecond
 	c.q.mu.Lock()
 	r.Consumer = c.seeConsumer(m)
 	c.q.mu.Unlock()
 	for {
-		leases, out, needed, err := c.awaitLeases(ctx, &r)
+		leases, out, empty, err := c.awaitLeases(ctx, &r)
 		if len(leases) == 0 {
-			return &quirev1.ClaimResponse{NeededBytes: needed}, err
+			return empty, err
 		}
 		answer, err := c.deliver(ctx, m, leases, out)
 		if err != nil || ClaimIsDone(answer) {
@@ -94,6 +94,11 @@ func (c *claims) serve(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.C
 		// The claim has nothing to deliver, because the records that it leased are gone from the log or the
 		// first one cannot be read. Lease other records.
 	}
+}
+
+// began returns when the client sent m.
+func (c *claims) began(m *quirev1.ClaimRequest) time.Duration {
+	return c.q.now() - time.Duration(m.WaitedMs)*time.Millisecond
 }
 
 // begin is like serve for a single record, but returns nil instead of waiting, reading or writing.
@@ -106,7 +111,7 @@ func (c *claims) begin(m *quirev1.ClaimRequest) *wire.PendingResponse {
 	if err != nil || r.Max > 1 || q.state.IsLimited() || c.checkServing() != nil || !q.own.HasLeaderLease() {
 		return nil
 	}
-	r.Immediate, r.Consumer = true, c.seeConsumer(m)
+	r.Immediate, r.Began, r.Consumer = true, c.began(m), c.seeConsumer(m)
 	step, now := c.decide(&r.Claim)
 	if step.Action != rq.Deliver {
 		return nil
@@ -125,7 +130,7 @@ func (c *claims) begin(m *quirev1.ClaimRequest) *wire.PendingResponse {
 func (c *claims) watch(ctx context.Context) error {
 	c.q.mu.Lock()
 	defer c.q.mu.Unlock()
-	_, _, err := c.await(ctx, &rq.Claim{Max: 1, Deadline: c.q.now() + coord.MaxLongPoll})
+	_, _, err := c.await(ctx, &rq.Claim{Max: 1, Began: c.q.now(), Deadline: c.q.now() + coord.MaxLongPoll})
 	return err
 }
 
@@ -155,37 +160,41 @@ func (c *claims) decide(claim *rq.Claim) (rq.Step, time.Duration) {
 	}
 }
 
-// await waits until a claim may lease records or has given up, and reports which. The caller must hold q.mu, which is
-// released during the waits.
-func (c *claims) await(ctx context.Context, claim *rq.Claim) (now time.Duration, deliver bool, err error) {
+// await waits until a claim may lease records or has given up, and returns that step and its time. The caller must hold
+// q.mu, which is released during the waits.
+func (c *claims) await(ctx context.Context, claim *rq.Claim) (rq.Step, time.Duration, error) {
 	for {
 		if err := c.checkServing(); err != nil {
-			return 0, false, err
+			return rq.Step{}, 0, err
 		}
 		step, now := c.decide(claim)
 		if step.Action != rq.Wait {
-			return now, step.Action == rq.Deliver, readFailure(step.Err)
+			return step, now, readFailure(step.Err)
 		}
 		if err := c.q.awaitChange(ctx, step.WakeAt-now); err != nil {
-			return 0, false, err
+			return rq.Step{}, 0, err
 		}
 	}
 }
 
-// awaitLeases waits for records, leases them, and returns those payloads that were prefetched. It returns no leases if the
-// claim has given up, or must be repeated with the needed number of bytes.
-func (c *claims) awaitLeases(ctx context.Context, r *claimRequest) (_ []rq.Lease, _ []*quirev1.QueueRecord, needed uint32, _ error) {
+// awaitLeases waits for records, leases them, and returns those payloads that were prefetched. If the claim has given up
+// or must be repeated, it returns no leases, and the response that says so.
+func (c *claims) awaitLeases(ctx context.Context, r *claimRequest) ([]rq.Lease, []*quirev1.QueueRecord, *quirev1.ClaimResponse, error) {
 	c.q.mu.Lock()
 	defer c.q.mu.Unlock()
-	now, deliver, err := c.await(ctx, &r.Claim)
-	if !deliver {
-		return nil, nil, 0, err
+	step, now, err := c.await(ctx, &r.Claim)
+	if step.Action != rq.Deliver {
+		return nil, nil, &quirev1.ClaimResponse{ClaimAgain: step.Again}, err
 	}
 	leases, needed := c.fitLeases(r.m, c.lease(r, now, c.responseSizeLimiter()))
 	if needed > 0 {
-		return nil, nil, needed, nil
+		return nil, nil, &quirev1.ClaimResponse{NeededBytes: needed}, nil
 	}
-	return leases, c.takePayloads(r, leases), 0, nil
+	out := c.takePayloads(r, leases)
+	if len(leases) == 0 {
+		return nil, nil, &quirev1.ClaimResponse{}, nil
+	}
+	return leases, out, nil, nil
 }
 
 // seeConsumer notes that the consumer named in a claim request is active, and returns its ID. The caller must

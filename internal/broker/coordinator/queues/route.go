@@ -127,6 +127,7 @@ func (r *Route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Messag
 		Topic: m.Topic, Queue: m.Queue, Max: m.Max, LeaseMs: m.LeaseMs, Consumer: m.Consumer,
 		MaxBytes: m.MaxBytes, AcceptFewer: m.AcceptFewer,
 	}
+	clock := StartWaitClock(m, r.svc.b.Level())
 	var asked [rq.MaxParts]bool
 	var failed error
 	for ctx.Err() == nil {
@@ -134,6 +135,7 @@ func (r *Route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Messag
 		number, changed := r.choose(&asked, left <= 0)
 		switch {
 		case number >= 0:
+			now.WaitedMs = clock.WaitedMs()
 			answer, err := r.call(ctx, number, wire.TypeClaimRequest, now)
 			if err == nil && answer.(*quirev1.ClaimResponse).NeededBytes > 0 {
 				r.tryFirst(number)

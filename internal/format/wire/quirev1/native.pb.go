@@ -6056,7 +6056,9 @@ type ClaimRequest struct {
 	// or 0 for any size.
 	MaxBytes uint32 `protobuf:"varint,7,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	// Used between brokers. If the ready records exceed max_bytes, return those that fit instead of needed_bytes.
-	AcceptFewer   bool `protobuf:"varint,8,opt,name=accept_fewer,json=acceptFewer,proto3" json:"accept_fewer,omitempty"`
+	AcceptFewer bool `protobuf:"varint,8,opt,name=accept_fewer,json=acceptFewer,proto3" json:"accept_fewer,omitempty"`
+	// Used between brokers; a client's value is ignored. How long the client's request has already waited.
+	WaitedMs      uint32 `protobuf:"varint,9,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6147,12 +6149,22 @@ func (x *ClaimRequest) GetAcceptFewer() bool {
 	return false
 }
 
+func (x *ClaimRequest) GetWaitedMs() uint32 {
+	if x != nil {
+		return x.WaitedMs
+	}
+	return 0
+}
+
 type ClaimResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*QueueRecord         `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Used between brokers. If it is not 0, nothing was leased because the ready records exceed max_bytes, and the claim
 	// should be repeated with this value.
-	NeededBytes   uint32 `protobuf:"varint,2,opt,name=needed_bytes,json=neededBytes,proto3" json:"needed_bytes,omitempty"`
+	NeededBytes uint32 `protobuf:"varint,2,opt,name=needed_bytes,json=neededBytes,proto3" json:"needed_bytes,omitempty"`
+	// The wait has ended early without records, because the next record goes only to a new claim, which shows that its
+	// consumer is alive. The client should claim again.
+	ClaimAgain    bool `protobuf:"varint,3,opt,name=claim_again,json=claimAgain,proto3" json:"claim_again,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6199,6 +6211,13 @@ func (x *ClaimResponse) GetNeededBytes() uint32 {
 		return x.NeededBytes
 	}
 	return 0
+}
+
+func (x *ClaimResponse) GetClaimAgain() bool {
+	if x != nil {
+		return x.ClaimAgain
+	}
+	return false
 }
 
 // SettleRequest acknowledges, rejects or extends claimed records.
@@ -8898,7 +8917,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	" \x01(\x03R\texpiresUs\x12\x18\n" +
 	"\acounter\x18\v \x01(\bR\acounter\x12\x1a\n" +
 	"\bredriven\x18\f \x01(\bR\bredrivenB\x06\n" +
-	"\x04_key\"\xdc\x01\n" +
+	"\x04_key\"\xf9\x01\n" +
 	"\fClaimRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
@@ -8907,10 +8926,13 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\await_ms\x18\x05 \x01(\rR\x06waitMs\x12\x1a\n" +
 	"\bconsumer\x18\x06 \x01(\tR\bconsumer\x12\x1b\n" +
 	"\tmax_bytes\x18\a \x01(\rR\bmaxBytes\x12!\n" +
-	"\faccept_fewer\x18\b \x01(\bR\vacceptFewer\"c\n" +
+	"\faccept_fewer\x18\b \x01(\bR\vacceptFewer\x12\x1b\n" +
+	"\twaited_ms\x18\t \x01(\rR\bwaitedMs\"\x84\x01\n" +
 	"\rClaimResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.quire.v1.QueueRecordR\arecords\x12!\n" +
-	"\fneeded_bytes\x18\x02 \x01(\rR\vneededBytes\"\xf9\x02\n" +
+	"\fneeded_bytes\x18\x02 \x01(\rR\vneededBytes\x12\x1f\n" +
+	"\vclaim_again\x18\x03 \x01(\bR\n" +
+	"claimAgain\"\xf9\x02\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x129\n" +

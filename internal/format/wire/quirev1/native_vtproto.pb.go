@@ -5066,6 +5066,11 @@ func (m *ClaimRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.WaitedMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.WaitedMs))
+		i--
+		dAtA[i] = 0x48
+	}
 	if m.AcceptFewer {
 		i--
 		if m.AcceptFewer {
@@ -5149,6 +5154,16 @@ func (m *ClaimResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.ClaimAgain {
+		i--
+		if m.ClaimAgain {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x18
 	}
 	if m.NeededBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NeededBytes))
@@ -9173,6 +9188,9 @@ func (m *ClaimRequest) SizeVT() (n int) {
 	if m.AcceptFewer {
 		n += 2
 	}
+	if m.WaitedMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.WaitedMs))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -9191,6 +9209,9 @@ func (m *ClaimResponse) SizeVT() (n int) {
 	}
 	if m.NeededBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.NeededBytes))
+	}
+	if m.ClaimAgain {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -23119,6 +23140,25 @@ func (m *ClaimRequest) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.AcceptFewer = bool(v != 0)
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field WaitedMs", wireType)
+			}
+			m.WaitedMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.WaitedMs |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -23223,6 +23263,26 @@ func (m *ClaimResponse) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 3:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ClaimAgain", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.ClaimAgain = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
