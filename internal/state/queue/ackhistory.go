@@ -142,7 +142,7 @@ func (s *State) consistentWith(l Lease, v ackKind) bool {
 	r := s.records[l.Place]
 	switch {
 	case r == nil:
-		return s.cursorPassed(l.Place)
+		return s.cursorPassed(l.Place) && (v != acked || !s.Overrides.WasCanceled(l.Place))
 	case r.phase == dying:
 		return v != acked
 	}

@@ -164,3 +164,17 @@ func FuzzLoadOverrides(f *testing.F) {
 		}
 	})
 }
+
+func TestAckOfCanceledJobIsStaleAfterFailover(t *testing.T) {
+	s := queueOf(Settings{}, 2)
+	leases := s.Claim(time.Second, 2, time.Minute, anything)
+	s.Cancel(testDay, leases[0].Place)
+	s.Forget(leases[1].Place)
+	s = reload(t, s, time.Second, false)
+	for i, want := range []AckResult{AckIgnored, AckUnknown} {
+		leases[i].Since = 0 // as for any receipt of an earlier coordinator
+		if got := s.Ack(2*time.Second, leases[i]); got != want {
+			t.Errorf("ack %d: got %v, want %v", i, got, want)
+		}
+	}
+}
