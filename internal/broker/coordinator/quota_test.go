@@ -244,3 +244,18 @@ func TestShardedQueueWaitsForStorage(t *testing.T) {
 		eventually(t, "six dead letters", func() bool { return len(d.dead()) == 6 && d.describe().Depth == 0 })
 	})
 }
+
+func TestFinishedRetriesAreNotOverQuota(t *testing.T) {
+	inBubble(t, func(t *testing.T, d *session, _ vfs.FS) {
+		d.produce("t", "a")
+		job := d.await(1)
+		d.fillQuota()
+		d.retryAfter(time.Minute, job...)
+		eventually(t, "the failed write", func() bool { return d.describe().OverQuota == 1 })
+		time.Sleep(time.Minute)
+		d.settle(ack, d.await(1)...)
+		if got := d.describe(); got.OverQuota != 0 || got.QuotaError != "" {
+			t.Errorf("after the ack: %v", got)
+		}
+	})
+}

@@ -234,12 +234,16 @@ func (q *instance) enableSchedule() {
 // It checks the quota itself, because no write has been tried yet if the jobs have just arrived.
 func (pk *parker) describe(out *quirev1.DescribeQueueResponse) {
 	pk.q.mu.Lock()
-	n, err := pk.q.state.Schedule.Parking(), pk.err
+	s := pk.q.state
+	n, err := s.Schedule.Parking(), pk.err
 	if err != nil {
-		n = pk.left
+		n = min(pk.left, s.Open()-s.Ready()-s.Leased()) // some may have become due since the write failed
 	}
 	pk.q.mu.Unlock()
-	if n > 0 && err == nil {
+	if n == 0 {
+		return
+	}
+	if err == nil {
 		err = pk.reserve(0)
 	}
 	switch status.CodeOf(err) {
