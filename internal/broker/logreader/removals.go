@@ -42,3 +42,23 @@ func (r Removals) After(c cursors.Cursor) Gap {
 	}
 	return Gap{}
 }
+
+// Skip returns the cursor past the removed records that follow c, as a read would, and the gap, or nil if there is none.
+// Unlike After, it reports a range that is no longer in the catalog, as a gap of unknown size.
+func (r Removals) Skip(c cursors.Cursor) (cursors.Cursor, *Gap) {
+	if r.l == nil {
+		return c, nil
+	}
+	_, gap, err := r.l.locator.skipRemoved(c)
+	if err != nil || gap == nil {
+		return c, nil // the reader's own reads report an invalid cursor
+	}
+	next, err := r.l.Normalize(c) // it notes which copies the reader is owed for the missing ranges
+	if err == nil {
+		next, _, err = r.l.locator.skipRemoved(next)
+	}
+	if err != nil {
+		return c, nil
+	}
+	return next, gap
+}

@@ -72,7 +72,8 @@ func (s *State) markLagging(at map[uint64]cursors.Place) {
 
 // updateDeferredCount updates, after a read, the count of records that were left in the log because their keys
 // have a backlog. The "share" argument is true if the read covered only some of the keys, and "left" is the
-// number of records that the read skipped. The count is exact unless a range has been split or merged.
+// number of records that the read skipped. The count is exact unless the queue is sharded, or a range has been
+// split or merged.
 func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
 	taken := uint64(len(read.Records) - left)
 	switch {
@@ -84,7 +85,13 @@ func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
 		before, all := recordsBetween(s.othersFrom, read.Start)
 		behind, too := recordsBetween(read.Start, read.Next)
 		known := taken + read.Lost // these records were ingested or lost, so they are not backlog
-		s.deferred += max(before+behind, known) - known
+		if s.IsSharded() {
+			// The read has also passed the records of the other shards. Assume that each has as many as this one.
+			passed := s.deferred + before + behind
+			s.deferred = passed - min(known*uint64(s.Of), passed)
+		} else {
+			s.deferred += max(before+behind, known) - known
+		}
 		s.deferredInexact = s.deferredInexact || !all || !too
 	default:
 		s.deferred, s.deferredInexact = uint64(left), false
@@ -95,21 +102,9 @@ func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
 // keys had a backlog. They are the records that lie before the read position of the keys without a backlog. A
 // read of a backlog can also return newer records, which are not counted.
 func (s *State) countCaughtUp(read []FetchedRecord) (n uint64) {
-	others, newest := map[ident.RangeID]ident.Offset{}, ident.RangeID(0)
-	for i := range s.cursor.Entries {
-		e := &s.cursor.Entries[i]
-		if e.KeyRange.First == e.KeyRange.Last && s.lagging[e.KeyRange.First] {
-			continue
-		}
-		if at, ok := others[e.Place.Range]; !ok || e.Place.Offset < at {
-			others[e.Place.Range] = e.Place.Offset
-		}
-		newest = max(newest, e.Place.Range)
-	}
+	others := s.othersFrontier()
 	for i := range read {
-		p := read[i].Place
-		at, here := others[p.Range]
-		if s.Has(p) && (here && p.Offset < at || !here && p.Range < newest) {
+		if p := read[i].Place; s.Has(p) && others.passed(p) {
 			n++
 		}
 	}
@@ -121,8 +116,11 @@ func (s *State) countCaughtUp(read []FetchedRecord) (n uint64) {
 // queue had postponed, at most their postponed records were missed. And a shard of a queue counts only its share.
 func (s *State) Lost(n uint64, known bool) uint64 {
 	if s.readingLagging && !known && !s.deferredInexact {
-		n = min(n, s.deferred)
-		s.deferred -= n
+		lost := min(n, s.deferred)
+		if s.deferred -= lost; s.IsSharded() { // its count is an estimate, which must not hide the loss
+			return max(lost, min(n, 1))
+		}
+		return lost
 	}
 	return s.WouldLose(n, known)
 }
@@ -169,7 +167,7 @@ func (s *State) Unread() Unread {
 	case s.IsSharded() || s.HasLaggingKeys() && s.deferredInexact:
 		return Unread{From: s.cursor, NeedsScan: true}
 	case s.HasLaggingKeys():
-		return Unread{From: s.cursor.Share(s.nonLaggingRanges()), Skipped: s.deferred}
+		return Unread{From: s.OthersCursor(), Skipped: s.deferred}
 	}
 	return Unread{From: s.cursor}
 }
@@ -244,7 +242,7 @@ func (s *State) ReadFrom(others bool) (at cursors.Cursor, lagging, ok bool) {
 	if s.readingLagging = len(hungry) > 0 && !(others && s.readingLagging); s.readingLagging { // alternate between keys with and without a backlog
 		return s.cursor.Share(hungry), true, true
 	}
-	s.othersFrom = s.cursor.Share(s.nonLaggingRanges())
+	s.othersFrom = s.OthersCursor()
 	return s.othersFrom, false, others
 }
 

@@ -13,7 +13,7 @@ func (s *State) WaitingInLog() (places []keyindex.Place) {
 	return places
 }
 
-// WouldLose returns how many of the n records in a gap after Unread().From this queue will count as missed once it reads
+// WouldLose returns how many of the n records in a gap after OthersCursor this queue will count as missed once it reads
 // there. If known is false, n is an upper bound.
 func (s *State) WouldLose(n uint64, known bool) uint64 {
 	if s.IsSharded() && !known && n > 0 { // every shard sees the whole gap, so each counts only its share

@@ -48,6 +48,8 @@ type Position struct {
 	NeedsScan bool
 	// FirstOpen holds, for each shard of the queue, the log location of its oldest unacknowledged record.
 	FirstOpen []keyindex.Place
+	// OldestSkipped is the append time of the oldest record that an ordered queue has left in the log, or 0.
+	OldestSkipped ident.Timestamp
 	// Shards holds the census of each shard. Generation is the queue's, and StoredAt is when its first shard was stored.
 	Shards     []rq.Census
 	Generation uint64
@@ -70,7 +72,7 @@ func (m *Meter) Lag(ctx context.Context, topic string, r *Position, behind uint6
 		lag, err = m.b.Lag(ctx, topic, r.At)
 		lag.Records = behind
 	}
-	r.OldestInLog = lag.Oldest
+	r.OldestInLog = Earlier(lag.Oldest, r.OldestSkipped)
 	for i := 0; err == nil && i < len(r.FirstOpen); i++ {
 		var appended ident.Timestamp
 		appended, err = m.b.AppendTime(ctx, topic, r.FirstOpen[i])

@@ -63,11 +63,9 @@ func (ds *describer) counter(ctx context.Context) (*jobCounter, error) {
 	q := ds.q
 	jc := &jobCounter{svc: q.svc, key: q.key, topic: q.topic, generation: q.keys.generation}
 	if q.state.IsSharded() {
-		stored, err := q.svc.dir.ReadResident(ctx, q.key, 0)
+		stored, err := q.readStored(ctx)
 		if err != nil {
 			return nil, err
-		} else if stored == nil {
-			return nil, coord.ErrDeleted
 		}
 		p, err := q.svc.Position(ctx, q.key, stored)
 		jc.shards = p.Shards
@@ -75,8 +73,10 @@ func (ds *describer) counter(ctx context.Context) (*jobCounter, error) {
 	}
 	removed := q.b.Removals(q.topic)
 	q.mu.Lock()
-	defer q.mu.Unlock()
-	jc.shards = []rq.Census{rq.TakeCensus(q.state, q.now(), q.b.Now(), ds.missed.unnoticed(removed).open)}
+	census, skipped := rq.TakeCensus(q.state, q.now(), q.b.Now(), ds.missed.unnoticed(removed).open), q.state.Skipped()
+	q.mu.Unlock()
+	census.DropSkipped(q.svc.backlog.SkippedRemoval(ctx, q.topic, &skipped, removed).SkippedLoss)
+	jc.shards = []rq.Census{census}
 	return jc, nil
 }
 
@@ -162,15 +162,20 @@ func (ds *describer) describeHeld(out *quirev1.DescribeQueueResponse) {
 	add(ds.toSchedule, parking)
 }
 
-// describeRemovals adds this shard's unnoticed missed records to its description, and the risk to its open records.
+// describeRemovals adds this shard's unnoticed missed records to its description, and the risk to its open and
+// skipped records.
 func (ds *describer) describeRemovals(ctx context.Context, out *quirev1.DescribeQueueResponse) {
 	q := ds.q
 	removed := q.b.Removals(q.topic)
 	q.mu.Lock()
 	u, open := ds.missed.unnoticed(removed), q.state.LogLocations()
 	out.Missed = q.state.Missed + u.count()
+	skipped, inDepth := q.state.Skipped(), q.state.Unread().Skipped
 	q.mu.Unlock()
-	out.Depth -= min(out.Depth, uint64(len(u.open)))
+	lost := q.svc.backlog.SkippedRemoval(ctx, q.topic, &skipped, removed)
+	out.Missed += lost.Records
+	out.Depth -= min(out.Depth, uint64(len(u.open))+min(lost.Records, inDepth))
+	ds.addRetentionRisk(out, q.svc.backlog.OldestSkipped(ctx, q.topic, &skipped, &lost))
 	if i := slices.IndexFunc(open, func(p keyindex.Place) bool { return !removed.Has(p) }); i >= 0 {
 		// An unreadable record only hides the risk.
 		appended, _ := q.b.AppendTime(ctx, q.topic, open[i])

@@ -17,6 +17,7 @@ import (
 //
 // A queue counts a removed record as missed when it comes across it, which takes a claim. Most records are missed because
 // no worker claims any, so descriptions and metrics add those that the queue has yet to notice, from the catalog alone.
+// Only the backlog of a lagging key takes reading the log; see rq.Skipped.
 type missedRecords struct {
 	q        *instance
 	shards   *shardSet
@@ -26,7 +27,7 @@ type missedRecords struct {
 
 // unnoticed lists the removed records that a queue or shard has not counted as missed yet.
 type unnoticed struct {
-	// open are those that it has read, and unread is the number of the others.
+	// open are those that it has read, and unread is the number of the others, apart from those in rq.Skipped.
 	open   []keyindex.Place
 	unread uint64
 }
@@ -34,7 +35,7 @@ type unnoticed struct {
 func (u *unnoticed) count() uint64 { return uint64(len(u.open)) + u.unread }
 
 func unnoticedBy(s *rq.State, removed logreader.Removals) (u unnoticed) {
-	gap := removed.After(s.Unread().From)
+	gap := removed.After(s.OthersCursor())
 	u.unread = s.WouldLose(gap.Records, gap.Known)
 	if !removed.ByCompaction() { // compaction rescues open records
 		u.open = slices.DeleteFunc(s.WaitingInLog(), func(p keyindex.Place) bool { return !removed.Has(p) })
@@ -49,6 +50,32 @@ func (mr *missedRecords) unnoticed(removed logreader.Removals) unnoticed {
 	u, trimmed := unnoticedBy(q.state, removed), q.b.TrimFilter(q.topic)
 	u.open = slices.DeleteFunc(u.open, func(p keyindex.Place) bool { return q.prefetch.has(p) && (trimmed == nil || !trimmed(p)) })
 	return u
+}
+
+// unnoticedInAll returns the number of unnoticed records in all shards. It reads the other shards' stored states.
+func (mr *missedRecords) unnoticedInAll(ctx context.Context) (uint64, error) {
+	q := mr.q
+	removed := q.b.Removals(q.topic)
+	q.mu.Lock()
+	u, skipped := mr.unnoticed(removed), q.state.Skipped()
+	q.mu.Unlock()
+	n := u.count() + q.svc.backlog.SkippedRemoval(ctx, q.topic, &skipped, removed).Records
+	if !q.state.IsSharded() {
+		return n, nil
+	}
+	stored, err := q.readStored(ctx)
+	if err != nil {
+		return 0, err
+	}
+	parts, err := q.svc.storedParts(ctx, q.key, stored)
+	if err != nil {
+		return 0, err
+	}
+	for _, s := range parts[1:] {
+		u, skipped := unnoticedBy(s, removed), s.Skipped()
+		n += u.count() + q.svc.backlog.SkippedRemoval(ctx, q.topic, &skipped, removed).Records
+	}
+	return n, nil
 }
 
 // clearAll sets the count of missed records to zero in all shards. It is safe to retry.
@@ -88,6 +115,7 @@ func (mr *missedRecords) notice(removed logreader.Removals) error {
 		mr.q.prefetch.take(p)
 		mr.payloads.dropMissing(p)
 	}
+	mr.reader.dropLostBacklog()
 	// An ordered queue reads its keys with a backlog and its other keys in turn, so one fetch may not be enough.
 	return mr.reader.readWhile(4, func() bool { return mr.q.state.NeedsRefill() || mr.unnoticed(removed).unread > 0 })
 }

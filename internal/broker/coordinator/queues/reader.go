@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -76,6 +77,9 @@ func (lr *logReader) run() {
 	defer q.notify()
 	defer reads.Stop()
 	for reads.Begin(); q.own.Err() == nil; q.notify() {
+		if q.state.NeedsRefill() {
+			lr.dropLostBacklog()
+		}
 		wait, ok := reads.NextFetch(q.readConditions())
 		if !ok {
 			return
@@ -270,8 +274,25 @@ func (lr *logReader) countGap(gap *logreader.Gap) uint64 {
 	// Prevent the cursor from being rewound past the gap, which would count the missed records twice.
 	q.state.Pin()
 	lost := q.state.Lost(gap.Records, gap.Known)
-	if q.countMissed(lost); gap.Reason == logreader.GapRetention && lost > 0 {
-		q.env.Log.Warn("retention has deleted jobs before their delivery", "topic", q.topic, "queue", q.name, "missed", lost)
-	}
+	lr.countLost(lost, gap.Reason)
 	return lost
+}
+
+func (lr *logReader) countLost(n uint64, reason logreader.GapReason) {
+	q := lr.q
+	if q.countMissed(n); reason == logreader.GapRetention && n > 0 {
+		q.env.Log.Warn("retention has deleted jobs before their delivery", "topic", q.topic, "queue", q.name, "missed", n)
+	}
+}
+
+// dropLostBacklog counts the removed records of lagging keys as missed, and moves those keys past them. The gap that a
+// fetch would report includes the records of other keys. q.mu is released meanwhile.
+func (lr *logReader) dropLostBacklog() {
+	q, skipped := lr.q, lr.q.state.Skipped()
+	var lost backlog.SkippedRemoval
+	q.unlocked(func() { lost = q.svc.backlog.SkippedRemoval(q.env.Ctx, q.topic, &skipped, q.b.Removals(q.topic)) })
+	if lost.Gap != nil && q.env.Ctx.Err() == nil && q.own.Err() == nil && q.state.DropSkipped(&skipped, lost.Next, lost.Records) {
+		lr.countLost(lost.Records, lost.Gap.Reason)
+		q.own.MarkUnsaved()
+	}
 }

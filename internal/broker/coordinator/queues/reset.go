@@ -51,6 +51,10 @@ func (rs *resetter) reset(ctx context.Context, m *quirev1.ResetQueueRequest) (*q
 		return &quirev1.ResetQueueResponse{Effect: effectMessage(effect)}, rs.shards.publish(ctx)
 	}
 	to, effect, err := rs.prepare(ctx, m.Start)
+	var missed uint64
+	if err == nil { // once the cursor has moved, no shard can notice them
+		missed, err = rs.describer.missed.unnoticedInAll(ctx)
+	}
 	q.mu.Lock()
 	if err != nil {
 		defer q.mu.Unlock()
@@ -60,6 +64,7 @@ func (rs *resetter) reset(ctx context.Context, m *quirev1.ResetQueueRequest) (*q
 		q.notify()
 		return nil, err
 	}
+	q.countMissed(missed)
 	q.state.CommitReset(m.Id, to, effect, uint64(q.b.Now()))
 	done := q.own.SaveLast()
 	q.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
@@ -14,6 +15,15 @@ import (
 func (svc *Service) inspectQueue(key, stored []byte) (*rq.State, error) {
 	s, _, err := rq.LoadOrRepair(stored, 0, 0)
 	return s, svc.dir.ExplainCorrupt(key, err)
+}
+
+// readStored returns the stored state of the queue's first shard.
+func (q *instance) readStored(ctx context.Context) ([]byte, error) {
+	stored, err := q.svc.dir.ReadResident(ctx, q.key, 0)
+	if err == nil && stored == nil {
+		err = coord.ErrDeleted
+	}
+	return stored, err
 }
 
 // storedParts loads the states of all shards of a queue, given the stored state of the first shard.
@@ -64,7 +74,12 @@ func (svc *Service) Position(ctx context.Context, key, state []byte) (r backlog.
 		lost := unnoticedBy(q, removed)
 		r.Open, r.Missed = r.Open-uint64(len(lost.open)), r.Missed+q.Missed+lost.count()
 		day := max(svc.b.Now(), q.StoredAt) // the clock of an inspected state starts when it was stored
-		r.Shards = append(r.Shards, rq.TakeCensus(q, day.Sub(q.StoredAt), day, lost.open))
+		census, skipped := rq.TakeCensus(q, day.Sub(q.StoredAt), day, lost.open), q.Skipped()
+		gone := svc.backlog.SkippedRemoval(ctx, topic, &skipped, removed)
+		census.DropSkipped(gone.SkippedLoss)
+		r.Open, r.Missed = r.Open-min(gone.Records, unread.Skipped), r.Missed+gone.Records
+		r.OldestSkipped = backlog.Earlier(r.OldestSkipped, svc.backlog.OldestSkipped(ctx, topic, &skipped, &gone))
+		r.Shards = append(r.Shards, census)
 		if uint64(q.Open()) == given {
 			continue
 		}
