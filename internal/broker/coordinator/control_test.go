@@ -100,7 +100,12 @@ func TestPausedQueueDeliversNothingAndKeepsLeases(t *testing.T) {
 			t.Error("the pause did not survive a restart")
 		}
 		began := time.Now()
-		time.AfterFunc(time.Second, func() { d.setPaused(false) })
+		resumed := make(chan struct{})
+		time.AfterFunc(time.Second, func() {
+			defer close(resumed)
+			d.setPaused(false)
+		})
+		defer func() { <-resumed }() // the claim can return before the resume does
 		d.want(d.await(10), "b/2", "c/1")
 		if waited := time.Since(began); waited > 1100*time.Millisecond {
 			t.Errorf("a waiting claim continued after %v, want right after the resume at 1s", waited)
