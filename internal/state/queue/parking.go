@@ -51,7 +51,7 @@ func (w *Schedule) NeedsPark() (needed, urgent bool) {
 // PlanPark returns the records that should be parked now, with those of each key in order.
 func (w *Schedule) PlanPark(now time.Duration, day ident.Timestamp) (list []Departure) {
 	s := w.s
-	w.arrivals = 0
+	w.arrivals, w.stranded.planned = 0, w.stranded.events
 	waiting := 0
 	for r := s.first; r != nil; r = r.next {
 		if r.phase == delayed || r.awaitsParkedJob() {
@@ -129,6 +129,9 @@ func (w *Schedule) CommitPark(list []Departure, run schedule.Run) []KeyedCopy {
 			w.closeKey(r)
 		}
 		s.Forget(r.place)
+	}
+	if w.stranded.planned != w.stranded.events {
+		w.outdateDueTimes() // the run may have due times from before that event
 	}
 	return w.Superseded[known:]
 }

@@ -59,6 +59,7 @@ type Schedule struct {
 	}
 	// parkedKeys holds the keys whose further records must stay in the log until a parked job of theirs is recalled.
 	parkedKeys map[uint64]bool
+	stranded   strandedJobs
 }
 
 // KeyedCopy identifies a delayed or redriven record that is stored under a key of its own.
@@ -175,9 +176,6 @@ func (w *Schedule) Recall(now time.Duration, items []schedule.Item, e schedule.E
 
 // EndRecall ends the work that Dispatcher.StartRecall has requested.
 func (w *Schedule) EndRecall() { w.recalling = false }
-
-// Trimmed records that a merge or a salvage has dropped jobs, which may have held any key.
-func (w *Schedule) Trimmed() { clear(w.parkedKeys) }
 
 // opened is called for each record that is added to the queue, before it is filed.
 func (w *Schedule) opened(r *record) {

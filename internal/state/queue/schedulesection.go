@@ -11,6 +11,12 @@ import (
 	"github.com/quirelog/quire/internal/state/schedule"
 )
 
+// Flags of the schedule's section.
+const (
+	isMigrated = 1 << iota
+	mayHaveStranded
+)
+
 // Flags of a record in the schedule's section. The number of its run is stored above them.
 const (
 	isDirect = 1 << iota
@@ -24,7 +30,7 @@ func appendSchedule(b []byte, s *State, _ moment) []byte {
 	if !w.Migrated && w.Stores == 0 && w.direct+w.recalled+w.manifest.Runs()+len(w.Superseded) == 0 {
 		return b
 	}
-	b = binary.AppendUvarint(append(b, flagIf(w.Migrated, 1)), w.Stores)
+	b = binary.AppendUvarint(append(b, flagIf(w.Migrated, isMigrated)|flagIf(w.stranded.possible, mayHaveStranded)), w.Stores)
 	b = binary.AppendUvarint(w.manifest.Append(b), uint64(len(w.Superseded)))
 	var prev KeyedCopy
 	for _, c := range w.Superseded {
@@ -77,7 +83,8 @@ func (w *Schedule) appendProvenance(b []byte) []byte {
 func loadSchedule(in *varint.Scanner, s *State, _ moment) {
 	w := &s.Schedule
 	flags := in.Uvarint()
-	w.Enabled, w.Migrated, w.Stores = true, flags == 1, in.Uvarint()
+	w.Enabled, w.Migrated, w.Stores = true, flags&isMigrated != 0, in.Uvarint()
+	w.stranded.possible = flags&mayHaveStranded != 0
 	var err error
 	w.manifest, err = schedule.DecodeManifest(in)
 	var c KeyedCopy
@@ -88,7 +95,7 @@ func loadSchedule(in *varint.Scanner, s *State, _ moment) {
 	}
 	w.loadProvenance(in)
 	s.parking = slices.DeleteFunc(s.parking, func(p keyindex.Place) bool { return s.records[p].direct })
-	if in.Bad = in.Bad || err != nil || flags > 1; !in.Bad && w.manifest.Runs() > 0 {
+	if in.Bad = in.Bad || err != nil || flags > isMigrated|mayHaveStranded; !in.Bad && w.manifest.Runs() > 0 {
 		w.loadTurns(in)
 	}
 }

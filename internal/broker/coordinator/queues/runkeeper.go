@@ -13,17 +13,19 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// runKeeper does the slow work on a queue's runs in the background: merges, sweeps, the migration of older records and the
-// salvage of damaged runs. Each has its own goroutine, so that a long merge does not keep the space of taken jobs.
+// runKeeper does the slow work on a queue's runs in the background: merges, sweeps, the migration of older records, the
+// salvage of damaged runs and the release of keys after a trim. Each has its own goroutine, so that a long merge does not keep the
+// space of taken jobs.
 type runKeeper struct {
-	q        *instance
-	merger   *merger
-	sweeper  *sweeper
-	migrator *migrator
-	salvager *salvager
+	q         *instance
+	merger    *merger
+	sweeper   *sweeper
+	migrator  *migrator
+	salvager  *salvager
+	unblocker *unblocker
 
 	// The fields below are guarded by q.mu.
-	merging, sweeping, migrating, salvaging chore
+	merging, sweeping, migrating, salvaging, unblocking chore
 	// ctx is canceled by stop. It is nil until the first chore starts.
 	ctx  context.Context
 	stop context.CancelFunc
@@ -58,6 +60,9 @@ func (k *runKeeper) maintain() {
 	if k.salvaging.canStart() && k.salvager.needed() {
 		k.start(&k.salvaging, "failed to recover the jobs of a lost page", k.salvager.salvage)
 	}
+	if k.unblocking.canStart() && k.unblocker.needed() {
+		k.start(&k.unblocking, "failed to release the keys of trimmed jobs", k.unblocker.unblock)
+	}
 }
 
 func (k *runKeeper) merge(ctx context.Context) error {
@@ -88,7 +93,7 @@ func (k *runKeeper) start(c *chore, failure string, work func(context.Context) e
 
 // busy reports whether unloading the queue would interrupt work that is making progress. The caller must hold q.mu.
 func (k *runKeeper) busy() bool {
-	return k.merging.progresses() || k.migrating.progresses() || k.salvager.pending() && k.salvaging.pause == 0
+	return k.merging.progresses() || k.migrating.progresses() || k.unblocking.progresses() || k.salvager.pending() && k.salvaging.pause == 0
 }
 
 // close cancels all work. The caller must hold q.mu.

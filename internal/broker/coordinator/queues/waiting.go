@@ -18,7 +18,8 @@ import (
 //	sweeper    deletes pages
 //	migrator   moves delayed records from keys of their own into runs
 //	salvager   recovers the jobs of pages that are lost
-//	runKeeper  runs the merger, the sweeper, the migrator and the salvager in the background
+//	unblocker  makes the jobs due that waited behind a trimmed one
+//	runKeeper  runs the merger and the last four in the background
 //
 // The caller of its methods, except for describe, must hold q.mu.
 type waitingJobs struct {
@@ -42,7 +43,7 @@ func (w *waitingJobs) init(q *instance, pl *payloads, scheduled *scheduleStore, 
 	w.recaller = recaller{q: q, runs: &w.runs, onRecalled: changed}
 	w.keeper = runKeeper{
 		q: q, merger: mg, sweeper: &sweeper{q: q, runs: &w.runs}, migrator: &migrator{q: q, runs: &w.runs, scheduled: scheduled, merger: mg},
-		salvager: &salvager{q: q, runs: &w.runs},
+		salvager: &salvager{q: q, runs: &w.runs}, unblocker: &unblocker{q: q, runs: &w.runs, merger: mg},
 	}
 }
 

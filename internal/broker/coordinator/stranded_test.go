@@ -1,0 +1,73 @@
+package coordinator_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	rq "github.com/quirelog/quire/internal/state/queue"
+)
+
+// parkHeads makes the jobs 0 to keys-1, each of its own key, wait for an hour. It returns the start of the later records.
+func (d *session) parkHeads(keys int) logreader.Start {
+	d.t.Helper()
+	d.set("order", "key")
+	d.produceJobs(0, keys, keys, 0)
+	d.failAll(keys, time.Hour)
+	pass(time.Second)
+	return logreader.Start{Kind: logreader.StartTime, Time: d.Now()}
+}
+
+func TestTrimOfWaitingJobsReleasesTheirKeys(t *testing.T) {
+	for name, c := range map[string]struct{ keys, followers int }{
+		"one key":               {1, 5},
+		"more than fit at once": {rq.Window / 2, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, d *cluster) {
+				later := d.parkHeads(c.keys)
+				d.produceJobs(c.keys, c.keys*c.followers, c.keys, 0)
+				d.readAll()
+				d.trimBefore(later)
+				d.produceJobs(c.keys*(c.followers+1), c.keys, c.keys, 0)
+
+				done := map[int]int{}
+				d.each(c.keys*(c.followers+1), func(jobs []*quirev1.QueueRecord) {
+					for _, job := range jobs {
+						n := jobNumber(job)
+						if done[n%c.keys]++; n/c.keys != done[n%c.keys] || job.Attempt != 1 {
+							t.Fatalf("attempt %d of job %d is delivery %d of its key", job.Attempt, n, done[n%c.keys])
+						}
+					}
+					d.settle(ack, jobs...)
+				})
+				d.wantNoPages()
+				if q := d.describe(); q.Depth != 0 || q.Missed != uint64(c.keys) {
+					t.Errorf("%v", q)
+				}
+			})
+		})
+	}
+}
+
+func TestKeyOfTrimmedJobIsReleasedAfterCrash(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		later := c.parkHeads(1)
+		c.produce("t", "x")
+		c.failAll(1, time.Hour)
+		c.produce("t", "x")
+		c.produceJobs(1, 1, 1, 0)
+		c.readAll()
+		// The trimmed job is alone in its run, so it is dropped without a write, while the others cannot be moved.
+		c.drop(func(op operation) bool { return op.writesTo(statestore.SideStore(0)) })
+		c.trimBefore(later)
+		if c.readAll(); c.describe().Missed != 1 {
+			t.Fatalf("before the crash: %v", c.describe())
+		}
+		c.crashAndHeal()
+		c.want(c.await(10), "1/1")
+		c.readAll() // the key whose first job still waits stays blocked
+	})
+}
