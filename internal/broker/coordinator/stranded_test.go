@@ -1,6 +1,7 @@
 package coordinator_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -69,5 +70,21 @@ func TestKeyOfTrimmedJobIsReleasedAfterCrash(t *testing.T) {
 		c.crashAndHeal()
 		c.want(c.await(10), "1/1")
 		c.readAll() // the key whose first job still waits stays blocked
+	})
+}
+
+func TestCancelInFullQueueReleasesItsKey(t *testing.T) {
+	withCluster(t, func(_ *testing.T, c *cluster) {
+		c.set("order", "key")
+		id := c.enqueue(0, "a1", "a2")[0]
+		c.failAll(1, time.Hour)
+		c.readAll()
+		c.produceJobs(0, rq.Window, rq.Window, 0)
+		leased := c.all()
+		c.wantJob(cancelJob, id, "done canceled")
+		for some := range slices.Chunk(leased, 1000) {
+			c.settle(ack, some...)
+		}
+		c.each(rq.Window-len(leased)+1, func(jobs []*quirev1.QueueRecord) { c.settle(ack, jobs...) })
 	})
 }

@@ -24,6 +24,9 @@ func (w *Schedule) Trimmed() {
 	w.outdateDueTimes()
 }
 
+// FollowersLeftBehind records that a job was taken before its time without all the jobs that are blocked behind it.
+func (w *Schedule) FollowersLeftBehind() { w.outdateDueTimes() }
+
 // outdateDueTimes distrusts the due times of all blocked jobs, on disk and in memory.
 func (w *Schedule) outdateDueTimes() {
 	if !w.s.Ordered {

@@ -10,7 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/state/schedule"
 )
 
-// maxPulledFollowers limits the later jobs of its key that are pulled with a job. Any others come when they are due.
+// maxPulledFollowers limits the later jobs of its key that are pulled with a job. The unblocker makes any others due.
 const maxPulledFollowers = rq.MaxReadAhead
 
 // recaller reads a queue's runs. It brings jobs back into memory, when they are due or on request, and checks whether the
@@ -127,7 +127,9 @@ func (rc *recaller) pull(ctx context.Context, p keyindex.Place, f func()) error 
 				for i := range items {
 					items[i].Due = min(items[i].Due, q.b.Now()) // their age counts from now
 				}
-				rc.open(items, decodeInline(items), edit)
+				if rc.open(items, decodeInline(items), edit); len(items) >= min(room, maxPulledFollowers) {
+					q.state.Schedule.FollowersLeftBehind()
+				}
 			}
 		}
 		f()

@@ -7,7 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/state/schedule"
 )
 
-// unblocker makes the blocked jobs in runs due once the job that held their key has been trimmed or lost. It moves them to a new
+// unblocker makes the blocked jobs in runs due once the job that held their key has been removed. It moves them to a new
 // run and not into memory, because there can be more of them than the window holds.
 type unblocker struct {
 	q      *instance
