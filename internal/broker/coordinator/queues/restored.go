@@ -3,6 +3,7 @@ package queues
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -17,6 +18,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/internal/state/schedule"
 	"github.com/quirelog/quire/status"
 )
 
@@ -95,12 +97,54 @@ func (r *reconciliation) forgetLostRecords(ctx context.Context) error {
 			r.lostFrom[e.Place.Range] = e.Place.Offset
 		}
 	}
+	r.q.state.Schedule.DropCopies(r.isLost)
 	for _, p := range r.q.state.LogLocations() {
 		if r.isLost(p) {
 			r.q.state.Forget(p)
 		}
 	}
+	return r.dropLostWaitingJobs(ctx)
+}
+
+// dropLostWaitingJobs rewrites the runs that have jobs of lost records. A damaged run is left to the salvager, so that the
+// queue still loads.
+func (r *reconciliation) dropLostWaitingJobs(ctx context.Context) error {
+	var from []keyindex.Place
+	for _, id := range slices.Sorted(maps.Keys(r.lostFrom)) {
+		from = append(from, keyindex.Place{Range: id, Offset: r.lostFrom[id]})
+	}
+	src := r.q.svc.uncachedPages(ctx, r.q.key)
+	merges, err := r.q.state.Schedule.Manifest().PlanCutoff(src, from)
+	if err != nil && !isLostPage(err) {
+		return pageFailure(err)
+	}
+	for _, g := range merges {
+		if err := r.rewriteRun(ctx, src, g); err != nil && !isLostPage(err) {
+			return pageFailure(err)
+		}
+	}
 	return nil
+}
+
+// rewriteRun performs a merge without saving the state. It writes to the store of the source, which the state already names.
+func (r *reconciliation) rewriteRun(ctx context.Context, src schedule.Source, g *schedule.Merge) error {
+	number := g.Sources()[0].Store()
+	store, err := r.q.b.StateStore(ctx, statestore.SideStore(number))
+	if err != nil {
+		return err
+	}
+	sink := &pageSink{store: store, ctx: ctx, prefix: pagePrefix(r.q.key)}
+	if err := g.Write(src, sink, r.q.newRunID(number)); err != nil {
+		return err
+	}
+	if err := sink.flush(); err != nil {
+		return err
+	}
+	edit, _, err := g.Finish(src, r.q.state.Schedule.Manifest())
+	if err == nil {
+		r.q.state.Schedule.Apply(edit)
+	}
+	return err
 }
 
 func (r *reconciliation) isLost(p keyindex.Place) bool {

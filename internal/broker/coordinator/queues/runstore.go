@@ -243,9 +243,7 @@ func (rs *runStore) write(ctx context.Context, produce func(schedule.Sink, sched
 	if err != nil {
 		return err
 	}
-	var random [8]byte
-	_, _ = rand.Read(random[:]) // never fails
-	id := schedule.NewRunID(q.part.Number, number, binary.LittleEndian.Uint64(random[:]))
+	id := q.newRunID(number)
 	q.mu.Lock()
 	rs.busy[id] = true
 	q.mu.Unlock()
@@ -269,6 +267,13 @@ func (rs *runStore) write(ctx context.Context, produce func(schedule.Sink, sched
 		_ = store.Write(deletions(sink.keys)...) // if the queue has been deleted, no sweep follows
 	}
 	return err
+}
+
+// newRunID returns a random ID for a run of this shard in the numbered store.
+func (q *instance) newRunID(store int) schedule.RunID {
+	var random [8]byte
+	_, _ = rand.Read(random[:]) // never fails
+	return schedule.NewRunID(q.part.Number, store, binary.LittleEndian.Uint64(random[:]))
 }
 
 func deletions(keys [][]byte) []kv.Change {
