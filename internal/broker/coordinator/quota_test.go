@@ -2,6 +2,7 @@ package coordinator_test
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -247,15 +248,17 @@ func TestShardedQueueWaitsForStorage(t *testing.T) {
 
 func TestFinishedRetriesAreNotOverQuota(t *testing.T) {
 	inBubble(t, func(t *testing.T, d *session, _ vfs.FS) {
-		d.produce("t", "a")
-		job := d.await(1)
+		const n = queue.MaxWaitingInMemory + 1 // so many that the parker keeps trying until they are due
+		d.produce("t", slices.Repeat([]string{"a"}, n)...)
+		jobs := d.all()
 		d.fillQuota()
-		d.retryAfter(time.Minute, job...)
-		eventually(t, "the failed write", func() bool { return d.describe().OverQuota == 1 })
-		time.Sleep(time.Minute)
-		d.settle(ack, d.await(1)...)
+		for some := range slices.Chunk(jobs, 500) {
+			d.retryAfter(5500*time.Millisecond, some...)
+		}
+		eventually(t, "the failed write", func() bool { return d.describe().OverQuota == n })
+		d.each(n, func(jobs []*quirev1.QueueRecord) { d.settle(ack, jobs...) })
 		if got := d.describe(); got.OverQuota != 0 || got.QuotaError != "" {
-			t.Errorf("after the ack: %v", got)
+			t.Errorf("after the acks: %v", got)
 		}
 	})
 }
