@@ -233,12 +233,7 @@ func (jc *jobCounter) askShard(ctx context.Context, number int) (_ uint64, err e
 	if !ok {
 		return 0, coord.ErrDeleted
 	}
-	if len(jc.shards) > 1 {
-		to.Part, to.StoreNumber = rq.Part{Number: number, Of: len(jc.shards)}, number
-	} else {
-		to.StoreNumber, _ = svc.dir.Hint(jc.key)
-	}
-	if to.Store, err = svc.dir.Store(ctx, to.StoreNumber); err != nil {
+	if to, err = svc.locateShard(ctx, to, rq.Part{Number: number, Of: len(jc.shards)}); err != nil {
 		return 0, err
 	}
 	if !to.Store.Home(to.Key).IsZero() && !svc.b.Level().Has(feature.Schedule) {

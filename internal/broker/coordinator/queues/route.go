@@ -96,6 +96,18 @@ func (svc *Service) callPart(ctx context.Context, s session.Target, part rq.Part
 	return svc.sessions.Send(ctx, &s, t, m)
 }
 
+// locateShard returns the target of a shard of a queue whose stored state has just been read. A queue that is not sharded has one
+// shard, in whichever store that read has found it.
+func (svc *Service) locateShard(ctx context.Context, to session.Target, part rq.Part) (_ session.Target, err error) {
+	if part.Of > 1 {
+		to.Part, to.StoreNumber = part, part.Number
+	} else {
+		to.StoreNumber, _ = svc.dir.Hint(to.Key)
+	}
+	to.Store, err = svc.dir.Store(ctx, to.StoreNumber)
+	return to, err
+}
+
 func (r *Route) call(ctx context.Context, number int, t wire.Type, m wire.Message) (wire.Message, error) {
 	answer, err := r.svc.callPart(ctx, r.Target, rq.Part{Number: number, Of: len(r.parts)}, t, m)
 	if status.CodeOf(err) == status.ReaderNotFound {

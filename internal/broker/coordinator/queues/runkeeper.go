@@ -135,7 +135,11 @@ func (svc *Service) EraseTrimmed(ctx context.Context, key, state []byte) error {
 	}
 	// The first shard comes last, because it deletes the runs that the others have inherited.
 	for _, s := range slices.Backward(parts) {
-		if _, err := svc.callPart(ctx, to, s.Part, coord.TypeQueuePart, partRequest(&to, peerpb.QueuePartRequest_KIND_ERASE_TRIMMED)); err != nil {
+		shard, err := svc.locateShard(ctx, to, s.Part)
+		if err != nil {
+			return err
+		}
+		if _, err := svc.sessions.Send(ctx, &shard, coord.TypeQueuePart, partRequest(&to, peerpb.QueuePartRequest_KIND_ERASE_TRIMMED)); err != nil {
 			return err
 		}
 	}
