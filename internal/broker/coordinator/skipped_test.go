@@ -20,7 +20,7 @@ func (d *session) blockHotKey() {
 	d.set("order", "key")
 	d.produce("t", slices.Repeat([]string{"h"}, 300)...)
 	d.retryAfter(time.Hour, d.await(1)...)
-	time.Sleep(time.Second)
+	<-time.After(time.Second) // in virtual time, until the jobs are parked
 }
 
 // finishOthers produces and acknowledges 20 rounds of jobs with other keys.
