@@ -454,7 +454,9 @@ func TestCompactionIsTransparentToClients(t *testing.T) {
 		}
 		change := b.Topics.Admin().SplitTopic
 		if step%2 == 1 {
-			change = func(ctx context.Context, topic string, _ []byte) error { return b.Topics.Admin().MergeTopic(ctx, topic) }
+			change = func(ctx context.Context, topic string, _ []byte) error {
+				return b.Topics.Admin().MergeTopic(ctx, topic)
+			}
 		}
 		if step < reshapes {
 			if err := change(t.Context(), "c", nil); err != nil {

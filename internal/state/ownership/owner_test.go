@@ -69,7 +69,8 @@ func TestWriteResultDecidesCompletions(t *testing.T) {
 
 func TestHandoverWaitsForAdmittedRequests(t *testing.T) {
 	o := serving(t)
-	if !o.BeginRequest() || !o.BeginRequest() || !o.HandOver() {
+	first, second := o.BeginRequest(), o.BeginRequest()
+	if !first || !second || !o.HandOver() {
 		t.Fatal("a serving owner rejects a request or a handover")
 	}
 	if o.BeginRequest() || o.HandOver() {
