@@ -30,14 +30,14 @@ const (
 
 // noise is by how much a size may exceed its first value, in addition to a twentieth of that value.
 var noise = map[string]int{
-	"heap":          384 << 10, // buffers grow to their largest use so far
+	"heap":          512 << 10, // buffers grow to their largest use so far, and a side store is created on first use
 	"files":         9,         // a state store is created when the first reader moves to it
 	"topic-bytes":   8 << 10,
+	"promise-bytes": 2 << 10, // written only once a range has changed leaders, as a side store does to follow its state store
 	"catalog-bytes": 1 << 10,
 	// A node's Raft log takes up to twice the size of its snapshot, which includes the IDs of the last 4,096 commands.
 	"raft-bytes":    3 * 2 * 80 << 10,
 	"restart-bytes": 2 * 80 << 10,
-	"promise-bytes": 1 << 10,
 	"share-bytes":   8 << 10,
 	// An era sees one or two cycles of each log, and these do not always peak together.
 	"peak-files":       60,

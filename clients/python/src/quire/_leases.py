@@ -87,7 +87,7 @@ class Leases:
             self._warnings, self._warnings_since = 0, time.monotonic()
         self._warnings += 1
         if self._warnings <= _MAX_WARNINGS:
-            log.warning("attempt %d of job %s lost its lease: it was canceled, or another worker may get it", attempt, job_id)
+            log.warning("attempt %d of job %s lost its lease: it was canceled, or will be redelivered", attempt, job_id)
 
     async def _keep_extending(self) -> None:
         runtime = self._connection.runtime
