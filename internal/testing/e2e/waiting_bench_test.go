@@ -100,18 +100,24 @@ func (q *jobQueue) drain(n int, retryAfter time.Duration) float64 {
 	return float64(n) / time.Duration(finished.Load()).Seconds()
 }
 
-// parkAll makes the queue read its topic, until it reports n delayed jobs.
+// parkAll makes the queue read its topic, which must hold n delayed jobs. The count of delayed jobs includes unread ones, so it
+// appends a ready job and waits for that.
 func (q *jobQueue) parkAll(n int) {
+	q.produce(1, nil)
 	for {
 		jobs, err := q.Claim(q.b.Context(), 1000, client.ClaimMaxWait(time.Second))
-		q.must(err)
-		d, err := q.Describe(q.b.Context())
-		if q.must(err); len(jobs) > 0 {
+		if q.must(err); len(jobs) == 0 {
+			continue
+		}
+		if len(jobs) > 1 || !jobs[0].NotBefore.IsZero() {
 			q.b.Fatal("a job was due before all had been read")
 		}
-		if d.Delayed == uint64(n) {
-			return
+		q.must(jobs[0].Ack(q.b.Context()))
+		d, err := q.Describe(q.b.Context())
+		if q.must(err); d.Delayed != uint64(n) {
+			q.b.Fatalf("%d jobs are delayed, want %d", d.Delayed, n)
 		}
+		return
 	}
 }
 
