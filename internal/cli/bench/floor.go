@@ -64,7 +64,8 @@ func streamingFloor(ctx context.Context, dir string, long time.Duration) (perSec
 		began, blocks := time.Now(), int64(0)
 		send := func(conn net.Conn) error {
 			b := make([]byte, streamBlock)
-			for ; time.Since(began) < long && ctx.Err() == nil; blocks++ {
+			// On a busy machine, connecting can use up a short measurement.
+			for ; (blocks == 0 || time.Since(began) < long) && ctx.Err() == nil; blocks++ {
 				if _, err := f.ReadAt(b, blocks*streamBlock%streamFile); err != nil {
 					return err
 				}
