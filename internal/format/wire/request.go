@@ -88,7 +88,7 @@ const (
 
 // Request is a row of the table of requests.
 type Request struct {
-	// Type is the frame type of the request, and Response that of a successful response, or 0 if there is none.
+	// Type is the request's frame type. Response is the frame type of a successful response, or 0 if there is none.
 	Type, Response Type
 	// Traits holds the defaults for this type of request. Class, Payload, Paged and Mutates never depend on the message;
 	// for the other fields, use TraitsOf.

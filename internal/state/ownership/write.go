@@ -123,7 +123,7 @@ func (o *Owner[W]) EndWrite(w *Write, r Result) (c Completion[W]) {
 	default:
 		reason = r.Err
 	}
-	// The waiters learn why the owner is closed, unless the write's outcome is unknown, which they must be told.
+	// If the write's outcome is unknown, the waiters get that error. Otherwise they get the reason for closing.
 	if c.Err = cmp.Or(o.err, reason); status.CodeOf(r.Err) == status.Unknown {
 		c.Err = r.Err
 	}

@@ -255,7 +255,7 @@ func (r *ReadAhead) FinishFetch(f Fetch, o FetchOutcome) {
 	}
 }
 
-// Continue reports whether the reader goes on after a fetch, given whether that found records or a gap, and its error.
+// Continue reports whether the reader should fetch again. It takes the last fetch's result and error.
 // After an error it must pause first.
 func (r *ReadAhead) Continue(now time.Duration, found bool, err error) bool {
 	if r.err = err; err != nil {

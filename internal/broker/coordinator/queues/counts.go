@@ -91,7 +91,7 @@ func (jc *jobCounter) count(ctx context.Context, unread logreader.Lag) (c rq.Cou
 	return c
 }
 
-// completeOpen adds what a census lacks about the open records: whether a parked job blocks them, and their due times.
+// completeOpen adds two facts about the open records to a census: their due times, and whether a parked job blocks them.
 func (jc *jobCounter) completeOpen(ctx context.Context, now ident.Timestamp) (c rq.Counts) {
 	pages := jc.svc.uncachedPages(ctx, jc.key)
 	for i := range jc.shards {

@@ -18,7 +18,7 @@ import (
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
-// instance is what all parts of a loaded queue, or of one shard of a queue, have in common.
+// instance holds the state that is shared by all parts of a loaded queue or shard.
 type instance struct {
 	env *coord.Env
 	b   Broker

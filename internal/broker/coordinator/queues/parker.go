@@ -216,7 +216,7 @@ func (pk *parker) reserve(size int) error {
 	return q.env.Quotas.ReserveStorage(q.env.Ctx, q.topic, size, full)
 }
 
-// maintain enables the schedule once all nodes can read it, and retries what has failed. The caller must hold q.mu.
+// maintain enables the schedule once all nodes can read it, and retries failed writes. The caller must hold q.mu.
 func (pk *parker) maintain() {
 	q := pk.q
 	q.enableSchedule()
