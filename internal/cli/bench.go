@@ -29,9 +29,12 @@ func (a *app) benchCommand() *cobra.Command {
 			"QUIRE_ADDR is ignored, so that a benchmark never loads a broker by accident.\n\n" +
 			"Every record is read back and verified. The exit status is 1 if a record is lost or not\n" +
 			"acknowledged. The result includes all settings and, for topics that sync every write,\n" +
-			"the floor: a baseline measured on the same disk without a broker.",
+			"the floor: a baseline measured on the same disk without a broker.\n\n" +
+			"--network-delay and --sync-delay imitate brokers in several zones with cloud disks. The\n" +
+			"result then shows the delays that were achieved, and no floor.",
 		Example: "  quire bench produce --unbatched --in-flight 1\n" +
 			"  quire bench produce --payload 4KiB --json\n" +
+			"  quire bench produce --nodes 3 --network-delay 1.5ms --sync-delay 2.5ms\n" +
 			"  quire bench fanout --subscribers 10",
 		GroupID: groupBroker,
 	}
@@ -69,7 +72,7 @@ func (a *app) benchCommand() *cobra.Command {
 			"  quire bench topics\n  quire bench topics --topics 10000"),
 		a.benchWorkloadCommand(bench.Rebuild, "Measure how long a cache is unavailable after its broker is killed",
 			"  quire bench rebuild --keys 10000000\n  quire bench rebuild --nodes 3"),
-		a.benchRefuser(),
+		a.benchRefuser(), a.benchBroker(),
 	)
 	a.addBenchHTTP(cmd)
 	return cmd
@@ -139,6 +142,8 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 		flags.DurationVar(&f.floor, "floor-time", time.Second, "duration of each baseline measurement without a broker")
 		flags.StringVar(&f.metrics, "metrics", "",
 			"HTTP address of the broker at --addr, used to read its CPU time and sync count")
+		flags.DurationVar(&s.NetworkDelay, "network-delay", 0, "round-trip time to add between brokers, and between clients and brokers")
+		flags.DurationVar(&s.SyncDelay, "sync-delay", 0, "time to add to each sync of the brokers")
 	}
 	switch {
 	case is(bench.Rebuild, bench.Topics, bench.Vnodes, bench.Secure):
@@ -252,7 +257,7 @@ func (a *app) bench(ctx context.Context, shape string, s bench.Settings, opts be
 		if err != nil {
 			return status.New(status.Internal, "locate the quire executable to start a broker: %w", err)
 		}
-		opts.Program, opts.Env = []string{program, "serve"}, withoutSettings(a.environ)
+		opts.Program, opts.Env = bench.BrokerCommand(program, s.SyncDelay), withoutSettings(a.environ)
 		opts.Refuser = []string{program, "bench", "refuser"}
 	}
 	result, err := bench.Run(ctx, shape, s, opts)
@@ -285,6 +290,7 @@ func (a *app) printBench(r *bench.Result) error {
 		{"p99.9, max", us(r.P999) + ", " + us(r.Max)},
 		{"measured", r.Latency},
 	}
+	rows = append(rows, delayRows(r)...)
 	if r.CPU != nil {
 		rows = append(rows, []string{"broker CPU", us(*r.CPU) + " per operation"})
 		rows = append(rows, []string{"broker memory", fmt.Sprintf("%.1f MiB", float64(*r.Memory)/(1<<20))})

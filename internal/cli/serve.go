@@ -42,6 +42,11 @@ func (a *app) serveCommand() *cobra.Command {
 
 // serve runs the daemon until ctx ends.
 func (a *app) serve(ctx context.Context, flags *pflag.FlagSet) error {
+	return a.serveWith(ctx, flags, func(*daemon.Config) {})
+}
+
+// serveWith is like serve, but lets adjust change the daemon's configuration first.
+func (a *app) serveWith(ctx context.Context, flags *pflag.FlagSet, adjust func(*daemon.Config)) error {
 	hangups, terminalClosed, stopHangups := notifyHangup(a.stderr)
 	defer stopHangups()
 	settings, err := a.mergeSettings(flags)
@@ -102,6 +107,7 @@ func (a *app) serve(ctx context.Context, flags *pflag.FlagSet) error {
 		}
 	}
 	run.AddressesChanged, run.PinChanged = updater("addresses", updateAdminURL), updater("pin", updateAdminPin)
+	adjust(&run)
 	return log.failed(explainServe(daemon.Run(serving, run)))
 }
 

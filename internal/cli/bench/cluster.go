@@ -24,7 +24,7 @@ func (r *run) startCluster(ctx context.Context) error {
 	all, ended := make(chan []devcluster.Node, 1), make(chan error, 1)
 	go func() {
 		ended <- devcluster.Run(running, devcluster.Config{
-			Dir: r.data, Nodes: r.Nodes, Port: port, Program: r.Program, Env: r.Env,
+			Dir: r.data, Nodes: r.Nodes, Port: port, Program: r.Program, Env: r.Env, Network: r.network,
 			Ready: func(devcluster.Node) error { return nil },
 			All:   func(nodes []devcluster.Node) error { all <- nodes; return nil },
 			Lost:  func(n devcluster.Node, err error) { r.progressf("node %s exited: %v", n.Name, err) },

@@ -78,7 +78,7 @@ func (c *groupsRun) alternate(ctx context.Context, turn int) error {
 		return err
 	}
 	without := float64(written) / took.Seconds()
-	if c.hasDisk() {
+	if c.hasFloor() {
 		if err := c.writeWithBaseline(ctx, without); err != nil {
 			return err
 		}

@@ -29,14 +29,16 @@ type Result struct {
 	// Fdatasyncs counts the broker's fdatasync calls during the run, and Syncs breaks them down by reason.
 	Fdatasyncs *uint64           `json:"fdatasyncs"`
 	Syncs      map[string]uint64 `json:"fdatasyncs_by_reason"`
+	// Delays is set if the settings ask for a delay.
+	Delays *Delays `json:"achieved_delays,omitempty"`
 
 	// Errors counts the records that were not acknowledged. Verified is set if all others were read back and
 	// checked, including their order.
 	Errors   uint64 `json:"errors"`
 	Verified bool   `json:"verified"`
 
-	// Floor is set for topics that sync every write, and for the fetch workload. The ratios below compare the
-	// run with it:
+	// Floor is set for topics that sync every write, and for the fetch workload, unless the run adds delays. The
+	// ratios below compare the run with it:
 	//
 	//   - P50ToSync and P50ToAnswered divide P50 by SyncP50 and AnsweredP50.
 	//   - RateToAnswered divides PerSecond by AnsweredRate.

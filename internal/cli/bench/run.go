@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/cli/delay"
 	"github.com/quirelog/quire/internal/cli/devcluster"
 	"github.com/quirelog/quire/status"
 )
@@ -48,6 +49,8 @@ type run struct {
 	home, data string
 	broker     *devcluster.Broker
 	cluster    *cluster
+	// network delays the connections to the brokers. It is nil without a network delay.
+	network *delay.Network
 	// metricsAddrs holds the HTTP addresses of the brokers to scrape.
 	metricsAddrs []string
 	clients      []*client.Client
@@ -105,6 +108,8 @@ func (r *run) run(ctx context.Context) (_ *Result, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, remove()) }()
+	r.network = delay.NewNetwork(r.NetworkDelay)
+	defer r.network.Close()
 	if err := r.open(ctx); err != nil {
 		return nil, errors.Join(r.explain(err), r.close())
 	}
@@ -125,6 +130,7 @@ func (r *run) measure(ctx context.Context) error {
 	if err := r.shape.run(r, ctx); err != nil {
 		return err
 	}
+	r.reportDelays(ctx)
 	return r.failures()
 }
 
@@ -151,7 +157,7 @@ func (r *run) prepare() (remove func() error, err error) {
 	}
 	r.data = filepath.Join(r.home, "data")
 	r.result.Machine = MachineOf(r.home)
-	if r.OwnBroker && r.durable() && r.result.Machine.Filesystem == "tmpfs" {
+	if r.OwnBroker && r.durable() && r.SyncDelay == 0 && r.result.Machine.Filesystem == "tmpfs" {
 		r.progressf("the data is on an in-memory tmpfs; use --dir to choose a directory on a disk")
 	}
 	return func() error {
@@ -177,7 +183,8 @@ func (r *run) start(ctx context.Context) (err error) {
 		err = r.startCluster(ctx)
 	case r.OwnBroker:
 		if r.broker, err = r.launch(ctx); err == nil {
-			r.Addr, r.metricsAddrs = r.broker.Addr, []string{r.broker.HTTP}
+			r.metricsAddrs = []string{r.broker.HTTP}
+			r.Addr, err = r.network.Proxy(r.broker.Addr)
 		}
 	case r.Metrics != "":
 		r.metricsAddrs = []string{r.Metrics}
@@ -205,6 +212,9 @@ func (r *run) launch(ctx context.Context) (*devcluster.Broker, error) { return r
 
 func (r *run) launchOn(ctx context.Context, data string, flags ...string) (*devcluster.Broker, error) {
 	line := slices.Concat(r.Program, []string{"--data", data, "--http", "127.0.0.1:0", "--log-level", "warn"}, flags)
+	if r.network != nil {
+		line = append(line, "--advertise", delay.Host)
+	}
 	return devcluster.Launch(ctx, devcluster.Command{Line: line, Env: r.Env, Log: data + ".log"}, startTimeout)
 }
 
@@ -285,6 +295,7 @@ func (r *run) measureUsage(ctx context.Context, work func() error) (spent func()
 		return nil, err
 	}
 	before, known := ownCPU()
+	roundTrips := r.network.RoundTrips()
 	if err := work(); err != nil {
 		return nil, err
 	}
@@ -292,19 +303,23 @@ func (r *run) measureUsage(ctx context.Context, work func() error) (spent func()
 	if err := look(&u.after); err != nil {
 		return nil, err
 	}
+	if r.delayed() {
+		r.result.Delays = DelaysOf(r.network.RoundTrips().Since(roundTrips), u.after.delayedSyncs().Since(u.before.delayedSyncs()))
+	}
 	if r.result.Floor != nil {
 		r.result.Floor.FlushBytes = u.flushBytes()
 	}
 	return func() { r.result.setUsage(u, after-before, known) }, nil
 }
 
-// hasDisk reports whether the run can write to the broker's disk.
-func (r *run) hasDisk() bool { return r.OwnBroker || r.Dir != "" }
+// hasFloor reports whether a baseline can be measured. The run must be able to write to the broker's disk, and must
+// add no delays, which the baseline would lack.
+func (r *run) hasFloor() bool { return (r.OwnBroker || r.Dir != "") && !r.delayed() }
 
 // floorBefore takes the hardware baseline measurements that precede the load, if writes are durable and the
 // broker's disk is accessible.
 func (r *run) floorBefore(ctx context.Context) error {
-	if !r.durable() || r.shape.name == Fetch || !r.hasDisk() {
+	if !r.durable() || r.shape.name == Fetch || !r.hasFloor() {
 		return nil
 	}
 	r.progressf("measuring the floor: small syncs, synced round trips, sequential writes and loopback latency")
@@ -372,7 +387,7 @@ func (r *run) exchanges(ctx context.Context) (err error) {
 
 // readingFloor measures the baseline for reads, if the broker's disk is accessible.
 func (r *run) readingFloor(ctx context.Context) error {
-	if !r.hasDisk() {
+	if !r.hasFloor() {
 		return nil
 	}
 	var f Floor

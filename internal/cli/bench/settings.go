@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/cli/delay"
 	"github.com/quirelog/quire/internal/cli/devcluster"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/record"
@@ -113,6 +114,12 @@ type Settings struct {
 	Seed   uint64 `json:"seed"`
 	// Nodes is the number of brokers to start. More than one form a cluster.
 	Nodes int `json:"nodes"`
+	// NetworkDelay is the round-trip time added to all connections to the brokers. SyncDelay is the time added to
+	// each of their syncs, by the command in Options.Program (see BrokerCommand).
+	NetworkDelay   time.Duration `json:"-"`
+	NetworkDelayUS float64       `json:"network_delay_us,omitempty"`
+	SyncDelay      time.Duration `json:"-"`
+	SyncDelayUS    float64       `json:"sync_delay_us,omitempty"`
 	// Follower makes the failover workload kill a node that leads no range.
 	Follower bool `json:"follower,omitempty"`
 	// OwnBroker is set if the run started its own broker.
@@ -194,12 +201,29 @@ func (s *Settings) complete(x *workload) error {
 	if s.Rate < 0 || math.IsNaN(s.Rate) || math.IsInf(s.Rate, 0) {
 		return status.New(status.UsageError, "--rate must be a finite, non-negative number of records per second, got %g", s.Rate)
 	}
+	if err := s.completeDelays(); err != nil {
+		return err
+	}
 	if err := s.completeShape(x); err != nil {
 		return err
 	}
 	s.Seconds, s.LingerUS, s.PollEveryUS, s.WorkUS = s.Duration.Seconds(), micros(s.Linger), micros(s.PollEvery), micros(s.Work)
 	return nil
 }
+
+func (s *Settings) completeDelays() error {
+	if err := cmp.Or(delay.Check("--network-delay", s.NetworkDelay), delay.Check("--sync-delay", s.SyncDelay)); err != nil {
+		return err
+	}
+	if s.delayed() && !s.OwnBroker {
+		return status.New(status.UsageError, "--network-delay and --sync-delay apply to the brokers that the benchmark starts, and cannot be used with --addr")
+	}
+	s.NetworkDelayUS, s.SyncDelayUS = micros(s.NetworkDelay), micros(s.SyncDelay)
+	return nil
+}
+
+// delayed reports whether the run adds a network or sync delay.
+func (s *Settings) delayed() bool { return s.NetworkDelay > 0 || s.SyncDelay > 0 }
 
 func (s *Settings) topInFlight() int64 {
 	if s.Batched {

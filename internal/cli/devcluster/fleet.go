@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/cli/delay"
 	"github.com/quirelog/quire/status"
 )
 
@@ -23,7 +24,7 @@ const (
 	DefaultPort  = 4600
 )
 
-// Config configures a local cluster. All fields except Nodes, Port and Env are required.
+// Config configures a local cluster. All fields except Nodes, Port, Env and Network are required.
 type Config struct {
 	Dir string
 	// Nodes is the cluster size. Zero means the size recorded in Dir, or DefaultNodes. A value larger than the
@@ -35,6 +36,9 @@ type Config struct {
 	// Program is the command line that runs a broker. Each node's flags are appended to it.
 	Program []string
 	Env     []string
+	// Network, if not nil, carries all connections to the nodes, which then advertise its addresses. A directory
+	// must always be run with a network or always without.
+	Network *delay.Network
 	// Ready is called for each node as it becomes ready. Calls are not concurrent.
 	Ready func(Node) error
 	// All is called once all nodes are ready.
@@ -45,7 +49,8 @@ type Config struct {
 
 // Node describes a running broker of the cluster.
 type Node struct {
-	Name         string
+	Name string
+	// Listen is the address for clients, behind the network if there is one. HTTP is never behind it.
 	Listen, HTTP string
 	PID          int
 	Log          string
@@ -64,6 +69,9 @@ func Run(ctx context.Context, cfg Config) error {
 		err = l.claim()
 	}
 	if err != nil {
+		return err
+	}
+	if err := l.connect(cfg.Network); err != nil {
 		return err
 	}
 	r := &run{cfg: cfg, layout: l, nodes: make([]Node, l.Nodes)}
@@ -132,7 +140,7 @@ func (r *run) await(ctx context.Context) error {
 		if o.err != nil {
 			return fmt.Errorf("node %s: %w", name, o.err)
 		}
-		r.nodes[o.i] = Node{Name: name, Listen: o.facts["listen"], HTTP: o.facts["http"], PID: r.processes[o.i].PID(), Log: log}
+		r.nodes[o.i] = Node{Name: name, Listen: r.layout.advertised(o.i, 0), HTTP: o.facts["http"], PID: r.processes[o.i].PID(), Log: log}
 		if err := r.cfg.Ready(r.nodes[o.i]); err != nil {
 			return err
 		}

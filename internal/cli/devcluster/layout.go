@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/quirelog/quire/internal/cli/delay"
 	"github.com/quirelog/quire/status"
 )
 
@@ -33,6 +34,8 @@ const (
 // addresses across restarts.
 type layout struct {
 	dir string
+	// delayed is set if the nodes are reached through the proxies of a delay.Network.
+	delayed bool
 	// First is the client port of the first node.
 	First int `json:"first_port"`
 	Nodes int `json:"nodes"`
@@ -146,13 +149,38 @@ func (l *layout) addr(i, kind int) string {
 	return net.JoinHostPort("127.0.0.1", strconv.Itoa(l.port(i, kind)))
 }
 
+// connect puts all nodes behind the network's proxies, if there is a network.
+func (l *layout) connect(network *delay.Network) error {
+	l.delayed = network != nil
+	for i := range l.Nodes {
+		for kind := range portsUsed {
+			if _, err := network.Proxy(l.addr(i, kind)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// advertised returns the address under which others reach a port of node i.
+func (l *layout) advertised(i, kind int) string {
+	if l.delayed {
+		return net.JoinHostPort(delay.Host, strconv.Itoa(l.port(i, kind)))
+	}
+	return l.addr(i, kind)
+}
+
 // flags returns the command-line flags of node i.
 func (l *layout) flags(i int) []string {
-	return []string{
+	flags := []string{
 		"--node", l.name(i), "--data", l.data(i), "--secret-file", l.secret(), "--join", l.join(i),
 		"--listen", l.addr(i, 0), "--peer", l.addr(i, 1), "--http", l.addr(i, 2),
 		"--attr", "zone=" + l.name(i), // one zone per node, so that topics can require several zones
 	}
+	if l.delayed {
+		flags = append(flags, "--advertise", delay.Host)
+	}
+	return flags
 }
 
 // join returns the value of --join for node i: the peer addresses of the other nodes. It is empty for the first
@@ -162,7 +190,7 @@ func (l *layout) join(i int) string {
 	there := false
 	for other := range l.Nodes {
 		if other != i {
-			others = append(others, l.addr(other, 1))
+			others = append(others, l.advertised(other, 1))
 			there = there || l.has(other)
 		}
 	}

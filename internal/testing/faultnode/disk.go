@@ -5,6 +5,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/quirelog/quire/internal/cli/delay"
 )
 
 // disk is a file system that injects the configured faults.
@@ -31,8 +33,8 @@ func (d disk) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	return usage, err
 }
 
-// operation is called before each file system operation. It makes syncs fail, or block until the fault is
-// changed.
+// operation is called before each file system operation. It makes syncs slow, fail, or block until the
+// fault is changed.
 func (f *faults) operation(op errorfs.Op) error {
 	switch op.Kind {
 	case errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo:
@@ -41,10 +43,13 @@ func (f *faults) operation(op errorfs.Op) error {
 	}
 	for {
 		f.mu.Lock()
-		state, changed := f.sync, f.changed
+		state, slow, changed := f.sync, f.syncDelay, f.changed
 		f.mu.Unlock()
 		switch state {
 		case "ok":
+			if op.Kind != errorfs.OpFileSyncTo { // only starts writeback
+				delay.Sleep(slow)
+			}
 			return nil
 		case "fail":
 			return syscall.EIO

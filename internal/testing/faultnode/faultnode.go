@@ -5,11 +5,13 @@
 // fault is in effect, or an error message:
 //
 //	sync ok|fail|hang              make file syncs succeed, fail or block
+//	sync delay 2.5ms               make each file sync take that much longer
 //	disk ok|full|empty             report the real free space, none, or the whole disk
 //	clock 1h                       set the clock offset
 //	peer ADDR|all ok|cut|mute|deaf on connections that this node dialed, block
 //	                               nothing, both directions, writes, or reads
-//	peer ADDR|all delay 50ms       delay each write on those connections
+//	peer ADDR|all delay 50ms       deliver each write on those connections that much
+//	                               later, without limiting their throughput
 //
 // Only tests and internal/testing/faultnode/cmd import this package. It is not part of any released binary.
 package faultnode

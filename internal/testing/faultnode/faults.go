@@ -11,16 +11,17 @@ import (
 
 // faults holds the currently active faults. Blocked operations wait on changed and then check again.
 type faults struct {
-	mu      sync.Mutex
-	changed chan struct{} // closed and replaced on each change
-	sync    string
-	space   string
-	clock   time.Duration
-	peers   map[string]linkFault // by peer address; the key "" is the default
+	mu        sync.Mutex
+	changed   chan struct{} // closed and replaced on each change
+	sync      string
+	syncDelay time.Duration
+	space     string
+	clock     time.Duration
+	peers     map[string]linkFault // by peer address; the key "" is the default
 }
 
 // linkFault describes the faults on connections to a peer: mute blocks writes, deaf blocks reads, and delay
-// slows each write.
+// postpones the delivery of each write.
 type linkFault struct {
 	mute, deaf bool
 	delay      time.Duration
@@ -71,7 +72,13 @@ func (f *faults) change(words []string) (err error) {
 	subject, what := words[0], words[1]
 	switch {
 	case subject == "sync" && (what == "ok" || what == "fail" || what == "hang"):
-		f.sync = what
+		f.sync, f.syncDelay = what, 0
+	case subject == "sync" && what == "delay" && len(words) == 3:
+		d, err := parseDelay(words[2])
+		if err != nil {
+			return err
+		}
+		f.sync, f.syncDelay = "ok", d
 	case subject == "disk" && (what == "ok" || what == "full" || what == "empty"):
 		f.space = what
 	case subject == "clock":
@@ -85,10 +92,6 @@ func (f *faults) change(words []string) (err error) {
 }
 
 func (f *faults) changePeer(addr string, words []string) (err error) {
-	if addr == "all" {
-		addr = ""
-		clear(f.peers)
-	}
 	p := linkFault{}
 	switch {
 	case words[0] == "ok":
@@ -99,12 +102,26 @@ func (f *faults) changePeer(addr string, words []string) (err error) {
 	case words[0] == "deaf":
 		p.deaf = true
 	case words[0] == "delay" && len(words) == 2:
-		p.delay, err = time.ParseDuration(words[1])
+		if p.delay, err = parseDelay(words[1]); err != nil {
+			return err
+		}
 	default:
 		return fmt.Errorf("unknown connection fault %q", words)
 	}
+	if addr == "all" {
+		addr = ""
+		clear(f.peers)
+	}
 	f.peers[addr] = p
-	return err
+	return nil
+}
+
+func parseDelay(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(text)
+	if err != nil || d < 0 {
+		return 0, fmt.Errorf("a delay must be a duration such as 2.5ms, and not negative, got %q", text)
+	}
+	return d, nil
 }
 
 // now returns the current time plus the clock offset.

@@ -6,6 +6,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/quirelog/quire/internal/cli/delay"
 )
 
 // link is an outgoing peer connection with fault injection. Data in a blocked direction is held back rather
@@ -20,6 +22,10 @@ type link struct {
 
 	mu       sync.Mutex
 	deadline time.Time
+
+	writing sync.Mutex
+	// line is created by the first delayed write. It carries all later ones too, to keep their order.
+	line *delay.Line
 }
 
 // dial is the broker's peer dialer. It blocks while either direction to the peer is blocked.
@@ -39,9 +45,13 @@ func (f *faults) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	if err != nil {
 		return nil, err
 	}
+	return newLink(c, f, addr), nil
+}
+
+func newLink(c net.Conn, f *faults, addr string) *link {
 	l := &link{Conn: c, f: f, addr: addr}
 	l.closed, l.close = context.WithCancel(context.Background())
-	return l, nil
+	return l
 }
 
 // Read implements net.Conn.
@@ -55,18 +65,28 @@ func (l *link) Read(b []byte) (int, error) {
 
 // Write implements net.Conn.
 func (l *link) Write(b []byte) (int, error) {
-	if p, _ := l.f.linkFaultFor(l.addr); p.delay > 0 {
-		timer := time.NewTimer(p.delay)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-l.closed.Done():
-		}
-	}
 	if err := l.await(func(p linkFault) bool { return p.mute }); err != nil {
 		return 0, err
 	}
-	return l.Conn.Write(b)
+	p, _ := l.f.linkFaultFor(l.addr)
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	if l.closed.Err() != nil {
+		return 0, net.ErrClosed
+	}
+	if l.line == nil && p.delay == 0 {
+		return l.Conn.Write(b)
+	}
+	if l.line == nil {
+		var err error
+		if l.line, err = delay.NewLine(l.Conn); err != nil {
+			return 0, err
+		}
+	}
+	if err := l.line.Send(b, p.delay); err != nil {
+		return 0, err
+	}
+	return len(b), nil
 }
 
 // await blocks while the given predicate is true for the peer's current faults. It returns an error if the
@@ -102,8 +122,16 @@ func (l *link) SetDeadline(t time.Time) error {
 	return l.Conn.SetDeadline(t)
 }
 
-// Close implements net.Conn.
+// Close implements net.Conn. Delayed writes that are still in flight are lost, as in a reset.
 func (l *link) Close() error {
 	l.close()
-	return l.Conn.Close()
+	err := l.Conn.Close()
+	l.writing.Lock()
+	line := l.line
+	l.line = nil
+	l.writing.Unlock()
+	if line != nil {
+		_ = line.Close()
+	}
+	return err
 }
