@@ -79,7 +79,7 @@ func (h *Host) balanceTarget(stores []string, cr *catalog.Range) (to catalog.Own
 	}
 	nodes, fewest := h.cfg.Control.Nodes(), led[h.cfg.Members.LeaderOf(cr)]-2
 	usable := func(s ident.StoreID) bool {
-		return led[s] <= fewest && h.cfg.Members.Alive(s) && !h.cfg.Members.Full(s)
+		return led[s] <= fewest && h.cfg.Members.CanTakeLeaders(s)
 	}
 	for _, n := range nodes {
 		if !n.Lost && !n.Draining && usable(n.Store) {
@@ -103,8 +103,7 @@ func (h *Host) PlanSideMove(number int) func(context.Context) {
 	if state == nil {
 		return nil
 	}
-	usable := func(s ident.StoreID) bool { return h.cfg.Members.Alive(s) && !h.cfg.Members.Full(s) }
-	to, ok := planner.UsableOwner(h.cfg.Control.Nodes(), usable, state.Catalog())
+	to, ok := planner.UsableOwner(h.cfg.Control.Nodes(), h.cfg.Members.CanTakeLeaders, state.Catalog())
 	if !ok || to.Store == h.cfg.Self {
 		return nil
 	}

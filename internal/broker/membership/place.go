@@ -38,18 +38,11 @@ func (m *Members) Place(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeI
 	return planner.Place(nodes, m.Alive, l, key, writer)
 }
 
-// FirstOwner returns the initial leader of a topic created on this node. That is the local process, unless this
-// node is being drained and must not take on new ranges. In that case another node is chosen by hashing the key
-// argument, which spreads such topics over the cluster.
-func (m *Members) FirstOwner(nodes []*catalog.Node, self catalog.Owner, key uint64) catalog.Owner {
-	if !drained(nodes, []ident.StoreID{self.Store}) {
-		return self
-	}
-	usable := func(s ident.StoreID) bool { return m.Alive(s) && !m.Full(s) }
-	if heir, ok := planner.TransferTarget(nodes, usable, &catalog.Range{ID: ident.RangeID(key), Owner: self}); ok {
-		return heir
-	}
-	return self
+// CanTakeLeaders reports whether a store may be given a range that has no urgent need for a new leader. That requires more than
+// being alive: a node counts as alive for a few seconds after it fails, and a range that moves to it in that time stalls until
+// it fails over.
+func (m *Members) CanTakeLeaders(s ident.StoreID) bool {
+	return m.Alive(s) && !m.Full(s) && !m.loads.overdue(s)
 }
 
 // PlacementWouldImprove reports whether rolling the open segment would give a better replica set: more live

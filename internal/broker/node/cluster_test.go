@@ -35,6 +35,8 @@ type testCluster struct {
 	links []link
 	// balance is the brokers' BalanceInterval; 0 selects the default.
 	balance time.Duration
+	// spread lets the brokers spread the leaders, as in production. Otherwise the broker that creates a topic leads it.
+	spread bool
 	// maintenance is the MaintenanceInterval of brokers started from now on; 0 selects 50 ms.
 	maintenance time.Duration
 	// configure, if not nil, changes the configuration of each broker.
@@ -137,7 +139,7 @@ func (c *testCluster) begin(i int) {
 	m.peer, m.registry = ln.Addr().String(), prometheus.NewRegistry()
 	cfg := node.Config{
 		Dir: "d", FS: m.fs, MaintenanceInterval: cmp.Or(c.maintenance, 50*time.Millisecond), Registry: m.registry,
-		Clock: func() time.Time { return time.Now().Add(m.ahead) }, BalanceInterval: c.balance,
+		Clock: func() time.Time { return time.Now().Add(m.ahead) }, BalanceInterval: c.balance, CreatorLeads: !c.spread,
 		Store: storage.Config{JournalFileBytes: 256 << 10, BallastReserve: -1, MinFreeBytes: cmp.Or(m.reserve, -1)},
 		Cluster: &node.ClusterConfig{
 			Name: fmt.Sprint("n", i), Listener: ln, Peer: m.peer, Client: fmt.Sprint("127.0.0.1:", 1+i), Secret: []byte("a secret of the tests"),

@@ -73,6 +73,10 @@ type Config struct {
 	KeyIndexBytes int64
 	// BalanceInterval is how often the write load of the ranges is sampled. Default 5 s.
 	BalanceInterval time.Duration
+	// CreatorLeads makes this broker the first leader of the topics that it creates, and lets their leaders move only because
+	// of load or failures. It is for tests that need a leader on a certain node. By default, all nodes lead about the same
+	// number of ranges.
+	CreatorLeads bool
 	// BusyQueueRate is the delivery rate, in records per second, above which a queue is sharded across brokers.
 	// Default 20,000.
 	BusyQueueRate int

@@ -99,7 +99,7 @@ func (b *Broker) newTopics() {
 	b.Topics = topics.New(topics.Config{
 		Values: values, RangeRetired: queues.Drop,
 		Owner: b.owner, Store: b.store, Members: b.members, Clock: b.clock, Log: b.log, Metrics: b.metrics,
-		Context: b.ctx, Go: b.tasks.Go, Deduplication: b.deduplication,
+		Context: b.ctx, Go: b.tasks.Go, Deduplication: b.deduplication, CreatorLeads: cfg.CreatorLeads,
 		StateTopics: statestore.StateTopics(), MaxTopics: cfg.MaxTopics, WaitingBytes: cfg.Memory.Waiting, SnapshotBytes: cfg.SnapshotBytes,
 		Reads: reads, KeyIndexBytes: cfg.Memory.KeyIndex, CompactRate: cfg.CompactRate, MaintenanceInterval: cfg.MaintenanceInterval,
 		// The coordinator is built after the topics, but before they run.

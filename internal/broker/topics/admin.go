@@ -60,11 +60,13 @@ func (a *Admin) create(ctx context.Context, n catalog.Name, typ catalog.TopicTyp
 		return TopicInfo{}, err
 	}
 	cmd := catalog.CreateTopic{
-		ID: ident.NewIncarnation(), Name: n, Type: typ, Settings: parsed, Created: b.clock.Timestamp(), Owner: b.owner,
+		ID: ident.NewIncarnation(), Name: n, Type: typ, Settings: parsed, Created: b.clock.Timestamp(),
 		OwnEpochs: b.Level().Has(feature.TopicEpochs), SkippedEpochs: jump, AnyNamespace: !n.InDefault() && b.Level().Has(feature.Tenants),
 	}
 	nodes, key := b.Nodes(), binary.LittleEndian.Uint64(cmd.ID[:])
-	cmd.Owner = b.members.FirstOwner(nodes, b.owner, key)
+	leaders, release := b.census.ReserveFirstLeaders(n, key, 1)
+	defer release()
+	cmd.Owner = leaders[0]
 	cmd.Replicas = b.members.Place(nodes, &catalog.Topic{ID: cmd.ID, Name: n, Type: typ, Settings: parsed}, 0, key, 0, cmd.Owner.Store)
 	topics := 0
 	b.control.View(func(s *catalog.Catalog) { cmd.Deletions, topics = s.Of(n).Deletions(), s.Len() })

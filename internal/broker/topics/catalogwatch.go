@@ -127,6 +127,7 @@ func (b *Manager) getOrAddTopic(info *catalog.Topic) (t *Topic, added bool) {
 // markDeleted removes a deleted topic from the broker, fails its outstanding appends, and wakes its readers.
 func (b *Manager) markDeleted(t *Topic) {
 	t.gone.CompareAndSwap(nil, status.New(status.CursorTopicGone, "topic %q was deleted", t.name.Short()))
+	b.census.update(t)
 	b.mu.Lock()
 	delete(b.topics, t.id)
 	for _, name := range []string{t.name.Short(), t.name.String()} {

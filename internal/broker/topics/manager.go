@@ -7,7 +7,7 @@
 //
 // Manager, Topic and Range route appends and give access to their parts. Each other job has a type that owns its state:
 //
-//   - Per broker: [Admin], [Sessions], [Effects], peerServer, cutHolds, and one type for each background loop
+//   - Per broker: [Admin], [Sessions], [Effects], [LeaderCensus], peerServer, cutHolds, and one type for each background loop
 //     (scheduler, retryTimer, placer, catalogWatcher and diskGuard, and packages deleter and savedcommits).
 //   - Per topic: retention, segmentAges and topicReads.
 //   - Per range: highWatermark, leaderWatcher, followerIndex, rangeMemory, rangeMaintenance, rangePlacement,
@@ -32,7 +32,8 @@
 //
 // The range lock is the mutex of the local replica. It protects the replication state, the leader state machine
 // and the non-atomic fields of Range and of those of its parts that have no mutex. Topic.refreshMu and followerIndex.mu are
-// acquired before a range lock. Manager.mu, highWatermark.mu, segmentAges.mu and the catalog's lock are acquired after it.
+// acquired before a range lock. Manager.mu, highWatermark.mu, segmentAges.mu, LeaderCensus.mu and the catalog's lock are acquired
+// after it.
 //
 // Code that holds a range lock must therefore not call [Topic.Refresh], and uses refreshLater instead. Splits
 // and merges lock their ranges one at a time, never two at once.
@@ -69,6 +70,7 @@ import (
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
+	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/replication/replica"
@@ -112,6 +114,7 @@ type Config struct {
 	KeyIndexBytes       int64
 	CompactRate         int64
 	MaintenanceInterval time.Duration
+	CreatorLeads        bool
 }
 
 // RetentionHoldFunc returns the records that the groups and queues of a topic have yet to process: everything
@@ -156,6 +159,7 @@ type Manager struct {
 	written      topicSet
 	writeReports writeReports
 	sessions     Sessions
+	census       LeaderCensus
 	// compactionSem allows one compaction job at a time on this broker.
 	compactionSem *semaphore.Weighted
 	pace          compactionPace
@@ -184,6 +188,7 @@ func New(cfg Config) *Manager {
 	}
 	b.writeReports.b, b.sessions.b = b, b
 	b.scheduler = scheduler{b: b, due: topicSet{flag: func(t *Topic) *atomic.Bool { return &t.needsMaintenance }}}
+	b.census = LeaderCensus{b: b, counts: planner.Census{}}
 	b.retries = retryTimer{b: b, waiting: newRangeSet()}
 	b.placer = placer{b: b, misplaced: newRangeSet()}
 	b.changes = catalogWatcher{b: b, topics: map[ident.TopicID]struct{}{}, wake: make(chan struct{}, 1)}

@@ -39,6 +39,8 @@ type Topic struct {
 	deadlineIndex int32
 	ages          segmentAges
 	retention     retention
+	// counted is the catalog entry that the LeaderCensus has counted, under whose mutex it changes.
+	counted *catalog.Topic
 
 	// log serves reads of the topic.
 	log *logreader.Log
@@ -58,6 +60,7 @@ func newTopic(b *Manager, info *catalog.Topic) *Topic {
 	t.ages.t, t.retention.t = t, t
 	t.log = logreader.New(info, host{b}, t.reads(), b.maps, &b.metrics.Stream)
 	t.state.Store(t.stateOf(info, nil))
+	b.census.update(t)
 	return t
 }
 
@@ -139,6 +142,7 @@ func (t *Topic) Refresh() bool {
 	hand := t.migrateQueuedAppends(before, next)
 	t.state.Store(next)
 	hand()
+	t.b.census.update(t)
 	for _, cr := range info.Ranges {
 		if old, ok := before.Info.Range(cr.ID); !ok || old != cr {
 			t.b.replicas.OnCatalogChange(cr)

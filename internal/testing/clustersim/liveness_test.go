@@ -26,6 +26,8 @@ const (
 	recoveryTime = stallTimeout + expiryTime
 	// maxLeaderChanges is how often one lasting fault may move a leader: by a failover, and then to balance the load.
 	maxLeaderChanges = 2
+	// detectionTime is how long the other nodes may take to notice a fault.
+	detectionTime = 4 * time.Second
 )
 
 // Every client must make progress while one machine has one of these faults. The status must report the outages.
@@ -82,7 +84,7 @@ func (w *world) expectLiveness(faulty *machine) {
 	began, leaders := time.Now(), leaderHistory{}
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()
-	w.background.Go(func() { leaders.observe(ctx, pick(w.others(faulty)...)) })
+	w.background.Go(func() { leaders.observe(ctx, pick(w.others(faulty)...), faulty) })
 	finished := w.progressSince(began.Add(pick[time.Duration](1, 1, 1, 1, 1, 4) * (failoverTime + maxPause)))
 	for ; time.Since(began) < failoverTime || finished(w.ctx) != nil; time.Sleep(250 * time.Millisecond) {
 		if err := w.overdue(began); err != nil {
@@ -106,11 +108,17 @@ func (h leaderHistory) add(subject, leader string) {
 	h[subject] = slices.Compact(append(h[subject], leader))
 }
 
-// observe samples the witness's view of the leaders until ctx is done.
-func (h leaderHistory) observe(ctx context.Context, witness *machine) {
+// observe samples the witness's view of the leaders until ctx is done. Until the fault can be noticed, a range may still move to
+// the faulty node to balance an earlier imbalance. The fault did not cause that move, so the range's history starts after it.
+func (h leaderHistory) observe(ctx context.Context, witness, faulty *machine) {
+	began := time.Now()
 	for admin := witness.w.via(witness).Admin(); ctx.Err() == nil; sleep(ctx, 500*time.Millisecond) {
 		for _, r := range rangesOf(witness.catalog()) {
-			h.add(fmt.Sprint("range ", r.ID), r.Owner.Store.String())
+			subject, leader := fmt.Sprint("range ", r.ID), witness.nameOf(r.Owner.Store)
+			if leader == faulty.name && time.Since(began) < detectionTime {
+				delete(h, subject)
+			}
+			h.add(subject, leader)
 		}
 		s, _ := admin.ClusterStatus(ctx) // a failure only costs a sample
 		for _, n := range s.Nodes {

@@ -95,6 +95,8 @@ type plan struct {
 	preempt bool
 	// allServers adds the HTTP and Redis servers to the native one.
 	allServers bool
+	// spreadLeaders lets the brokers spread the leaders, as in production. Most scripts need to choose them instead.
+	spreadLeaders bool
 }
 
 func (p plan) String() string {
@@ -129,6 +131,7 @@ func newPlan(seed uint64) plan {
 		preempt:          oneOf(r, false, true, true),
 		recoveryInterval: of(time.Second, 0, 0, 0, 0, 0, 20),
 		allServers:       true,
+		spreadLeaders:    true,
 	}
 	p.pace = min(p.pace*time.Duration(max(1, len(p.workloads))), maxPause/2)
 	return p

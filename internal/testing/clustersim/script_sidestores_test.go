@@ -134,7 +134,7 @@ func TestSideStoresFollowTheirStateStores(t *testing.T) {
 	p := plan{nodes: 5, latency: time.Millisecond, syncTime: time.Millisecond, segmentAge: time.Hour, pace: 200 * time.Millisecond}
 	simulate(t, p, func(w *world) {
 		w.createAt(w.machines[0], "t", client.TopicLog)
-		queues := w.spreadQueues(w.admin, 15)
+		queues := w.spreadQueues(w.admin, 13) // at most three per store, so that all five stores exist
 		check := func(after string, limit time.Duration) {
 			for _, q := range queues {
 				if d, err := q.Describe(w.ctx); err != nil || d.Dead != 1 {
