@@ -83,7 +83,7 @@ func (o *InternalCache) ChangeInOrder(ops []leader.KeyWrite, done func([]leader.
 	b.Done = func() { done(b.Outcomes) }
 	o.all.manager.BatchWrites(func() {
 		for _, q := range o.all.advance(b, nil) {
-			q.sendWrites()
+			q.send()
 		}
 	})
 }

@@ -167,7 +167,7 @@ func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 func (k *Store) continueRead(b *ReadBatch) {
 	r := b.next()
 	if b.By == topics.ByLease && b.version.Epoch == 0 && k.manager.Level().Has(feature.KeyBatches) && !r.RemoteLeader().IsZero() {
-		k.queues.of(k, r).addRead(b)
+		k.queues.of(k, r).reads.add(b)
 		return
 	}
 	k.readInBackground(b)

@@ -4,8 +4,10 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/base/inflight"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -17,23 +19,29 @@ import (
 // This file batches concurrent key reads into one request to a remote leader, and handles such requests on the
 // leader. A read is only added to a request that has not been sent yet, so it stays linearizable.
 
-// Limits on the batched read requests that this broker sends to the leader of one range.
-const (
-	maxReadsInFlight = 2
-	maxRequestKeys   = 1024
-)
+// maxRequestKeys limits the keys of one request.
+const maxRequestKeys = 1024
 
-// addRead queues a batch whose next key is in the queue's range.
-func (q *rangeQueues) addRead(b *ReadBatch) {
+// readLimits applies to the requests that this broker has in flight to the leader of one range.
+var readLimits = inflight.Limits{Free: 2, Spacing: 500 * time.Microsecond, MaxRequests: 64, MaxBytes: 2 * maxReadBytes}
+
+// readQueue combines the reads for the remote leader of one range.
+type readQueue struct {
+	sender
+	batches []*ReadBatch
+	// held is set while the queue is listed in heldReads.
+	held bool
+}
+
+// add queues a batch whose next key is in the queue's range.
+func (q *readQueue) add(b *ReadBatch) {
 	q.mu.Lock()
-	q.reads = append(q.reads, b)
-	send := q.reading < maxReadsInFlight
-	if send {
-		q.reading++
-	}
+	q.batches = append(q.batches, b)
+	q.held = q.held || q.store.held.add(q)
+	held := q.held
 	q.mu.Unlock()
-	if send && !q.store.held.add(q) {
-		q.sendReads()
+	if !held {
+		q.send()
 	}
 }
 
@@ -42,7 +50,7 @@ func (q *rangeQueues) addRead(b *ReadBatch) {
 type heldReads struct {
 	mu     sync.Mutex
 	calls  int
-	queues []*rangeQueues
+	queues []*readQueue
 }
 
 // CombineReads calls f, which must not block, and holds back reads for remote leaders while f runs. They are
@@ -60,13 +68,16 @@ func (k *Store) CombineReads(f func()) {
 	h.queues = nil
 	h.mu.Unlock()
 	for _, q := range queues {
-		q.sendReads()
+		q.mu.Lock()
+		q.held = false
+		q.mu.Unlock()
+		q.send()
 	}
 }
 
 // add postpones q's reads until a running CombineReads ends, and returns true. If none is running, it returns
 // false and the caller must send the reads.
-func (h *heldReads) add(q *rangeQueues) bool {
+func (h *heldReads) add(q *readQueue) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.calls > 0 {
@@ -75,47 +86,63 @@ func (h *heldReads) add(q *rangeQueues) bool {
 	return h.calls > 0
 }
 
-// sendReads sends the queued reads to the leader in one request. The caller must have counted that request in
-// q.reading; if there is nothing to send, sendReads decrements the count again.
-func (q *rangeQueues) sendReads() {
-	req := peerpb.ReadKeysRequest{Topic: topicIDBytes(q.r), Range: uint64(q.r.ID())}
-	var counts []int
+// send sends the requests that are ready.
+func (q *readQueue) send() {
+	for r := q.nextRequest(); r != nil; r = q.nextRequest() {
+		done := func(m peer.Message, err error) {
+			now := q.now()
+			q.complete(r.batches, r.counts, &m, err)
+			q.mu.Lock()
+			q.window.Finish(now, r.request, len(m.Payload))
+			q.mu.Unlock()
+			q.send()
+		}
+		if err := rpc.ReadKeys.Start(q.store.rpc, q.r.RemoteLeader(), &r.message, nil, done); err != nil {
+			done(peer.Message{}, err)
+		}
+	}
+}
+
+// readRequest is a request for counts[i] consecutive keys of each batches[i].
+type readRequest struct {
+	message peerpb.ReadKeysRequest
+	batches []*ReadBatch
+	counts  []int
+	request inflight.Request
+}
+
+// nextRequest dequeues as many reads as fit into one request. It returns nil if there are none, or if they must wait.
+func (q *readQueue) nextRequest() *readRequest {
 	q.mu.Lock()
-	for _, b := range q.reads {
+	defer q.mu.Unlock()
+	if len(q.batches) == 0 || !q.ready(false) {
+		return nil
+	}
+	r := &readRequest{message: peerpb.ReadKeysRequest{Topic: topicIDBytes(q.r), Range: uint64(q.r.ID())}}
+	req := &r.message
+	for _, b := range q.batches {
 		n := 0
 		for i := b.Read; i < len(b.Keys); i++ {
 			l := &b.Keys[i]
 			if len(req.KeySizes) == maxRequestKeys || n > 0 && b.topic.ActiveRange(keyspace.PositionOf(l.Key)) != q.r {
 				break
 			}
-			addKey(&req, l)
+			addKey(req, l)
 			n++
 		}
 		if n == 0 {
 			break
 		}
-		counts, req.Written = append(counts, n), req.Written || b.written
+		r.counts, req.Written = append(r.counts, n), req.Written || b.written
 	}
-	batches := slices.Clone(q.reads[:len(counts)])
-	if q.reads = slices.Delete(q.reads, 0, len(counts)); len(counts) == 0 {
-		q.reading--
-	}
-	q.mu.Unlock()
-	if len(counts) == 0 {
-		return
-	}
-	done := func(m peer.Message, err error) {
-		q.completeReads(batches, counts, &m, err)
-		q.sendReads()
-	}
-	if err := rpc.ReadKeys.Start(q.store.rpc, q.r.RemoteLeader(), &req, nil, done); err != nil {
-		done(peer.Message{}, err)
-	}
+	r.batches, r.request = slices.Clone(q.batches[:len(r.counts)]), q.window.Start(q.now(), len(req.Keys))
+	q.batches = slices.Delete(q.batches, 0, len(r.counts))
+	return r
 }
 
-// completeReads copies the results in a leader's response to the batches that made up the request. The response
+// complete copies the results in a leader's response to the batches that made up the request. The response
 // may cover only the first keys. After an error, each batch is retried separately.
-func (q *rangeQueues) completeReads(batches []*ReadBatch, counts []int, m *peer.Message, err error) {
+func (q *readQueue) complete(batches []*ReadBatch, counts []int, m *peer.Message, err error) {
 	var results readResults
 	if err == nil {
 		err = results.decode(m)

@@ -3,6 +3,7 @@ package kv
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/keyspace"
@@ -20,6 +21,9 @@ type WriteBatch struct {
 	// Claimant is set if Ops retries an atomic group whose keys the leader has reserved for it after a conflict. The
 	// batch then bypasses the range's queued writes, which may be blocked by that reservation.
 	Claimant bool
+	// AnyOrder is set if operations on different keys may take effect in any order, so that several ranges can execute
+	// theirs at once. Such operations must not return values or form atomic groups.
+	AnyOrder bool
 	// Outcomes receives the outcome of each operation that was executed. Once the returned values total
 	// leader.MaxReturnedBytes, the remaining operations may be skipped, and the caller must submit them again.
 	// The slice is reused.
@@ -31,37 +35,75 @@ type WriteBatch struct {
 	topic *topics.Topic
 	// queue is the per-range write queue to which the batch was last added. began is when the batch entered
 	// that queue or last made progress in it.
-	queue    *rangeQueues
+	queue    *writeQueue
 	began    quorum.Instant
 	returned int
 	// timedOut lists the range queues in which an operation of this batch has timed out. The batch's remaining
 	// operations on those ranges fail immediately.
-	timedOut []*rangeQueues
+	timedOut []*writeQueue
 }
 
 // WriteKeys executes the batches without waiting for their results. Batches for the same range share log
-// batches and peer messages, with each other and with those of concurrent callers.
+// batches and peer messages, with each other and with those of concurrent callers. Different batches have no order.
 //
 // An outcome has the errors of WriteKey. An operation is executed even if an earlier one has failed.
 func (k *Store) WriteKeys(batches ...*WriteBatch) {
-	var wake []*rangeQueues
+	var wake []*writeQueue
 	for _, b := range batches {
 		var err error
 		b.Outcomes, b.queue, b.returned, b.timedOut = b.Outcomes[:0], nil, 0, nil
 		if b.topic, err = k.manager.Lookup(b.Topic); err != nil {
 			b.fail(len(b.Ops), err)
+		} else if b.AnyOrder {
+			for _, part := range b.splitByRange() {
+				wake = k.advance(part, wake)
+			}
+			continue
 		}
 		wake = k.advance(b, wake)
 	}
 	for _, q := range wake {
-		q.sendWrites()
+		q.send()
 	}
 }
 
+// splitByRange returns a batch for each range that has operations of b. The last of them to finish completes b.
+func (b *WriteBatch) splitByRange() (parts []*WriteBatch) {
+	// A split during this loop could send two operations on one key to different parts, so use one view of the ranges.
+	routes := leader.RoutesOf(b.topic.Info())
+	indexes := make([][]int, len(routes.Ranges()))
+	for i := range b.Ops {
+		r := routes.Find(keyspace.PositionOf(b.Ops[i].Key))
+		indexes[r] = append(indexes[r], i)
+	}
+	indexes = slices.DeleteFunc(indexes, func(own []int) bool { return len(own) == 0 })
+	if len(indexes) <= 1 {
+		return []*WriteBatch{b}
+	}
+	b.Outcomes = append(b.Outcomes, make([]leader.KeyOutcome, len(b.Ops))...)
+	var running atomic.Int32
+	running.Store(int32(len(indexes)))
+	for _, own := range indexes {
+		part := &WriteBatch{topic: b.topic, Ops: make([]leader.KeyWrite, len(own))}
+		for n, i := range own {
+			part.Ops[n] = b.Ops[i]
+		}
+		part.Done = func() {
+			for n, i := range own {
+				b.Outcomes[i] = part.Outcomes[n]
+			}
+			if running.Add(-1) == 0 {
+				b.Done()
+			}
+		}
+		parts = append(parts, part)
+	}
+	return parts
+}
+
 // advance adds b to the write queue of the range that its next operation belongs to, or completes b if no
-// operation remains. If that queue was idle, advance appends it to the slice wake, and the caller must call the
-// queue's sendWrites.
-func (k *Store) advance(b *WriteBatch, wake []*rangeQueues) []*rangeQueues {
+// operation remains. It adds that queue to the set wake, and the caller must call the send method of each.
+func (k *Store) advance(b *WriteBatch, wake []*writeQueue) []*writeQueue {
 	for len(b.Outcomes) < len(b.Ops) && b.returned < leader.MaxReturnedBytes {
 		ops := b.Ops[len(b.Outcomes):]
 		ops = ops[:leader.GroupLen(ops)]
@@ -69,9 +111,10 @@ func (k *Store) advance(b *WriteBatch, wake []*rangeQueues) []*rangeQueues {
 			b.fail(len(ops), err)
 			continue
 		}
-		q := k.queues.of(k, b.topic.ActiveRange(keyspace.PositionOf(ops[0].Key)))
+		queues := k.queues.of(k, b.topic.ActiveRange(keyspace.PositionOf(ops[0].Key)))
+		q := &queues.writes
 		if b.Claimant {
-			q = q.claimants
+			q = &queues.claimants
 		}
 		if slices.Contains(b.timedOut, q) {
 			b.fail(len(ops), k.manager.ExplainNoLeader(leader.ErrNoLeader))
@@ -80,7 +123,7 @@ func (k *Store) advance(b *WriteBatch, wake []*rangeQueues) []*rangeQueues {
 		if q != b.queue {
 			b.queue, b.began = q, k.manager.Elapsed()
 		}
-		if q.addWrite(b) {
+		if q.add(b); !slices.Contains(wake, q) {
 			wake = append(wake, q)
 		}
 		return wake

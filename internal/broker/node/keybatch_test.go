@@ -113,3 +113,23 @@ func TestKeyBatchLoadsValuesAndKeepsOrderAcrossRanges(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyBatchInAnyOrderKeepsOrderOfEachKey(t *testing.T) {
+	b := open(t, faultfs.New(faultfs.Config{}))
+	createKeyed(t, b, "c", catalog.Cache)
+	if err := b.Topics.Admin().SplitTopic(t.Context(), "c", nil); err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan struct{})
+	w := &kv.WriteBatch{Topic: "c", AnyOrder: true, Done: func() { close(done) }}
+	for i := range 24 {
+		w.Ops = append(w.Ops, leader.KeyWrite{Key: []byte(fmt.Sprint("k", i%8)), Change: leader.KeyIncrement, Delta: int64(i % 8)})
+	}
+	b.Keys.WriteKeys(w)
+	<-done
+	for i := range w.Ops {
+		if out, want := w.Outcomes[i], i%8*(i/8+1); out.Err != nil || out.Sum != int64(want) {
+			t.Errorf("increment %d: got %+v, want the sum %d", i, out, want)
+		}
+	}
+}
