@@ -2,7 +2,9 @@ package kv
 
 import (
 	"bytes"
+	"math/rand/v2"
 	"reflect"
+	"sync"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -13,7 +15,7 @@ import (
 
 func TestValueCacheReturnsMatchingRecord(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		c := valueCache{limit: rapid.SampledFrom([]int64{1, 500, 20_000, 1 << 20}).Draw(t, "limit")}
+		c := &newValueShards(rapid.SampledFrom([]int64{1, 500, 20_000, 1 << 20}).Draw(t, "limit"))[0]
 		var written []cache.Value
 		id := func(i int) valueID { return valueID{uint64(i % 2), uint64(i / 2 % 10), 1, uint64(i / 20)} }
 		for i, size := range rapid.SliceOfN(rapid.SampledFrom([]int{0, 1, 900, chunkBytes - valueHeaderBytes, 100_000}), 1, 200).Draw(t, "sizes") {
@@ -37,7 +39,7 @@ func TestValueCacheReturnsMatchingRecord(t *testing.T) {
 }
 
 func TestValueCacheKeepsRecentlyReadValue(t *testing.T) {
-	c, v := valueCache{limit: 1 << 20}, cache.Value{Bytes: make([]byte, 1000)}
+	c, v := &newValueShards(1 << 20)[0], cache.Value{Bytes: make([]byte, 1000)}
 	for i := range 10_000 {
 		c.put(valueID{1: uint64(i)}, &v)
 		if !c.get(valueID{}, new(cache.Value)) {
@@ -51,7 +53,7 @@ func TestValueCacheKeepsRecentlyReadValue(t *testing.T) {
 
 func TestValueCacheGrowsWithKeysNotWrites(t *testing.T) {
 	for _, shape := range []struct{ keys, size, writes int }{{20_000, 256, 200_000}, {20, 100_000, 2000}} {
-		c := valueCache{limit: 1 << 30}
+		c := newValueShards(1 << 28)
 		versions := make([]uint64, shape.keys)
 		id := func(key int) valueID { return valueID{1, uint64(key), 1, versions[key]} }
 		value := make([]byte, shape.size)
@@ -62,15 +64,15 @@ func TestValueCacheGrowsWithKeysNotWrites(t *testing.T) {
 			}
 			versions[key]++
 			value[shape.size-1] = byte(versions[key])
-			c.put(id(key), &cache.Value{Bytes: value})
+			c.of(id(key)).put(id(key), &cache.Value{Bytes: value})
 		}
-		if live := shape.keys * (valueHeaderBytes + shape.size); c.bytes > int64(2*live+minReclaimBytes+2<<20) {
-			t.Errorf("%+v: the cache takes %d bytes for %d live bytes", shape, c.bytes, live)
+		if live := shape.keys * (valueHeaderBytes + shape.size); c.bytes() > int64(2*live+minReclaimBytes+2<<20) {
+			t.Errorf("%+v: the cache takes %d bytes for %d live bytes", shape, c.bytes(), live)
 		}
 		missing := 0
 		for key := range shape.keys {
 			var v cache.Value
-			if !c.get(id(key), &v) {
+			if !c.of(id(key)).get(id(key), &v) {
 				missing++
 			} else if len(v.Bytes) != shape.size || v.Bytes[shape.size-1] != byte(versions[key]) {
 				t.Fatalf("%+v: key %d has the wrong value", shape, key)
@@ -80,4 +82,54 @@ func TestValueCacheGrowsWithKeysNotWrites(t *testing.T) {
 			t.Errorf("%+v: %d keys are missing", shape, missing)
 		}
 	}
+}
+
+// The writer grows the table, and reclaims the chunks that hold the readers' values.
+func TestValueCacheHitsWhileValuesMove(t *testing.T) {
+	c := &newValueShards(minShardBytes)[0]
+	const kept = 16
+	for i := range kept {
+		c.put(valueID{1: uint64(i)}, &cache.Value{Bytes: bytes.Repeat([]byte{byte(i)}, 100)})
+	}
+	done := make(chan struct{})
+	var readers sync.WaitGroup
+	for range 2 {
+		readers.Go(func() {
+			for i := 0; ; i = (i + 1) % kept {
+				var v cache.Value
+				if !c.get(valueID{1: uint64(i)}, &v) || bytes.Count(v.Bytes, []byte{byte(i)}) != 100 {
+					t.Errorf("key %d: got %v", i, v.Bytes)
+					return
+				}
+				select {
+				case <-done:
+					return
+				default:
+				}
+			}
+		})
+	}
+	other := cache.Value{Bytes: make([]byte, 1000)}
+	for i := range 30_000 {
+		c.put(valueID{1: uint64(kept + i%600), 3: uint64(i)}, &other)
+	}
+	close(done)
+	readers.Wait()
+}
+
+// BenchmarkValueCache shows with -cpu how lookups and writes scale.
+func BenchmarkValueCache(b *testing.B) {
+	const keys = 1 << 16
+	c, value := newValueShards(256<<20), cache.Value{Bytes: make([]byte, 256)}
+	run := func(name string, f func(id valueID, v *cache.Value)) {
+		b.Run(name, func(b *testing.B) {
+			b.RunParallel(func(pb *testing.PB) {
+				for v, key := value, rand.Uint64(); pb.Next(); key++ {
+					f(valueID{1: key % keys * 0x2545f4914f6cdd1d}, &v)
+				}
+			})
+		})
+	}
+	run("put", func(id valueID, v *cache.Value) { c.of(id).put(id, v) })
+	run("get", func(id valueID, v *cache.Value) { c.of(id).get(id, v) })
 }

@@ -18,7 +18,7 @@ import (
 // Values supplies the committed values of keys, from a cache in memory or from the log. Both the leaders of ranges and
 // the Store use it, so it is created before either. It is safe for concurrent use.
 type Values struct {
-	cache valueCache
+	cache valueShards
 	// diskReads limits the memory of concurrent reads from the log, each of which holds a whole batch.
 	diskReads *semaphore.Weighted
 }
@@ -28,7 +28,7 @@ const minDiskReadBytes = 16 << 20
 
 // NewValues returns a Values that caches up to cacheBytes in memory.
 func NewValues(cacheBytes int64) *Values {
-	return &Values{cache: valueCache{limit: cacheBytes}, diskReads: semaphore.NewWeighted(max(cacheBytes, minDiskReadBytes))}
+	return &Values{cache: newValueShards(cacheBytes), diskReads: semaphore.NewWeighted(max(cacheBytes, minDiskReadBytes))}
 }
 
 // valueAt reads the value of a key from the committed record at p.
@@ -74,18 +74,15 @@ func (s *Values) LoadValues(ctx context.Context, r *topics.Range, loads []leader
 
 // GetCached implements topics.ValueStore.
 func (s *Values) GetCached(t *topics.Topic, key []byte, v *cache.Value) bool {
-	return s.cache.get(valueIDOf(t, keyspace.PositionOf(key), v.Version), v)
+	id := valueIDOf(t, keyspace.PositionOf(key), v.Version)
+	return s.cache.of(id).get(id, v)
 }
 
 // PutCached implements topics.ValueStore.
 func (s *Values) PutCached(t *topics.Topic, key []byte, v *cache.Value) {
-	s.cache.put(valueIDOf(t, keyspace.PositionOf(key), v.Version), v)
+	id := valueIDOf(t, keyspace.PositionOf(key), v.Version)
+	s.cache.of(id).put(id, v)
 }
 
 // ValueCacheBytes returns the memory of the value cache.
-func (k *Store) ValueCacheBytes() int64 {
-	c := &k.values.cache
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.bytes
-}
+func (k *Store) ValueCacheBytes() int64 { return k.values.cache.bytes() }

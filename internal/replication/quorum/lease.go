@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -54,9 +55,11 @@ type Leases struct {
 	cfg     LeaseConfig
 	started Instant
 
+	// held is an immutable map, so that reads share no lock. It is replaced under mu.
+	held atomic.Pointer[map[ident.StoreID]heldLease]
+
 	mu      sync.Mutex // guards the fields below
 	granted map[catalog.Owner]*grant
-	held    map[ident.StoreID]*heldLease
 	// serving maps each range that this process leads to its epoch.
 	serving map[ident.RangeID]ident.Epoch
 }
@@ -118,10 +121,9 @@ func NewLeases(now Instant, cfg LeaseConfig) (*Leases, error) {
 	if cfg.Duration < 0 || cfg.Margin < 0 || cfg.Margin >= cfg.Duration {
 		return nil, fmt.Errorf("quorum: lease margin must be non-negative and less than the duration, got duration %v and margin %v", cfg.Duration, cfg.Margin)
 	}
-	return &Leases{
-		cfg: cfg, started: now, granted: map[catalog.Owner]*grant{}, held: map[ident.StoreID]*heldLease{},
-		serving: map[ident.RangeID]ident.Epoch{},
-	}, nil
+	l := &Leases{cfg: cfg, started: now, granted: map[catalog.Owner]*grant{}, serving: map[ident.RangeID]ident.Epoch{}}
+	l.held.Store(&map[ident.StoreID]heldLease{})
+	return l, nil
 }
 
 // Renewal returns the request that obtains or renews a lease from a store.
@@ -129,7 +131,7 @@ func (l *Leases) Renewal(now Instant, to ident.StoreID) Renewal {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := Renewal{Holder: l.cfg.Self, Sent: now}
-	if h := l.held[to]; h != nil {
+	if h, ok := (*l.held.Load())[to]; ok {
 		for _, e := range h.except {
 			if epoch, ok := l.serving[e.Range]; !ok || epoch >= e.Epoch {
 				r.Dropped = append(r.Dropped, e)
@@ -195,12 +197,7 @@ func (l *Leases) Granted(now Instant, g LeaseGrant) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h := l.held[g.Grantor.Store]
-	if h == nil {
-		h = &heldLease{}
-		l.held[g.Grantor.Store] = h
-	}
-	if g.Sent < h.sent {
+	if g.Sent < (*l.held.Load())[g.Grantor.Store].sent {
 		return // ignore a reordered grant; a newer one may exclude more ranges
 	}
 	from, margin := g.Sent, l.cfg.Margin
@@ -210,7 +207,9 @@ func (l *Leases) Granted(now Instant, g LeaseGrant) {
 	if l.cfg.broken == ruleLeaseMargin {
 		margin = 0
 	}
-	h.by, h.sent, h.until, h.except = g.Grantor.Process, g.Sent, from.Add(l.cfg.Duration-margin), g.Except
+	held := maps.Clone(*l.held.Load())
+	held[g.Grantor.Store] = heldLease{by: g.Grantor.Process, sent: g.Sent, until: from.Add(l.cfg.Duration - margin), except: g.Except}
+	l.held.Store(&held)
 }
 
 func (l *Leases) startServing(rng ident.RangeID, e ident.Epoch) {
@@ -271,17 +270,15 @@ func (l *Leases) fence(now Instant, x Exception, claimant, holder catalog.Owner)
 // have promised a higher epoch and then restarted, forgetting to exclude the range from its leases. Such a
 // store would reject the append.
 func (l *Leases) holds(now Instant, rng ident.RangeID, epoch ident.Epoch, s *stream) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := 0
+	held, n := *l.held.Load(), 0
 	for i := range s.peers {
 		p := &s.peers[i]
-		h := l.held[p.store]
+		h, ok := held[p.store]
 		switch {
 		case p.store.IsZero():
 		case p.store == l.cfg.Self.Store:
 			n++
-		case h != nil && now < h.until && (h.by == p.followerProcess || l.cfg.broken == ruleLeaseProcess) &&
+		case ok && now < h.until && (h.by == p.followerProcess || l.cfg.broken == ruleLeaseProcess) &&
 			!slices.ContainsFunc(h.except, func(e Exception) bool { return e.Range == rng && e.Epoch > epoch }):
 			n++
 		}
