@@ -80,6 +80,8 @@ const (
 	JobMarks
 	QueueLimits
 	SideStores
+	ChainedAppends
+	DelegatedTxns
 
 	count
 )
@@ -165,6 +167,8 @@ var table = [count]Row{
 	JobMarks:        {9, "retrying suspect jobs alone after a crash, and conflicts that use no attempt"},
 	QueueLimits:     {9, "`max-rate` and `max-concurrency`"},
 	SideStores:      {9, "dead letters that are stored on the node of their queue"},
+	ChainedAppends:  {9, "several writes in flight to one Redis stream"},
+	DelegatedTxns:   {9, "running Redis transactions and scripts on the leader of their keys"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

@@ -31,7 +31,7 @@ func (r *Range) forward(to ident.StoreID, a leader.Append) {
 		produce.FenceProducer, produce.FenceSession = a.Producer().ID[:], a.Producer().Session
 	default:
 		produce.IfAbsent, produce.IfVersion, produce.UploadKey = a.If().IfAbsent, a.If().IfVersion, []byte(a.UploadKey)
-		produce.Priority, produce.WantIds = uint32(a.Priority), a.WantIDs
+		produce.Priority, produce.WantIds, produce.After = uint32(a.Priority), a.WantIDs, a.Predecessor()
 	}
 	if err == nil {
 		// The leader modifies only its own copy of the batch, so a.Batch can be sent again.

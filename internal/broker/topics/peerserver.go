@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -135,7 +136,7 @@ func (s peerServer) handleProduce(m peer.Message, reply rpc.Reply) {
 		a = leader.Fence(batch.ProducerID(membership.StoreOf(q.FenceProducer)), q.FenceSession, r.Catalog().KeyRange, s.b.replicas.Now(), done)
 	} else if a, err = r.t.acceptTrusted(m.Payload, done); err == nil {
 		a.UploadKey, a.Priority, a.WantIDs = string(q.UploadKey), batch.Priority(min(q.Priority, uint32(batch.Freeing))), q.WantIds
-		err = a.SetCondition(r.t.Info(), keyindex.Condition{IfAbsent: q.IfAbsent, IfVersion: q.IfVersion})
+		err = cmp.Or(a.SetCondition(r.t.Info(), keyindex.Condition{IfAbsent: q.IfAbsent, IfVersion: q.IfVersion}), a.SetPredecessor(r.t.Info(), q.After))
 	}
 	if err == nil {
 		err = r.SubmitFromPeer(a)

@@ -84,6 +84,8 @@ type condition struct {
 	requested keyindex.Condition
 	key       []byte
 	history.Condition
+	// after, if not zero, replaces the other conditions; see SetPredecessor.
+	after uint64
 }
 
 // SetCondition makes the append conditional, or returns an error if c is invalid for the topic. All records of
@@ -111,10 +113,35 @@ func (a *Append) SetCondition(t *catalog.Topic, c keyindex.Condition) error {
 	if err != nil {
 		return err
 	}
-	a.condition = &condition{c, key, history.Condition{Absent: c.IfAbsent, Version: version}}
+	a.condition = &condition{requested: c, key: key, Condition: history.Condition{Absent: c.IfAbsent, Version: version}}
 	at := keyspace.PositionOf(key)
 	a.Span, a.Located = keyspace.KeyRange{First: at, Last: at}, true
 	return nil
+}
+
+// SetPredecessor makes an idempotent append conditional on the latest record of its key being the one to which the same
+// producer has given an earlier sequence number. Unlike a version, that is known before the record is appended. A
+// sequence of 0 sets no condition. It needs feature.ChainedAppends.
+func (a *Append) SetPredecessor(t *catalog.Topic, sequence uint64) error {
+	if sequence == 0 {
+		return nil
+	}
+	if a.condition != nil || a.sequenced == nil {
+		return status.New(status.InvalidArgument, "an append with a predecessor must have a producer and no other condition")
+	}
+	if err := a.SetCondition(t, keyindex.Condition{IfAbsent: true}); err != nil {
+		return err
+	}
+	a.condition = &condition{key: a.condition.key, after: sequence}
+	return nil
+}
+
+// Predecessor returns the sequence number that was passed to SetPredecessor, or 0.
+func (a *Append) Predecessor() uint64 {
+	if a.condition == nil {
+		return 0
+	}
+	return a.condition.after
 }
 
 // onlyKey returns the key shared by all records of a batch, or an error if there is none.
@@ -144,6 +171,20 @@ func ParseVersion(s string) (keyindex.Version, error) {
 		return v, status.New(status.InvalidArgument, "%w", err)
 	}
 	return v, nil
+}
+
+// checkAppendCondition returns an error if the append has a condition that does not hold at the given log time.
+func (r *Leader) checkAppendCondition(a *Append, at ident.Timestamp) error {
+	if a.Predecessor() == 0 {
+		return r.checkCondition(a.condition)
+	}
+	c, p := a.condition, a.Producer()
+	v := r.producers.Evaluate(NumberOf(p.ID, p.Session, c.after, 0), []producers.Record{{Sequence: c.after, Position: keyspace.PositionOf(c.key)}}, at)
+	if v.Decision != producers.Duplicate || v.Results[0].Status != producers.Appended {
+		return status.New(status.ConditionFailed, "the record that the append must follow is not in the log of key %q", c.key)
+	}
+	place := &v.Results[0].Place
+	return r.checkCondition(&condition{key: c.key, Condition: history.Condition{Version: keyindex.Version{Epoch: place.Epoch, Offset: place.Offset}}})
 }
 
 // checkCondition returns an error if c does not hold. A nil condition always holds.

@@ -122,7 +122,7 @@ func (r *Leader) tryAppend(a *Append) bool {
 	if answered {
 		return true
 	}
-	if refused := r.checkCondition(a.condition); refused != nil {
+	if refused := r.checkAppendCondition(a, at); refused != nil {
 		err := r.completeRead(pending{a: *a, err: refused}, false, at)
 		return err == nil || r.handleAppendError(a, err)
 	}

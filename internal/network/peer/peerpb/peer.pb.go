@@ -175,7 +175,9 @@ type ProduceRequest struct {
 	// Level 9: how much of the disk reserve the batch may use; see batch.Priority.
 	Priority uint32 `protobuf:"varint,8,opt,name=priority,proto3" json:"priority,omitempty"`
 	// Level 9: return the IDs of the records.
-	WantIds       bool `protobuf:"varint,9,opt,name=want_ids,json=wantIds,proto3" json:"want_ids,omitempty"`
+	WantIds bool `protobuf:"varint,9,opt,name=want_ids,json=wantIds,proto3" json:"want_ids,omitempty"`
+	// Level 9: the condition that the key's latest record has this sequence number of the batch's producer.
+	After         uint64 `protobuf:"varint,10,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -271,6 +273,13 @@ func (x *ProduceRequest) GetWantIds() bool {
 		return x.WantIds
 	}
 	return false
+}
+
+func (x *ProduceRequest) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
 }
 
 type ProduceResponse struct {
@@ -3325,7 +3334,7 @@ var File_quire_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x18quire/peer/v1/peer.proto\x12\rquire.peer.v1\"\x9a\x02\n" +
+	"\x18quire/peer/v1/peer.proto\x12\rquire.peer.v1\"\xb0\x02\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x1b\n" +
@@ -3337,7 +3346,9 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"upload_key\x18\a \x01(\fR\tuploadKey\x12\x1a\n" +
 	"\bpriority\x18\b \x01(\rR\bpriority\x12\x19\n" +
-	"\bwant_ids\x18\t \x01(\bR\awantIds\"\xb1\x02\n" +
+	"\bwant_ids\x18\t \x01(\bR\awantIds\x12\x14\n" +
+	"\x05after\x18\n" +
+	" \x01(\x04R\x05after\"\xb1\x02\n" +
 	"\x0fProduceResponse\x12$\n" +
 	"\x0eappend_time_us\x18\x01 \x01(\x03R\fappendTimeUs\x12\x1a\n" +
 	"\brepeated\x18\x02 \x01(\bR\brepeated\x12\x12\n" +
