@@ -3,6 +3,7 @@ package quota
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -93,6 +94,11 @@ func (m Meter) ReserveTransaction(ctx context.Context, bytes int) error {
 		return full.reject(acl.Storage, 0, fmt.Sprintf("a transaction of %d bytes does not fit; make it smaller, %s", bytes, storageAdvice))
 	}
 	return nil
+}
+
+// LimitsStorage reports whether one of the accounts has a storage quota.
+func (m Meter) LimitsStorage() bool {
+	return slices.ContainsFunc(m, func(a *Account) bool { return a.cfg.Quota[acl.Storage] > 0 })
 }
 
 // reserveAll atomically adds bytes to the usage of all accounts, or returns the first account that lacks the space.

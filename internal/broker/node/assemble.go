@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/erasure"
 	"github.com/quirelog/quire/internal/broker/health"
+	"github.com/quirelog/quire/internal/broker/kv/delegation"
 	"github.com/quirelog/quire/internal/broker/logs"
 	"github.com/quirelog/quire/internal/broker/redisstreams"
 	"github.com/quirelog/quire/internal/broker/roster"
@@ -48,6 +49,7 @@ func (b *Broker) assembleData() {
 	b.Tenants = tenants.New(tenants.Config{
 		Control: b.control, Topics: b.Topics, Members: b.members, Access: b.Access, Log: b.log, Logs: b.Logs, StateStores: b.Host,
 	})
+	b.Delegation = delegation.New(b.Topics)
 	b.Streams = &redisstreams.LocalBroker{Topics: b.Topics, Logs: b.Logs, Keys: b.Keys, Control: b.control, Members: b.members, Clock: b.clock}
 }
 

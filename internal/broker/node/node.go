@@ -30,6 +30,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/erasure"
 	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/kv/delegation"
 	"github.com/quirelog/quire/internal/broker/logs"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/metrics"
@@ -58,6 +59,8 @@ type Broker struct {
 	Tenants *tenants.Tenants
 	// Access stores identities and tenants.
 	Access *access.Catalog
+	// Delegation carries Redis transactions between this broker and the leaders of their keys.
+	Delegation *delegation.Relay
 	// Streams is the broker as the store of Redis streams sees it.
 	Streams redisstreams.Broker
 	// Eraser removes deleted data from the disks.

@@ -94,6 +94,10 @@ var (
 	Coordinate = method[peerpb.CoordinateRequest, Encoded](Spec{
 		Number: 20, Name: "a request to a coordinator", Lane: peer.Bulk, Timeout: serveTimeout + CallTimeout, Cancelable: true,
 	})
+	// RedisTxn runs a Redis transaction or script. A repeated request would apply it again.
+	RedisTxn = method[peerpb.RedisTxnRequest, peerpb.RedisTxnResponse](Spec{
+		Number: 34, Name: "a Redis transaction or script", Lane: peer.Bulk, Feature: feature.DelegatedTxns, Timeout: serveTimeout + CallTimeout,
+	})
 )
 
 // Methods of a segment's replica.

@@ -136,6 +136,8 @@ type Redis struct {
 	// hasTopics is set once Topics are known to exist.
 	hasTopics  bool
 	beforeWait func()
+	// delegated is set if the client is connected to another broker.
+	delegated *delegatedClient
 }
 
 // Redis returns the session's operations on a Redis database. beforeWait is called before a command waits for
@@ -165,6 +167,12 @@ func (r *Redis) SyncsStrings() (syncs, known bool) {
 func (r *Redis) EvictsStrings() bool {
 	t, err := r.s.backend.Reader.Topic(r.Topics.Strings)
 	return err == nil && t.Settings.Evict
+}
+
+// HasSeveralRanges reports whether a topic is split at present.
+func (r *Redis) HasSeveralRanges(topic string) bool {
+	t, err := r.s.backend.Reader.Topic(topic)
+	return err == nil && t.ActiveRanges() > 1
 }
 
 // RedisKey identifies where a Redis key is stored.

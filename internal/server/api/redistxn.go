@@ -109,6 +109,9 @@ func (r *Redis) AdmitTxn(ctx context.Context, t *RedisTransaction) error {
 // RunTxn runs a transaction that has passed AdmitTxn, and blocks until it is committed and its messages are published.
 // If RunTxn fails, the transaction had no effect, unless the error code means that the outcome is unknown.
 func (r *Redis) RunTxn(ctx context.Context, t *RedisTransaction) error {
+	if r.delegated != nil {
+		return r.delegated.run(ctx, t)
+	}
 	return r.store.txns.Run(ctx, txnClient{r}, t)
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/broker/erasure"
+	"github.com/quirelog/quire/internal/broker/kv/delegation"
 	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/authz"
@@ -28,6 +29,8 @@ type Config struct {
 	Secrets Secrets
 	// Eraser erases deleted data. Without one, Admin.Erase is not supported.
 	Eraser *erasure.Eraser
+	// Delegation runs Redis transactions on the leaders of their keys. Without it, they run on this broker.
+	Delegation *delegation.Relay
 	// HTTPAddress is the address at which clients reach this broker's HTTP server, if it has one.
 	HTTPAddress string
 }

@@ -30,6 +30,7 @@ func secureService(t *testing.T, b *testBroker) *api.Service {
 		{Action: create, Name: "default", Allow: all},
 		{Action: create, Name: "acme-admin", Tenant: "acme", TenantAdmin: true},
 		{Action: create, Name: "admin", Roles: []string{"admin"}},
+		{Action: create, Name: "strings", Allow: []string{"read,write,script:redis"}},
 		{Action: create, Name: "small", Allow: all, Quota: map[string]uint64{"storage": 1 << 20}},
 		{Action: create, Name: "limited", Allow: all, Quota: map[string]uint64{"read-bytes": 100_000, "write-bytes": 100_000}},
 	}
@@ -43,7 +44,7 @@ func secureService(t *testing.T, b *testBroker) *api.Service {
 		}
 		logins[q.Name] = res.Login
 	}
-	return api.New(api.Config{Backend: backendOf(b), Guard: guard, Authenticate: func(claim tlsconf.Credentials) (*authz.Session, error) {
+	return api.New(api.Config{Backend: backendOf(b), Delegation: b.node.Delegation, Guard: guard, Authenticate: func(claim tlsconf.Credentials) (*authz.Session, error) {
 		claim.Login = logins[claim.Login]
 		return guard.Login(claim)
 	}})

@@ -36,6 +36,8 @@ func (r *reply) txnError(err error) {
 		r.fail(string(fault))
 	} else if errors.Is(err, api.ErrCrossSlot) {
 		r.fail(errCrossSlot)
+	} else if err == api.ErrWatchFailed {
+		r.nullArray()
 	} else {
 		r.brokerError(err)
 	}
@@ -73,6 +75,9 @@ func (t *txnRun) checkMemory(more int) error {
 	total := len(t.out.buf) + t.view.HeldBytes() + more
 	if t.scripts != nil {
 		total += compiledFactor * t.scripts.added.bytes
+	}
+	if t.conn.delegated && len(t.out.buf) > maxDelegatedBytes {
+		return api.ErrDeclined
 	}
 	if total > t.maxBytes {
 		return txnFault(fmt.Sprintf("ERR the transaction or script needs more than %d MiB of memory; nothing was changed", t.maxBytes>>20))
@@ -145,8 +150,8 @@ func runAlone(k *call) {
 }
 
 // runAtomically runs commands as one transaction and waits for the commit. On success it writes their replies, as an
-// array if asArray is set. On failure it writes nothing and returns the error. All earlier commands of the connection
-// must be complete.
+// array if asArray is set. On failure it writes nothing and returns the error, unless another broker has run the
+// transaction and supplied an error reply. All earlier commands of the connection must be complete.
 func (k *call) runAtomically(commands []invocation, watches []api.RedisWatch, asArray bool) error {
 	c := k.conn
 	run := &txnRun{conn: c, out: &k.reply, maxBytes: maxTxnBytes}
@@ -174,14 +179,17 @@ func (k *call) runAtomically(commands []invocation, watches []api.RedisWatch, as
 		return run.err
 	}
 	c.round.reads++ // limits how long the replies to earlier commands are held back
-	err := c.redis.AdmitTxn(c.s.serving, t)
-	if err == nil {
-		err = c.redis.RunTxn(c.s.running, t)
+	if err := c.redis.AdmitTxn(c.s.serving, t); err != nil {
+		return err
 	}
+	if done, err := k.runOnLeader(t, commands, asArray); done {
+		return err
+	}
+	err := c.redis.RunTxn(c.s.running, t)
 	if err != nil {
 		k.reply.buf = k.reply.buf[:0]
 	} else if run.scripts != nil {
-		run.scripts.applyTo(&c.db.scripts)
+		run.scripts.applyTo(c.scripts())
 	}
 	return err
 }

@@ -24,6 +24,8 @@ type conn struct {
 	// session and redis are the client's access to the broker. They are nil before authentication.
 	session *api.Session
 	redis   *api.Redis
+	// delegated is set if this is not a client's connection, but runs one transaction for another broker.
+	delegated bool
 	// client is the entry in the list of the broker's connections.
 	client *api.Connection
 	// stopWatching unregisters the callback that closes the connection when its session ends.
@@ -85,7 +87,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c.created = s.uptime()
 	c.timedSince = c.created
 	c.startFunc = c.startCommands
-	c.keys.c, c.keys.read.Done, c.keys.write.Done = c, c.completeStep, c.completeStep
+	c.keys.init(c)
 	c.db.clients.Add(1)
 	return c
 }
@@ -224,7 +226,7 @@ func (c *conn) await() {
 		if c.round.pending.Store(1); !c.keys.busy() {
 			return
 		}
-		if c.keys.checking {
+		if c.keys.check.running {
 			// A write may have been waiting for the check whether its key holds a stream. Submit it in the
 			// event loop's group commit, so that it does not need a disk sync of its own.
 			c.member.Load().Commit(c.keys.advance)

@@ -18,6 +18,8 @@ type database struct {
 	stats            stats
 	keyCount         keyCountCache
 	scripts          scriptCache
+	// delegatedScripts saves compiling the scripts that other brokers send. Clients do not see it.
+	delegatedScripts scriptCache
 	// compiling is held while one of the tenant's scripts is compiled.
 	compiling sync.Mutex
 	// lastScanned holds the key at which the most recently issued SCAN cursor resumes, separately for strings
@@ -35,20 +37,35 @@ func (s *Server) newDatabase(tenant string) *database {
 	return db
 }
 
-// selectTenant switches the connection to a tenant's database, creating the database if necessary.
+// selectTenant switches the connection to a tenant's database.
 func (c *conn) selectTenant(tenant string) {
-	s := c.s
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
 	c.db.clients.Add(-1)
+	c.db = c.s.databaseOf(tenant)
+	c.db.clients.Add(1)
+}
+
+// databaseOf returns a tenant's database, creating it if necessary. The caller must hold s.mu.
+func (s *Server) databaseOf(tenant string) *database {
 	if tenant == api.DefaultTenant {
-		c.db = s.main
-	} else if c.db = s.tenants[tenant]; c.db == nil {
+		return s.main
+	}
+	db := s.tenants[tenant]
+	if db == nil {
 		if len(s.tenants) >= maxCachedDatabases {
 			maps.DeleteFunc(s.tenants, func(_ string, db *database) bool { return db.clients.Load() == 0 })
 		}
-		c.db = s.newDatabase(tenant)
-		s.tenants[tenant] = c.db
+		db = s.newDatabase(tenant)
+		s.tenants[tenant] = db
 	}
-	c.db.clients.Add(1)
+	return db
+}
+
+// scripts returns the script cache that the connection's commands use.
+func (c *conn) scripts() *scriptCache {
+	if c.delegated {
+		return &c.db.delegatedScripts
+	}
+	return &c.db.scripts
 }

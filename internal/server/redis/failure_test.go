@@ -35,6 +35,8 @@ type faultyBroker struct {
 	mu sync.Mutex
 	// hook, if not nil, runs before each call. If it returns an error, the call fails without effect.
 	hook func(method, topic string) error
+	// distant makes reads finish asynchronously, like those for a remote leader.
+	distant bool
 }
 
 func (b *faultyBroker) setHook(hook func(method, topic string) error) {
@@ -55,6 +57,18 @@ func (b *faultyBroker) before(method, topic string) error {
 func (b *faultyBroker) TryVersion(string, []byte) (string, bool) { return "", false }
 
 func (b *faultyBroker) ReadKeys(r *kv.ReadBatch) bool {
+	if !b.distant {
+		return b.readKeys(r)
+	}
+	go func() {
+		if b.readKeys(r) {
+			r.Done()
+		}
+	}()
+	return false
+}
+
+func (b *faultyBroker) readKeys(r *kv.ReadBatch) bool {
 	if err := b.before("ReadKeys", r.Topic); err != nil {
 		r.Keys[0].Err, r.Read = err, 1
 		return true
@@ -115,7 +129,15 @@ func (b *faultyBroker) Fetch(ctx context.Context, req logreader.FetchRequest) (l
 // openBroker opens a broker on an in-memory disk.
 func openBroker(t *testing.T) *testBroker {
 	t.Helper()
-	b, err := node.Open(node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: storage.Config{JournalFileBytes: 1 << 20, BallastReserve: -1}})
+	return openMember(t, nil)
+}
+
+// openMember is like openBroker, for a member of a cluster unless that is nil.
+func openMember(t *testing.T, cluster *node.ClusterConfig) *testBroker {
+	t.Helper()
+	b, err := node.Open(node.Config{
+		Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: storage.Config{JournalFileBytes: 1 << 20, BallastReserve: -1}, Cluster: cluster,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -321,13 +343,22 @@ func TestBrokerFailureIsNeverHidden(t *testing.T) {
 	for i, command := range dataCommands {
 		for _, code := range testscale.Pick([]status.Code{codes[i%len(codes)]}, codes) {
 			t.Run(string(code)+"/"+command, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { failEachCall(t, command, code) })
+				synctest.Test(t, func(t *testing.T) { failEachCall(t, command, code, false) })
 			})
 		}
 	}
 }
 
-func failEachCall(t *testing.T, command string, code status.Code) {
+// With distant leaders, the lookup of streams runs beside the read or write of strings.
+func TestFailureBesideAnotherCallIsNeverHidden(t *testing.T) {
+	for _, command := range []string{"get new", "get s", "exists a s new", "set a 1", "set s 1", "set s 1 pxat 1", "set s 1 nx", "mset a 1 s 2"} {
+		t.Run(command, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { failEachCall(t, command, status.Unavailable, true) })
+		})
+	}
+}
+
+func failEachCall(t *testing.T, command string, code status.Code, distant bool) {
 	broker := openBroker(t)
 	healthy := newServer(t, Config{Service: serviceOf(broker)})
 	healthy.fill()
@@ -336,6 +367,9 @@ func failEachCall(t *testing.T, command string, code status.Code) {
 	for target := 1; ; target++ {
 		healthy.fill()
 		c, faulty := newFaultyServer(t, broker)
+		if faulty.distant = distant; distant {
+			c.expect("get missing", "nil")
+		}
 		calls, failed := 0, ""
 		faulty.setHook(func(method, topic string) error {
 			if calls++; calls != target {

@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -29,6 +28,8 @@ type op struct {
 	// missing is set if a read found no string. replaced is set if a write has succeeded and the stream with
 	// the same key must now be deleted.
 	missing, replaced, finished bool
+	// early is set if a write has succeeded before it was known whether its key holds a stream.
+	early bool
 	// first is set for the first key of a command.
 	first bool
 	err   error
@@ -39,7 +40,7 @@ type op struct {
 // It parses the next queued commands into a list of key operations, called the window, and passes these to the
 // broker as one batch. The broker keeps their order. A key may also hold a stream, which lives in another
 // topic, so the pipeline looks there before a write and after a read that found nothing. An operation whose key
-// holds a stream is not batched.
+// holds a stream is not batched. streamcheck.go has these lookups.
 //
 // The pipeline blocks only for a quota, and runs only on the connection's goroutine. After starting an
 // asynchronous step it returns, and the connection calls advance again once that step has completed.
@@ -56,8 +57,7 @@ type keyPipeline struct {
 	next   int
 	// paused is set if the pipeline has stopped executing commands so that the replies so far can be sent.
 	paused bool
-	// checking is set while an asynchronous lookup is finding out whether keys hold streams.
-	checking bool
+	check  streamCheck
 	// torn is set if the next operation starts an MGET whose keys were not read at one instant, and which must
 	// therefore be retried as a transaction.
 	torn bool
@@ -138,10 +138,17 @@ func (k *call) parseKey(i int, o *op, w *api.KeyWrite) (fault string) {
 // release drops the references to finished commands, and large buffers.
 func (p *keyPipeline) release() {
 	clear(p.read.Keys)
+	clear(p.check.read.Keys)
 	clear(p.write.Outcomes)
 	if p.outcome = (api.KeyOutcome{}); cap(p.ops) > maxIdleCalls || cap(p.calls) > maxIdleCalls {
-		*p = keyPipeline{c: p.c, read: api.ReadBatch{Done: p.read.Done}, write: api.WriteBatch{Done: p.write.Done}}
+		*p = keyPipeline{check: streamCheck{readsAhead: p.check.readsAhead}, c: p.c}
+		p.init(p.c)
 	}
+}
+
+func (p *keyPipeline) init(c *conn) {
+	done := c.completeStep
+	p.c, p.read.Done, p.check.read.Done, p.write.Done = c, done, done, done
 }
 
 // step executes the next key operation, batched with the following ones if possible. It reports whether the
@@ -161,6 +168,8 @@ func (p *keyPipeline) step() (waiting bool) {
 		return p.dropStream(o)
 	case o.suspect:
 		return p.inspect(o)
+	case o.early:
+		return p.finishEarlyWrite(o)
 	case o.err != nil || o.stream || o.missing && o.checked:
 		return p.stepAlone(o, &p.writes[p.next])
 	}
@@ -168,7 +177,7 @@ func (p *keyPipeline) step() (waiting bool) {
 	end, writes, snapshots, unchecked := p.next, false, false, false
 	for ; end < len(p.ops); end++ {
 		x := &p.ops[end]
-		if x.Strings != o.Strings || x.Streams != o.Streams || x.missing != o.missing || x.finished || x.suspect || x.err != nil || x.hidden && x != o {
+		if x.Strings != o.Strings || x.Streams != o.Streams || x.missing != o.missing || x.finished || x.early || x.suspect || x.err != nil || x.hidden && x != o {
 			break
 		}
 		// The leader may split a batch that contains writes between any two of its reads, so an atomic MGET must not
@@ -187,26 +196,29 @@ func (p *keyPipeline) step() (waiting bool) {
 		end-- // leave an atomic MSET for the next step if one of its keys needs special treatment
 	}
 	switch {
-	case o.missing, writes && unchecked:
-		return p.checkStreams(o.Streams, end)
+	case o.missing:
+		return p.checkStreams(end, (*keyPipeline).onStreams)
+	case writes && unchecked:
+		return p.checkAndWrite(end)
 	case writes:
-		return p.startWrites(end)
+		return p.startWrites(end, (*keyPipeline).onWrites)
 	}
+	return p.startReads(end)
+}
+
+// startReads reads the strings of the queued operations up to the given index, exclusive.
+func (p *keyPipeline) startReads(end int) (waiting bool) {
 	p.read.Keys, p.readOps = p.read.Keys[:0], p.readOps[:0]
 	for i := p.next; i < end; i++ {
-		p.addRead(i, p.ops[i].call.command.typeOnly)
+		o := &p.ops[i]
+		p.read.Keys, p.readOps = append(p.read.Keys, api.KeyLookup{Key: o.Key, NoValue: o.call.command.typeOnly}), append(p.readOps, i)
 	}
-	p.beginRead(o.Strings, (*keyPipeline).onValues)
-	return p.inFlight(p.c.session.Keys().ReadBatch(p.c.s.serving, &p.read))
-}
-
-func (p *keyPipeline) addRead(i int, noValue bool) {
-	p.read.Keys, p.readOps = append(p.read.Keys, api.KeyLookup{Key: p.ops[i].Key, NoValue: noValue}), append(p.readOps, i)
-}
-
-func (p *keyPipeline) beginRead(topic string, resume func(*keyPipeline)) {
-	p.read.Topic, p.resume = topic, resume
+	p.read.Topic, p.resume = p.ops[p.next].Strings, (*keyPipeline).onValues
 	p.c.round.pending.Add(1)
+	if waiting = p.inFlight(p.c.session.Keys().ReadBatch(p.c.s.serving, &p.read)); waiting {
+		p.checkBesideRead(end)
+	}
+	return waiting
 }
 
 // inFlight reports whether a read that was just started is still running. If the read finished synchronously,
@@ -234,50 +246,14 @@ func (p *keyPipeline) onValues() {
 				p.c.s.logLimit(p.c.nc, errCommandMemory)
 			}
 			p.finish(o, &p.outcome)
+		} else {
+			p.check.readsAhead = readsAheadAfterMiss
 		}
 	}
 	// The replies have their own copies of the values. Drop these, so that a slow client does not keep both in
 	// memory.
 	clear(p.read.Keys[:p.read.Read])
 	p.outcome = api.KeyOutcome{}
-}
-
-// checkStreams starts a lookup in the topic that stores streams, to find out which keys may hold a stream. It
-// covers the queued operations before the given index whose keys have not been looked up yet, and any later
-// reads that found no string. It reports whether the lookup is still running.
-func (p *keyPipeline) checkStreams(topic string, end int) (waiting bool) {
-	p.read.Keys, p.readOps = p.read.Keys[:0], p.readOps[:0]
-	for i := p.next; i < len(p.ops); i++ {
-		if o := &p.ops[i]; !o.checked && (i < end || o.missing && o.Streams == topic) {
-			p.addRead(i, true)
-		}
-	}
-	p.beginRead(topic, (*keyPipeline).onStreams)
-	p.checking = true
-	return p.inFlight(p.c.redis.FindStreams(&p.read))
-}
-
-func (p *keyPipeline) onStreams() {
-	p.checking = false
-	for n := range p.read.Keys[:p.read.Read] {
-		l, o := &p.read.Keys[n], &p.ops[p.readOps[n]]
-		o.checked, o.suspect, o.err = true, l.Found && !o.call.command.ignoresStreams, l.Err
-	}
-}
-
-// inspect starts a goroutine that finds out whether o's key holds a stream, and whether a string with the same
-// key takes precedence. It is used for keys that have a record in the stream topic.
-func (p *keyPipeline) inspect(o *op) (waiting bool) {
-	s := p.c.s
-	p.c.round.pending.Add(1)
-	go func() {
-		defer p.c.completeStep()
-		ctx, cancel := context.WithTimeout(s.running, commandTimeout)
-		defer cancel()
-		o.suspect = false
-		o.stream, o.hidden, o.err = p.c.redis.Inspect(ctx, &o.RedisKey, o.missing)
-	}()
-	return true
 }
 
 var errConditionFailed = status.New(status.ConditionFailed, "the key holds a stream")
@@ -310,16 +286,10 @@ func (p *keyPipeline) dropStream(o *op) (waiting bool) {
 	var existed bool
 	var err error
 	p.resume = func(p *keyPipeline) {
-		switch {
-		case err != nil && o.hidden && o.call.command.join == nil:
-			p.outcome.Err = partialError{err}
-		case err != nil:
-			p.outcome.Err = err
-			o.call.outcome.add(o.hidden, nil)
-		case !o.hidden && !existed:
+		if err == nil && !o.hidden && !existed {
 			p.outcome.Err = errConditionFailed
 		}
-		p.finish(o, &p.outcome)
+		p.finishDrop(o, err)
 	}
 	p.c.round.pending.Add(1)
 	p.c.redis.DropStream(&o.RedisKey, func(found bool, failure error) {
@@ -329,10 +299,38 @@ func (p *keyPipeline) dropStream(o *op) (waiting bool) {
 	return true
 }
 
+// finishDrop completes an operation with the saved result of its write, unless err has prevented the deletion of the
+// stream at its key.
+func (p *keyPipeline) finishDrop(o *op, err error) {
+	switch {
+	case err != nil && o.hidden && o.call.command.join == nil:
+		p.outcome.Err = partialError{err}
+	case err != nil:
+		p.outcome.Err = err
+		o.call.outcome.add(o.hidden, nil)
+	}
+	p.finish(o, &p.outcome)
+}
+
 // startWrites submits the queued operations up to the given index, exclusive, as one batch. During an event
 // loop's group commit, they are held back to be committed with the writes of the loop's other connections.
-func (p *keyPipeline) startWrites(end int) (waiting bool) {
-	p.write.Topic, p.write.Ops, p.resume = p.ops[p.next].Strings, p.writes[p.next:end], (*keyPipeline).onWrites
+//
+// A batch takes a commit for each change of range, because other clients must see the commands take effect in order.
+// The keys of one command have no order, so a command with several keys gets a batch in which all ranges work at once.
+func (p *keyPipeline) startWrites(end int, resume func(*keyPipeline)) (waiting bool) {
+	ops := p.ops[p.next:end]
+	i := slices.IndexFunc(ops, func(o op) bool { return o.call.keys > 1 && !o.call.atomic && o.call.command.access == writes })
+	switch p.write.AnyOrder = false; {
+	case i < 0 || !p.c.redis.HasSeveralRanges(ops[0].Strings):
+	case i > 0:
+		end = p.next + i
+	default:
+		for ops[0].call != p.ops[end-1].call {
+			end--
+		}
+		p.write.AnyOrder = true
+	}
+	p.write.Topic, p.write.Ops, p.resume = ops[0].Strings, p.writes[p.next:end], resume
 	p.c.round.pending.Add(1)
 	p.c.session.Keys().WriteBatch(p.c.s.serving, &p.write)
 	return true

@@ -45,6 +45,18 @@ func TestPipelineEqualsSeparateCommands(t *testing.T) {
 	})
 }
 
+func TestPipelineToDistantLeadersReplacesStreams(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, faulty := newFaultyServer(t, openBroker(t))
+		faulty.distant = true
+		c.fill()
+		got := c.pipeline("set s 1", "set a 2", "set s 3", "set t 4", "xlen s", "del t", "type t", "get s", "get a")
+		if want := fmt.Sprint([]string{"OK", "OK", "OK", "OK", "-" + errWrongType, "1", "none", "3", "2"}); fmt.Sprint(got) != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	})
+}
+
 // heldBroker delays key writes until release is closed.
 type heldBroker struct {
 	*testBroker

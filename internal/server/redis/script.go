@@ -43,6 +43,7 @@ func (c *command) isScripting() bool { return c.isEval() || c.name == "script" }
 // script is a compiled script.
 type script struct {
 	sha      string
+	text     []byte
 	main     *lua.Function
 	readOnly bool
 	// size is the number of bytes that the script counts against maxScriptBytes.
@@ -64,7 +65,7 @@ func (k *call) compileScript(text []byte, loaded bool) *script {
 		}
 		return s
 	}
-	s := &script{sha: string(sha), size: len(text) + scriptOverhead}
+	s := &script{sha: string(sha), text: bytes.Clone(text), size: len(text) + scriptOverhead}
 	source, fault := s.parseShebang(string(text))
 	if fault != "" {
 		k.reply.fail(fault)
@@ -163,20 +164,23 @@ func splitEvalArgs(args [][]byte) (keys, rest [][]byte, fault string) {
 	}
 }
 
-// eval implements EVAL, EVALSHA and their read-only forms, inside a transaction.
-func eval(k *call) {
+// parseEval returns the keys, the other arguments and the script of EVAL or one of its variants. On failure it writes
+// the error reply and returns no script.
+func (k *call) parseEval() (keys, rest [][]byte, s *script) {
 	keys, rest, fault := splitEvalArgs(k.args)
 	if fault != "" {
 		k.reply.fail(fault)
-		return
-	}
-	var s *script
-	if !strings.HasPrefix(k.command.name, "evalsha") {
+	} else if !strings.HasPrefix(k.command.name, "evalsha") {
 		s = k.compileScript(k.args[1], false)
 	} else if s = k.findScript(k.args[1]); s == nil {
 		k.reply.fail("NOSCRIPT No matching script. Please use EVAL.")
 	}
-	if s != nil {
+	return keys, rest, s
+}
+
+// eval implements EVAL, EVALSHA and their read-only forms, inside a transaction.
+func eval(k *call) {
+	if keys, rest, s := k.parseEval(); s != nil {
 		k.txn.inScript = true
 		k.runScript(s, keys, rest)
 		k.txn.inScript = false

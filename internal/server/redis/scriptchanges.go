@@ -32,14 +32,14 @@ func (k *call) findScript(sha []byte) *script {
 			return s
 		}
 	}
-	return k.conn.db.scripts.find(sha)
+	return k.conn.scripts().find(sha)
 }
 
 func (k *call) addScript(s *script, loaded bool) {
 	if changes := k.scriptChanges(); changes != nil {
 		changes.added.add(s, loaded)
 	} else {
-		k.conn.db.scripts.add(s, loaded)
+		k.conn.scripts().add(s, loaded)
 	}
 }
 
@@ -47,6 +47,6 @@ func (k *call) flushScripts() {
 	if changes := k.scriptChanges(); changes != nil {
 		*changes = scriptChanges{flushed: true}
 	} else {
-		k.conn.db.scripts.flush()
+		k.conn.scripts().flush()
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/lua"
+	"github.com/quirelog/quire/internal/server/api"
 )
 
 // The limits of one run of a script. A script that exceeds one fails and has no effect.
@@ -109,6 +110,9 @@ func (r *scriptRun) check(bytes int64) error {
 		return err
 	}
 	if r.checks == slowScriptChecks {
+		if r.txn.conn.delegated {
+			return api.ErrDeclined
+		}
 		timeout := time.NewTimer(scriptTimeout - time.Since(r.txn.began))
 		defer timeout.Stop()
 		select {

@@ -8,7 +8,7 @@
 // the order of those on strings (keypipeline.go), each stream has a queue (streams.go), and a command that could
 // overtake another starts a new round (lookahead.go). Busy connections share event
 // loops, which commit their writes together (loop.go). A transaction or script blocks its connection until it has
-// committed (atomic.go).
+// committed (atomic.go), and usually runs on the leader of its keys (delegate.go).
 //
 // The daemon runs this server alongside the native one.
 package redis
@@ -141,6 +141,7 @@ func New(cfg Config) (*Server, error) {
 	s.readers.Commit, s.readers.ReadOnly = cfg.Service.CombineReads, true
 	s.main = s.newDatabase(api.DefaultTenant)
 	s.store = cfg.Service.NewRedisStore(s.running, api.RedisConfig{Log: cfg.Log, Prefixes: cfg.Prefixes, StreamLimits: cfg.StreamLimits})
+	cfg.Service.ServeRedis(s.store, s.runDelegated)
 	return s, nil
 }
 

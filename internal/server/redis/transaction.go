@@ -128,10 +128,7 @@ func exec(k *call) {
 		k.reply.nullArray()
 		return
 	}
-	err := k.runAtomically(c.txn.queued, c.txn.watches, true)
-	if err == api.ErrWatchFailed {
-		k.reply.nullArray()
-	} else if err != nil {
+	if err := k.runAtomically(c.txn.queued, c.txn.watches, true); err != nil {
 		k.reply.txnError(err)
 	}
 }

@@ -1,6 +1,6 @@
 // Package optimistic runs Redis transactions and scripts with optimistic concurrency control.
 //
-// A transaction runs on the broker that the client is connected to, against a View of the keys. Its writes are then
+// A transaction runs on any broker, against a View of the keys. Its writes are then
 // sent to the range's leader as one atomic group, together with the versions of the keys that it has read. If one of
 // those keys has changed, the transaction runs again (round.go). Transactions that use the same key wait in a queue,
 // called a lane, and share one atomic group (lanes.go). Decision 051 gives the reasons.
@@ -10,6 +10,7 @@ package optimistic
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/quirelog/quire/internal/base/feature"
@@ -95,6 +96,11 @@ type Transaction struct {
 	wake      chan bool
 	laneKeys  []laneKey
 	published sync.WaitGroup
+}
+
+// ReadsAndWrites reports whether the transaction is expected to read keys before it commits a write.
+func (t *Transaction) ReadsAndWrites() bool {
+	return t.Writes && slices.ContainsFunc(t.Keys, func(k DeclaredKey) bool { return !k.Blind })
 }
 
 // finish starts publishing the messages of a committed transaction.

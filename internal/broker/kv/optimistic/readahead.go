@@ -12,9 +12,10 @@ import (
 // only performance.
 func (v *View) Expect(keys []DeclaredKey) { v.expected = keys }
 
-// fetch finds out whether e's key holds a stream, and reads its value if needsValue is set, unless the round has that
-// information already. It reads ahead for the expected keys in the same requests.
-func (v *View) fetch(e *roundEntry, needsValue bool) error {
+// fetch reads the value of e's key if needsValue is set, and finds out whether the key holds a stream, unless the round
+// has that information already. It looks for a stream behind a string only if uncovers is set. It reads ahead for the
+// expected keys in the same requests.
+func (v *View) fetch(e *roundEntry, needsValue, uncovers bool) error {
 	rd := v.round
 	if needsValue && !e.loaded {
 		// A value is added to heldBytes when the transaction first uses it. Also add the values of the previous
@@ -29,7 +30,7 @@ func (v *View) fetch(e *roundEntry, needsValue bool) error {
 			return err
 		}
 	}
-	if e.searched || v.txn.IgnoresStreams || rd.topics.Streams == "" {
+	if e.searched || e.value.Found && !uncovers || v.txn.IgnoresStreams || rd.topics.Streams == "" {
 		return nil
 	}
 	return rd.findStreams(v.withExpected(e, func(e *roundEntry, _ bool) bool { return !e.searched }))

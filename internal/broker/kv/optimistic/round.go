@@ -186,15 +186,37 @@ func (rd *round) prefetch(txns []*Transaction) error {
 		rd.entry(key)
 		rd.ops, rd.bytes = rd.ops+1, rd.bytes+leader.AtomicSize(key, nil)
 	}
-	if !first.IgnoresStreams {
-		if err := rd.findStreams(rd.entries); err != nil {
-			return err
-		}
+	if err := rd.loadWithTypes(first, needed); err != nil {
+		return err
 	}
 	if slices.ContainsFunc(first.Watches, func(w Watch) bool { return rd.entry(w.Key).stream }) {
 		return ErrWatchFailed
 	}
-	return rd.load(needed)
+	return nil
+}
+
+// loadWithTypes loads the needed entries, and finds out which of all entries hold streams.
+func (rd *round) loadWithTypes(first *Transaction, needed []*roundEntry) error {
+	if first.IgnoresStreams {
+		return rd.load(needed)
+	}
+	if !first.Writes {
+		// In this order, a key is not found missing while a string replaces its stream.
+		if err := rd.findStreams(rd.entries); err != nil {
+			return err
+		}
+		return rd.load(needed)
+	}
+	// A transaction that writes usually runs on the leader of the strings, so only the search may take a round trip. A
+	// key with a string needs none.
+	if err := rd.load(needed); err != nil {
+		return err
+	}
+	missing := slices.DeleteFunc(slices.Clone(rd.entries), func(e *roundEntry) bool { return e.value.Found })
+	if len(missing) > 0 && len(needed) > 0 {
+		rd.snapshots++
+	}
+	return rd.findStreams(missing)
 }
 
 // read reads a prefix of the entries' keys from a topic.

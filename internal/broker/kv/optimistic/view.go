@@ -97,11 +97,11 @@ func (v *View) Apply(at *Location, w *leader.KeyWrite, anyType bool, out *leader
 	if *out = (leader.KeyOutcome{Err: v.client.Authorize(at, w, anyType)}); out.Err != nil {
 		return false, nil
 	}
-	e, err := v.use(at, !w.IsBlind())
+	e, err := v.use(at, w)
 	if err != nil {
 		return false, err
 	}
-	if e.stream || e.hidesStream && w.Change != leader.KeyGet {
+	if e.stream || e.hidesStream && mayUncover(w) {
 		return true, nil
 	}
 	if w.Change == leader.KeyCheck {
@@ -125,6 +125,11 @@ func (v *View) Apply(at *Location, w *leader.KeyWrite, anyType bool, out *leader
 	return false, v.round.checkSize()
 }
 
+// mayUncover reports whether w may remove a string, now or by expiry, so that a stream with the same key would reappear.
+func mayUncover(w *leader.KeyWrite) bool {
+	return w.Change == leader.KeyDelete || w.Expiry.TTL != 0 || w.Expiry.At != 0
+}
+
 // after returns the state of a key after the write w has changed its value to next.
 func (c keyChanges) after(w *leader.KeyWrite, next cache.Value, now ident.Timestamp) keyChanges {
 	if w.Expiry.TTL > 0 && next.Expiry == now+ident.Timestamp(w.Expiry.TTL) {
@@ -136,9 +141,9 @@ func (c keyChanges) after(w *leader.KeyWrite, next cache.Value, now ident.Timest
 	return c
 }
 
-// use returns a key's entry in the current round, and saves its state for a rollback. If read is set, it first
-// loads the stored value, unless the round has already loaded or overwritten it.
-func (v *View) use(at *Location, read bool) (*roundEntry, error) {
+// use returns a key's entry in the current round, and saves its state for a rollback. If w depends on the
+// stored value, it first loads that, unless the round has already loaded or overwritten it.
+func (v *View) use(at *Location, w *leader.KeyWrite) (*roundEntry, error) {
 	rd := v.round
 	if err := v.admitKey(at); err != nil {
 		return nil, err
@@ -147,8 +152,8 @@ func (v *View) use(at *Location, read bool) (*roundEntry, error) {
 		return nil, err
 	}
 	e := rd.entry(at.Key)
-	read = read && !e.dirty
-	if err := v.fetch(e, read); err != nil {
+	read := !w.IsBlind() && !e.dirty
+	if err := v.fetch(e, read, mayUncover(w)); err != nil {
 		return nil, err
 	}
 	if e.user != v {

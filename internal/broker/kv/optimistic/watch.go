@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
@@ -12,6 +13,14 @@ type Watch struct {
 	Location
 	check leader.KeyWrite
 }
+
+// NewWatch returns the watch whose Unchanged method returns the given condition.
+func NewWatch(at Location, unchanged keyindex.Condition) Watch {
+	return Watch{at, leader.KeyWrite{Topic: at.Strings, Key: at.Key, Change: leader.KeyCheck, Condition: unchanged}}
+}
+
+// Unchanged returns the condition of a leader.KeyCheck that holds until the key changes.
+func (w *Watch) Unchanged() keyindex.Condition { return w.check.Condition }
 
 var errWatchStream = status.New(status.InvalidArgument, "WATCH is not supported for streams")
 
@@ -49,9 +58,7 @@ func (e *Engine) Watch(ctx context.Context, keys []Location) ([]Watch, error) {
 		if rd.entry(keys[i].Key).stream {
 			return watches, errWatchStream
 		}
-		w := Watch{keys[i], ops[i]}
-		w.check.IfAbsent, w.check.IfVersion = !out.Found, out.Version.String()
-		watches = append(watches, w)
+		watches = append(watches, NewWatch(keys[i], keyindex.Condition{IfAbsent: !out.Found, IfVersion: out.Version.String()}))
 	}
 	return watches, nil
 }
