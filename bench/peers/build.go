@@ -20,10 +20,10 @@ type systems struct {
 
 const natsServer = "github.com/nats-io/nats-server/v2"
 
-// build builds Quire, unless opts names a binary. If the chosen comparisons need them, it also builds the
-// nats-server version in go.mod and locates the Redis and RabbitMQ servers.
+// build locates the servers that the chosen comparisons need. Unless opts names their binaries, it builds Quire and
+// the nats-server version in go.mod.
 func build(ctx context.Context, dir string, opts settings, chosen []comparison) (systems, error) {
-	s := systems{quire: opts.quire, redis: opts.redis, nats: filepath.Join(dir, "nats-server")}
+	s := systems{quire: opts.quire, redis: opts.redis, nats: opts.nats}
 	var err error
 	if s.self, err = executablePath(); err != nil {
 		return s, err
@@ -41,8 +41,11 @@ func build(ctx context.Context, dir string, opts settings, chosen []comparison) 
 		return slices.ContainsFunc(chosen, func(c comparison) bool { return c.Peer.system() == system })
 	}
 	if needs(jetstreamCommand) {
-		if _, err := output(ctx, "", "go", "build", "-o", s.nats, natsServer); err != nil {
-			return s, err
+		if s.nats == "" {
+			s.nats = filepath.Join(dir, "nats-server")
+			if _, err := output(ctx, "", "go", "build", "-o", s.nats, natsServer); err != nil {
+				return s, err
+			}
 		}
 		version, err := output(ctx, "", s.nats, "--version")
 		if err != nil {
@@ -55,10 +58,10 @@ func build(ctx context.Context, dir string, opts settings, chosen []comparison) 
 			return s, err
 		}
 	}
-	if needs(rabbitCommand) {
-		s.rabbit, s.versions[rabbitServer] = rabbitScript, rabbitVersion()
+	if needs(rabbitCommand) || needs(streamCommand) {
+		s.rabbit, s.versions[rabbitServer], err = findRabbit(opts.rabbit)
 	}
-	return s, nil
+	return s, err
 }
 
 // buildQuire builds the enclosing checkout into dir and returns the binary's path.
@@ -119,6 +122,8 @@ func moduleVersions() map[string]string {
 			versions["rueidis"] = m.Version
 		case "github.com/rabbitmq/amqp091-go":
 			versions["amqp091-go"] = m.Version
+		case "github.com/rabbitmq/rabbitmq-stream-go-client":
+			versions["rabbitmq-stream-go-client"] = m.Version
 		}
 	}
 	return versions

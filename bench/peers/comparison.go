@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -15,9 +17,10 @@ import (
 // peer) in one of its client modes.
 type comparison struct {
 	Shape string
-	// Always syncs every write before it is acknowledged. Otherwise Quire syncs every second, and JetStream at
-	// its default of every two minutes.
-	Always bool
+	// Fsync is the setting of Quire's topics. The peer's syncs method says what it does in comparison.
+	Fsync string
+	// Records, if not zero, is the size of a workload that has no duration.
+	Records uint64
 	// Quire holds the arguments of `quire bench`, and Peer is the equivalent job for the competing system.
 	Quire []string
 	Peer  peerJob
@@ -25,11 +28,20 @@ type comparison struct {
 	Writes bool
 }
 
+// The values of comparison.Fsync.
+const (
+	fsyncAlways   = "always"
+	fsyncInterval = "1s"
+	fsyncNever    = "never"
+)
+
+func (c comparison) always() bool { return c.Fsync == fsyncAlways }
+
 // Name returns the comparison's name, in the form workload/durability/mode.
 func (c comparison) Name() string {
-	durability := "interval"
-	if c.Always {
-		durability = "always"
+	durability := c.Fsync
+	if c.Fsync == fsyncInterval {
+		durability = "interval"
 	}
 	return c.Shape + "/" + durability + "/" + c.Peer.mode()
 }
@@ -49,9 +61,9 @@ const connections = 4
 
 // comparisons returns all comparisons.
 func comparisons() (all []comparison) {
-	for _, always := range []bool{true, false} {
+	for _, fsync := range []string{fsyncAlways, fsyncInterval} {
 		add := func(shape string, quire string, peer job) {
-			all = append(all, comparison{Shape: shape, Always: always, Quire: strings.Fields(quire), Peer: peer})
+			all = append(all, comparison{Shape: shape, Fsync: fsync, Quire: strings.Fields(quire), Peer: peer})
 		}
 		add("one-in-flight", "produce --unbatched --in-flight 1",
 			job{Mode: modeSync, Payload: 256, InFlight: 1, Connections: 1})
@@ -68,7 +80,7 @@ func comparisons() (all []comparison) {
 		}
 		// The fan-out writer uses the fastest publish mode for the durability setting.
 		writer := job{Mode: modeAsync, Payload: 256, InFlight: 1024, Connections: 1, Ahead: 16_384}
-		if always {
+		if fsync == fsyncAlways {
 			writer.Mode, writer.InFlight = modeAtomic, 1
 		}
 		for _, n := range []int{1, 10} {
@@ -76,15 +88,14 @@ func comparisons() (all []comparison) {
 			add("fanout-"+strconv.Itoa(n), "fanout --subscribers "+strconv.Itoa(n), writer)
 		}
 	}
-	return append(append(all, keyedComparisons()...), queueComparisons()...)
+	return slices.Concat(all, keyedComparisons(), queueComparisons(), streamComparisons())
 }
 
 // modePull is the mode of JetStream queue workers, which use pull consumers.
 const modePull = "pull"
 
 // queueComparisons returns the queue workloads, in which eight workers claim and acknowledge 1 or 100 records
-// at a time. RabbitMQ's queues sync every write. JetStream's queues are filled with its fastest publish mode. In a
-// cluster, the workers of each system connect to the node that leads the queue.
+// at a time. RabbitMQ's queues sync every write. JetStream's queues are filled with its fastest publish mode.
 func queueComparisons() (all []comparison) {
 	const workers = 8
 	for _, n := range []struct {
@@ -93,7 +104,7 @@ func queueComparisons() (all []comparison) {
 	}{{1, 50_000}, {100, 200_000}} {
 		shape := "queue-" + strconv.Itoa(n.batch)
 		quire := []string{
-			"queue", "--direct", "--connections", strconv.Itoa(connections), "--workers", strconv.Itoa(workers),
+			"queue", "--connections", strconv.Itoa(connections), "--workers", strconv.Itoa(workers),
 			"--batch", strconv.Itoa(n.batch), "--records", strconv.FormatUint(n.records, 10),
 		}
 		nats := job{
@@ -102,9 +113,9 @@ func queueComparisons() (all []comparison) {
 		}
 		rabbit := rabbitJob{Payload: 256, Workers: workers, Batch: n.batch, Connections: connections, Records: n.records}
 		all = append(all,
-			comparison{Shape: shape, Always: true, Quire: quire, Peer: nats},
-			comparison{Shape: shape, Quire: quire, Peer: nats},
-			comparison{Shape: shape, Always: true, Quire: quire, Peer: rabbit})
+			comparison{Shape: shape, Fsync: fsyncAlways, Quire: quire, Peer: nats},
+			comparison{Shape: shape, Fsync: fsyncInterval, Quire: quire, Peer: nats},
+			comparison{Shape: shape, Fsync: fsyncAlways, Quire: quire, Peer: rabbit})
 	}
 	return all
 }
@@ -127,8 +138,8 @@ func keyedComparisons() (all []comparison) {
 			}
 			peer := redisJob{Counters: counters, Payload: 256, Writers: n.writers, InFlight: n.inFlight, Connections: n.connections}
 			all = append(all,
-				comparison{Shape: shape + "-" + change + n.suffix, Always: true, Quire: quire, Peer: peer, Writes: true},
-				comparison{Shape: shape + "-" + read + n.suffix, Always: true, Quire: quire, Peer: peer})
+				comparison{Shape: shape + "-" + change + n.suffix, Fsync: fsyncAlways, Quire: quire, Peer: peer, Writes: true},
+				comparison{Shape: shape + "-" + read + n.suffix, Fsync: fsyncAlways, Quire: quire, Peer: peer})
 		}
 	}
 	return all
@@ -144,14 +155,21 @@ func (c comparison) quire(ctx context.Context, sys systems, s settings, dir stri
 func (c comparison) quireArgs(s settings) []string {
 	args := append([]string{"bench"}, c.Quire...)
 	args = append(args, "--floor-time", "100ms") // the other system is the baseline here
-	if !c.Always {
-		args = append(args, "--fsync", "1s")
+	if !c.always() {
+		args = append(args, "--fsync", c.Fsync)
 	}
 	if s.nodes > 1 {
 		args = append(args, "--nodes", strconv.Itoa(s.nodes))
 	}
-	if _, keyed := c.Peer.(redisJob); s.records > 0 && !keyed {
-		args = append(args, "--records", strconv.FormatUint(s.records, 10))
+	if c.Quire[0] == bench.Queue && !s.spread {
+		args = append(args, "--direct")
+	}
+	if s.networkDelay > 0 {
+		args = append(args, "--network-delay", s.networkDelay.String())
+	}
+	_, keyed := c.Peer.(redisJob)
+	if records := cmp.Or(s.records, c.Records); records > 0 && !keyed {
+		args = append(args, "--records", strconv.FormatUint(records, 10))
 	} else {
 		args = append(args, "--duration", s.duration.String())
 	}
@@ -160,7 +178,7 @@ func (c comparison) quireArgs(s settings) []string {
 
 // peer runs the competing system's side of a comparison.
 func (c comparison) peer(ctx context.Context, sys systems, s settings, dir string, seed uint64) (r bench.Result, err error) {
-	text, err := json.Marshal(c.Peer.forRun(runParams{settings: s, systems: sys, always: c.Always, seed: seed, dir: dir}))
+	text, err := json.Marshal(c.Peer.forRun(runParams{settings: s, systems: sys, always: c.always(), seed: seed, dir: dir}))
 	if err != nil {
 		return r, err
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/cli/bench"
+	"github.com/quirelog/quire/internal/cli/delay"
 	"github.com/quirelog/quire/internal/cli/devcluster"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
@@ -57,7 +59,7 @@ func (t *targetRun) deploy(ctx context.Context, w workload, nodes int, withRedis
 // startServers starts the given number of brokers for each Quire binary, and optionally a Redis server.
 func (t *targetRun) startServers(ctx context.Context, nodes int, withRedis bool) (all deployments, err error) {
 	for i, program := range t.quires {
-		d, err := startQuire(ctx, program, t.dir, binaryLabel(i), nodes)
+		d, err := startQuire(ctx, program, t.dir, binaryLabel(i), nodes, delays{})
 		if all = append(all, d); err != nil {
 			all.stop()
 			return nil, err
@@ -91,35 +93,42 @@ func startRedis(ctx context.Context, program, parent string) (deployment, error)
 
 // startQuire starts a single broker or a cluster, with default settings and all three protocols. After an error,
 // the caller must still stop the returned nodes.
-func startQuire(ctx context.Context, program, parent, label string, nodes int) (d deployment, err error) {
+func startQuire(ctx context.Context, program, parent, label string, nodes int, slow delays) (d deployment, err error) {
 	firstPort, err := devcluster.FreePort(nodes)
 	if err != nil {
 		return nil, err
 	}
-	secret := filepath.Join(parent, "secret-"+label)
+	secret := filepath.Join(parent, fmt.Sprint("secret-", firstPort))
 	if err := os.WriteFile(secret, []byte(rand.Text()+rand.Text()), 0o600); err != nil {
 		return nil, err
 	}
-	addr := func(node, port int) string { return fmt.Sprintf("127.0.0.1:%d", firstPort+10*node+port) }
+	var ports [4][]endpoint
+	for i := range ports {
+		if ports[i], err = endpointsOf(firstPort+i, nodes, slow.network); err != nil {
+			return nil, err
+		}
+	}
+	native, peer, http, redis := ports[0], ports[1], ports[2], ports[3]
 	var processes []*devcluster.Process
 	for i := range nodes {
 		n := node{
 			name:  fmt.Sprint(label, i+1),
-			addrs: map[protocol]string{protocolNative: addr(i, 0), protocolHTTP: addr(i, 2), protocolRedis: addr(i, 3)},
+			addrs: map[protocol]string{protocolNative: native[i].advertised, protocolHTTP: http[i].advertised, protocolRedis: redis[i].advertised},
 		}
 		dir, err := os.MkdirTemp(parent, "quire-")
 		if err != nil {
 			return d, err
 		}
-		line := []string{
-			program, "serve", "--node", serverName(i), "--data", filepath.Join(dir, "data"),
-			"--listen", n.addrs[protocolNative], "--http", n.addrs[protocolHTTP], "--redis", n.addrs[protocolRedis],
+		line := append(bench.BrokerCommand(program, slow.sync), "--node", serverName(i), "--data", filepath.Join(dir, "data"),
+			"--listen", native[i].listen, "--http", http[i].listen, "--redis", redis[i].listen)
+		if slow.network != nil {
+			line = append(line, "--advertise", delay.Host)
 		}
 		if nodes > 1 {
-			line = append(line, "--secret-file", secret, "--peer", addr(i, 1))
+			line = append(line, "--secret-file", secret, "--peer", peer[i].listen)
 		}
 		if i > 0 {
-			line = append(line, "--join", addr(0, 1))
+			line = append(line, "--join", peer[0].advertised)
 		}
 		p, err := devcluster.Start(devcluster.Command{Line: line, Log: filepath.Join(dir, "log")})
 		if err != nil {

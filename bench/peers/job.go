@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/quirelog/quire/internal/cli/bench"
+	"github.com/quirelog/quire/internal/cli/delay"
 )
 
 // peerJob is one benchmark run against a peer system. It runs in a child process of this program, whose
@@ -22,6 +23,8 @@ type peerJob interface {
 	system() string
 	// mode returns the client mode under test, such as "async".
 	mode() string
+	// syncs returns when the peer syncs, given whether it is asked to sync every write.
+	syncs(always bool) string
 	// forRun returns a copy of the job with the per-run parameters filled in.
 	forRun(runParams) peerJob
 	run(context.Context) (*bench.Result, error)
@@ -66,6 +69,10 @@ type job struct {
 	Batch   int `json:"batch,omitempty"`
 	// Nodes is the number of servers and of stream replicas.
 	Nodes int `json:"nodes,omitempty"`
+	// Spread spreads the connections over all servers. Otherwise they all go to the stream's leader.
+	Spread bool `json:"spread,omitempty"`
+	// NetworkDelay is the round-trip time added to all connections, also between servers.
+	NetworkDelay time.Duration `json:"network_delay,omitempty"`
 
 	Always  bool   `json:"always,omitempty"`
 	Records uint64 `json:"records,omitempty"`
@@ -89,7 +96,15 @@ func (j job) mode() string {
 	return j.Mode
 }
 
+func (j job) syncs(always bool) string {
+	if always {
+		return fsyncAlways
+	}
+	return "2min" // the default
+}
+
 func (j job) forRun(t runParams) peerJob {
+	j.Spread, j.NetworkDelay = t.spread, t.networkDelay
 	j.Nodes, j.Always, j.runFields = t.nodes, t.always, t.fields(t.systems.nats)
 	if t.records > 0 || j.Workers == 0 {
 		j.Records = t.records
@@ -102,7 +117,7 @@ func (j job) forRun(t runParams) peerJob {
 
 // isJob reports whether args are those of a child process that runs a peerJob.
 func isJob(args []string) bool {
-	return len(args) == 2 && slices.Contains([]string{jetstreamCommand, redisCommand, rabbitCommand}, args[0])
+	return len(args) == 2 && slices.Contains([]string{jetstreamCommand, redisCommand, rabbitCommand, streamCommand}, args[0])
 }
 
 // runJob decodes a job from JSON, runs it and prints the result.
@@ -114,6 +129,8 @@ func runJob(ctx context.Context, system, text string, stdout io.Writer) error {
 		j, err = decode[redisJob](text)
 	case rabbitCommand:
 		j, err = decode[rabbitJob](text)
+	case streamCommand:
+		j, err = decode[streamJob](text)
 	default:
 		j, err = decode[job](text)
 	}
@@ -136,7 +153,9 @@ func decode[J peerJob](text string) (j J, err error) {
 type peer struct {
 	job
 	servers []*server
-	url     string
+	network *delay.Network
+	// leader is the index of the server that leads the stream.
+	leader  int
 	conns   []jetstream.JetStream
 	stream  jetstream.Stream
 	content *bench.Content
@@ -174,10 +193,11 @@ func (j job) start(ctx context.Context, dir string) (p *peer, err error) {
 	p = &peer{job: j, times: bench.NewLatencies(), plan: bench.Plan{Workers: j.writers(), Topics: 1}}
 	p.content = bench.NewContent(j.Seed, j.Payload, keys, p.plan)
 	p.ledger = bench.NewLedger(p.plan.Workers)
-	if p.servers, err = serveNATSCluster(ctx, j.Server, dir, j.Always, j.Nodes); err != nil {
+	p.network = delay.NewNetwork(j.NetworkDelay)
+	if p.servers, err = serveNATSCluster(ctx, j.Server, dir, j.Always, max(j.Nodes, 1), p.network); err != nil {
+		p.close()
 		return nil, err
 	}
-	p.url = p.servers[0].url
 	if err := p.connect(ctx); err != nil {
 		p.close()
 		return nil, err
@@ -191,6 +211,7 @@ func (p *peer) close() {
 		js.Conn().Close()
 	}
 	stopAll(p.servers)
+	p.network.Close()
 }
 
 // writers returns the number of concurrent writers.
@@ -201,7 +222,7 @@ func (j job) writers() int {
 	return j.Connections
 }
 
-// connect creates the stream and opens all connections to its leader.
+// connect creates the stream and opens the connections.
 func (p *peer) connect(ctx context.Context) error {
 	if err := p.dial(); err != nil {
 		return err
@@ -214,9 +235,9 @@ func (p *peer) connect(ctx context.Context) error {
 		return err
 	}
 	if p.Nodes > 1 {
-		for i, s := range p.servers {
+		for i := range p.servers {
 			if info.Cluster != nil && info.Cluster.Leader == serverName(i) {
-				p.url = s.url
+				p.leader = i
 			}
 		}
 		p.conns[0].Conn().Close()
@@ -237,15 +258,17 @@ func (p *peer) create(ctx context.Context) (err error) {
 	if p.Workers > 0 {
 		retention = jetstream.WorkQueuePolicy
 	}
+	timeout := 250*time.Millisecond + 10*p.NetworkDelay
 	for end := time.Now().Add(serverTimeout); ctx.Err() == nil && time.Now().Before(end); {
-		// Without a leader, the request gets no response.
-		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
+		// Without a leader, the request gets no response. Later attempts allow for a slow one.
+		attempt, cancel := context.WithTimeout(ctx, timeout)
+		timeout += timeout / 4
 		p.stream, err = p.conns[0].CreateOrUpdateStream(attempt, jetstream.StreamConfig{
 			Name: streamName, Subjects: []string{subject}, Storage: jetstream.FileStorage, Replicas: max(p.Nodes, 1),
 			Retention:          retention,
 			AllowAtomicPublish: p.Mode == modeAtomic, AllowBatchPublish: p.Mode == modeFast,
 		})
-		if err == nil || p.Nodes <= 1 {
+		if err == nil || p.Nodes <= 1 && attempt.Err() == nil {
 			cancel()
 			return err
 		}
@@ -255,8 +278,18 @@ func (p *peer) create(ctx context.Context) (err error) {
 	return err
 }
 
+// nextServer returns the server for the next connection. Spread connections start at the leader in the first round,
+// whose seed is 1, and one server further in each later round. A single connection thus visits all servers.
+func (p *peer) nextServer() *server {
+	if !p.Spread {
+		return p.servers[p.leader]
+	}
+	n := len(p.servers)
+	return p.servers[(p.leader+len(p.conns)+int(p.Seed%uint64(n))+n-1)%n]
+}
+
 func (p *peer) dial() error {
-	conn, err := nats.Connect(p.url)
+	conn, err := nats.Connect(p.nextServer().url)
 	if err != nil {
 		return err
 	}
@@ -277,9 +310,13 @@ func (p *peer) measure(ctx context.Context) (*bench.Result, error) {
 			return nil, err
 		}
 	}
+	roundTrips := p.network.RoundTrips()
 	r, err := measureUsage(p.servers, p.Payload, func() (uint64, time.Duration, error) { return p.work(ctx) })
 	if err != nil {
 		return nil, err
+	}
+	if p.network != nil {
+		r.Delays = bench.DelaysOf(p.network.RoundTrips().Since(roundTrips), delay.Total{})
 	}
 	r.Shape, r.Quantiles = bench.Produce, p.times.Quantiles()
 	var first error

@@ -22,7 +22,7 @@ func TestJetStreamModesWriteAndVerify(t *testing.T) {
 		if !ok || c.Shape == "batched-4k" {
 			continue // not JetStream, or the same code path as "batched"
 		}
-		j.Always, j.Records, j.Seed, j.Server, j.Dir = c.Always, 1500, 7, program, dir
+		j.Always, j.Records, j.Seed, j.Server, j.Dir = c.always(), 1500, 7, program, dir
 		t.Run(c.Name(), func(t *testing.T) {
 			r, err := j.run(t.Context())
 			if err != nil {
@@ -57,15 +57,19 @@ func TestRedisJobMeasuresKeys(t *testing.T) {
 	}
 }
 
-// TestRabbitMQJobDrainsQueue is skipped unless rabbitmq-server is installed. The package is optional
-// because it pulls in Erlang and starts a service on installation.
-func TestRabbitMQJobDrainsQueue(t *testing.T) {
-	if rabbitVersion() == "" {
-		t.Skipf("%s is not installed", rabbitServer)
+// installedRabbit skips the test unless rabbitmq-server is installed. It is optional because it pulls in Erlang.
+func installedRabbit(t *testing.T) string {
+	program, _, err := findRabbit("")
+	if err != nil {
+		t.Skip(err)
 	}
+	return program
+}
+
+func TestRabbitMQJobDrainsQueue(t *testing.T) {
 	j := rabbitJob{
 		Payload: 64, Workers: 3, Batch: 10, Connections: 2, Records: 1500,
-		runFields: runFields{Seed: 7, Server: rabbitScript, Dir: t.TempDir()},
+		runFields: runFields{Seed: 7, Server: installedRabbit(t), Dir: t.TempDir()},
 	}
 	r, err := j.run(t.Context())
 	if err != nil {

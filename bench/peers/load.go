@@ -18,6 +18,7 @@ const (
 	pipelineDepth   = 16
 	mgetKeys        = 10
 	valueBytes      = 256
+	largeValueBytes = 4096
 	keyTTL          = time.Hour
 )
 
@@ -44,6 +45,8 @@ const (
 	opMGet operation = "mget"
 	opIncr operation = "incr"
 	opXAdd operation = "xadd"
+	// opSetLarge sets a Redis key to a value of largeValueBytes.
+	opSetLarge operation = "set-4k"
 	// opResetCounter sets a Redis key to 0 with a TTL, which INCR then keeps.
 	opResetCounter operation = "reset-counter"
 )
@@ -100,9 +103,11 @@ var valuePool = func() []byte {
 
 // valueOf returns the value of a key. It depends only on the key, so any read can be verified. The caller must not
 // modify it.
-func valueOf(key int) []byte {
+func valueOf(key int) []byte { return sizedValueOf(key, valueBytes) }
+
+func sizedValueOf(key, size int) []byte {
 	const stride = 257 // coprime with the number of offsets, so that a million keys have distinct values
-	return valuePool[key*stride%(len(valuePool)-valueBytes-1):][:valueBytes]
+	return valuePool[key*stride%(len(valuePool)-size-1):][:size]
 }
 
 // checkValue returns an error unless got is the value of key.
@@ -117,16 +122,16 @@ func checkValue(key int, got []byte) error {
 // safe for concurrent use.
 type sender func(keys []int) error
 
-// connect opens the workload's connections to a node. They close when ctx is done. It returns the senders, and the
-// number of requests that each should send at a time.
-func (w workload) connect(ctx context.Context, n node) (senders []sender, batch int, err error) {
-	addr := n.addrs[w.protocol]
+// connect opens the workload's connections, which close when ctx is done. It spreads them over the nodes, except that
+// native connections all go to the first. It returns the senders, and the number of requests that each should send at
+// a time.
+func (w workload) connect(ctx context.Context, nodes ...node) (senders []sender, batch int, err error) {
 	if w.protocol == protocolNative {
-		senders, err = nativeSenders(ctx, addr, w)
+		senders, err = nativeSenders(ctx, nodes[0].addrs[protocolNative], w)
 		return senders, 1, err
 	}
-	for range loadConnections {
-		c, err := dialText(ctx, addr)
+	for i := range loadConnections {
+		c, err := dialText(ctx, nodes[i%len(nodes)].addrs[w.protocol])
 		if err != nil {
 			return nil, 0, err
 		}
@@ -251,7 +256,7 @@ func writeAllKeys(ctx context.Context, w workload, n node, keys int) error {
 type sample struct {
 	requests int
 	elapsed  time.Duration
-	// cpu is the CPU time of the server that received the requests.
+	// cpu is the CPU time of the first server that received requests.
 	cpu time.Duration
 }
 
@@ -259,12 +264,13 @@ func (s sample) perSecond() float64 { return float64(s.requests) / s.elapsed.Sec
 
 func (s sample) cpuMicrosPerOp() float64 { return float64(s.cpu.Microseconds()) / float64(s.requests) }
 
-// sample sends requests for random keys to a node over new connections: first for a tenth of the run's duration to
+// sample sends requests for random keys to the nodes over new connections: first for a tenth of the run's duration to
 // warm up, and then for the measured run.
-func (t *targetRun) sample(ctx context.Context, w workload, n node) (s sample, err error) {
+func (t *targetRun) sample(ctx context.Context, w workload, nodes ...node) (s sample, err error) {
+	n := nodes[0]
 	ctx, cancel := withTimeout(ctx, 2*t.duration+serverTimeout)
 	defer cancel(nil)
-	senders, batch, err := w.connect(ctx, n)
+	senders, batch, err := w.connect(ctx, nodes...)
 	if err != nil {
 		return s, fmt.Errorf("%s: %w", n.name, err)
 	}

@@ -19,6 +19,8 @@ func appendRedisCommand(b []byte, op operation, keys []int) []byte {
 	switch op {
 	case opSet:
 		return appendArray(b, []byte("SET"), key, valueOf(keys[0]), []byte("EX"), ttl)
+	case opSetLarge:
+		return appendArray(b, []byte("SET"), key, sizedValueOf(keys[0], largeValueBytes), []byte("EX"), ttl)
 	case opResetCounter:
 		return appendArray(b, []byte("SET"), key, []byte("0"), []byte("EX"), ttl)
 	case opGet:
@@ -62,7 +64,7 @@ func appendHeader(b []byte, kind byte, n int) []byte {
 // readRedisReply reads the reply to one request. An error reply, a miss and a wrong value are errors.
 func readRedisReply(in *bufio.Reader, op operation, keys []int) error {
 	switch op {
-	case opSet, opResetCounter:
+	case opSet, opSetLarge, opResetCounter:
 		return expectLine(in, "+OK")
 	case opIncr, opScript, opHotScript:
 		_, err := readPositive(in, ':')

@@ -5,12 +5,14 @@
 //
 //	go run . -alternations 5 -duration 5s
 //	go run . -only cache,counter
+//	go run . -nodes 3 -spread -network-delay 1.5ms
 //
 // The load comes from `quire bench` for Quire and from a child process of this program for a peer. Both use the
 // same code to generate, count and verify records. A lost record aborts the comparison.
 //
 // The targets subcommand measures the key and stream shapes that have a target ratio: followers against the leader,
-// one broker against Redis, memory, and the cost of blocked readers. bench/README.md describes them.
+// one broker against Redis, memory, the cost of blocked readers, and the effect of slow links and disks.
+// bench/README.md describes them.
 //
 //	go run . targets -only cluster/redis -quire ./old -quire ./new
 package main
@@ -28,6 +30,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/quirelog/quire/internal/cli/delay"
 )
 
 func main() {
@@ -52,8 +56,12 @@ type settings struct {
 	dir          string
 	out          string
 	list         bool
-	// quire and redis are the paths of the server binaries.
-	quire, redis string
+	// spread spreads the clients of a cluster over all nodes, instead of connecting them to the leader.
+	spread bool
+	// networkDelay is the round-trip time added to every connection.
+	networkDelay time.Duration
+	// quire, nats, redis and rabbit are the paths of the server binaries.
+	quire, nats, redis, rabbit string
 }
 
 // register defines the flags that the comparisons and the targets subcommand share.
@@ -80,26 +88,61 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	flags.StringVar(&s.quire, "quire", "", "Quire binary to measure (default: build this checkout)")
 	flags.Uint64Var(&s.records, "records", 0, "number of records per run; overrides -duration")
 	flags.IntVar(&s.nodes, "nodes", 1, "number of brokers per system; more than one forms a cluster with that many replicas")
+	flags.BoolVar(&s.spread, "spread", false, "with -nodes: spread the clients over all nodes instead of connecting them to the leader")
+	flags.DurationVar(&s.networkDelay, "network-delay", 0, "round-trip time to add between servers, and between clients and servers")
+	flags.StringVar(&s.nats, "nats", "", "nats-server binary (default: build the version in go.mod)")
+	flags.StringVar(&s.rabbit, "rabbitmq", "", "rabbitmq-server script (default: the installed one)")
 	flags.StringVar(&s.out, "out", "", "file for the JSON result; the docs use ../results/peers-jetstream.json")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	chosen := choose(comparisons(), s.only)
-	if s.list {
+	switch {
+	case flags.NArg() > 0:
+		return fmt.Errorf("unexpected argument %q; select comparisons with -only", flags.Arg(0))
+	case s.list:
 		printNames(stdout, chosen)
 		return nil
+	case s.alternations < 1 || s.duration <= 0:
+		return errors.New("-alternations and -duration must be positive")
+	case s.nodes < 1 || s.nodes > maxNodes:
+		return fmt.Errorf("-nodes must be between 1 and %d, got %d", maxNodes, s.nodes)
 	}
-	if rabbitVersion() == "" {
-		all := len(chosen)
-		chosen = slices.DeleteFunc(chosen, func(c comparison) bool { return c.Peer.system() == rabbitCommand })
-		if skipped := all - len(chosen); skipped > 0 {
-			fmt.Fprintf(stderr, "peers: skipping %d comparisons that require %s (available as a Debian package)\n", skipped, rabbitServer)
-		}
+	if err := delay.Check("-network-delay", s.networkDelay); err != nil {
+		return err
 	}
-	if s.alternations < 1 || s.nodes < 1 || len(chosen) == 0 {
-		return errors.New("nothing to compare: -only must match a name from -list, and -alternations and -nodes must be positive")
+	chosen, err := s.runnable(chosen, stderr)
+	if err != nil {
+		return err
+	}
+	if len(chosen) == 0 {
+		return errors.New("nothing to compare: -only must match a name from -list that is not skipped")
 	}
 	return compareAll(ctx, s, chosen, stdout, stderr)
+}
+
+// maxNodes is JetStream's limit on the replicas of a stream.
+const maxNodes = 5
+
+// runnable returns the comparisons that can run with these settings, and reports why it skips the others.
+func (s settings) runnable(chosen []comparison, stderr io.Writer) ([]comparison, error) {
+	skip := func(reason string, systems ...string) {
+		before := len(chosen)
+		chosen = slices.DeleteFunc(chosen, func(c comparison) bool { return slices.Contains(systems, c.Peer.system()) })
+		if skipped := before - len(chosen); skipped > 0 {
+			fmt.Fprintf(stderr, "peers: skipping %d comparisons: %s\n", skipped, reason)
+		}
+	}
+	if s.nodes > 1 || s.networkDelay > 0 {
+		skip("only JetStream runs with -nodes and -network-delay", redisCommand, rabbitCommand, streamCommand)
+	}
+	if _, _, err := findRabbit(s.rabbit); err != nil {
+		if s.rabbit != "" {
+			return nil, fmt.Errorf("-rabbitmq: %w", err)
+		}
+		skip("install "+rabbitServer+" from conda-forge or Debian, or name it with -rabbitmq", rabbitCommand, streamCommand)
+	}
+	return chosen, nil
 }
 
 // compareAll builds the systems, runs the comparisons and reports the results.

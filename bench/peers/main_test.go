@@ -63,6 +63,48 @@ func TestComparisonRunsOnClusters(t *testing.T) {
 	}
 }
 
+// On any node, a write waits for one round trip from the client and one between servers.
+func TestNetworkDelayAppliesToClientsAndServersOfBothSystems(t *testing.T) {
+	out := filepath.Join(t.TempDir(), "out.json")
+	args := strings.Fields("-nodes 3 -spread -network-delay 20ms -records 10 -alternations 2 -only one-in-flight/interval")
+	if err := run(t.Context(), append(args, "-dir", t.TempDir(), "-out", out), t.Output(), t.Output()); err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile(out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var r report
+	if err := json.Unmarshal(text, &r); err != nil {
+		t.Fatal(err)
+	}
+	row := r.Rows[0]
+	for _, m := range append(row.Quires, row.Peers...) {
+		if m.P50 < 40_000 || *m.Delays.RoundTrip < 20_000 {
+			t.Errorf("p50 is %.0f µs, with round trips of %.0f µs", m.P50, *m.Delays.RoundTrip)
+		}
+	}
+	if follower := row.Peers[1]; follower.P50 < 60_000 {
+		t.Errorf("the second round took %.0f µs per write, which is too fast for a client of a follower", follower.P50)
+	}
+}
+
+func TestComparisonRejectsInvalidArguments(t *testing.T) {
+	for args, want := range map[string]string{
+		"-network-delay -1ms":             "-network-delay must be between 0s and 200ms, got -1ms",
+		"-nodes 6":                        "-nodes must be between 1 and 5, got 6",
+		"-duration 0s":                    "must be positive",
+		"batched":                         "unexpected argument",
+		"-rabbitmq " + t.TempDir() + "/x": "-rabbitmq: ",
+		"-rabbitmq " + os.Args[0]:         "not part of a RabbitMQ installation",
+		"-nodes 3 -only stream":           "nothing to compare",
+	} {
+		if err := run(t.Context(), strings.Fields(args), t.Output(), t.Output()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error with %q", args, err, want)
+		}
+	}
+}
+
 func TestComparisonsAreChosenByName(t *testing.T) {
 	all := comparisons()
 	if got := choose(all, ""); len(got) != len(all) {

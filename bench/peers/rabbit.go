@@ -4,39 +4,19 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/quirelog/quire/internal/cli/bench"
-	"github.com/quirelog/quire/internal/cli/devcluster"
 	"github.com/quirelog/quire/record"
 )
 
 const (
 	rabbitCommand = "rabbitmq"
-	rabbitServer  = "rabbitmq-server"
-	// rabbitScript starts the server directly. Debian's wrapper on the PATH would switch to another user and
-	// that user's directory.
-	rabbitScript = "/usr/lib/rabbitmq/bin/" + rabbitServer
-	rabbitQueue  = "bench"
+	rabbitQueue   = "bench"
 )
-
-// rabbitVersion returns the installed server's version, or "" if there is none. It uses the directory name,
-// because RabbitMQ's own tools leave a process running.
-func rabbitVersion() string {
-	const name = "rabbitmq_server-"
-	found, _ := filepath.Glob(filepath.Join(filepath.Dir(rabbitScript), "..", "lib", name+"*")) // the pattern is valid
-	if len(found) == 0 {
-		return ""
-	}
-	return strings.TrimPrefix(filepath.Base(found[0]), name)
-}
 
 // rabbitJob is one benchmark run against RabbitMQ. Workers drain a quorum queue, which syncs every write.
 type rabbitJob struct {
@@ -53,6 +33,8 @@ func (j rabbitJob) system() string { return rabbitCommand }
 
 func (j rabbitJob) mode() string { return "quorum" }
 
+func (j rabbitJob) syncs(bool) string { return fsyncAlways }
+
 func (j rabbitJob) forRun(t runParams) peerJob {
 	j.runFields = t.fields(t.systems.rabbit)
 	if t.records > 0 {
@@ -68,12 +50,11 @@ func (j rabbitJob) run(ctx context.Context) (*bench.Result, error) {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	s, epmd, err := serveRabbit(ctx, j.Server, dir)
+	node, err := serveRabbit(ctx, j.Server, dir)
 	if err != nil {
 		return nil, err
 	}
-	defer epmd.stop()
-	defer s.stop()
+	defer node.stop()
 	load := &bench.QueueLoad{
 		Settings: bench.Settings{Batch: j.Batch, Duration: j.Duration},
 		Content:  bench.NewContent(j.Seed, j.Payload, keys, bench.Plan{Workers: j.Connections, Topics: 1}),
@@ -81,7 +62,7 @@ func (j rabbitJob) run(ctx context.Context) (*bench.Result, error) {
 	}
 	conns := make([]*amqp.Connection, j.Connections)
 	for i := range conns {
-		if conns[i], err = amqp.Dial(s.url); err != nil {
+		if conns[i], err = amqp.Dial(node.server.url); err != nil {
 			return nil, err
 		}
 		defer conns[i].Close()
@@ -96,7 +77,7 @@ func (j rabbitJob) run(ctx context.Context) (*bench.Result, error) {
 		}
 		load.Queues = append(load.Queues, &rabbitWorker{conn: conns[0], ch: ch, load: load})
 	}
-	r, err := measureUsage([]*server{s}, j.Payload, func() (uint64, time.Duration, error) { return drainQueue(ctx, load) })
+	r, err := measureUsage([]*server{node.server}, j.Payload, func() (uint64, time.Duration, error) { return drainQueue(ctx, load) })
 	if err != nil {
 		return nil, err
 	}
@@ -232,41 +213,4 @@ func (w *rabbitWorker) Depth(ctx context.Context) (uint64, error) {
 			return 0, ctx.Err()
 		}
 	}
-}
-
-// serveRabbit starts a server with its data in dir. It also starts epmd, the Erlang port mapper that the server
-// requires.
-func serveRabbit(ctx context.Context, program, dir string) (s, epmd *server, err error) {
-	port, err := devcluster.FreePort(1) // the next nine ports are free too
-	if err != nil {
-		return nil, nil, err
-	}
-	file := filepath.Join(dir, "rabbitmq.conf")
-	text := fmt.Sprintf("listeners.tcp.1 = 127.0.0.1:%d\nlog.console = true\nlog.console.level = info\n", port)
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		return nil, nil, err
-	}
-	env := append(os.Environ(), "HOME="+dir, "ERL_EPMD_ADDRESS=127.0.0.1", "ERL_EPMD_PORT="+strconv.Itoa(port+1))
-	epmdCmd := exec.Command("epmd", "-debug")
-	epmdCmd.Env = env
-	epmd, err = start(ctx, epmdCmd, func(line string) string { return line })
-	if err != nil {
-		return nil, nil, err
-	}
-	cmd := exec.Command(program)
-	cmd.Env = append(env, "RABBITMQ_NODENAME=bench@localhost", "RABBITMQ_DIST_PORT="+strconv.Itoa(port+2),
-		"RABBITMQ_CONF_ENV_FILE=/dev/null", "RABBITMQ_CONFIG_FILE="+file, "RABBITMQ_ENABLED_PLUGINS_FILE="+filepath.Join(dir, "plugins"),
-		"RUNNING_UNDER_SYSTEMD=true", // prevents an intermediate shell process
-		"RABBITMQ_MNESIA_BASE="+dir, "RABBITMQ_LOG_BASE="+dir, "RABBITMQ_LOGS=-",
-		"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}")
-	s, err = start(ctx, cmd, func(line string) string {
-		if strings.Contains(line, "Server startup complete") {
-			return fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", port)
-		}
-		return ""
-	})
-	if err != nil {
-		epmd.stop()
-	}
-	return s, epmd, err
 }

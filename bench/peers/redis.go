@@ -37,6 +37,8 @@ func (j redisJob) system() string { return redisCommand }
 
 func (j redisJob) mode() string { return "pipelined" }
 
+func (j redisJob) syncs(bool) string { return fsyncAlways }
+
 func (j redisJob) forRun(t runParams) peerJob {
 	j.runFields = t.fields(t.systems.redis)
 	return j

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/quirelog/quire/internal/cli/bench"
 )
@@ -20,31 +22,37 @@ type report struct {
 	Seconds      float64           `json:"duration_seconds"`
 	Records      uint64            `json:"records"`
 	Nodes        int               `json:"nodes"`
-	Rows         []*row            `json:"comparisons"`
+	Spread       bool              `json:"spread,omitempty"`
+	// NetworkDelay is the requested round-trip time in microseconds.
+	NetworkDelay int64  `json:"network_delay_us,omitempty"`
+	Rows         []*row `json:"comparisons"`
 
 	dir string
 }
 
 // row holds the results of one comparison.
 type row struct {
-	Shape  string        `json:"shape"`
-	Always bool          `json:"sync_each_write"`
-	Mode   string        `json:"peer_way"`
-	Quire  string        `json:"quire_command"`
-	Peer   any           `json:"peer_job"`
-	Quires []measurement `json:"quire"`
-	Peers  []measurement `json:"peer"`
-	Ratio  bench.Spread  `json:"per_second_ratio"`
-	P50    bench.Spread  `json:"p50_ratio"`
-	CPU    bench.Spread  `json:"cpu_ratio"`
+	Shape string `json:"shape"`
+	// Syncs and PeerSyncs say when Quire and the peer sync.
+	Syncs     string        `json:"quire_syncs"`
+	PeerSyncs string        `json:"peer_syncs"`
+	Mode      string        `json:"peer_way"`
+	Quire     string        `json:"quire_command"`
+	Peer      any           `json:"peer_job"`
+	Quires    []measurement `json:"quire"`
+	Peers     []measurement `json:"peer"`
+	Ratio     bench.Spread  `json:"per_second_ratio"`
+	P50       bench.Spread  `json:"p50_ratio"`
+	CPU       bench.Spread  `json:"cpu_ratio"`
 }
 
 // measurement holds the results of one run of one system.
 type measurement struct {
 	PerSecond float64 `json:"per_second"`
 	bench.Quantiles
-	CPU   *float64     `json:"cpu_us_per_op"`
-	Floor *bench.Floor `json:"floor,omitempty"`
+	CPU    *float64      `json:"cpu_us_per_op"`
+	Floor  *bench.Floor  `json:"floor,omitempty"`
+	Delays *bench.Delays `json:"achieved_delays,omitempty"`
 }
 
 func (c comparison) measurementOf(r bench.Result) measurement {
@@ -52,12 +60,13 @@ func (c comparison) measurementOf(r bench.Result) measurement {
 		k := r.KeyedTimes
 		return measurement{PerSecond: k.WritesPerSecond, Quantiles: bench.Quantiles{P50: k.WriteP50, P99: k.WriteP99, Max: k.WriteMax}}
 	}
-	return measurement{r.PerSecond, r.Quantiles, r.CPU, r.Floor}
+	return measurement{r.PerSecond, r.Quantiles, r.CPU, r.Floor, r.Delays}
 }
 
 func newReport(dir string, s settings, sys systems) *report {
 	r := &report{
-		Machine: bench.MachineOf(dir), Versions: sys.versions, Alternations: s.alternations, Records: s.records, Nodes: s.nodes, dir: dir,
+		Machine: bench.MachineOf(dir), Versions: sys.versions, Alternations: s.alternations, Records: s.records, Nodes: s.nodes,
+		Spread: s.spread, NetworkDelay: s.networkDelay.Microseconds(), dir: dir,
 	}
 	if s.records == 0 {
 		r.Seconds = s.duration.Seconds()
@@ -82,7 +91,7 @@ func (r *report) compare(ctx context.Context, s settings, chosen []comparison, s
 func (r *report) alternate(ctx context.Context, c comparison, sys systems, s settings, i uint64) error {
 	if i == 0 {
 		r.Rows = append(r.Rows, &row{
-			Shape: c.Shape, Always: c.Always, Mode: c.Peer.mode(),
+			Shape: c.Shape, Syncs: c.Fsync, PeerSyncs: c.Peer.syncs(c.always()), Mode: c.Peer.mode(),
 			Quire: "quire " + strings.Join(c.quireArgs(s), " "), Peer: c.Peer,
 		})
 	}
@@ -126,20 +135,38 @@ func (r *report) table(out io.Writer) error {
 			fmt.Fprintf(out, ", %s %s", peer, v)
 		}
 	}
-	fmt.Fprintf(out, "; %d alternations\n\n", r.Alternations)
+	fmt.Fprintf(out, "; %d alternations", r.Alternations)
+	if r.Nodes > 1 {
+		fmt.Fprintf(out, "; %d nodes", r.Nodes)
+	}
+	if r.Spread {
+		fmt.Fprint(out, ", clients spread over them")
+	}
+	header := []string{"shape", "sync", "peer mode", "Quire /s", "peer /s", "rate ratio", "spread", "p50 ratio", "server CPU ratio"}
+	if r.NetworkDelay > 0 {
+		fmt.Fprintf(out, "; network delay %s", time.Duration(r.NetworkDelay)*time.Microsecond)
+		header = append(header, "achieved delay, ms")
+	}
+	fmt.Fprint(out, "\nA pair such as 1s : 2min gives Quire's value, then the peer's.\n\n")
 	line, flush := markdownTable(out)
-	line("shape", "sync", "peer mode", "Quire /s", "peer /s", "rate ratio", "spread", "p50 ratio", "server CPU ratio")
-	line("---", "---", "---", "---:", "---:", "---:", "---:", "---:", "---:")
+	line(header...)
+	line(append([]string{"---", "---", "---"}, slices.Repeat([]string{"---:"}, len(header)-3)...)...)
 	for _, c := range r.Rows {
 		if len(c.Quires) == 0 {
 			continue
 		}
-		sync := "1 s : 2 min"
-		if c.Always {
-			sync = "always"
+		sync := c.Syncs
+		if c.PeerSyncs != c.Syncs {
+			sync += " : " + c.PeerSyncs
 		}
-		line(c.Shape, sync, c.Mode, formatRate(c.Quires), formatRate(c.Peers), formatRatio(c.Ratio.Median),
-			formatRatio(c.Ratio.Min)+"–"+formatRatio(c.Ratio.Max), formatRatio(c.P50.Median), formatRatio(c.CPU.Median))
+		cells := []string{
+			c.Shape, sync, c.Mode, formatRate(c.Quires), formatRate(c.Peers), formatRatio(c.Ratio.Median),
+			formatRatio(c.Ratio.Min) + "–" + formatRatio(c.Ratio.Max), formatRatio(c.P50.Median), formatRatio(c.CPU.Median),
+		}
+		if r.NetworkDelay > 0 {
+			cells = append(cells, formatRoundTrip(c.Quires)+" : "+formatRoundTrip(c.Peers))
+		}
+		line(cells...)
 	}
 	return flush()
 }
@@ -157,6 +184,17 @@ func formatRate(runs []measurement) string {
 		rates = append(rates, s.PerSecond)
 	}
 	return fmt.Sprintf("%.0f", bench.Median(rates))
+}
+
+// formatRoundTrip formats the median of the runs' achieved network delays in milliseconds.
+func formatRoundTrip(runs []measurement) string {
+	var micros []float64
+	for _, s := range runs {
+		if s.Delays != nil && s.Delays.RoundTrip != nil {
+			micros = append(micros, *s.Delays.RoundTrip)
+		}
+	}
+	return fmt.Sprintf("%.1f", bench.Median(micros)/1000)
 }
 
 // formatRatio formats a ratio with about two significant digits.

@@ -5,11 +5,10 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -26,96 +25,23 @@ type server struct {
 	exited chan struct{}
 }
 
-// natsConfig is the nats-server configuration template. It sets only the name, address, storage directory and sync
-// policy.
-const natsConfig = `server_name: %q
-listen: "127.0.0.1:-1"
-jetstream {
-	store_dir: %q
-	%s
-}
-`
-
-// clusterConfig is the template for the cluster section of the configuration.
-const clusterConfig = `cluster {
-	name: bench
-	listen: %q
-	routes: [%s]
-}
-`
-
-// serverTimeout is the timeout for starting, stopping and waiting on a server.
-const serverTimeout = 30 * time.Second
-
-// serveNATSCluster starts the given number of NATS servers with their data in dir. More than one form a cluster.
-func serveNATSCluster(ctx context.Context, program, dir string, always bool, nodes int) (servers []*server, err error) {
-	cluster := make([]string, max(nodes, 1))
-	if nodes > 1 {
-		if cluster, err = clusterSections(nodes); err != nil {
-			return nil, err
-		}
-	}
-	for i := range cluster {
-		s, err := serveNATS(ctx, program, filepath.Join(dir, serverName(i)), serverName(i), cluster[i], always)
-		if err != nil {
-			stopAll(servers)
-			return nil, err
-		}
-		servers = append(servers, s)
-	}
-	return servers, nil
-}
+const (
+	// serverTimeout is the timeout for stopping and waiting on a server.
+	serverTimeout = 30 * time.Second
+	// startTimeout allows for RabbitMQ on a busy machine.
+	startTimeout = 2 * time.Minute
+	// logTailLines is the number of log lines in the error for a server that did not start.
+	logTailLines = 20
+)
 
 func serverName(i int) string { return fmt.Sprint("n", i+1) }
 
-// clusterSections returns the cluster section of each server's configuration.
-func clusterSections(nodes int) (parts []string, err error) {
-	var addrs, routes []string
-	for range nodes {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close() // hold the port until all are chosen, so that they differ
-		addrs = append(addrs, l.Addr().String())
-		routes = append(routes, fmt.Sprintf("%q", "nats://"+l.Addr().String()))
-	}
-	for _, addr := range addrs {
-		parts = append(parts, fmt.Sprintf(clusterConfig, addr, strings.Join(routes, ", ")))
-	}
-	return parts, nil
-}
-
 func stopAll(servers []*server) {
+	var stopping sync.WaitGroup
 	for _, s := range servers {
-		s.stop()
+		stopping.Go(s.stop)
 	}
-}
-
-// serveNATS starts one NATS server with its data in dir.
-func serveNATS(ctx context.Context, program, dir, name, cluster string, always bool) (*server, error) {
-	sync := ""
-	if always {
-		sync = "sync_interval: always"
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
-	file := filepath.Join(dir, "nats.conf")
-	text := fmt.Appendf(nil, natsConfig, name, filepath.Join(dir, "data"), sync)
-	if err := os.WriteFile(file, append(text, cluster...), 0o600); err != nil {
-		return nil, err
-	}
-	addr := ""
-	return start(ctx, exec.Command(program, "-c", file), func(line string) string {
-		if _, after, ok := strings.Cut(line, "Listening for client connections on "); ok {
-			addr = strings.TrimSpace(after)
-		}
-		if strings.HasSuffix(line, "Server is ready") {
-			return "nats://" + addr
-		}
-		return ""
-	})
+	stopping.Wait()
 }
 
 // start starts cmd and waits until it is ready. It passes each log line to ready, which returns the server's
@@ -131,9 +57,11 @@ func start(ctx context.Context, cmd *exec.Cmd, ready func(line string) string) (
 		return nil, err
 	}
 	urls := make(chan string, 1)
+	var lastLines []string // read only after the server has exited
 	go func() {
 		defer close(s.exited)
 		for lines := bufio.NewScanner(log); lines.Scan(); {
+			lastLines = append(lastLines[max(0, len(lastLines)-logTailLines+1):], lines.Text())
 			if url := ready(lines.Text()); url != "" {
 				urls <- url
 				break
@@ -147,9 +75,9 @@ func start(ctx context.Context, cmd *exec.Cmd, ready func(line string) string) (
 	case s.url = <-urls:
 		return s, nil
 	case <-s.exited:
-		return nil, fmt.Errorf("%s exited before it was ready", name)
-	case <-time.After(serverTimeout):
-		err = fmt.Errorf("%s was not ready after %s", name, serverTimeout)
+		return nil, fmt.Errorf("%s exited before it was ready:\n%s", name, strings.Join(lastLines, "\n"))
+	case <-time.After(startTimeout):
+		err = fmt.Errorf("%s was not ready after %s", name, startTimeout)
 	case <-ctx.Done():
 		err = ctx.Err()
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 )
 
 // shape is one benchmark of the targets subcommand: a workload, the way it is measured, and the ratio to a
@@ -61,7 +62,7 @@ func shapes() (all []shape) {
 			measure: (*targetRun).rateBesideRedis,
 		})
 	}
-	return append(append(all, scriptShapes()...),
+	return append(slices.Concat(all, scriptShapes(), zoneShapes()),
 		shape{
 			name: "memory", workload: workload{protocolRedis, opSet, pipelineDepth}, target: target{3, true},
 			unit: " MiB", needsRedis: true, measure: (*targetRun).memoryBesideRedis,

@@ -32,6 +32,8 @@ type targetRun struct {
 	idleTime time.Duration
 	// quires holds the paths of the binaries under test.
 	quires []string
+	// notes are printed below the table.
+	notes []string
 }
 
 // runTargets implements the targets subcommand. A missed target is reported in the table and is not an error.
@@ -127,7 +129,11 @@ func (t *targetRun) measureAll(ctx context.Context, chosen []shape, stdout, stde
 			rows = append(rows, targetRow{s, binaryLabel(i), r})
 		}
 	}
-	return errors.Join(printTargets(stdout, rows), failures, ctx.Err())
+	err := printTargets(stdout, rows)
+	for _, note := range t.notes {
+		fmt.Fprintf(stdout, "\n%s\n", note)
+	}
+	return errors.Join(err, failures, ctx.Err())
 }
 
 // alternate measures each of n systems once per round, and returns the values indexed by system and round. Odd

@@ -79,7 +79,7 @@ func TestTargetsRejectsInvalidArguments(t *testing.T) {
 
 // TestTargetsMeasuresRealServers runs one shape of each kind. It needs an installed redis-server.
 func TestTargetsMeasuresRealServers(t *testing.T) {
-	names := []string{"cluster/native/incr-plain", "single/mget-plain", "memory", "blocked-readers"}
+	names := []string{"cluster/native/incr-plain", "single/mget-plain", "memory", "blocked-readers", "zones/set-4k-p16"}
 	args := strings.Fields("targets -duration 100ms -alternations 1 -keys 200 -readers 5 -idle 0s")
 	var stdout strings.Builder
 	if err := run(t.Context(), append(args, "-dir", t.TempDir(), "-only", strings.Join(names, ",")), &stdout, t.Output()); err != nil {

@@ -29,11 +29,8 @@ func (p *peer) write(ctx context.Context) error {
 	var writing sync.WaitGroup
 	for i := range p.plan.Workers {
 		w := &writer{peer: p, index: i, js: p.conns[i%p.Connections], quota: math.MaxUint64}
-		if n := uint64(p.plan.Workers); p.Records > 0 {
-			w.quota = p.Records / n
-			if uint64(i) < p.Records%n {
-				w.quota++
-			}
+		if p.Records > 0 {
+			w.quota = shareOf(p.Records, i, p.plan.Workers)
 		}
 		writing.Go(func() {
 			if err := w.run(ctx); err != nil {
@@ -43,6 +40,11 @@ func (p *peer) write(ctx context.Context) error {
 	}
 	writing.Wait()
 	return context.Cause(ctx)
+}
+
+// shareOf returns how many of the records the writer with the given index writes.
+func shareOf(records uint64, index, writers int) uint64 {
+	return (records + uint64(writers-1-index)) / uint64(writers)
 }
 
 func (w *writer) run(ctx context.Context) error {

@@ -34,6 +34,9 @@ type Total struct {
 	Sum   time.Duration
 }
 
+// Add returns the sum of two totals.
+func (t Total) Add(other Total) Total { return Total{t.Count + other.Count, t.Sum + other.Sum} }
+
 // Since returns the delays that were added after the earlier total was taken.
 func (t Total) Since(earlier Total) Total { return Total{t.Count - earlier.Count, t.Sum - earlier.Sum} }
 
