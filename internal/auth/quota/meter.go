@@ -154,6 +154,18 @@ func (m Meter) ReadSize(size int) int {
 	return size
 }
 
+// LimitsEachBroker reports whether one of the limits applies to each broker separately, so that it matters to which
+// brokers the client sends its requests.
+func (m Meter) LimitsEachBroker() bool {
+	for _, a := range m {
+		q := &a.cfg.Quota
+		if q[acl.Connections] > 0 || q[acl.ReadBytes] > 0 || q[acl.WriteBytes] > 0 || q[acl.WriteRecords] > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // Connect counts a new connection, or returns an error if that would exceed a limit. After success, the caller
 // must eventually call Disconnect.
 func (m Meter) Connect() error {

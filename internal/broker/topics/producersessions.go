@@ -101,6 +101,9 @@ func (s *Sessions) CloseProducer(topic string, id batch.ProducerID, session uint
 	return nil
 }
 
+// InDoubt reports whether a batch of the producer that this broker has forwarded may still arrive at its leader.
+func (s *Sessions) InDoubt(id batch.ProducerID) bool { return s.ambiguous.contains(id) }
+
 // ambiguousProducers is the set of producers for which a forwarded batch was retried after an unknown outcome.
 // The first attempt may still arrive, so CloseProducer must keep the state that deduplicates it.
 type ambiguousProducers struct {
@@ -120,6 +123,13 @@ func (s *ambiguousProducers) add(id batch.ProducerID) {
 		s.ids = map[batch.ProducerID]struct{}{}
 	}
 	s.ids[id] = struct{}{}
+}
+
+func (s *ambiguousProducers) contains(id batch.ProducerID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, there := s.ids[id]
+	return there
 }
 
 func (s *ambiguousProducers) remove(id batch.ProducerID) bool {

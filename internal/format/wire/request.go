@@ -172,7 +172,7 @@ func index(rows ...interface{ request() *Request }) table {
 var messages = func() map[Type]func() Message {
 	all := map[Type]func() Message{
 		TypeHelloRequest: newMessage[quirev1.HelloRequest], TypeHelloResponse: newMessage[quirev1.HelloResponse],
-		TypeError: newMessage[quirev1.Error], TypeBrokers: newMessage[quirev1.Brokers],
+		TypeError: newMessage[quirev1.Error], TypeBrokers: newMessage[quirev1.Brokers], TypeRoute: newMessage[quirev1.Route],
 	}
 	for r := range Requests() {
 		if all[r.Type] = r.newRequest; r.Response != 0 {

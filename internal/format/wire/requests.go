@@ -40,6 +40,7 @@ const (
 	TypeRestripeTopicResponse     Type = 37
 	TypePingRequest               Type = 38
 	TypePingResponse              Type = 39
+	TypeRoute                     Type = 40
 	TypeBrokers                   Type = 41
 	TypeClusterStatusRequest      Type = 42
 	TypeClusterStatusResponse     Type = 43

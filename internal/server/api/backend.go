@@ -21,6 +21,7 @@ import (
 type Backend struct {
 	State       StateBackend
 	Roster      RosterBackend
+	Routes      RouteBackend
 	Reader      ReadBackend
 	Writer      WriteBackend
 	Producers   ProducerBackend
@@ -52,6 +53,13 @@ type RosterBackend interface {
 	Brokers() (Brokers, <-chan struct{})
 }
 
+// RouteBackend knows which nodes serve which requests. Its methods do not block. It is nil on a single-node broker.
+type RouteBackend interface {
+	Self() ident.StoreID
+	// Locate returns the nodes for a subject, or none if all nodes serve it equally well. ok is false if they are not known.
+	Locate(s wire.Subject) (spans []RouteSpan, ok bool)
+}
+
 // ReadBackend finds and reads topics.
 type ReadBackend interface {
 	// Topic returns the current metadata of a topic, which is immutable.
@@ -73,6 +81,7 @@ type WriteBackend interface {
 type ProducerBackend interface {
 	OpenProducer(topic, name string) (id batch.ProducerID, session uint64, err error)
 	CloseProducer(topic string, id batch.ProducerID, session uint64) error
+	InDoubt(id batch.ProducerID) bool
 }
 
 // KeyBackend reads and writes the keys of caches and counters.

@@ -116,6 +116,15 @@ func (l Log) CloseProducer(topic string, id batch.ProducerID, session uint64) er
 	return l.s.backend.Producers.CloseProducer(topic, id, session)
 }
 
+// ProducerInDoubt reports whether a batch of the producer that this broker has forwarded may still arrive, so that no broker
+// may discard the producer's deduplication state.
+func (l Log) ProducerInDoubt(topic string, id batch.ProducerID) (bool, error) {
+	if err := l.s.resolve(MayWrite, &topic); err != nil {
+		return false, err
+	}
+	return l.s.backend.Producers.InDoubt(id), nil
+}
+
 // MaxFetchBytes is the default and maximum size of a fetch.
 const MaxFetchBytes = 8 << 20
 

@@ -4,10 +4,15 @@ import (
 	"context"
 
 	"github.com/quirelog/quire/internal/broker/clusterops"
+	"github.com/quirelog/quire/internal/broker/coordinator"
+	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/broker/roster"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/server/authz"
 )
@@ -17,6 +22,7 @@ func NodeBackend(b *node.Broker) Backend {
 	return Backend{
 		State:        b,
 		Roster:       b.Roster,
+		Routes:       nodeRoutesOf(b),
 		Reader:       nodeReader{b},
 		Writer:       b.Topics,
 		Producers:    b.Topics.Sessions(),
@@ -64,6 +70,40 @@ func asSubscription(s *logreader.Subscription, err error) (Subscription, error) 
 		return nil, err
 	}
 	return s, nil
+}
+
+// nodeRoutes implements RouteBackend.
+type nodeRoutes struct {
+	*roster.Roster
+	coordinator *coordinator.Coordinator
+}
+
+func nodeRoutesOf(b *node.Broker) RouteBackend {
+	if b.Roster.Self().IsZero() {
+		return nil
+	}
+	return nodeRoutes{b.Roster, b.Coordinator}
+}
+
+func (r nodeRoutes) Locate(s wire.Subject) ([]RouteSpan, bool) {
+	t := r.Topic(s.Topic)
+	if t == nil {
+		return nil, false
+	}
+	kind := directory.Queue
+	switch s.Kind {
+	case quirev1.Route_KIND_LEADER:
+		return r.Leaders(t), true
+	case quirev1.Route_KIND_REPLICA:
+		return []RouteSpan{{Node: r.Replica(t)}}, true
+	case quirev1.Route_KIND_GROUP:
+		kind = directory.Group
+	}
+	home, ok := r.coordinator.HomeOf(kind, t.ID, s.Name)
+	if !ok || home.Sharded {
+		return nil, ok
+	}
+	return []RouteSpan{{Node: r.Node(home.Remote)}}, true
 }
 
 // NodeSecrets returns the Secrets of a node.

@@ -39,6 +39,7 @@ type conn struct {
 	worker    chan func()    // hands a request to the idle worker; see work
 	notices   bool           // the client accepts unsolicited frames
 	members   olderMembers
+	routes    *routeSchedule // nil unless the client is sent Route frames
 
 	// streak counts consecutive requests of one kind, to decide when the connection joins an event loop that it
 	// shares with other connections. coalescing is its membership in that loop while the loop is

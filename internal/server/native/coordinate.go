@@ -46,6 +46,7 @@ func (c *conn) registerCoordinatorRequest(f wire.Frame) (a coordinatorRequest, o
 	if err := f.Unmarshal(a.request); err != nil {
 		return a, false, err
 	}
+	c.adviseRoute(a.request)
 	a.ctx, a.cancel = context.WithCancelCause(c.aborted)
 	if ok, err = c.register(f, &request{cancel: a.cancel}); !ok {
 		a.cancel(nil)

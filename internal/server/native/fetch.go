@@ -23,6 +23,7 @@ func (c *conn) fetch(f wire.Frame) error {
 		cancel(nil)
 		return err
 	}
+	c.adviseRoute(&m)
 	id := f.ID
 	m.ForGroup = c.members.isForGroup(&m)
 	c.tasks.Go(func() {

@@ -38,6 +38,11 @@ func (c *conn) handshake() error {
 			"the client supports protocol versions %d to %d, but this broker requires version %d",
 			hello.MinVersion, hello.MaxVersion, wire.Version)}
 	}
+	if hello.RouteTo != "" {
+		if err := c.srv.admitRoute(hello.RouteTo); err != nil {
+			return &violation{f.ID, err}
+		}
+	}
 	if err := c.login(&hello); err != nil {
 		return &violation{f.ID, err}
 	}
@@ -45,6 +50,10 @@ func (c *conn) handshake() error {
 	c.reader.SetLimit(wire.MaxFrame)
 	c.setReadTimeout(0)
 	c.notices = hello.Notices
+	node := ""
+	if hello.Routes && c.session.MayRoute() {
+		c.routes, node = new(routeSchedule), c.srv.node
+	}
 	return c.srv.roster.sendHello(c, f.ID, &quirev1.HelloResponse{
 		Version:       wire.Version,
 		Broker:        c.srv.cfg.Name,
@@ -53,6 +62,7 @@ func (c *conn) handshake() error {
 		MaxBatchBytes: batch.MaxSize,
 		Pings:         true,
 		Level:         uint32(feature.Latest),
+		Node:          node,
 	}, hello.Notices)
 }
 

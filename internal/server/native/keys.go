@@ -21,6 +21,7 @@ func (c *conn) writeKey(f wire.Frame, held int64) error {
 		c.produces.release(held)
 		return err
 	}
+	c.adviseRoute(m)
 	k := &keyChange{c: c, id: f.ID, held: held}
 	w, err := keyWrite(m, f.Payload, &k.number)
 	c.beginWrite()
@@ -133,6 +134,7 @@ func (c *conn) readKey(f wire.Frame) error {
 	if err := f.Unmarshal(&m); err != nil {
 		return err
 	}
+	c.adviseRoute(&m)
 	id, q := f.ID, api.KeyRead{Topic: m.Topic, Key: m.Key, Version: m.Version, Sum: m.Sum, By: freshness(m.By)}
 	reserve := func(n int) bool { return c.requests.get(id) == nil && c.responses.try(int64(n)) }
 	if v, ok := c.session.Keys().TryRead(q, reserve); ok {

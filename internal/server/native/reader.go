@@ -178,6 +178,7 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 		c.produces.release(held)
 		return err
 	}
+	c.adviseRoute(&m)
 	id := f.ID
 	req := api.ProduceRequest{
 		Topic: m.Topic, Batch: f.Payload, KeyRanges: int(m.Bands), If: api.Condition{IfAbsent: m.IfAbsent, IfVersion: m.IfVersion}, WantIDs: m.WantIds,

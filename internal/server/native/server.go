@@ -17,6 +17,8 @@ type Server struct {
 	service *api.Service
 	cfg     Config
 	metrics *metrics
+	// node is the ID by which routes name this node, or empty on a single-node broker.
+	node string
 	// produces and responses are the memory budgets, shared by all connections, for incoming writes and for
 	// unsent responses.
 	produces  *membudget.Semaphore
@@ -61,6 +63,7 @@ func New(service *api.Service, cfg Config) (*Server, error) {
 		service:   service,
 		cfg:       cfg,
 		metrics:   m,
+		node:      service.NodeID(),
 		produces:  membudget.NewSemaphore(cfg.ProduceBytesInAll),
 		responses: membudget.NewSemaphore(cfg.QueuedBytesInAll),
 		roster:    roster{clients: map[*conn]struct{}{}},

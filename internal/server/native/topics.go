@@ -47,5 +47,9 @@ func closeProducer(b api.Log, m *quirev1.CloseProducerRequest) (wire.Message, er
 	if err != nil {
 		return nil, err
 	}
+	if m.CheckOnly {
+		inDoubt, err := b.ProducerInDoubt(m.Topic, id)
+		return &quirev1.CloseProducerResponse{InDoubt: inDoubt}, err
+	}
 	return &quirev1.CloseProducerResponse{}, b.CloseProducer(m.Topic, id, m.Session)
 }

@@ -197,6 +197,65 @@ func (ReadBy) EnumDescriptor() ([]byte, []int) {
 	return file_quire_v1_native_proto_rawDescGZIP(), []int{2}
 }
 
+type Route_Kind int32
+
+const (
+	Route_KIND_UNSPECIFIED Route_Kind = 0
+	// ProduceRequest, WriteKeyRequest, and ReadKeyRequest unless it is a stale read.
+	Route_KIND_LEADER Route_Kind = 1
+	// FetchRequest.
+	Route_KIND_REPLICA Route_Kind = 2
+	// ClaimRequest, SettleRequest, and CommitRequest with receipts.
+	Route_KIND_QUEUE Route_Kind = 3
+	// SyncGroupRequest, and CommitRequest with a member.
+	Route_KIND_GROUP Route_Kind = 4
+)
+
+// Enum value maps for Route_Kind.
+var (
+	Route_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "KIND_LEADER",
+		2: "KIND_REPLICA",
+		3: "KIND_QUEUE",
+		4: "KIND_GROUP",
+	}
+	Route_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED": 0,
+		"KIND_LEADER":      1,
+		"KIND_REPLICA":     2,
+		"KIND_QUEUE":       3,
+		"KIND_GROUP":       4,
+	}
+)
+
+func (x Route_Kind) Enum() *Route_Kind {
+	p := new(Route_Kind)
+	*p = x
+	return p
+}
+
+func (x Route_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Route_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_quire_v1_native_proto_enumTypes[3].Descriptor()
+}
+
+func (Route_Kind) Type() protoreflect.EnumType {
+	return &file_quire_v1_native_proto_enumTypes[3]
+}
+
+func (x Route_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Route_Kind.Descriptor instead.
+func (Route_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{2, 0}
+}
+
 type PlanRequest_Plan int32
 
 const (
@@ -237,11 +296,11 @@ func (x PlanRequest_Plan) String() string {
 }
 
 func (PlanRequest_Plan) Descriptor() protoreflect.EnumDescriptor {
-	return file_quire_v1_native_proto_enumTypes[3].Descriptor()
+	return file_quire_v1_native_proto_enumTypes[4].Descriptor()
 }
 
 func (PlanRequest_Plan) Type() protoreflect.EnumType {
-	return &file_quire_v1_native_proto_enumTypes[3]
+	return &file_quire_v1_native_proto_enumTypes[4]
 }
 
 func (x PlanRequest_Plan) Number() protoreflect.EnumNumber {
@@ -250,7 +309,7 @@ func (x PlanRequest_Plan) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlanRequest_Plan.Descriptor instead.
 func (PlanRequest_Plan) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{31, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{33, 0}
 }
 
 type AccessRequest_Action int32
@@ -336,11 +395,11 @@ func (x AccessRequest_Action) String() string {
 }
 
 func (AccessRequest_Action) Descriptor() protoreflect.EnumDescriptor {
-	return file_quire_v1_native_proto_enumTypes[4].Descriptor()
+	return file_quire_v1_native_proto_enumTypes[5].Descriptor()
 }
 
 func (AccessRequest_Action) Type() protoreflect.EnumType {
-	return &file_quire_v1_native_proto_enumTypes[4]
+	return &file_quire_v1_native_proto_enumTypes[5]
 }
 
 func (x AccessRequest_Action) Number() protoreflect.EnumNumber {
@@ -349,7 +408,7 @@ func (x AccessRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AccessRequest_Action.Descriptor instead.
 func (AccessRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{33, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{35, 0}
 }
 
 type WriteKeyRequest_Change int32
@@ -392,11 +451,11 @@ func (x WriteKeyRequest_Change) String() string {
 }
 
 func (WriteKeyRequest_Change) Descriptor() protoreflect.EnumDescriptor {
-	return file_quire_v1_native_proto_enumTypes[5].Descriptor()
+	return file_quire_v1_native_proto_enumTypes[6].Descriptor()
 }
 
 func (WriteKeyRequest_Change) Type() protoreflect.EnumType {
-	return &file_quire_v1_native_proto_enumTypes[5]
+	return &file_quire_v1_native_proto_enumTypes[6]
 }
 
 func (x WriteKeyRequest_Change) Number() protoreflect.EnumNumber {
@@ -405,7 +464,7 @@ func (x WriteKeyRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WriteKeyRequest_Change.Descriptor instead.
 func (WriteKeyRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{63, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{65, 0}
 }
 
 type SettleRequest_Verdict int32
@@ -459,11 +518,11 @@ func (x SettleRequest_Verdict) String() string {
 }
 
 func (SettleRequest_Verdict) Descriptor() protoreflect.EnumDescriptor {
-	return file_quire_v1_native_proto_enumTypes[6].Descriptor()
+	return file_quire_v1_native_proto_enumTypes[7].Descriptor()
 }
 
 func (SettleRequest_Verdict) Type() protoreflect.EnumType {
-	return &file_quire_v1_native_proto_enumTypes[6]
+	return &file_quire_v1_native_proto_enumTypes[7]
 }
 
 func (x SettleRequest_Verdict) Number() protoreflect.EnumNumber {
@@ -472,7 +531,7 @@ func (x SettleRequest_Verdict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SettleRequest_Verdict.Descriptor instead.
 func (SettleRequest_Verdict) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{75, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{77, 0}
 }
 
 // HelloRequest is the first frame of a connection, from the client.
@@ -488,7 +547,12 @@ type HelloRequest struct {
 	// The client's credentials as NAME.TOKEN, or empty if it has none. Sent only over TLS.
 	Login string `protobuf:"bytes,5,opt,name=login,proto3" json:"login,omitempty"`
 	// Name and version of the client's library, such as quire-go/1.2.0.
-	Library       string `protobuf:"bytes,6,opt,name=library,proto3" json:"library,omitempty"`
+	Library string `protobuf:"bytes,6,opt,name=library,proto3" json:"library,omitempty"`
+	// Level 9: the client accepts unsolicited Route frames.
+	Routes bool `protobuf:"varint,7,opt,name=routes,proto3" json:"routes,omitempty"`
+	// Level 9: the client has another connection, and opens this one because a Route named the node with
+	// this ID. Any other node refuses the connection before it checks the credentials.
+	RouteTo       string `protobuf:"bytes,8,opt,name=route_to,json=routeTo,proto3" json:"route_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -565,6 +629,20 @@ func (x *HelloRequest) GetLibrary() string {
 	return ""
 }
 
+func (x *HelloRequest) GetRoutes() bool {
+	if x != nil {
+		return x.Routes
+	}
+	return false
+}
+
+func (x *HelloRequest) GetRouteTo() string {
+	if x != nil {
+		return x.RouteTo
+	}
+	return ""
+}
+
 // HelloResponse completes the handshake and reports the connection's limits.
 type HelloResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -579,7 +657,9 @@ type HelloResponse struct {
 	Brokers *Brokers `protobuf:"bytes,7,opt,name=brokers,proto3" json:"brokers,omitempty"`
 	// The highest request level that this broker supports; 0 means 1. The broker ignores fields added
 	// by later levels. See "Levels" in docs/reference/native-protocol.md.
-	Level         uint32 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`
+	Level uint32 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`
+	// Level 9: the ID of this node, as in RouteNode. Empty if the broker will send no Route frames.
+	Node          string `protobuf:"bytes,9,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -670,6 +750,158 @@ func (x *HelloResponse) GetLevel() uint32 {
 	return 0
 }
 
+func (x *HelloResponse) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+// Route tells a client which nodes serve a kind of request without forwarding it. The broker sends
+// it unsolicited, when it receives such a request. It is only a hint: every node accepts every request.
+type Route struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  Route_Kind             `protobuf:"varint,1,opt,name=kind,proto3,enum=quire.v1.Route_Kind" json:"kind,omitempty"`
+	// The topic as the request named it, and the name of the queue or group.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	Name  string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// At most 64 nodes. If there is none, no node serves these requests better than another.
+	Nodes []*RouteNode `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// The key hashes are divided into spans. `cuts` has the lowest hash of each span but the first, in
+	// ascending order, and `owners` has the index in `nodes` for each span. At most 1,024 spans.
+	Cuts          []uint64 `protobuf:"fixed64,5,rep,packed,name=cuts,proto3" json:"cuts,omitempty"`
+	Owners        []uint32 `protobuf:"varint,6,rep,packed,name=owners,proto3" json:"owners,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Route) Reset() {
+	*x = Route{}
+	mi := &file_quire_v1_native_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Route) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Route) ProtoMessage() {}
+
+func (x *Route) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Route.ProtoReflect.Descriptor instead.
+func (*Route) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Route) GetKind() Route_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Route_KIND_UNSPECIFIED
+}
+
+func (x *Route) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *Route) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Route) GetNodes() []*RouteNode {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *Route) GetCuts() []uint64 {
+	if x != nil {
+		return x.Cuts
+	}
+	return nil
+}
+
+func (x *Route) GetOwners() []uint32 {
+	if x != nil {
+		return x.Owners
+	}
+	return nil
+}
+
+// RouteNode is a node to which a client can connect.
+type RouteNode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the node's data directory.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The advertised address as host:port, or empty if the node has none.
+	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RouteNode) Reset() {
+	*x = RouteNode{}
+	mi := &file_quire_v1_native_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RouteNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RouteNode) ProtoMessage() {}
+
+func (x *RouteNode) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RouteNode.ProtoReflect.Descriptor instead.
+func (*RouteNode) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RouteNode) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RouteNode) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 // Brokers lists the client addresses of a cluster's brokers. It is sent in HelloResponse, and as a
 // separate frame whenever it changes.
 type Brokers struct {
@@ -689,7 +921,7 @@ type Brokers struct {
 
 func (x *Brokers) Reset() {
 	*x = Brokers{}
-	mi := &file_quire_v1_native_proto_msgTypes[2]
+	mi := &file_quire_v1_native_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -701,7 +933,7 @@ func (x *Brokers) String() string {
 func (*Brokers) ProtoMessage() {}
 
 func (x *Brokers) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[2]
+	mi := &file_quire_v1_native_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -714,7 +946,7 @@ func (x *Brokers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Brokers.ProtoReflect.Descriptor instead.
 func (*Brokers) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{2}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Brokers) GetCluster() string {
@@ -755,7 +987,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[3]
+	mi := &file_quire_v1_native_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -767,7 +999,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[3]
+	mi := &file_quire_v1_native_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -780,7 +1012,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{3}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{5}
 }
 
 type PingResponse struct {
@@ -791,7 +1023,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[4]
+	mi := &file_quire_v1_native_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -803,7 +1035,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[4]
+	mi := &file_quire_v1_native_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -816,7 +1048,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{4}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{6}
 }
 
 // Error ends a request.
@@ -841,7 +1073,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_quire_v1_native_proto_msgTypes[5]
+	mi := &file_quire_v1_native_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -853,7 +1085,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[5]
+	mi := &file_quire_v1_native_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -866,7 +1098,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{5}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Error) GetCode() string {
@@ -928,7 +1160,7 @@ type TopicSettings struct {
 
 func (x *TopicSettings) Reset() {
 	*x = TopicSettings{}
-	mi := &file_quire_v1_native_proto_msgTypes[6]
+	mi := &file_quire_v1_native_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -940,7 +1172,7 @@ func (x *TopicSettings) String() string {
 func (*TopicSettings) ProtoMessage() {}
 
 func (x *TopicSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[6]
+	mi := &file_quire_v1_native_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -953,7 +1185,7 @@ func (x *TopicSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSettings.ProtoReflect.Descriptor instead.
 func (*TopicSettings) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{6}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TopicSettings) GetValues() map[string]string {
@@ -978,7 +1210,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_quire_v1_native_proto_msgTypes[7]
+	mi := &file_quire_v1_native_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1222,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[7]
+	mi := &file_quire_v1_native_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1235,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{7}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Topic) GetName() string {
@@ -1056,7 +1288,7 @@ type CreateTopicRequest struct {
 
 func (x *CreateTopicRequest) Reset() {
 	*x = CreateTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[8]
+	mi := &file_quire_v1_native_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1068,7 +1300,7 @@ func (x *CreateTopicRequest) String() string {
 func (*CreateTopicRequest) ProtoMessage() {}
 
 func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[8]
+	mi := &file_quire_v1_native_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1081,7 +1313,7 @@ func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicRequest.ProtoReflect.Descriptor instead.
 func (*CreateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{8}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CreateTopicRequest) GetName() string {
@@ -1121,7 +1353,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[9]
+	mi := &file_quire_v1_native_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1365,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[9]
+	mi := &file_quire_v1_native_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1378,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{9}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CreateTopicResponse) GetTopic() *Topic {
@@ -1171,7 +1403,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[10]
+	mi := &file_quire_v1_native_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1183,7 +1415,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[10]
+	mi := &file_quire_v1_native_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1196,7 +1428,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{10}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListTopicsRequest) GetInternal() bool {
@@ -1237,7 +1469,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[11]
+	mi := &file_quire_v1_native_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1481,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[11]
+	mi := &file_quire_v1_native_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1494,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{11}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*Topic {
@@ -1288,7 +1520,7 @@ type DescribeTopicRequest struct {
 
 func (x *DescribeTopicRequest) Reset() {
 	*x = DescribeTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[12]
+	mi := &file_quire_v1_native_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1300,7 +1532,7 @@ func (x *DescribeTopicRequest) String() string {
 func (*DescribeTopicRequest) ProtoMessage() {}
 
 func (x *DescribeTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[12]
+	mi := &file_quire_v1_native_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1313,7 +1545,7 @@ func (x *DescribeTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeTopicRequest.ProtoReflect.Descriptor instead.
 func (*DescribeTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{12}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DescribeTopicRequest) GetName() string {
@@ -1335,7 +1567,7 @@ type DescribeTopicResponse struct {
 
 func (x *DescribeTopicResponse) Reset() {
 	*x = DescribeTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[13]
+	mi := &file_quire_v1_native_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1347,7 +1579,7 @@ func (x *DescribeTopicResponse) String() string {
 func (*DescribeTopicResponse) ProtoMessage() {}
 
 func (x *DescribeTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[13]
+	mi := &file_quire_v1_native_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1360,7 +1592,7 @@ func (x *DescribeTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeTopicResponse.ProtoReflect.Descriptor instead.
 func (*DescribeTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{13}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DescribeTopicResponse) GetTopic() *Topic {
@@ -1398,7 +1630,7 @@ type KeyUsage struct {
 
 func (x *KeyUsage) Reset() {
 	*x = KeyUsage{}
-	mi := &file_quire_v1_native_proto_msgTypes[14]
+	mi := &file_quire_v1_native_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1410,7 +1642,7 @@ func (x *KeyUsage) String() string {
 func (*KeyUsage) ProtoMessage() {}
 
 func (x *KeyUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[14]
+	mi := &file_quire_v1_native_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1423,7 +1655,7 @@ func (x *KeyUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyUsage.ProtoReflect.Descriptor instead.
 func (*KeyUsage) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{14}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *KeyUsage) GetLiveBytes() uint64 {
@@ -1482,7 +1714,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_quire_v1_native_proto_msgTypes[15]
+	mi := &file_quire_v1_native_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1494,7 +1726,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[15]
+	mi := &file_quire_v1_native_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1507,7 +1739,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{15}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Range) GetId() uint64 {
@@ -1663,7 +1895,7 @@ type Segment struct {
 
 func (x *Segment) Reset() {
 	*x = Segment{}
-	mi := &file_quire_v1_native_proto_msgTypes[16]
+	mi := &file_quire_v1_native_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1675,7 +1907,7 @@ func (x *Segment) String() string {
 func (*Segment) ProtoMessage() {}
 
 func (x *Segment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[16]
+	mi := &file_quire_v1_native_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1688,7 +1920,7 @@ func (x *Segment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Segment.ProtoReflect.Descriptor instead.
 func (*Segment) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{16}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Segment) GetId() uint64 {
@@ -1765,7 +1997,7 @@ type AlterTopicRequest struct {
 
 func (x *AlterTopicRequest) Reset() {
 	*x = AlterTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[17]
+	mi := &file_quire_v1_native_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +2009,7 @@ func (x *AlterTopicRequest) String() string {
 func (*AlterTopicRequest) ProtoMessage() {}
 
 func (x *AlterTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[17]
+	mi := &file_quire_v1_native_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1790,7 +2022,7 @@ func (x *AlterTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopicRequest.ProtoReflect.Descriptor instead.
 func (*AlterTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{17}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AlterTopicRequest) GetName() string {
@@ -1816,7 +2048,7 @@ type AlterTopicResponse struct {
 
 func (x *AlterTopicResponse) Reset() {
 	*x = AlterTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[18]
+	mi := &file_quire_v1_native_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1828,7 +2060,7 @@ func (x *AlterTopicResponse) String() string {
 func (*AlterTopicResponse) ProtoMessage() {}
 
 func (x *AlterTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[18]
+	mi := &file_quire_v1_native_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1841,7 +2073,7 @@ func (x *AlterTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopicResponse.ProtoReflect.Descriptor instead.
 func (*AlterTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{18}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AlterTopicResponse) GetTopic() *Topic {
@@ -1860,7 +2092,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[19]
+	mi := &file_quire_v1_native_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1872,7 +2104,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[19]
+	mi := &file_quire_v1_native_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1885,7 +2117,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{19}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeleteTopicRequest) GetName() string {
@@ -1903,7 +2135,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[20]
+	mi := &file_quire_v1_native_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1915,7 +2147,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[20]
+	mi := &file_quire_v1_native_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1928,7 +2160,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{20}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{22}
 }
 
 // SplitTopicRequest splits a range in two at the given key. Without a key, it splits the largest
@@ -1943,7 +2175,7 @@ type SplitTopicRequest struct {
 
 func (x *SplitTopicRequest) Reset() {
 	*x = SplitTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[21]
+	mi := &file_quire_v1_native_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2187,7 @@ func (x *SplitTopicRequest) String() string {
 func (*SplitTopicRequest) ProtoMessage() {}
 
 func (x *SplitTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[21]
+	mi := &file_quire_v1_native_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1968,7 +2200,7 @@ func (x *SplitTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitTopicRequest.ProtoReflect.Descriptor instead.
 func (*SplitTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{21}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SplitTopicRequest) GetName() string {
@@ -1993,7 +2225,7 @@ type SplitTopicResponse struct {
 
 func (x *SplitTopicResponse) Reset() {
 	*x = SplitTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[22]
+	mi := &file_quire_v1_native_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2237,7 @@ func (x *SplitTopicResponse) String() string {
 func (*SplitTopicResponse) ProtoMessage() {}
 
 func (x *SplitTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[22]
+	mi := &file_quire_v1_native_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2250,7 @@ func (x *SplitTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitTopicResponse.ProtoReflect.Descriptor instead.
 func (*SplitTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{22}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{24}
 }
 
 // MergeTopicRequest merges the smallest pair of adjacent ranges.
@@ -2031,7 +2263,7 @@ type MergeTopicRequest struct {
 
 func (x *MergeTopicRequest) Reset() {
 	*x = MergeTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[23]
+	mi := &file_quire_v1_native_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2043,7 +2275,7 @@ func (x *MergeTopicRequest) String() string {
 func (*MergeTopicRequest) ProtoMessage() {}
 
 func (x *MergeTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[23]
+	mi := &file_quire_v1_native_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2056,7 +2288,7 @@ func (x *MergeTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeTopicRequest.ProtoReflect.Descriptor instead.
 func (*MergeTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{23}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *MergeTopicRequest) GetName() string {
@@ -2074,7 +2306,7 @@ type MergeTopicResponse struct {
 
 func (x *MergeTopicResponse) Reset() {
 	*x = MergeTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[24]
+	mi := &file_quire_v1_native_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2086,7 +2318,7 @@ func (x *MergeTopicResponse) String() string {
 func (*MergeTopicResponse) ProtoMessage() {}
 
 func (x *MergeTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[24]
+	mi := &file_quire_v1_native_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2099,7 +2331,7 @@ func (x *MergeTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeTopicResponse.ProtoReflect.Descriptor instead.
 func (*MergeTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{24}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{26}
 }
 
 // RestripeTopicRequest starts new segments on the nodes that the current placement selects.
@@ -2112,7 +2344,7 @@ type RestripeTopicRequest struct {
 
 func (x *RestripeTopicRequest) Reset() {
 	*x = RestripeTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[25]
+	mi := &file_quire_v1_native_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2124,7 +2356,7 @@ func (x *RestripeTopicRequest) String() string {
 func (*RestripeTopicRequest) ProtoMessage() {}
 
 func (x *RestripeTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[25]
+	mi := &file_quire_v1_native_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2137,7 +2369,7 @@ func (x *RestripeTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestripeTopicRequest.ProtoReflect.Descriptor instead.
 func (*RestripeTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{25}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RestripeTopicRequest) GetName() string {
@@ -2155,7 +2387,7 @@ type RestripeTopicResponse struct {
 
 func (x *RestripeTopicResponse) Reset() {
 	*x = RestripeTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[26]
+	mi := &file_quire_v1_native_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2167,7 +2399,7 @@ func (x *RestripeTopicResponse) String() string {
 func (*RestripeTopicResponse) ProtoMessage() {}
 
 func (x *RestripeTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[26]
+	mi := &file_quire_v1_native_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2180,7 +2412,7 @@ func (x *RestripeTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestripeTopicResponse.ProtoReflect.Descriptor instead.
 func (*RestripeTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{26}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{28}
 }
 
 // CompactTopicRequest compacts a cache or counter now. The response is sent once compaction has
@@ -2194,7 +2426,7 @@ type CompactTopicRequest struct {
 
 func (x *CompactTopicRequest) Reset() {
 	*x = CompactTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[27]
+	mi := &file_quire_v1_native_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2206,7 +2438,7 @@ func (x *CompactTopicRequest) String() string {
 func (*CompactTopicRequest) ProtoMessage() {}
 
 func (x *CompactTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[27]
+	mi := &file_quire_v1_native_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2219,7 +2451,7 @@ func (x *CompactTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactTopicRequest.ProtoReflect.Descriptor instead.
 func (*CompactTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{27}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CompactTopicRequest) GetName() string {
@@ -2237,7 +2469,7 @@ type CompactTopicResponse struct {
 
 func (x *CompactTopicResponse) Reset() {
 	*x = CompactTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[28]
+	mi := &file_quire_v1_native_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2249,7 +2481,7 @@ func (x *CompactTopicResponse) String() string {
 func (*CompactTopicResponse) ProtoMessage() {}
 
 func (x *CompactTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[28]
+	mi := &file_quire_v1_native_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2262,7 +2494,7 @@ func (x *CompactTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactTopicResponse.ProtoReflect.Descriptor instead.
 func (*CompactTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{28}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{30}
 }
 
 // RemoveNodeRequest permanently removes a dead node. Requires level 2.
@@ -2277,7 +2509,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[29]
+	mi := &file_quire_v1_native_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2521,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[29]
+	mi := &file_quire_v1_native_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2534,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{29}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RemoveNodeRequest) GetName() string {
@@ -2327,7 +2559,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[30]
+	mi := &file_quire_v1_native_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2339,7 +2571,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[30]
+	mi := &file_quire_v1_native_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2352,7 +2584,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{30}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{32}
 }
 
 // PlanRequest starts or cancels a node drain or a rebalance of sealed segments, or splits the
@@ -2371,7 +2603,7 @@ type PlanRequest struct {
 
 func (x *PlanRequest) Reset() {
 	*x = PlanRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[31]
+	mi := &file_quire_v1_native_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2383,7 +2615,7 @@ func (x *PlanRequest) String() string {
 func (*PlanRequest) ProtoMessage() {}
 
 func (x *PlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[31]
+	mi := &file_quire_v1_native_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2396,7 +2628,7 @@ func (x *PlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRequest.ProtoReflect.Descriptor instead.
 func (*PlanRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{31}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PlanRequest) GetPlan() PlanRequest_Plan {
@@ -2435,7 +2667,7 @@ type PlanResponse struct {
 
 func (x *PlanResponse) Reset() {
 	*x = PlanResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[32]
+	mi := &file_quire_v1_native_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2447,7 +2679,7 @@ func (x *PlanResponse) String() string {
 func (*PlanResponse) ProtoMessage() {}
 
 func (x *PlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[32]
+	mi := &file_quire_v1_native_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2460,7 +2692,7 @@ func (x *PlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanResponse.ProtoReflect.Descriptor instead.
 func (*PlanResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{32}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{34}
 }
 
 // AccessRequest reads or changes access control. Requires level 2.
@@ -2501,7 +2733,7 @@ type AccessRequest struct {
 
 func (x *AccessRequest) Reset() {
 	*x = AccessRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[33]
+	mi := &file_quire_v1_native_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2513,7 +2745,7 @@ func (x *AccessRequest) String() string {
 func (*AccessRequest) ProtoMessage() {}
 
 func (x *AccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[33]
+	mi := &file_quire_v1_native_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2526,7 +2758,7 @@ func (x *AccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRequest.ProtoReflect.Descriptor instead.
 func (*AccessRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{33}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AccessRequest) GetAction() AccessRequest_Action {
@@ -2665,7 +2897,7 @@ type AccessResponse struct {
 
 func (x *AccessResponse) Reset() {
 	*x = AccessResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[34]
+	mi := &file_quire_v1_native_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2677,7 +2909,7 @@ func (x *AccessResponse) String() string {
 func (*AccessResponse) ProtoMessage() {}
 
 func (x *AccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[34]
+	mi := &file_quire_v1_native_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2690,7 +2922,7 @@ func (x *AccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessResponse.ProtoReflect.Descriptor instead.
 func (*AccessResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{34}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AccessResponse) GetLogin() string {
@@ -2784,7 +3016,7 @@ type Tenant struct {
 
 func (x *Tenant) Reset() {
 	*x = Tenant{}
-	mi := &file_quire_v1_native_proto_msgTypes[35]
+	mi := &file_quire_v1_native_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2796,7 +3028,7 @@ func (x *Tenant) String() string {
 func (*Tenant) ProtoMessage() {}
 
 func (x *Tenant) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[35]
+	mi := &file_quire_v1_native_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2809,7 +3041,7 @@ func (x *Tenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tenant.ProtoReflect.Descriptor instead.
 func (*Tenant) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{35}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Tenant) GetName() string {
@@ -2859,7 +3091,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_quire_v1_native_proto_msgTypes[36]
+	mi := &file_quire_v1_native_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2871,7 +3103,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[36]
+	mi := &file_quire_v1_native_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2884,7 +3116,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{36}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Identity) GetName() string {
@@ -2963,7 +3195,7 @@ type Share struct {
 
 func (x *Share) Reset() {
 	*x = Share{}
-	mi := &file_quire_v1_native_proto_msgTypes[37]
+	mi := &file_quire_v1_native_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2975,7 +3207,7 @@ func (x *Share) String() string {
 func (*Share) ProtoMessage() {}
 
 func (x *Share) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[37]
+	mi := &file_quire_v1_native_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2988,7 +3220,7 @@ func (x *Share) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Share.ProtoReflect.Descriptor instead.
 func (*Share) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{37}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Share) GetTopic() string {
@@ -3019,7 +3251,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_quire_v1_native_proto_msgTypes[38]
+	mi := &file_quire_v1_native_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3031,7 +3263,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[38]
+	mi := &file_quire_v1_native_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3044,7 +3276,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{38}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Token) GetId() string {
@@ -3108,7 +3340,7 @@ type BackupCatalogRequest struct {
 
 func (x *BackupCatalogRequest) Reset() {
 	*x = BackupCatalogRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[39]
+	mi := &file_quire_v1_native_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3120,7 +3352,7 @@ func (x *BackupCatalogRequest) String() string {
 func (*BackupCatalogRequest) ProtoMessage() {}
 
 func (x *BackupCatalogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[39]
+	mi := &file_quire_v1_native_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3133,7 +3365,7 @@ func (x *BackupCatalogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCatalogRequest.ProtoReflect.Descriptor instead.
 func (*BackupCatalogRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{39}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BackupCatalogRequest) GetTopic() string {
@@ -3220,7 +3452,7 @@ type BackupCatalogResponse struct {
 
 func (x *BackupCatalogResponse) Reset() {
 	*x = BackupCatalogResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[40]
+	mi := &file_quire_v1_native_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3232,7 +3464,7 @@ func (x *BackupCatalogResponse) String() string {
 func (*BackupCatalogResponse) ProtoMessage() {}
 
 func (x *BackupCatalogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[40]
+	mi := &file_quire_v1_native_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3245,7 +3477,7 @@ func (x *BackupCatalogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCatalogResponse.ProtoReflect.Descriptor instead.
 func (*BackupCatalogResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{40}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BackupCatalogResponse) GetChunks() [][]byte {
@@ -3342,7 +3574,7 @@ type BackupRecordsRequest struct {
 
 func (x *BackupRecordsRequest) Reset() {
 	*x = BackupRecordsRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[41]
+	mi := &file_quire_v1_native_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3354,7 +3586,7 @@ func (x *BackupRecordsRequest) String() string {
 func (*BackupRecordsRequest) ProtoMessage() {}
 
 func (x *BackupRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[41]
+	mi := &file_quire_v1_native_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3367,7 +3599,7 @@ func (x *BackupRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecordsRequest.ProtoReflect.Descriptor instead.
 func (*BackupRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{41}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BackupRecordsRequest) GetTopic() []byte {
@@ -3434,7 +3666,7 @@ type BackupRecordsResponse struct {
 
 func (x *BackupRecordsResponse) Reset() {
 	*x = BackupRecordsResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[42]
+	mi := &file_quire_v1_native_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3446,7 +3678,7 @@ func (x *BackupRecordsResponse) String() string {
 func (*BackupRecordsResponse) ProtoMessage() {}
 
 func (x *BackupRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[42]
+	mi := &file_quire_v1_native_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3459,7 +3691,7 @@ func (x *BackupRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecordsResponse.ProtoReflect.Descriptor instead.
 func (*BackupRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{42}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BackupRecordsResponse) GetGone() bool {
@@ -3502,7 +3734,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[43]
+	mi := &file_quire_v1_native_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3514,7 +3746,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[43]
+	mi := &file_quire_v1_native_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3527,7 +3759,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{43}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ClusterStatusRequest) GetLivenessOnly() bool {
@@ -3570,7 +3802,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[44]
+	mi := &file_quire_v1_native_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3582,7 +3814,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[44]
+	mi := &file_quire_v1_native_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3595,7 +3827,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{44}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ClusterStatusResponse) GetCluster() string {
@@ -3716,7 +3948,7 @@ type Vnode struct {
 
 func (x *Vnode) Reset() {
 	*x = Vnode{}
-	mi := &file_quire_v1_native_proto_msgTypes[45]
+	mi := &file_quire_v1_native_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3728,7 +3960,7 @@ func (x *Vnode) String() string {
 func (*Vnode) ProtoMessage() {}
 
 func (x *Vnode) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[45]
+	mi := &file_quire_v1_native_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3741,7 +3973,7 @@ func (x *Vnode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Vnode.ProtoReflect.Descriptor instead.
 func (*Vnode) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{45}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Vnode) GetNumber() uint32 {
@@ -3836,7 +4068,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_v1_native_proto_msgTypes[46]
+	mi := &file_quire_v1_native_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3848,7 +4080,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[46]
+	mi := &file_quire_v1_native_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3861,7 +4093,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{46}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Node) GetName() string {
@@ -4009,7 +4241,7 @@ type TopicHealth struct {
 
 func (x *TopicHealth) Reset() {
 	*x = TopicHealth{}
-	mi := &file_quire_v1_native_proto_msgTypes[47]
+	mi := &file_quire_v1_native_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4021,7 +4253,7 @@ func (x *TopicHealth) String() string {
 func (*TopicHealth) ProtoMessage() {}
 
 func (x *TopicHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[47]
+	mi := &file_quire_v1_native_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4034,7 +4266,7 @@ func (x *TopicHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicHealth.ProtoReflect.Descriptor instead.
 func (*TopicHealth) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{47}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TopicHealth) GetTopic() string {
@@ -4134,7 +4366,7 @@ type ProduceRequest struct {
 
 func (x *ProduceRequest) Reset() {
 	*x = ProduceRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[48]
+	mi := &file_quire_v1_native_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4146,7 +4378,7 @@ func (x *ProduceRequest) String() string {
 func (*ProduceRequest) ProtoMessage() {}
 
 func (x *ProduceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[48]
+	mi := &file_quire_v1_native_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4159,7 +4391,7 @@ func (x *ProduceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceRequest.ProtoReflect.Descriptor instead.
 func (*ProduceRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{48}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ProduceRequest) GetTopic() string {
@@ -4224,7 +4456,7 @@ type ProduceResponse struct {
 
 func (x *ProduceResponse) Reset() {
 	*x = ProduceResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[49]
+	mi := &file_quire_v1_native_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4236,7 +4468,7 @@ func (x *ProduceResponse) String() string {
 func (*ProduceResponse) ProtoMessage() {}
 
 func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[49]
+	mi := &file_quire_v1_native_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4249,7 +4481,7 @@ func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceResponse.ProtoReflect.Descriptor instead.
 func (*ProduceResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{49}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ProduceResponse) GetAppendTimeUs() int64 {
@@ -4312,7 +4544,7 @@ type OpenProducerRequest struct {
 
 func (x *OpenProducerRequest) Reset() {
 	*x = OpenProducerRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[50]
+	mi := &file_quire_v1_native_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4324,7 +4556,7 @@ func (x *OpenProducerRequest) String() string {
 func (*OpenProducerRequest) ProtoMessage() {}
 
 func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[50]
+	mi := &file_quire_v1_native_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4337,7 +4569,7 @@ func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerRequest.ProtoReflect.Descriptor instead.
 func (*OpenProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{50}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *OpenProducerRequest) GetTopic() string {
@@ -4365,7 +4597,7 @@ type OpenProducerResponse struct {
 
 func (x *OpenProducerResponse) Reset() {
 	*x = OpenProducerResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[51]
+	mi := &file_quire_v1_native_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4377,7 +4609,7 @@ func (x *OpenProducerResponse) String() string {
 func (*OpenProducerResponse) ProtoMessage() {}
 
 func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[51]
+	mi := &file_quire_v1_native_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4390,7 +4622,7 @@ func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerResponse.ProtoReflect.Descriptor instead.
 func (*OpenProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{51}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *OpenProducerResponse) GetProducer() []byte {
@@ -4412,15 +4644,18 @@ type CloseProducerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The 16-byte producer ID, as in its batches.
-	Producer      []byte `protobuf:"bytes,2,opt,name=producer,proto3" json:"producer,omitempty"`
-	Session       uint64 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"`
+	Producer []byte `protobuf:"bytes,2,opt,name=producer,proto3" json:"producer,omitempty"`
+	Session  uint64 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"`
+	// Level 9: only report in_doubt. A producer that has sent batches to several brokers asks all of them
+	// first, and ends its session only if none is in doubt.
+	CheckOnly     bool `protobuf:"varint,4,opt,name=check_only,json=checkOnly,proto3" json:"check_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CloseProducerRequest) Reset() {
 	*x = CloseProducerRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[52]
+	mi := &file_quire_v1_native_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4432,7 +4667,7 @@ func (x *CloseProducerRequest) String() string {
 func (*CloseProducerRequest) ProtoMessage() {}
 
 func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[52]
+	mi := &file_quire_v1_native_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4445,7 +4680,7 @@ func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerRequest.ProtoReflect.Descriptor instead.
 func (*CloseProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{52}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CloseProducerRequest) GetTopic() string {
@@ -4469,15 +4704,24 @@ func (x *CloseProducerRequest) GetSession() uint64 {
 	return 0
 }
 
+func (x *CloseProducerRequest) GetCheckOnly() bool {
+	if x != nil {
+		return x.CheckOnly
+	}
+	return false
+}
+
 type CloseProducerResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// With check_only: a batch that this broker has forwarded may still arrive at the leader.
+	InDoubt       bool `protobuf:"varint,1,opt,name=in_doubt,json=inDoubt,proto3" json:"in_doubt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CloseProducerResponse) Reset() {
 	*x = CloseProducerResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[53]
+	mi := &file_quire_v1_native_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4489,7 +4733,7 @@ func (x *CloseProducerResponse) String() string {
 func (*CloseProducerResponse) ProtoMessage() {}
 
 func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[53]
+	mi := &file_quire_v1_native_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4502,7 +4746,14 @@ func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerResponse.ProtoReflect.Descriptor instead.
 func (*CloseProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{53}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *CloseProducerResponse) GetInDoubt() bool {
+	if x != nil {
+		return x.InDoubt
+	}
+	return false
 }
 
 // Start is the position at which a read starts.
@@ -4521,7 +4772,7 @@ type Start struct {
 
 func (x *Start) Reset() {
 	*x = Start{}
-	mi := &file_quire_v1_native_proto_msgTypes[54]
+	mi := &file_quire_v1_native_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4533,7 +4784,7 @@ func (x *Start) String() string {
 func (*Start) ProtoMessage() {}
 
 func (x *Start) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[54]
+	mi := &file_quire_v1_native_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4546,7 +4797,7 @@ func (x *Start) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Start.ProtoReflect.Descriptor instead.
 func (*Start) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{54}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Start) GetAt() isStart_At {
@@ -4636,7 +4887,7 @@ type Filter struct {
 
 func (x *Filter) Reset() {
 	*x = Filter{}
-	mi := &file_quire_v1_native_proto_msgTypes[55]
+	mi := &file_quire_v1_native_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4648,7 +4899,7 @@ func (x *Filter) String() string {
 func (*Filter) ProtoMessage() {}
 
 func (x *Filter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[55]
+	mi := &file_quire_v1_native_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4661,7 +4912,7 @@ func (x *Filter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filter.ProtoReflect.Descriptor instead.
 func (*Filter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{55}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Filter) GetBy() isFilter_By {
@@ -4728,7 +4979,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[56]
+	mi := &file_quire_v1_native_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4740,7 +4991,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[56]
+	mi := &file_quire_v1_native_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4753,7 +5004,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{56}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *FetchRequest) GetTopic() string {
@@ -4820,7 +5071,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_quire_v1_native_proto_msgTypes[57]
+	mi := &file_quire_v1_native_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4832,7 +5083,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[57]
+	mi := &file_quire_v1_native_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4845,7 +5096,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{57}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Delivery) GetSlices() []*Slice {
@@ -4897,7 +5148,7 @@ type Slice struct {
 
 func (x *Slice) Reset() {
 	*x = Slice{}
-	mi := &file_quire_v1_native_proto_msgTypes[58]
+	mi := &file_quire_v1_native_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4909,7 +5160,7 @@ func (x *Slice) String() string {
 func (*Slice) ProtoMessage() {}
 
 func (x *Slice) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[58]
+	mi := &file_quire_v1_native_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4922,7 +5173,7 @@ func (x *Slice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slice.ProtoReflect.Descriptor instead.
 func (*Slice) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{58}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Slice) GetSize() uint32 {
@@ -4967,7 +5218,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_quire_v1_native_proto_msgTypes[59]
+	mi := &file_quire_v1_native_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4979,7 +5230,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[59]
+	mi := &file_quire_v1_native_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4992,7 +5243,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{59}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Gap) GetReason() GapReason {
@@ -5033,7 +5284,7 @@ type SubscribeRequest struct {
 
 func (x *SubscribeRequest) Reset() {
 	*x = SubscribeRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[60]
+	mi := &file_quire_v1_native_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5045,7 +5296,7 @@ func (x *SubscribeRequest) String() string {
 func (*SubscribeRequest) ProtoMessage() {}
 
 func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[60]
+	mi := &file_quire_v1_native_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5058,7 +5309,7 @@ func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
 func (*SubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{60}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SubscribeRequest) GetTopic() string {
@@ -5121,7 +5372,7 @@ type Credit struct {
 
 func (x *Credit) Reset() {
 	*x = Credit{}
-	mi := &file_quire_v1_native_proto_msgTypes[61]
+	mi := &file_quire_v1_native_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5133,7 +5384,7 @@ func (x *Credit) String() string {
 func (*Credit) ProtoMessage() {}
 
 func (x *Credit) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[61]
+	mi := &file_quire_v1_native_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5146,7 +5397,7 @@ func (x *Credit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credit.ProtoReflect.Descriptor instead.
 func (*Credit) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{61}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Credit) GetRecords() uint64 {
@@ -5172,7 +5423,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_quire_v1_native_proto_msgTypes[62]
+	mi := &file_quire_v1_native_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5184,7 +5435,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[62]
+	mi := &file_quire_v1_native_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5197,7 +5448,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{62}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{64}
 }
 
 // WriteKeyRequest changes one key of a cache or a counter. The value of a put is the
@@ -5227,7 +5478,7 @@ type WriteKeyRequest struct {
 
 func (x *WriteKeyRequest) Reset() {
 	*x = WriteKeyRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[63]
+	mi := &file_quire_v1_native_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5239,7 +5490,7 @@ func (x *WriteKeyRequest) String() string {
 func (*WriteKeyRequest) ProtoMessage() {}
 
 func (x *WriteKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[63]
+	mi := &file_quire_v1_native_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5252,7 +5503,7 @@ func (x *WriteKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteKeyRequest.ProtoReflect.Descriptor instead.
 func (*WriteKeyRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{63}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *WriteKeyRequest) GetTopic() string {
@@ -5340,7 +5591,7 @@ type WriteNumber struct {
 
 func (x *WriteNumber) Reset() {
 	*x = WriteNumber{}
-	mi := &file_quire_v1_native_proto_msgTypes[64]
+	mi := &file_quire_v1_native_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5352,7 +5603,7 @@ func (x *WriteNumber) String() string {
 func (*WriteNumber) ProtoMessage() {}
 
 func (x *WriteNumber) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[64]
+	mi := &file_quire_v1_native_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5365,7 +5616,7 @@ func (x *WriteNumber) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteNumber.ProtoReflect.Descriptor instead.
 func (*WriteNumber) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{64}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *WriteNumber) GetProducer() []byte {
@@ -5411,7 +5662,7 @@ type WriteKeyResponse struct {
 
 func (x *WriteKeyResponse) Reset() {
 	*x = WriteKeyResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[65]
+	mi := &file_quire_v1_native_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5423,7 +5674,7 @@ func (x *WriteKeyResponse) String() string {
 func (*WriteKeyResponse) ProtoMessage() {}
 
 func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[65]
+	mi := &file_quire_v1_native_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5436,7 +5687,7 @@ func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteKeyResponse.ProtoReflect.Descriptor instead.
 func (*WriteKeyResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{65}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *WriteKeyResponse) GetVersion() string {
@@ -5483,7 +5734,7 @@ type ReadKeyRequest struct {
 
 func (x *ReadKeyRequest) Reset() {
 	*x = ReadKeyRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[66]
+	mi := &file_quire_v1_native_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5495,7 +5746,7 @@ func (x *ReadKeyRequest) String() string {
 func (*ReadKeyRequest) ProtoMessage() {}
 
 func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[66]
+	mi := &file_quire_v1_native_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5508,7 +5759,7 @@ func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyRequest.ProtoReflect.Descriptor instead.
 func (*ReadKeyRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{66}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReadKeyRequest) GetTopic() string {
@@ -5561,7 +5812,7 @@ type ReadKeyResponse struct {
 
 func (x *ReadKeyResponse) Reset() {
 	*x = ReadKeyResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[67]
+	mi := &file_quire_v1_native_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5573,7 +5824,7 @@ func (x *ReadKeyResponse) String() string {
 func (*ReadKeyResponse) ProtoMessage() {}
 
 func (x *ReadKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[67]
+	mi := &file_quire_v1_native_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5586,7 +5837,7 @@ func (x *ReadKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyResponse.ProtoReflect.Descriptor instead.
 func (*ReadKeyResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{67}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReadKeyResponse) GetFound() bool {
@@ -5641,7 +5892,7 @@ type ScanKeysRequest struct {
 
 func (x *ScanKeysRequest) Reset() {
 	*x = ScanKeysRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[68]
+	mi := &file_quire_v1_native_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5653,7 +5904,7 @@ func (x *ScanKeysRequest) String() string {
 func (*ScanKeysRequest) ProtoMessage() {}
 
 func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[68]
+	mi := &file_quire_v1_native_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5666,7 +5917,7 @@ func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysRequest.ProtoReflect.Descriptor instead.
 func (*ScanKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{68}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ScanKeysRequest) GetTopic() string {
@@ -5716,7 +5967,7 @@ type ScanKeysResponse struct {
 
 func (x *ScanKeysResponse) Reset() {
 	*x = ScanKeysResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[69]
+	mi := &file_quire_v1_native_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5728,7 +5979,7 @@ func (x *ScanKeysResponse) String() string {
 func (*ScanKeysResponse) ProtoMessage() {}
 
 func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[69]
+	mi := &file_quire_v1_native_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5741,7 +5992,7 @@ func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysResponse.ProtoReflect.Descriptor instead.
 func (*ScanKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{69}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ScanKeysResponse) GetItems() []*KeyValue {
@@ -5773,7 +6024,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_quire_v1_native_proto_msgTypes[70]
+	mi := &file_quire_v1_native_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5785,7 +6036,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[70]
+	mi := &file_quire_v1_native_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5798,7 +6049,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{70}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -5854,7 +6105,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_quire_v1_native_proto_msgTypes[71]
+	mi := &file_quire_v1_native_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5866,7 +6117,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[71]
+	mi := &file_quire_v1_native_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5879,7 +6130,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{71}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Header) GetKey() string {
@@ -5927,7 +6178,7 @@ type QueueRecord struct {
 
 func (x *QueueRecord) Reset() {
 	*x = QueueRecord{}
-	mi := &file_quire_v1_native_proto_msgTypes[72]
+	mi := &file_quire_v1_native_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5939,7 +6190,7 @@ func (x *QueueRecord) String() string {
 func (*QueueRecord) ProtoMessage() {}
 
 func (x *QueueRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[72]
+	mi := &file_quire_v1_native_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5952,7 +6203,7 @@ func (x *QueueRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord.ProtoReflect.Descriptor instead.
 func (*QueueRecord) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{72}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *QueueRecord) GetReceipt() string {
@@ -6065,7 +6316,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[73]
+	mi := &file_quire_v1_native_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6077,7 +6328,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[73]
+	mi := &file_quire_v1_native_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6090,7 +6341,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{73}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ClaimRequest) GetTopic() string {
@@ -6171,7 +6422,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[74]
+	mi := &file_quire_v1_native_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6183,7 +6434,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[74]
+	mi := &file_quire_v1_native_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6196,7 +6447,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{74}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ClaimResponse) GetRecords() []*QueueRecord {
@@ -6240,7 +6491,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[75]
+	mi := &file_quire_v1_native_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6252,7 +6503,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[75]
+	mi := &file_quire_v1_native_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6265,7 +6516,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{75}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SettleRequest) GetTopic() string {
@@ -6328,7 +6579,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[76]
+	mi := &file_quire_v1_native_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6340,7 +6591,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[76]
+	mi := &file_quire_v1_native_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6353,7 +6604,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{76}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SettleResponse) GetRefused() []uint32 {
@@ -6373,7 +6624,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_quire_v1_native_proto_msgTypes[77]
+	mi := &file_quire_v1_native_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6385,7 +6636,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[77]
+	mi := &file_quire_v1_native_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6398,7 +6649,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{77}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *QueueSettings) GetValues() map[string]string {
@@ -6418,7 +6669,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[78]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6430,7 +6681,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[78]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6443,7 +6694,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{78}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *DescribeQueueRequest) GetTopic() string {
@@ -6474,7 +6725,7 @@ type QueueRates struct {
 
 func (x *QueueRates) Reset() {
 	*x = QueueRates{}
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6486,7 +6737,7 @@ func (x *QueueRates) String() string {
 func (*QueueRates) ProtoMessage() {}
 
 func (x *QueueRates) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6499,7 +6750,7 @@ func (x *QueueRates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRates.ProtoReflect.Descriptor instead.
 func (*QueueRates) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *QueueRates) GetAcked() float64 {
@@ -6566,7 +6817,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6578,7 +6829,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6591,7 +6842,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *DescribeQueueResponse) GetSettings() *QueueSettings {
@@ -6746,7 +6997,7 @@ type QueueHolds struct {
 
 func (x *QueueHolds) Reset() {
 	*x = QueueHolds{}
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6758,7 +7009,7 @@ func (x *QueueHolds) String() string {
 func (*QueueHolds) ProtoMessage() {}
 
 func (x *QueueHolds) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6771,7 +7022,7 @@ func (x *QueueHolds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueHolds.ProtoReflect.Descriptor instead.
 func (*QueueHolds) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *QueueHolds) GetSuspects() uint64 {
@@ -6836,7 +7087,7 @@ type QueueCounts struct {
 
 func (x *QueueCounts) Reset() {
 	*x = QueueCounts{}
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6848,7 +7099,7 @@ func (x *QueueCounts) String() string {
 func (*QueueCounts) ProtoMessage() {}
 
 func (x *QueueCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6861,7 +7112,7 @@ func (x *QueueCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueCounts.ProtoReflect.Descriptor instead.
 func (*QueueCounts) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *QueueCounts) GetReady() uint64 {
@@ -6920,7 +7171,7 @@ type RetentionRisk struct {
 
 func (x *RetentionRisk) Reset() {
 	*x = RetentionRisk{}
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6932,7 +7183,7 @@ func (x *RetentionRisk) String() string {
 func (*RetentionRisk) ProtoMessage() {}
 
 func (x *RetentionRisk) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6945,7 +7196,7 @@ func (x *RetentionRisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRisk.ProtoReflect.Descriptor instead.
 func (*RetentionRisk) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RetentionRisk) GetSetting() string {
@@ -6982,7 +7233,7 @@ type ExtendedLease struct {
 
 func (x *ExtendedLease) Reset() {
 	*x = ExtendedLease{}
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6994,7 +7245,7 @@ func (x *ExtendedLease) String() string {
 func (*ExtendedLease) ProtoMessage() {}
 
 func (x *ExtendedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7007,7 +7258,7 @@ func (x *ExtendedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendedLease.ProtoReflect.Descriptor instead.
 func (*ExtendedLease) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ExtendedLease) GetConsumer() string {
@@ -7044,7 +7295,7 @@ type StuckTransactions struct {
 
 func (x *StuckTransactions) Reset() {
 	*x = StuckTransactions{}
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7056,7 +7307,7 @@ func (x *StuckTransactions) String() string {
 func (*StuckTransactions) ProtoMessage() {}
 
 func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7069,7 +7320,7 @@ func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckTransactions.ProtoReflect.Descriptor instead.
 func (*StuckTransactions) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *StuckTransactions) GetTopic() string {
@@ -7106,7 +7357,7 @@ type QueueConsumer struct {
 
 func (x *QueueConsumer) Reset() {
 	*x = QueueConsumer{}
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7118,7 +7369,7 @@ func (x *QueueConsumer) String() string {
 func (*QueueConsumer) ProtoMessage() {}
 
 func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7131,7 +7382,7 @@ func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
 func (*QueueConsumer) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *QueueConsumer) GetName() string {
@@ -7169,7 +7420,7 @@ type AlterQueueRequest struct {
 
 func (x *AlterQueueRequest) Reset() {
 	*x = AlterQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7181,7 +7432,7 @@ func (x *AlterQueueRequest) String() string {
 func (*AlterQueueRequest) ProtoMessage() {}
 
 func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7194,7 +7445,7 @@ func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueRequest.ProtoReflect.Descriptor instead.
 func (*AlterQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *AlterQueueRequest) GetTopic() string {
@@ -7234,7 +7485,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7246,7 +7497,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7259,7 +7510,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -7284,7 +7535,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7296,7 +7547,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7309,7 +7560,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -7354,7 +7605,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7366,7 +7617,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7379,7 +7630,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -7422,7 +7673,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7434,7 +7685,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7447,7 +7698,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -7481,7 +7732,7 @@ type SettleDeadLettersRequest struct {
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7493,7 +7744,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7506,7 +7757,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -7554,7 +7805,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7566,7 +7817,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7579,7 +7830,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -7623,7 +7874,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7635,7 +7886,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7648,7 +7899,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -7766,7 +8017,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7778,7 +8029,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7791,7 +8042,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -7828,7 +8079,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7840,7 +8091,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7853,7 +8104,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -7887,7 +8138,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7899,7 +8150,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7912,7 +8163,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -7939,7 +8190,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7951,7 +8202,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7964,7 +8215,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -8000,7 +8251,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8012,7 +8263,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8025,7 +8276,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -8091,7 +8342,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8103,7 +8354,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8116,7 +8367,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -8153,7 +8404,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8165,7 +8416,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8178,7 +8429,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -8221,7 +8472,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8233,7 +8484,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8246,7 +8497,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -8279,7 +8530,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8291,7 +8542,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8304,7 +8555,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -8327,7 +8578,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[104]
+	mi := &file_quire_v1_native_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8339,7 +8590,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[104]
+	mi := &file_quire_v1_native_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8352,7 +8603,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{104}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -8384,7 +8635,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[105]
+	mi := &file_quire_v1_native_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8396,7 +8647,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[105]
+	mi := &file_quire_v1_native_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8409,14 +8660,14 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{105}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{107}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
 
 const file_quire_v1_native_proto_rawDesc = "" +
 	"\n" +
-	"\x15quire/v1/native.proto\x12\bquire.v1\x1a\x14quire/v1/admin.proto\"\xb2\x01\n" +
+	"\x15quire/v1/native.proto\x12\bquire.v1\x1a\x14quire/v1/admin.proto\"\xe5\x01\n" +
 	"\fHelloRequest\x12\x1f\n" +
 	"\vmin_version\x18\x01 \x01(\rR\n" +
 	"minVersion\x12\x1f\n" +
@@ -8425,7 +8676,9 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x06client\x18\x03 \x01(\tR\x06client\x12\x18\n" +
 	"\anotices\x18\x04 \x01(\bR\anotices\x12\x14\n" +
 	"\x05login\x18\x05 \x01(\tR\x05login\x12\x18\n" +
-	"\alibrary\x18\x06 \x01(\tR\alibrary\"\x8e\x02\n" +
+	"\alibrary\x18\x06 \x01(\tR\alibrary\x12\x16\n" +
+	"\x06routes\x18\a \x01(\bR\x06routes\x12\x19\n" +
+	"\broute_to\x18\b \x01(\tR\arouteTo\"\xa2\x02\n" +
 	"\rHelloResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x16\n" +
 	"\x06broker\x18\x02 \x01(\tR\x06broker\x12&\n" +
@@ -8434,7 +8687,26 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x0fmax_batch_bytes\x18\x05 \x01(\x04R\rmaxBatchBytes\x12\x14\n" +
 	"\x05pings\x18\x06 \x01(\bR\x05pings\x12+\n" +
 	"\abrokers\x18\a \x01(\v2\x11.quire.v1.BrokersR\abrokers\x12\x14\n" +
-	"\x05level\x18\b \x01(\rR\x05level\"k\n" +
+	"\x05level\x18\b \x01(\rR\x05level\x12\x12\n" +
+	"\x04node\x18\t \x01(\tR\x04node\"\x93\x02\n" +
+	"\x05Route\x12(\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x14.quire.v1.Route.KindR\x04kind\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12)\n" +
+	"\x05nodes\x18\x04 \x03(\v2\x13.quire.v1.RouteNodeR\x05nodes\x12\x12\n" +
+	"\x04cuts\x18\x05 \x03(\x06R\x04cuts\x12\x16\n" +
+	"\x06owners\x18\x06 \x03(\rR\x06owners\"_\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
+	"\vKIND_LEADER\x10\x01\x12\x10\n" +
+	"\fKIND_REPLICA\x10\x02\x12\x0e\n" +
+	"\n" +
+	"KIND_QUEUE\x10\x03\x12\x0e\n" +
+	"\n" +
+	"KIND_GROUP\x10\x04\"5\n" +
+	"\tRouteNode\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"k\n" +
 	"\aBrokers\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x12\n" +
 	"\x04self\x18\x02 \x01(\tR\x04self\x12\x16\n" +
@@ -8779,12 +9051,15 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"L\n" +
 	"\x14OpenProducerResponse\x12\x1a\n" +
 	"\bproducer\x18\x01 \x01(\fR\bproducer\x12\x18\n" +
-	"\asession\x18\x02 \x01(\x04R\asession\"b\n" +
+	"\asession\x18\x02 \x01(\x04R\asession\"\x81\x01\n" +
 	"\x14CloseProducerRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1a\n" +
 	"\bproducer\x18\x02 \x01(\fR\bproducer\x12\x18\n" +
-	"\asession\x18\x03 \x01(\x04R\asession\"\x17\n" +
-	"\x15CloseProducerResponse\"v\n" +
+	"\asession\x18\x03 \x01(\x04R\asession\x12\x1d\n" +
+	"\n" +
+	"check_only\x18\x04 \x01(\bR\tcheckOnly\"2\n" +
+	"\x15CloseProducerResponse\x12\x19\n" +
+	"\bin_doubt\x18\x01 \x01(\bR\ainDoubt\"v\n" +
 	"\x05Start\x12\x1e\n" +
 	"\tbeginning\x18\x01 \x01(\bH\x00R\tbeginning\x12\x12\n" +
 	"\x03end\x18\x02 \x01(\bH\x00R\x03end\x12\x19\n" +
@@ -9145,207 +9420,212 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 	return file_quire_v1_native_proto_rawDescData
 }
 
-var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
+var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
 	(ReadBy)(0),                       // 2: quire.v1.ReadBy
-	(PlanRequest_Plan)(0),             // 3: quire.v1.PlanRequest.Plan
-	(AccessRequest_Action)(0),         // 4: quire.v1.AccessRequest.Action
-	(WriteKeyRequest_Change)(0),       // 5: quire.v1.WriteKeyRequest.Change
-	(SettleRequest_Verdict)(0),        // 6: quire.v1.SettleRequest.Verdict
-	(*HelloRequest)(nil),              // 7: quire.v1.HelloRequest
-	(*HelloResponse)(nil),             // 8: quire.v1.HelloResponse
-	(*Brokers)(nil),                   // 9: quire.v1.Brokers
-	(*PingRequest)(nil),               // 10: quire.v1.PingRequest
-	(*PingResponse)(nil),              // 11: quire.v1.PingResponse
-	(*Error)(nil),                     // 12: quire.v1.Error
-	(*TopicSettings)(nil),             // 13: quire.v1.TopicSettings
-	(*Topic)(nil),                     // 14: quire.v1.Topic
-	(*CreateTopicRequest)(nil),        // 15: quire.v1.CreateTopicRequest
-	(*CreateTopicResponse)(nil),       // 16: quire.v1.CreateTopicResponse
-	(*ListTopicsRequest)(nil),         // 17: quire.v1.ListTopicsRequest
-	(*ListTopicsResponse)(nil),        // 18: quire.v1.ListTopicsResponse
-	(*DescribeTopicRequest)(nil),      // 19: quire.v1.DescribeTopicRequest
-	(*DescribeTopicResponse)(nil),     // 20: quire.v1.DescribeTopicResponse
-	(*KeyUsage)(nil),                  // 21: quire.v1.KeyUsage
-	(*Range)(nil),                     // 22: quire.v1.Range
-	(*Segment)(nil),                   // 23: quire.v1.Segment
-	(*AlterTopicRequest)(nil),         // 24: quire.v1.AlterTopicRequest
-	(*AlterTopicResponse)(nil),        // 25: quire.v1.AlterTopicResponse
-	(*DeleteTopicRequest)(nil),        // 26: quire.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),       // 27: quire.v1.DeleteTopicResponse
-	(*SplitTopicRequest)(nil),         // 28: quire.v1.SplitTopicRequest
-	(*SplitTopicResponse)(nil),        // 29: quire.v1.SplitTopicResponse
-	(*MergeTopicRequest)(nil),         // 30: quire.v1.MergeTopicRequest
-	(*MergeTopicResponse)(nil),        // 31: quire.v1.MergeTopicResponse
-	(*RestripeTopicRequest)(nil),      // 32: quire.v1.RestripeTopicRequest
-	(*RestripeTopicResponse)(nil),     // 33: quire.v1.RestripeTopicResponse
-	(*CompactTopicRequest)(nil),       // 34: quire.v1.CompactTopicRequest
-	(*CompactTopicResponse)(nil),      // 35: quire.v1.CompactTopicResponse
-	(*RemoveNodeRequest)(nil),         // 36: quire.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),        // 37: quire.v1.RemoveNodeResponse
-	(*PlanRequest)(nil),               // 38: quire.v1.PlanRequest
-	(*PlanResponse)(nil),              // 39: quire.v1.PlanResponse
-	(*AccessRequest)(nil),             // 40: quire.v1.AccessRequest
-	(*AccessResponse)(nil),            // 41: quire.v1.AccessResponse
-	(*Tenant)(nil),                    // 42: quire.v1.Tenant
-	(*Identity)(nil),                  // 43: quire.v1.Identity
-	(*Share)(nil),                     // 44: quire.v1.Share
-	(*Token)(nil),                     // 45: quire.v1.Token
-	(*BackupCatalogRequest)(nil),      // 46: quire.v1.BackupCatalogRequest
-	(*BackupCatalogResponse)(nil),     // 47: quire.v1.BackupCatalogResponse
-	(*BackupRecordsRequest)(nil),      // 48: quire.v1.BackupRecordsRequest
-	(*BackupRecordsResponse)(nil),     // 49: quire.v1.BackupRecordsResponse
-	(*ClusterStatusRequest)(nil),      // 50: quire.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),     // 51: quire.v1.ClusterStatusResponse
-	(*Vnode)(nil),                     // 52: quire.v1.Vnode
-	(*Node)(nil),                      // 53: quire.v1.Node
-	(*TopicHealth)(nil),               // 54: quire.v1.TopicHealth
-	(*ProduceRequest)(nil),            // 55: quire.v1.ProduceRequest
-	(*ProduceResponse)(nil),           // 56: quire.v1.ProduceResponse
-	(*OpenProducerRequest)(nil),       // 57: quire.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),      // 58: quire.v1.OpenProducerResponse
-	(*CloseProducerRequest)(nil),      // 59: quire.v1.CloseProducerRequest
-	(*CloseProducerResponse)(nil),     // 60: quire.v1.CloseProducerResponse
-	(*Start)(nil),                     // 61: quire.v1.Start
-	(*Filter)(nil),                    // 62: quire.v1.Filter
-	(*FetchRequest)(nil),              // 63: quire.v1.FetchRequest
-	(*Delivery)(nil),                  // 64: quire.v1.Delivery
-	(*Slice)(nil),                     // 65: quire.v1.Slice
-	(*Gap)(nil),                       // 66: quire.v1.Gap
-	(*SubscribeRequest)(nil),          // 67: quire.v1.SubscribeRequest
-	(*Credit)(nil),                    // 68: quire.v1.Credit
-	(*Cancel)(nil),                    // 69: quire.v1.Cancel
-	(*WriteKeyRequest)(nil),           // 70: quire.v1.WriteKeyRequest
-	(*WriteNumber)(nil),               // 71: quire.v1.WriteNumber
-	(*WriteKeyResponse)(nil),          // 72: quire.v1.WriteKeyResponse
-	(*ReadKeyRequest)(nil),            // 73: quire.v1.ReadKeyRequest
-	(*ReadKeyResponse)(nil),           // 74: quire.v1.ReadKeyResponse
-	(*ScanKeysRequest)(nil),           // 75: quire.v1.ScanKeysRequest
-	(*ScanKeysResponse)(nil),          // 76: quire.v1.ScanKeysResponse
-	(*KeyValue)(nil),                  // 77: quire.v1.KeyValue
-	(*Header)(nil),                    // 78: quire.v1.Header
-	(*QueueRecord)(nil),               // 79: quire.v1.QueueRecord
-	(*ClaimRequest)(nil),              // 80: quire.v1.ClaimRequest
-	(*ClaimResponse)(nil),             // 81: quire.v1.ClaimResponse
-	(*SettleRequest)(nil),             // 82: quire.v1.SettleRequest
-	(*SettleResponse)(nil),            // 83: quire.v1.SettleResponse
-	(*QueueSettings)(nil),             // 84: quire.v1.QueueSettings
-	(*DescribeQueueRequest)(nil),      // 85: quire.v1.DescribeQueueRequest
-	(*QueueRates)(nil),                // 86: quire.v1.QueueRates
-	(*DescribeQueueResponse)(nil),     // 87: quire.v1.DescribeQueueResponse
-	(*QueueHolds)(nil),                // 88: quire.v1.QueueHolds
-	(*QueueCounts)(nil),               // 89: quire.v1.QueueCounts
-	(*RetentionRisk)(nil),             // 90: quire.v1.RetentionRisk
-	(*ExtendedLease)(nil),             // 91: quire.v1.ExtendedLease
-	(*StuckTransactions)(nil),         // 92: quire.v1.StuckTransactions
-	(*QueueConsumer)(nil),             // 93: quire.v1.QueueConsumer
-	(*AlterQueueRequest)(nil),         // 94: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 95: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 96: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 97: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 98: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 99: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 100: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 101: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 102: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 103: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 104: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 105: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 106: quire.v1.DescribeGroupResponse
-	(*Lag)(nil),                       // 107: quire.v1.Lag
-	(*GroupMember)(nil),               // 108: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 109: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 110: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 111: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 112: quire.v1.DeleteReaderResponse
-	nil,                               // 113: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 114: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 115: quire.v1.Tenant.QuotaEntry
-	nil,                               // 116: quire.v1.Identity.QuotaEntry
-	nil,                               // 117: quire.v1.Node.AttributesEntry
-	nil,                               // 118: quire.v1.QueueSettings.ValuesEntry
-	(*RotationRequest)(nil),           // 119: quire.v1.RotationRequest
-	(*RotationStatus)(nil),            // 120: quire.v1.RotationStatus
-	(*Problem)(nil),                   // 121: quire.v1.Problem
-	(*NodeUsage)(nil),                 // 122: quire.v1.NodeUsage
-	(*BucketStatus)(nil),              // 123: quire.v1.BucketStatus
+	(Route_Kind)(0),                   // 3: quire.v1.Route.Kind
+	(PlanRequest_Plan)(0),             // 4: quire.v1.PlanRequest.Plan
+	(AccessRequest_Action)(0),         // 5: quire.v1.AccessRequest.Action
+	(WriteKeyRequest_Change)(0),       // 6: quire.v1.WriteKeyRequest.Change
+	(SettleRequest_Verdict)(0),        // 7: quire.v1.SettleRequest.Verdict
+	(*HelloRequest)(nil),              // 8: quire.v1.HelloRequest
+	(*HelloResponse)(nil),             // 9: quire.v1.HelloResponse
+	(*Route)(nil),                     // 10: quire.v1.Route
+	(*RouteNode)(nil),                 // 11: quire.v1.RouteNode
+	(*Brokers)(nil),                   // 12: quire.v1.Brokers
+	(*PingRequest)(nil),               // 13: quire.v1.PingRequest
+	(*PingResponse)(nil),              // 14: quire.v1.PingResponse
+	(*Error)(nil),                     // 15: quire.v1.Error
+	(*TopicSettings)(nil),             // 16: quire.v1.TopicSettings
+	(*Topic)(nil),                     // 17: quire.v1.Topic
+	(*CreateTopicRequest)(nil),        // 18: quire.v1.CreateTopicRequest
+	(*CreateTopicResponse)(nil),       // 19: quire.v1.CreateTopicResponse
+	(*ListTopicsRequest)(nil),         // 20: quire.v1.ListTopicsRequest
+	(*ListTopicsResponse)(nil),        // 21: quire.v1.ListTopicsResponse
+	(*DescribeTopicRequest)(nil),      // 22: quire.v1.DescribeTopicRequest
+	(*DescribeTopicResponse)(nil),     // 23: quire.v1.DescribeTopicResponse
+	(*KeyUsage)(nil),                  // 24: quire.v1.KeyUsage
+	(*Range)(nil),                     // 25: quire.v1.Range
+	(*Segment)(nil),                   // 26: quire.v1.Segment
+	(*AlterTopicRequest)(nil),         // 27: quire.v1.AlterTopicRequest
+	(*AlterTopicResponse)(nil),        // 28: quire.v1.AlterTopicResponse
+	(*DeleteTopicRequest)(nil),        // 29: quire.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),       // 30: quire.v1.DeleteTopicResponse
+	(*SplitTopicRequest)(nil),         // 31: quire.v1.SplitTopicRequest
+	(*SplitTopicResponse)(nil),        // 32: quire.v1.SplitTopicResponse
+	(*MergeTopicRequest)(nil),         // 33: quire.v1.MergeTopicRequest
+	(*MergeTopicResponse)(nil),        // 34: quire.v1.MergeTopicResponse
+	(*RestripeTopicRequest)(nil),      // 35: quire.v1.RestripeTopicRequest
+	(*RestripeTopicResponse)(nil),     // 36: quire.v1.RestripeTopicResponse
+	(*CompactTopicRequest)(nil),       // 37: quire.v1.CompactTopicRequest
+	(*CompactTopicResponse)(nil),      // 38: quire.v1.CompactTopicResponse
+	(*RemoveNodeRequest)(nil),         // 39: quire.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),        // 40: quire.v1.RemoveNodeResponse
+	(*PlanRequest)(nil),               // 41: quire.v1.PlanRequest
+	(*PlanResponse)(nil),              // 42: quire.v1.PlanResponse
+	(*AccessRequest)(nil),             // 43: quire.v1.AccessRequest
+	(*AccessResponse)(nil),            // 44: quire.v1.AccessResponse
+	(*Tenant)(nil),                    // 45: quire.v1.Tenant
+	(*Identity)(nil),                  // 46: quire.v1.Identity
+	(*Share)(nil),                     // 47: quire.v1.Share
+	(*Token)(nil),                     // 48: quire.v1.Token
+	(*BackupCatalogRequest)(nil),      // 49: quire.v1.BackupCatalogRequest
+	(*BackupCatalogResponse)(nil),     // 50: quire.v1.BackupCatalogResponse
+	(*BackupRecordsRequest)(nil),      // 51: quire.v1.BackupRecordsRequest
+	(*BackupRecordsResponse)(nil),     // 52: quire.v1.BackupRecordsResponse
+	(*ClusterStatusRequest)(nil),      // 53: quire.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),     // 54: quire.v1.ClusterStatusResponse
+	(*Vnode)(nil),                     // 55: quire.v1.Vnode
+	(*Node)(nil),                      // 56: quire.v1.Node
+	(*TopicHealth)(nil),               // 57: quire.v1.TopicHealth
+	(*ProduceRequest)(nil),            // 58: quire.v1.ProduceRequest
+	(*ProduceResponse)(nil),           // 59: quire.v1.ProduceResponse
+	(*OpenProducerRequest)(nil),       // 60: quire.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),      // 61: quire.v1.OpenProducerResponse
+	(*CloseProducerRequest)(nil),      // 62: quire.v1.CloseProducerRequest
+	(*CloseProducerResponse)(nil),     // 63: quire.v1.CloseProducerResponse
+	(*Start)(nil),                     // 64: quire.v1.Start
+	(*Filter)(nil),                    // 65: quire.v1.Filter
+	(*FetchRequest)(nil),              // 66: quire.v1.FetchRequest
+	(*Delivery)(nil),                  // 67: quire.v1.Delivery
+	(*Slice)(nil),                     // 68: quire.v1.Slice
+	(*Gap)(nil),                       // 69: quire.v1.Gap
+	(*SubscribeRequest)(nil),          // 70: quire.v1.SubscribeRequest
+	(*Credit)(nil),                    // 71: quire.v1.Credit
+	(*Cancel)(nil),                    // 72: quire.v1.Cancel
+	(*WriteKeyRequest)(nil),           // 73: quire.v1.WriteKeyRequest
+	(*WriteNumber)(nil),               // 74: quire.v1.WriteNumber
+	(*WriteKeyResponse)(nil),          // 75: quire.v1.WriteKeyResponse
+	(*ReadKeyRequest)(nil),            // 76: quire.v1.ReadKeyRequest
+	(*ReadKeyResponse)(nil),           // 77: quire.v1.ReadKeyResponse
+	(*ScanKeysRequest)(nil),           // 78: quire.v1.ScanKeysRequest
+	(*ScanKeysResponse)(nil),          // 79: quire.v1.ScanKeysResponse
+	(*KeyValue)(nil),                  // 80: quire.v1.KeyValue
+	(*Header)(nil),                    // 81: quire.v1.Header
+	(*QueueRecord)(nil),               // 82: quire.v1.QueueRecord
+	(*ClaimRequest)(nil),              // 83: quire.v1.ClaimRequest
+	(*ClaimResponse)(nil),             // 84: quire.v1.ClaimResponse
+	(*SettleRequest)(nil),             // 85: quire.v1.SettleRequest
+	(*SettleResponse)(nil),            // 86: quire.v1.SettleResponse
+	(*QueueSettings)(nil),             // 87: quire.v1.QueueSettings
+	(*DescribeQueueRequest)(nil),      // 88: quire.v1.DescribeQueueRequest
+	(*QueueRates)(nil),                // 89: quire.v1.QueueRates
+	(*DescribeQueueResponse)(nil),     // 90: quire.v1.DescribeQueueResponse
+	(*QueueHolds)(nil),                // 91: quire.v1.QueueHolds
+	(*QueueCounts)(nil),               // 92: quire.v1.QueueCounts
+	(*RetentionRisk)(nil),             // 93: quire.v1.RetentionRisk
+	(*ExtendedLease)(nil),             // 94: quire.v1.ExtendedLease
+	(*StuckTransactions)(nil),         // 95: quire.v1.StuckTransactions
+	(*QueueConsumer)(nil),             // 96: quire.v1.QueueConsumer
+	(*AlterQueueRequest)(nil),         // 97: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 98: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 99: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 100: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 101: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 102: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 103: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 104: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 105: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 106: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 107: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 108: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 109: quire.v1.DescribeGroupResponse
+	(*Lag)(nil),                       // 110: quire.v1.Lag
+	(*GroupMember)(nil),               // 111: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 112: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 113: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 114: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 115: quire.v1.DeleteReaderResponse
+	nil,                               // 116: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 117: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 118: quire.v1.Tenant.QuotaEntry
+	nil,                               // 119: quire.v1.Identity.QuotaEntry
+	nil,                               // 120: quire.v1.Node.AttributesEntry
+	nil,                               // 121: quire.v1.QueueSettings.ValuesEntry
+	(*RotationRequest)(nil),           // 122: quire.v1.RotationRequest
+	(*RotationStatus)(nil),            // 123: quire.v1.RotationStatus
+	(*Problem)(nil),                   // 124: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 125: quire.v1.NodeUsage
+	(*BucketStatus)(nil),              // 126: quire.v1.BucketStatus
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
-	9,   // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
-	113, // 1: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
-	13,  // 2: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
-	13,  // 3: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
-	14,  // 4: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
-	14,  // 5: quire.v1.ListTopicsResponse.topics:type_name -> quire.v1.Topic
-	14,  // 6: quire.v1.DescribeTopicResponse.topic:type_name -> quire.v1.Topic
-	22,  // 7: quire.v1.DescribeTopicResponse.ranges:type_name -> quire.v1.Range
-	21,  // 8: quire.v1.DescribeTopicResponse.key_usage:type_name -> quire.v1.KeyUsage
-	23,  // 9: quire.v1.Range.segments:type_name -> quire.v1.Segment
-	13,  // 10: quire.v1.AlterTopicRequest.settings:type_name -> quire.v1.TopicSettings
-	14,  // 11: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
-	3,   // 12: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
-	4,   // 13: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	114, // 14: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
-	119, // 15: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
-	43,  // 16: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
-	42,  // 17: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
-	44,  // 18: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	120, // 19: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
-	115, // 20: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
-	45,  // 21: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	116, // 22: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
-	53,  // 23: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
-	54,  // 24: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
-	52,  // 25: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	121, // 26: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
-	122, // 27: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	123, // 28: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
-	117, // 29: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
-	78,  // 30: quire.v1.Filter.headers:type_name -> quire.v1.Header
-	61,  // 31: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
-	62,  // 32: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
-	65,  // 33: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
-	66,  // 34: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
-	0,   // 35: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
-	61,  // 36: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
-	62,  // 37: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
-	1,   // 38: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
-	68,  // 39: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
-	5,   // 40: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
-	71,  // 41: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
-	2,   // 42: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
-	77,  // 43: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
-	78,  // 44: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
-	79,  // 45: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
-	6,   // 46: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	118, // 47: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
-	84,  // 48: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	86,  // 49: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
-	89,  // 50: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
-	93,  // 51: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	92,  // 52: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
-	90,  // 53: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
-	91,  // 54: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
-	88,  // 55: quire.v1.DescribeQueueResponse.holds:type_name -> quire.v1.QueueHolds
-	84,  // 56: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	84,  // 57: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	79,  // 58: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	96,  // 59: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	61,  // 60: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	107, // 61: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	108, // 62: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	92,  // 63: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
-	90,  // 64: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
-	107, // 65: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	61,  // 66: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	67,  // [67:67] is the sub-list for method output_type
-	67,  // [67:67] is the sub-list for method input_type
-	67,  // [67:67] is the sub-list for extension type_name
-	67,  // [67:67] is the sub-list for extension extendee
-	0,   // [0:67] is the sub-list for field type_name
+	12,  // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
+	3,   // 1: quire.v1.Route.kind:type_name -> quire.v1.Route.Kind
+	11,  // 2: quire.v1.Route.nodes:type_name -> quire.v1.RouteNode
+	116, // 3: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	16,  // 4: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
+	16,  // 5: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
+	17,  // 6: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
+	17,  // 7: quire.v1.ListTopicsResponse.topics:type_name -> quire.v1.Topic
+	17,  // 8: quire.v1.DescribeTopicResponse.topic:type_name -> quire.v1.Topic
+	25,  // 9: quire.v1.DescribeTopicResponse.ranges:type_name -> quire.v1.Range
+	24,  // 10: quire.v1.DescribeTopicResponse.key_usage:type_name -> quire.v1.KeyUsage
+	26,  // 11: quire.v1.Range.segments:type_name -> quire.v1.Segment
+	16,  // 12: quire.v1.AlterTopicRequest.settings:type_name -> quire.v1.TopicSettings
+	17,  // 13: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
+	4,   // 14: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
+	5,   // 15: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
+	117, // 16: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	122, // 17: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
+	46,  // 18: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
+	45,  // 19: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
+	47,  // 20: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
+	123, // 21: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
+	118, // 22: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	48,  // 23: quire.v1.Identity.tokens:type_name -> quire.v1.Token
+	119, // 24: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	56,  // 25: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
+	57,  // 26: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
+	55,  // 27: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
+	124, // 28: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	125, // 29: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	126, // 30: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
+	120, // 31: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	81,  // 32: quire.v1.Filter.headers:type_name -> quire.v1.Header
+	64,  // 33: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
+	65,  // 34: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
+	68,  // 35: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
+	69,  // 36: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
+	0,   // 37: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
+	64,  // 38: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
+	65,  // 39: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
+	1,   // 40: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
+	71,  // 41: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
+	6,   // 42: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
+	74,  // 43: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
+	2,   // 44: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
+	80,  // 45: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
+	81,  // 46: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
+	82,  // 47: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
+	7,   // 48: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
+	121, // 49: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	87,  // 50: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	89,  // 51: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
+	92,  // 52: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
+	96,  // 53: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	95,  // 54: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
+	93,  // 55: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
+	94,  // 56: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
+	91,  // 57: quire.v1.DescribeQueueResponse.holds:type_name -> quire.v1.QueueHolds
+	87,  // 58: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	87,  // 59: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	82,  // 60: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	99,  // 61: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	64,  // 62: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	110, // 63: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	111, // 64: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	95,  // 65: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
+	93,  // 66: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
+	110, // 67: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	64,  // 68: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	69,  // [69:69] is the sub-list for method output_type
+	69,  // [69:69] is the sub-list for method input_type
+	69,  // [69:69] is the sub-list for extension type_name
+	69,  // [69:69] is the sub-list for extension extendee
+	0,   // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -9354,29 +9634,29 @@ func file_quire_v1_native_proto_init() {
 		return
 	}
 	file_quire_v1_admin_proto_init()
-	file_quire_v1_native_proto_msgTypes[15].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[21].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[39].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[54].OneofWrappers = []any{
+	file_quire_v1_native_proto_msgTypes[17].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[23].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[41].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[56].OneofWrappers = []any{
 		(*Start_Beginning)(nil),
 		(*Start_End)(nil),
 		(*Start_TimeUs)(nil),
 		(*Start_Cursor)(nil),
 	}
-	file_quire_v1_native_proto_msgTypes[55].OneofWrappers = []any{
+	file_quire_v1_native_proto_msgTypes[57].OneofWrappers = []any{
 		(*Filter_Key)(nil),
 		(*Filter_KeyPrefix)(nil),
 	}
-	file_quire_v1_native_proto_msgTypes[68].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[69].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[72].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[70].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[71].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[74].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
-			NumEnums:      7,
-			NumMessages:   112,
+			NumEnums:      8,
+			NumMessages:   114,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

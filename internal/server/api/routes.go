@@ -1,0 +1,37 @@
+package api
+
+import (
+	"github.com/quirelog/quire/internal/broker/roster"
+	"github.com/quirelog/quire/internal/format/wire"
+)
+
+type (
+	// RouteNode is a node and its advertised addresses.
+	RouteNode = roster.Node
+	// RouteSpan is a part of the keyspace, and the node that serves it.
+	RouteSpan = roster.Span
+)
+
+// NodeID returns the ID by which routes name this node. It is empty on a single-node broker.
+func (s *Service) NodeID() string {
+	if s.cfg.Backend.Routes == nil {
+		return ""
+	}
+	return s.cfg.Backend.Routes.Self().String()
+}
+
+// MayRoute reports whether the client should be told which nodes serve its requests.
+//
+// A client whose quota applies to each broker stays with the broker that it has chosen. Otherwise the clients of one
+// account would gather at a leader and share that broker's limit, and their extra connections could lock others out.
+func (s *Session) MayRoute() bool { return s.backend.Routes != nil && !s.meter.LimitsEachBroker() }
+
+// Locate returns the nodes that serve a subject, in keyspace order, or none if all nodes serve it equally well. ok is
+// false if this broker does not know them, or the client should not. Locate neither blocks nor writes to the audit log.
+func (s *Session) Locate(subject wire.Subject) (spans []RouteSpan, ok bool) {
+	if !s.MayRoute() || !s.allows(MayDescribe, subject.Topic) {
+		return nil, false
+	}
+	subject.Topic = s.who.Resolve(subject.Topic)
+	return s.backend.Routes.Locate(subject)
+}
