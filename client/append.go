@@ -35,10 +35,14 @@ func (c *Client) AppendIf(ctx context.Context, topic string, recs []record.Recor
 	var resp quirev1.ProduceResponse
 	err = c.write(ctx, topic, len(recs), func(as *batch.Producer) (call, error) {
 		payload, err := encode(recs, as)
+		if err != nil {
+			return call{}, err
+		}
 		call := newCall(&quirev1.ProduceRequest{Topic: topic, IfAbsent: p.m.IfAbsent, IfVersion: p.m.IfVersion}, &resp,
 			"appending to "+topic+"; the records may have been written")
 		call.payload, call.traits.Feature, call.conditionFinal = payload, featureOfRecords(recs), true
-		return call, err
+		call.to.at = batchPosition(recs)
+		return call, nil
 	})
 	c.reportShortWindow(topic, resp.ShortWindowUs)
 	return resp.Version, err

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/status"
 )
@@ -21,6 +22,8 @@ type call struct {
 	// row and traits describe req.
 	row    *wire.Request
 	traits wire.Traits
+	// to selects the broker for the call.
+	to destination
 	// retries is the number of retries that remain after an ambiguous failure, if they are limited.
 	retries int
 	// idempotent indicates that the broker deduplicates the request, so it may be retried for up to retryTime
@@ -52,11 +55,22 @@ func newCall(req, resp wire.Message, op string) call {
 	if c.traits.Retry == wire.RetryBounded {
 		c.retries = boundedRetries
 	}
+	if subject, ok := wire.SubjectOf(req); ok {
+		c.to.subject = subject
+		if keyed, ok := req.(interface{ GetKey() []byte }); ok {
+			c.to.at = keyspace.PositionOf(keyed.GetKey())
+		}
+	}
 	return c
 }
 
 // repeatable reports whether repeating the call is harmless.
 func (call *call) repeatable() bool { return call.traits.Retry == wire.RetryAlways }
+
+// survivesDisconnect reports whether the call would be retried if its connection failed after it was sent.
+func (call *call) survivesDisconnect() bool {
+	return call.repeatable() || call.idempotent || call.retries > 0 || call.traits.Retry == wire.RetryTransaction
+}
 
 // request performs a call that has no payload in either direction.
 func (c *Client) request(ctx context.Context, req, resp wire.Message, op string) error {
@@ -73,6 +87,7 @@ const maxBrokerWait = 5 * time.Second
 // do performs the call, retrying when that is safe, and returns the payload of the response.
 func (c *Client) do(ctx context.Context, call call) ([]byte, error) {
 	payload, err := c.doWithRetries(ctx, &call)
+	c.router.noteChange(call.req)
 	if call.lastRejection != nil && errors.Is(err, context.DeadlineExceeded) {
 		switch call.row.Type {
 		case wire.TypeFetchRequest, wire.TypeReadBackwardRequest, wire.TypeClaimRequest:
@@ -101,7 +116,7 @@ func (c *Client) doWithRetries(ctx context.Context, call *call) ([]byte, error) 
 			return nil, err
 		}
 		began := time.Now()
-		payload, err := call.roundTrip(ctx, cn)
+		payload, err := c.attempt(ctx, call, cn)
 		if err == nil {
 			return payload, nil
 		}
@@ -126,6 +141,22 @@ func (c *Client) doWithRetries(ctx context.Context, call *call) ([]byte, error) 
 	}
 }
 
+// attempt makes a single attempt, on a route if there is one for the call, and otherwise on main.
+func (c *Client) attempt(ctx context.Context, call *call, main *conn) ([]byte, error) {
+	cn := c.router.pick(main, call.to)
+	if cn != main && call.traits.LongPoll {
+		defer cn.longPolls.Add(-1)
+		if cn.longPolls.Add(1) > maxLongPolls {
+			cn = main
+		}
+	}
+	payload, err := call.roundTrip(ctx, cn)
+	if err != nil {
+		c.router.noteFailure(cn, err)
+	}
+	return payload, err
+}
+
 // roundTrip makes a single attempt on cn.
 func (call *call) roundTrip(ctx context.Context, cn *conn) ([]byte, error) {
 	if err := cn.require(call.traits.Feature); err != nil {
@@ -136,6 +167,7 @@ func (call *call) roundTrip(ctx context.Context, cn *conn) ([]byte, error) {
 	}
 	proto.Reset(call.resp)
 	r := cn.newReply(call.row.Response, call.resp)
+	r.once = !call.survivesDisconnect()
 	id, err := cn.start(ctx, call.row.Type, call.req, call.payload, r)
 	if err != nil {
 		return nil, err

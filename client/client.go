@@ -9,12 +9,14 @@ import (
 // Client is a client for a broker or a cluster. Create one with [Dial] and close it when done. It is safe for
 // concurrent use and should be shared.
 //
-// A Client multiplexes its requests over one connection. It opens additional connections when more than 512
-// long-running requests (subscriptions, group members and long polls) are active.
+// A Client multiplexes its requests over one main connection. In a cluster it also connects to the brokers that
+// serve its topics, groups and queues, if it can reach them; see [WithoutRouting]. It opens additional connections
+// when more than 512 long-running requests (subscriptions, group members and long polls) are active.
 type Client struct {
 	cfg       *config
 	link      *link
 	longPolls longPollPool
+	router    router
 
 	// ctx is canceled by Close, which stops all tasks.
 	ctx       context.Context
@@ -28,9 +30,8 @@ type Client struct {
 // Dial connects to a broker and returns a [Client].
 //
 // addr is a host:port address or a comma-separated list of them. If it is empty, [DefaultAddr] is used. One
-// address is enough for a cluster, because the client discovers the other brokers. The client uses one broker
-// at a time, and fails over when the connection is lost or the broker cannot serve requests for several
-// seconds.
+// address is enough for a cluster, because the client discovers the other brokers. Its main connection
+// fails over to one of them when it is lost, or its broker cannot serve requests for several seconds.
 //
 // For a broker that is reachable from other hosts, addr is the URL printed by `quire access create`:
 // quire://NAME.TOKEN@HOST:PORT?pin=PIN. The URL contains the credentials, so keep it secret.
@@ -45,7 +46,8 @@ func Dial(ctx context.Context, addr string, opts ...Option) (*Client, error) {
 	}
 	c := &Client{cfg: cfg, tasks: new(tasks.Group)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.link = newLink(c.ctx, cfg, c.tasks)
+	c.link = newLink(c.ctx, cfg, c.tasks, c.router.learn)
+	c.router.main, c.router.routes = c.link, map[routeNode]*conn{}
 	c.longPolls = longPollPool{links: []*link{c.link}, taken: []int{0}}
 	if cfg.lazy {
 		return c, nil
@@ -64,7 +66,7 @@ func Dial(ctx context.Context, addr string, opts ...Option) (*Client, error) {
 // for the client's goroutines to exit, so it must not be called from a producer callback. Further calls do
 // nothing.
 func (c *Client) Close() error {
-	c.sequencer.releaseSession(c.ctx, c.link)
+	c.sequencer.releaseSession(c.ctx, &c.router)
 	c.cancel()
 	c.tasks.Stop()
 	return nil

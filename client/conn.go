@@ -33,6 +33,16 @@ type conn struct {
 	addrs []string
 	// level is the highest feature level that the broker supports.
 	level feature.Level
+	// node and cluster identify the broker. node is empty if the broker sends no routes.
+	node, cluster string
+	// route is the node that this connection was opened to reach. It is nil unless the connection is a route; see router.
+	route *routeNode
+	// learnRoute is called with each route that the broker sends.
+	learnRoute func(*conn, *quirev1.Route)
+	// silent is set while the broker of a route leaves a ping unanswered, and probing while the cluster is asked about it.
+	silent, probing atomic.Bool
+	// longPolls counts the long polls on a route.
+	longPolls atomic.Int32
 	// learn is called with the broker addresses that the broker advertises.
 	learn func(*quirev1.Brokers)
 	// onSuspect is called when the broker may be partitioned from its cluster.
@@ -71,6 +81,8 @@ type request struct {
 	// sent indicates that the broker may have received the request's whole frame. It is set when the frame is
 	// written to the socket.
 	sent bool
+	// once is a copy of reply.once, which may be reused before the request is unregistered.
+	once bool
 	// began is the time at which the request started, and due the time by which its response is expected. Both
 	// are counted in ticks of the connection's watchdog timer.
 	began, due int
@@ -100,7 +112,10 @@ func newConn(g *dialedConn, l *link) *conn {
 		activity:     g.activity,
 		addrs:        []string{g.addr, g.hello.GetBrokers().GetSelf()},
 		level:        feature.Level(g.hello.Level),
+		node:         g.hello.Node,
+		cluster:      g.hello.GetBrokers().GetCluster(),
 		learn:        l.learn,
+		learnRoute:   l.learnRoute,
 		slots:        make(chan struct{}, inFlight),
 		ended:        make(chan struct{}),
 		wakeWatchdog: make(chan struct{}, 1),
@@ -143,6 +158,11 @@ func (cn *conn) broken() bool {
 func (cn *conn) end(cause error) {
 	cn.mu.Lock()
 	defer cn.mu.Unlock()
+	cn.endLocked(cause)
+}
+
+// endLocked is like end for a caller that holds cn.mu.
+func (cn *conn) endLocked(cause error) {
 	if cn.cause != nil {
 		return
 	}
@@ -194,6 +214,9 @@ func (cn *conn) start(
 	}
 	id = cn.lastID + 1
 	r := &request{handler: h, began: cn.ticks, due: cn.ticks + expectedWaitTicks(msg)}
+	if call, ok := h.(*reply); ok {
+		r.once = call.once
+	}
 	// If the previous request overlapped with others, more requests are likely to follow at once. Leave this
 	// frame to the writer goroutine in that case, so that they can share one socket write.
 	alone := len(cn.waiting) == 0 && !cn.overlapped
@@ -304,6 +327,13 @@ func (cn *conn) dispatch(f wire.Frame) error {
 		if cn.degraded.Store(m.Degraded); m.Degraded {
 			cn.onSuspect()
 		}
+		return nil
+	case f.Type == wire.TypeRoute:
+		var m quirev1.Route
+		if err := f.Unmarshal(&m); err != nil {
+			return err
+		}
+		cn.learnRoute(cn, &m)
 		return nil
 	case r != nil:
 		last, err := r.handleFrame(f)

@@ -97,7 +97,7 @@ var errNowhere = errors.New("none of the advertised broker addresses is reachabl
 // try dials addr and sends the result on the channel. It closes the connection if the result is no longer
 // needed.
 func (l *link) try(ctx context.Context, addr string, answers chan<- attempt) {
-	g, err := dialBroker(ctx, l.cfg, addr, l.timeout(addr))
+	g, err := dialBroker(ctx, l.cfg, addr, "", l.timeout(addr))
 	if err == nil {
 		if err = l.check(g); err != nil {
 			_ = g.nc.Close()

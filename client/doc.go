@@ -1,7 +1,7 @@
 // Package client is the Go client for a Quire broker or cluster.
 //
 // [Dial] returns a [Client], which multiplexes concurrent requests over one connection and reconnects
-// automatically.
+// automatically. In a cluster it also connects to the brokers that serve those requests.
 //
 // To write records, use [Client.Produce] for one atomic batch, or a [Producer] for high throughput. To read
 // them, use [Client.Read] to read up to the current end of a topic, [Client.Subscribe] to receive records as

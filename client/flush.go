@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/status"
@@ -60,8 +61,7 @@ func (p *Producer) flush(ctx context.Context, idle time.Duration) error {
 		case <-moved:
 		case <-ctx.Done():
 		case <-timer.c:
-			cn := p.c.link.current()
-			over = (cn == nil || !cn.out.sending()) && time.Since(p.c.ThrottledUntil()) >= idle
+			over = !p.sending() && time.Since(p.c.ThrottledUntil()) >= idle
 		}
 		timer.stop()
 		p.mu.Lock()
@@ -73,6 +73,14 @@ func (p *Producer) flush(ctx context.Context, idle time.Duration) error {
 		}
 	}
 	return p.takeFailure()
+}
+
+// sending reports whether one of the producer's connections is still writing to its socket.
+func (p *Producer) sending() bool {
+	p.mu.Lock()
+	conns := slices.Clone(p.conns)
+	p.mu.Unlock()
+	return slices.ContainsFunc(conns, func(cn *conn) bool { return !cn.broken() && cn.out.sending() })
 }
 
 // takeFailure returns and clears the failures recorded since the last call. The caller must hold p.mu.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,15 +30,22 @@ type dialedConn struct {
 // degraded reports whether the broker advises its clients to use another one.
 func (g *dialedConn) degraded() bool { return g.hello.GetBrokers().GetDegraded() }
 
-// dialBroker connects to addr and performs the handshake.
-func dialBroker(ctx context.Context, cfg *config, addr string, timeout time.Duration) (*dialedConn, error) {
+// dialBroker connects to addr and performs the handshake. node is the ID of the node that a route should reach, and empty for
+// a main connection.
+func dialBroker(ctx context.Context, cfg *config, addr, node string, timeout time.Duration) (*dialedConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	nc, err := cfg.dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
-	if nc, err = cfg.secure(ctx, eventloop.WrapTCP(nc), addr); err != nil {
+	verifyAs := addr
+	if node != "" && !slices.Contains(cfg.addrs, addr) {
+		// A valid certificate for the advertised name does not show that the server belongs to the user's cluster. It gets the
+		// credentials only if it could also have received them at the address that the user gave.
+		verifyAs = cfg.addrs[0]
+	}
+	if nc, err = cfg.secure(ctx, eventloop.WrapTCP(nc), verifyAs); err != nil {
 		return nil, err
 	}
 	login := cfg.login
@@ -51,7 +59,10 @@ func dialBroker(ctx context.Context, cfg *config, addr string, timeout time.Dura
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	ear := &activityReader{Reader: nc}
 	r := wire.NewReader(ear, wire.MaxHandshakeFrame)
-	hello, err := handshake(nc, r, cfg.name, login)
+	hello, err := handshake(nc, r, &quirev1.HelloRequest{
+		MinVersion: wire.Version, MaxVersion: wire.Version, Client: cfg.name, Notices: true, Login: login, Library: library(),
+		Routes: !cfg.noRouting, RouteTo: node,
+	})
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}
@@ -70,10 +81,8 @@ func dialBroker(ctx context.Context, cfg *config, addr string, timeout time.Dura
 // library returns the name and version of this package, which brokers show in their list of clients.
 var library = sync.OnceValue(func() string { return "quire-go/" + buildinfo.Version() })
 
-func handshake(nc net.Conn, r *wire.Reader, name, login string) (*quirev1.HelloResponse, error) {
-	b, err := wire.AppendFrame([]byte(wire.Preface), wire.TypeHelloRequest, helloID, &quirev1.HelloRequest{
-		MinVersion: wire.Version, MaxVersion: wire.Version, Client: name, Notices: true, Login: login, Library: library(),
-	}, 0)
+func handshake(nc net.Conn, r *wire.Reader, m *quirev1.HelloRequest) (*quirev1.HelloResponse, error) {
+	b, err := wire.AppendFrame([]byte(wire.Preface), wire.TypeHelloRequest, helloID, m, 0)
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
 
@@ -26,6 +27,8 @@ type link struct {
 	cfg   *config
 	ctx   context.Context
 	tasks *tasks.Group
+	// learnRoute is called with the routes that brokers send.
+	learnRoute func(*conn, *quirev1.Route)
 
 	mu      sync.Mutex
 	addrs   addresses
@@ -50,8 +53,8 @@ type dialRound struct {
 	err  error
 }
 
-func newLink(ctx context.Context, cfg *config, tasks *tasks.Group) *link {
-	return &link{cfg: cfg, ctx: ctx, tasks: tasks, addrs: newAddresses(cfg.addrs)}
+func newLink(ctx context.Context, cfg *config, tasks *tasks.Group, learnRoute func(*conn, *quirev1.Route)) *link {
+	return &link{cfg: cfg, ctx: ctx, tasks: tasks, learnRoute: learnRoute, addrs: newAddresses(cfg.addrs)}
 }
 
 // clone returns a new link (a reconnecting connection holder) with the same broker addresses. It is not
@@ -59,7 +62,7 @@ func newLink(ctx context.Context, cfg *config, tasks *tasks.Group) *link {
 func (l *link) clone() *link {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	other := newLink(l.ctx, l.cfg, l.tasks)
+	other := newLink(l.ctx, l.cfg, l.tasks, l.learnRoute)
 	other.addrs.order, other.addrs.cluster = slices.Clone(l.addrs.order), l.addrs.cluster
 	return other
 }

@@ -45,6 +45,7 @@ type config struct {
 	// the URL.
 	token            func(context.Context) (string, error)
 	lazy             bool
+	noRouting        bool
 	dialTimeout      time.Duration
 	reconnectTimeout reconnectTimeout
 	produceRetries   int
@@ -156,6 +157,16 @@ func WithName(name string) Option {
 // WithLazyDial makes [Dial] return without connecting. The first request opens the connection.
 func WithLazyDial() Option {
 	return func(cfg *config) { cfg.lazy = true }
+}
+
+// WithoutRouting keeps all requests on the client's main connection, whose broker forwards them. The URL parameter
+// routing=off has the same effect.
+//
+// By default, a client of a cluster sends appends, key operations and the requests of groups and queues directly to the
+// broker that serves them, which saves a round trip. It connects to up to 16 such brokers in the background, and does
+// without any that it cannot reach. This option is only needed if those attempts are unwanted.
+func WithoutRouting() Option {
+	return func(cfg *config) { cfg.noRouting = true }
 }
 
 // WithDialTimeout sets the timeout for connecting to one address, including the handshake. The default is

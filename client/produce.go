@@ -3,10 +3,12 @@ package client
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/record"
@@ -57,9 +59,19 @@ func (c *Client) produce(ctx context.Context, req *quirev1.ProduceRequest, recs 
 	if call.payload, call.retries = payload, c.cfg.produceRetries; !req.WantIds { // IDs are newer than any feature of a record
 		call.traits.Feature = featureOfRecords(recs)
 	}
+	call.to.at = batchPosition(recs)
 	_, err = c.do(ctx, call)
 	c.reportShortWindow(req.Topic, resp.ShortWindowUs)
 	return err
+}
+
+// batchPosition returns the position whose leader should receive a batch, which must not be empty. That broker forwards the records
+// of other ranges. It is free to choose the range of a record without a key, so such batches are spread over the leaders.
+func batchPosition(recs []record.Record) ident.Position {
+	if recs[0].Key == nil {
+		return ident.Position(rand.Uint64())
+	}
+	return keyspace.PositionOf(recs[0].Key)
 }
 
 // encode encodes recs as one batch, with the given producer ID and sequence numbers unless they are nil.

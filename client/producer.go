@@ -40,10 +40,6 @@ type Producer struct {
 	// before the first batch.
 	id      batch.ProducerID
 	session uint64
-	// conn is the connection used most recently. reconnected is set once batches have been sent on more than
-	// one.
-	conn        *conn
-	reconnected bool
 
 	// ctx is canceled when the client or the producer is closed.
 	ctx    context.Context
@@ -84,6 +80,9 @@ type Producer struct {
 	// accepted counts the records that Send has accepted, and completed those that have finished. flushTo is
 	// the last record that a Flush has waited for; records up to it are sent without lingering.
 	accepted, completed, flushTo uint64
+	// conns lists the open connections that have carried batches. disconnected is set once one has been dropped from the list.
+	conns        []*conn
+	disconnected bool
 	// refused is set if the most recently finished batch failed because the client may not access the topic.
 	refused  bool
 	buffered int

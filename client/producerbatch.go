@@ -50,6 +50,8 @@ type producerBatch struct {
 	keyRanges int
 
 	state batchState
+	// conn is the connection of the last attempt.
+	conn *conn
 	// ambiguousSince is the send time of the first attempt with an unknown outcome, or zero.
 	ambiguousSince time.Time
 	// tried is the time of the last send.
@@ -110,6 +112,9 @@ func (k *producerBatch) storeIDs(ids []string) {
 
 // fail implements handler. It schedules a retry if possible, and otherwise fails the batch.
 func (k *producerBatch) fail(err error) {
+	if k.conn != nil {
+		k.p.c.router.noteFailure(k.conn, err)
+	}
 	if !k.p.scheduleRetry(k, err) {
 		k.p.completeBatch(k, asStatus(status.Internal, outcome(err, true)))
 	}

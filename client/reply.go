@@ -15,6 +15,8 @@ type reply struct {
 	// lent is the channel from which the caller can obtain the right to read its own response from the
 	// connection. It is set only if no other request is in flight.
 	lent <-chan error
+	// once is set if the call fails when its connection does.
+	once bool
 
 	mu   sync.Mutex
 	want wire.Type

@@ -35,8 +35,8 @@ func (p *Producer) run() {
 	var cn *conn
 	for p.ctx.Err() == nil && p.wait(p.due) {
 		if cn == nil || cn.broken() || p.hasRetries() {
-			// Drain the pipeline first, so that retries go out before new batches and only one connection is in
-			// use at a time.
+			// Drain the pipeline first, so that retries go out before new batches, and no batch is still on
+			// a connection that has failed.
 			if !p.wait(p.drained) {
 				break
 			}
@@ -49,8 +49,6 @@ func (p *Producer) run() {
 				p.failQueued(err)
 				continue
 			}
-			p.reconnected = p.reconnected || p.conn != nil && p.conn != cn
-			p.conn = cn
 		}
 		p.send(cn)
 	}
@@ -161,10 +159,15 @@ func (p *Producer) nextRetry() *producerBatch {
 	return nil
 }
 
-// send sends the next batch, if there still is one.
-func (p *Producer) send(cn *conn) {
+// send sends the next batch, if there still is one, on a route or on the main connection.
+func (p *Producer) send(main *conn) {
 	k := p.launch()
 	if k == nil {
+		return
+	}
+	cn := p.c.router.pick(main, destination{wire.LeaderOf(p.topic.Topic), k.keyRange.First})
+	if !p.wait(func() (bool, time.Duration) { return p.assign(k, cn), 0 }) {
+		k.fail(p.unsentError())
 		return
 	}
 	err := p.finish(k)
@@ -184,6 +187,27 @@ func (p *Producer) send(cn *conn) {
 		err = p.unsentError()
 	}
 	k.fail(err)
+}
+
+// assign chooses cn for batch k, and returns false if k must first wait for a batch of the same keys on another connection.
+// k could overtake that batch. The broker would detect this and reject k, but the retry would stop all key ranges. The caller
+// must hold p.mu.
+func (p *Producer) assign(k *producerBatch, cn *conn) bool {
+	for _, o := range p.pending {
+		if o == k || o.state != batchInFlight || o.conn == cn {
+			continue
+		}
+		if _, overlap := o.keyRange.Intersect(k.keyRange); overlap {
+			return false
+		}
+	}
+	if k.conn = cn; !slices.Contains(p.conns, cn) {
+		before := len(p.conns)
+		p.conns = slices.DeleteFunc(p.conns, (*conn).broken)
+		p.disconnected = p.disconnected || len(p.conns) < before
+		p.conns = append(p.conns, cn)
+	}
+	return true
 }
 
 // seal encodes a closed batch and releases its builder. It returns false if the batch was already sealed.

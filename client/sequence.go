@@ -3,6 +3,9 @@ package client
 import (
 	"context"
 	"crypto/rand"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -146,7 +149,7 @@ const farewellTimeout = time.Second
 // releaseSession tells the broker to drop the deduplication state of a finished producer. Otherwise the state
 // expires later.
 //
-// It is skipped if the producer has used more than one connection. A paused broker could still forward an old
+// It is skipped if a connection that the producer has used is closed. A paused broker could still forward an old
 // batch, and without the state that batch would be stored twice.
 func (p *Producer) releaseSession(ctx context.Context) {
 	if p.accepted == 0 || p.cfg.name != "" {
@@ -156,13 +159,43 @@ func (p *Producer) releaseSession(ctx context.Context) {
 	if p.refused {
 		return
 	}
-	cn := p.c.link.current()
-	if cn == nil || cn != p.conn || p.reconnected {
+	p.mu.Lock()
+	conns, disconnected := slices.Clone(p.conns), p.disconnected
+	p.mu.Unlock()
+	if !disconnected {
+		releaseProducer(ctx, conns, []string{p.topic.Topic}, p.id, p.session)
+	}
+}
+
+// releaseProducer drops a producer's deduplication state on the given topics. conns must include every connection that has carried
+// its batches. A broker keeps the state if it has forwarded a batch without learning the outcome, so with several brokers, all of
+// them must first agree.
+func releaseProducer(ctx context.Context, conns []*conn, topics []string, id batch.ProducerID, session uint64) {
+	if len(topics) == 0 || slices.ContainsFunc(conns, func(cn *conn) bool { return cn.broken() || len(conns) > 1 && cn.node == "" }) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
 	defer cancel()
-	bye := newCall(&quirev1.CloseProducerRequest{Topic: p.topic.Topic, Producer: p.id[:], Session: p.session}, &quirev1.CloseProducerResponse{},
-		"closing a producer")
-	_, _ = bye.roundTrip(ctx, cn)
+	send := func(topics []string, checkOnly bool) (ok bool) {
+		var failed atomic.Bool
+		var all sync.WaitGroup
+		for _, cn := range conns {
+			all.Go(func() {
+				for _, topic := range topics {
+					var res quirev1.CloseProducerResponse
+					bye := newCall(&quirev1.CloseProducerRequest{Topic: topic, Producer: id[:], Session: session, CheckOnly: checkOnly}, &res,
+						"closing a producer")
+					if _, err := bye.roundTrip(ctx, cn); res.InDoubt || err != nil && status.CodeOf(err) != status.TopicNotFound {
+						failed.Store(true)
+						return
+					}
+				}
+			})
+		}
+		all.Wait()
+		return !failed.Load()
+	}
+	if len(conns) == 1 || send(topics[:1], true) { // a broker's doubt does not depend on the topic
+		send(topics, false)
+	}
 }

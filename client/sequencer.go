@@ -7,7 +7,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
-	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
 
@@ -102,22 +101,15 @@ func (c *Client) write(ctx context.Context, topic string, records int, request f
 
 // releaseSession tells brokers to drop the client's deduplication state, which otherwise expires later. It does
 // nothing if a write may still arrive; see [Producer.releaseSession].
-func (s *sequencer) releaseSession(ctx context.Context, l *link) {
+func (s *sequencer) releaseSession(ctx context.Context, r *router) {
+	main := r.main.current()
+	routes, all := r.open()
 	s.mu.Lock()
-	by, topics, cn := s.current, s.topics, l.current()
-	skip := by == nil || len(by.open) > 0 || s.ambiguous || cn == nil
+	by, topics := s.current, s.topics
+	skip := by == nil || len(by.open) > 0 || s.ambiguous || main == nil || !all
 	s.current = nil
 	s.mu.Unlock()
-	if skip {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
-	defer cancel()
-	for _, topic := range topics {
-		bye := newCall(&quirev1.CloseProducerRequest{Topic: topic, Producer: by.id[:], Session: 1}, &quirev1.CloseProducerResponse{},
-			"closing a producer")
-		if _, err := bye.roundTrip(ctx, cn); err != nil && status.CodeOf(err) != status.TopicNotFound {
-			return
-		}
+	if !skip {
+		releaseProducer(ctx, append(routes, main), topics, by.id, 1)
 	}
 }

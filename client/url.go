@@ -26,7 +26,7 @@ func (cfg *config) parseURL(text string) (addrs string, err error) {
 		}
 		cfg.login = u.Login
 	}
-	cfg.tls = u.TLS
+	cfg.tls, cfg.noRouting = u.TLS, cfg.noRouting || u.NoRouting
 	return u.Addresses, nil
 }
 

@@ -20,6 +20,13 @@ const (
 	disconnectAfter = 12
 )
 
+// A route is given up sooner, because the main connection can take over. It gets no new requests after routeSilentAfter ticks,
+// and is then closed as soon as that would fail no call.
+const (
+	routePingAfter   = 2
+	routeSilentAfter = 4
+)
+
 // A partitioned broker still responds to pings, so the watchdog also asks other brokers about it (see
 // link.probe). All values are in ticks.
 //
@@ -83,13 +90,39 @@ func (cn *conn) monitor(d *probeSchedule) {
 			cn.end(&abandonedError{status.New(status.Unavailable, "request got no response for %v", retryTime)})
 			return
 		}
+		if cn.route != nil {
+			cn.watchRoute(quiet)
+		}
 		switch quiet {
 		case pingAfter:
 			cn.sendControl(wire.TypePingRequest, helloID, &quirev1.PingRequest{})
 		case disconnectAfter:
-			cn.end(&abandonedError{status.New(status.Unavailable, "broker did not respond for %v", disconnectAfter*tickInterval)})
+			cn.end(silenceError(quiet))
 		}
 	}
+	cn.silent.Store(false)
+}
+
+// watchRoute applies the shorter timeouts of a route, whose broker has been quiet for the given number of ticks.
+func (cn *conn) watchRoute(quiet int) {
+	if quiet == routePingAfter {
+		cn.sendControl(wire.TypePingRequest, helloID, &quirev1.PingRequest{})
+	}
+	if cn.silent.Store(quiet >= routeSilentAfter); quiet < routeSilentAfter {
+		return
+	}
+	cn.mu.Lock()
+	defer cn.mu.Unlock()
+	for _, r := range cn.waiting {
+		if r.once {
+			return
+		}
+	}
+	cn.endLocked(silenceError(quiet))
+}
+
+func silenceError(ticks int) error {
+	return &abandonedError{status.New(status.Unavailable, "broker did not respond for %v", time.Duration(ticks)*tickInterval)}
 }
 
 // probeSchedule decides when to ask other brokers whether the current broker is dead. Its fields count ticks of

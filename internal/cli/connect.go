@@ -76,6 +76,13 @@ func (a *app) connect(ctx context.Context, opts ...client.Option) (*client.Clien
 	if token := a.getenv("QUIRE_TOKEN", ""); token != "" {
 		opts = append(opts, client.WithToken(func(context.Context) (string, error) { return expandFileArg(token) }))
 	}
+	switch routing := a.getenv("QUIRE_ROUTING", "on"); routing {
+	case "off":
+		opts = append(opts, client.WithoutRouting())
+	case "on":
+	default:
+		return nil, usage("QUIRE_ROUTING must be on or off, got %q", routing)
+	}
 	c, err := client.Dial(ctx, addr, append(opts, client.OnShortDuplicateWindow(a.warnShortWindow()),
 		client.WithName("quire/"+buildVersion().Version), client.WithDialTimeout(a.timeout))...)
 	if status.CodeOf(err) == status.Unavailable {

@@ -55,6 +55,8 @@ type ConnectionURL struct {
 	Addresses string
 	// TLS trusts the pinned certificate authority, or those of the system if the URL has no pin.
 	TLS *tls.Config
+	// NoRouting is set by the parameter routing=off.
+	NoRouting bool
 }
 
 // ParseURL parses a connection URL, which must start with Scheme. Its errors do not quote the URL, which contains a
@@ -74,13 +76,19 @@ func ParseURL(text string) (u ConnectionURL, err error) {
 	u.Addresses = strings.TrimSuffix(text, "/")
 	u.TLS = &tls.Config{MinVersion: tls.VersionTLS12, DynamicRecordSizingDisabled: true}
 	for name, values := range options {
-		if name != "pin" || len(values) != 1 {
-			return u, status.New(status.InvalidArgument, "unknown or repeated URL parameter %q: only a single pin is allowed", name)
+		switch value := values[0]; {
+		case name != "pin" && name != "routing" || len(values) != 1:
+			return u, status.New(status.InvalidArgument, "unknown or repeated URL parameter %q: only pin and routing are allowed, once each", name)
+		case name == "pin":
+			if err := CheckPin(value); err != nil {
+				return u, err
+			}
+			u.TLS = Trust(value, time.Now)
+		case value != "on" && value != "off":
+			return u, status.New(status.InvalidArgument, "the URL parameter routing must be on or off")
+		default:
+			u.NoRouting = value == "off"
 		}
-		if err := CheckPin(values[0]); err != nil {
-			return u, err
-		}
-		u.TLS = Trust(values[0], time.Now)
 	}
 	return u, nil
 }
