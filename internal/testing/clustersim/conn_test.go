@@ -126,6 +126,9 @@ func (c *conn) Write(p []byte) (int, error) {
 		c.wait(c.writable, c.writeBy, time.Time{})
 	}
 	due := time.Now().Add(n.latency/2 + rand.N(n.latency+n.slow[c.owner.host]+n.slow[to.owner.host]))
+	if n.exact {
+		due = time.Now().Add(n.latency)
+	}
 	n.digest = (n.digest^uint64(due.UnixNano()))*1099511628211 + uint64(crc32.ChecksumIEEE(p))
 	n.writes++
 	if to.closed && due.Before(c.eofAt) {

@@ -23,7 +23,7 @@ func TestBusyTopicLeavesOthersTheirMessageIDs(t *testing.T) {
 		w.createAt(n1, "sums", client.TopicCounter)
 		warned := map[string]bool{}
 		c, err := client.Dial(w.ctx, w.machines[1].name+nativePort, client.WithDialer((&endpoint{net: w.net, host: "client"}).dial),
-			client.OnShortDuplicateWindow(func(topic string, _ time.Duration) { warned[topic] = true }))
+			client.WithoutRouting(), client.OnShortDuplicateWindow(func(topic string, _ time.Duration) { warned[topic] = true }))
 		w.must(err)
 		w.clients = append(w.clients, c)
 		for round := range 2 {
