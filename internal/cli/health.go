@@ -170,12 +170,12 @@ func (a *app) printMembers(s *client.ClusterStatus, v *view.Cluster) error {
 		for _, name := range slices.Sorted(maps.Keys(n.Attributes)) {
 			attrs = append(attrs, name+"="+n.Attributes[name])
 		}
-		rows = append(rows, []string{n.Name, state, n.Role, n.Listen, n.HTTP, n.Peer, strings.Join(attrs, ",")})
+		rows = append(rows, []string{n.Name, state, n.Role, n.Listen, n.HTTP, n.Peer, strings.Join(attrs, ","), fmt.Sprint(n.Leads)})
 	}
 	if s.Cluster == "" {
 		fmt.Fprintln(a.stderr, "quire: this broker is standalone")
 	}
-	return a.table("NODE STATE ROLE LISTEN HTTP PEER ATTRIBUTES", rows)
+	return a.table("NODE STATE ROLE LISTEN HTTP PEER ATTRIBUTES LEADS", rows)
 }
 
 func (a *app) printStatus(s *client.ClusterStatus, v *view.Cluster) error {

@@ -53,9 +53,11 @@ func (a *app) clusterRebalanceCommand() *cobra.Command {
 	var cancel, noWait bool
 	cmd := &cobra.Command{
 		Use:   "rebalance",
-		Short: "Move existing segments to newly added nodes",
+		Short: "Move existing segments to newly added nodes, and even out the leaders",
 		Long: "Move sealed segments so that newly added nodes hold their share of the stored data. New\n" +
 			"segments are placed on all nodes without a rebalance.\n\n" +
+			"Leaders are spread without a rebalance too, but with some delay and tolerance. A rebalance\n" +
+			"evens out their numbers at once.\n\n" +
 			"The command waits for the rebalance to finish. The rebalance continues if the command\n" +
 			"exits or nodes restart. --cancel stops it.",
 		Example: "  quire cluster rebalance",

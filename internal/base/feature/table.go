@@ -82,6 +82,7 @@ const (
 	SideStores
 	ChainedAppends
 	DelegatedTxns
+	RequestLoad
 
 	count
 )
@@ -169,6 +170,7 @@ var table = [count]Row{
 	SideStores:      {9, "dead letters that are stored on the node of their queue"},
 	ChainedAppends:  {9, "several writes in flight to one Redis stream"},
 	DelegatedTxns:   {9, "running Redis transactions and scripts on the leader of their keys"},
+	RequestLoad:     {9, "balancing leaders by their requests"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

@@ -1,10 +1,9 @@
-// Package balancer adapts the ranges of topics to their write load. It splits busy or large ranges, merges them
-// again when the load subsides, and moves leaders from busy nodes to idle ones. The decision logic is in
-// package planner.
+// Package balancer adapts the ranges of topics to their load. It splits busy or large ranges, merges them again when
+// the load subsides, and moves leaders until the nodes have about the same load and the same number of ranges. The decision logic
+// is in package planner.
 //
-// Each broker samples the write rates of the ranges that it leads at a fixed interval, and makes changes one at
-// a time. Splits and merges need several consecutive samples beyond a threshold, which prevents flapping. A
-// leader is moved only in an interval with no split or merge.
+// Each broker samples the load of the ranges that it leads at a fixed interval. Every change needs several consecutive
+// samples beyond a threshold, which prevents flapping. Leaders are moved only in an interval with no split or merge.
 package balancer
 
 import (
@@ -19,7 +18,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -36,11 +34,9 @@ const (
 	// splitRetrySamples is the number of load samples between attempts to split a busy or large range. Such
 	// attempts fail while a single hot key receives most of the writes.
 	splitRetrySamples = 12
-	// cooldownSamples is the minimum number of load samples between two attempts to move the leader of a range.
-	cooldownSamples = 12
 )
 
-// changeTimeout limits a split, merge or leadership transfer.
+// changeTimeout limits a split, a merge or the leadership transfers of one plan.
 const changeTimeout = 10 * time.Second
 
 // Config configures a Balancer.
@@ -60,40 +56,41 @@ type Balancer struct {
 	samples int
 	// catalog is the version of the catalog at the last sample.
 	catalog controlplane.Version
-	// topics holds the tracked topics: those with write load or with ranges that may be merged.
+	// topics holds the tracked topics: those with load or with ranges that may be merged.
 	topics map[*topics.Topic]struct{}
 	loads  map[ident.RangeID]planner.Load
-	// cooldown holds, for each range, the number of sampling intervals that must pass before its leader may
-	// move again.
-	cooldown map[ident.RangeID]int
 	// busiest is the result of Busiest. It is the only field that other goroutines read.
 	busiest atomic.Pointer[[]TopicLoad]
 
-	changes *prometheus.CounterVec
-	hot     prometheus.Gauge
+	leaders leaderMover
+	metrics *metrics
 }
 
 // New returns a Balancer and registers its metrics. Call Run to start it.
 func New(cfg Config) *Balancer {
-	b := &Balancer{
-		cfg: cfg, topics: map[*topics.Topic]struct{}{}, loads: map[ident.RangeID]planner.Load{}, cooldown: map[ident.RangeID]int{},
-		changes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "quire_balance_total",
-			Help: "Total number of load balancing actions by type: split, merge, or leader (leadership transfer).",
-		}, []string{"change"}),
-		hot: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "quire_hot_keys",
-			Help: "Number of ranges led by this node whose write rate exceeds split-rate, mostly because of a single key.",
-		}),
+	m := newMetrics(cfg)
+	return &Balancer{
+		cfg: cfg, metrics: m, topics: map[*topics.Topic]struct{}{}, loads: map[ident.RangeID]planner.Load{},
+		leaders: leaderMover{cfg: cfg, metrics: m, cooldown: map[ident.RangeID]int{}},
 	}
-	cfg.Registry.MustRegister(b.changes, b.hot)
-	return b
 }
 
-// Run samples the load and rebalances every Config.Interval until ctx is done.
+// Run samples the load and rebalances every Config.Interval, and when an operator requests it, until ctx is done.
 func (b *Balancer) Run(ctx context.Context) {
-	for range tasks.Every(ctx, b.cfg.Interval) {
-		b.tick(ctx)
+	ticker := time.NewTicker(b.cfg.Interval)
+	defer ticker.Stop()
+	var sample []ledRange
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+			sample = b.measure()
+			b.tick(ctx, sample)
+		case <-b.cfg.Topics.Leaders().RebalanceRequested():
+			b.leaders.planner.Request()
+			b.leaders.balance(ctx, sample)
+		}
 	}
 }
 
@@ -103,15 +100,16 @@ type ledRange struct {
 	// r is the range, and before is its lower neighbour in the keyspace, or nil for the first range.
 	r, before *topics.Range
 	load      planner.Load
+	// weight is the part of the load that the nodes compare.
+	weight uint64
 }
 
-func (b *Balancer) tick(ctx context.Context) {
-	list := b.measure()
+func (b *Balancer) tick(ctx context.Context, list []ledRange) {
 	total, hot := uint64(0), 0
 	for _, l := range list {
-		total += l.load.Rate
+		total += l.weight
 	}
-	b.cfg.Members.SetLoad(b.cfg.Self, total)
+	b.cfg.Members.SetLoad(total)
 	changed := false
 	for _, l := range list {
 		switch {
@@ -127,18 +125,19 @@ func (b *Balancer) tick(ctx context.Context) {
 			hot++
 		}
 	}
-	b.hot.Set(float64(hot))
+	b.metrics.hot.Set(float64(hot))
 	b.recordBusiest(list)
+	b.leaders.countSample()
 	if !changed {
-		b.relieve(ctx, list)
+		b.leaders.balance(ctx, list)
 	}
 }
 
-// trackTopics starts monitoring the load of the topics that were recently written. It also adds the topics
+// trackTopics starts monitoring the load of the topics that were recently used. It also adds the topics
 // that were split because of write load, which may need merging. Other topics are not
 // monitored, so an idle topic costs nothing.
 func (b *Balancer) trackTopics() {
-	for _, t := range b.cfg.Topics.DrainWrittenTopics() {
+	for _, t := range b.cfg.Topics.DrainUsedTopics() {
 		b.topics[t] = struct{}{}
 	}
 	changes := b.cfg.Topics.ChangesSince(b.catalog)
@@ -167,17 +166,17 @@ func (b *Balancer) measure() (list []ledRange) {
 		rate, ranges, busy := t.Info().Settings.SplitRate, t.ActiveRanges(), splitByLoad(t.Info())
 		var before *topics.Range
 		for _, r := range ranges {
-			written := r.WrittenBytes()
 			last, watched := b.loads[r.ID()]
 			if r.RemoteLeader().IsZero() {
-				l := ledRange{topic: t, r: r, before: before, load: last.Next(now, written, rate)}
+				l := ledRange{topic: t, r: r, before: before, load: last.Next(now, r.Totals(), rate)}
+				l.weight = b.weightOf(l.load)
 				seen[r.ID()] = l.load
 				known := r.Load()
 				if known.Rate = l.load.Rate; l.load.Busy == 0 {
 					known.HotKey, known.HotPercent = nil, 0
 				}
 				r.SetLoad(known)
-				busy = busy || !watched || l.load.Rate > 0
+				busy = busy || !watched || l.load.Rate > 0 || l.load.Requests > 0
 				list = append(list, l)
 			} else if watched {
 				// Another node leads this range. Keep its load history, which is needed to decide on a merge.
@@ -190,11 +189,6 @@ func (b *Balancer) measure() (list []ledRange) {
 		}
 	}
 	b.loads = seen
-	for id, n := range b.cooldown {
-		if b.cooldown[id] = n - 1; n <= 1 {
-			delete(b.cooldown, id)
-		}
-	}
 	return list
 }
 
@@ -239,7 +233,7 @@ func (b *Balancer) merge(ctx context.Context, l ledRange) bool {
 		if l.before.RefreshLoad(ctx) != nil {
 			return false // retry at the next sample
 		}
-		b.loads[id] = b.loads[id].Next(time.Duration(b.cfg.Topics.Elapsed()), l.before.WrittenBytes(), l.topic.Info().Settings.SplitRate)
+		b.loads[id] = b.loads[id].Next(time.Duration(b.cfg.Topics.Elapsed()), l.before.Totals(), l.topic.Info().Settings.SplitRate)
 	}
 	if b.loads[id].Quiet < quietSamples {
 		return false
@@ -252,33 +246,7 @@ func (b *Balancer) merge(ctx context.Context, l ledRange) bool {
 	return true
 }
 
-// relieve transfers the leadership of one range if this node is much busier than another.
-func (b *Balancer) relieve(ctx context.Context, list []ledRange) {
-	candidates := make([]planner.RangeLoad, 0, len(list))
-	ranges := map[ident.RangeID]ledRange{}
-	for _, l := range list {
-		ranges[l.r.ID()] = l
-		candidates = append(candidates, planner.RangeLoad{Range: l.r.Catalog(), Rate: l.load.Rate, Pinned: b.cooldown[l.r.ID()] > 0 || l.topic.Info().Name.IsInternal()})
-	}
-	m := b.cfg.Members
-	usable := func(s ident.StoreID) bool { return m.Alive(s) && !m.Full(s) }
-	cr, to, ok := planner.Relieve(b.cfg.Topics.Nodes(), usable, m.Load, candidates)
-	if !ok {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
-	defer cancel()
-	l := ranges[cr.ID]
-	b.cooldown[cr.ID] = cooldownSamples
-	if err := l.r.TransferLeadership(ctx, to); err != nil {
-		b.cfg.Log.Warn("failed to transfer leadership", "topic", l.topic.Name(), "range", cr.ID, "err", err)
-		return
-	}
-	m.SetLoad(to.Store, m.Load(to.Store)+l.load.Rate) // estimate the new leader's load until it reports it
-	b.recordChange("leader", "transferred leadership to a less loaded node", l, "to", membership.NameOf(b.cfg.Topics.Nodes(), to.Store))
-}
-
-func (b *Balancer) recordChange(change, what string, l ledRange, more ...any) {
-	b.changes.WithLabelValues(change).Inc()
-	b.cfg.Log.Info(what, append([]any{"topic", l.topic.Name(), "range", l.r.ID(), "bytes_per_second", l.load.Rate}, more...)...)
+func (b *Balancer) recordChange(change, what string, l ledRange) {
+	b.metrics.changes.WithLabelValues(change).Inc()
+	b.cfg.Log.Info(what, "topic", l.topic.Name(), "range", l.r.ID(), "bytes_per_second", l.load.Rate)
 }

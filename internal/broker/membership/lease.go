@@ -68,7 +68,7 @@ func (c *Cluster) lease(from peer.Remote, m *peer.Message) error {
 	report := liveness.Report{DiskStalled: r.DiskStalled, Failed: linksFromPB(r.FailedOutbound, r.FailedInbound)}
 	c.monitor.record(from.Store, report, faultFromPB(r.Excluded))
 	c.Members.keyMemory.set(from.Store, r.KeyMemoryLow)
-	c.Members.loads.report(from.Store, r.Load)
+	c.Members.loads.set(from.Store, storeLoad{r.Load, time.Now()})
 	c.progress.observe(from.Store, from.Process, r.Written)
 	if r.ClockUs != 0 {
 		c.Clock.observe(from.Store, ident.Timestamp(r.ClockUs), ident.Timestamp(r.ClusterTimeUs))

@@ -22,22 +22,15 @@ type storeLoad struct {
 	reportedAt time.Time
 }
 
-// Load returns the last known load of the ranges that a store leads, in bytes per second.
+// Load returns the last known load of the ranges that a store leads; see planner.Load.Weight.
 func (m *Members) Load(s ident.StoreID) uint64 { return m.loads.get(s).load }
 
-// SetLoad records the load of this store, or an estimate for another store that holds until its next report.
-func (m *Members) SetLoad(s ident.StoreID, load uint64) {
-	m.loads.update(s, func(l *storeLoad) { l.load = load })
-}
+// SetLoad records the load of this store, which its lease renewals report to the others.
+func (m *Members) SetLoad(load uint64) { m.loads.set(m.self, storeLoad{load: load}) }
 
-// report records the load in a store's lease renewal.
-func (l *loads) report(s ident.StoreID, load uint64) {
-	l.update(s, func(l *storeLoad) { *l = storeLoad{load, time.Now()} })
-}
-
-// overdue reports whether a store has stopped sending reports.
-func (l *loads) overdue(s ident.StoreID) bool {
-	at := l.get(s).reportedAt
+// Silent reports whether another store has missed its last two lease renewals. That is the earliest sign of a failure.
+func (m *Members) Silent(s ident.StoreID) bool {
+	at := m.loads.get(s).reportedAt
 	return !at.IsZero() && time.Since(at) > reportTimeout
 }
 
@@ -47,15 +40,13 @@ func (l *loads) get(s ident.StoreID) storeLoad {
 	return l.stores[s]
 }
 
-func (l *loads) update(s ident.StoreID, change func(*storeLoad)) {
+func (l *loads) set(s ident.StoreID, load storeLoad) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.stores == nil {
 		l.stores = map[ident.StoreID]storeLoad{}
 	}
-	entry := l.stores[s]
-	change(&entry)
-	l.stores[s] = entry
+	l.stores[s] = load
 }
 
 func (l *loads) forget(s ident.StoreID) {

@@ -42,7 +42,7 @@ func (m *Members) Place(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeI
 // being alive: a node counts as alive for a few seconds after it fails, and a range that moves to it in that time stalls until
 // it fails over.
 func (m *Members) CanTakeLeaders(s ident.StoreID) bool {
-	return m.Alive(s) && !m.Full(s) && !m.loads.overdue(s)
+	return m.Alive(s) && !m.Full(s) && !m.Silent(s)
 }
 
 // PlacementWouldImprove reports whether rolling the open segment would give a better replica set: more live

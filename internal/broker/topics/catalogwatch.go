@@ -53,6 +53,9 @@ func (b *Manager) OnCatalogChange(x controlplane.Change) {
 	if x.Retired || x.All {
 		b.wakeDeleter()
 	}
+	if x.Rebalance {
+		b.census.requestRebalance()
+	}
 	b.changes.add(x)
 }
 

@@ -47,7 +47,7 @@ func (g diskGuard) wakeFullRanges() {
 			continue
 		}
 		for _, r := range t.ActiveRanges() {
-			if !r.RemoteLeader().IsZero() || size+r.openBytes() < max(limit, leader.MinDeadBytesWhenFull) || !(rangeDisk{r}).full() {
+			if !r.RemoteLeader().IsZero() || size+r.OpenBytes() < max(limit, leader.MinDeadBytesWhenFull) || !(rangeDisk{r}).full() {
 				continue
 			}
 			part := r.lock() // any use of the lock ends a range's idle state

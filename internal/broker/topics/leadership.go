@@ -172,6 +172,22 @@ func (r *Range) TransferLeadership(ctx context.Context, to catalog.Owner) error 
 	}
 }
 
+// GiveAway is like TransferLeadership, but also moves an idle range, whose leadership it acquires first. It reports false if
+// another broker leads the range.
+func (r *Range) GiveAway(ctx context.Context, to catalog.Owner) (bool, error) {
+	part, err := r.lockServing(ctx)
+	if err != nil && !r.RemoteLeader().IsZero() {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	part.FlushAndUnlock()
+	err = r.TransferLeadership(ctx, to)
+	r.t.Refresh() // so that the next plan counts the move
+	return err == nil, err
+}
+
 // IsLedLocally reports whether the range still accepts appends and no other broker is its leader. A forwarded
 // request is retried only while that holds; after a split or merge, its sender must route it again.
 func (r *Range) IsLedLocally() bool {

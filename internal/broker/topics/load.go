@@ -18,9 +18,13 @@ type Load struct {
 	HotPercent int
 }
 
-// DrainWrittenTopics returns the topics in which this broker has observed writes since the previous call.
-func (b *Manager) DrainWrittenTopics() []*Topic {
-	return b.written.drain()
+// DrainUsedTopics returns the topics whose ranges have served requests on this broker since the previous call.
+func (b *Manager) DrainUsedTopics() []*Topic { return b.used.drain() }
+
+// CountRequests adds n appends or key operations to the load of a range that this broker leads.
+func (r *Range) CountRequests(n int) {
+	r.requests.Add(uint64(n))
+	r.b.used.add(r.t)
 }
 
 // Load returns the last measured load, or the zero Load if there is none.
@@ -38,8 +42,10 @@ func (r *Range) SetLoad(l Load) {
 	}
 }
 
-// WrittenBytes returns the total number of bytes that this broker has seen committed to the range.
-func (r *Range) WrittenBytes() uint64 { return r.highWatermark.writtenBytes() }
+// Totals returns the number of bytes that this broker has seen committed to the range, and of the requests that it has served.
+func (r *Range) Totals() planner.Totals {
+	return planner.Totals{Bytes: r.highWatermark.writtenBytes(), Requests: r.requests.Load()}
+}
 
 // RefreshLoad fetches the high watermark and the load from the range's leader.
 func (r *Range) RefreshLoad(ctx context.Context) error { return r.highWatermark.sync(ctx) }

@@ -155,8 +155,8 @@ type Manager struct {
 	// key.
 	maps *logreader.Cache
 
-	// written holds the topics with new writes, for the balancer.
-	written      topicSet
+	// used holds the topics with new requests, for the balancer.
+	used         topicSet
 	writeReports writeReports
 	sessions     Sessions
 	census       LeaderCensus
@@ -184,11 +184,11 @@ func New(cfg Config) *Manager {
 		keyMemory:     membudget.NewKeyShare(cfg.KeyIndexBytes),
 		compactionSem: semaphore.NewWeighted(1),
 		pace:          compactionPace{fixed: cfg.CompactRate},
-		written:       topicSet{flag: func(t *Topic) *atomic.Bool { return &t.written }},
+		used:          topicSet{flag: func(t *Topic) *atomic.Bool { return &t.used }},
 	}
 	b.writeReports.b, b.sessions.b = b, b
 	b.scheduler = scheduler{b: b, due: topicSet{flag: func(t *Topic) *atomic.Bool { return &t.needsMaintenance }}}
-	b.census = LeaderCensus{b: b, counts: planner.Census{}}
+	b.census = LeaderCensus{b: b, counts: planner.Census{}, rebalance: make(chan struct{}, 1)}
 	b.retries = retryTimer{b: b, waiting: newRangeSet()}
 	b.placer = placer{b: b, misplaced: newRangeSet()}
 	b.changes = catalogWatcher{b: b, topics: map[ident.TopicID]struct{}{}, wake: make(chan struct{}, 1)}

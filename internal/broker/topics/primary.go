@@ -26,7 +26,7 @@ func (p primary) Release() func() {
 	answers := r.leader.Completions()
 	news := r.highWatermark.updateFromLeader(r.localReplica.Load())
 	if news {
-		r.b.written.add(r.t)
+		r.b.used.add(r.t)
 		r.memory.measureKeys()
 	}
 	state := r.localReplica.Load().State()
@@ -38,6 +38,7 @@ func (p primary) Release() func() {
 		return nil
 	}
 	r.t.noteWrite()
+	r.CountRequests(requestsIn(answers))
 	return func() {
 		now := r.b.replicas.Now()
 		for i := range answers {
@@ -48,6 +49,14 @@ func (p primary) Release() func() {
 			r.t.log.Notifier.Notify()
 		}
 	}
+}
+
+// requestsIn returns the number of appends, counting each operation of a key batch.
+func requestsIn(completed []leader.Completion) (n int) {
+	for i := range completed {
+		n += max(len(completed[i].Ops), 1)
+	}
+	return n
 }
 
 // Confirmed is called by the local replica with the result of a quorum check for a read.

@@ -34,6 +34,8 @@ type Range struct {
 	abdicated atomic.Uint64
 	// load is the most recently measured load.
 	load atomic.Pointer[Load]
+	// requests counts the appends and key operations that this process has served as the leader.
+	requests atomic.Uint64
 	// retired is set once the range has been split, merged or deleted.
 	retired atomic.Bool
 

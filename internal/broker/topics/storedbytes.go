@@ -83,8 +83,8 @@ func (r *Range) storedBytes() uint64 {
 	return r.t.rangeBytes(cr)
 }
 
-// openBytes returns the size of the local replica of the open segment, which is known even if the range has no leader.
-func (r *Range) openBytes() uint64 {
+// OpenBytes returns the size of the local replica of the open segment, which is known even if the range has no leader.
+func (r *Range) OpenBytes() uint64 {
 	if open := r.Catalog().Open; open != nil {
 		if seg, ok := r.b.store.Segment(open.ID); ok {
 			return uint64(seg.Info().Bytes)

@@ -28,9 +28,9 @@ type Topic struct {
 	gone atomic.Pointer[status.Error]
 	// roundRobin selects the range for the next batch without keys.
 	roundRobin atomic.Uint64
-	// written is set while the topic is in the Manager's set of recently written topics, and needsMaintenance
+	// used is set while the topic is in the Manager's set of recently used topics, and needsMaintenance
 	// while it is in the set of topics to visit on the next maintenance tick.
-	written, needsMaintenance atomic.Bool
+	used, needsMaintenance atomic.Bool
 	// unreported is set if the topic has commits that writeReports.take has not returned yet.
 	unreported atomic.Bool
 	// deadline is when the topic is maintained next if nothing changes, and deadlineIndex is its position in the heap

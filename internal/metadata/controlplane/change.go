@@ -15,6 +15,8 @@ type Change struct {
 	Retired bool
 	// Nodes is set if cluster-wide metadata, such as the nodes or access entries, changed.
 	Nodes bool
+	// Rebalance is set if an operator has requested a rebalance.
+	Rebalance bool
 	// All is set if anything may have changed, for example after a snapshot was installed.
 	All bool
 }
@@ -30,6 +32,8 @@ func changeBy(cmd catalog.Command, r catalog.Result) Change {
 		c.Retired = true // some segments awaiting deletion have moved to the new vnode
 	case catalog.RemoveNode:
 		c.Nodes, c.All = true, cmd.AcceptLoss
+	case catalog.Rebalance:
+		c.Nodes, c.Rebalance = true, cmd.Before > 0
 	case catalog.NoteLoss:
 		c.All = cmd.Loss.Accepted
 	default:

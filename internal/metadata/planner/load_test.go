@@ -19,7 +19,7 @@ func TestOscillatingLoadIsNeverQuietForLong(t *testing.T) {
 		if (look/12)%2 == 0 {
 			written += 5 * 1000
 		}
-		l = l.Next(now, written, 900)
+		l = l.Next(now, planner.Totals{Bytes: written}, 900)
 		mostBusy, mostQuiet = max(mostBusy, l.Busy), max(mostQuiet, l.Quiet)
 	}
 	if mostBusy != 12 || mostQuiet != 12 {
@@ -32,12 +32,12 @@ func TestHalvesAreNotQuiet(t *testing.T) {
 	var whole, half planner.Load
 	for look := range 3 {
 		now, written := time.Duration(look+1)*time.Second, uint64(look)*1000
-		whole, half = whole.Next(now, written, 1000), half.Next(now, written/2, 1000)
+		whole, half = whole.Next(now, planner.Totals{Bytes: written}, 1000), half.Next(now, planner.Totals{Bytes: written / 2}, 1000)
 	}
 	if whole.Busy != 2 || half.Busy != 0 || half.Quiet != 0 || half.Rate != 500 {
 		t.Errorf("unexpected load: whole range %+v, half %+v", whole, half)
 	}
-	if l := whole.Next(4*time.Second, 3000, 0); l.Busy+l.Quiet != 0 || l.Rate != 1000 {
+	if l := whole.Next(4*time.Second, planner.Totals{Bytes: 3000}, 0); l.Busy+l.Quiet != 0 || l.Rate != 1000 {
 		t.Errorf("without a split-rate: %+v", l)
 	}
 }
@@ -79,6 +79,7 @@ func TestLeadersAreSpreadByLoadAndThenStay(t *testing.T) {
 		"two equal ones":       {3, []uint64{50 * mb, 50 * mb}, 50 * mb, 1},
 		"six equal ones":       {3, []uint64{10 * mb, 10 * mb, 10 * mb, 10 * mb, 10 * mb, 10 * mb}, 20 * mb, 4},
 		"one big, many little": {2, []uint64{40 * mb, 10 * mb, 10 * mb, 10 * mb, 10 * mb}, 40 * mb, 1},
+		"one huge, two little": {3, []uint64{100 * mb, mb, mb}, 102 * mb, 0},
 		"next to nothing":      {3, []uint64{1000, 1000, 1000}, 3000, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -112,14 +113,14 @@ func TestLeadersAreSpreadByLoadAndThenStay(t *testing.T) {
 							led = append(led, l)
 						}
 					}
-					r, to, ok := planner.Relieve(nodes, func(ident.StoreID) bool { return true }, load, led)
+					move, ok := planner.Relieve(nodes, func(ident.StoreID) bool { return true }, load, led)
 					if !ok {
 						continue
 					}
 					if steps++; steps > 20 {
 						t.Fatal("did not converge in 20 steps")
 					}
-					r.Owner, moved = to, true
+					move.Range.Owner, moved = move.To, true
 				}
 			}
 			most := uint64(0)

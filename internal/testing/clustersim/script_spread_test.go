@@ -4,11 +4,13 @@ package clustersim
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/base/ident"
 )
 
 // spreadScenario is like scenario, but the brokers choose the leaders.
@@ -83,5 +85,94 @@ func TestSilentNodeGetsNoLeaders(t *testing.T) {
 		if counts := n1.leaderCounts(); counts["n1"] != 3 || counts["n2"] != 3 {
 			w.failf("spread", "with n3 cut off, the nodes lead %v topics", counts)
 		}
+	})
+}
+
+// spreadTime is the time after the last change of the nodes or of the load within which the leaders are spread again.
+const spreadTime = 30 * time.Second
+
+// touch appends a record to each topic, so that each has an active leader.
+func (w *world) touch(names []string) {
+	c := w.client("writer")
+	for _, name := range names {
+		w.eventually("append", produce(c, name, 1))
+	}
+}
+
+// expectLeadersStay checks that no user topic gets a new epoch for the given time.
+func (w *world) expectLeadersStay(d time.Duration) {
+	before := map[string]ident.Epoch{}
+	for name := range w.machines[0].leaders() {
+		before[name] = w.newestEpoch(name)
+	}
+	time.Sleep(d)
+	for name, epoch := range before {
+		if now := w.newestEpoch(name); now != epoch {
+			w.failf("flapping", "the epoch of %s went from %d to %d", name, epoch, now)
+		}
+	}
+}
+
+func TestLeadersAreSpreadAgainAfterRollingRestart(t *testing.T) {
+	spreadScenario(t, func(w *world, n1, _, _ *machine) {
+		names := w.createMany(n1, "t", client.TopicLog, 30)
+		for _, m := range w.machines {
+			w.touch(names)
+			faults["restart"](w, m)()
+			w.eventually("restart", w.healthy)
+		}
+		if counts := n1.leaderCounts(); counts["n3"] > 0 {
+			w.failf("script", "the last node has kept leaders: %v", counts)
+		}
+		time.Sleep(spreadTime)
+		w.expectLeaderCounts(9, 11)
+		w.touch(names)
+		w.expectLeadersStay(2 * time.Minute)
+	})
+}
+
+// The new node holds no replicas, and half of the topics have never had an active leader.
+func TestNewNodeGetsItsShareOfLeaders(t *testing.T) {
+	spreadScenario(t, func(w *world, n1, _, _ *machine) {
+		names := w.createMany(n1, "log", client.TopicLog, 12)
+		caches := w.createMany(n1, "cache", client.TopicCache, 12)
+		for _, name := range caches {
+			_, err := w.admin.Cache(name).Put(w.ctx, []byte("k"), []byte(name))
+			w.must(err)
+		}
+		single := w.createMany(n1, "single", client.TopicLog, 4, "replicas=1")
+		before := n1.leaders()
+		n4 := w.addMachine("n4")
+		w.eventually("join", w.healthy)
+		time.Sleep(spreadTime)
+		w.expectLeaderCounts(7, 7)
+		for name, node := range n1.leaders() {
+			if node != before[name] && (node != "n4" || slices.Contains(single, name)) {
+				w.failf("spread", "%s moved from %s to %s", name, before[name], node)
+			}
+		}
+		w.touch(names)
+		for _, name := range caches {
+			if item, _, err := w.via(n4).Cache(name).Get(w.ctx, []byte("k")); err != nil || string(item.Value) != name {
+				w.failf("lost", "%s has the value %q: %v", name, item.Value, err)
+			}
+		}
+		w.expectLeadersStay(time.Minute)
+	})
+}
+
+// A difference of two ranges is tolerated until an operator asks for a rebalance.
+func TestRebalanceEvensOutLeadersAtOnce(t *testing.T) {
+	spreadScenario(t, func(w *world, n1, _, _ *machine) {
+		w.createMany(n1, "t", client.TopicLog, 6)
+		for name, node := range n1.leaders() {
+			if node != "n1" {
+				w.must(w.admin.Admin().DeleteTopic(w.ctx, name))
+			}
+		}
+		w.expectLeadersStay(spreadTime)
+		w.must(w.admin.Admin().Rebalance(w.ctx))
+		time.Sleep(500 * time.Millisecond)
+		w.expectLeaderCounts(0, 1)
 	})
 }
