@@ -208,6 +208,7 @@ func (c *fakeCluster) Refresh() bool                                 { return fa
 func (c *fakeCluster) LeasedIn([]keyspace.KeyRange) bool             { return false }
 func (c *fakeCluster) LearnFromReplicas()                            {}
 func (c *fakeCluster) Running(ident.StoreID) bool                    { return true }
+func (c *fakeCluster) Distance(ident.StoreID) Distance               { return Far }
 func (c *fakeCluster) Degraded() bool                                { return false }
 func (c *fakeCluster) WatchLeaders()                                 {}
 

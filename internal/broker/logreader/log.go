@@ -59,6 +59,8 @@ type Host interface {
 	// Local returns the local replica of a segment, and Remote a client for another store's replica.
 	Local(ident.SegmentID) (*storage.Segment, bool)
 	Remote(ident.SegmentID, ident.StoreID) Replica
+	// Distance ranks a live store as a source for reads.
+	Distance(ident.StoreID) Distance
 	// Level returns the feature level that all nodes support.
 	Level() feature.Level
 	// View runs a function on the local catalog. Barrier blocks until that catalog includes all changes

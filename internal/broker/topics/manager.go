@@ -7,7 +7,7 @@
 //
 // Manager, Topic and Range route appends and give access to their parts. Each other job has a type that owns its state:
 //
-//   - Per broker: [Admin], [Sessions], [Effects], [LeaderCensus], peerServer, cutHolds, and one type for each background loop
+//   - Per broker: [Admin], [Sessions], [Effects], [LeaderCensus], proximity, peerServer, cutHolds, and one type for each background loop
 //     (scheduler, retryTimer, placer, catalogWatcher and diskGuard, and packages deleter and savedcommits).
 //   - Per topic: retention, segmentAges and topicReads.
 //   - Per range: highWatermark, leaderWatcher, followerIndex, rangeMemory, rangeMaintenance, rangePlacement,
@@ -159,6 +159,7 @@ type Manager struct {
 	used         topicSet
 	writeReports writeReports
 	sessions     Sessions
+	proximity    proximity
 	census       LeaderCensus
 	// compactionSem allows one compaction job at a time on this broker.
 	compactionSem *semaphore.Weighted
@@ -189,6 +190,7 @@ func New(cfg Config) *Manager {
 	b.writeReports.b, b.sessions.b = b, b
 	b.scheduler = scheduler{b: b, due: topicSet{flag: func(t *Topic) *atomic.Bool { return &t.needsMaintenance }}}
 	b.census = LeaderCensus{b: b, counts: planner.Census{}, rebalance: make(chan struct{}, 1)}
+	b.proximity = proximity{b: b, slowUntil: map[ident.StoreID]time.Time{}}
 	b.retries = retryTimer{b: b, waiting: newRangeSet()}
 	b.placer = placer{b: b, misplaced: newRangeSet()}
 	b.changes = catalogWatcher{b: b, topics: map[ident.TopicID]struct{}{}, wake: make(chan struct{}, 1)}

@@ -32,6 +32,9 @@ func (h host) BarrierOf(ctx context.Context, n catalog.Name) error {
 	return h.b.control.BarrierOf(ctx, n)
 }
 
+// Distance implements logreader.Host.
+func (h host) Distance(s ident.StoreID) logreader.Distance { return h.b.proximity.distance(s) }
+
 // Remote implements logreader.Host.
 func (h host) Remote(id ident.SegmentID, s ident.StoreID) logreader.Replica {
 	return &remoteReplica{h.b, id, s}

@@ -24,8 +24,12 @@ type remoteReplica struct {
 
 // Read implements logreader.Replica.
 func (c *remoteReplica) Read(from ident.Offset, l storage.Limit) (storage.Batches, error) {
-	_, payload, err := rpc.ReadSegment.CallForPayload(c.b.ctx, c.b.rpc, c.store, &peerpb.ReadRequest{
-		Segment: uint64(c.id), Offset: uint64(from), MaxBytes: uint32(min(l.Bytes, logreader.MaxFetchBytes)), MaxRecords: uint32(min(l.Records, 1<<30)),
+	var payload []byte
+	err := c.b.proximity.call(c.store, func(ctx context.Context) (err error) {
+		_, payload, err = rpc.ReadSegment.CallForPayload(ctx, c.b.rpc, c.store, &peerpb.ReadRequest{
+			Segment: uint64(c.id), Offset: uint64(from), MaxBytes: uint32(min(l.Bytes, logreader.MaxFetchBytes)), MaxRecords: uint32(min(l.Records, 1<<30)),
+		})
+		return err
 	})
 	if err != nil {
 		return storage.Batches{}, err
@@ -44,13 +48,21 @@ func (c *remoteReplica) Read(from ident.Offset, l storage.Limit) (storage.Batche
 
 // SeekTime implements logreader.Replica.
 func (c *remoteReplica) SeekTime(at ident.Timestamp, end ident.Offset) (ident.Offset, error) {
-	res, err := rpc.SeekSegment.Call(c.b.ctx, c.b.rpc, c.store, &peerpb.SeekRequest{Segment: uint64(c.id), TimeUs: int64(at), End: uint64(end)})
+	var res *peerpb.SeekResponse
+	err := c.b.proximity.call(c.store, func(ctx context.Context) (err error) {
+		res, err = rpc.SeekSegment.Call(ctx, c.b.rpc, c.store, &peerpb.SeekRequest{Segment: uint64(c.id), TimeUs: int64(at), End: uint64(end)})
+		return err
+	})
 	return ident.Offset(res.Offset), err
 }
 
 // UserBefore implements logreader.Replica.
 func (c *remoteReplica) UserBefore(at ident.Offset) (uint64, error) {
-	res, err := rpc.CountRecords.Call(c.b.ctx, c.b.rpc, c.store, &peerpb.CountRequest{Segment: uint64(c.id), Offset: uint64(at)})
+	var res *peerpb.CountResponse
+	err := c.b.proximity.call(c.store, func(ctx context.Context) (err error) {
+		res, err = rpc.CountRecords.Call(ctx, c.b.rpc, c.store, &peerpb.CountRequest{Segment: uint64(c.id), Offset: uint64(at)})
+		return err
+	})
 	return res.Users, err
 }
 
