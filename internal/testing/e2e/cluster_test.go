@@ -209,8 +209,32 @@ func (c *cluster) dial(nodes ...*machine) *client.Client {
 // create creates a topic that is led by primary.
 func (c *cluster) create(topic string, primary *machine) {
 	c.t.Helper()
-	if _, err := c.dial(primary).Admin().CreateTopic(c.t.Context(), topic, client.TopicConfig{}); err != nil {
-		c.t.Fatal(err)
+	c.createWith(topic, primary, client.TopicConfig{})
+}
+
+// createWith is like create for a topic with the given configuration. The node that creates a topic leads it only if no other
+// leads fewer, so temporary topics fill up the other nodes first.
+func (c *cluster) createWith(topic string, primary *machine, cfg client.TopicConfig) {
+	c.t.Helper()
+	ctx, admin := c.t.Context(), c.dial(primary).Admin()
+	must := func(err error) {
+		if err != nil {
+			c.t.Fatal(err)
+		}
+	}
+	for i := 0; ; i++ {
+		_, err := admin.CreateTopic(ctx, topic, cfg)
+		must(err)
+		d, err := admin.DescribeTopic(ctx, topic)
+		must(err)
+		if leader := d.Ranges[0].Leader; leader == primary.name || leader == "" { // old releases name no leader, and spread none
+			return
+		}
+		must(admin.DeleteTopic(ctx, topic))
+		filler := fmt.Sprint("filler-", i)
+		_, err = admin.CreateTopic(ctx, filler, client.TopicConfig{})
+		must(err)
+		defer func() { must(admin.DeleteTopic(ctx, filler)) }()
 	}
 }
 

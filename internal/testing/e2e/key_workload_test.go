@@ -40,13 +40,9 @@ type keyWorkload struct {
 // startKeyWorkload creates both topics, led by primary, and starts one client per topic on each node.
 func (c *cluster) startKeyWorkload(primary *machine) *keyWorkload {
 	c.t.Helper()
-	cl := c.dial(primary)
 	for _, typ := range []string{cacheTopic, counterTopic} {
 		// Use small segments, so that they roll during the test.
-		cfg := client.TopicConfig{Type: typ, Settings: map[string]string{"segment-bytes": "65536"}}
-		if _, err := cl.Admin().CreateTopic(c.t.Context(), typ, cfg); err != nil {
-			c.t.Fatal(err)
-		}
+		c.createWith(typ, primary, client.TopicConfig{Type: typ, Settings: map[string]string{"segment-bytes": "65536"}})
 	}
 	ctx, stop := context.WithCancel(c.t.Context())
 	a := &keyWorkload{

@@ -23,7 +23,9 @@ func TestVnodesGrowThroughKillsOfAllNodes(t *testing.T) {
 	for to := 4; to <= 16; to *= 2 {
 		for range 10 {
 			name := fmt.Sprintf("u%02d", len(want))
-			c.create(name, c.nodes[len(want)%3])
+			if _, err := c.dial(c.nodes[len(want)%3]).Admin().CreateTopic(ctx, name, client.TopicConfig{}); err != nil {
+				t.Fatal(err)
+			}
 			want = append(want, name)
 		}
 		var growing sync.WaitGroup
