@@ -191,6 +191,10 @@ func TestCountsCoverAllShards(t *testing.T) {
 		d.produce("t", oneEach('a', "3")...)
 		d.manyLater(7, time.Hour)
 		d.wantCounts(jobCounts{ready: 3, leased: 5, delayed: 37, retrying: 1})
+
+		// Claims store nothing, so the shards have now read further than their stored states.
+		d.all()
+		d.wantCounts(jobCounts{leased: 8, delayed: 37, retrying: 1})
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/txn"
+	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -45,7 +46,7 @@ func (ds *describer) describe(ctx context.Context) (*quirev1.DescribeQueueRespon
 	if err != nil {
 		return nil, err
 	}
-	jobs, err := ds.counter(ctx)
+	jobs, lag, err := ds.counter(ctx, lag)
 	if err != nil {
 		return nil, err
 	}
@@ -57,19 +58,24 @@ func (ds *describer) describe(ctx context.Context) (*quirev1.DescribeQueueRespon
 	return out, nil
 }
 
-// counter returns the counter of the queue's jobs. For a sharded queue it uses the stored states, because the unread records
-// can be classified only with the keys of all shards.
-func (ds *describer) counter(ctx context.Context) (*jobCounter, error) {
+// counter returns the counter of the queue's jobs and the lag of its position, given the lag of the states in memory. For a
+// sharded queue it uses the stored states, because the unread records can be classified only with the keys of all shards.
+// Those states can be further behind.
+func (ds *describer) counter(ctx context.Context, lag logreader.Lag) (*jobCounter, logreader.Lag, error) {
 	q := ds.q
 	jc := &jobCounter{svc: q.svc, key: q.key, topic: q.topic, generation: q.keys.generation}
 	if q.state.IsSharded() {
 		stored, err := q.readStored(ctx)
 		if err != nil {
-			return nil, err
+			return nil, lag, err
 		}
 		p, err := q.svc.Position(ctx, q.key, stored)
+		if err != nil {
+			return nil, lag, err
+		}
 		jc.shards = p.Shards
-		return jc, err
+		lag, err = q.svc.backlog.Unread(ctx, q.topic, p.At)
+		return jc, lag, err
 	}
 	removed := q.b.Removals(q.topic)
 	q.mu.Lock()
@@ -77,7 +83,7 @@ func (ds *describer) counter(ctx context.Context) (*jobCounter, error) {
 	q.mu.Unlock()
 	census.DropSkipped(q.svc.backlog.SkippedRemoval(ctx, q.topic, &skipped, removed).SkippedLoss)
 	jc.shards = []rq.Census{census}
-	return jc, nil
+	return jc, lag, nil
 }
 
 // describeParts returns the statistics of a queue's unacknowledged records, summed over all its shards, and the
