@@ -264,6 +264,7 @@ func TestAdoptResolvesContestedOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, bucket := newTiered(t)
 		old := c.checkBucket(false).Owner
+		synctest.Wait() // a move of the fence that is due at this instant would overwrite the copy's value
 		bucket.Set(old+"/fence", []byte("written by a copy of the disks"))
 		<-time.After(2 * time.Minute)
 		manifests := len(bucket.Keys("recovery/"))
