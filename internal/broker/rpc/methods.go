@@ -116,7 +116,7 @@ var (
 	MissingSegments = method[peerpb.Done, peerpb.Done](Spec{
 		Number: 22, Name: "listing missing segments", Lane: peer.Bulk, Feature: feature.SegmentRepair, Idempotent: true,
 	})
-	// RefreshTopic returns once the node's readers see all committed changes to a topic.
+	// RefreshTopic returns once the node's readers see all committed changes to a topic, also after a restart.
 	RefreshTopic = method[peerpb.ReachRequest, peerpb.Done](Spec{
 		Number: 25, Name: "refreshing a topic", Feature: feature.Trimming, Timeout: CallTimeout, Idempotent: true,
 	})

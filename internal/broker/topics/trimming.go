@@ -69,7 +69,7 @@ func (t *Topic) Trim(ctx context.Context, before logreader.Start) (TrimResult, e
 			}
 		}
 		t.onTopicChanged()
-		res.Unconfirmed = t.refreshOtherNodes(ctx)
+		res.Unconfirmed = t.confirmTrim(ctx)
 		return res, nil
 	}
 }
@@ -123,17 +123,21 @@ func (t *Topic) sealBelow(ctx context.Context, floors []catalog.RangeFloor) (sea
 	return false, t.barrier(ctx)
 }
 
-// refreshOtherNodes makes all other nodes catch up with the topic's catalog entry, and returns the names of those that
-// did not confirm it.
-func (t *Topic) refreshOtherNodes(ctx context.Context) (unconfirmed []string) {
+// confirmTrim makes all nodes catch up with the topic's catalog entry for good, and returns the names of those that did not
+// confirm it.
+func (t *Topic) confirmTrim(ctx context.Context) (unconfirmed []string) {
 	nodes := t.b.Nodes()
 	failed := make([]bool, len(nodes))
 	var asked errgroup.Group
 	for i, n := range nodes {
-		if n.Lost || n.Store == t.b.owner.Store {
+		if n.Lost {
 			continue
 		}
 		asked.Go(func() error {
+			if n.Store == t.b.owner.Store {
+				failed[i] = t.b.control.SyncApplied(ctx) != nil
+				return nil
+			}
 			_, err := rpc.RefreshTopic.Call(ctx, t.b.rpc, n.Store, &peerpb.ReachRequest{Topic: t.id[:]})
 			failed[i] = err != nil
 			return nil
@@ -148,13 +152,14 @@ func (t *Topic) refreshOtherNodes(ctx context.Context) (unconfirmed []string) {
 	return unconfirmed
 }
 
-// handleRefresh returns once this broker's readers see all changes to a topic that were committed before the request.
+// handleRefresh returns once this broker's readers see all changes to a topic that were committed before the request, and
+// would still see them after a crash: a restarted broker serves reads before it has caught up with the catalog.
 func (s peerServer) handleRefresh(ctx context.Context, q *peerpb.ReachRequest) (*peerpb.Done, error) {
 	if err := s.b.control.Barrier(ctx); err != nil {
 		return nil, err
 	}
 	s.b.syncTopic(membership.StoreOf(q.Topic))
-	return &peerpb.Done{}, nil
+	return &peerpb.Done{}, s.b.control.SyncApplied(ctx)
 }
 
 // TrimFilter returns a function that reports whether an operator has removed the record at a location, or nil if the

@@ -48,6 +48,7 @@ func (d *Driver) restartHost() {
 	d.host, d.waitingBatch = host, 0
 	d.log.tail = d.log.seg.Tail() // resume after the last accepted record
 	clear(d.lazy)
+	d.failSyncs(why)
 	if d.opening {
 		d.fail(why)
 	}

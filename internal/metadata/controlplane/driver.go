@@ -44,6 +44,8 @@ type Driver struct {
 	// lazyFor is how long Raft hard states in which only the commit index changed have been waiting to be
 	// written.
 	lazyFor time.Duration
+	// syncs holds the waiting calls of SyncApplied.
+	syncs []appliedSync
 	// waitingBatch is the number of the latest Raft Ready that had nothing to write. It is reported as stored
 	// once all earlier writes have completed.
 	waitingBatch uint64
@@ -184,6 +186,7 @@ func (d *Driver) process() {
 		for _, id := range d.order {
 			d.submitQueued(d.replicas[id])
 		}
+		d.advanceSyncs()
 		if !d.host.HasReady() {
 			break
 		}
@@ -246,6 +249,7 @@ func (d *Driver) failAll(err error) {
 		ws.endAll(err)
 	}
 	d.failReads(err)
+	d.failSyncs(err)
 }
 
 // Status is a store's view of one of its Raft groups.

@@ -318,17 +318,22 @@ func (g *group) commit(m raftpb.Message) {
 func (g *group) deliverCommitted() {
 	for len(g.waiting) > 0 {
 		m := g.waiting[0]
-		if last := lastChange(m.Entries); last > g.durableCommit {
-			if last > g.syncingCommit {
-				g.syncingCommit = last
-				g.lastHardState.Commit = max(g.lastHardState.Commit, last)
-				g.h.write(write{g: g, persist: Persist{Group: g.id, Self: g.self, Hard: g.lastHardState}, sync: true})
-			}
+		if !g.syncCommit(lastChange(m.Entries)) {
 			return
 		}
 		g.waiting = g.waiting[1:]
 		g.apply(m)
 	}
+}
+
+// syncCommit reports whether the durable commit index has reached index, which must be committed. If not, it starts a write.
+func (g *group) syncCommit(index uint64) bool {
+	if index > max(g.durableCommit, g.syncingCommit) {
+		g.syncingCommit = index
+		g.lastHardState.Commit = max(g.lastHardState.Commit, index)
+		g.h.write(write{g: g, persist: Persist{Group: g.id, Self: g.self, Hard: g.lastHardState}, sync: true})
+	}
+	return index <= g.durableCommit
 }
 
 // lastChange returns the index of the last membership change in es, or 0.

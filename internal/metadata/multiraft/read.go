@@ -120,3 +120,11 @@ func (g *group) endReads(which func(read) bool) {
 		return true
 	})
 }
+
+// SyncCommit reports whether a restart would find a group's entries up to index committed. If not, it requests the write that
+// achieves this, and the driver must call it again after Stored. The driver must have applied those entries.
+func (h *Host) SyncCommit(group GroupID, index uint64) bool {
+	g, err := h.find(group)
+	// A fork that is not on disk has applied nothing yet, and a restart derives it from its parent again.
+	return err != nil || g.unstored || g.syncCommit(index)
+}
