@@ -225,8 +225,8 @@ func (c *checkpointer) pace(took time.Duration) bool {
 // dirtySegments returns, in creation order, the segments whose files have unsynced data from the journal file
 // with the given generation number or an older one.
 func (s *Store) dirtySegments(through uint64) []*Segment {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	var dirty []*Segment
 	for _, g := range s.segments {
 		if g.isDirtyThrough(through) {
@@ -329,14 +329,6 @@ func (s *Store) syncFile(f vfs.File, kind SyncKind) error {
 	return nil
 }
 
-// syncSegmentDir syncs the segment directory, making the directory entries of all segment files durable.
-func (s *Store) syncSegmentDir() error {
-	if err := asSyncError(s.segDir.Sync()); err != nil {
-		return fmt.Errorf("%s: %w", segmentDir, err)
-	}
-	return nil
-}
-
 // writeManifest completes a checkpoint by writing a new manifest. Recovery then no longer replays the journal
 // files that the checkpoint covers.
 func (s *Store) writeManifest(r checkpointRequest) error {
@@ -365,7 +357,7 @@ func (s *Store) writeManifestLocked(r checkpointRequest) error {
 		return errBroken
 	}
 	m := manifest{generation: r.through + 1, seq: r.seq, journal: s.files.listed()}
-	s.mu.Lock()
+	s.mu.RLock()
 	m.nextInstance = s.nextInstance
 	for _, g := range s.segments {
 		g.mu.Lock()
@@ -374,7 +366,7 @@ func (s *Store) writeManifestLocked(r checkpointRequest) error {
 		})
 		g.mu.Unlock()
 	}
-	s.mu.Unlock()
+	s.mu.RUnlock()
 	if err := s.withBallast(s.remover.writeMarkers); err != nil {
 		return err
 	}

@@ -17,8 +17,8 @@ type Config struct {
 	// RoundBytes limits the total size of the batches in one group commit, although a group commit always takes
 	// at least one batch. Default 8 MiB, minimum 64 KiB.
 	RoundBytes int
-	// DirectBytes is the size from which a segment's writes in one group commit bypass the journal and are made
-	// durable by syncing the segment file. Default 128 KiB; see
+	// DirectBytes is the size from which a segment's writes in one group commit bypass the journal. They are written in
+	// the background and made durable by syncing the segment file. Default 128 KiB; see
 	// docs/internals/decisions/006-one-journal-with-serial-group-commits.md.
 	DirectBytes int
 	// MarkInterval is the longest time before the journal records that earlier writes are durable. Recovery
@@ -42,8 +42,8 @@ type Config struct {
 	// At the limit, dirty files are synced so that they can be closed. The default is half the process's
 	// descriptor limit, which leaves the rest for connections. Minimum 16.
 	FileLimit int
-	// SyncWorkers is the number of segment files that a checkpoint or Open syncs concurrently, which lets one
-	// disk flush cover several files. Default 8.
+	// SyncWorkers is the number of segment files that a checkpoint, the interval syncs or Open sync concurrently, which
+	// lets one disk flush cover several files. Default 8.
 	SyncWorkers int
 	// VerifyBytes limits how much data Open reads to verify segments. Open verifies whole segments as long as
 	// they fit, and leaves the rest to scrubs and reads. Default 128 MiB; a negative value disables
@@ -74,7 +74,7 @@ type Observer interface {
 	Limit(name string)
 }
 
-// RoundStats describes one group commit.
+// RoundStats describes one group commit, or one large write that was committed beside the group commits.
 type RoundStats struct {
 	Appends int
 	Bytes   int
@@ -82,6 +82,15 @@ type RoundStats struct {
 	Direct  int
 	Queued  time.Duration
 	Took    time.Duration
+}
+
+// count adds an op to the statistics of a commit that began at the given time.
+func (r *RoundStats) count(o *op, began time.Time) {
+	if o.kind == opAppend {
+		r.Appends++
+		r.Bytes += len(o.batch)
+		r.Queued = max(r.Queued, began.Sub(o.at))
+	}
 }
 
 // SyncKind identifies the purpose of a sync.

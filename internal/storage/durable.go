@@ -10,8 +10,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// makeDurable syncs the writes of one group commit. Large writes bypass the journal ("direct" writes), and
-// their segment files are synced concurrently with each other and with the journal.
+// makeDurable syncs the writes of one group commit. The files of its direct parts are synced concurrently with each
+// other and with the journal.
 //
 // The journal must not record a direct write as durable before its file is synced, so that record is deferred
 // to a later group commit. If a direct write seals its segment, the journal write waits for the file syncs.
@@ -25,10 +25,7 @@ func (w *writer) makeDurable(now time.Time, stats *RoundStats) error {
 		}
 		stats.Direct++
 		sealing = sealing || p.seal
-		if err := w.syncDirEntry(p.seg); err != nil {
-			return errors.Join(err, files.Wait())
-		}
-		files.Go(func() error { return w.s.openAndSync(p.seg, SyncDirect) })
+		files.Go(func() error { return w.s.syncPart(p) })
 	}
 	if sealing {
 		if err := files.Wait(); err != nil {
@@ -56,61 +53,32 @@ func (w *writer) makeDurable(now time.Time, stats *RoundStats) error {
 	return nil
 }
 
-// openAndSync syncs the file of g, opening it if necessary.
-func (s *Store) openAndSync(g *Segment, kind SyncKind) error {
-	f, err := s.handles.get(g)
-	if err != nil {
+// syncPart syncs the file to which a part has been written.
+func (s *Store) syncPart(p *part) error {
+	if err := s.syncDirEntry(p.seg); err != nil {
 		return err
 	}
-	defer s.handles.put(g)
-	if err := s.syncSegment(g, f, kind); err != nil {
-		return fmt.Errorf("segment %v: %w", g.meta.ID, err)
+	if err := s.syncSegment(p.seg, p.file, SyncDirect); err != nil {
+		return fmt.Errorf("segment %v: %w", p.seg.meta.ID, err)
 	}
 	return nil
 }
 
-// syncDirEntry makes the directory entry of g's file durable, creating the file if it does not exist.
-func (w *writer) syncDirEntry(g *Segment) error {
-	if g.syncedDir {
-		return nil
-	}
-	if _, err := w.s.handles.get(g); err != nil {
-		return err
-	}
-	defer w.s.handles.put(g)
-	if err := w.s.syncSegmentDir(); err != nil {
-		return err
-	}
-	g.syncedDir = true
-	return nil
-}
-
-// syncWeak syncs the segments that acknowledge appends without a sync (Durability.Weak), if their sync interval
-// has elapsed.
-func (w *writer) syncWeak(now time.Time) error {
-	for g := range w.weak {
-		if now.Sub(g.weakDirty) < g.meta.Durability.Interval {
+// collectSynced schedules marks for the segments that were synced outside a group commit. It reads their synced length only
+// now, between two group commits, because a truncation may have lowered it since.
+func (w *writer) collectSynced() {
+	segments, bytes := w.s.queue.takeSynced()
+	for _, g := range segments {
+		if g.removed.Load() {
 			continue
 		}
-		err := w.syncDirEntry(g)
-		if err == nil {
-			err = w.s.checkpointSegment(g, SyncDirect)
-		}
-		if isTransient(err) { // the file could not be reopened; retry later, which is safe because it was synced before it was closed
-			g.weakDirty = now
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		g.weakDirty = time.Time{}
-		delete(w.weak, g)
 		g.mu.Lock()
 		w.unmarked[g] = g.checkpointed.tip
 		g.mu.Unlock()
-		w.noteUnproven(0)
 	}
-	return nil
+	if len(segments) > 0 {
+		w.noteUnproven(bytes)
+	}
 }
 
 // writeJournal appends the entries of the current group commit to the journal and syncs it.

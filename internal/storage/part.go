@@ -21,11 +21,15 @@ type part struct {
 	seal   bool
 	direct bool
 	weak   bool
+	// tied is set if the group commit has further work for the segment, which must not overtake the part.
+	tied bool
 	// priority is the lowest priority of the batches.
 	priority batch.Priority
-	// held is set if the segment's file is pinned open so that the group commit can sync it.
-	held bool
+	// file is the segment's file, which stays open from the write until closePart.
+	file vfs.File
 	err  error
+	// cached is a buffer for Segment.publish.
+	cached []cachedBatch
 }
 
 // checkOp returns an error if the queued op o can no longer run, because the segment has been deleted or
@@ -59,57 +63,68 @@ func (w *writer) newPart(g *Segment) *part {
 }
 
 // writePart writes one segment's batches of a group commit to the segment file, without syncing it. It also
-// copies them to the journal, unless the file will be synced directly or the segment has weak durability. If
-// space, descriptors or memory run out, it rejects the batches and erases any partial write. A returned error
-// is fatal to the store.
+// copies them to the journal, unless the file will be synced directly or the segment has weak durability. A returned
+// error is fatal to the store.
 func (w *writer) writePart(p *part) error {
-	g := p.seg
-	if p.bytes > 0 && !g.meta.Critical && !w.s.space.admit(p.priority, int64(p.bytes)) {
-		return w.rejectPart(p, errNoSpace, nil)
-	}
-	// A sealed segment must be entirely durable. A segment that acknowledges appends without a sync may have
-	// data only in the page cache, so sealing it requires syncing its file.
-	p.direct = p.weak && p.seal || !p.weak && w.useDirectSync(p)
-	f, err := w.file(g)
-	for syserr.IsNoSpace(err) && w.borrowFor(p) {
-		f, err = w.file(g)
-	}
-	if isTransient(err) {
-		return w.rejectPart(p, err, nil)
-	}
-	if err != nil {
+	p.direct = w.useDirectSync(p)
+	if err := w.admitAndWrite(p); err != nil || p.err != nil {
 		return err
 	}
-	if p.held = p.direct; !p.held {
-		defer w.s.handles.put(g)
+	if !p.direct {
+		p.seg.markDirty(w.generation) // before the file is released, so that it stays open
+		w.s.closePart(p)
 	}
-	err = w.writeBatches(f, p)
-	for syserr.IsNoSpace(err) && w.borrowFor(p) {
-		err = w.writeBatches(f, p)
-	}
-	if isTransient(err) {
-		return w.rejectPart(p, err, f)
-	}
-	if err != nil {
-		return fmt.Errorf("write segment %v: %w", g.meta.ID, err)
-	}
-	g.written = p.end
-	switch {
-	case p.direct:
-	case p.weak:
-		g.markDirty(w.generation)
-		if g.meta.Durability.Interval > 0 && g.weakDirty.IsZero() {
-			g.weakDirty = time.Now()
-			w.weak[g] = struct{}{}
-		}
-	default:
-		g.markDirty(w.generation)
+	if !p.direct && !p.weak {
 		w.journalBatches(p)
 	}
 	if p.seal {
-		w.round.tip(entrySeal, g.instance, &p.end)
+		w.round.tip(entrySeal, p.seg.instance, &p.end)
 	}
 	return nil
+}
+
+// admitAndWrite writes a part to its file, or rejects it if space, descriptors or memory run out. A returned error is fatal.
+func (w *writer) admitAndWrite(p *part) error {
+	if p.bytes > 0 && !p.seg.meta.Critical && !w.s.space.admit(p.priority, int64(p.bytes)) {
+		return w.rejectPart(p, errNoSpace, nil)
+	}
+	return w.retryOrReject(p, w.s.writeToFile(p, &w.scratch))
+}
+
+// retryOrReject handles the result of Store.writeToFile. It repeats the write with reserved space if the part may use any.
+// After any other shortage it rejects the part and erases the partial write. A returned error is fatal.
+func (w *writer) retryOrReject(p *part, err error) error {
+	for syserr.IsNoSpace(err) && w.borrowFor(p) {
+		err = w.s.writeToFile(p, &w.scratch)
+	}
+	if isTransient(err) {
+		return w.rejectPart(p, err, p.file)
+	}
+	if err != nil {
+		return fmt.Errorf("write segment %v: %w", p.seg.meta.ID, err)
+	}
+	return nil
+}
+
+// writeToFile opens a part's file and writes the part. It may be repeated after an error. The caller must call closePart.
+func (s *Store) writeToFile(p *part, scratch *[]byte) (err error) {
+	if p.file == nil {
+		if p.file, err = s.openForWrite(p.seg); err != nil {
+			return err
+		}
+	}
+	if *scratch, err = s.writeBatches(p, (*scratch)[:0]); err == nil {
+		p.seg.written = p.end
+	}
+	return err
+}
+
+// closePart releases the file of a part, if it has one.
+func (s *Store) closePart(p *part) {
+	if p.file != nil {
+		p.file = nil
+		s.handles.put(p.seg)
+	}
 }
 
 // borrowFor frees reserved space for a part whose write found none, and reports whether it did. Only a critical segment may use
@@ -124,13 +139,13 @@ func (w *writer) borrowFor(p *part) bool {
 	return p.priority > batch.Ordinary && w.s.space.admit(p.priority, int64(p.bytes)) && w.borrowReserve()
 }
 
-// file opens the file of g for writing; the caller must release it with handleCache.put. If too many files are
+// openForWrite opens the file of g; the caller must release it with handleCache.put. If too many files are
 // open, it first syncs some idle ones so that they can be closed.
-func (w *writer) file(g *Segment) (vfs.File, error) {
-	h := w.s.handles
+func (s *Store) openForWrite(g *Segment) (vfs.File, error) {
+	h := s.handles
 	f, err := h.getWithin(g, h.hardLimit)
 	if errors.Is(err, errTooManyOpen) || syserr.IsExhausted(err) {
-		if err := w.s.syncIdle(); err != nil {
+		if err := s.syncIdle(); err != nil {
 			return nil, err
 		}
 		f, err = h.get(g)
@@ -143,61 +158,54 @@ func (w *writer) file(g *Segment) (vfs.File, error) {
 func (g *Segment) markDirty(generation uint64) { g.dirtyFrom.CompareAndSwap(0, generation) }
 
 // useDirectSync reports whether one segment's batches in a group commit should be made durable by syncing the
-// segment file instead of through the journal. That is cheaper for a large write, and it keeps the group commit
-// within half a journal file.
+// segment file. That is cheaper than the journal for a large write, and it keeps the group commit within half a journal file.
+//
+// A weak-durability segment may have data only in the page cache. It is synced when it is sealed, because a sealed segment must be
+// entirely durable, and while the interval syncs are overdue.
 func (w *writer) useDirectSync(p *part) bool {
+	if p.weak {
+		return p.seal || p.seg.meta.Durability.Interval > 0 && w.s.intervals.overdue()
+	}
 	return p.bytes >= w.s.cfg.DirectBytes || int64(p.bytes) > w.cur.size/4 ||
 		w.round.size()+int64(p.bytes)+2*blockSize > w.cur.size/2
 }
 
-// writeBatches appends one segment's batches of a group commit to its file, followed by the footer if the
-// commit seals the segment. Small batches are coalesced into one write, and large ones are written without
-// copying.
-func (w *writer) writeBatches(f writerAt, p *part) error {
+// writeBatches appends a part's batches to its file, followed by the footer if it seals the segment. Small batches are
+// coalesced into one write, and large ones are written without copying. It returns buf for reuse.
+func (s *Store) writeBatches(p *part, buf []byte) ([]byte, error) {
 	const large = 128 << 10
-	w.scratch = w.scratch[:0]
+	g := p.seg
 	if p.start.length == headerSize {
-		w.scratch = append(w.scratch, encodeHeader(w.s.id, p.seg.instance, &p.seg.meta)...)
+		buf = append(buf, encodeHeader(s.id, g.instance, &g.meta)...)
 	}
-	at := p.start.length - int64(len(w.scratch))
-	flush := func() error {
-		if len(w.scratch) == 0 {
-			return nil
+	at := p.start.length - int64(len(buf))
+	write := func(b []byte) (err error) {
+		if len(b) > 0 {
+			_, err = p.file.WriteAt(b, at)
+			at += int64(len(b))
 		}
-		_, err := f.WriteAt(w.scratch, at)
-		at += int64(len(w.scratch))
-		w.scratch = w.scratch[:0]
 		return err
 	}
 	for _, o := range p.ops {
 		if o.kind != opAppend {
 			continue
 		}
-		if len(o.batch) < large && len(w.scratch)+len(o.batch) <= 1<<20 {
-			w.scratch = append(w.scratch, o.batch...)
-			continue
-		}
-		if err := flush(); err != nil {
-			return err
+		if len(o.batch) >= large || len(buf)+len(o.batch) > 1<<20 {
+			if err := write(buf); err != nil {
+				return buf, err
+			}
+			buf = buf[:0]
 		}
 		if len(o.batch) < large {
-			w.scratch = append(w.scratch, o.batch...)
-			continue
+			buf = append(buf, o.batch...)
+		} else if err := write(o.batch); err != nil {
+			return buf, err
 		}
-		if _, err := f.WriteAt(o.batch, at); err != nil {
-			return err
-		}
-		at += int64(len(o.batch))
 	}
 	if p.seal {
-		g := p.seg
-		w.scratch = append(w.scratch, encodeFooter(w.s.id, g.instance, g.meta.ID, &p.end, g.lost)...)
+		buf = append(buf, encodeFooter(s.id, g.instance, g.meta.ID, &p.end, g.lost)...)
 	}
-	return flush()
-}
-
-type writerAt interface {
-	WriteAt(p []byte, off int64) (int, error)
+	return buf, write(buf)
 }
 
 func (w *writer) journalBatches(p *part) {
@@ -290,7 +298,7 @@ func (w *writer) wipe(g *Segment, f vfs.File, at, end int64) error {
 	if err != nil {
 		return err
 	}
-	if err := w.syncDirEntry(g); err != nil {
+	if err := w.s.syncDirEntry(g); err != nil {
 		return err
 	}
 	return w.s.syncSegment(g, f, SyncMeta)

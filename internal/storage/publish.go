@@ -1,5 +1,13 @@
 package storage
 
+// publish makes a part visible to readers, and schedules its interval sync if it needs one.
+func (s *Store) publish(p *part, generation uint64) {
+	p.seg.publish(p, generation)
+	if p.weak && !p.direct && p.seg.meta.Durability.Interval > 0 {
+		s.intervals.schedule(p.seg)
+	}
+}
+
 // publish makes one segment's batches of a group commit visible to readers. Unless the segment file was synced
 // directly, it also marks the file as having unsynced data again: a concurrent checkpoint may have cleared that
 // flag without syncing these batches.
@@ -10,10 +18,11 @@ func (g *Segment) publish(p *part, generation uint64) {
 	for _, o := range p.ops {
 		if o.kind == opAppend {
 			g.index.add(&at, o.tip.tail.LastTime)
-			g.store.tail.add(g, cachedBatch{base: at.tail.Base, end: o.tip.tail.Base, batch: o.batch})
+			p.cached = append(p.cached, cachedBatch{base: at.tail.Base, end: o.tip.tail.Base, batch: o.batch})
 			at = o.tip
 		}
 	}
+	g.store.tail.add(g, p.cached...)
 	g.durable = p.end
 	if p.direct {
 		g.checkpointed = checkpointed{tip: p.end, sealed: p.seal}

@@ -1,7 +1,9 @@
 package storage
 
 import (
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -14,6 +16,7 @@ type opKind uint8
 const (
 	opAppend opKind = iota
 	opConfirm
+	opMoved // the place of an op that the largeWriter has taken
 	opCreate
 	opSeal
 	opTruncate
@@ -22,7 +25,7 @@ const (
 
 // structural reports whether the op creates, seals, truncates or deletes a segment. Each such op needs its own
 // journal entry.
-func (k opKind) structural() bool { return k > opConfirm }
+func (k opKind) structural() bool { return k >= opCreate }
 
 // op is an operation queued for the writer.
 type op struct {
@@ -38,13 +41,31 @@ type op struct {
 	err        error
 }
 
+// complete runs the op's callback, if it has one.
+func (o *op) complete(err error) {
+	if o.done != nil {
+		o.done(err)
+	}
+}
+
 // queue holds the operations that are waiting for the next group commit.
 type queue struct {
-	mu     sync.Mutex
-	ops    []op
-	bytes  int64
-	limit  int64
-	closed error
+	// limit is Config.QueueBytes. The first exempt bytes of the large writes in flight do not count against it, just as a group
+	// commit in progress does not.
+	limit, exempt int64
+	// bytes is the size of the queued batches, and largeBytes the size of the large writes in flight. closed is the error for
+	// further submissions. They are written with mu held, and CheckQueueSpace reads them without it.
+	bytes, largeBytes atomic.Int64
+	closed            atomic.Pointer[error]
+
+	mu  sync.Mutex
+	ops []op
+	// held has an entry for each segment with a large write in flight. dequeue moves the segment's later ops there.
+	held map[*Segment][]op
+	// synced lists the segments whose files were synced outside a group commit, until the writer collects them. syncedBytes is
+	// the size of their large writes.
+	synced      []*Segment
+	syncedBytes int
 	// leaders is the number of Store.Lead calls that are currently queuing operations. Each will run a group
 	// commit itself or wake the writer goroutine, so while there are any, queuing an operation need not wake
 	// it.
@@ -58,14 +79,20 @@ type queue struct {
 // batch and it can no longer be rejected.
 func (s *Store) CheckQueueSpace(bytes int) error {
 	q := &s.queue
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.closed != nil {
-		return q.closed
+	if err := q.err(); err != nil {
+		return err
 	}
-	if q.bytes+int64(bytes) > q.limit {
+	if queued := q.bytes.Load() + max(q.largeBytes.Load()-q.exempt, 0); queued+int64(bytes) > q.limit {
 		s.cfg.Observer.Limit("queue_bytes")
-		return status.New(status.Overloaded, "the disk write queue is full: %d bytes queued, limit is %d", q.bytes, q.limit)
+		return status.New(status.Overloaded, "the disk write queue is full: %d bytes queued, limit is %d", queued, q.limit)
+	}
+	return nil
+}
+
+// err returns the error with which the queue rejects submissions, or nil.
+func (q *queue) err() error {
+	if err := q.closed.Load(); err != nil {
+		return *err
 	}
 	return nil
 }
@@ -75,8 +102,8 @@ func (s *Store) submit(o op) error {
 	q := &s.queue
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.closed != nil {
-		return q.closed
+	if err := q.err(); err != nil {
+		return err
 	}
 	if n := len(q.ops); n > 0 && q.leaders > 0 {
 		o.at = q.ops[n-1].at // submitted together: save a clock read
@@ -84,8 +111,8 @@ func (s *Store) submit(o op) error {
 		o.at = time.Now()
 	}
 	q.ops = append(q.ops, o)
-	q.bytes += int64(len(o.batch))
-	if q.leaders == 0 {
+	q.bytes.Add(int64(len(o.batch)))
+	if _, held := q.held[o.seg]; q.leaders == 0 && !held {
 		q.signal()
 	}
 	return nil
@@ -112,7 +139,8 @@ func (q *queue) hasLeader() bool {
 // sync on a fast disk.
 //
 // If another group commit is in progress, Lead leaves the appends to the writer goroutine and returns
-// immediately. Otherwise it returns after the appends' callbacks have run, so a hung disk blocks the caller.
+// immediately. Otherwise it returns after the appends' callbacks have run, so a hung disk blocks the caller. Large writes, and
+// appends that follow one in its segment, always complete in the background.
 func (s *Store) Lead(f func()) {
 	q, w := &s.queue, s.writer
 	q.mu.Lock()
@@ -164,39 +192,90 @@ func (s *Store) submitAndWait(f func(done func(error)) error) error {
 	return <-ch
 }
 
-// dequeue moves queued ops to the given slice, up to a limit on batch bytes and a limit on the number of
-// creations, seals, truncations and deletions. It takes at least one op if the queue is not empty.
+// dequeue moves queued ops to the given empty slice, up to a limit on batch bytes and a limit on the number of
+// creations, seals, truncations and deletions. It skips the held segments, and takes at least one op if any other has one.
 func (q *queue) dequeue(into []op, limit, structural int) []op {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n, bytes := 0, 0
-	for n < len(q.ops) && (n == 0 || bytes+len(q.ops[n].batch) <= limit && structural > 0) {
-		bytes += len(q.ops[n].batch)
-		if q.ops[n].kind.structural() {
-			structural--
+	for ; n < len(q.ops); n++ {
+		o := &q.ops[n]
+		if waiting, held := q.held[o.seg]; held {
+			q.held[o.seg] = append(waiting, *o)
+			continue
 		}
-		n++
 		// A truncation gets a group commit of its own, because it needs the earlier appends to be readable.
-		if q.ops[n-1].kind == opTruncate || n < len(q.ops) && q.ops[n].kind == opTruncate {
+		if len(into) > 0 && (bytes+len(o.batch) > limit || structural <= 0 || o.kind == opTruncate || into[0].kind == opTruncate) {
 			break
 		}
+		if bytes += len(o.batch); o.kind.structural() {
+			structural--
+		}
+		into = append(into, *o)
 	}
-	into = append(into, q.ops[:n]...)
-	rest := copy(q.ops, q.ops[n:])
-	clear(q.ops[rest:])
-	q.ops = q.ops[:rest]
-	q.bytes -= int64(bytes)
+	q.ops = slices.Delete(q.ops, 0, n)
+	q.bytes.Add(-int64(bytes))
 	return into
 }
 
-// close makes later submissions fail with err and returns the ops that are still queued.
-func (q *queue) close(err error) []op {
+// hold keeps the further ops of a segment in the queue while a large write of the given size is in flight.
+func (q *queue) hold(g *Segment, bytes int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.closed == nil {
-		q.closed = err
+	q.held[g] = nil
+	q.largeBytes.Add(int64(bytes))
+}
+
+// resume undoes hold.
+func (q *queue) resume(g *Segment, bytes int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.ops = slices.Insert(q.ops, 0, q.held[g]...)
+	delete(q.held, g)
+	q.largeBytes.Add(-int64(bytes))
+	q.signal()
+}
+
+// reportSynced notifies the writer that the file of g and its directory entry were synced outside a group commit.
+func (q *queue) reportSynced(g *Segment, bytes int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.synced, q.syncedBytes = append(q.synced, g), q.syncedBytes+bytes
+	q.signal()
+}
+
+// takeSynced returns and forgets the arguments of reportSynced.
+func (q *queue) takeSynced() (segments []*Segment, bytes int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	segments, bytes = q.synced, q.syncedBytes
+	q.synced, q.syncedBytes = nil, 0
+	return segments, bytes
+}
+
+// idle reports whether no op is queued and no large write is in flight.
+func (q *queue) idle() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.ops) == 0 && len(q.held) == 0
+}
+
+// refuse makes later submissions fail with err, unless they fail already.
+func (q *queue) refuse(err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.closed.CompareAndSwap(nil, &err)
+}
+
+// close is like refuse, and also removes and returns the ops that are still queued.
+func (q *queue) close(err error) (ops []op) {
+	q.refuse(err)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for g, waiting := range q.held {
+		ops, q.held[g] = append(ops, waiting...), nil
 	}
-	ops := q.ops
-	q.ops, q.bytes = nil, 0
+	ops, q.ops = append(ops, q.ops...), nil
+	q.bytes.Store(0)
 	return ops
 }

@@ -40,7 +40,7 @@ func (g *Segment) Read(from ident.Offset, limit Limit) (Batches, error) {
 	case from < g.meta.Base || from > durable.tail.Base:
 		return Batches{}, fmt.Errorf("%w: got offset %d, must be between %d and %d", ErrOutOfRange, from, g.meta.Base, durable.tail.Base)
 	}
-	if out := g.store.tail.get(g, from, durable.tail.Base, limit); len(out) > 0 {
+	if out := g.cache.get(from, durable.tail.Base, limit); len(out) > 0 {
 		return Batches{List: out}, nil
 	}
 	f, err := g.store.handles.get(g)

@@ -329,7 +329,7 @@ func (r *recoverer) checkpoint() (manifest, error) {
 func (r *recoverer) register() {
 	for _, g := range r.segs {
 		seg := r.s.newSegment(g.instance, g.meta, g.tip, g.sealed, g.lost)
-		seg.syncedDir = g.onDisk
+		seg.syncedDir.Store(g.onDisk)
 		seg.index.whole = g.tip.length == headerSize
 		r.s.segments[g.meta.ID] = seg
 	}

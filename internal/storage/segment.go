@@ -3,8 +3,8 @@
 //
 // A data directory contains one file per segment, a journal (a write-ahead log shared by all segments), a
 // manifest that lists the segments as of the last checkpoint, and a ballast file that reserves space in case
-// the disk fills up. FORMAT.md describes the files. The comments on writer, checkpointer and recoverer explain
-// group commit, checkpoints and crash recovery.
+// the disk fills up. FORMAT.md describes the files. The comments on writer, largeWriter, checkpointer and
+// recoverer explain group commit, large writes, checkpoints and crash recovery.
 //
 // The store guarantees the following (see D1 to D7 in internal/testing/repolint/GUARANTEES.md):
 //
@@ -12,8 +12,8 @@
 //   - A rejected batch never appears.
 //   - After the first failed sync, the store accepts no more writes.
 //
-// A Store and its Segments are safe for concurrent use. One goroutine writes at a time. Callers queue
-// operations and receive a callback, or commit them inline with [Store.Lead].
+// A Store and its Segments are safe for concurrent use. One goroutine at a time writes to a segment. Callers
+// queue operations and receive a callback, or commit them inline with [Store.Lead].
 package storage
 
 import (
@@ -156,7 +156,7 @@ type Segment struct {
 	syncingFrom uint64
 
 	index index
-	cache runs
+	cache segmentTail
 	ends  *recentEnds // nil until the first read from the file
 
 	// damaged is set once a read or a scrub has found corrupt data.
@@ -173,10 +173,11 @@ type Segment struct {
 	// see syncingFrom.
 	dirtyFrom atomic.Uint64
 
-	// written, syncedDir and weakDirty are guarded by writer.roundMu.
-	written   tip
-	syncedDir bool
-	weakDirty time.Time
+	// syncedDir is set once the file's directory entry is durable.
+	syncedDir atomic.Bool
+
+	// written is guarded by writer.roundMu, except while the largeWriter owns the segment.
+	written tip
 }
 
 // checkpointed is the state of a segment that survives a crash without journal replay.
@@ -288,6 +289,10 @@ func (g *Segment) Confirm(done func(error)) error {
 // Seal makes the segment read-only after the appends already queued, and returns once the seal is durable.
 // Sealing a sealed segment has no effect.
 func (g *Segment) Seal() (Info, error) {
+	if g.meta.Durability.Weak && g.unsyncedBytes() >= int64(g.store.cfg.DirectBytes) {
+		// The group commit syncs the file, and would keep other appends waiting for all this data. It also reports any error.
+		_ = g.store.whileOpen(func() error { return g.store.syncWeak(g) })
+	}
 	err := g.store.submitAndWait(func(done func(error)) error {
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -302,6 +307,13 @@ func (g *Segment) Seal() (Info, error) {
 		return g.store.submit(op{kind: opSeal, seg: g, term: g.term, done: done})
 	})
 	return g.Info(), err
+}
+
+// unsyncedBytes returns the size of the published batches that are not known to be durable in the segment's file.
+func (g *Segment) unsyncedBytes() int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.durable.length - g.checkpointed.tip.length
 }
 
 // Truncate discards the records from the given offset onward, after the appends already queued have been

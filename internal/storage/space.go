@@ -112,6 +112,21 @@ func (s *spaceMonitor) admit(p batch.Priority, bytes int64) bool {
 	return true
 }
 
+// admitWithHeadroom is like admit, but only if the disk would not be full even after a further headroom bytes. A measurement
+// misses the appends that are admitted and not written yet, so this is the condition for writing several at once.
+func (s *spaceMonitor) admitWithHeadroom(bytes, headroom int64) bool {
+	if s.min < 0 {
+		return true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.refresh(); !s.fits(batch.Ordinary, bytes+headroom) {
+		return false
+	}
+	s.free, s.reserve = s.free-bytes, s.reserve-bytes
+	return true
+}
+
 // markFull records that a write failed for lack of space.
 func (s *spaceMonitor) markFull() {
 	if s.min < 0 {

@@ -30,6 +30,7 @@ type Store struct {
 	// segDir is the segment directory. It stays open so that it can be synced even when the process has run out
 	// of file descriptors.
 	segDir             vfs.File
+	dirSyncs           dirSyncs
 	recovery           Recovery
 	written            atomic.Uint64 // sequence number of the next journal write; see Written
 	syncedAppendRounds atomic.Uint64
@@ -52,7 +53,10 @@ type Store struct {
 	writer      *writer
 	checkpoints *checkpointer
 	remover     *remover
+	intervals   *intervalSyncer
 	background  sync.WaitGroup
+	// backgroundIO holds the large writes and interval syncs that are using the disk.
+	backgroundIO pendingSet
 
 	manifestMu sync.Mutex
 	// lastCheckpoint is the checkpoint recorded in the current manifest. It is guarded by manifestMu.
@@ -61,7 +65,7 @@ type Store struct {
 	// damages counts the segments found to be corrupt.
 	damages atomic.Uint64
 
-	mu           sync.Mutex
+	mu           sync.RWMutex
 	segments     map[ident.SegmentID]*Segment
 	nextInstance uint64
 	lastCreated  CreationMark
@@ -99,13 +103,15 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 	}
 	s := &Store{
 		fs: fsys, dir: dir, cfg: cfg, lock: lock,
-		queue:          queue{limit: cfg.QueueBytes, wake: make(chan struct{}, 1)},
+		queue:          queue{limit: cfg.QueueBytes, exempt: int64(cfg.RoundBytes), held: map[*Segment][]op{}, wake: make(chan struct{}, 1)},
+		dirSyncs:       dirSyncs{mu: make(chanMutex, 1)},
 		tail:           &tailCache{limit: cfg.TailCacheBytes},
 		largeReads:     make(chan struct{}, max(cfg.TailCacheBytes/batch.MaxSize, 2)),
 		segments:       map[ident.SegmentID]*Segment{},
 		closeRequested: make(chan struct{}), writerEnded: make(chan struct{}), failed: make(chan struct{}),
 	}
 	s.remover = newRemover(s)
+	s.intervals = newIntervalSyncer(s)
 	s.wipes.init()
 	s.files = newJournalFiles(fsys, dir, &cfg, s.remover)
 	s.handles = newHandleCache(s, cfg.OpenFiles, cfg.FileLimit)
@@ -381,8 +387,8 @@ func (s *Store) register(g *Segment) {
 
 // Segment returns the segment with the given ID and reports whether it exists.
 func (s *Store) Segment(id ident.SegmentID) (*Segment, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	g, ok := s.segments[id]
 	return g, ok
 }
@@ -397,13 +403,13 @@ func (s *Store) SegmentsFrom(first ident.SegmentID) []Info {
 		g  *Segment
 	}
 	var all []entry
-	s.mu.Lock()
+	s.mu.RLock()
 	for id, g := range s.segments {
 		if id >= first {
 			all = append(all, entry{id, g})
 		}
 	}
-	s.mu.Unlock()
+	s.mu.RUnlock()
 	slices.SortFunc(all, func(a, b entry) int { return cmp.Compare(a.id, b.id) })
 	infos := make([]Info, len(all))
 	for i, e := range all {
@@ -414,8 +420,8 @@ func (s *Store) SegmentsFrom(first ident.SegmentID) []Info {
 
 // Len returns the number of segments.
 func (s *Store) Len() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	return len(s.segments)
 }
 
@@ -490,9 +496,7 @@ func (s *Store) fail(err error) {
 		close(s.failed)
 	})
 	for _, o := range s.queue.close(s.err) {
-		if o.done != nil {
-			o.done(s.err)
-		}
+		o.complete(s.err)
 	}
 }
 
@@ -514,18 +518,31 @@ func (s *Store) closing() bool {
 	}
 }
 
+// whileOpen calls f, and keeps Close from closing the files until it returns. It returns an error instead if the store has
+// been closed or has failed.
+func (s *Store) whileOpen(f func() error) error {
+	s.queue.mu.Lock()
+	err := s.queue.err()
+	if err == nil {
+		s.background.Add(1)
+		defer s.background.Done()
+	}
+	s.queue.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	return f()
+}
+
 // Close commits the queued operations, writes a checkpoint and unlocks the directory. If the store has failed,
 // it returns that error. Repeated calls return the same result.
 func (s *Store) Close() error { return s.closeOnce() }
 
 func (s *Store) close() error {
-	s.queue.mu.Lock()
-	if s.queue.closed == nil {
-		s.queue.closed = errClosed
-	}
-	s.queue.mu.Unlock()
+	s.queue.refuse(errClosed)
 	close(s.closeRequested)
 	<-s.writerEnded
+	s.intervals.stop()
 	close(s.checkpoints.stop)
 	<-s.checkpoints.ended
 	<-s.remover.ended

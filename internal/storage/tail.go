@@ -35,6 +35,13 @@ func (l *runs) shift() *run {
 	return oldest
 }
 
+// segmentTail is one segment's part of the tail cache. Changing it or its batches takes both tailCache.mu and mu, in that
+// order. Readers take only mu, so that readers of different segments share no lock.
+type segmentTail struct {
+	mu   sync.RWMutex
+	runs runs
+}
+
 // tailExpiryInterval is how often old batches are evicted from the tail cache.
 const tailExpiryInterval = 2 * time.Second
 
@@ -54,13 +61,22 @@ type tailCache struct {
 	expiry *time.Timer
 }
 
-func (t *tailCache) add(g *Segment, c cachedBatch) {
+// add caches the next batches of g.
+func (t *tailCache) add(g *Segment, batches ...cachedBatch) {
+	if len(batches) == 0 {
+		return
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	size := int64(len(c.batch))
-	r := t.runFor(g, size)
-	r.batches, r.bytes = append(r.batches, c), r.bytes+size
-	for t.bytes += size; t.bytes > t.limit; {
+	g.cache.mu.Lock()
+	for _, c := range batches {
+		size := int64(len(c.batch))
+		r := t.runFor(g, size)
+		r.batches, r.bytes = append(r.batches, c), r.bytes+size
+		t.bytes += size
+	}
+	g.cache.mu.Unlock()
+	for t.bytes > t.limit {
 		t.evictOldest()
 	}
 	if t.expiry == nil {
@@ -72,7 +88,10 @@ func (t *tailCache) evictOldest() {
 	oldest := t.all.shift()
 	t.old = max(t.old-1, 0)
 	if t.bytes -= oldest.bytes; oldest.batches != nil {
-		oldest.seg.cache.shift()
+		c := &oldest.seg.cache
+		c.mu.Lock()
+		c.runs.shift()
+		c.mu.Unlock()
 	}
 }
 
@@ -101,15 +120,15 @@ func (s *Store) TailBytes() int64 {
 // starting a new group if necessary.
 func (t *tailCache) runFor(g *Segment, size int64) *run {
 	var room int
-	if n := len(g.cache); n > 0 && len(t.all) > t.old && g.cache[n-1] == t.all[len(t.all)-1] {
-		last := g.cache[n-1]
+	if n := len(g.cache.runs); n > 0 && len(t.all) > t.old && g.cache.runs[n-1] == t.all[len(t.all)-1] {
+		last := g.cache.runs[n-1]
 		if last.bytes+size <= min(runBytes, t.limit/8) {
 			return last
 		}
 		room = min(len(last.batches), runBytes/int(size)) // size the new group for about as many batches as the previous one
 	}
 	r := &run{seg: g, batches: make([]cachedBatch, 0, room)}
-	g.cache, t.all = append(g.cache, r), append(t.all, r)
+	g.cache.runs, t.all = append(g.cache.runs, r), append(t.all, r)
 	return r
 }
 
@@ -117,23 +136,25 @@ func (t *tailCache) runFor(g *Segment, size int64) *run {
 func (t *tailCache) drop(g *Segment) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, r := range g.cache {
+	g.cache.mu.Lock()
+	defer g.cache.mu.Unlock()
+	for _, r := range g.cache.runs {
 		r.batches = nil
 	}
-	g.cache = nil
+	g.cache.runs = nil
 }
 
 // get returns a segment's cached batches between the two given offsets, starting with the batch that contains
 // the lower one. It returns at least one batch and then as many as the limit allows, or nil on a cache miss.
-func (t *tailCache) get(g *Segment, from, end ident.Offset, limit Limit) (out [][]byte) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	first := sort.Search(len(g.cache), func(i int) bool { return g.cache[i].batches[0].base > from }) - 1
+func (t *segmentTail) get(from, end ident.Offset, limit Limit) (out [][]byte) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	first := sort.Search(len(t.runs), func(i int) bool { return t.runs[i].batches[0].base > from }) - 1
 	if first < 0 {
 		return nil
 	}
 	stop, bytes := from+ident.Offset(limit.Records), 0
-	for _, r := range g.cache[first:] {
+	for _, r := range t.runs[first:] {
 		skip := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].end > from })
 		for _, c := range r.batches[skip:] {
 			if bytes += len(c.batch); c.end > end || len(out) > 0 && (bytes > limit.Bytes || c.base >= stop) {

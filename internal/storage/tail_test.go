@@ -12,7 +12,7 @@ import (
 func TestTailCacheExpiresOldBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cache, g := &tailCache{limit: 1 << 20}, &Segment{}
-		cached := func(at ident.Offset) bool { return len(cache.get(g, at, 100, Limit{Records: 1})) > 0 }
+		cached := func(at ident.Offset) bool { return len(g.cache.get(at, 100, Limit{Records: 1})) > 0 }
 		for at := range ident.Offset(3) {
 			cache.add(g, cachedBatch{at, at + 1, make([]byte, 100)})
 			tasks.Pause(t.Context(), tailExpiryInterval+1)
@@ -56,7 +56,7 @@ func testTailCacheKeepsNewestBatches(t *testing.T) {
 		for i := len(all) - 1; i >= 0 && newer < 2*limit; i-- {
 			a := all[i]
 			newer += len(a.batch)
-			got := cache.get(a.seg, a.base+1, ends[a.seg], Limit{Bytes: 1 << 20, Records: 1 << 20})
+			got := a.seg.cache.get(a.base+1, ends[a.seg], Limit{Bytes: 1 << 20, Records: 1 << 20})
 			switch {
 			case len(got) == 0 && a.base >= dropped[a.seg] && newer < limit*7/8:
 				t.Fatalf("batch was evicted with only %d newer bytes cached", newer)

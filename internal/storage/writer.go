@@ -17,15 +17,16 @@ import (
 // waits for one sync only, and rounds grow with the load. A round has these steps:
 //
 //  1. Group the ops by segment into parts, and ensure that the journal has space for them.
-//  2. Write each part to its segment file, through the page cache.
-//  3. Make the parts durable, either through the journal or directly.
-//  4. Make the batches visible to readers and run the callbacks in submission order.
+//  2. Hand the large parts to the largeWriter, which performs the remaining steps for each in the background.
+//  3. Write each part to its segment file, through the page cache.
+//  4. Make the parts durable, either through the journal or directly.
+//  5. Make the batches visible to readers and run the callbacks, in submission order for each segment.
 //
-// Step 3 trades syncs against bandwidth. Small parts are copied into the journal, where one sync covers any
-// number of segments, and a later checkpoint syncs their segment files. Large parts are "direct": the writer
-// syncs the segment file itself, so the data is written only once. A later round adds a mark entry with the
+// Step 4 trades syncs against bandwidth. Small parts are copied into the journal, where one sync covers any
+// number of segments, and a later checkpoint syncs their segment files. Large parts are "direct": the
+// segment file itself is synced, so the data is written only once. A later round adds a mark entry with the
 // synced length, which lets recovery distinguish corruption of that data from a torn write. Parts of
-// weak-durability segments skip step 3 and are synced on a timer, by a checkpoint or when sealed.
+// weak-durability segments skip step 4 and are synced by the intervalSyncer, by a checkpoint or when sealed.
 //
 // If space, descriptors or memory run out, the affected part is erased and rejected and the round continues.
 // Any other write error, and every sync error, stops the store, and the outcome of the round's ops is unknown.
@@ -36,6 +37,7 @@ type writer struct {
 	s       *Store
 	roundMu chanMutex
 	timer   roundTimer
+	large   *largeWriter
 	// wakeAt is when the sleeping writer goroutine's timer fires.
 	wakeAt    time.Time
 	ops       []op
@@ -61,7 +63,6 @@ type writer struct {
 	unmarked      map[*Segment]tip
 	unmarkedBytes int64
 	unmarkedSince time.Time
-	weak          map[*Segment]struct{}
 	scratch       []byte
 	// borrowed is set while the current group commit is using the ballast.
 	// borrowedReserve is the same for the reserve file.
@@ -71,17 +72,21 @@ type writer struct {
 }
 
 func newWriter(s *Store, files *journalFiles, generation, seq uint64) *writer {
-	return &writer{
+	w := &writer{
 		s: s, roundMu: make(chanMutex, 1), files: files, generation: generation, seq: seq, timer: roundTimer{origin: time.Now()},
-		bySeg: map[*Segment]*part{}, unmarked: map[*Segment]tip{}, weak: map[*Segment]struct{}{},
+		bySeg: map[*Segment]*part{}, unmarked: map[*Segment]tip{},
 	}
+	w.large = newLargeWriter(w)
+	return w
 }
 
 // run is the writer goroutine. It performs the group commits that callers do not run inline with Store.Lead. It
-// exits when the store fails, or when the store is closed and the queue is empty.
+// exits when the store fails, or when the store is closed and all operations have completed.
 func (w *writer) run() {
+	defer w.large.running.Wait()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
+	closing := w.s.closeRequested
 	for {
 		rest, ended := w.step()
 		if ended {
@@ -93,7 +98,8 @@ func (w *writer) run() {
 		timer.Reset(rest)
 		select {
 		case <-w.s.queue.wake:
-		case <-w.s.closeRequested:
+		case <-closing:
+			closing = nil
 		case <-w.s.failed:
 		case <-timer.C:
 		}
@@ -105,10 +111,11 @@ func (w *writer) run() {
 func (w *writer) step() (rest time.Duration, ended bool) {
 	w.roundMu.lock()
 	defer w.roundMu.unlock()
+	w.collectSynced()
 	if (!w.s.queue.hasLeader() || w.s.closing()) && w.commitQueued() {
 		return 0, false
 	}
-	if w.s.Err() != nil || w.s.closing() {
+	if w.s.Err() != nil || w.s.closing() && w.s.queue.idle() {
 		return 0, true
 	}
 	if rest = w.untilNextTimer(); rest > 0 {
@@ -140,17 +147,12 @@ func (w *writer) runRound() {
 	}
 }
 
-// untilNextTimer returns the time until the writer has timed work: recording in the journal that earlier writes
-// are durable, or syncing a weak-durability segment.
+// untilNextTimer returns the time until the writer must record in the journal that earlier writes are durable.
 func (w *writer) untilNextTimer() time.Duration {
-	next := time.Hour
-	if !w.unmarkedSince.IsZero() {
-		next = min(next, time.Until(w.unmarkedSince.Add(w.s.cfg.MarkInterval)))
+	if w.unmarkedSince.IsZero() {
+		return time.Hour
 	}
-	for g := range w.weak {
-		next = min(next, time.Until(g.weakDirty.Add(g.meta.Durability.Interval)))
-	}
-	return max(next, 0)
+	return max(time.Until(w.unmarkedSince.Add(w.s.cfg.MarkInterval)), 0)
 }
 
 // commit runs one group commit: it writes w.ops to the segment files, makes them durable and runs their
@@ -162,14 +164,6 @@ func (w *writer) commit() error {
 	w.groupBySegment()
 	defer w.release()
 
-	stats := RoundStats{}
-	for i := range w.ops {
-		if o := &w.ops[i]; o.kind == opAppend {
-			stats.Appends++
-			stats.Bytes += len(o.batch)
-			stats.Queued = max(stats.Queued, began.Sub(o.at))
-		}
-	}
 	if slices.ContainsFunc(w.parts, func(p *part) bool { return !p.weak && p.bytes > 0 }) {
 		w.s.syncedAppendRounds.Add(1)
 	}
@@ -180,6 +174,11 @@ func (w *writer) commit() error {
 	}
 	if starved != nil {
 		w.rejectForFullJournal(starved)
+	}
+	moved := w.startLargeParts()
+	var stats RoundStats
+	for i := range w.ops {
+		stats.count(&w.ops[i], began)
 	}
 	for _, p := range w.parts {
 		if p.err != nil {
@@ -195,15 +194,38 @@ func (w *writer) commit() error {
 	if err := w.makeDurable(began, &stats); err != nil {
 		return w.failRound(err)
 	}
-	if err := w.syncWeak(began); err != nil {
-		return w.failRound(err)
-	}
 	w.returnBallast() // restore the disk space reserve before the callbacks run, so that another program cannot take it
 	w.publish()
+	if moved && stats == (RoundStats{}) {
+		return nil // the large parts report themselves
+	}
 	stats.Took = time.Since(began)
 	w.s.recordRoundTime(stats.Took)
 	w.s.cfg.Observer.Round(stats)
 	return nil
+}
+
+// startLargeParts moves the large parts of the group commit to the largeWriter, and reports whether there were any.
+func (w *writer) startLargeParts() (moved bool) {
+	large := func(p *part) bool { return p.bytes >= w.s.cfg.DirectBytes && p.err == nil && !p.tied }
+	if !slices.ContainsFunc(w.parts, large) {
+		return false
+	}
+	for i := range w.ops {
+		if o := &w.ops[i]; (o.kind.structural() || o.err != nil) && w.bySeg[o.seg] != nil {
+			w.bySeg[o.seg].tied = true
+		}
+	}
+	w.parts = slices.DeleteFunc(w.parts, func(p *part) bool {
+		if !large(p) {
+			return false
+		}
+		p.direct, moved = w.useDirectSync(p), true
+		w.large.start(p)
+		w.recycle(p)
+		return true
+	})
+	return moved
 }
 
 // failRound completes every operation in the group commit with store_failed, which means that its outcome is
@@ -212,9 +234,7 @@ func (w *writer) failRound(err error) error {
 	w.returnBallast()
 	failed := stoppedError(err)
 	for i := range w.ops {
-		if o := &w.ops[i]; o.done != nil {
-			o.done(failed)
-		}
+		w.ops[i].complete(failed)
 	}
 	return err
 }
@@ -253,15 +273,18 @@ var errEarlierAppendRejected = status.New(status.DiskFull, "an earlier append wa
 
 func (w *writer) release() {
 	for _, p := range w.parts {
-		if p.held {
-			w.s.handles.put(p.seg)
-		}
-		delete(w.bySeg, p.seg)
-		clear(p.ops)
-		*p = part{ops: p.ops[:0]}
+		w.s.closePart(p)
+		w.recycle(p)
 	}
-	w.freeParts = append(w.freeParts, w.parts...)
 	w.parts = w.parts[:0]
+}
+
+func (w *writer) recycle(p *part) {
+	delete(w.bySeg, p.seg)
+	clear(p.ops)
+	clear(p.cached)
+	*p = part{ops: p.ops[:0], cached: p.cached[:0]}
+	w.freeParts = append(w.freeParts, p)
 }
 
 // truncate discards a segment's data from a batch boundary on. To be crash-safe it first syncs a truncate entry
@@ -269,7 +292,7 @@ func (w *writer) release() {
 // finished. A truncation is the only operation in its group commit.
 func (w *writer) truncate(o *op) error {
 	g := o.seg
-	f, err := w.file(g)
+	f, err := w.s.openForWrite(g)
 	if isTransient(err) {
 		o.err = g.rejectionError("truncate", err)
 		g.cancelTruncate()
@@ -294,7 +317,7 @@ func (w *writer) truncate(o *op) error {
 	// The journal's truncate entry implies that the data before the truncation point is durable. A segment that
 	// acknowledges appends without a sync may have that data only in the page cache, so sync it first.
 	if g.meta.Durability.Weak {
-		if err := w.syncDirEntry(g); err != nil {
+		if err := w.s.syncDirEntry(g); err != nil {
 			return err
 		}
 		if err := w.s.checkpointSegment(g, SyncMeta); err != nil {
@@ -342,7 +365,7 @@ func (w *writer) applyStructural() error {
 func (w *writer) publish() {
 	for _, p := range w.parts {
 		if p.err == nil {
-			p.seg.publish(p, w.generation)
+			w.s.publish(p, w.generation)
 		}
 	}
 	for i := range w.ops {
@@ -357,11 +380,9 @@ func (w *writer) publish() {
 				break
 			}
 			delete(w.unmarked, o.seg)
-			delete(w.weak, o.seg)
+			w.s.intervals.cancel(o.seg)
 			w.s.removeSegment(o.seg)
 		}
-		if o.done != nil {
-			o.done(o.err)
-		}
+		o.complete(o.err)
 	}
 }
