@@ -98,7 +98,9 @@ func (w *writer) writeJournal() error {
 	if err := w.cur.f.SyncData(); err != nil {
 		return fmt.Errorf("%s: %w", w.cur.name, asSyncError(err))
 	}
-	w.s.cfg.Observer.Synced(SyncJournal, time.Since(began))
+	took := time.Since(began)
+	w.pace.recordSync(took)
+	w.s.cfg.Observer.Synced(SyncJournal, took)
 	w.pos += int64(len(b))
 	w.seq++
 	w.s.written.Store(w.seq)

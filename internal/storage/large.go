@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/quirelog/quire/internal/base/stage"
 )
 
 // maxLargeWrites is the most files that a largeWriter writes at a time.
@@ -51,6 +53,7 @@ func (l *largeWriter) start(from *part) {
 
 // commit makes a part durable, runs its callbacks and returns its segment to the writer.
 func (l *largeWriter) commit(p *part, generation uint64) {
+	stage.LargeWrite.Enter()
 	s := l.w.s
 	defer s.queue.resume(p.seg, p.bytes)
 	weight := min(max(int64(p.bytes), l.maxBytes/maxLargeWrites), l.maxBytes)

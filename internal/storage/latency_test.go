@@ -155,6 +155,53 @@ func TestLargeWritesToManySegmentsTakeOneSync(t *testing.T) {
 	})
 }
 
+// An event loop commits inline while SyncsQuickly is true, and serves nothing else meanwhile. A request that arrives just then
+// waits that long before it is replicated, and then for a follower's sync.
+func TestFasterDiskIsNotSlowerForEventLoop(t *testing.T) {
+	var previous time.Duration
+	for _, micros := range []time.Duration{200, 500, 1000, 1900, 2100, 4000} {
+		synctest.Test(t, func(t *testing.T) {
+			syncTime := micros * time.Microsecond
+			s := openSmall(t, faultfs.New(faultfs.Config{SyncTakes: syncTime}))
+			g := createWith(t, s, Durability{})
+			for range slowSyncStreak {
+				timeAppend(t, g)
+			}
+			synctest.Wait()
+			began := time.Now()
+			if s.SyncsQuickly() {
+				s.Lead(func() { submitAppend(t, g, 10) })
+			}
+			blocked := time.Since(began)
+			if inline := blocked > 0; inline != (micros == 200) || blocked+syncTime < previous {
+				t.Errorf("with syncs of %v the loop blocks for %v; a request took %v on a faster disk", syncTime, blocked, previous)
+			}
+			previous = blocked + syncTime
+		})
+	}
+}
+
+func TestPaceNeedsStreakOfSlowSyncs(t *testing.T) {
+	var p commitPace
+	commit := func(n int, took time.Duration, journal, wantQuick bool) {
+		t.Helper()
+		for range n {
+			if journal {
+				p.recordSync(took)
+			}
+			p.recordRound(RoundStats{Journal: journal, Took: took})
+		}
+		if p.quick() != wantQuick {
+			t.Errorf("after %d commits of %v, quick is %v", n, took, p.quick())
+		}
+	}
+	commit(slowSyncStreak-1, slowSyncTime, true, true)
+	commit(1, slowSyncTime, true, false)
+	commit(slowRoundMemory, 0, false, true) // appends that need no sync are quick on a slow disk too
+	commit(1, slowSyncTime, true, false)
+	commit(slowRoundMemory, slowSyncTime-1, true, true)
+}
+
 // hangingSegment returns a disk on which the syncs of segment 1 block until resume is called.
 func hangingSegment() (disk *slowFS, resume func()) {
 	resumed := make(chan struct{})
@@ -211,6 +258,31 @@ func TestFailedLargeWriteFailsAppendsHeldBehindIt(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestRejectedWriteIsErased(t *testing.T) {
+	for _, size := range []int{10, largeRecord} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := faultfs.New(faultfs.Config{})
+			g := createWith(t, openSmall(t, disk), Durability{})
+			timeAppend(t, g)
+			var failed atomic.Bool
+			disk.SetInjector(func(op faultfs.Op) faultfs.Fault {
+				if op.Kind == faultfs.Write && strings.HasSuffix(op.Path, ".seg") && !failed.Swap(true) {
+					return faultfs.Fault{Err: syscall.ENOSPC, Done: true}
+				}
+				return faultfs.Fault{}
+			})
+			if err := <-submitAppend(t, g, size); status.CodeOf(err) != status.DiskFull {
+				t.Fatalf("append of %d bytes: got %v, want disk_full", size, err)
+			}
+			afterPowerCut(t, disk.Crash(faultfs.CrashOptions{Survive: 100}), 1)
+			if err := <-submitAppend(t, g, size); err != nil {
+				t.Fatal(err)
+			}
+			afterPowerCut(t, disk.Crash(faultfs.CrashOptions{}), 2)
+		})
+	}
 }
 
 func failSegmentSyncs(op faultfs.Op) (f faultfs.Fault) {

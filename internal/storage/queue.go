@@ -163,26 +163,6 @@ func (s *Store) Lead(f func()) {
 	}
 }
 
-const (
-	// slowRoundTime is the duration from which a group commit counts as slow. Waking the writer goroutine costs little
-	// compared with such a commit.
-	slowRoundTime = 2 * time.Millisecond
-	// slowRoundMemory is the number of group commits for which a slow one is remembered.
-	slowRoundMemory = 4
-)
-
-// SyncsQuickly reports whether the last few group commits were fast, so that Lead is unlikely to block for long.
-func (s *Store) SyncsQuickly() bool { return s.slowRounds.Load() == 0 }
-
-// recordRoundTime updates the result of SyncsQuickly. The caller must hold roundMu.
-func (s *Store) recordRoundTime(took time.Duration) {
-	if took >= slowRoundTime {
-		s.slowRounds.Store(slowRoundMemory)
-	} else if s.slowRounds.Load() > 0 {
-		s.slowRounds.Add(-1)
-	}
-}
-
 // submitAndWait calls f, which submits an op with the given callback, and waits for the op's result.
 func (s *Store) submitAndWait(f func(done func(error)) error) error {
 	ch := make(chan error, 1)

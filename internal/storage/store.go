@@ -34,10 +34,8 @@ type Store struct {
 	recovery           Recovery
 	written            atomic.Uint64 // sequence number of the next journal write; see Written
 	syncedAppendRounds atomic.Uint64
-	// slowRounds is the number of fast group commits that must complete before SyncsQuickly returns true again.
-	slowRounds atomic.Int32
-	commits    savedCommits
-	wipes      wipeState
+	commits            savedCommits
+	wipes              wipeState
 
 	queue   queue
 	handles *handleCache

@@ -21,6 +21,8 @@ func TestTailCacheExpiresOldBatches(t *testing.T) {
 			}
 		}
 		tasks.Pause(t.Context(), tailExpiryInterval)
+		cache.mu.Lock()
+		defer cache.mu.Unlock()
 		if cached(2) || cache.bytes != 0 || cache.expiry != nil {
 			t.Errorf("an idle cache holds %d bytes and has the timer %v", cache.bytes, cache.expiry)
 		}

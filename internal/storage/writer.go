@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/stage"
 	"github.com/quirelog/quire/internal/base/syserr"
 	"github.com/quirelog/quire/status"
 )
@@ -37,6 +38,7 @@ type writer struct {
 	s       *Store
 	roundMu chanMutex
 	timer   roundTimer
+	pace    commitPace
 	large   *largeWriter
 	// wakeAt is when the sleeping writer goroutine's timer fires.
 	wakeAt    time.Time
@@ -83,6 +85,7 @@ func newWriter(s *Store, files *journalFiles, generation, seq uint64) *writer {
 // run is the writer goroutine. It performs the group commits that callers do not run inline with Store.Lead. It
 // exits when the store fails, or when the store is closed and all operations have completed.
 func (w *writer) run() {
+	stage.Writer.Enter()
 	defer w.large.running.Wait()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -200,7 +203,7 @@ func (w *writer) commit() error {
 		return nil // the large parts report themselves
 	}
 	stats.Took = time.Since(began)
-	w.s.recordRoundTime(stats.Took)
+	w.pace.recordRound(stats)
 	w.s.cfg.Observer.Round(stats)
 	return nil
 }
