@@ -1,12 +1,17 @@
 package replica
 
-import "sync"
+import (
+	"sync"
+	"sync/atomic"
+)
 
 // flushBatch collects the ranges whose disk writes and messages are held back until a running Host.Coalesce
 // call ends.
 type flushBatch struct {
+	// calls counts the running calls. It decreases only with mu held, so a range that is added while it is positive is flushed.
+	calls atomic.Int32
+
 	mu     sync.Mutex
-	calls  int
 	ranges []*Driver
 }
 
@@ -14,12 +19,10 @@ type flushBatch struct {
 // returns, so that each range can send them in one message.
 func (h *Host) Coalesce(f func()) {
 	g := &h.flushBatch
-	g.mu.Lock()
-	g.calls++
-	g.mu.Unlock()
+	g.calls.Add(1)
 	f()
 	g.mu.Lock()
-	g.calls--
+	g.calls.Add(-1)
 	ranges := g.ranges
 	g.ranges = nil
 	g.mu.Unlock()
@@ -40,11 +43,17 @@ func (r *Driver) UnlockAfterAppend() {
 	r.FlushAndUnlock()
 }
 
+// add reports whether a call is running, and if so leaves the flush of r to it. A range is added once per flush, however many
+// appends it gets.
 func (g *flushBatch) add(r *Driver) bool {
+	if g.calls.Load() == 0 {
+		return false
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.calls > 0 {
-		g.ranges = append(g.ranges, r)
+	if g.calls.Load() == 0 {
+		return false
 	}
-	return g.calls > 0
+	g.ranges = append(g.ranges, r)
+	return true
 }

@@ -95,9 +95,7 @@ const maxRecentSegments = 64
 // local replicas. The leader also announces sealed segments, but later and only the last few, so a range that
 // rolls quickly would otherwise accumulate unsealed replicas.
 func (h *Host) OnCatalogChange(cr *catalog.Range) {
-	h.mu.Lock()
-	r := h.ranges[cr.ID]
-	h.mu.Unlock()
+	r := h.awaitLoaded(cr.ID)
 	if r == nil {
 		return
 	}
@@ -115,9 +113,7 @@ func (h *Host) Forget(id ident.SegmentID) {
 	if !there {
 		return
 	}
-	h.mu.Lock()
-	r := h.ranges[seg.Info().Range]
-	h.mu.Unlock()
+	r := h.awaitLoaded(seg.Info().Range)
 	if r != nil {
 		r.Lock()
 		defer r.FlushAndUnlock()

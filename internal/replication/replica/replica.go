@@ -60,10 +60,10 @@ type Host struct {
 	promises  *promises
 	stopwatch *Stopwatch
 
-	// mu guards ranges and unsealed. unsealed holds the segments that were open at startup, until their range
-	// is first used.
+	// ranges maps an ident.RangeID to its *Driver. It changes only with mu held, and messages and reads look it up without a lock.
+	ranges sync.Map
+	// mu also guards unsealed, which holds the segments that were open at startup, until their range is first used.
 	mu       sync.Mutex
-	ranges   map[ident.RangeID]*Driver
 	unsealed map[ident.RangeID][]storage.Info
 
 	// busy and backedOff hold the ranges that need ticks. A quiescent range is in neither.
@@ -82,7 +82,7 @@ func Open(cfg Config) (*Host, error) {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	h := &Host{
-		cfg: cfg, stopwatch: NewStopwatch(), ranges: map[ident.RangeID]*Driver{}, unsealed: map[ident.RangeID][]storage.Info{},
+		cfg: cfg, stopwatch: NewStopwatch(), unsealed: map[ident.RangeID][]storage.Info{},
 		busy: newTickSet(tickInterval), backedOff: newTickSet(quorum.MaxRetryInterval),
 	}
 	var err error
@@ -121,15 +121,33 @@ func (h *Host) Now() quorum.Instant { return h.now() }
 
 // Range returns the Driver of a range, creating it on first use.
 func (h *Host) Range(id ident.RangeID) *Driver {
+	if r := h.loaded(id); r != nil {
+		return r
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	r := h.ranges[id]
+	r := h.loaded(id)
 	if r == nil {
 		r = h.load(id, h.unsealed[id])
-		h.ranges[id] = r
+		h.ranges.Store(id, r)
 		delete(h.unsealed, id)
 	}
 	return r
+}
+
+// loaded returns the Driver of a range, or nil if it has none.
+func (h *Host) loaded(id ident.RangeID) *Driver {
+	v, _ := h.ranges.Load(id)
+	r, _ := v.(*Driver)
+	return r
+}
+
+// awaitLoaded is like loaded, but waits for a Driver that is being created. That Driver may have read the catalog or the store just
+// before a change, so a caller that reports the change must not miss it.
+func (h *Host) awaitLoaded(id ident.RangeID) *Driver {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.loaded(id)
 }
 
 // Receive processes a message from another store.
@@ -151,8 +169,8 @@ func (h *Host) Connected(store ident.StoreID) {
 // Drop releases the Driver of a deleted range.
 func (h *Host) Drop(id ident.RangeID) {
 	h.mu.Lock()
-	r := h.ranges[id]
-	delete(h.ranges, id)
+	r := h.loaded(id)
+	h.ranges.Delete(id)
 	delete(h.unsealed, id)
 	h.mu.Unlock()
 	if r != nil {
@@ -165,9 +183,9 @@ func (h *Host) Drop(id ident.RangeID) {
 func (h *Host) all() []*Driver {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	list := make([]*Driver, 0, len(h.ranges))
-	for _, r := range h.ranges {
-		list = append(list, r)
+	var list []*Driver
+	for _, r := range h.ranges.Range {
+		list = append(list, r.(*Driver))
 	}
 	return list
 }
