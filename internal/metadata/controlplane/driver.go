@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/stage"
 	"github.com/quirelog/quire/internal/metadata/multiraft"
 	"github.com/quirelog/quire/internal/storage"
 )
@@ -112,6 +113,7 @@ func (d *Driver) Close() {
 
 // run is the driver's event loop.
 func (d *Driver) run() {
+	stage.ControlPlane.Enter()
 	defer close(d.ended)
 	d.ticker = time.NewTicker(d.cfg.Tick)
 	defer d.ticker.Stop()

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/quirelog/quire/internal/base/stage"
 )
 
 const (
@@ -81,6 +83,7 @@ func (ls *Loops) Run(nc net.Conn, serve func(*Member)) {
 	m := &Member{socket: s, released: make(chan struct{}), readable: true, parked: true, active: true}
 	var stop func()
 	m.resume, stop = iter.Pull(func(yield func(struct{}) bool) {
+		ls.stage().Enter()
 		m.yield = yield
 		serve(m)
 		m.Leave()
@@ -94,6 +97,14 @@ func (ls *Loops) Run(nc net.Conn, serve func(*Member)) {
 	s.attach()
 	m.resume()
 	s.reader = nil
+}
+
+// stage returns the profile label of the loops and their connections.
+func (ls *Loops) stage() stage.Stage {
+	if ls.ReadOnly {
+		return stage.ReadLoop
+	}
+	return stage.WriteLoop
 }
 
 // join adds a connection to an event loop, starting one if necessary, and reports whether it succeeded.
@@ -120,7 +131,10 @@ func (ls *Loops) join(m *Member, socket uintptr) bool {
 	}
 	ls.loops = append(ls.loops, l)
 	joined := l.add(m, socket)
-	go l.run()
+	go func() {
+		ls.stage().Enter()
+		l.run()
+	}()
 	return joined
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/stage"
 	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/status"
 )
@@ -79,6 +80,7 @@ func (c *conn) run() {
 	c.mesh.begin(c)
 	defer c.mesh.finish(c)
 	c.checkSecrets()
+	stage.PeerReader.Enter()
 	c.abort(c.readFrames())
 	written := c.out.waitIdle()
 	c.mu.Lock()
