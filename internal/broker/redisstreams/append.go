@@ -2,11 +2,13 @@ package redisstreams
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/inflight"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -16,40 +18,54 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// append writes events to the log on the condition that the stream has not changed. On success it commits them in
-// the state and wakes blocked readers if necessary. On failure it rolls the state back.
-func (q *Queue) append(events []redisstream.Event) error {
-	version := q.history.Version.String()
-	last, err := q.produce(events, keyindex.Condition{IfAbsent: version == "", IfVersion: version})
-	if err != nil {
-		q.state.Rollback()
-		return err
-	}
-	q.state.Commit()
-	wakes, onlyEntries := false, true
-	for i := range events {
-		e, at := &events[i], keyindex.Version{Epoch: last.Epoch, Offset: last.Offset - ident.Offset(len(events)-1-i)}
-		q.state.Appended(e, at)
-		q.history.Add(e, at)
-		wakes, onlyEntries = wakes || e.Wakes(), onlyEntries && e.Name == ""
-	}
-	q.log.appended.Add(uint64(sizeOf(events) + len(events)*len(q.key)))
-	if !onlyEntries {
-		q.log.changed.Store(true)
-	}
-	if wakes {
-		q.wakeReaders()
-	}
-	return nil
+// link is one batch of a stream's events, and the operations that have emitted them.
+type link struct {
+	ops     []Op
+	results []result
+	events  []redisstream.Event
+	// before is the stream's state without the events.
+	before redisstream.Savepoint
+	// number makes the batch idempotent. It stays reserved until the outcome is final.
+	number  *batch.Producer
+	request inflight.Request
+	// done receives the response to each call of send. version is that of the last event, once they are committed.
+	done    chan response
+	version keyindex.Version
 }
 
-// produce appends events as one idempotent batch and returns the version of the last.
-func (q *Queue) produce(events []redisstream.Event, condition keyindex.Condition) (keyindex.Version, error) {
-	s := q.store
-	as := s.sequencer.Next(len(events))
-	defer s.sequencer.Done(as.ID, as.First)
+type response struct {
+	version keyindex.Version
+	err     error
+}
+
+// lastSequence returns the sequence number of the last event.
+func (l *link) lastSequence() uint64 { return l.number.First + uint64(len(l.events)) - 1 }
+
+// record adds a committed batch to the stream's history.
+func (q *Queue) record(l *link) {
+	for i := range l.events {
+		e, at := &l.events[i], keyindex.Version{Epoch: l.version.Epoch, Offset: l.version.Offset - ident.Offset(len(l.events)-1-i)}
+		q.state.Appended(e, at)
+		q.history.Add(e, at)
+	}
+	q.log.appended.Add(uint64(sizeOf(l.events) + len(l.events)*len(q.key)))
+	if slices.ContainsFunc(l.events, isNotEntry) {
+		q.log.changed.Store(true)
+	}
+}
+
+// ifVersion returns the condition that the stream's newest record has a version, or that it has no record.
+func ifVersion(v keyindex.Version) topics.ProduceRequest {
+	version := v.String()
+	return topics.ProduceRequest{If: keyindex.Condition{IfAbsent: version == "", IfVersion: version}}
+}
+
+// send starts appending a batch. req holds only the condition.
+func (q *Queue) send(l *link, req topics.ProduceRequest) {
+	s, events, as := q.store, l.events, l.number
 	b := batch.Acquire(batch.Options{Producer: as})
 	defer b.Release()
+	l.done = make(chan response, 1)
 	now := time.Now()
 	for i := range events {
 		r := events[i].Record(q.key, now)
@@ -59,26 +75,20 @@ func (q *Queue) produce(events []redisstream.Event, condition keyindex.Condition
 			}
 		}
 		if err := b.AddSequenced(&r, as.First+uint64(i)); err != nil {
-			return keyindex.Version{}, leader.InvalidBatch(err)
+			l.done <- response{err: leader.InvalidBatch(err)}
+			return
 		}
 	}
-	type response struct {
-		version keyindex.Version
-		err     error
-	}
-	done := make(chan response, 1)
+	req.Topic, req.Batch, req.Priority, req.Accepted = q.topic, b.Finish(), q.priorityOf(events), new(atomic.Bool)
+	done := l.done
 	s.broker.BatchWrites(func() {
-		accepted := new(atomic.Bool)
-		s.broker.Produce(topics.ProduceRequest{Topic: q.topic, Batch: b.Finish(), Priority: q.priorityOf(events), If: condition, Accepted: accepted},
-			func(res leader.Result, err error) { done <- response{res.Version, err} })
-		for _, o := range q.appending {
-			if ordered, ok := o.(OrderedOp); ok && accepted.Load() {
+		s.broker.Produce(req, func(res leader.Result, err error) { done <- response{res.Version, err} })
+		for _, o := range l.ops {
+			if ordered, ok := o.(OrderedOp); ok && req.Accepted.Load() {
 				ordered.Accepted()
 			}
 		}
 	})
-	res := <-done
-	return res.version, res.err
 }
 
 // priorityOf returns how much of a full disk's reserve an append of events may use. Creating a group or a consumer frees nothing,
@@ -112,7 +122,10 @@ const (
 // competes for the next append as before.
 func (q *Queue) requestTurn() {
 	if q.store.broker.Level().Has(feature.RedisStreamRewrites) && q.state.Exists {
-		q.servedTurn, _ = q.produce([]redisstream.Event{redisstream.Turn()}, keyindex.Condition{})
+		l := &link{events: []redisstream.Event{redisstream.Turn()}, number: q.store.sequencer.Next(1)}
+		defer q.store.sequencer.Done(l.number.ID, l.number.First)
+		q.send(l, topics.ProduceRequest{})
+		q.servedTurn = (<-l.done).version
 	}
 }
 

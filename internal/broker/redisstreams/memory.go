@@ -3,7 +3,7 @@ package redisstreams
 import "time"
 
 // queueOverhead estimates the memory of a Queue and its map entry, without the key and the stream's contents.
-const queueOverhead = 600
+const queueOverhead = 760
 
 // Streams of more than maxCheapStreamBytes are evicted only after evictionIdleTime, so that one whose replay is
 // expensive is not evicted between two commands.

@@ -12,7 +12,7 @@ import (
 )
 
 // Queue holds the waiting operations and the cached state of one stream. Operations that arrive while a write is in
-// flight are applied together and written as one batch.
+// flight are applied together and written as one batch, which need not wait for that write (chain.go).
 type Queue struct {
 	store *Store
 	topic string
@@ -22,6 +22,8 @@ type Queue struct {
 	waiting []Op
 	running bool
 	used    time.Time
+	// arrived, if not nil, is closed when an operation is submitted.
+	arrived chan struct{}
 	// readers has the wake-up channel of each blocked reader, and unfollow stops following the log for them.
 	readers  map[chan<- struct{}]struct{}
 	unfollow func()
@@ -34,8 +36,7 @@ type Queue struct {
 	// replayed from the middle of the log, at the version that its newest record suggests
 	// (redisstream.BaseHeader).
 	loaded, hinted bool
-	// appending holds the operations whose events are being appended.
-	appending []Op
+	chain          chain
 	// rewriting is set if some of the events being appended copy the stream so that its older records can be deleted.
 	rewriting bool
 	// size is the memory of this stream that is currently counted in Store.bytes.
@@ -58,9 +59,10 @@ func (q *Queue) Run() {
 	}
 }
 
-// RunOnce runs the waiting operations on the calling goroutine and leaves later ones to a new goroutine.
+// RunOnce runs the waiting operations on the calling goroutine and leaves later ones to a new goroutine. If the
+// stream's commits are slow, it leaves them all to that one, so that the caller can submit more meanwhile.
 func (q *Queue) RunOnce() {
-	if q.runWaiting() {
+	if !q.chain.window.Fast() || q.runWaiting() {
 		go q.Run()
 	}
 }
@@ -78,15 +80,17 @@ func (q *Queue) runWaiting() (more bool) {
 	q.mu.Unlock()
 	for len(ops) > 0 {
 		results, err := q.round(ops, until)
+		chained := len(q.chain.inFlight) > 0
+		if chained {
+			complete(ops, results, err)
+			q.chain.drain()
+		}
 		q.account()
 		if err == nil {
 			q.scheduleRewrite()
 		}
-		for i, r := range results {
-			if err != nil {
-				r = result{err: err}
-			}
-			ops[i].Done(r.changed, r.err)
+		if !chained {
+			complete(ops, results, err)
 		}
 		ops = ops[len(results):]
 	}
@@ -105,6 +109,16 @@ func (q *Queue) runWaiting() (more bool) {
 type result struct {
 	changed bool
 	err     error
+}
+
+// complete finishes the operations that have a result. An error replaces all results.
+func complete(ops []Op, results []result, err error) {
+	for i, r := range results {
+		if err != nil {
+			r = result{err: err}
+		}
+		ops[i].Done(r.changed, r.err)
+	}
 }
 
 // errContended reports that an operation was not applied. It is retryable.
@@ -136,9 +150,8 @@ func (q *Queue) round(ops []Op, until time.Time) ([]result, error) {
 			q.state.Rollback()
 			q.yield(ctx)
 		case len(events) > 0:
-			q.appending = ops[:len(results)]
-			err := q.append(events)
-			q.appending = nil
+			// Later operations may follow at once if none is left before them, and no other broker has just written.
+			err := q.chain.append(&link{ops: ops[:len(results)], events: events}, !stale && len(results) == len(ops))
 			switch code := status.CodeOf(err); {
 			case err == nil:
 				return results, nil
@@ -181,7 +194,7 @@ const (
 // apply runs operations against the stream's cached state until their events fill a log batch. It returns
 // outdated as true if that state refers to records that have been trimmed from the log or are unavailable.
 func (q *Queue) apply(ctx context.Context, ops []Op) (results []result, events []redisstream.Event, outdated bool) {
-	n := min(len(ops), maxEvents)
+	n, start := min(len(ops), maxEvents), q.state.Savepoint()
 	t := &Txn{Stream: &q.state, Now: int64(q.store.broker.Now()) / 1_000, ctx: ctx, queue: q, events: make([]redisstream.Event, 0, n)}
 	if q.history.Waiting && !q.state.Exists {
 		// Another broker's request to append next was written after the stream's deletion. Delete the key again,
@@ -198,7 +211,7 @@ func (q *Queue) apply(ctx context.Context, ops []Op) (results []result, events [
 		}
 		if t.Fault != nil && len(t.events) > before {
 			// Events can only be rolled back together, so the earlier operations run again without this one.
-			if q.state.Rollback(); len(results) > 0 {
+			if q.state.RollbackTo(start); len(results) > 0 {
 				return q.apply(ctx, ops[:len(results)])
 			}
 			return append(results, result{err: t.Fault}), nil, false
@@ -218,7 +231,8 @@ func sizeOf(events []redisstream.Event) (size int) {
 	return size
 }
 
-// OrderedOp is an Op that is notified before it commits, as soon as its order in the log is fixed.
+// OrderedOp is a client's Op, which may run against events that are not committed yet. It is notified before it
+// commits, as soon as its order in the log is fixed.
 type OrderedOp interface {
 	// Accepted is called before Done, once the operation's events are ordered in the log but not yet committed.
 	// It is called only on the leader of a topic with one range. It must not block.

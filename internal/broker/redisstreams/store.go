@@ -141,6 +141,10 @@ func (s *Store) logOf(t *topics.Topic) *logState {
 func (s *Store) Submit(topic string, key []byte, o Op) (idle *Queue) {
 	q := s.lockQueue(topic, key)
 	defer q.mu.Unlock()
+	if q.arrived != nil {
+		close(q.arrived)
+		q.arrived = nil
+	}
 	if q.waiting = append(q.waiting, o); q.running {
 		return nil
 	}
@@ -155,6 +159,7 @@ func (s *Store) lockQueue(topic string, key []byte) *Queue {
 	q := s.queues[streamName{topic, string(key)}]
 	if q == nil {
 		q = &Queue{store: s, topic: topic, key: append([]byte{}, key...)}
+		q.chain.queue, q.chain.window.Limits = q, chainLimits
 		s.queues[q.name()] = q
 	}
 	q.mu.Lock()

@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -35,7 +36,7 @@ func (b *Manager) Produce(req ProduceRequest, done func(leader.Result, error)) {
 	}
 	a, err := accept(req.Batch, done)
 	if err == nil {
-		err = a.SetCondition(t.Info(), req.If)
+		err = cmp.Or(a.SetCondition(t.Info(), req.If), a.SetPredecessor(t.Info(), req.After))
 	}
 	if a.WantIDs = req.WantIDs; err == nil && req.WantIDs {
 		err = b.RequireFeature(feature.AppendIDs, "returning record IDs")

@@ -20,6 +20,8 @@ type ProduceRequest struct {
 	// If is a condition on the state of one key. The batch is appended only if the condition holds, and all its
 	// records must have that key.
 	If keyindex.Condition
+	// After, if not zero, is a condition in place of If; see leader.Append.SetPredecessor.
+	After uint64
 	// Fence fences the earlier sessions of the batch's producer in all ranges before the batch is
 	// appended. Producers that called OpenProducer do not need it. Such a batch may be overtaken by later ones.
 	Fence bool

@@ -61,6 +61,12 @@ func (e *Event) Consumes() bool {
 	return false
 }
 
+// Chains reports whether later events can be chosen before this one has a version in the log. That is so unless the
+// event changes where a replay starts, or which broker may write.
+func (e *Event) Chains() bool {
+	return e.Name == "" || e.Name == setLast || e.Name == setGroup || e.Name == addConsumer || e.Consumes() && e.Name != drop
+}
+
 func text(s string) []byte { return []byte(s) }
 
 func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }

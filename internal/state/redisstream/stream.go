@@ -89,11 +89,27 @@ func (s *Stream) Commit() {
 	s.undo, s.addUndoLen = s.undo[:0], 0
 }
 
-// Rollback reverts the events applied since the last Commit.
-func (s *Stream) Rollback() {
-	for i := len(s.undo) - 1; i >= 0; i-- {
+// Savepoint is a position among the events that were applied since the last Commit. The zero value is before them all.
+type Savepoint int
+
+// Savepoint returns the position after the events applied so far.
+func (s *Stream) Savepoint() Savepoint {
+	s.addUndoLen = 0
+	return Savepoint(len(s.undo))
+}
+
+// RollbackTo reverts the events applied after a savepoint.
+func (s *Stream) RollbackTo(p Savepoint) {
+	for i := len(s.undo) - 1; i >= int(p); i-- {
 		s.undo[i]()
 	}
+	clear(s.undo[p:])
+	s.undo, s.addUndoLen = s.undo[:p], 0
+}
+
+// Rollback reverts the events applied since the last Commit.
+func (s *Stream) Rollback() {
+	s.RollbackTo(0)
 	s.Commit()
 }
 
