@@ -2,7 +2,7 @@
 //
 // Waiting for the previous response gives the largest batches, and costs nothing while responses are fast. Across zones
 // or on a slow disk, however, it adds half a round trip to every operation, and limits the throughput to one request per
-// round trip. A [Window] therefore waits for a response only briefly, and then starts further requests beside the first.
+// round trip. There, a [Window] waits for a response only briefly, and then starts further requests beside the first.
 package inflight
 
 import "time"
@@ -23,11 +23,17 @@ type Window struct {
 
 	requests, bytes int
 	lastStart       time.Duration
-	// lastCost is the cost of the request that finished last, and fast is set if it took so little time that the next
-	// response is worth waiting for.
+	// lastCost is the cost of the request that finished last.
 	lastCost int
-	fast     bool
+	// fastUntil is fastMemory after the last request that took less than twice Spacing. fast is set if the request that
+	// finished last did so before then.
+	fastUntil time.Duration
+	fast      bool
 }
+
+// fastMemory is how long one fast response shows that the receiver is near. Slow responses in between mean that a CPU is
+// busy, which smaller batches would only make worse.
+const fastMemory = time.Second
 
 // Request is a request in flight.
 type Request struct {
@@ -44,16 +50,18 @@ func (w *Window) Ready(now time.Duration, full bool) (ready bool, retry time.Dur
 		return true, 0
 	case w.requests >= w.MaxRequests, max(w.bytes, w.requests*w.lastCost) >= w.MaxBytes:
 		return false, 0
-	case full, wait <= 0:
+	case full:
 		return true, 0
 	case w.fast:
-		return false, 0 // a timer for each request would cost more than it saves
+		return false, 0
+	case wait <= 0:
+		return true, 0
 	default:
 		return false, wait
 	}
 }
 
-// Fast reports whether the request that finished last took so little time that overlapping others with it gains nothing.
+// Fast reports whether responses can arrive so soon that they are worth waiting for.
 func (w *Window) Fast() bool { return w.fast }
 
 // Start records a request of the given size.
@@ -63,8 +71,12 @@ func (w *Window) Start(now time.Duration, bytes int) Request {
 }
 
 // Finish records the end of a request. cost is the number of bytes that it has stored or returned. A small request can
-// have a large cost, so the requests in flight are assumed to cost as much as this one.
+// have a large cost, so the requests in flight are assumed to cost as much as this one. A request without
+// cost, such as a rejected one, may have skipped the slow steps, so it never counts as fast.
 func (w *Window) Finish(now time.Duration, r Request, cost int) {
 	w.requests, w.bytes = w.requests-1, w.bytes-r.bytes
-	w.lastCost, w.fast = cost, now-r.start < 2*w.Spacing
+	if cost > 0 && now-r.start < 2*w.Spacing {
+		w.fastUntil = now + fastMemory
+	}
+	w.lastCost, w.fast = cost, now < w.fastUntil
 }

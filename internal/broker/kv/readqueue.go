@@ -93,7 +93,7 @@ func (q *readQueue) send() {
 			now := q.now()
 			q.complete(r.batches, r.counts, &m, err)
 			q.mu.Lock()
-			q.window.Finish(now, r.request, len(m.Payload))
+			q.window.Finish(now, r.request, len(m.Body)+len(m.Payload))
 			q.mu.Unlock()
 			q.send()
 		}
