@@ -6,9 +6,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/record"
@@ -23,14 +26,24 @@ func redisWorkload(w *world) {
 		c := w.newRedisClient(fmt.Sprint("redis-keys", i))
 		w.repeat(func(ctx context.Context) { keys.increment(ctx, c.actor, c) })
 	}
-	adder, writer := w.newRedisClient("redis-adder"), w.newRedisClient("redis-writer")
+	adder := w.newRedisClient("redis-adder")
 	w.repeat(func(ctx context.Context) {
 		sum.add(adder.actor, false, func() (int64, error) { return adder.integer(ctx, "INCR", "sum") })
 	})
+	// The writers start at one broker and write at almost the same time, so that their appends are in flight together.
+	writers := []redisClient{w.newRedisClient("redis-writer0"), w.newRedisClient("redis-writer1")}
+	writers[1].next = writers[0].next
 	w.repeat(func(ctx context.Context) {
-		r := l.next()
-		_, err := writer.do(ctx, "XADD", l.topic, "*", string(r.Key), string(r.Value))
-		l.written(writer.actor, r, err)
+		var both sync.WaitGroup
+		for _, writer := range writers {
+			r := l.next()
+			both.Go(func() {
+				_, err := writer.do(ctx, "XADD", l.topic, "*", string(r.Key), string(r.Value))
+				l.written(writer.actor, r, err)
+			})
+			time.Sleep(rand.N(3 * time.Millisecond))
+		}
+		both.Wait()
 	})
 	v := l.view("redis-reader")
 	v.pollRedis()
