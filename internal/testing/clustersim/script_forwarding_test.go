@@ -8,9 +8,12 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/quirelog/quire/client"
 )
 
 // redisAt returns a Redis client that connects to m, until a command fails.
@@ -119,4 +122,60 @@ func (r *redisWriter) check(ctx context.Context) error {
 		expect(fmt.Sprint("entry ", n), count, r.entries[n])
 	}
 	return nil
+}
+
+// A Redis client stays with its node, which costs one round trip more than the floor of a routing client.
+var redisShapes = []shape{
+	{"Redis GET of a missing key", 32, 2.2, redisCommand("GET", "missing")},
+	{"Redis SET", 32, 3.2, redisCommand("SET", "k#", "v")},
+	{"Redis XADD to one stream", 32, 3.2, redisCommand("XADD", "events", "*", "n", "#")},
+	{"Redis script on one key", 1, 3.1, redisCommand("EVAL", "return redis.call('incr', KEYS[1])", "1", "hits")},
+	{"Redis script on one key", 32, 3.9, redisCommand("EVAL", "return redis.call('incr', KEYS[1])", "1", "hits")},
+	// The result depends on whether the key holds a stream, so the write waits for the leader of the streams.
+	{"Redis INCR", 32, 4.2, redisCommand("INCR", "n#")},
+}
+
+// redisCommand returns the operation of a shape that sends a command, with a random number in place of each #.
+func redisCommand(args ...string) func(*world, *client.Client, *machine) func() error {
+	return func(w *world, _ *client.Client, m *machine) func() error {
+		c := w.redisAt(m, "client")
+		return func() error {
+			command := slices.Clone(args)
+			for i := range command {
+				command[i] = strings.ReplaceAll(command[i], "#", fmt.Sprint(rand.N(1000)))
+			}
+			_, err := c.do(w.ctx, command...)
+			return err
+		}
+	}
+}
+
+func TestRedisRoundTrips(t *testing.T) {
+	acrossZones(t, func(w *world) {
+		time.Sleep(5 * time.Second) // for the Redis server's topics
+		// In the worst case, strings and streams have different leaders.
+		w.must(w.admin.Admin().DeleteTopic(w.ctx, "redis"))
+		w.must(w.admin.Admin().DeleteTopic(w.ctx, "redis.streams"))
+		w.createAt(w.machines[0], "redis", client.TopicCache, "segment-bytes=64MiB", "max-ranges=1")
+		w.createAt(w.machines[1], "redis.streams", client.TopicLog, "key-index=true", "segment-bytes=64MiB", "max-ranges=1")
+		measure := func(s shape) {
+			for _, m := range w.machines {
+				got := w.roundTrips(s, nil, m)
+				if w.logf("%s, %d at once, through %s: %.2f round trips", s.name, s.workers, m.name, got); got > s.limit {
+					w.failf("round-trips", "%s, %d at once, through %s: %.2f round trips, want at most %v", s.name, s.workers, m.name, got, s.limit)
+				}
+			}
+		}
+		for _, s := range redisShapes {
+			measure(s)
+		}
+		_, err := w.admin.Admin().AlterTopic(w.ctx, "redis", map[string]string{"max-ranges": "2"})
+		w.must(err)
+		w.must(w.admin.Admin().SplitTopic(w.ctx, "redis", nil))
+		mset := []string{"MSET"}
+		for range 20 {
+			mset = append(mset, "k#", "v")
+		}
+		measure(shape{"Redis MSET over two ranges", 1, 3.1, redisCommand(mset...)})
+	})
 }
