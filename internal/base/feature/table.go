@@ -83,6 +83,7 @@ const (
 	ChainedAppends
 	DelegatedTxns
 	RequestLoad
+	Partitions
 
 	count
 )
@@ -171,6 +172,7 @@ var table = [count]Row{
 	ChainedAppends:  {9, "several writes in flight to one Redis stream"},
 	DelegatedTxns:   {9, "running Redis transactions and scripts on the leader of their keys"},
 	RequestLoad:     {9, "balancing leaders by their requests"},
+	Partitions:      {9, "`partitions`, and the Kafka protocol"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.
