@@ -12,7 +12,8 @@ import (
 // Voters returns the next membership change for the control plane's Raft group, if one is needed. The goal is
 // that every live node is a member, that 1, 3 or 5 members vote, and that lost nodes are removed. A dead or
 // draining voter stays until a live learner can replace it. It is then removed, and rejoins as a learner when
-// it is live. Draining voters are about to leave, so the group shrinks rather than let them be a majority.
+// it is live. Draining voters are about to leave, so the group shrinks rather than let them be a majority. Once nothing
+// else is due, votes move out of a zone that holds a majority of them.
 //
 // live should be slow to report a node as dead, because each such report may move a vote. It may return false
 // for a learner that is still catching up, to delay its promotion. It is also called for members that are not
@@ -39,7 +40,44 @@ func Voters(m multiraft.Membership, nodes []*catalog.Node, live func(ident.Store
 	if len(c.Voters)+len(c.Remove) == 0 || shrinks && len(learners.Learners) > 0 {
 		c = learners
 	}
-	return c, len(c.Voters)+len(c.Learners)+len(c.Remove) > 0
+	if len(c.Voters)+len(c.Learners)+len(c.Remove) > 0 {
+		return c, true
+	}
+	return spreadVotes(members, nodes)
+}
+
+// spreadVotes returns a change that moves one vote out of a zone that holds a majority, if a live learner is in a zone with at
+// least two votes fewer. The control plane would otherwise fail with that zone. Each such change narrows the gap between two zones,
+// so votes do not move back. Nothing moves while a voter is down or draining, and nodes without a zone take no part.
+func spreadVotes(members []member, nodes []*catalog.Node) (multiraft.Change, bool) {
+	zones := map[ident.StoreID]string{}
+	for _, n := range nodes {
+		zones[n.Store] = n.Attrs[catalog.DefaultSettings().Spread]
+	}
+	votes, voters := map[string]int{}, 0
+	for _, m := range members {
+		if m.votes && !m.live {
+			return multiraft.Change{}, false
+		}
+		if m.votes {
+			votes[zones[m.store]]++
+			voters++
+		}
+	}
+	var from, to ident.StoreID
+	for _, m := range members {
+		switch zone := zones[m.store]; {
+		case zone == "":
+		case m.votes && votes[zone] > voters/2:
+			from = m.store
+		case !m.votes && m.live && (to.IsZero() || votes[zone] < votes[zones[to]]):
+			to = m.store
+		}
+	}
+	if from.IsZero() || to.IsZero() || votes[zones[from]]-votes[zones[to]] < 2 {
+		return multiraft.Change{}, false
+	}
+	return multiraft.Change{Voters: []ident.StoreID{to}, Remove: []ident.StoreID{from}}, true
 }
 
 // Learners returns a change that adds the running nodes that are not members, if there are any. A node that is out of

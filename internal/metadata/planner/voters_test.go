@@ -2,6 +2,7 @@ package planner
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -96,6 +97,30 @@ func TestVoters(t *testing.T) {
 	}
 }
 
+func TestVotersSpreadOverZones(t *testing.T) {
+	type change = multiraft.Change
+	five := []int{1, 2, 3, 4, 5}
+	for name, c := range map[string]struct {
+		voters, learners []int
+		zones            string
+		dead             []int
+		want             change
+	}{
+		"to the emptiest zone":     {five, []int{6, 7}, "a a a b b b c", nil, change{Voters: stores(7), Remove: stores(3)}},
+		"three voters":             {[]int{1, 2, 3}, []int{4}, "a a b c", nil, change{Voters: stores(4), Remove: stores(2)}},
+		"no zone has a majority":   {five, []int{6}, "a a b b c d", nil, change{}},
+		"two zones cannot be even": {five, []int{6}, "a a a b b b", nil, change{}},
+		"not to a dead learner":    {five, []int{6}, "a a a b b c", []int{6}, change{}},
+		"not to an unknown zone":   {five, []int{6}, "a a a b b ", nil, change{}},
+		"a single voter stays":     {[]int{1}, []int{2}, "a b", nil, change{}},
+	} {
+		got, due := Voters(group(c.voters, c.learners), cluster(strings.Split(c.zones, " ")...), but(c.dead...))
+		if diff := cmp.Diff(c.want, got); diff != "" || due != (len(got.Voters) > 0) {
+			t.Errorf("%s: changes %v, (-want +got):\n%s", name, due, diff)
+		}
+	}
+}
+
 func TestVotersWaitForPendingChange(t *testing.T) {
 	for name, change := range map[string]func(*raftpb.ConfState){
 		"joint":         func(s *raftpb.ConfState) { s.VotersOutgoing = []uint64{1} },
@@ -149,6 +174,7 @@ func TestVotersConverge(t *testing.T) {
 					t.Skip("enough")
 				}
 				l.nodes = anywhereAfter(l.nodes)
+				l.nodes[len(l.nodes)-1].Attrs = map[string]string{"zone": rapid.SampledFrom([]string{"", "a", "a", "b", "c"}).Draw(t, "zone")}
 				l.up[store(len(l.nodes))] = true
 			},
 			"go": func(t *rapid.T) { l.down(t) },
