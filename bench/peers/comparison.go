@@ -112,9 +112,11 @@ func queueComparisons() (all []comparison) {
 			Workers: workers, Batch: n.batch, Records: n.records,
 		}
 		rabbit := rabbitJob{Payload: 256, Workers: workers, Batch: n.batch, Connections: connections, Records: n.records}
+		// JetStream's workers prefetch one batch, and RabbitMQ's do not.
+		prefetching := append(slices.Clip(quire), "--prefetch")
 		all = append(all,
-			comparison{Shape: shape, Fsync: fsyncAlways, Quire: quire, Peer: nats},
-			comparison{Shape: shape, Fsync: fsyncInterval, Quire: quire, Peer: nats},
+			comparison{Shape: shape, Fsync: fsyncAlways, Quire: prefetching, Peer: nats},
+			comparison{Shape: shape, Fsync: fsyncInterval, Quire: prefetching, Peer: nats},
 			comparison{Shape: shape, Fsync: fsyncAlways, Quire: quire, Peer: rabbit})
 	}
 	return all

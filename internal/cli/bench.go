@@ -188,6 +188,7 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 		flags.Float64Var(&s.Rate, "rate", s.Rate, "total records claimed per second; 0 means unthrottled")
 		flags.IntVar(&s.Workers, "workers", s.Workers, "number of workers, each with one claim at a time")
 		flags.IntVar(&s.Batch, "batch", s.Batch, "number of records per claim and acknowledgement")
+		flags.BoolVar(&s.Prefetch, "prefetch", false, "claim the next records while acknowledging the previous ones")
 		flags.BoolVar(&s.Direct, "direct", s.Direct, "with --nodes: connect the workers to the queue's coordinator instead of to all nodes")
 	case bench.Group:
 		flags.IntVar(&s.Members, "members", s.Members, "number of members in the consumer group")

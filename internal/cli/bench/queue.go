@@ -2,9 +2,12 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/cli/devcluster"
@@ -34,7 +37,12 @@ func (r *run) queue(ctx context.Context) error {
 	}
 	q := QueueLoad{Settings: r.Settings, Content: r.content, Ledger: r.ledger}
 	for i := range r.Workers {
-		q.Queues = append(q.Queues, &quireQueue{q: r.clients[i%len(r.clients)].Queue(r.names[0], readerName)})
+		handle := r.clients[i%len(r.clients)].Queue(r.names[0], readerName)
+		var worker WorkQueue = &quireQueue{q: handle}
+		if r.Prefetch {
+			worker = &prefetchingQueue{WorkQueue: worker, spare: &quireQueue{q: handle}}
+		}
+		q.Queues = append(q.Queues, worker)
 	}
 	r.progressf("claiming and acknowledging")
 	var took time.Duration
@@ -47,6 +55,9 @@ func (r *run) queue(ctx context.Context) error {
 	}
 	r.count(q.Acked(), took)
 	r.result.Latency = "from claiming records until they are acknowledged"
+	if r.Prefetch {
+		r.result.Latency = "acknowledging records while claiming the next ones"
+	}
 	r.result.Quantiles = q.Cycles.Quantiles()
 	r.result.QueueTimes = q.Times()
 	r.result.Verified = true
@@ -118,6 +129,34 @@ func (q *quireQueue) Ack(ctx context.Context) error { return q.q.Ack(ctx, q.rece
 func (q *quireQueue) Depth(ctx context.Context) (uint64, error) {
 	info, err := q.q.Describe(ctx)
 	return info.Depth, err
+}
+
+// prefetchingQueue is a WorkQueue that claims the next records while it acknowledges the previous ones. It alternates
+// between two handles, because each remembers one claim.
+type prefetchingQueue struct {
+	WorkQueue
+	spare WorkQueue
+	// size is the number of records that the caller last asked for, and next holds the records claimed in advance.
+	size int
+	next []record.Record
+}
+
+func (q *prefetchingQueue) Claim(ctx context.Context, n int) (recs []record.Record, err error) {
+	if recs, q.next, q.size = q.next, nil, n; len(recs) > 0 {
+		return recs, nil
+	}
+	return q.WorkQueue.Claim(ctx, n)
+}
+
+func (q *prefetchingQueue) Ack(ctx context.Context) error {
+	var claiming errgroup.Group
+	claiming.Go(func() (err error) {
+		q.next, err = q.spare.Claim(ctx, q.size)
+		return err
+	})
+	err := errors.Join(q.WorkQueue.Ack(ctx), claiming.Wait())
+	q.WorkQueue, q.spare = q.spare, q.WorkQueue
+	return err
 }
 
 // QueueLoad drains a queue and verifies that no record is delivered twice.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -79,6 +80,44 @@ func TestQueueLoadKeepsFixedRate(t *testing.T) {
 		took, err := l.Work(t.Context())
 		if want := 980 * time.Millisecond; err != nil || took != want || l.Acked() != 100 || l.Times().Left != 100 {
 			t.Errorf("%d records in %s, %d left, %v; want 100 in %s, 100 left", l.Acked(), took, l.Times().Left, err, want)
+		}
+	})
+}
+
+// slowHandle is one handle on a shared fakeQueue. Each claim and acknowledgement takes a second.
+type slowHandle struct {
+	*fakeQueue
+	mu   *sync.Mutex
+	held int
+}
+
+func (h *slowHandle) Claim(ctx context.Context, n int) ([]record.Record, error) {
+	<-time.After(time.Second)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	recs, err := h.fakeQueue.Claim(ctx, n)
+	h.held = len(recs)
+	return recs, err
+}
+
+func (h *slowHandle) Ack(context.Context) error {
+	<-time.After(time.Second)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.depth -= uint64(h.held)
+	return nil
+}
+
+func TestPrefetchOverlapsClaimsWithAcknowledgements(t *testing.T) {
+	load, q := newFakeQueueLoad(t)
+	load.Batch = 7 // leaves a partial last claim
+	claims := (len(q.records) + load.Batch - 1) / load.Batch
+	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex
+		load.Queues = []WorkQueue{&prefetchingQueue{WorkQueue: &slowHandle{fakeQueue: q, mu: &mu}, spare: &slowHandle{fakeQueue: q, mu: &mu}}}
+		took, err := load.Work(t.Context())
+		if want := time.Duration(claims+1) * time.Second; err != nil || took != want || q.depth != 0 {
+			t.Errorf("took %s and left %d records, error %v; want %s", took, q.depth, err, want)
 		}
 	})
 }

@@ -78,6 +78,8 @@ type Settings struct {
 	Batch   int `json:"batch,omitempty"`
 	// Direct connects the workers to the node that coordinates the queue, if the benchmark starts a cluster.
 	Direct bool `json:"direct,omitempty"`
+	// Prefetch makes each worker claim its next records while it acknowledges the previous ones.
+	Prefetch bool `json:"prefetch,omitempty"`
 	// Members is the size of the consumer group, and Joins is how many times an extra member joins it.
 	Members int `json:"members,omitempty"`
 	Joins   int `json:"joins,omitempty"`

@@ -110,6 +110,9 @@ func workloads() []workload {
 			return "one topic, and --workers, --batch and --records of at least 1",
 				s.Workers > 0 && s.Batch > 0 && s.Records > 0 && s.Topics == 1
 		}, exchanges: func(r *run, f *Floor, measure measureExchange) {
+			if r.Prefetch {
+				return // the baseline's requests cannot overlap
+			}
 			claim := request{responseBytes: r.Batch * (r.KeySize + r.Payload)}
 			f.AnsweredRate = float64(r.Batch) * measure(r.Workers, claim, request{requestBytes: r.Batch * receiptBytes, synced: true})
 		}},
