@@ -5,6 +5,7 @@ package keyspace
 
 import (
 	"fmt"
+	"math/bits"
 	"sort"
 
 	"github.com/zeebo/xxh3"
@@ -26,6 +27,15 @@ type KeyRange struct {
 
 // Full returns the key range that covers the whole keyspace.
 func Full() KeyRange { return KeyRange{0, ^ident.Position(0)} }
+
+// Part returns the i-th of n key ranges of equal width that cover the keyspace.
+func Part(i, n int) KeyRange {
+	first := func(i int) ident.Position {
+		at, _ := bits.Div64(uint64(i%n), 0, uint64(n)) // the end of the last part wraps to 0
+		return ident.Position(at)
+	}
+	return KeyRange{first(i), first(i+1) - 1}
+}
 
 // Contains reports whether p is in the key range.
 func (b KeyRange) Contains(p ident.Position) bool { return b.First <= p && p <= b.Last }

@@ -53,8 +53,11 @@ func (c Split) apply(s *State) (Result, error) {
 	return s.finishSplitOrMerge(next, retired), nil
 }
 
-// CheckCanSplit returns an error if the topic has reached its max-ranges setting.
+// CheckCanSplit returns an error if the topic is partitioned or has reached its max-ranges setting.
 func (t *Topic) CheckCanSplit() error {
+	if err := t.CheckElastic(); err != nil {
+		return err
+	}
 	if n := t.ActiveRanges(); n >= int(t.Settings.MaxRanges) {
 		return status.NewPermanent(status.LimitReached, "topic %s has %d ranges and has reached its limit max-ranges=%d", t.Name.Short(), n, t.Settings.MaxRanges)
 	}
@@ -85,6 +88,9 @@ func (c Merge) apply(s *State) (Result, error) {
 			ErrMalformed, left.ID, left.KeyRange, right.ID, right.KeyRange)
 	case left.Owner != right.Owner:
 		return Result{}, fmt.Errorf("%w: ranges %v and %v have different leaders", ErrConflict, left.ID, right.ID)
+	}
+	if err := t.CheckElastic(); err != nil {
+		return Result{}, err
 	}
 	slots, err := slotsFor(left.Owner.Store, c.Replicas, left.Open.Replicas)
 	if err != nil {

@@ -51,7 +51,7 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 		return Result{}, status.New(status.LimitReached, "the vnode has reached the limit of %d topics", s.Len())
 	}
 
-	slots, err := slotsFor(c.Owner.Store, c.Replicas, nil)
+	ranges, err := c.firstRanges()
 	if err != nil {
 		return Result{}, err
 	}
@@ -64,21 +64,37 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 		epoch = firstEpoch(s.nextRange)
 	}
 	epoch += c.SkippedEpochs
-	r := &Range{
-		ID: s.nextRange, KeyRange: keyspace.Full(), Epoch: epoch, Owner: c.Owner, Version: 1,
-		Open: &OpenSegment{ID: s.nextSegment, Epoch: epoch, Replicas: slots},
-	}
 	t := &Topic{
 		// Share the namespace's strings among its topics, and clone the topic name so that it does not pin a
 		// larger string.
 		ID: c.ID, Name: Name{scope.Tenant, scope.Namespace, strings.Clone(c.Name.Topic)},
-		Type: c.Type, Settings: c.Settings, Version: 1, Created: c.Created, Ranges: []*Range{r},
+		Type: c.Type, Settings: c.Settings, Version: 1, Created: c.Created, Ranges: ranges,
 	}
-	s.nextRange = ownID(s, s.nextRange+1)
-	s.nextSegment = ownID(s, s.nextSegment+1)
-	s.rangeTopics[r.ID] = t.ID
+	for _, r := range ranges {
+		r.ID, r.Epoch, r.Open.ID, r.Open.Epoch = s.nextRange, epoch, s.nextSegment, epoch
+		s.nextRange = ownID(s, s.nextRange+1)
+		s.nextSegment = ownID(s, s.nextSegment+1)
+		s.rangeTopics[r.ID] = t.ID
+	}
 	s.put(t)
-	return Result{Topic: t, Opened: *r.Open}, nil
+	return Result{Topic: t, Opened: *ranges[0].Open}, nil
+}
+
+// firstRanges returns the ranges of the new topic in key order, without their IDs and epochs.
+func (c CreateTopic) firstRanges() ([]*Range, error) {
+	ranges := make([]*Range, max(c.Settings.Partitions, 1))
+	for i := range ranges {
+		p := Placement{c.Owner, c.Replicas}
+		if len(c.Layout.Of) > 0 {
+			p = c.Layout.Placements[c.Layout.Of[i]]
+		}
+		slots, err := slotsFor(p.Owner.Store, p.Replicas, nil)
+		if err != nil {
+			return nil, err
+		}
+		ranges[i] = &Range{KeyRange: keyspace.Part(i, len(ranges)), Owner: p.Owner, Version: 1, Open: &OpenSegment{Replicas: slots}}
+	}
+	return ranges, nil
 }
 
 // firstEpoch returns the initial leader epoch of a topic that must not share epochs with any other topic
@@ -96,6 +112,8 @@ func (c CreateTopic) check() error {
 		return fmt.Errorf("%w: create %s: cannot skip %d epochs", ErrMalformed, c.Name, c.SkippedEpochs)
 	case !c.Type.Valid():
 		return fmt.Errorf("%w: create %s: invalid topic type %d", ErrMalformed, c.Name, c.Type)
+	case !c.Layout.fits(c.Settings.Partitions):
+		return fmt.Errorf("%w: create %s: the layout does not place each of the %d partitions", ErrMalformed, c.Name, c.Settings.Partitions)
 	}
 	if err := c.Name.check(); err != nil {
 		return err
@@ -125,6 +143,9 @@ func checkSettings(t TopicType, settings Settings) error {
 	if settings.Tiered() && (t != Log || settings.KeyIndex) {
 		return status.New(status.InvalidArgument, "local-age and local-bytes apply only to log topics without key-index: "+
 			"a topic that is indexed by key is read in full at each failover, so it must stay on the nodes")
+	}
+	if err := settings.checkPartitions(t); err != nil {
+		return err
 	}
 	copies := settings.Replicas
 	if copies == 0 {
@@ -178,6 +199,9 @@ func (c AlterTopic) apply(s *State) (Result, error) {
 	}
 	if c.Settings.KeyIndex != t.Settings.KeyIndex {
 		return Result{}, status.New(status.InvalidArgument, "key-index cannot be changed after the topic is created")
+	}
+	if err := t.CheckPartitionChange(c.Settings.Partitions); err != nil {
+		return Result{}, err
 	}
 	if err := c.checkSpread(s, t); err != nil {
 		return Result{}, err

@@ -127,6 +127,9 @@ func (t *Topic) check() error {
 			return fmt.Errorf("range %v: %w", r.ID, err)
 		}
 	}
+	if n := t.Settings.Partitions; n > 0 && t.ActiveRanges() != int(n) {
+		return fmt.Errorf("%d active ranges differ from partitions=%d", t.ActiveRanges(), n)
+	}
 	if err := t.checkLineage(); err != nil {
 		return err
 	}

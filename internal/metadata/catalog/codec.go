@@ -92,7 +92,7 @@ func minCommandVersion(c Command) uint32 {
 	first, slots := uint32(1), 0
 	switch c := c.(type) {
 	case CreateTopic:
-		if c.SkippedEpochs > 0 {
+		if c.SkippedEpochs > 0 || len(c.Layout.Placements)+len(c.Layout.Of) > 0 {
 			return 10
 		}
 		if c.AnyNamespace {
@@ -156,6 +156,7 @@ func commandToPB(c Command) (*pb.Command, error) {
 			Id: idBytes(c.ID), Name: nameToPB(c.Name), Type: pb.TopicType(c.Type), Settings: settingsToPB(c.Settings),
 			CreatedUs: int64(c.Created), Owner: ownerToPB(c.Owner), Deletions: c.Deletions, Replicas: storesToPB(c.Replicas),
 			OwnEpochs: c.OwnEpochs, AnyNamespace: c.AnyNamespace, SkippedEpochs: uint64(c.SkippedEpochs),
+			Placements: placementsToPB(c.Layout.Placements), PlacementOf: c.Layout.Of,
 		}}
 	case AlterTopic:
 		if err := c.Settings.Check(); err != nil {
@@ -279,7 +280,7 @@ func commandFromPB(m *pb.Command) (Command, error) {
 			ID: d.id(m2.Id), Name: nameFromPB(m2.Name), Type: TopicType(m2.Type), Settings: settingsFromPB(m2.Settings),
 			Created: ident.Timestamp(m2.CreatedUs), Owner: d.owner(m2.Owner), Deletions: m2.Deletions,
 			Replicas: d.stores(m2.Replicas), OwnEpochs: m2.OwnEpochs, AnyNamespace: m2.AnyNamespace,
-			SkippedEpochs: ident.Epoch(m2.SkippedEpochs),
+			SkippedEpochs: ident.Epoch(m2.SkippedEpochs), Layout: Layout{d.placements(m2.Placements), m2.PlacementOf},
 		}
 	case *pb.Command_AlterTopic:
 		m2 := m.AlterTopic

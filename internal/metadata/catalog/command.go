@@ -41,7 +41,7 @@ type Result struct {
 }
 
 // CreateTopic creates a topic with one range that covers the whole keyspace and is granted to Owner, and opens
-// its first segment. ID is the idempotency token.
+// its first segment. A partitioned topic gets one range for each partition instead. ID is the idempotency token.
 type CreateTopic struct {
 	ID       ident.TopicID
 	Name     Name
@@ -65,6 +65,8 @@ type CreateTopic struct {
 	// AnyNamespace allows a tenant and namespace other than the defaults. The catalog does not track tenants,
 	// so the proposer must check that the tenant exists.
 	AnyNamespace bool
+	// Layout places the partitions. If it is empty, all of them have Owner and Replicas.
+	Layout Layout
 }
 
 // AlterTopic replaces all settings of a topic if its version is still Version. Token, chosen at random by the

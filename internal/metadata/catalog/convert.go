@@ -75,6 +75,20 @@ func (d *decoder) owner(m *pb.Owner) Owner {
 	return Owner{Store: d.id(m.GetStore()), Process: d.id(m.GetProcess())}
 }
 
+func placementsToPB(list []Placement) (m []*pb.Placement) {
+	for _, p := range list {
+		m = append(m, &pb.Placement{Owner: ownerToPB(p.Owner), Replicas: storesToPB(p.Replicas)})
+	}
+	return m
+}
+
+func (d *decoder) placements(m []*pb.Placement) (list []Placement) {
+	for _, p := range m {
+		list = append(list, Placement{d.owner(p.GetOwner()), d.stores(p.GetReplicas())})
+	}
+	return list
+}
+
 func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
 func topicToPB(t *Topic) *pb.Topic {

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/status"
 )
 
 // levelAttribute is the node attribute that holds the feature level. It has the reserved prefix, so it cannot
@@ -44,6 +45,26 @@ func WithExposed(attrs map[string]string) map[string]string {
 // Exposed reports whether the node is reachable over the network without TLS or authentication.
 func (n *Node) Exposed() bool { return n.Attrs[exposedAttribute] != "" }
 
+// kafkaAttribute holds the address at which Kafka clients reach a node. It is an attribute and not a field of Node, because
+// a node registers before it knows whether the other nodes could read a newer catalog format.
+const kafkaAttribute = reserved + ".kafka"
+
+// WithKafka returns a copy of attrs that holds the node's address for Kafka clients.
+func WithKafka(attrs map[string]string, address string) (map[string]string, error) {
+	if !isAddress(address) {
+		return nil, status.New(status.InvalidArgument, "the Kafka address %s is not HOST:PORT", quote(address))
+	}
+	if len(attrs) >= MaxAttributes-1 { // keep one slot for the feature level
+		return nil, status.New(status.InvalidArgument, "the node has too many attributes to register a Kafka address: remove one")
+	}
+	all := map[string]string{kafkaAttribute: address}
+	maps.Copy(all, attrs)
+	return all, nil
+}
+
+// Kafka returns the node's address for Kafka clients, or "" if it serves none.
+func (n *Node) Kafka() string { return n.Attrs[kafkaAttribute] }
+
 // Level returns the feature level that the node's latest process advertised, or 1 if it advertised none.
 func (n *Node) Level() feature.Level {
 	level, err := strconv.ParseUint(n.Attrs[levelAttribute], 10, 32)
@@ -58,6 +79,7 @@ func (n *Node) UserAttrs() map[string]string {
 	attrs := maps.Clone(n.Attrs)
 	delete(attrs, levelAttribute)
 	delete(attrs, exposedAttribute)
+	delete(attrs, kafkaAttribute)
 	return attrs
 }
 

@@ -46,6 +46,8 @@ type Settings struct {
 	MaxValueBytes uint64
 	// MaxRanges limits the number of active ranges.
 	MaxRanges uint32
+	// Partitions, if not 0, is the fixed number of active ranges of a log that Kafka clients can use. It is permanent.
+	Partitions uint32
 	// SplitRate is the write rate, in bytes per second, at which a range is split; 0 means never.
 	SplitRate uint64
 	// SplitBytes is the total size of sealed segments at which a range is split; 0 means never.

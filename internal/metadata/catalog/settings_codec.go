@@ -15,7 +15,7 @@ func settingsToPB(s Settings) *pb.Settings {
 		SegmentBytes: s.SegmentBytes, SegmentAgeMs: s.SegmentAge.Milliseconds(),
 		RetentionBytes: s.RetentionBytes, RetentionAgeMs: s.RetentionAge.Milliseconds(), KeyIndex: s.KeyIndex,
 		RetentionHoldBytes: s.RetentionHoldBytes, LocalAgeMs: s.LocalAge.Milliseconds(), LocalBytes: s.LocalBytes,
-		CompactAfterMs: s.CompactAfter.Milliseconds(), Evict: s.Evict,
+		CompactAfterMs: s.CompactAfter.Milliseconds(), Evict: s.Evict, Partitions: s.Partitions,
 	}
 	if s.MaxRanges != defaultMaxRanges {
 		m.MaxRanges = s.MaxRanges
@@ -49,7 +49,7 @@ func settingsFromPB(m *pb.Settings) Settings {
 		SegmentBytes: m.GetSegmentBytes(), SegmentAge: millis(m.GetSegmentAgeMs()),
 		RetentionBytes: m.GetRetentionBytes(), RetentionAge: millis(m.GetRetentionAgeMs()), KeyIndex: m.GetKeyIndex(),
 		RetentionHoldBytes: m.GetRetentionHoldBytes(), LocalAge: millis(m.GetLocalAgeMs()), LocalBytes: m.GetLocalBytes(),
-		CompactAfter: millis(m.GetCompactAfterMs()), Evict: m.GetEvict(),
+		CompactAfter: millis(m.GetCompactAfterMs()), Evict: m.GetEvict(), Partitions: m.GetPartitions(),
 	}
 	if s.MaxRanges = m.GetMaxRanges(); s.MaxRanges == 0 {
 		s.MaxRanges = defaultMaxRanges
@@ -77,7 +77,7 @@ func settingsFromPB(m *pb.Settings) Settings {
 
 // minSettingsVersion returns the oldest format version that can represent s.
 func minSettingsVersion(s Settings) uint32 {
-	if s.CompactAfter != 0 || s.Evict {
+	if s.CompactAfter != 0 || s.Evict || s.Partitions > 0 {
 		return 10
 	}
 	if s.Tiered() {
@@ -98,6 +98,8 @@ func minSettingsVersion(s Settings) uint32 {
 // Needs returns the newest feature that these settings use.
 func (s Settings) Needs() feature.Feature {
 	switch version := minSettingsVersion(s); {
+	case s.Partitions > 0:
+		return feature.Partitions
 	case version == 10:
 		return feature.CacheSettings
 	case s.Tiered():

@@ -121,6 +121,12 @@ var settingsTable = []Setting{
 		Meaning: "the maximum number of writable ranges; a topic that already has more keeps them",
 		get:     func(s *Settings) string { return strconv.FormatUint(uint64(s.MaxRanges), 10) }, set: setMaxRanges,
 	},
+	{
+		Name: "partitions", Default: "0", Allowed: "0, or 1 to " + strconv.Itoa(MaxPartitions),
+		Meaning: "a fixed number of ranges, which Kafka clients see as partitions and which never split or merge; permanent; " +
+			"0 lets the broker manage the ranges; only for logs without key-index, with ack=quorum and fsync=always",
+		get: func(s *Settings) string { return strconv.FormatUint(uint64(s.Partitions), 10) }, set: setPartitions,
+	},
 	sizeSetting("split-rate", "32MiB", 64<<10, 1<<40, true,
 		"the write rate per second at which a range is split; ranges merge again when the rate is low; 0 disables "+
 			"automatic splits and merges",
@@ -319,6 +325,18 @@ func setMaxRanges(s *Settings, text string) error {
 	n, err := parseCount(text, MaxRanges)
 	if err == nil {
 		s.MaxRanges = uint32(n)
+	}
+	return err
+}
+
+func setPartitions(s *Settings, text string) error {
+	if text == "0" {
+		s.Partitions = 0
+		return nil
+	}
+	n, err := parseCount(text, MaxPartitions)
+	if err == nil {
+		s.Partitions = uint32(n)
 	}
 	return err
 }

@@ -1265,6 +1265,10 @@ type CreateTopic struct {
 	AnyNamespace bool `protobuf:"varint,10,opt,name=any_namespace,json=anyNamespace,proto3" json:"any_namespace,omitempty"`
 	// Since version 10: the amount that is added to the topic's first epoch.
 	SkippedEpochs uint64 `protobuf:"varint,11,opt,name=skipped_epochs,json=skippedEpochs,proto3" json:"skipped_epochs,omitempty"`
+	// Since version 10: partition i of a partitioned topic starts at placements[placement_of[i]].
+	// Without them, all partitions have the owner and replicas above.
+	Placements    []*Placement `protobuf:"bytes,12,rep,name=placements,proto3" json:"placements,omitempty"`
+	PlacementOf   []uint32     `protobuf:"varint,13,rep,packed,name=placement_of,json=placementOf,proto3" json:"placement_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1376,6 +1380,73 @@ func (x *CreateTopic) GetSkippedEpochs() uint64 {
 	return 0
 }
 
+func (x *CreateTopic) GetPlacements() []*Placement {
+	if x != nil {
+		return x.Placements
+	}
+	return nil
+}
+
+func (x *CreateTopic) GetPlacementOf() []uint32 {
+	if x != nil {
+		return x.PlacementOf
+	}
+	return nil
+}
+
+// Placement is the first leader of a range, and the replica slots of its first segment.
+type Placement struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         *Owner                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	Replicas      [][]byte               `protobuf:"bytes,2,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Placement) Reset() {
+	*x = Placement{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Placement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Placement) ProtoMessage() {}
+
+func (x *Placement) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Placement.ProtoReflect.Descriptor instead.
+func (*Placement) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Placement) GetOwner() *Owner {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
+}
+
+func (x *Placement) GetReplicas() [][]byte {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
 type AlterTopic struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1388,7 +1459,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[6]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1400,7 +1471,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[6]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1413,7 +1484,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{6}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AlterTopic) GetTopic() []byte {
@@ -1456,7 +1527,7 @@ type DeleteTopic struct {
 
 func (x *DeleteTopic) Reset() {
 	*x = DeleteTopic{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[7]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1539,7 @@ func (x *DeleteTopic) String() string {
 func (*DeleteTopic) ProtoMessage() {}
 
 func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[7]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1552,7 @@ func (x *DeleteTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopic.ProtoReflect.Descriptor instead.
 func (*DeleteTopic) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{7}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeleteTopic) GetTopic() []byte {
@@ -1522,7 +1593,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[8]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1605,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[8]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1618,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{8}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Grant) GetTopic() []byte {
@@ -1622,7 +1693,7 @@ type Roll struct {
 
 func (x *Roll) Reset() {
 	*x = Roll{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[9]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1634,7 +1705,7 @@ func (x *Roll) String() string {
 func (*Roll) ProtoMessage() {}
 
 func (x *Roll) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[9]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1647,7 +1718,7 @@ func (x *Roll) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roll.ProtoReflect.Descriptor instead.
 func (*Roll) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{9}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Roll) GetTopic() []byte {
@@ -1713,7 +1784,7 @@ type Ending struct {
 
 func (x *Ending) Reset() {
 	*x = Ending{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[10]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1725,7 +1796,7 @@ func (x *Ending) String() string {
 func (*Ending) ProtoMessage() {}
 
 func (x *Ending) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[10]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1738,7 +1809,7 @@ func (x *Ending) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ending.ProtoReflect.Descriptor instead.
 func (*Ending) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{10}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Ending) GetRange() uint64 {
@@ -1792,7 +1863,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[11]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +1875,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[11]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +1888,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{11}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Split) GetTopic() []byte {
@@ -1875,7 +1946,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[12]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1887,7 +1958,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[12]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1900,7 +1971,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{12}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Merge) GetTopic() []byte {
@@ -1941,7 +2012,7 @@ type OpenSession struct {
 
 func (x *OpenSession) Reset() {
 	*x = OpenSession{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[13]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1953,7 +2024,7 @@ func (x *OpenSession) String() string {
 func (*OpenSession) ProtoMessage() {}
 
 func (x *OpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[13]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1966,7 +2037,7 @@ func (x *OpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSession.ProtoReflect.Descriptor instead.
 func (*OpenSession) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{13}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *OpenSession) GetTopic() []byte {
@@ -1993,7 +2064,7 @@ type FoundCluster struct {
 
 func (x *FoundCluster) Reset() {
 	*x = FoundCluster{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[14]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2076,7 @@ func (x *FoundCluster) String() string {
 func (*FoundCluster) ProtoMessage() {}
 
 func (x *FoundCluster) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[14]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2089,7 @@ func (x *FoundCluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundCluster.ProtoReflect.Descriptor instead.
 func (*FoundCluster) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{14}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FoundCluster) GetId() []byte {
@@ -2040,7 +2111,7 @@ type PutNode struct {
 
 func (x *PutNode) Reset() {
 	*x = PutNode{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[15]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2123,7 @@ func (x *PutNode) String() string {
 func (*PutNode) ProtoMessage() {}
 
 func (x *PutNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[15]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2136,7 @@ func (x *PutNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutNode.ProtoReflect.Descriptor instead.
 func (*PutNode) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{15}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PutNode) GetNode() *Node {
@@ -2102,7 +2173,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[16]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2185,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[16]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2198,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{16}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveNode) GetStore() []byte {
@@ -2162,7 +2233,7 @@ type DrainNode struct {
 
 func (x *DrainNode) Reset() {
 	*x = DrainNode{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[17]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2174,7 +2245,7 @@ func (x *DrainNode) String() string {
 func (*DrainNode) ProtoMessage() {}
 
 func (x *DrainNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[17]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2187,7 +2258,7 @@ func (x *DrainNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNode.ProtoReflect.Descriptor instead.
 func (*DrainNode) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{17}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DrainNode) GetStore() []byte {
@@ -2214,7 +2285,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[18]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2226,7 +2297,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[18]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2239,7 +2310,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{18}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Rebalance) GetBefore() uint64 {
@@ -2259,7 +2330,7 @@ type NoteWritten struct {
 
 func (x *NoteWritten) Reset() {
 	*x = NoteWritten{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[19]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2271,7 +2342,7 @@ func (x *NoteWritten) String() string {
 func (*NoteWritten) ProtoMessage() {}
 
 func (x *NoteWritten) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[19]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2284,7 +2355,7 @@ func (x *NoteWritten) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteWritten.ProtoReflect.Descriptor instead.
 func (*NoteWritten) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{19}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NoteWritten) GetStores() []*Written {
@@ -2304,7 +2375,7 @@ type Written struct {
 
 func (x *Written) Reset() {
 	*x = Written{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[20]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2316,7 +2387,7 @@ func (x *Written) String() string {
 func (*Written) ProtoMessage() {}
 
 func (x *Written) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[20]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2329,7 +2400,7 @@ func (x *Written) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Written.ProtoReflect.Descriptor instead.
 func (*Written) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{20}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Written) GetStore() []byte {
@@ -2359,7 +2430,7 @@ type PutAccess struct {
 
 func (x *PutAccess) Reset() {
 	*x = PutAccess{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[21]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2442,7 @@ func (x *PutAccess) String() string {
 func (*PutAccess) ProtoMessage() {}
 
 func (x *PutAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[21]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2455,7 @@ func (x *PutAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAccess.ProtoReflect.Descriptor instead.
 func (*PutAccess) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{21}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PutAccess) GetEntry() *Access {
@@ -2419,7 +2490,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[22]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2431,7 +2502,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[22]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2444,7 +2515,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{22}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Access) GetName() string {
@@ -2471,7 +2542,7 @@ type AddVnodes struct {
 
 func (x *AddVnodes) Reset() {
 	*x = AddVnodes{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[23]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +2554,7 @@ func (x *AddVnodes) String() string {
 func (*AddVnodes) ProtoMessage() {}
 
 func (x *AddVnodes) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[23]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +2567,7 @@ func (x *AddVnodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVnodes.ProtoReflect.Descriptor instead.
 func (*AddVnodes) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{23}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AddVnodes) GetVnodes() []uint32 {
@@ -2516,7 +2587,7 @@ type SplitVnode struct {
 
 func (x *SplitVnode) Reset() {
 	*x = SplitVnode{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[24]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2528,7 +2599,7 @@ func (x *SplitVnode) String() string {
 func (*SplitVnode) ProtoMessage() {}
 
 func (x *SplitVnode) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[24]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2541,7 +2612,7 @@ func (x *SplitVnode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitVnode.ProtoReflect.Descriptor instead.
 func (*SplitVnode) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{24}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SplitVnode) GetChild() uint32 {
@@ -2564,7 +2635,7 @@ type NoteLoss struct {
 
 func (x *NoteLoss) Reset() {
 	*x = NoteLoss{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[25]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2576,7 +2647,7 @@ func (x *NoteLoss) String() string {
 func (*NoteLoss) ProtoMessage() {}
 
 func (x *NoteLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[25]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2589,7 +2660,7 @@ func (x *NoteLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteLoss.ProtoReflect.Descriptor instead.
 func (*NoteLoss) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{25}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *NoteLoss) GetVnode() uint32 {
@@ -2623,7 +2694,7 @@ type ForgetNode struct {
 
 func (x *ForgetNode) Reset() {
 	*x = ForgetNode{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[26]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2635,7 +2706,7 @@ func (x *ForgetNode) String() string {
 func (*ForgetNode) ProtoMessage() {}
 
 func (x *ForgetNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[26]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2648,7 +2719,7 @@ func (x *ForgetNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetNode.ProtoReflect.Descriptor instead.
 func (*ForgetNode) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{26}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ForgetNode) GetStore() []byte {
@@ -2668,7 +2739,7 @@ type PinLevel struct {
 
 func (x *PinLevel) Reset() {
 	*x = PinLevel{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2680,7 +2751,7 @@ func (x *PinLevel) String() string {
 func (*PinLevel) ProtoMessage() {}
 
 func (x *PinLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[27]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2693,7 +2764,7 @@ func (x *PinLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinLevel.ProtoReflect.Descriptor instead.
 func (*PinLevel) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{27}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PinLevel) GetLevel() uint32 {
@@ -2714,7 +2785,7 @@ type SkipEpochs struct {
 
 func (x *SkipEpochs) Reset() {
 	*x = SkipEpochs{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2726,7 +2797,7 @@ func (x *SkipEpochs) String() string {
 func (*SkipEpochs) ProtoMessage() {}
 
 func (x *SkipEpochs) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[28]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2739,7 +2810,7 @@ func (x *SkipEpochs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipEpochs.ProtoReflect.Descriptor instead.
 func (*SkipEpochs) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{28}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SkipEpochs) GetTopic() []byte {
@@ -2770,7 +2841,7 @@ type Loss struct {
 
 func (x *Loss) Reset() {
 	*x = Loss{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2782,7 +2853,7 @@ func (x *Loss) String() string {
 func (*Loss) ProtoMessage() {}
 
 func (x *Loss) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[29]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2795,7 +2866,7 @@ func (x *Loss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loss.ProtoReflect.Descriptor instead.
 func (*Loss) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{29}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Loss) GetStore() []byte {
@@ -2839,7 +2910,7 @@ type AssignReplicas struct {
 
 func (x *AssignReplicas) Reset() {
 	*x = AssignReplicas{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2851,7 +2922,7 @@ func (x *AssignReplicas) String() string {
 func (*AssignReplicas) ProtoMessage() {}
 
 func (x *AssignReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[30]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2864,7 +2935,7 @@ func (x *AssignReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignReplicas.ProtoReflect.Descriptor instead.
 func (*AssignReplicas) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{30}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AssignReplicas) GetTopic() []byte {
@@ -2914,7 +2985,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +2997,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[31]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +3010,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{31}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Trim) GetTopic() []byte {
@@ -2981,7 +3052,7 @@ type RaiseFloors struct {
 
 func (x *RaiseFloors) Reset() {
 	*x = RaiseFloors{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2993,7 +3064,7 @@ func (x *RaiseFloors) String() string {
 func (*RaiseFloors) ProtoMessage() {}
 
 func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[32]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3006,7 +3077,7 @@ func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFloors.ProtoReflect.Descriptor instead.
 func (*RaiseFloors) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{32}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RaiseFloors) GetTopic() []byte {
@@ -3034,7 +3105,7 @@ type RangeFloor struct {
 
 func (x *RangeFloor) Reset() {
 	*x = RangeFloor{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3046,7 +3117,7 @@ func (x *RangeFloor) String() string {
 func (*RangeFloor) ProtoMessage() {}
 
 func (x *RangeFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3059,7 +3130,7 @@ func (x *RangeFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeFloor.ProtoReflect.Descriptor instead.
 func (*RangeFloor) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RangeFloor) GetRange() uint64 {
@@ -3092,7 +3163,7 @@ type ConfirmRetired struct {
 
 func (x *ConfirmRetired) Reset() {
 	*x = ConfirmRetired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3104,7 +3175,7 @@ func (x *ConfirmRetired) String() string {
 func (*ConfirmRetired) ProtoMessage() {}
 
 func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3117,7 +3188,7 @@ func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRetired.ProtoReflect.Descriptor instead.
 func (*ConfirmRetired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ConfirmRetired) GetRetired() []*Retired {
@@ -3138,7 +3209,7 @@ type Namespace struct {
 
 func (x *Namespace) Reset() {
 	*x = Namespace{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3150,7 +3221,7 @@ func (x *Namespace) String() string {
 func (*Namespace) ProtoMessage() {}
 
 func (x *Namespace) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3163,7 +3234,7 @@ func (x *Namespace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Namespace.ProtoReflect.Descriptor instead.
 func (*Namespace) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Namespace) GetTenant() string {
@@ -3203,7 +3274,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3215,7 +3286,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3228,7 +3299,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Node) GetStore() []byte {
@@ -3318,7 +3389,7 @@ type Attribute struct {
 
 func (x *Attribute) Reset() {
 	*x = Attribute{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3330,7 +3401,7 @@ func (x *Attribute) String() string {
 func (*Attribute) ProtoMessage() {}
 
 func (x *Attribute) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3343,7 +3414,7 @@ func (x *Attribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attribute.ProtoReflect.Descriptor instead.
 func (*Attribute) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Attribute) GetName() string {
@@ -3371,7 +3442,7 @@ type Name struct {
 
 func (x *Name) Reset() {
 	*x = Name{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +3454,7 @@ func (x *Name) String() string {
 func (*Name) ProtoMessage() {}
 
 func (x *Name) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,7 +3467,7 @@ func (x *Name) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Name.ProtoReflect.Descriptor instead.
 func (*Name) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Name) GetTenant() string {
@@ -3450,15 +3521,16 @@ type Settings struct {
 	LocalAgeMs int64  `protobuf:"varint,19,opt,name=local_age_ms,json=localAgeMs,proto3" json:"local_age_ms,omitempty"`
 	LocalBytes uint64 `protobuf:"varint,20,opt,name=local_bytes,json=localBytes,proto3" json:"local_bytes,omitempty"`
 	// Since version 10.
-	CompactAfterMs int64 `protobuf:"varint,21,opt,name=compact_after_ms,json=compactAfterMs,proto3" json:"compact_after_ms,omitempty"`
-	Evict          bool  `protobuf:"varint,22,opt,name=evict,proto3" json:"evict,omitempty"`
+	CompactAfterMs int64  `protobuf:"varint,21,opt,name=compact_after_ms,json=compactAfterMs,proto3" json:"compact_after_ms,omitempty"`
+	Evict          bool   `protobuf:"varint,22,opt,name=evict,proto3" json:"evict,omitempty"`
+	Partitions     uint32 `protobuf:"varint,23,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3470,7 +3542,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3483,7 +3555,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{39}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Settings) GetAck() Ack {
@@ -3640,6 +3712,13 @@ func (x *Settings) GetEvict() bool {
 	return false
 }
 
+func (x *Settings) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
 type Owner struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Store         []byte                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -3650,7 +3729,7 @@ type Owner struct {
 
 func (x *Owner) Reset() {
 	*x = Owner{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3662,7 +3741,7 @@ func (x *Owner) String() string {
 func (*Owner) ProtoMessage() {}
 
 func (x *Owner) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3675,7 +3754,7 @@ func (x *Owner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owner.ProtoReflect.Descriptor instead.
 func (*Owner) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{40}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Owner) GetStore() []byte {
@@ -3710,7 +3789,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3722,7 +3801,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3735,7 +3814,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{41}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Topic) GetId() []byte {
@@ -3823,7 +3902,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3835,7 +3914,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3848,7 +3927,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{42}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Range) GetId() uint64 {
@@ -3973,7 +4052,7 @@ type OpenSegment struct {
 
 func (x *OpenSegment) Reset() {
 	*x = OpenSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3985,7 +4064,7 @@ func (x *OpenSegment) String() string {
 func (*OpenSegment) ProtoMessage() {}
 
 func (x *OpenSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3998,7 +4077,7 @@ func (x *OpenSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSegment.ProtoReflect.Descriptor instead.
 func (*OpenSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{43}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *OpenSegment) GetId() uint64 {
@@ -4062,7 +4141,7 @@ type SealedSegment struct {
 
 func (x *SealedSegment) Reset() {
 	*x = SealedSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4074,7 +4153,7 @@ func (x *SealedSegment) String() string {
 func (*SealedSegment) ProtoMessage() {}
 
 func (x *SealedSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4087,7 +4166,7 @@ func (x *SealedSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSegment.ProtoReflect.Descriptor instead.
 func (*SealedSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{44}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SealedSegment) GetOpened() *OpenSegment {
@@ -4124,7 +4203,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4136,7 +4215,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4149,7 +4228,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{45}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Seal) GetEnd() uint64 {
@@ -4199,7 +4278,7 @@ type Retired struct {
 
 func (x *Retired) Reset() {
 	*x = Retired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4211,7 +4290,7 @@ func (x *Retired) String() string {
 func (*Retired) ProtoMessage() {}
 
 func (x *Retired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4224,7 +4303,7 @@ func (x *Retired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retired.ProtoReflect.Descriptor instead.
 func (*Retired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{46}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Retired) GetSegment() uint64 {
@@ -4260,7 +4339,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4272,7 +4351,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4285,7 +4364,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{47}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Tombstone) GetId() []byte {
@@ -4333,7 +4412,7 @@ type Bucket struct {
 
 func (x *Bucket) Reset() {
 	*x = Bucket{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4345,7 +4424,7 @@ func (x *Bucket) String() string {
 func (*Bucket) ProtoMessage() {}
 
 func (x *Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4358,7 +4437,7 @@ func (x *Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bucket.ProtoReflect.Descriptor instead.
 func (*Bucket) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{48}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Bucket) GetLocation() string {
@@ -4448,7 +4527,7 @@ type PutBucket struct {
 
 func (x *PutBucket) Reset() {
 	*x = PutBucket{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4460,7 +4539,7 @@ func (x *PutBucket) String() string {
 func (*PutBucket) ProtoMessage() {}
 
 func (x *PutBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4473,7 +4552,7 @@ func (x *PutBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBucket.ProtoReflect.Descriptor instead.
 func (*PutBucket) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{49}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PutBucket) GetBucket() *Bucket {
@@ -4502,7 +4581,7 @@ type ObjectId struct {
 
 func (x *ObjectId) Reset() {
 	*x = ObjectId{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4514,7 +4593,7 @@ func (x *ObjectId) String() string {
 func (*ObjectId) ProtoMessage() {}
 
 func (x *ObjectId) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4527,7 +4606,7 @@ func (x *ObjectId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectId.ProtoReflect.Descriptor instead.
 func (*ObjectId) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{50}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ObjectId) GetOwner() []byte {
@@ -4568,7 +4647,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4580,7 +4659,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4593,7 +4672,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{51}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Object) GetId() *ObjectId {
@@ -4651,7 +4730,7 @@ type RetiredObject struct {
 
 func (x *RetiredObject) Reset() {
 	*x = RetiredObject{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4663,7 +4742,7 @@ func (x *RetiredObject) String() string {
 func (*RetiredObject) ProtoMessage() {}
 
 func (x *RetiredObject) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4676,7 +4755,7 @@ func (x *RetiredObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetiredObject.ProtoReflect.Descriptor instead.
 func (*RetiredObject) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{52}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RetiredObject) GetId() *ObjectId {
@@ -4713,7 +4792,7 @@ type BeginUpload struct {
 
 func (x *BeginUpload) Reset() {
 	*x = BeginUpload{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4725,7 +4804,7 @@ func (x *BeginUpload) String() string {
 func (*BeginUpload) ProtoMessage() {}
 
 func (x *BeginUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4738,7 +4817,7 @@ func (x *BeginUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginUpload.ProtoReflect.Descriptor instead.
 func (*BeginUpload) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{53}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BeginUpload) GetTopic() []byte {
@@ -4780,7 +4859,7 @@ type CommitUpload struct {
 
 func (x *CommitUpload) Reset() {
 	*x = CommitUpload{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4792,7 +4871,7 @@ func (x *CommitUpload) String() string {
 func (*CommitUpload) ProtoMessage() {}
 
 func (x *CommitUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4805,7 +4884,7 @@ func (x *CommitUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitUpload.ProtoReflect.Descriptor instead.
 func (*CommitUpload) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{54}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CommitUpload) GetTopic() []byte {
@@ -4841,7 +4920,7 @@ type ReleaseReplicas struct {
 
 func (x *ReleaseReplicas) Reset() {
 	*x = ReleaseReplicas{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4853,7 +4932,7 @@ func (x *ReleaseReplicas) String() string {
 func (*ReleaseReplicas) ProtoMessage() {}
 
 func (x *ReleaseReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4866,7 +4945,7 @@ func (x *ReleaseReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseReplicas.ProtoReflect.Descriptor instead.
 func (*ReleaseReplicas) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{55}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ReleaseReplicas) GetTopic() []byte {
@@ -4909,7 +4988,7 @@ type DateObjects struct {
 
 func (x *DateObjects) Reset() {
 	*x = DateObjects{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4921,7 +5000,7 @@ func (x *DateObjects) String() string {
 func (*DateObjects) ProtoMessage() {}
 
 func (x *DateObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4934,7 +5013,7 @@ func (x *DateObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DateObjects.ProtoReflect.Descriptor instead.
 func (*DateObjects) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{56}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DateObjects) GetVnode() uint32 {
@@ -4969,7 +5048,7 @@ type ForgetObjects struct {
 
 func (x *ForgetObjects) Reset() {
 	*x = ForgetObjects{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[57]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4981,7 +5060,7 @@ func (x *ForgetObjects) String() string {
 func (*ForgetObjects) ProtoMessage() {}
 
 func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[57]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4994,7 +5073,7 @@ func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetObjects.ProtoReflect.Descriptor instead.
 func (*ForgetObjects) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{57}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ForgetObjects) GetVnode() uint32 {
@@ -5096,7 +5175,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\fpinned_level\x18\r \x01(\rR\vpinnedLevel\">\n" +
 	"\x0eSnapshotFooter\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\x04R\x05items\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xa5\x03\n" +
+	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\x85\x04\n" +
 	"\vCreateTopic\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12*\n" +
 	"\x04name\x18\x02 \x01(\v2\x16.quire.catalog.v1.NameR\x04name\x12/\n" +
@@ -5111,7 +5190,14 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"own_epochs\x18\t \x01(\bR\townEpochs\x12#\n" +
 	"\rany_namespace\x18\n" +
 	" \x01(\bR\fanyNamespace\x12%\n" +
-	"\x0eskipped_epochs\x18\v \x01(\x04R\rskippedEpochs\"\x8a\x01\n" +
+	"\x0eskipped_epochs\x18\v \x01(\x04R\rskippedEpochs\x12;\n" +
+	"\n" +
+	"placements\x18\f \x03(\v2\x1b.quire.catalog.v1.PlacementR\n" +
+	"placements\x12!\n" +
+	"\fplacement_of\x18\r \x03(\rR\vplacementOf\"V\n" +
+	"\tPlacement\x12-\n" +
+	"\x05owner\x18\x01 \x01(\v2\x17.quire.catalog.v1.OwnerR\x05owner\x12\x1a\n" +
+	"\breplicas\x18\x02 \x03(\fR\breplicas\"\x8a\x01\n" +
 	"\n" +
 	"AlterTopic\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x18\n" +
@@ -5259,7 +5345,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x04Name\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x14\n" +
-	"\x05topic\x18\x03 \x01(\tR\x05topic\"\xa9\x06\n" +
+	"\x05topic\x18\x03 \x01(\tR\x05topic\"\xc9\x06\n" +
 	"\bSettings\x12'\n" +
 	"\x03ack\x18\x01 \x01(\x0e2\x15.quire.catalog.v1.AckR\x03ack\x12-\n" +
 	"\x05fsync\x18\x02 \x01(\x0e2\x17.quire.catalog.v1.FsyncR\x05fsync\x12*\n" +
@@ -5290,7 +5376,10 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\vlocal_bytes\x18\x14 \x01(\x04R\n" +
 	"localBytes\x12(\n" +
 	"\x10compact_after_ms\x18\x15 \x01(\x03R\x0ecompactAfterMs\x12\x14\n" +
-	"\x05evict\x18\x16 \x01(\bR\x05evict\"7\n" +
+	"\x05evict\x18\x16 \x01(\bR\x05evict\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x17 \x01(\rR\n" +
+	"partitions\"7\n" +
 	"\x05Owner\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\fR\aprocess\"\x97\x02\n" +
@@ -5440,7 +5529,7 @@ func file_quire_catalog_v1_catalog_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(TopicType)(0),          // 0: quire.catalog.v1.TopicType
 	(Ack)(0),                // 1: quire.catalog.v1.Ack
@@ -5451,149 +5540,152 @@ var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(*SnapshotHeader)(nil),  // 6: quire.catalog.v1.SnapshotHeader
 	(*SnapshotFooter)(nil),  // 7: quire.catalog.v1.SnapshotFooter
 	(*CreateTopic)(nil),     // 8: quire.catalog.v1.CreateTopic
-	(*AlterTopic)(nil),      // 9: quire.catalog.v1.AlterTopic
-	(*DeleteTopic)(nil),     // 10: quire.catalog.v1.DeleteTopic
-	(*Grant)(nil),           // 11: quire.catalog.v1.Grant
-	(*Roll)(nil),            // 12: quire.catalog.v1.Roll
-	(*Ending)(nil),          // 13: quire.catalog.v1.Ending
-	(*Split)(nil),           // 14: quire.catalog.v1.Split
-	(*Merge)(nil),           // 15: quire.catalog.v1.Merge
-	(*OpenSession)(nil),     // 16: quire.catalog.v1.OpenSession
-	(*FoundCluster)(nil),    // 17: quire.catalog.v1.FoundCluster
-	(*PutNode)(nil),         // 18: quire.catalog.v1.PutNode
-	(*RemoveNode)(nil),      // 19: quire.catalog.v1.RemoveNode
-	(*DrainNode)(nil),       // 20: quire.catalog.v1.DrainNode
-	(*Rebalance)(nil),       // 21: quire.catalog.v1.Rebalance
-	(*NoteWritten)(nil),     // 22: quire.catalog.v1.NoteWritten
-	(*Written)(nil),         // 23: quire.catalog.v1.Written
-	(*PutAccess)(nil),       // 24: quire.catalog.v1.PutAccess
-	(*Access)(nil),          // 25: quire.catalog.v1.Access
-	(*AddVnodes)(nil),       // 26: quire.catalog.v1.AddVnodes
-	(*SplitVnode)(nil),      // 27: quire.catalog.v1.SplitVnode
-	(*NoteLoss)(nil),        // 28: quire.catalog.v1.NoteLoss
-	(*ForgetNode)(nil),      // 29: quire.catalog.v1.ForgetNode
-	(*PinLevel)(nil),        // 30: quire.catalog.v1.PinLevel
-	(*SkipEpochs)(nil),      // 31: quire.catalog.v1.SkipEpochs
-	(*Loss)(nil),            // 32: quire.catalog.v1.Loss
-	(*AssignReplicas)(nil),  // 33: quire.catalog.v1.AssignReplicas
-	(*Trim)(nil),            // 34: quire.catalog.v1.Trim
-	(*RaiseFloors)(nil),     // 35: quire.catalog.v1.RaiseFloors
-	(*RangeFloor)(nil),      // 36: quire.catalog.v1.RangeFloor
-	(*ConfirmRetired)(nil),  // 37: quire.catalog.v1.ConfirmRetired
-	(*Namespace)(nil),       // 38: quire.catalog.v1.Namespace
-	(*Node)(nil),            // 39: quire.catalog.v1.Node
-	(*Attribute)(nil),       // 40: quire.catalog.v1.Attribute
-	(*Name)(nil),            // 41: quire.catalog.v1.Name
-	(*Settings)(nil),        // 42: quire.catalog.v1.Settings
-	(*Owner)(nil),           // 43: quire.catalog.v1.Owner
-	(*Topic)(nil),           // 44: quire.catalog.v1.Topic
-	(*Range)(nil),           // 45: quire.catalog.v1.Range
-	(*OpenSegment)(nil),     // 46: quire.catalog.v1.OpenSegment
-	(*SealedSegment)(nil),   // 47: quire.catalog.v1.SealedSegment
-	(*Seal)(nil),            // 48: quire.catalog.v1.Seal
-	(*Retired)(nil),         // 49: quire.catalog.v1.Retired
-	(*Tombstone)(nil),       // 50: quire.catalog.v1.Tombstone
-	(*Bucket)(nil),          // 51: quire.catalog.v1.Bucket
-	(*PutBucket)(nil),       // 52: quire.catalog.v1.PutBucket
-	(*ObjectId)(nil),        // 53: quire.catalog.v1.ObjectId
-	(*Object)(nil),          // 54: quire.catalog.v1.Object
-	(*RetiredObject)(nil),   // 55: quire.catalog.v1.RetiredObject
-	(*BeginUpload)(nil),     // 56: quire.catalog.v1.BeginUpload
-	(*CommitUpload)(nil),    // 57: quire.catalog.v1.CommitUpload
-	(*ReleaseReplicas)(nil), // 58: quire.catalog.v1.ReleaseReplicas
-	(*DateObjects)(nil),     // 59: quire.catalog.v1.DateObjects
-	(*ForgetObjects)(nil),   // 60: quire.catalog.v1.ForgetObjects
+	(*Placement)(nil),       // 9: quire.catalog.v1.Placement
+	(*AlterTopic)(nil),      // 10: quire.catalog.v1.AlterTopic
+	(*DeleteTopic)(nil),     // 11: quire.catalog.v1.DeleteTopic
+	(*Grant)(nil),           // 12: quire.catalog.v1.Grant
+	(*Roll)(nil),            // 13: quire.catalog.v1.Roll
+	(*Ending)(nil),          // 14: quire.catalog.v1.Ending
+	(*Split)(nil),           // 15: quire.catalog.v1.Split
+	(*Merge)(nil),           // 16: quire.catalog.v1.Merge
+	(*OpenSession)(nil),     // 17: quire.catalog.v1.OpenSession
+	(*FoundCluster)(nil),    // 18: quire.catalog.v1.FoundCluster
+	(*PutNode)(nil),         // 19: quire.catalog.v1.PutNode
+	(*RemoveNode)(nil),      // 20: quire.catalog.v1.RemoveNode
+	(*DrainNode)(nil),       // 21: quire.catalog.v1.DrainNode
+	(*Rebalance)(nil),       // 22: quire.catalog.v1.Rebalance
+	(*NoteWritten)(nil),     // 23: quire.catalog.v1.NoteWritten
+	(*Written)(nil),         // 24: quire.catalog.v1.Written
+	(*PutAccess)(nil),       // 25: quire.catalog.v1.PutAccess
+	(*Access)(nil),          // 26: quire.catalog.v1.Access
+	(*AddVnodes)(nil),       // 27: quire.catalog.v1.AddVnodes
+	(*SplitVnode)(nil),      // 28: quire.catalog.v1.SplitVnode
+	(*NoteLoss)(nil),        // 29: quire.catalog.v1.NoteLoss
+	(*ForgetNode)(nil),      // 30: quire.catalog.v1.ForgetNode
+	(*PinLevel)(nil),        // 31: quire.catalog.v1.PinLevel
+	(*SkipEpochs)(nil),      // 32: quire.catalog.v1.SkipEpochs
+	(*Loss)(nil),            // 33: quire.catalog.v1.Loss
+	(*AssignReplicas)(nil),  // 34: quire.catalog.v1.AssignReplicas
+	(*Trim)(nil),            // 35: quire.catalog.v1.Trim
+	(*RaiseFloors)(nil),     // 36: quire.catalog.v1.RaiseFloors
+	(*RangeFloor)(nil),      // 37: quire.catalog.v1.RangeFloor
+	(*ConfirmRetired)(nil),  // 38: quire.catalog.v1.ConfirmRetired
+	(*Namespace)(nil),       // 39: quire.catalog.v1.Namespace
+	(*Node)(nil),            // 40: quire.catalog.v1.Node
+	(*Attribute)(nil),       // 41: quire.catalog.v1.Attribute
+	(*Name)(nil),            // 42: quire.catalog.v1.Name
+	(*Settings)(nil),        // 43: quire.catalog.v1.Settings
+	(*Owner)(nil),           // 44: quire.catalog.v1.Owner
+	(*Topic)(nil),           // 45: quire.catalog.v1.Topic
+	(*Range)(nil),           // 46: quire.catalog.v1.Range
+	(*OpenSegment)(nil),     // 47: quire.catalog.v1.OpenSegment
+	(*SealedSegment)(nil),   // 48: quire.catalog.v1.SealedSegment
+	(*Seal)(nil),            // 49: quire.catalog.v1.Seal
+	(*Retired)(nil),         // 50: quire.catalog.v1.Retired
+	(*Tombstone)(nil),       // 51: quire.catalog.v1.Tombstone
+	(*Bucket)(nil),          // 52: quire.catalog.v1.Bucket
+	(*PutBucket)(nil),       // 53: quire.catalog.v1.PutBucket
+	(*ObjectId)(nil),        // 54: quire.catalog.v1.ObjectId
+	(*Object)(nil),          // 55: quire.catalog.v1.Object
+	(*RetiredObject)(nil),   // 56: quire.catalog.v1.RetiredObject
+	(*BeginUpload)(nil),     // 57: quire.catalog.v1.BeginUpload
+	(*CommitUpload)(nil),    // 58: quire.catalog.v1.CommitUpload
+	(*ReleaseReplicas)(nil), // 59: quire.catalog.v1.ReleaseReplicas
+	(*DateObjects)(nil),     // 60: quire.catalog.v1.DateObjects
+	(*ForgetObjects)(nil),   // 61: quire.catalog.v1.ForgetObjects
 }
 var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	8,  // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
-	9,  // 1: quire.catalog.v1.Command.alter_topic:type_name -> quire.catalog.v1.AlterTopic
-	10, // 2: quire.catalog.v1.Command.delete_topic:type_name -> quire.catalog.v1.DeleteTopic
-	11, // 3: quire.catalog.v1.Command.grant:type_name -> quire.catalog.v1.Grant
-	12, // 4: quire.catalog.v1.Command.roll:type_name -> quire.catalog.v1.Roll
-	34, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
-	37, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
-	14, // 7: quire.catalog.v1.Command.split:type_name -> quire.catalog.v1.Split
-	15, // 8: quire.catalog.v1.Command.merge:type_name -> quire.catalog.v1.Merge
-	16, // 9: quire.catalog.v1.Command.open_session:type_name -> quire.catalog.v1.OpenSession
-	17, // 10: quire.catalog.v1.Command.found_cluster:type_name -> quire.catalog.v1.FoundCluster
-	18, // 11: quire.catalog.v1.Command.put_node:type_name -> quire.catalog.v1.PutNode
-	33, // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
-	19, // 13: quire.catalog.v1.Command.remove_node:type_name -> quire.catalog.v1.RemoveNode
-	20, // 14: quire.catalog.v1.Command.drain_node:type_name -> quire.catalog.v1.DrainNode
-	21, // 15: quire.catalog.v1.Command.rebalance:type_name -> quire.catalog.v1.Rebalance
-	22, // 16: quire.catalog.v1.Command.note_written:type_name -> quire.catalog.v1.NoteWritten
-	24, // 17: quire.catalog.v1.Command.put_access:type_name -> quire.catalog.v1.PutAccess
-	26, // 18: quire.catalog.v1.Command.add_vnodes:type_name -> quire.catalog.v1.AddVnodes
-	27, // 19: quire.catalog.v1.Command.split_vnode:type_name -> quire.catalog.v1.SplitVnode
-	28, // 20: quire.catalog.v1.Command.note_loss:type_name -> quire.catalog.v1.NoteLoss
-	35, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
-	52, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
-	56, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
-	57, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
-	58, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
-	59, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
-	60, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
-	29, // 28: quire.catalog.v1.Command.forget_node:type_name -> quire.catalog.v1.ForgetNode
-	30, // 29: quire.catalog.v1.Command.pin_level:type_name -> quire.catalog.v1.PinLevel
-	31, // 30: quire.catalog.v1.Command.skip_epochs:type_name -> quire.catalog.v1.SkipEpochs
+	10, // 1: quire.catalog.v1.Command.alter_topic:type_name -> quire.catalog.v1.AlterTopic
+	11, // 2: quire.catalog.v1.Command.delete_topic:type_name -> quire.catalog.v1.DeleteTopic
+	12, // 3: quire.catalog.v1.Command.grant:type_name -> quire.catalog.v1.Grant
+	13, // 4: quire.catalog.v1.Command.roll:type_name -> quire.catalog.v1.Roll
+	35, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
+	38, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
+	15, // 7: quire.catalog.v1.Command.split:type_name -> quire.catalog.v1.Split
+	16, // 8: quire.catalog.v1.Command.merge:type_name -> quire.catalog.v1.Merge
+	17, // 9: quire.catalog.v1.Command.open_session:type_name -> quire.catalog.v1.OpenSession
+	18, // 10: quire.catalog.v1.Command.found_cluster:type_name -> quire.catalog.v1.FoundCluster
+	19, // 11: quire.catalog.v1.Command.put_node:type_name -> quire.catalog.v1.PutNode
+	34, // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
+	20, // 13: quire.catalog.v1.Command.remove_node:type_name -> quire.catalog.v1.RemoveNode
+	21, // 14: quire.catalog.v1.Command.drain_node:type_name -> quire.catalog.v1.DrainNode
+	22, // 15: quire.catalog.v1.Command.rebalance:type_name -> quire.catalog.v1.Rebalance
+	23, // 16: quire.catalog.v1.Command.note_written:type_name -> quire.catalog.v1.NoteWritten
+	25, // 17: quire.catalog.v1.Command.put_access:type_name -> quire.catalog.v1.PutAccess
+	27, // 18: quire.catalog.v1.Command.add_vnodes:type_name -> quire.catalog.v1.AddVnodes
+	28, // 19: quire.catalog.v1.Command.split_vnode:type_name -> quire.catalog.v1.SplitVnode
+	29, // 20: quire.catalog.v1.Command.note_loss:type_name -> quire.catalog.v1.NoteLoss
+	36, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
+	53, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
+	57, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
+	58, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
+	59, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
+	60, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
+	61, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
+	30, // 28: quire.catalog.v1.Command.forget_node:type_name -> quire.catalog.v1.ForgetNode
+	31, // 29: quire.catalog.v1.Command.pin_level:type_name -> quire.catalog.v1.PinLevel
+	32, // 30: quire.catalog.v1.Command.skip_epochs:type_name -> quire.catalog.v1.SkipEpochs
 	5,  // 31: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
 	6,  // 32: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
-	38, // 33: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
-	44, // 34: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
-	45, // 35: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
-	47, // 36: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
-	49, // 37: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
-	50, // 38: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
+	39, // 33: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
+	45, // 34: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
+	46, // 35: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
+	48, // 36: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
+	50, // 37: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
+	51, // 38: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
 	7,  // 39: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
-	39, // 40: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
-	25, // 41: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
-	55, // 42: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
-	32, // 43: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
-	32, // 44: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
-	51, // 45: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
-	41, // 46: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
+	40, // 40: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
+	26, // 41: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
+	56, // 42: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
+	33, // 43: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
+	33, // 44: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
+	52, // 45: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
+	42, // 46: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
 	0,  // 47: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
-	42, // 48: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
-	43, // 49: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
-	42, // 50: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
-	48, // 51: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
-	43, // 52: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
-	48, // 53: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
-	48, // 54: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
-	13, // 55: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
-	13, // 56: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
-	13, // 57: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
-	39, // 58: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
-	23, // 59: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
-	25, // 60: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
-	32, // 61: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
-	36, // 62: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
-	49, // 63: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
-	40, // 64: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
-	1,  // 65: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
-	2,  // 66: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
-	41, // 67: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
-	0,  // 68: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
-	42, // 69: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
-	43, // 70: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
-	46, // 71: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
-	46, // 72: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
-	48, // 73: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
-	54, // 74: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
-	41, // 75: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
-	51, // 76: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
-	53, // 77: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
-	53, // 78: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
-	53, // 79: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
-	54, // 80: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
-	53, // 81: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
-	53, // 82: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	53, // 83: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	84, // [84:84] is the sub-list for method output_type
-	84, // [84:84] is the sub-list for method input_type
-	84, // [84:84] is the sub-list for extension type_name
-	84, // [84:84] is the sub-list for extension extendee
-	0,  // [0:84] is the sub-list for field type_name
+	43, // 48: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
+	44, // 49: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
+	9,  // 50: quire.catalog.v1.CreateTopic.placements:type_name -> quire.catalog.v1.Placement
+	44, // 51: quire.catalog.v1.Placement.owner:type_name -> quire.catalog.v1.Owner
+	43, // 52: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
+	49, // 53: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
+	44, // 54: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
+	49, // 55: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
+	49, // 56: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
+	14, // 57: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
+	14, // 58: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
+	14, // 59: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
+	40, // 60: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
+	24, // 61: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
+	26, // 62: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
+	33, // 63: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
+	37, // 64: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
+	50, // 65: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
+	41, // 66: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
+	1,  // 67: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
+	2,  // 68: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
+	42, // 69: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
+	0,  // 70: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
+	43, // 71: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
+	44, // 72: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
+	47, // 73: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
+	47, // 74: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
+	49, // 75: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
+	55, // 76: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
+	42, // 77: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
+	52, // 78: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
+	54, // 79: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
+	54, // 80: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
+	54, // 81: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
+	55, // 82: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
+	54, // 83: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
+	54, // 84: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	54, // 85: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	86, // [86:86] is the sub-list for method output_type
+	86, // [86:86] is the sub-list for method input_type
+	86, // [86:86] is the sub-list for extension type_name
+	86, // [86:86] is the sub-list for extension extendee
+	0,  // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_quire_catalog_v1_catalog_proto_init() }
@@ -5654,7 +5746,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_catalog_v1_catalog_proto_rawDesc), len(file_quire_catalog_v1_catalog_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   58,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,129 @@
+package catalog
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/status"
+)
+
+// MaxPartitions is the upper limit of the partitions setting.
+const MaxPartitions = 4_096
+
+// Partitioned reports whether the topic has a fixed number of ranges, which Kafka clients see as partitions.
+func (t *Topic) Partitioned() bool { return t.Settings.Partitions > 0 }
+
+// Partitions returns the active ranges in key order. In a partitioned topic, the index of each is its partition number.
+func (t *Topic) Partitions() []*Range {
+	active := slices.DeleteFunc(slices.Clone(t.Ranges), (*Range).Sealed)
+	slices.SortFunc(active, func(a, b *Range) int { return cmp.Compare(a.KeyRange.First, b.KeyRange.First) })
+	return active
+}
+
+// MayHoldKey reports whether a range of the topic can have records with the given key. A Kafka producer may send a key to
+// any partition.
+func (t *Topic) MayHoldKey(r *Range, key []byte) bool {
+	return t.Partitioned() || r.KeyRange.Contains(keyspace.PositionOf(key))
+}
+
+// CheckElastic returns an error if the topic's ranges must not be split or merged.
+func (t *Topic) CheckElastic() error {
+	if !t.Partitioned() {
+		return nil
+	}
+	return status.New(status.InvalidArgument, "cannot split or merge topic %s: it has the permanent setting partitions=%d",
+		t.Name.Short(), t.Settings.Partitions)
+}
+
+// CheckPartitionChange returns an error unless the topic's partitions setting is n, or can become n. Kafka clients read
+// only the active ranges, so no records may be left in their ancestors.
+func (t *Topic) CheckPartitionChange(n uint32) error {
+	switch active := t.ActiveRanges(); {
+	case n == t.Settings.Partitions:
+		return nil
+	case t.Partitioned():
+		return status.New(status.InvalidArgument, "topic %s has partitions=%d, which cannot be changed: copy its records to a new topic",
+			t.Name.Short(), t.Settings.Partitions)
+	case int(n) != active:
+		return status.New(status.InvalidArgument,
+			"partitions must equal the number of ranges of an existing topic, which is %d for %s: use partitions=%d, or create a new topic",
+			active, t.Name.Short(), active)
+	case slices.ContainsFunc(t.Ranges, (*Range).endedWithRecords):
+		return status.New(status.InvalidArgument,
+			"topic %s has records from before a split or merge, which belong to no partition: trim them, or create a new topic", t.Name.Short())
+	}
+	return nil
+}
+
+// endedWithRecords reports whether the range was split or merged and still has records that readers can see.
+func (r *Range) endedWithRecords() bool {
+	if !r.Sealed() || len(r.Segments) == 0 {
+		return false
+	}
+	last := &r.Segments[len(r.Segments)-1]
+	return last.UserBefore+last.Users > r.First().UserBefore
+}
+
+// checkPartitions returns an error if the partitions setting conflicts with the topic's type or another setting.
+func (s Settings) checkPartitions(t TopicType) error {
+	switch {
+	case s.Partitions == 0:
+		return nil
+	case t != Log:
+		return status.New(status.InvalidArgument, "partitions applies only to log topics, not to a %v topic", t)
+	case s.KeyIndex:
+		return status.New(status.InvalidArgument, "partitions cannot be combined with key-index: a Kafka producer may send a key to any partition")
+	case s.Weak():
+		return status.New(status.InvalidArgument,
+			"partitions requires ack=quorum and fsync=always, got ack=%v and fsync=%v: the offsets of lost records would be used again", s.Ack, s.Fsync)
+	}
+	return nil
+}
+
+// Placement is the first leader of a range and the replicas of its first segment, as in CreateTopic.
+type Placement struct {
+	Owner    Owner
+	Replicas []ident.StoreID
+}
+
+// maxPlacements keeps the Layout of the largest topic within MaxCommand.
+const maxPlacements = 256
+
+// Layout places the partitions of a new topic. Partitions share placements, because one for each would not fit in a
+// command.
+type Layout struct {
+	Placements []Placement
+	// Of holds each partition's index in Placements.
+	Of []uint32
+}
+
+// Add places the next partition. If the layout has too many distinct placements, it substitutes one that has the same
+// leader, or else any.
+func (l *Layout) Add(p Placement) {
+	i := slices.IndexFunc(l.Placements, func(q Placement) bool { return q.Owner == p.Owner && slices.Equal(q.Replicas, p.Replicas) })
+	switch {
+	case i >= 0:
+	case len(l.Placements) < maxPlacements:
+		i, l.Placements = len(l.Placements), append(l.Placements, p)
+	default:
+		i = len(l.Of) % maxPlacements
+		for k := range maxPlacements {
+			if j := (i + k) % maxPlacements; l.Placements[j].Owner == p.Owner {
+				i = j
+				break
+			}
+		}
+	}
+	l.Of = append(l.Of, uint32(i))
+}
+
+// fits reports whether the layout is empty, or places exactly the given number of partitions.
+func (l *Layout) fits(partitions uint32) bool {
+	if len(l.Of) == 0 {
+		return len(l.Placements) == 0
+	}
+	unowned := func(p Placement) bool { return p.Owner.Store.IsZero() || p.Owner.Process.IsZero() }
+	return len(l.Of) == int(partitions) && int64(slices.Max(l.Of)) < int64(len(l.Placements)) && !slices.ContainsFunc(l.Placements, unowned)
+}
