@@ -107,6 +107,12 @@ func (m Meter) InDebt(use Use) bool {
 	return debt > 0
 }
 
+// Debt returns how long the client's next request would have to wait.
+func (m Meter) Debt(use Use) time.Duration {
+	debt, _, _ := m.debt(use)
+	return debt
+}
+
 // debt returns the longest wait that a rate limit of m's accounts currently imposes, and the account and limit
 // that impose it.
 func (m Meter) debt(use Use) (longest time.Duration, in *Account, of acl.Limit) {

@@ -154,7 +154,7 @@ func (b *Balancer) trackTopics() {
 }
 
 func splitByLoad(t *catalog.Topic) bool {
-	return slices.ContainsFunc(t.Ranges, func(r *catalog.Range) bool { return r.ByLoad && !r.Sealed() })
+	return !t.Partitioned() && slices.ContainsFunc(t.Ranges, func(r *catalog.Range) bool { return r.ByLoad && !r.Sealed() })
 }
 
 // measure samples the ranges that this broker leads in the tracked topics, and stops tracking idle or deleted
@@ -223,7 +223,7 @@ func (b *Balancer) split(ctx context.Context, l ledRange, why string) bool {
 
 // merge tries to merge the range with its lower neighbour and reports whether it did.
 func (b *Balancer) merge(ctx context.Context, l ledRange) bool {
-	if l.before == nil || !l.r.Catalog().ByLoad {
+	if l.before == nil || !l.r.Catalog().ByLoad || l.topic.Info().Partitioned() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)

@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -206,7 +205,7 @@ func (r *backwardRead) full() bool {
 func (r *backwardRead) step() (err error) {
 	in := r.ranges[0]
 	switch {
-	case r.filter.Key != nil && !in.cr.KeyRange.Contains(keyspace.PositionOf(r.filter.Key)):
+	case r.filter.Key != nil && !r.b.info().MayHoldKey(in.cr, r.filter.Key):
 		r.moveTo(in, in.low)
 	case len(in.span) == 0:
 		err = r.load(in)

@@ -27,6 +27,15 @@ func (rd *Reader) TopicName(id ident.TopicID) (name string, ok bool) {
 	return name, ok
 }
 
+// Partitioned reports whether the local catalog has the topic, with the setting partitions.
+func (rd *Reader) Partitioned(id ident.TopicID) (partitioned bool) {
+	rd.cfg.Control.View(func(s *catalog.Catalog) {
+		info, ok := s.Topic(id)
+		partitioned = ok && info.Partitioned()
+	})
+	return partitioned
+}
+
 // KeyedTopic reports whether a topic is read by key, and whether it is compacted.
 func (rd *Reader) KeyedTopic(name string) (keyed, compacted bool, err error) {
 	t, err := rd.cfg.Topics.Lookup(name)

@@ -64,16 +64,23 @@ func (a *Admin) create(ctx context.Context, n catalog.Name, typ catalog.TopicTyp
 		OwnEpochs: b.Level().Has(feature.TopicEpochs), SkippedEpochs: jump, AnyNamespace: !n.InDefault() && b.Level().Has(feature.Tenants),
 	}
 	nodes, key := b.Nodes(), binary.LittleEndian.Uint64(cmd.ID[:])
-	leaders, release := b.census.ReserveFirstLeaders(n, key, 1)
+	leaders, release := b.census.ReserveFirstLeaders(n, key, int(max(parsed.Partitions, 1)))
 	defer release()
+	planned := &catalog.Topic{ID: cmd.ID, Name: n, Type: typ, Settings: parsed}
 	cmd.Owner = leaders[0]
-	cmd.Replicas = b.members.Place(nodes, &catalog.Topic{ID: cmd.ID, Name: n, Type: typ, Settings: parsed}, 0, key, 0, cmd.Owner.Store)
+	cmd.Replicas = b.members.Place(nodes, planned, 0, key, 0, cmd.Owner.Store)
+	for i, l := range leaders[:parsed.Partitions] {
+		cmd.Layout.Add(catalog.Placement{Owner: l, Replicas: b.members.Place(nodes, planned, ident.RangeID(i), key, 0, l.Store)})
+	}
 	topics := 0
 	b.control.View(func(s *catalog.Catalog) { cmd.Deletions, topics = s.Of(n).Deletions(), s.Len() })
 	if topics >= b.cfg.MaxTopics {
 		b.metrics.Limit("topics")
 		return TopicInfo{}, status.NewPermanent(status.LimitReached,
 			"topic limit reached (%d topics): delete unused topics first", topics)
+	}
+	if err := a.pinPartitions(ctx, parsed); err != nil {
+		return TopicInfo{}, err
 	}
 	res, err := b.Propose(ctx, cmd)
 	if err != nil {
@@ -83,12 +90,21 @@ func (a *Admin) create(ctx context.Context, n catalog.Name, typ catalog.TopicTyp
 	return t.describe(), nil
 }
 
+// pinPartitions locks older nodes out of the cluster before a topic is partitioned. They could not replay the batches of
+// Kafka producers.
+func (a *Admin) pinPartitions(ctx context.Context, s catalog.Settings) error {
+	if s.Partitions == 0 {
+		return nil
+	}
+	return a.b.pinFeature(ctx, feature.Partitions, "partitions")
+}
+
 // validateSettings rejects settings that the cluster cannot provide or that are invalid for the topic's type.
 func (a *Admin) validateSettings(typ catalog.TopicType, s catalog.Settings) error {
 	if err := a.validateTiering(s); err != nil {
 		return err
 	}
-	if err := a.b.RequireFeature(s.Needs(), "setting duplicate-window, split-rate, split-bytes, compact-after or when-full"); err != nil {
+	if err := a.b.RequireFeature(s.Needs(), "setting duplicate-window, split-rate, split-bytes, compact-after, when-full or partitions"); err != nil {
 		return err
 	}
 	return s.CheckFor(typ)
@@ -153,6 +169,9 @@ func (a *Admin) AlterTopic(ctx context.Context, name string, changes map[string]
 		}
 		if settings == info.Settings {
 			return t.describe(), nil
+		}
+		if err = a.pinPartitions(ctx, settings); err != nil {
+			return TopicInfo{}, err
 		}
 		_, err = a.b.Propose(ctx, catalog.AlterTopic{
 			Topic: info.ID, Version: info.Version, Token: ident.NewIncarnation(), Settings: settings,

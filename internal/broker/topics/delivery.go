@@ -1,7 +1,6 @@
 package topics
 
 import (
-	"context"
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/feature"
@@ -69,18 +68,7 @@ func (x *Effects) Bind(effects []outbox.Effect) error {
 // unfinished outbox entries, and omit the record of applied effects from their snapshots. Nodes without
 // feature.LogKeys could never apply a committed put or delete to a log.
 func (x *Effects) pinTransactionLevel(needs feature.Feature) error {
-	var pinned feature.Level
-	if x.b.control.View(func(c *catalog.Catalog) { pinned = c.Root().PinnedLevel() }); pinned.Has(needs) {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(x.b.ctx, leader.AppendTimeout)
-	defer cancel()
-	_, err := x.b.Propose(ctx, catalog.PinLevel{Level: needs.Level()})
-	if err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied {
-		// The outcome of PinLevel is unknown, but the transaction itself has certainly had no effect.
-		return status.New(status.Unavailable, "cannot enable transactions in the catalog: %s", err.Error())
-	}
-	return err
+	return x.b.pinFeature(x.b.ctx, needs, "transactions")
 }
 
 // Deliver applies the effects of committed transactions to their topic, without waiting for the result. done is

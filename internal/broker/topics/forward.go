@@ -21,7 +21,7 @@ func (r *Range) forward(to ident.StoreID, a leader.Append) {
 	method, produce := rpc.Produce, &peerpb.ProduceRequest{Topic: r.t.id[:], Range: uint64(r.id)}
 	req := wire.Message(produce)
 	var err error
-	payload := a.Batch
+	payload := a.Payload()
 	switch {
 	case a.Kind == leader.AppendDelivery:
 		method, payload = rpc.Deliver, a.Delivery.Encode()
@@ -88,7 +88,7 @@ func parseForwardResponse(a *leader.Append, m *peer.Message) (leader.Result, err
 	version := keyindex.Version{Epoch: ident.Epoch(res.Epoch), Offset: ident.Offset(res.Offset)}
 	return leader.Result{
 		AppendTime: ident.Timestamp(res.AppendTimeUs), Duplicate: res.Repeated, Version: version, IDs: res.Ids,
-		ShortWindow: time.Duration(res.ShortWindowUs) * time.Microsecond,
+		ShortWindow: time.Duration(res.ShortWindowUs) * time.Microsecond, KafkaOffset: res.KafkaOffset,
 	}, err
 }
 

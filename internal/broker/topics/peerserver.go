@@ -123,7 +123,7 @@ func (s peerServer) handleProduce(m peer.Message, reply rpc.Reply) {
 		case err == nil:
 			reply.Send(&peerpb.ProduceResponse{
 				AppendTimeUs: int64(res.AppendTime), Repeated: res.Duplicate, ShortWindowUs: res.ShortWindow.Microseconds(),
-				Epoch: uint64(res.Version.Epoch), Offset: uint64(res.Version.Offset), Ids: res.IDs,
+				Epoch: uint64(res.Version.Epoch), Offset: uint64(res.Version.Offset), Ids: res.IDs, KafkaOffset: res.KafkaOffset,
 			}, nil)
 		case leader.AsRejection(err) != nil:
 			reply.Send(rejectionToPB(err), nil)

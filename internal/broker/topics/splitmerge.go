@@ -220,6 +220,9 @@ func (t *Topic) splitOrMerge(
 		if err := t.deletedErr(); err != nil {
 			return err
 		}
+		if err := t.Info().CheckElastic(); err != nil {
+			return err
+		}
 		var ranges []*Range
 		if ranges, err = pick(t.state.Load()); err != nil {
 			return err

@@ -36,9 +36,14 @@ func (s topicReads) WatchLeaders() {
 		return
 	}
 	for _, r := range s.t.state.Load().activeRanges {
-		if !r.watcher.running.Load() && r.watcher.needed(r.Catalog()) && r.watcher.running.CompareAndSwap(false, true) {
-			s.t.b.SpawnOr(r.watcher.run, func() { r.watcher.running.Store(false) })
-		}
+		r.watcher.start()
+	}
+}
+
+// start runs the watcher, unless it is running or not needed.
+func (w *leaderWatcher) start() {
+	if !w.running.Load() && w.needed(w.r.Catalog()) && w.running.CompareAndSwap(false, true) {
+		w.r.b.SpawnOr(w.run, func() { w.running.Store(false) })
 	}
 }
 

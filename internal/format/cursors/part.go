@@ -82,9 +82,12 @@ func (g *Graph) Readable(e *Entry) bool {
 // never change.
 func Position(keyRange keyspace.KeyRange, key []byte, offset ident.Offset) ident.Position {
 	if key != nil {
-		// Every key in a range should hash into the range's bounds. Clamp the position anyway, so that a
-		// misplaced record would still be read.
-		return min(max(keyspace.PositionOf(key), keyRange.First), keyRange.Last)
+		at := keyspace.PositionOf(key)
+		if keyRange.Contains(at) {
+			return at
+		}
+		// A Kafka producer has chosen the range by a hash of its own. Spread such keys evenly too.
+		return keyRange.First + at%(keyRange.Last-keyRange.First+1)
 	}
 	var b [8]byte
 	binary.LittleEndian.PutUint64(b[:], uint64(offset))

@@ -28,8 +28,11 @@ func Accept(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done f
 }
 
 // AcceptTrusted is like Accept for a batch that comes from a broker, never from a client. In a log that is not read by
-// key, it also accepts the copies that a redrive appends.
+// key, it also accepts the copies that a redrive appends, and the Payload of a Kafka producer's append.
 func AcceptTrusted(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done func(Result, error)) (Append, error) {
+	if pieces := kafkaPieces(b); pieces != nil {
+		return AcceptKafka(t, pieces, began, done)
+	}
 	if kindOf(b) == batch.Restated && !t.ReadByKey() {
 		return accept(t, split, b, batch.Restated, began, done)
 	}

@@ -27,6 +27,8 @@ const (
 	AppendDelivery
 	// AppendFence has no records, and only makes the range reject a producer's earlier sessions; see Fence.
 	AppendFence
+	// AppendKafka appends the batch of a Kafka producer to the range that the producer chose; see AcceptKafka.
+	AppendKafka
 )
 
 // Append is an append request in flight.
@@ -68,6 +70,8 @@ type Append struct {
 	sequenced *sequenced
 	messages  []producers.Message
 	condition *condition
+	// kafka belongs to AppendKafka.
+	kafka *kafkaPiece
 	// acked is set if the client was acknowledged as soon as the leader's own replica was durable, and the
 	// append has yet to commit.
 	acked bool
@@ -109,13 +113,16 @@ type Result struct {
 	// IDs holds the ID of each record if Append.WantIDs is set. A duplicate has the ID of its original, or "" if that is
 	// no longer known.
 	IDs []string
+	// KafkaOffset is the number of user records in the range before the first record of an AppendKafka. It is -1 if
+	// other records lie between the batch's pieces.
+	KafkaOffset int64
 	// Receipt is the result of a delivery.
 	Receipt *outbox.Receipt
 }
 
 // Size returns the approximate memory that the append uses while it is queued.
 func (a *Append) Size() int64 {
-	n := int64(len(a.Batch))
+	n := int64(len(a.Batch) + a.kafka.laterBytes())
 	for i := range a.Ops {
 		n += int64(len(a.Ops[i].Key) + len(a.Ops[i].Value))
 	}
@@ -130,7 +137,10 @@ func (a *Append) Size() int64 {
 
 // Producer returns the producer fields of an idempotent append, or nil.
 func (a *Append) Producer() *batch.Producer {
-	if a.sequenced == nil {
+	switch {
+	case a.Kind == AppendKafka && a.kafka.mark.Idempotent():
+		return new(a.kafka.mark.Producer())
+	case a.sequenced == nil:
 		return nil
 	}
 	return &a.sequenced.fields
@@ -231,7 +241,7 @@ func (b *Budget) add(n int64) { b.used.Add(n) }
 // Appended returns the number of records that the append has added to the log, given its result.
 func (a *Append) Appended(res *Result) (records int) {
 	if a.Kind != AppendKeyOps {
-		return a.Records
+		return a.Records + a.kafka.laterRecords()
 	}
 	for i := range res.Keys {
 		if res.Keys[i].Stored > 0 && !res.Keys[i].Duplicate {
@@ -246,5 +256,5 @@ func (a *Append) AppendedBytes() int {
 	if a.Kind == AppendDelivery {
 		return a.Delivery.Size()
 	}
-	return len(a.Batch)
+	return len(a.Batch) + a.kafka.laterBytes()
 }

@@ -39,6 +39,9 @@ func (a *Append) collectSequences(limits *batch.Limits) error {
 	if err != nil {
 		return err
 	}
+	if _, marked := batch.KafkaMarkOf(&fields); marked {
+		return status.New(status.InvalidArgument, "the key range %v is reserved for the batches of Kafka producers", fields.KeyRange)
+	}
 	n := sequencedPool.Get().(*sequenced)
 	n.fields, n.records = fields, n.records[:0]
 	limits.Span = nil

@@ -104,6 +104,8 @@ func (r *Leader) tryAppend(a *Append) bool {
 	switch a.Kind {
 	case AppendFence:
 		return r.fence(a, at)
+	case AppendKafka:
+		return tryKafka(r, a, at)
 	case AppendDelivery:
 		return r.tryDelivery(a, at)
 	case AppendKeyOps:

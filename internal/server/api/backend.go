@@ -7,6 +7,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/redisstreams"
+	"github.com/quirelog/quire/internal/broker/roster"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -22,6 +23,7 @@ type Backend struct {
 	State       StateBackend
 	Roster      RosterBackend
 	Routes      RouteBackend
+	Kafka       KafkaBackend
 	Reader      ReadBackend
 	Writer      WriteBackend
 	Producers   ProducerBackend
@@ -58,6 +60,11 @@ type RouteBackend interface {
 	Self() ident.StoreID
 	// Locate returns the nodes for a subject, or none if all nodes serve it equally well. ok is false if they are not known.
 	Locate(s wire.Subject) (spans []RouteSpan, ok bool)
+}
+
+// KafkaBackend describes the nodes as Kafka clients see them.
+type KafkaBackend interface {
+	KafkaCluster() *roster.KafkaCluster
 }
 
 // ReadBackend finds and reads topics.

@@ -23,6 +23,7 @@ func NodeBackend(b *node.Broker) Backend {
 		State:        b,
 		Roster:       b.Roster,
 		Routes:       nodeRoutesOf(b),
+		Kafka:        b.Roster,
 		Reader:       nodeReader{b},
 		Writer:       b.Topics,
 		Producers:    b.Topics.Sessions(),

@@ -48,6 +48,10 @@ func (s *State) replayData(r *batch.Reader, p *batch.Producer) error {
 		return nil
 	}
 	h := r.Header()
+	if mark, ok := batch.KafkaMarkOf(p); ok {
+		s.AcceptKafka(&mark, int(h.Count), Place{Epoch: h.Epoch, Offset: h.Base, AppendTime: h.AppendTime, Sum: int64(h.UserBefore)})
+		return nil
+	}
 	records, messages, err := readRecords(r)
 	if err != nil {
 		return err

@@ -91,6 +91,12 @@ func (g *group) Reconcile(ctx context.Context) error {
 // canShareRanges reports whether several members may read the same range.
 func (g *group) canShareRanges() bool { return g.b.Level().Has(feature.PartialRanges) }
 
+// mayReleaseEarly reports whether a member may give up its idle keys while it processes others. Clients find the busy keys by
+// their hashes, which are not the positions of the records that Kafka producers write.
+func (g *group) mayReleaseEarly() bool {
+	return !g.state.WholeRanges && !g.b.Partitioned(g.state.Cursor().Topic)
+}
+
 func (g *group) Encode(b []byte) []byte {
 	if g.b.Level().Has(feature.SpreadReaders) {
 		return g.state.AppendCompact(b)

@@ -74,7 +74,7 @@ func (g *group) staleResponse(m *quirev1.SyncGroupRequest, share *cursors.Cursor
 	if late := m.Join && member.HasCommitted() || share != nil && g.state.IsStale(member, *share); !late {
 		return nil
 	}
-	return &quirev1.SyncGroupResponse{Turn: m.HeardTurn, Cursor: g.state.Assignment(member).Encode(), MayLetGo: !g.state.WholeRanges}
+	return &quirev1.SyncGroupResponse{Turn: m.HeardTurn, Cursor: g.state.Assignment(member).Encode(), MayLetGo: g.mayReleaseEarly()}
 }
 
 // applySync applies a sync request to the group's state. If the state changed, done receives the result of
@@ -243,7 +243,7 @@ func (g *group) awaitAssignment(ctx context.Context, m *quirev1.SyncGroupRequest
 		if member.Generation != m.HeardTurn {
 			// A member can hand some of a range's keys to another member only if all nodes support reading a
 			// subset of a range.
-			out.Cursor, out.MayLetGo = g.state.Assignment(member).Encode(), !g.state.WholeRanges
+			out.Cursor, out.MayLetGo = g.state.Assignment(member).Encode(), g.mayReleaseEarly()
 			done := g.own.Save() // an assignment must be durable before a member sees it
 			g.mu.Unlock()
 			return out, g.own.AwaitSave(ctx, done)

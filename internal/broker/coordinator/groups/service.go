@@ -41,6 +41,7 @@ type Cursors interface {
 type Topics interface {
 	TopicID(name string) (ident.TopicID, error)
 	TopicName(id ident.TopicID) (name string, ok bool)
+	Partitioned(id ident.TopicID) bool
 	Ranges(topic string) (int, error)
 	MergeTopic(ctx context.Context, topic string) error
 }

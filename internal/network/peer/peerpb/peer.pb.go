@@ -297,8 +297,10 @@ type ProduceResponse struct {
 	// Set if the range had to drop message IDs early: the time that its IDs still cover.
 	ShortWindowUs int64 `protobuf:"varint,9,opt,name=short_window_us,json=shortWindowUs,proto3" json:"short_window_us,omitempty"`
 	// The reason of the rejection, as in quire.v1.Error.
-	Reason        string   `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
-	Ids           []string `protobuf:"bytes,11,rep,name=ids,proto3" json:"ids,omitempty"`
+	Reason string   `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
+	Ids    []string `protobuf:"bytes,11,rep,name=ids,proto3" json:"ids,omitempty"`
+	// For the batch of a Kafka producer: the offset of its first record in the partition, or -1.
+	KafkaOffset   int64 `protobuf:"zigzag64,12,opt,name=kafka_offset,json=kafkaOffset,proto3" json:"kafka_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -408,6 +410,13 @@ func (x *ProduceResponse) GetIds() []string {
 		return x.Ids
 	}
 	return nil
+}
+
+func (x *ProduceResponse) GetKafkaOffset() int64 {
+	if x != nil {
+		return x.KafkaOffset
+	}
+	return 0
 }
 
 // WriteKeyRequest forwards a key change to the leader of its range.
@@ -3348,7 +3357,7 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\bpriority\x18\b \x01(\rR\bpriority\x12\x19\n" +
 	"\bwant_ids\x18\t \x01(\bR\awantIds\x12\x14\n" +
 	"\x05after\x18\n" +
-	" \x01(\x04R\x05after\"\xb1\x02\n" +
+	" \x01(\x04R\x05after\"\xd4\x02\n" +
 	"\x0fProduceResponse\x12$\n" +
 	"\x0eappend_time_us\x18\x01 \x01(\x03R\fappendTimeUs\x12\x1a\n" +
 	"\brepeated\x18\x02 \x01(\bR\brepeated\x12\x12\n" +
@@ -3361,7 +3370,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x0fshort_window_us\x18\t \x01(\x03R\rshortWindowUs\x12\x16\n" +
 	"\x06reason\x18\n" +
 	" \x01(\tR\x06reason\x12\x10\n" +
-	"\x03ids\x18\v \x03(\tR\x03ids\"\x86\x04\n" +
+	"\x03ids\x18\v \x03(\tR\x03ids\x12!\n" +
+	"\fkafka_offset\x18\f \x01(\x12R\vkafkaOffset\"\x86\x04\n" +
 	"\x0fWriteKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x10\n" +

@@ -1,0 +1,358 @@
+package logreader
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sort"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/storage"
+	"github.com/quirelog/quire/status"
+)
+
+// Partition reads one range of a partitioned topic by Kafka offset. A record's Kafka offset is the number of user records
+// before it in its range. Unlike an ident.Offset, which also counts internal records, it is dense. It has the type int64.
+type Partition struct {
+	l     *Log
+	index int32
+}
+
+// Partition returns a partition of the topic. The errors are wrong_topic_type and topic_not_found.
+func (l *Log) Partition(i int32) (Partition, error) {
+	info := l.info()
+	if err := CheckPartitioned(info); err != nil {
+		return Partition{}, err
+	}
+	if i < 0 || uint32(i) >= info.Settings.Partitions {
+		return Partition{}, status.New(status.TopicNotFound, "topic %q has no partition %d: it has partitions=%d", l.name.Short(), i, info.Settings.Partitions)
+	}
+	return Partition{l, i}, nil
+}
+
+// CheckPartitioned returns wrong_topic_type, with the remedy, unless Kafka clients can use the topic.
+func CheckPartitioned(t *catalog.Topic) error {
+	if t.Partitioned() {
+		return nil
+	}
+	remedy := "create a log with the setting partitions"
+	if n := t.ActiveRanges(); t.Type == catalog.Log && !t.Settings.KeyIndex && t.CheckPartitionChange(uint32(n)) == nil {
+		remedy = fmt.Sprintf("run `quire topic set %s partitions=%d`, which is permanent", t.Name.Short(), n)
+	}
+	return status.New(status.WrongTopicType, "Kafka clients cannot use topic %q, which has no partitions: %s", t.Name.Short(), remedy)
+}
+
+// Range returns the partition's entry in the current catalog snapshot.
+func (p Partition) Range() *catalog.Range { return p.l.topic.State().ActiveRanges[p.index] }
+
+// Bounds returns the offset of the first readable record and the high watermark, as far as this broker knows them.
+func (p Partition) Bounds() (start, end int64) { return p.bounds(p.Range()) }
+
+func (p Partition) bounds(cr *catalog.Range) (start, end int64) {
+	return int64(cr.First().UserBefore), int64(p.l.segments.Committed(cr).Users())
+}
+
+// Sync blocks until Bounds includes every append that was acknowledged before the call.
+func (p Partition) Sync(ctx context.Context) error {
+	return p.l.topic.SyncWatermarksIn(ctx, []keyspace.KeyRange{p.Range().KeyRange})
+}
+
+// Place returns the location before the record at an offset, which is clamped to the bounds.
+func (p Partition) Place(offset int64) (cursors.Place, error) { return p.place(p.Range(), offset) }
+
+// place finds the segment in the catalog. The record is at most as many positions after its dense position as the segment
+// has internal records, so a bisection needs few steps.
+func (p Partition) place(cr *catalog.Range, offset int64) (cursors.Place, error) {
+	first, end := firstPlace(cr), p.l.segments.Committed(cr)
+	users := uint64(max(offset, 0))
+	switch {
+	case users >= end.Users():
+		return end, nil
+	case users <= first.Users():
+		return first, nil
+	}
+	open, hidden := cr.Open, end.Hidden
+	if i := sort.Search(len(cr.Segments), func(i int) bool { return users < cr.Segments[i].UserBefore+cr.Segments[i].Users }); i < len(cr.Segments) {
+		g := &cr.Segments[i]
+		open, hidden = &g.OpenSegment, uint64(g.End)-g.UserBefore-g.Users
+	}
+	seg := p.l.segments.Segment(cr, open)
+	low, high := open.Base+ident.Offset(users-open.UserBefore), ident.Offset(users+hidden)
+	for low < high {
+		mid := low + (high-low)/2
+		before, err := seg.UserBefore(mid)
+		switch {
+		case err != nil && (seg.LostAt(mid, err) || p.l.segments.lostAt(cr, mid) != nil):
+			high = mid // the read reports the loss if it gets that far
+		case err != nil:
+			return cursors.Place{}, err
+		case before < users:
+			low = mid + 1
+		default:
+			high = mid
+		}
+	}
+	return cursors.Place{Range: cr.ID, Epoch: open.Epoch, Offset: low, Hidden: uint64(low) - users}, nil
+}
+
+// CursorAt returns the cursor that is before the given offset in each partition, clamped to its bounds. The keys of the other
+// partitions are unassigned.
+func (l *Log) CursorAt(offsets map[int32]int64) (cursors.Cursor, error) {
+	state := l.topic.State()
+	if err := CheckPartitioned(state.Info); err != nil {
+		return cursors.Cursor{}, err
+	}
+	c := cursors.Cursor{Topic: l.id}
+	for i, cr := range state.ActiveRanges {
+		e := cursors.Entry{KeyRange: cr.KeyRange}
+		if offset, ok := offsets[int32(i)]; ok {
+			var err error
+			if e.Place, err = (Partition{l, int32(i)}).place(cr, offset); err != nil {
+				return cursors.Cursor{}, err
+			}
+		}
+		if n := len(c.Entries); n > 0 && e.Unassigned() && c.Entries[n-1].Unassigned() {
+			c.Entries[n-1].KeyRange.Last = e.KeyRange.Last
+			continue
+		}
+		c.Entries = append(c.Entries, e)
+	}
+	return c, nil
+}
+
+// Bookmark remembers where a read of a partition has ended, so that the next read need not search. The zero value remembers
+// nothing.
+type Bookmark struct {
+	// next is the Kafka offset at which the reader will continue, and at is a location that no later record precedes.
+	next  int64
+	at    ident.Offset
+	valid bool
+	// stored and raw are the sizes of the last batch, from which the size of the next read is estimated.
+	stored, raw uint32
+}
+
+// PartitionSlice is a stored data batch, of which a reader gets the records from index Skip on. The others may have been
+// trimmed, and must not leave the broker. Offset is the Kafka offset of the record at Skip.
+type PartitionSlice struct {
+	Batch  []byte
+	Skip   int
+	Offset int64
+}
+
+// PartitionRead accumulates the records that one fetch reads from a partition.
+type PartitionRead struct {
+	Slices []PartitionSlice
+	// Next is the offset to read from. Read advances it.
+	Next int64
+	// Bytes is the uncompressed size of the slices, and Held is the size of the buffers that they point into.
+	Bytes, Held int
+
+	memory []storage.Batches
+}
+
+// Release frees the memory of the slices.
+func (r *PartitionRead) Release() {
+	for i := range r.memory {
+		r.memory[i].Release()
+	}
+}
+
+// Read adds whole batches to r, up to the known high watermark and to about maxBytes more uncompressed bytes. If first is set, the
+// fetch has no records yet. Read then adds a batch of any size, and waits for the bucket if necessary. Records that are
+// permanently lost are skipped. The error is cursor_invalid if r.Next has been trimmed.
+func (p Partition) Read(r *PartitionRead, mark *Bookmark, maxBytes int, first bool) error {
+	from, held := r.Next, r.Held
+	err := p.read(r, mark, maxBytes, first)
+	p.count(int(r.Next-from), r.Held-held)
+	return err
+}
+
+func (p Partition) read(r *PartitionRead, mark *Bookmark, maxBytes int, first bool) error {
+	const attempts = 10
+	limit := r.Bytes + maxBytes
+	for stale := 0; r.Bytes < limit || first && len(r.Slices) == 0; {
+		cr := p.Range()
+		switch start, end := p.bounds(cr); {
+		case r.Next < start:
+			return p.outOfRange(r.Next)
+		case r.Next >= end:
+			return nil
+		}
+		more, err := p.readOnce(cr, r, mark, limit, first && len(r.Slices) == 0)
+		switch {
+		case err == nil && !more:
+			return nil
+		case err == nil:
+		case stale < attempts && (p.l.topic.Refresh() || p.Range() != cr):
+			stale++ // the segment may have been rolled, trimmed or moved
+		case errors.Is(err, storage.ErrOutOfRange):
+			return cmp.Or(p.l.topic.Err(), error(status.New(status.Unavailable, "offset %d is not readable yet", r.Next)))
+		default:
+			return cmp.Or(p.l.topic.Err(), err)
+		}
+	}
+	return nil
+}
+
+// readOnce makes one read of a segment, and reports whether another may add more.
+func (p Partition) readOnce(cr *catalog.Range, r *PartitionRead, mark *Bookmark, limit int, first bool) (more bool, err error) {
+	s := &p.l.segments
+	if !mark.valid || mark.next != r.Next || mark.at < cr.First().Offset {
+		at, err := p.place(cr, r.Next)
+		if err != nil {
+			return false, err
+		}
+		mark.next, mark.at, mark.valid = r.Next, at.Offset, true
+	}
+	if lost := s.lostAt(cr, mark.at); lost != nil {
+		r.Next = max(r.Next, int64(uint64(lost.offset)-lost.hidden))
+		mark.next, mark.at = r.Next, lost.offset
+		p.l.metrics.Gaps.WithLabelValues(lost.Reason.String()).Add(float64(lost.Records))
+		return true, nil
+	}
+	if !first && s.wouldWait(cr, mark.at) {
+		return false, nil
+	}
+	size := max(limit-r.Bytes, 1)
+	if mark.stored < mark.raw {
+		size = max(int(int64(size)*int64(mark.stored)/int64(mark.raw)), 1)
+	}
+	batches, err := s.ReadRange(cr, mark.at, storage.Limit{Bytes: size, Records: math.MaxInt32})
+	if errors.Is(err, errLost) && s.markLost(cr, mark.at) && s.lostAt(cr, mark.at) != nil {
+		return true, nil
+	}
+	if err != nil || len(batches.List) == 0 {
+		return false, err
+	}
+	had := len(r.Slices)
+	more, err = r.add(batches.List, mark, limit, first)
+	if len(r.Slices) == had {
+		batches.Release()
+		return more, err
+	}
+	r.memory = append(r.memory, batches)
+	for _, b := range batches.List {
+		r.Held += len(b)
+	}
+	// The next read would probably fetch a batch that does not fit.
+	return more && r.Bytes+int(mark.raw) <= limit, err
+}
+
+// add appends the data batches that fit within limit, and reports whether all did.
+func (r *PartitionRead) add(batches [][]byte, mark *Bookmark, limit int, first bool) (all bool, err error) {
+	for _, b := range batches {
+		h, err := batch.ParseHeader(b)
+		if err != nil {
+			return false, err
+		}
+		if base, end := int64(h.UserBefore), int64(h.UserBefore+h.UserRecords()); end > max(base, r.Next) {
+			mark.stored, mark.raw = h.Size, h.RawSize
+			if !first && r.Bytes+int(h.RawSize) > limit {
+				return false, nil
+			}
+			from := max(base, r.Next)
+			r.Slices = append(r.Slices, PartitionSlice{Batch: b, Skip: int(from - base), Offset: from})
+			r.Next, r.Bytes, first = end, r.Bytes+int(h.RawSize), false
+		}
+		mark.next, mark.at = r.Next, h.End()
+	}
+	return true, nil
+}
+
+func (p Partition) count(records, bytes int) {
+	if bytes == 0 {
+		return
+	}
+	m := p.l.metrics
+	m.Records.Add(float64(records))
+	m.Bytes.Add(float64(bytes))
+	if m.Delivered != nil {
+		m.Delivered(p.l.id, p.l.name, records, bytes)
+	}
+}
+
+// CheckOffset returns cursor_invalid if an offset is outside the known bounds. Call Sync first.
+func (p Partition) CheckOffset(offset int64) error {
+	if start, end := p.Bounds(); offset < start || offset > end {
+		return p.outOfRange(offset)
+	}
+	return nil
+}
+
+func (p Partition) outOfRange(offset int64) error {
+	start, end := p.Bounds()
+	return status.New(status.CursorInvalid, "offset %d is out of range: partition %d of topic %q has the offsets %d to %d",
+		offset, p.index, p.l.name.Short(), start, end)
+}
+
+// exactSeekBytes is the stored size up to which SeekTime scans a partition from its start.
+const exactSeekBytes = 8 << 20
+
+// SeekTime returns the offset and time of the first record whose producer's time is at or after t, or -1 if there is none.
+// Call Sync first.
+//
+// Only append times are indexed, so in a large partition the scan starts at the first record that was appended at or after t. It
+// misses earlier records that are dated after their append. After maxScanBytes it returns the record that it has reached.
+func (p Partition) SeekTime(ctx context.Context, t ident.Timestamp) (offset int64, at ident.Timestamp, err error) {
+	cr := p.Range()
+	from, size := firstPlace(cr), p.l.topic.HighWatermark(cr).Bytes
+	for i := range cr.Segments {
+		size += cr.Segments[i].Bytes
+	}
+	if size > exactSeekBytes {
+		if from, err = p.l.segments.seekRange(cr, t); err != nil {
+			return 0, 0, err
+		}
+	}
+	mark := Bookmark{next: int64(from.Users()), at: from.Offset, valid: true}
+	for scanned := 0; ctx.Err() == nil; {
+		start, _ := p.Bounds()
+		r := PartitionRead{Next: max(mark.next, start)}
+		if err = p.read(&r, &mark, filterReadBytes, true); err == nil {
+			if scanned >= maxScanBytes {
+				t = math.MinInt64
+			}
+			offset, at, err = firstAtOrAfter(r.Slices, t)
+		}
+		r.Release()
+		if scanned += r.Bytes; status.CodeOf(err) != status.CursorInvalid && (err != nil || offset >= 0 || len(r.Slices) == 0) {
+			return offset, at, err
+		}
+	}
+	return 0, 0, status.New(status.Canceled, "the search was canceled: %w", ctx.Err())
+}
+
+func firstAtOrAfter(slices []PartitionSlice, t ident.Timestamp) (offset int64, at ident.Timestamp, err error) {
+	var r batch.Reader
+	for _, s := range slices {
+		if err = r.Reset(s.Batch); err == nil {
+			r.Skip(s.Skip)
+			for offset = s.Offset; r.Next(); offset++ {
+				if at = r.Record().Time; at >= t {
+					return offset, at, nil
+				}
+			}
+			err = r.Err()
+		}
+		if err != nil {
+			return 0, 0, status.New(status.DataCorrupt, "corrupt batch: %w", err)
+		}
+	}
+	return -1, 0, nil
+}
+
+// CursorBefore returns the cursor that is before an offset in this partition, and before any record that the others ever had.
+func (p Partition) CursorBefore(offset int64) (c cursors.Cursor, err error) {
+	c.Topic = p.l.id
+	for _, cr := range p.l.topic.State().ActiveRanges {
+		c.Entries = append(c.Entries, cursors.Entry{KeyRange: cr.KeyRange, Place: cursors.Place{Range: cr.ID, Epoch: firstPlace(cr).Epoch}})
+	}
+	c.Entries[p.index].Place, err = p.Place(offset)
+	return c, err
+}

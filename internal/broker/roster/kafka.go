@@ -1,0 +1,105 @@
+package roster
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+// maxKafkaID is the highest ID of a node. It keeps IDs readable, and collisions rare.
+const maxKafkaID = 999_999
+
+// KafkaNode is a node as Kafka clients see it.
+type KafkaNode struct {
+	ID int32
+	// Address is empty on a single-node broker, which is not registered in the catalog.
+	Address, Zone string
+}
+
+// KafkaPartition lists the nodes of a partition by their IDs.
+type KafkaPartition struct {
+	// Leader is the node to which clients should send their requests. It is always listed in KafkaCluster.Nodes.
+	Leader int32
+	// Replicas holds the replicas of the open segment, and InSync those among them that are alive.
+	Replicas, InSync []int32
+}
+
+// KafkaCluster is a snapshot of the cluster as Kafka clients see it.
+type KafkaCluster struct {
+	// Cluster is the cluster ID. It is empty on a single-node broker.
+	Cluster string
+	Self    int32
+	// Nodes holds this node and the live ones that have a Kafka address, sorted by ID.
+	Nodes []KafkaNode
+
+	ro *Roster
+	// ids has all nodes that are not lost, and listed the stores of Nodes.
+	ids    map[ident.StoreID]int32
+	listed map[ident.StoreID]bool
+}
+
+// KafkaCluster returns the nodes in this broker's copy of the catalog.
+func (ro *Roster) KafkaCluster() *KafkaCluster {
+	self := ro.cfg.Self
+	c := &KafkaCluster{ro: ro, Self: 1, ids: map[ident.StoreID]int32{self: 1}, listed: map[ident.StoreID]bool{self: true}}
+	var nodes []*catalog.Node
+	if ro.cfg.Cluster != nil {
+		brokers, _ := ro.Brokers()
+		c.Cluster, nodes = brokers.Cluster, ro.cfg.Control.Nodes()
+	}
+	if !slices.ContainsFunc(nodes, func(n *catalog.Node) bool { return n.Store == self && !n.Lost }) {
+		c.Nodes = []KafkaNode{{ID: c.Self}}
+		return c
+	}
+	c.ids = kafkaIDs(nodes)
+	c.Self = c.ids[self]
+	for _, n := range nodes {
+		if n.Store == self || !n.Lost && n.Kafka() != "" && ro.cfg.Members.Alive(n.Store) {
+			c.Nodes, c.listed[n.Store] = append(c.Nodes, KafkaNode{c.ids[n.Store], n.Kafka(), n.Attrs["zone"]}), true
+		}
+	}
+	slices.SortFunc(c.Nodes, func(a, b KafkaNode) int { return cmp.Compare(a.ID, b.ID) })
+	return c
+}
+
+// kafkaIDs numbers the nodes that are not lost. An ID is a hash of the node's name, so every node computes the same one, and it
+// survives restarts, restores and the replacement of a disk. Of two nodes with the same hash, the one that joined later takes
+// the next free number.
+func kafkaIDs(nodes []*catalog.Node) map[ident.StoreID]int32 {
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n *catalog.Node) bool { return n.Lost })
+	slices.SortFunc(nodes, func(a, b *catalog.Node) int {
+		return cmp.Or(cmp.Compare(a.Joined, b.Joined), cmp.Compare(a.Name, b.Name))
+	})
+	ids, taken := make(map[ident.StoreID]int32, len(nodes)), make(map[int32]bool, len(nodes))
+	for _, n := range nodes {
+		id := int32(xxh3.HashString(n.Name)%maxKafkaID) + 1
+		for taken[id] {
+			id = id%maxKafkaID + 1
+		}
+		ids[n.Store], taken[id] = id, true
+	}
+	return ids
+}
+
+// Partition returns the nodes of a range. It always names a leader, because a failover starts only when a request arrives. Any
+// node can serve any partition, so a replica or another node stands in for a leader that has no Kafka address.
+func (c *KafkaCluster) Partition(r *catalog.Range) (p KafkaPartition) {
+	members := c.ro.cfg.Members
+	p.Leader = c.Nodes[uint64(r.ID)%uint64(len(c.Nodes))].ID
+	candidates := append([]ident.StoreID{members.LeaderOf(r)}, r.Open.Replicas...)
+	if i := slices.IndexFunc(candidates, func(s ident.StoreID) bool { return c.listed[s] }); i >= 0 {
+		p.Leader = c.ids[candidates[i]]
+	}
+	for _, s := range r.Open.Replicas {
+		if id, ok := c.ids[s]; ok {
+			if p.Replicas = append(p.Replicas, id); members.Alive(s) {
+				p.InSync = append(p.InSync, id)
+			}
+		}
+	}
+	return p
+}

@@ -1,0 +1,160 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/roster"
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+)
+
+// Kafka serves the requests of Kafka clients, which address records by partition and offset. It sees only the topics that have
+// the setting partitions, and reports wrong_topic_type for others. A partition that does not exist is topic_not_found, and an
+// offset that is out of range is cursor_invalid.
+//
+// Quotas delay its calls and never reject them for their rate, because Kafka's protocol has no such error.
+type Kafka struct{ s *Session }
+
+// Kafka returns the session's operations for Kafka clients.
+func (s *Session) Kafka() Kafka { return Kafka{s} }
+
+// Aliases for the types that Kafka uses.
+type (
+	// KafkaBrokers lists the nodes that Kafka clients can use.
+	KafkaBrokers = roster.KafkaCluster
+	// KafkaNode is the ID and address of a node.
+	KafkaNode = roster.KafkaNode
+	// KafkaPartition lists the nodes of a partition.
+	KafkaPartition = roster.KafkaPartition
+	// KafkaSlice is the part of a stored batch that a fetch delivers.
+	KafkaSlice = logreader.PartitionSlice
+)
+
+// MaxPartitions is the most partitions that a topic can have.
+const MaxPartitions = catalog.MaxPartitions
+
+// KafkaTopic is a topic with its partitions. Its Name is the one that the client uses.
+type KafkaTopic struct {
+	TopicInfo
+	Partitions []KafkaPartition
+}
+
+// Brokers returns the nodes that Kafka clients can use.
+func (k Kafka) Brokers() KafkaBrokers { return *k.s.backend.Kafka.KafkaCluster() }
+
+// open checks a permission and returns a partitioned topic.
+func (k Kafka) open(p Permission, name string) (*topics.Topic, error) {
+	if err := k.s.resolve(p, &name); err != nil {
+		return nil, err
+	}
+	t, err := k.s.backend.Reader.Lookup(name)
+	if err != nil {
+		return nil, err
+	}
+	return t, logreader.CheckPartitioned(t.Info())
+}
+
+// Lookup returns a topic on which the client has the permission p.
+func (k Kafka) Lookup(p Permission, name string) (TopicInfo, error) {
+	t, err := k.open(p, name)
+	if err != nil {
+		return TopicInfo{}, err
+	}
+	return kafkaInfo(name, t.Info()), nil
+}
+
+func kafkaInfo(name string, t *catalog.Topic) TopicInfo {
+	return TopicInfo{Name: name, ID: t.ID, Type: t.Type, Settings: t.Settings, Created: t.Created}
+}
+
+// Topic returns a topic and the nodes of its partitions.
+func (k Kafka) Topic(name string) (KafkaTopic, error) {
+	t, err := k.open(MayDescribe, name)
+	if err != nil {
+		return KafkaTopic{}, err
+	}
+	return kafkaTopic(name, t, k.s.backend.Kafka.KafkaCluster()), nil
+}
+
+func kafkaTopic(name string, t *topics.Topic, cluster *roster.KafkaCluster) KafkaTopic {
+	t.Refresh()
+	info := t.Info()
+	topic := KafkaTopic{TopicInfo: kafkaInfo(name, info)}
+	for _, r := range info.Partitions() {
+		topic.Partitions = append(topic.Partitions, cluster.Partition(r))
+	}
+	return topic
+}
+
+// Topics returns the partitioned topics that the client can see in the default namespace of its tenant, in name order. The
+// names of other topics have slashes, which Kafka does not allow.
+func (k Kafka) Topics(ctx context.Context) (list []KafkaTopic, err error) {
+	s, cluster := k.s, k.s.backend.Kafka.KafkaCluster()
+	namespace := catalog.Name{Tenant: s.who.Tenant, Namespace: catalog.DefaultNamespace}
+	for from, more := namespace, true; more; {
+		var page []TopicInfo
+		if page, more, err = s.backend.Tenants.ListTopicsOf(ctx, s.who.Tenant, from, 0, func(catalog.Name) bool { return true }); err != nil {
+			return nil, err
+		}
+		for i := range page {
+			if from, err = catalog.ParseInternalName(page[i].Name); err != nil || from.Namespace != namespace.Namespace {
+				return list, err
+			}
+			if page[i].Settings.Partitions == 0 || !s.allows(MayDescribe, from.Topic) {
+				continue
+			}
+			if t, err := s.backend.Reader.Lookup(page[i].Name); err == nil && t.Info().Partitioned() { // it may have been deleted
+				list = append(list, kafkaTopic(from.Topic, t, cluster))
+			}
+		}
+	}
+	return list, nil
+}
+
+// partitionFinder opens the partitions of one request. It checks the permission once for each topic, so that a refusal is
+// audited once.
+type partitionFinder struct {
+	k          Kafka
+	permission Permission
+	opened     map[string]openedTopic
+}
+
+type openedTopic struct {
+	t   *topics.Topic
+	err error
+}
+
+func (k Kafka) finder(p Permission) partitionFinder {
+	return partitionFinder{k, p, map[string]openedTopic{}}
+}
+
+func (f partitionFinder) find(topic string, partition int32) (topics.Partition, error) {
+	o, ok := f.opened[topic]
+	if !ok {
+		o.t, o.err = f.k.open(f.permission, topic)
+		f.opened[topic] = o
+	}
+	if o.err != nil {
+		return topics.Partition{}, o.err
+	}
+	return o.t.Partition(partition)
+}
+
+// Debt returns how long the client's quota would delay its next request.
+func (k Kafka) Debt(use Use) time.Duration { return k.s.meter.Debt(use) }
+
+// throttle waits for the client's quota. It fails if ctx is done, or for a write if the storage quota is exhausted.
+func (k Kafka) throttle(ctx context.Context, use Use) error {
+	if k.s.meter == nil {
+		return nil
+	}
+	if k.s.meter.Wait(ctx, use); ctx.Err() != nil {
+		return canceled(ctx)
+	}
+	if use == Write {
+		return k.s.meter.CheckStorage(ctx)
+	}
+	return nil
+}

@@ -1,0 +1,152 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"sync"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/replication/leader"
+	"github.com/quirelog/quire/internal/state/producers"
+	"github.com/quirelog/quire/status"
+)
+
+// The limits of one Kafka batch after its conversion: the number of pieces, and their total stored size.
+const (
+	MaxKafkaPieces = 12
+	MaxKafkaBytes  = 15 << 20
+)
+
+// KafkaBatch is a Kafka producer's batch for one partition.
+type KafkaBatch struct {
+	Topic     string
+	Partition int32
+	// ProducerID is negative if the producer is not idempotent. Sequence is the number of the first record.
+	ProducerID int64
+	Epoch      int16
+	Sequence   int32
+	// Pipelined must be set if an earlier batch of the producer for this partition has no outcome yet. If this batch
+	// overtakes it, it fails with unavailable.
+	Pipelined bool
+	// Pieces holds the records, in batches that were built with batch.KafkaProducer. A retry must be cut into the same
+	// pieces. They belong to the broker afterwards, even if the request fails.
+	Pieces [][]byte
+}
+
+// KafkaAppended is the outcome of a KafkaBatch.
+type KafkaAppended struct {
+	// Offset is the offset of the first record. A retry gets that of the original. It is -1 if a failover has separated
+	// the pieces. Start is the first offset of the partition.
+	Offset, Start int64
+	// Err is out_of_order for a wrong sequence number, producer_fenced for an old epoch, or any error of Log.Produce.
+	Err error
+}
+
+// KafkaWriter appends the batches of one request. It checks each topic's permission once, and waits for the quota once. It is
+// not safe for concurrent use.
+type KafkaWriter struct {
+	k        Kafka
+	finder   partitionFinder
+	throttle func() error
+}
+
+// NewWriter returns a KafkaWriter. ctx is used only to wait for the quota.
+func (k Kafka) NewWriter(ctx context.Context) KafkaWriter {
+	return KafkaWriter{k, k.finder(MayWrite), sync.OnceValue(func() error { return k.throttle(ctx, Write) })}
+}
+
+// Append submits a batch. done is called exactly once, from any goroutine, and must return quickly.
+func (w KafkaWriter) Append(b KafkaBatch, done func(KafkaAppended)) {
+	p, err := w.admit(&b)
+	if err != nil {
+		done(KafkaAppended{Offset: -1, Err: err})
+		return
+	}
+	submitKafka(p, &b, done)
+}
+
+// admit checks and charges a batch, and returns its partition.
+func (w KafkaWriter) admit(b *KafkaBatch) (topics.Partition, error) {
+	p, err := w.finder.find(b.Topic, b.Partition)
+	if err == nil {
+		err = cmp.Or(w.k.mark(b), w.throttle())
+	}
+	for i := 0; err == nil && i < len(b.Pieces); i++ {
+		w.k.s.chargeBatch(b.Pieces[i])
+	}
+	return p, err
+}
+
+func submitKafka(p topics.Partition, b *KafkaBatch, done func(KafkaAppended)) {
+	pipelined := b.Pipelined
+	p.Append(b.Pieces, func(res AppendResult, err error) {
+		if pipelined && status.CodeOf(err) == status.OutOfOrder {
+			err = status.New(status.Unavailable, "the batch arrived before an earlier one, and must be retried: %s", err.Error())
+		}
+		if err != nil {
+			res.KafkaOffset = -1
+		}
+		done(KafkaAppended{Offset: res.KafkaOffset, Start: int64(p.Range().First().UserBefore), Err: err})
+	})
+}
+
+// Produce appends the batches of a request in one group commit, and returns their outcomes in the same order.
+func (k Kafka) Produce(ctx context.Context, batches []KafkaBatch) []KafkaAppended {
+	w, results, parts := k.NewWriter(ctx), make([]KafkaAppended, len(batches)), make([]topics.Partition, len(batches))
+	for i := range batches {
+		results[i].Offset = -1
+		parts[i], results[i].Err = w.admit(&batches[i])
+	}
+	var appending sync.WaitGroup // an append ends within leader.AppendTimeout
+	k.s.backend.Writer.BatchWrites(func() {
+		for i := range batches {
+			if results[i].Err == nil {
+				appending.Add(1)
+				submitKafka(parts[i], &batches[i], func(res KafkaAppended) {
+					results[i] = res
+					appending.Done()
+				})
+			}
+		}
+	})
+	appending.Wait()
+	return results
+}
+
+// mark writes the producer and the sequence numbers into the pieces of a batch.
+func (k Kafka) mark(b *KafkaBatch) error {
+	var mark batch.KafkaMark
+	if b.ProducerID >= 0 {
+		if b.Epoch < 0 || b.Sequence < 0 {
+			return invalid("an idempotent producer's epoch and sequence must not be negative, got %d and %d", b.Epoch, b.Sequence)
+		}
+		mark = batch.KafkaMark{ID: k.producerID(b.ProducerID), Epoch: uint16(b.Epoch), Sequence: uint32(b.Sequence), Continues: b.Pipelined}
+	}
+	size := 0
+	for _, piece := range b.Pieces {
+		h, err := batch.ParseHeader(piece)
+		if err == nil {
+			err = new(mark.Producer()).Rewrite(piece)
+		}
+		if err != nil {
+			return leader.InvalidBatch(err)
+		}
+		mark.Sequence, mark.Continues = (mark.Sequence+h.Count)%batch.KafkaSequences, true
+		size += len(piece)
+	}
+	if len(b.Pieces) > MaxKafkaPieces || size > MaxKafkaBytes {
+		return status.New(status.BatchTooLarge, "a batch must have at most %d records and %d bytes: lower the producer's batch size",
+			MaxKafkaPieces*batch.MaxRecords, MaxKafkaBytes)
+	}
+	return nil
+}
+
+// producerID combines a Kafka producer's ID with the client's identity, so that identities cannot fence each other's producers.
+func (k Kafka) producerID(id int64) batch.ProducerID {
+	key := binary.LittleEndian.AppendUint64(make([]byte, 0, 64), uint64(id))
+	return producers.RandomID(xxh3.Hash128(append(key, k.s.who.Name...)).Bytes())
+}
