@@ -50,9 +50,11 @@ type producerConfig struct {
 	batchBytes   int
 	batchRecords int
 	maxInFlight  int
-	maxBuffered  int
-	compression  Compression
-	name         string
+	// fixedInFlight is set if the user has chosen maxInFlight, which then does not grow with the topic.
+	fixedInFlight bool
+	maxBuffered   int
+	compression   Compression
+	name          string
 }
 
 func newProducerConfig(opts []ProducerOption) (producerConfig, error) {
@@ -123,10 +125,10 @@ func ProducerBatchRecords(n int) ProducerOption {
 	return func(cfg *producerConfig) { cfg.batchRecords = n }
 }
 
-// ProducerMaxInFlight sets the maximum number of batches in flight. The default is [DefaultMaxInFlight] and the maximum
-// is [MaxMaxInFlight].
+// ProducerMaxInFlight sets the maximum number of batches in flight. The maximum is [MaxMaxInFlight]. The default is
+// [DefaultMaxInFlight], and grows to at most 64 as the broker divides a busy topic.
 func ProducerMaxInFlight(n int) ProducerOption {
-	return func(cfg *producerConfig) { cfg.maxInFlight = n }
+	return func(cfg *producerConfig) { cfg.maxInFlight, cfg.fixedInFlight = n, true }
 }
 
 // ProducerMaxBuffered limits the total size of unacknowledged records. Send blocks when the limit is reached, but an

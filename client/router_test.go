@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
@@ -24,6 +26,7 @@ type routedCluster struct {
 
 	mu     sync.Mutex
 	leader string
+	cuts   []uint64 // the range boundaries of every topic
 	// leadsTo replaces the node that an address reaches. An empty name drops the dial's packets.
 	leadsTo map[string]string
 	// mute nodes do not respond. The others respond after their delay, with their error if they have one.
@@ -113,6 +116,8 @@ func (rc *routedCluster) respond(node string, f wire.Frame) (out []byte, delay t
 		if response = hello; m.Routes {
 			hello.Node = id
 		}
+	case *quirev1.ProduceRequest:
+		response = &quirev1.ProduceResponse{Cuts: rc.cuts}
 	case *quirev1.CloseProducerRequest:
 		if response = (&quirev1.CloseProducerResponse{InDoubt: rc.inDoubt[node]}); !m.CheckOnly {
 			rc.closes = append(rc.closes, node)
@@ -317,6 +322,33 @@ func TestProducerStateIsKeptIfAnyBrokerIsInDoubt(t *testing.T) {
 					want(t, slices.Sorted(slices.Values(rc.closes)), released)
 					rc.closes = nil
 				})
+			}
+		})
+	}
+}
+
+// With a fixed number of batches in flight, each of many ranges would wait for its turn for several round trips.
+func TestProducerLatencyDoesNotGrowWithRanges(t *testing.T) {
+	for _, ranges := range []uint64{1, 8, 32} {
+		synctest.Test(t, func(t *testing.T) {
+			const commit = 40 * time.Millisecond
+			rc := newRoutedCluster(t, "a")
+			rc.delay["a"] = commit
+			for i := range ranges - 1 {
+				rc.cuts = append(rc.cuts, math.MaxUint64/ranges*(i+1))
+			}
+			p := rc.client().NewProducer("t")
+			var latencies []time.Duration
+			for i := range 2000 {
+				began := time.Now()
+				want(t, p.Send(t.Context(), record.Record{Key: fmt.Append(nil, i)}, func(error) { latencies = append(latencies, time.Since(began)) }), nil)
+				time.Sleep(time.Millisecond)
+			}
+			want(t, p.Close(t.Context()), nil)
+			slices.Sort(latencies)
+			commits := float64(latencies[len(latencies)/2]) / float64(commit)
+			if t.Logf("with %d ranges, a record takes %.1f commits", ranges, commits); commits > 2 {
+				t.Fail()
 			}
 		})
 	}

@@ -5,21 +5,26 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/status"
 )
 
 // partialBatchWindow is the number of batches in flight at which the producer holds back a batch that is not
 // full. With one batch being synced and one queued, the broker's disk never idles. Further batches would only
-// wait at the broker, so it is better to keep filling them in the client.
+// wait at the broker, so it is better to keep filling them in the client. That does not apply to a key range
+// without a batch in flight, whose leader is idle.
 const partialBatchWindow = 2
+
+// maxDefaultInFlight limits the batches in flight of a producer without [ProducerMaxInFlight].
+const maxDefaultInFlight = 64
 
 // run is the producer's sender goroutine. It sends batches until the producer is closed, and then fails the
 // remaining ones. A second goroutine runs the callbacks.
 //
 // Send appends each record to the open batch of its lane, with one lane per key range. The sender picks the
 // next batch (see due), seals it, fills in its sequence fields and passes it to the connection, with up to
-// maxInFlight batches pipelined. The connection's reader then marks each batch as done or as needing a retry.
+// inFlightLimit batches pipelined. The connection's reader then marks each batch as done or as needing a retry.
 //
 // After a transient rejection or a connection failure, the sender stops sending until no batch is in flight. It
 // then backs off, reconnects if necessary, and resends the failed batches in their original order before any
@@ -124,7 +129,7 @@ func (p *Producer) due() (bool, time.Duration) {
 	switch {
 	case p.needsRetry:
 		return true, 0
-	case p.inFlight >= p.cfg.maxInFlight:
+	case p.inFlight >= p.inFlightLimit():
 		return false, 0
 	case p.inFlight < len(p.pending) && p.nextRetry() != nil:
 		return true, 0
@@ -137,13 +142,29 @@ func (p *Producer) due() (bool, time.Duration) {
 		return false, 0
 	case p.flushTo >= k.first:
 		return true, 0
-	case p.inFlight >= partialBatchWindow:
+	case p.inFlight >= partialBatchWindow && p.isBusy(k.keyRange):
 		return false, 0
 	case p.cfg.linger == 0:
 		return true, 0
 	}
 	left := p.cfg.linger - time.Since(k.since)
 	return left <= 0, left
+}
+
+// inFlightLimit returns the maximum number of batches in flight. By default each further key range adds one.
+func (p *Producer) inFlightLimit() int {
+	if p.cfg.fixedInFlight {
+		return p.cfg.maxInFlight
+	}
+	return min(p.cfg.maxInFlight+len(p.lanes)-1, maxDefaultInFlight)
+}
+
+// isBusy reports whether a batch in flight overlaps the key range.
+func (p *Producer) isBusy(keys keyspace.KeyRange) bool {
+	return slices.ContainsFunc(p.pending, func(o *producerBatch) bool {
+		_, overlap := o.keyRange.Intersect(keys)
+		return overlap && o.state == batchInFlight
+	})
 }
 
 // drained reports whether no batch is in flight.
