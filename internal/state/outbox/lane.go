@@ -22,6 +22,9 @@ const (
 	maxRetryDelay = time.Second
 	// stallAfter is how long a lane's deliveries must have failed or gone unanswered before other effects bypass it.
 	stallAfter = time.Second
+	// maxOverlap limits the deliveries in flight in one lane, and maxOverlapBytes the effects that a further one repeats.
+	maxOverlap      = 4
+	maxOverlapBytes = 32 << 10
 	// maxBusyLanes limits the deliveries in flight to one topic, apart from those of stalled lanes. A range keeps a copy
 	// of its progress for each uncommitted delivery.
 	maxBusyLanes = 64
@@ -55,16 +58,19 @@ type undecided struct {
 }
 
 // lane holds all unapplied effects for one key range of a topic, in ID order. Any prefix of its queue is therefore a
-// delivery without gaps (T6), whatever the other lanes do. It has at most one delivery in flight.
+// delivery without gaps (T6), whatever the other lanes do.
+//
+// New effects need not wait for the delivery in flight, which would add half a commit to each stage of a transaction. A further
+// delivery repeats the effects in flight, so it has no gaps either, and the deliveries may arrive in any order.
 type lane struct {
 	target *target
 	keys   keyspace.KeyRange
 	queue  []queued
-	// inFlight, if not nil, is the delivery that awaits its result, and covers a prefix of queue. nextAttempt is when
-	// the next delivery is sent, even if that result has not arrived by then.
-	inFlight    *Delivery
+	// inFlight holds the deliveries that await their results, each covering a longer prefix of queue than the one before.
+	// nextAttempt is when they are replaced, even if no result has arrived by then.
+	inFlight    []flight
 	nextAttempt time.Duration
-	// attempts counts the deliveries since the last success. The first of them was sent at firstAttempt, and err
+	// attempts counts the deliveries since the last success, except overlapping ones. The first of them was sent at firstAttempt, and err
 	// is the latest failure.
 	attempts     int
 	firstAttempt time.Duration
@@ -75,6 +81,14 @@ type lane struct {
 	waitsFor *lane
 	// rejected holds when each reader last had a transaction rejected because this lane is stuck.
 	rejected map[string]time.Duration
+}
+
+// flight is a delivery that awaits its result.
+type flight struct {
+	*Delivery
+	sent time.Duration
+	// covers is the number of effects in the lane's queue that the delivery has, and bytes their size when it was sent.
+	covers, bytes int
 }
 
 type queued struct {
@@ -136,6 +150,8 @@ func (t *target) sendDue(store ident.TopicID, now time.Duration, w *Work) (retri
 		case now >= l.nextAttempt:
 			retriedStalled = retriedStalled || l.stalled
 			w.Deliveries = append(w.Deliveries, l.send(store, now))
+		case l.mayOverlap():
+			w.Deliveries = append(w.Deliveries, l.launch(store, now))
 		}
 		if w.wakeAt(l.nextAttempt); !l.stalled {
 			w.wakeAt(l.firstAttempt + stallAfter)
@@ -154,11 +170,32 @@ func (l *lane) ready() bool { return len(l.queue) > 0 && l.queue[0].ready() }
 // busy reports whether the lane awaits a result or a retry, and is not stalled yet.
 func (l *lane) busy() bool { return l.attempts > 0 && !l.stalled }
 
-// send returns a delivery of the longest prefix of the queue that is ready and fits into deliveryBytes. It never
-// skips an effect that is not ready, because the range would later discard that effect as a duplicate (T6).
+// mayOverlap reports whether effects are ready beyond those in flight, and should be sent now. A lane that is failing or has much
+// in flight gains nothing from that.
+func (l *lane) mayOverlap() bool {
+	n := len(l.inFlight)
+	if n == 0 || n == maxOverlap || l.attempts > 1 || l.stalled || len(l.target.lanes) > 1 {
+		return false
+	}
+	last := &l.inFlight[n-1]
+	return last.bytes <= maxOverlapBytes && last.covers < len(l.queue) && l.queue[last.covers].ready()
+}
+
+// send starts an attempt, whose delivery replaces any that are in flight.
 func (l *lane) send(store ident.TopicID, now time.Duration) *Delivery {
+	if l.attempts == 0 {
+		l.firstAttempt = now
+	}
+	l.inFlight, l.nextAttempt, l.attempts = nil, now+DeliveryTimeout, l.attempts+1
+	return l.launch(store, now)
+}
+
+// launch returns a delivery of the longest prefix of the queue that is ready and fits into deliveryBytes. It never
+// skips an effect that is not ready, because the range would later discard that effect as a duplicate (T6).
+func (l *lane) launch(store ident.TopicID, now time.Duration) *Delivery {
 	n := 0
-	for size := 0; n < len(l.queue) && size < deliveryBytes && l.queue[n].ready(); n++ {
+	size := 0
+	for ; n < len(l.queue) && size < deliveryBytes && l.queue[n].ready(); n++ {
 		size += l.queue[n].Size() + effectOverhead
 	}
 	t := l.target
@@ -170,27 +207,36 @@ func (l *lane) send(store ident.TopicID, now time.Duration) *Delivery {
 	if len(t.undecided) > 0 {
 		d.Decided = t.undecided[0].id
 	}
-	if l.attempts == 0 {
-		l.firstAttempt = now
-	}
-	l.inFlight, l.nextAttempt, l.attempts = d, now+DeliveryTimeout, l.attempts+1
+	l.inFlight = append(l.inFlight, flight{d, now, n, size})
 	return d
 }
 
-// fail schedules a retry of the delivery in flight.
+// flightOf returns the index of a delivery in inFlight, or -1 if its result no longer counts.
+func (l *lane) flightOf(d *Delivery) int {
+	return slices.IndexFunc(l.inFlight, func(f flight) bool { return f.Delivery == d })
+}
+
+// fail schedules a retry of all deliveries in flight.
 func (l *lane) fail(err error, now time.Duration) {
 	l.inFlight, l.err = nil, err
 	l.nextAttempt = now + backoff.Policy{Min: minRetryDelay, Max: maxRetryDelay}.Delay(l.attempts)
 }
 
-// succeed dequeues the effects of the delivery in flight, and calls applied for each.
-func (l *lane) succeed(applied func(*queued)) {
-	done := l.queue[:len(l.inFlight.Items)]
+// succeed dequeues the effects of the i-th delivery in flight, and calls applied for each. That completes the earlier ones too.
+func (l *lane) succeed(i int, applied func(*queued)) {
+	done := l.queue[:l.inFlight[i].covers]
 	for i := range done {
 		applied(&done[i])
 	}
 	clear(done)
 	l.queue = l.queue[len(done):]
 	l.target.unapplied -= len(done)
-	l.inFlight, l.attempts, l.err, l.stalled, l.rejected = nil, 0, nil, false, nil
+	l.inFlight, l.attempts, l.err, l.stalled, l.rejected = slices.Delete(l.inFlight, 0, i+1), 0, nil, false, nil
+	for i := range l.inFlight {
+		l.inFlight[i].covers -= len(done)
+	}
+	if len(l.inFlight) > 0 {
+		sent := l.inFlight[0].sent
+		l.attempts, l.firstAttempt, l.nextAttempt = 1, sent, sent+DeliveryTimeout
+	}
 }

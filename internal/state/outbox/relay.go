@@ -25,7 +25,7 @@ type Stored struct {
 // earlier writers, scans the store, and passes the scanned entries and then its own committed writes to Add. After
 // a write with an unknown outcome it must discard the Relay and start again.
 //
-// Normally each topic has one queue of effects, called a lane, and at most one delivery in flight. The write path splits
+// Normally each topic has one queue of effects, called a lane, whose deliveries each start at its head. The write path splits
 // a delivery among the ranges, and a failed one is repeated as a whole. While a lane keeps failing, the relay divides
 // topics into several lanes, so that only the effects that depend on the failure wait; see plan.go.
 type Relay struct {
@@ -184,18 +184,19 @@ func (r *Relay) Delivered(d *Delivery, receipt Receipt, err error, now time.Dura
 		return
 	}
 	l := laneAt(t.lanes, d.KeyRange.First)
+	i := l.flightOf(d)
 	switch {
-	case l.inFlight != d:
-		return // the delivery has timed out, or its lane was divided differently
+	case i < 0:
+		return // the delivery has timed out or been overtaken, or its lane was divided differently
 	case status.CodeOf(err) == status.TopicNotFound:
-		r.dropped += uint64(len(d.Items))
+		r.dropped += uint64(l.inFlight[i].covers)
 		receipt = Receipt{}
 	case err != nil:
 		l.fail(err, now)
 		return
 	}
 	r.planOutdated = r.planOutdated || l.stalled
-	l.succeed(func(q *queued) {
+	l.succeed(i, func(q *queued) {
 		e := q.entry
 		if e.unapplied--; !q.late {
 			e.unappliedKeys--

@@ -207,3 +207,37 @@ func TestAddPanicsOnEntryOutOfOrder(t *testing.T) {
 	}()
 	r.Add(Stored{"b", version(1, 9), &Entry{}}, 0)
 }
+
+func TestDeliveriesOverlapAndCompleteInAnyOrder(t *testing.T) {
+	s := newScript(t)
+	var sent []*Delivery
+	for i, want := range []string{"stock 1.0", "stock 1.0 2.0", "stock 1.0 2.0 3.0", "stock 1.0 2.0 3.0 4.0"} {
+		s.commit(fmt.Sprint(i+1), put("k", "v"))
+		s.expect(want)
+		sent = append(sent, s.sent["stock"])
+	}
+	s.commit("5", put("k", "v"))
+	s.expect()
+
+	s.Delivered(sent[1], Receipt{}, nil, s.now)
+	s.expect("stock 3.0 4.0 5.0", "finished 1 committed", "finished 2 committed")
+	s.Delivered(sent[0], Receipt{}, nil, s.now)
+	s.expect()
+	s.Delivered(sent[2], Receipt{}, nil, s.now)
+	s.expect("finished 3 committed")
+
+	// After a failure, one delivery at a time retries everything.
+	s.Delivered(sent[3], Receipt{}, status.New(status.Unavailable, "no leader"), s.now)
+	s.now = s.expect()
+	s.expect("stock 4.0 5.0")
+	s.commit("6", put("k", "v"))
+	s.expect()
+}
+
+func TestLargeDeliveryIsNotRepeatedWhileInFlight(t *testing.T) {
+	s := newScript(t)
+	s.commit("a", put("k", strings.Repeat("v", maxOverlapBytes)))
+	s.expect("stock 1.0")
+	s.commit("b", put("k", "v"))
+	s.expect()
+}

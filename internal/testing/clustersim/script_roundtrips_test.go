@@ -37,7 +37,7 @@ var shapes = []shape{
 	{"add to one counter", 32, 2.4, addToCounter},
 	{"claim and ack", 1, 3.1, claimAndAck},
 	{"claim and ack", 32, 4.1, claimAndAck},
-	// The cache, the counter and the log have different leaders, so two of the three are remote for the coordinator.
+	// None of the three topics is led by the queue's coordinator.
 	{"claim and commit of put, add, append", 1, 7.1, claimAndCommit},
 	{"claim and commit of put, add, append", 32, 8.6, claimAndCommit},
 }
@@ -56,14 +56,15 @@ func TestRoundTrips(t *testing.T) {
 	})
 }
 
-// acrossZones starts three nodes whose links all take roundTrip. Each leads one of the topics events, status and revenue.
+// acrossZones starts three nodes whose links all take roundTrip. n2 leads the topics events and status, and n3 leads
+// revenue and orders. The first queue that is used through n1 stays there.
 func acrossZones(t *testing.T, script func(*world)) {
 	p := plan{nodes: 3, latency: roundTrip / 2, syncTime: time.Microsecond, segmentAge: time.Hour, allServers: true}
 	simulate(t, p, func(w *world) {
 		w.enter("script")
 		w.net.exact = true
 		settings := []string{"segment-bytes=64MiB", "max-ranges=1"}
-		w.createAt(w.machines[0], "events", client.TopicLog, settings...)
+		w.createAt(w.machines[1], "events", client.TopicLog, settings...)
 		w.createAt(w.machines[1], "status", client.TopicCache, settings...)
 		w.createAt(w.machines[2], "revenue", client.TopicCounter, settings...)
 		w.createAt(w.machines[2], "orders", client.TopicLog, settings...)

@@ -14,10 +14,10 @@ import (
 
 func TestClientThatCannotReachLeaderPaysOneForward(t *testing.T) {
 	acrossZones(t, func(w *world) {
-		n1, n2, n3 := w.machines[0], w.machines[1], w.machines[2]
-		for _, leadsTo := range []string{"", "nowhere" + nativePort, n3.name + nativePort} {
-			f := firewall{&endpoint{net: w.net, host: "client"}, map[string]string{n1.name + nativePort: leadsTo}}
-			appendRecord := appendOne(w, w.clientBehind(f, n2.name+nativePort), n2)
+		entry, leader, other := w.machines[0], w.machines[1], w.machines[2]
+		for _, leadsTo := range []string{"", "nowhere" + nativePort, other.name + nativePort} {
+			f := firewall{&endpoint{net: w.net, host: "client"}, map[string]string{leader.name + nativePort: leadsTo}}
+			appendRecord := appendOne(w, w.clientBehind(f, entry.name+nativePort), entry)
 			w.must(appendRecord())
 			for range 100 {
 				began := time.Now()
