@@ -81,6 +81,9 @@ func (s *Server) operators(metrics prometheus.Gatherer) http.Handler {
 
 // healthz is the liveness probe. It succeeds whenever the process can respond.
 func (s *Server) healthz(w http.ResponseWriter, _ *http.Request) {
+	if id := s.service.NodeID(); id != "" {
+		w.Header().Set(nodeHeader, id)
+	}
 	fmt.Fprintln(w, "ok")
 }
 

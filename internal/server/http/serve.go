@@ -51,8 +51,12 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		// Clear the header read deadline, which would otherwise cancel a request that waits for records.
 		_ = q.w.control.SetReadDeadline(time.Time{})
 	}
-	leave, err := q.login()
-	defer leave()
+	err := q.checkNode()
+	if err == nil {
+		var leave func()
+		leave, err = q.login()
+		defer leave()
+	}
 	if err == nil {
 		err = q.resolve()
 	}
@@ -63,6 +67,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		err = q.checkPreconditions()
 	}
 	if err == nil {
+		q.nameCoordinator()
 		err = q.w.finish(q.route.serve(q))
 	}
 	if status.CodeOf(err) == status.Canceled && q.Context().Err() == nil && !q.w.started {
