@@ -16,6 +16,8 @@ export interface Addresses {
 	native: string[];
 	/** Other ports at which the hosts of a credential URL may serve the HTTP API. */
 	spares: string[];
+	/** False if a credential URL has the parameter routing=off. */
+	routing: boolean;
 }
 
 /** Returns the address for a client that is given none: QUIRE_URL, then QUIRE_HTTP, then the local broker. */
@@ -46,7 +48,8 @@ export function parseAddresses(addresses: string | string[], hasToken: boolean, 
 	const hosts = entries.filter((entry) => credentialScheme.test(entry)).flatMap((entry) => credentialHosts(entry, httpPort));
 	const native = hosts.map((host) => host.native);
 	const spares = [...new Set([...hosts.map(({ http }) => http), ...native])].filter((url) => !urls.includes(url));
-	return { urls: [...new Set(urls)], token, pin, ofCredentials: hosts.map(({ first }) => first), native, spares };
+	const routing = !entries.some((entry) => /^quire:\/\/.*[?&]routing=off(&|$)/i.test(entry));
+	return { urls: [...new Set(urls)], token, pin, ofCredentials: hosts.map(({ first }) => first), native, spares, routing };
 }
 
 /** Converts the list of HOST:PORT that a broker advertises. The URLs always use HTTPS. */

@@ -5,6 +5,8 @@ import { type Problem, problemError, QuireError, withOutcome } from './errors.js
 import { Exchange, type Transport } from './exchange.js';
 import type { Reply, Request } from './request.js';
 import { RetryState } from './retry.js';
+import { Router, type Routing } from './router.js';
+import type { Route } from './routes.js';
 import { EventParser, type ServerEvent } from './sse.js';
 import { sleep } from './time.js';
 import type { Tracing } from './tracing.js';
@@ -14,6 +16,8 @@ export interface Config extends Transport {
 	addresses: Addresses;
 	/** False if the program or the runtime may accept any certificate. */
 	verifiesCertificates: boolean;
+	/** Undefined if all requests go to the current broker. */
+	routing: Routing | undefined;
 	tracing: Tracing | undefined;
 	retryTimeout: number;
 	reconnectTimeout: number;
@@ -49,6 +53,7 @@ interface RetriedCall {
 export class Connection {
 	readonly #config: Config;
 	readonly #brokers: Brokers;
+	readonly #router: Router | undefined;
 	/** Until a broker has responded, the addresses may be wrong, so even long-running loops stop after retryTimeout. */
 	#reached = false;
 	/** The single calls that have failed at least once and are still being retried. */
@@ -57,6 +62,7 @@ export class Connection {
 	constructor(config: Config) {
 		this.#config = config;
 		this.#brokers = new Brokers(config.addresses, config.verifiesCertificates);
+		this.#router = config.routing && new Router(config, config.routing);
 	}
 
 	/** The base URL of the broker that gets the next request. */
@@ -100,17 +106,22 @@ export class Connection {
 					throwIfCanceled(attempt, attempts.state);
 					throw attempts.state.outcome(noTurn());
 				}
-				const broker = this.#brokers.current;
+				const route = this.#router?.choose(attempt);
+				const broker = route?.url ?? this.#brokers.current;
 				let reply: Reply, result: T;
 				try {
 					// A request that pauses between attempts holds up no other.
-					reply = await this.#fetch(broker, attempt).finally(() => attempt.gate?.leave());
+					reply = await this.#fetch(broker, route, attempt).finally(() => attempt.gate?.leave());
 					result = parseReply(reply, parse);
 				} catch (error) {
+					if (error instanceof QuireError && this.#brokers.soften(broker, error).again) {
+						route?.fail();
+					}
 					endRetries ??= attempt.longRunning ? undefined : this.#noteRetries(started);
 					await this.#waitOrThrow(error, broker, attempt, attempts);
 					continue;
 				}
+				this.#router?.learn(attempt, broker, route, reply);
 				this.#reportDuplicateWindow(attempt, reply);
 				return result;
 			}
@@ -190,11 +201,11 @@ export class Connection {
 		}
 	}
 
-	async #fetch(broker: string, request: Request): Promise<Reply> {
-		if (this.#needsRefresh(broker, request)) {
+	async #fetch(broker: string, route: Route | undefined, request: Request): Promise<Reply> {
+		if (route === undefined && this.#needsRefresh(broker, request)) {
 			await this.#refresh(broker, request);
 		}
-		const exchange = this.#exchange(broker, request);
+		const exchange = (route && this.#router?.exchange(route, request)) ?? this.#exchange(broker, request);
 		try {
 			const { status, headers } = await exchange.open();
 			this.#reached = true;

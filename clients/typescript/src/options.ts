@@ -5,6 +5,7 @@ import { invalidArgument, type QuireError } from './errors.js';
 import { fetchWithPin } from './pin.js';
 import type { Token } from './token.js';
 import type { Tracing } from './tracing.js';
+import { inNode } from './version.js';
 
 /** The options of a client. Times are in milliseconds. */
 export interface Options {
@@ -20,6 +21,8 @@ export interface Options {
 	reconnectTimeout?: number;
 	/** The default for both `retryTimeout` and `reconnectTimeout`. */
 	patience?: number;
+	/** Whether workers send their requests directly to the coordinator of their queue or group. Default: true in Node. */
+	routing?: boolean;
 	/** Called with the error of each failed attempt that will be retried. */
 	onRetry?: (error: QuireError) => void;
 	/**
@@ -38,7 +41,7 @@ export function resolveOptions(addresses: string | string[], options: Options): 
 	if (typeof addresses !== 'string') {
 		checkArgument('addresses that are not one string', addresses, 'strings');
 	}
-	checkOptions(options, { onRetry: 'function', onShortDuplicateWindow: 'function', fetch: 'function', tracing: 'object' });
+	checkOptions(options, { onRetry: 'function', onShortDuplicateWindow: 'function', fetch: 'function', tracing: 'object', routing: 'boolean' });
 	const { patience, httpPort, requestTimeout = 20_000 } = options;
 	const { retryTimeout = patience ?? 60_000, reconnectTimeout = patience ?? Infinity } = options;
 	for (const [name, value] of Object.entries({ patience: patience ?? 0, retryTimeout, reconnectTimeout })) {
@@ -54,9 +57,17 @@ export function resolveOptions(addresses: string | string[], options: Options): 
 	}
 	const parsed = parseAddresses(addresses, options.token !== undefined, httpPort);
 	const { token, pin } = parsed;
+	const verifiesCertificates = options.fetch === undefined && runtimeVerifiesCertificates();
+	const routing = {
+		given: parsed.urls,
+		hasCredentials: (options.token ?? token ?? options.fetch) !== undefined,
+		pinnedFetch: pin !== undefined && verifiesCertificates ? fetchWithPin(pin, true) : undefined,
+	};
 	return {
 		addresses: parsed,
-		verifiesCertificates: options.fetch === undefined && runtimeVerifiesCertificates(),
+		verifiesCertificates,
+		// A page can rarely reach or trust the nodes' own addresses, and CORS does not allow the headers.
+		routing: inNode && parsed.routing && options.routing !== false ? routing : undefined,
 		token: options.token ?? token,
 		fetch: options.fetch ?? (pin === undefined ? undefined : fetchWithPin(pin)),
 		tracing: options.tracing,

@@ -24,9 +24,9 @@ function protocols(pin: string): string[] {
 
 /**
  * Returns a fetch that accepts brokers which the runtime trusts, and otherwise those whose CA has the pin. It returns
- * undefined outside Node, and before Node 20.16.
+ * undefined outside Node, and before Node 20.16. With `only`, the runtime's trust does not count.
  */
-export function fetchWithPin(pin: string): typeof fetch | undefined {
+export function fetchWithPin(pin: string, only = false): typeof fetch | undefined {
 	const load = (globalThis as { process?: { getBuiltinModule?: (name: string) => unknown } }).process?.getBuiltinModule;
 	if (load === undefined) {
 		return undefined;
@@ -35,7 +35,7 @@ export function fetchWithPin(pin: string): typeof fetch | undefined {
 	let agent: Https.Agent | undefined;
 	return async (input, init = {}) => {
 		const url = new URL(input as string);
-		if (agent === undefined) {
+		if (agent === undefined && !only) {
 			try {
 				return await fetch(url, init);
 			} catch (error) {
@@ -44,6 +44,8 @@ export function fetchWithPin(pin: string): typeof fetch | undefined {
 					throw error;
 				}
 			}
+		}
+		if (agent === undefined) {
 			const ca = await pinnedAuthority(node, url, pin, init.signal);
 			// Host names are not checked, because only the cluster's nodes have certificates from its CA.
 			agent ??= new node.https.Agent({ ca, ALPNProtocols: protocols(pin), keepAlive: true, checkServerIdentity: () => undefined });

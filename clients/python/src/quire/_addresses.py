@@ -26,6 +26,8 @@ class Addresses:
     """The native ports of a credential URL, which also serve the HTTP API unless the broker is older."""
     spares: list[str] = field(default_factory=list)
     """Other ports at which the hosts of a credential URL may serve the HTTP API."""
+    routing: bool = True
+    """False if a credential URL has the parameter routing=off."""
 
 
 def from_environment() -> str:
@@ -52,7 +54,8 @@ def parse(addresses: str | Sequence[str], has_token: bool, http_port: int | None
     if not urls:
         raise invalid("no broker address was given", "pass one such as http://127.0.0.1:4680")
     spares = [url for url in dict.fromkeys(http + native) if url not in urls]
-    return Addresses(list(dict.fromkeys(urls)), token, pin, of_credentials, native, spares)
+    routing = all(c.routing for c in credentials)
+    return Addresses(list(dict.fromkeys(urls)), token, pin, of_credentials, native, spares, routing)
 
 
 def advertised_urls(advertised: object) -> list[str]:
@@ -84,9 +87,12 @@ def _credential_url(url: str) -> Addresses:
     login, _, hosts = authority.rstrip("/").rpartition("@")
     parameters = parse_qs(query, keep_blank_values=True)
     pins = parameters.pop("pin", [])
+    routing = parameters.pop("routing", ["on"])
+    if routing not in (["on"], ["off"]):
+        raise invalid("the URL parameter routing must be on or off")
     if parameters or len(pins) > 1 or (pins and not re.fullmatch(r"[A-Za-z0-9_-]{43}", pins[0])):
         raise invalid("the credential URL must end with one pin of 43 characters, or have no query", _COPY_HINT)
-    return Addresses(_split(hosts), unquote(login) or None, pins[0] if pins else None)
+    return Addresses(_split(hosts), unquote(login) or None, pins[0] if pins else None, routing=routing == ["on"])
 
 
 def _split(text: str) -> list[str]:

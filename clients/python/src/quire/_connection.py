@@ -5,7 +5,7 @@ import math
 import random
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
 from typing import TypeVar
 
@@ -17,6 +17,7 @@ from ._errors import QuireError, from_problem, invalid, log, malformed
 from ._options import Options
 from ._request import Request, parse_object
 from ._retry import RetryState, retried_calls
+from ._routes import Route, Routes
 from ._runtime import Exchange, Runtime, Signal
 from ._sse import Event, EventParser
 from ._transport import Transport
@@ -50,6 +51,13 @@ class Connection:
         self.runtime = runtime
         self._transport = Transport(runtime, parsed, options, self._request_timeout)
         self._brokers = Brokers(parsed, self._transport.verifies_certificates)
+        self._routing = parsed.routing and options.get("routing", True)
+        own_tls = "ssl_context" in options  # it may hold a client certificate, and replaces the pin
+        self._routes = Routes(
+            parsed.urls,
+            has_credentials=own_tls or "token" in options or parsed.token is not None,
+            pinned=parsed.pin is not None and not own_tls,
+        )
         # Until a broker has responded, the addresses may be wrong, so even loops stop after retry_timeout.
         self._reached = False
         self._warned: set[str] = set()
@@ -73,11 +81,14 @@ class Connection:
         try:
             while True:
                 async with self._turn(attempt, state):
-                    broker = await self._choose(attempt)
+                    route = self._choose_route(attempt)
+                    broker = await self._choose(attempt) if route is None else route.url
                     try:
-                        return await self._attempt(broker, attempt, parse)
+                        return await self._attempt(broker, route, attempt, parse)
                     except QuireError as error:
                         failure = error
+                    if route is not None and self._brokers.soften(broker, failure).again:
+                        self._routes.fail(route)
                 if retried is not None and attempt.wait == 0 and not attempt.long_running:
                     retried.add(ended)
                 await self._wait_or_raise(failure, broker, attempt, state)
@@ -99,7 +110,11 @@ class Connection:
                 raise state.outcome(QuireError("unavailable", detail, "check `quire cluster status`", again=True))
             yield
 
-    async def _attempt(self, broker: str, request: Request, parse: Callable[[httpx.Response], T]) -> T:
+    async def _attempt(
+        self, broker: str, route: Route | None, request: Request, parse: Callable[[httpx.Response], T]
+    ) -> T:
+        if route is not None:
+            request = replace(request, headers={**request.headers, "Quire-Node": route.node})
         try:
             async with self._open(broker, request) as exchange:
                 self._reached = True
@@ -108,7 +123,28 @@ class Connection:
         except (ValueError, LookupError):
             raise malformed() from None
         self._check_duplicate_window(request, exchange.response)
+        if route is not None and self._routes.is_usable(route, now := time.monotonic()):
+            self._routes.confirm(route, now)
+        if self._routing:
+            coordinator = exchange.response.headers.get("Quire-Coordinator", "")
+            self._routes.learn(request.path, broker, coordinator, routed=route is not None)
         return result
+
+    def _choose_route(self, request: Request) -> Route | None:
+        """Return a usable route for a request. One that is not usable is checked in the background."""
+        route, now = self._routes.find(request.path), time.monotonic()
+        if route is None or self._routes.is_usable(route, now):
+            return route
+        if self._routes.begin_check(route, now):
+            self.runtime.spawn(self._check_route(route))
+        return None
+
+    async def _check_route(self, route: Route) -> None:
+        with suppress(QuireError):  # the client does without the route
+            async with self._open(route.url, Request("GET", "/healthz", timeout=_SPARE_TIMEOUT, anonymous=True)) as got:
+                await got.read()
+            if got.response.headers.get("Quire-Node") == route.node:
+                self._routes.confirm(route, time.monotonic())
 
     async def events(self, build: Callable[[], Request]) -> AsyncGenerator[list[Event], None]:
         """Follow server-sent events. The function builds the request that resumes the stream."""

@@ -23,6 +23,8 @@ class Options(TypedDict, total=False):
     """How long a single call is retried. Keep it below the duplicate-window of your topics. Default: 60."""
     reconnect_timeout: float
     """How long live reads, groups, queue loops and watches try to reconnect. Default: no limit."""
+    routing: bool
+    """Whether workers send their requests directly to the coordinator of their queue or group. Default: True."""
     on_retry: Callable[[QuireError], object]
     """Called with each error that is retried. It must not block."""
     tracing: Tracing

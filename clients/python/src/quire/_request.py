@@ -44,6 +44,8 @@ class Request:
     """Whether to retry while the broker is overloaded or full. A worker does that itself, to report and stop it."""
     gate: Gate | None = None
     """Each attempt waits for its turn here."""
+    anonymous: bool = False
+    """Whether to leave out the token."""
 
 
 @dataclass

@@ -38,7 +38,7 @@ class Transport:
     @asynccontextmanager
     async def open(self, url: str, request: Request, connect_timeout: float) -> AsyncIterator[Exchange]:
         """Yield a successful response whose body is not read yet. Failures, also of the body, raise QuireError."""
-        token = await self._current_token()
+        token = None if request.anonymous else await self._current_token()
         fields = {"User-Agent": f"quire-python/{__version__}", **request.headers}
         if token is not None:
             fields["Authorization"] = f"Bearer {token}"
