@@ -3,6 +3,7 @@ package api
 import (
 	"github.com/quirelog/quire/internal/broker/roster"
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
 type (
@@ -29,9 +30,20 @@ func (s *Session) MayRoute() bool { return s.backend.Routes != nil && !s.meter.L
 // Locate returns the nodes that serve a subject, in keyspace order, or none if all nodes serve it equally well. ok is
 // false if this broker does not know them, or the client should not. Locate neither blocks nor writes to the audit log.
 func (s *Session) Locate(subject wire.Subject) (spans []RouteSpan, ok bool) {
-	if !s.MayRoute() || !s.allows(MayDescribe, subject.Topic) {
+	if !s.MayRoute() || !s.mayRequest(subject) {
 		return nil, false
 	}
 	subject.Topic = s.who.Resolve(subject.Topic)
 	return s.backend.Routes.Locate(subject)
+}
+
+// mayRequest reports whether the client may make any request of a subject. A route reveals that its topic, group or queue exists.
+func (s *Session) mayRequest(subject wire.Subject) bool {
+	switch subject.Kind {
+	case quirev1.Route_KIND_LEADER:
+		return s.allows(MayWrite, subject.Topic) || s.allows(MayRead, subject.Topic)
+	case quirev1.Route_KIND_REPLICA:
+		return s.allows(MayRead, subject.Topic)
+	}
+	return s.allows(MayShare, subject.Topic)
 }

@@ -35,8 +35,9 @@ func TestRoutesNeedPermissionAndNoQuotaPerBroker(t *testing.T) {
 			check(t, err)
 			_, mine := s.Locate(wire.LeaderOf("mine"))
 			_, other := s.Locate(wire.LeaderOf("other"))
-			if s.Close(); mine != routed || other {
-				t.Errorf("with a quota of %s, the client's topic has a route: %v; another topic: %v", limit, mine, other)
+			_, queue := s.Locate(wire.QueueOf("mine", "q"))
+			if s.Close(); mine != routed || other || queue {
+				t.Errorf("with a quota of %s, the client's topic has a route: %v; another topic: %v; a queue: %v", limit, mine, other, queue)
 			}
 		}
 	})
