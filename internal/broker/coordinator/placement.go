@@ -31,10 +31,11 @@ func (c *Coordinator) placementLoop() {
 
 // planStoreMove picks a state store that this broker leads and should hand over to balance the load. It returns
 // the store's number and a function that moves it. The function is nil if no store should move. The directory is
-// never moved, because loading any state depends on it.
+// never moved, because loading any state depends on it. The store with the highest number goes first: after a queue was
+// sharded, that one is new and nearly empty, while the others serve sessions.
 func (c *Coordinator) planStoreMove() (number int, move func(context.Context)) {
 	served := c.sessions.StoresInUse()
-	for number := 1; number < len(served); number++ {
+	for number := len(served) - 1; number > 0; number-- {
 		if !served[number] {
 			continue
 		}
