@@ -122,6 +122,7 @@ func (k *Store) readMemory(b *ReadBatch) bool {
 		part.Lock()
 		if r.Leader().Keys() != nil && r.Leader().Ended() == nil && part.Leased() {
 			k.lookUp(r, b)
+			r.CountRequests(b.Read - before)
 		}
 		part.Unlock()
 	}
@@ -247,6 +248,7 @@ func (k *Store) readLocal(ctx context.Context, r *topics.Range, b *ReadBatch) er
 	}
 	read, bytes := b.Read, b.bytes
 	f := k.lookUp(r, b)
+	r.CountRequests(max(b.Read-read, 1))
 	lead := r.Leader().ExpiryLead()
 	switch {
 	case b.By == topics.Stale:

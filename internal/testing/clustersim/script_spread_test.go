@@ -3,7 +3,9 @@
 package clustersim
 
 import (
+	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"testing"
@@ -11,6 +13,9 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/kv"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/broker/topics"
 )
 
 // spreadScenario is like scenario, but the brokers choose the leaders.
@@ -174,5 +179,77 @@ func TestRebalanceEvensOutLeadersAtOnce(t *testing.T) {
 		w.must(w.admin.Admin().Rebalance(w.ctx))
 		time.Sleep(500 * time.Millisecond)
 		w.expectLeaderCounts(0, 1)
+	})
+}
+
+// readKeys reads n keys of a cache in one batch, as MGET does.
+func (m *machine) readKeys(cache string, n int) {
+	done := make(chan struct{})
+	b := &kv.ReadBatch{Topic: cache, Keys: make([]kv.Lookup, n), Done: func() { close(done) }}
+	for i := range b.Keys {
+		b.Keys[i].Key = fmt.Append(nil, i)
+	}
+	if !m.proc.broker.Keys.ReadKeys(b) {
+		<-done
+	}
+	m.w.must(b.Keys[0].Err)
+}
+
+// Each node leads three caches, but all reads go to those of one node.
+func TestReadHeavyCachesAreSpread(t *testing.T) {
+	spreadScenario(t, func(w *world, n1, n2, _ *machine) {
+		w.createMany(n1, "cache", client.TopicCache, 9)
+		busy := n1.leaders()
+		maps.DeleteFunc(busy, func(_, node string) bool { return node != "n1" })
+		reading, stop := context.WithCancel(w.ctx)
+		var readers sync.WaitGroup
+		for name := range busy {
+			readers.Go(func() {
+				for sleep(reading, 500*time.Millisecond) {
+					n2.readKeys(name, 500)
+				}
+			})
+		}
+		time.Sleep(spreadTime)
+		nodes := map[string]bool{}
+		for name := range busy {
+			nodes[n1.leaders()[name]] = true
+		}
+		if len(nodes) != 3 {
+			w.failf("spread", "the busy caches are led by %v", nodes)
+		}
+		time.Sleep(spreadTime) // idle caches move the other way
+		w.expectLeaderCounts(2, 4)
+		w.expectLeadersStay(2 * time.Minute)
+		stop()
+		w.await("readers", &readers)
+		w.expectLeadersStay(time.Minute)
+	})
+}
+
+// A node that creates state stores, as for a sharded queue, leads too many for a moment. It must keep the one that it has served.
+func TestOverloadedNodeGivesAwayNewestStateStore(t *testing.T) {
+	scenario(t, func(w *world, n1, _, _ *machine) {
+		w.createAt(n1, "t", client.TopicLog)
+		queues := w.spreadQueues(w.via(n1), 9)
+		store := func(m *machine, number int) *topics.Range {
+			topic, err := m.proc.broker.Topics.LookupName(statestore.CatalogName(statestore.StateTopics()[number]))
+			w.must(err)
+			topic.Refresh()
+			return topic.ActiveRange(0)
+		}
+		older := store(n1, 1).Catalog()
+		host := w.machines[slices.IndexFunc(w.machines, func(m *machine) bool { return m.name == n1.nameOf(older.Owner.Store) })]
+		w.must(store(host, 2).EnsureLeader(w.ctx))
+		for range 20 {
+			time.Sleep(500 * time.Millisecond)
+			for _, q := range queues {
+				_, err := q.Describe(w.ctx)
+				w.must(err)
+			}
+		}
+		if now := store(n1, 1).Catalog(); now.Epoch != older.Epoch || store(n1, 2).Catalog().Owner.Store == now.Owner.Store {
+			w.failf("flapping", "%s has given away its older store, or none", host.name)
+		}
 	})
 }
