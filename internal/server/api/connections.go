@@ -17,6 +17,8 @@ const (
 	Native = "native"
 	HTTP   = "http"
 	RESP   = "redis"
+	// KafkaProtocol is not named Kafka because that is the type of the Kafka operations.
+	KafkaProtocol = "kafka"
 )
 
 const (

@@ -36,7 +36,7 @@ var groups = []group{
 
 // protocolServers lists the servers that translate a protocol. Code that two of them need belongs in an earlier
 // group.
-var protocolServers = []string{"internal/server/native", "internal/server/http", "internal/server/redis"}
+var protocolServers = []string{"internal/server/native", "internal/server/http", "internal/server/redis", "internal/server/kafka"}
 
 // behindAPI lists the groups that a protocol server may use only through internal/server/api.
 var behindAPI = []string{"storage", "auth", "state", "metadata", "replication", "broker", "server"}
@@ -62,6 +62,10 @@ func TestImportsKeepNodeOnTopOfBroker(t *testing.T) {
 
 func TestImportsKeepBrokerOutOfClient(t *testing.T) {
 	report(t, clientProblems(repository(t)))
+}
+
+func TestImportsKeepKafkaLibrariesOutOfPublicPackages(t *testing.T) {
+	report(t, kafkaProblems(repository(t)))
 }
 
 func TestImportsKeepFaultInjectionOutOfShippedCode(t *testing.T) {
@@ -177,6 +181,22 @@ func clientProblems(t *tree) (problems []string) {
 		}
 	}
 	return problems
+}
+
+// kafkaProblems finds franz-go in the packages that users' programs link, and in the request API and below.
+func kafkaProblems(t *tree) (problems []string) {
+	pkgs := t.packages()
+	for _, pkg := range []string{".", "client", "quiretest", "internal/server/api"} {
+		for _, dep := range reachable(pkgs, pkg) {
+			for _, s := range pkgs[dep] {
+				if !s.test && slices.ContainsFunc(s.imports(), func(imp string) bool { return within(imp, "github.com/twmb/franz-go") }) {
+					problems = append(problems, fmt.Sprintf("%s: links franz-go through %s; only the Kafka server and the import may", pkg, s.path))
+				}
+			}
+		}
+	}
+	slices.Sort(problems)
+	return slices.Compact(problems)
 }
 
 // faultProblems finds programs and public packages that depend on the testing group, which has all fault

@@ -14,6 +14,7 @@ var rules = map[string]func(*tree) []string{
 	"api":          apiProblems,
 	"node":         nodeProblems,
 	"client":       clientProblems,
+	"kafka":        kafkaProblems,
 	"faults":       faultProblems,
 	"purity":       purityProblems,
 	"randomness":   randomnessProblems,

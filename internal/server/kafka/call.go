@@ -1,0 +1,97 @@
+package kafka
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/server/api"
+)
+
+// call is one request, from its header to its response.
+type call struct {
+	// ctx is canceled when the connection is closed. For a long poll, it is canceled as soon as the client leaves or the
+	// server begins to shut down.
+	ctx  context.Context
+	srv  *Server
+	conn *conn
+	// session is nil only in requests that are allowed before the login.
+	session *api.Session
+
+	row           *request
+	version       int16
+	correlationID int32
+	clientID      string
+
+	// run completes the request and returns its response, or nil if it has none.
+	run func() kmsg.Response
+	// pipelined lets the next request start before this one is answered.
+	pipelined bool
+	// last closes the connection once the requests that have started are answered.
+	last     bool
+	answered chan struct{}
+
+	requestMemory, responseMemory reservation
+	// buffer, if not nil, is a pooled buffer that the response refers to.
+	buffer *[]byte
+	// responseBytes estimates the size of the response.
+	responseBytes int
+}
+
+func newCall(c *conn) *call {
+	return &call{
+		ctx: c.open, srv: c.srv, conn: c, session: c.login.session, answered: make(chan struct{}),
+		requestMemory: reservation{of: c.srv.memory.requests}, responseMemory: reservation{of: c.srv.memory.responses},
+	}
+}
+
+// readHeader reads a request's header, and returns an empty request of its kind and version.
+func (k *call) readHeader(in *frameReader) (kmsg.Request, error) {
+	key := in.int16()
+	k.version, k.correlationID, k.clientID = in.int16(), in.int32(), in.string()
+	req := kmsg.RequestForKey(key)
+	if in.err != nil {
+		return nil, in.err
+	}
+	if req == nil {
+		return nil, protocolError(fmt.Sprintf("unknown request key %d", key))
+	}
+	if k.row = k.srv.requests.lookup(kmsg.Key(key)); k.row.longPoll {
+		k.ctx = k.conn.reading
+	}
+	req.SetVersion(k.version)
+	in.flexible = req.IsFlexible()
+	in.skipTags()
+	return req, in.err
+}
+
+// encode returns the frame of a response in a pooled buffer.
+func (k *call) encode(resp kmsg.Response) *[]byte {
+	frame := getBuffer(k.responseBytes)
+	b := append(*frame, 0, 0, 0, 0)
+	if k.row != nil { // a bare SASL token has no header
+		b = binary.BigEndian.AppendUint32(b, uint32(k.correlationID))
+		// A client must be able to read the header of ApiVersions before it knows the server's versions.
+		if resp.IsFlexible() && k.row.key != kmsg.ApiVersions {
+			b = append(b, 0)
+		}
+		b = resp.AppendTo(b)
+	}
+	binary.BigEndian.PutUint32(b, uint32(len(b)-4))
+	*frame = b
+	return frame
+}
+
+func (k *call) release() {
+	if k.buffer != nil {
+		putBuffer(k.buffer)
+	}
+	k.requestMemory.shrink(0)
+	k.responseMemory.shrink(0)
+	k.run, k.buffer = nil, nil // an idle connection keeps its last call
+}
+
+// clientAddress returns the client's network address.
+func (k *call) clientAddress() string { return k.conn.nc.RemoteAddr().String() }

@@ -1,0 +1,199 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/network/eventloop"
+	"github.com/quirelog/quire/internal/server/api"
+)
+
+const (
+	// maxPipelined limits the requests of a connection that wait for their responses. It is generous because
+	// librdkafka sends a request for each partition.
+	maxPipelined = 128
+	// idleTimeout is how long a connection stays open without a request. Clients expect Kafka's default.
+	idleTimeout = 10 * time.Minute
+	// lingerTimeout is how long a closing connection waits for the client to close its side. Closing a socket with unread
+	// requests resets it, and the client might lose the last responses.
+	lingerTimeout = 500 * time.Millisecond
+)
+
+// conn is a client's connection.
+type conn struct {
+	srv    *Server
+	nc     net.Conn
+	in     *frameReader
+	client *api.Connection
+	// login and fetches belong to the reader, and to the responder while a request runs alone.
+	login *login
+
+	// open is canceled, with kill, to close the connection at once. reading is canceled, with drain, to close it
+	// after the requests in flight have been answered.
+	open, reading context.Context
+	kill, drain   context.CancelFunc
+
+	// calls passes requests from the reader to the responder, and unanswered counts them.
+	calls      chan *call
+	unanswered atomic.Int32
+	idle       *time.Timer
+}
+
+func newConn(s *Server, nc net.Conn) *conn {
+	c := &conn{srv: s, nc: nc, in: newFrameReader(nc), calls: make(chan *call, maxPipelined)}
+	c.open, c.kill = context.WithCancel(s.running)
+	c.reading, c.drain = context.WithCancel(s.serving)
+	c.client = s.cfg.Service.Connect(api.ConnectionInfo{Protocol: api.KafkaProtocol, Address: nc.RemoteAddr().String(), Close: c.kill})
+	return c
+}
+
+// serve runs until the connection is closed.
+func (c *conn) serve() {
+	closeSocket := sync.OnceFunc(func() {
+		c.drain()
+		_ = c.nc.Close()
+	})
+	context.AfterFunc(c.open, closeSocket)
+	context.AfterFunc(c.reading, c.in.stop)
+	defer closeSocket()
+	defer c.kill()
+	defer c.client.Disconnect()
+	c.login = startLogin(c)
+	defer c.login.close()
+	c.idle = time.AfterFunc(idleTimeout, func() {
+		if c.unanswered.Load() == 0 {
+			c.kill()
+		}
+	})
+	defer c.idle.Stop()
+
+	var responder sync.WaitGroup
+	responder.Go(c.respond)
+	err := c.readRequests()
+	if bad, ok := errors.AsType[protocolError](err); ok {
+		c.srv.warn("closing a kafka connection", "client", c.nc.RemoteAddr(), "error", bad)
+	}
+	c.drain()
+	close(c.calls)
+	responder.Wait()
+	if eventloop.CloseWrite(c.nc) == nil && c.nc.SetReadDeadline(time.Now().Add(lingerTimeout)) == nil {
+		_, _ = io.Copy(io.Discard, c.nc)
+	}
+}
+
+// readRequests passes requests to the responder until the connection drains or fails.
+func (c *conn) readRequests() error {
+	var previous *call
+	for {
+		// Waiting for the next request first notices a client that leaves during a long poll.
+		if err := c.in.await(); err != nil {
+			return err
+		}
+		if previous != nil && !previous.pipelined {
+			<-previous.answered
+		}
+		if c.reading.Err() != nil {
+			return nil
+		}
+		c.unanswered.Add(1)
+		k := newCall(c)
+		if err := c.readRequest(k); err != nil {
+			k.release()
+			return err
+		}
+		c.calls <- k
+		previous = k
+	}
+}
+
+// readRequest reads a request and sets k.run.
+func (c *conn) readRequest(k *call) error {
+	limit := maxProduceFrameBytes
+	if k.session == nil {
+		limit = maxLoginFrameBytes
+	}
+	if err := c.in.begin(limit); err != nil {
+		return err
+	}
+	if c.login.expectsBareToken() {
+		return readBareToken(k, c.in)
+	}
+	req, err := k.readHeader(c.in)
+	if err != nil {
+		return err
+	}
+	c.srv.metrics.requests.WithLabelValues(k.row.key.Name()).Inc()
+	switch denied := c.login.admit(k); {
+	case denied != nil:
+		k.last = true
+		return readRejected(k, c.in, req, denied)
+	case !k.row.supports(k.version):
+		return readRejected(k, c.in, req, newError(kerr.UnsupportedVersion, "version %d of %s is not supported", k.version, k.row.key.Name()))
+	case k.row.stream != nil:
+		return k.row.stream(k, c.in)
+	}
+	return c.decode(k, req)
+}
+
+// decode reads the body of a request that runs alone.
+func (c *conn) decode(k *call, req kmsg.Request) error {
+	if c.in.left > maxFrameBytes {
+		return frameSizeError(c.in.left, maxFrameBytes)
+	}
+	frame := reservation{of: c.srv.memory.frames}
+	defer frame.shrink(0)
+	body, err := c.in.rest(c.open, &frame)
+	if err != nil {
+		return err
+	}
+	elements, err := k.row.shape.countElements(body, k.version, req.IsFlexible())
+	if err != nil {
+		return err
+	}
+	// Decoding copies the strings.
+	if size := 2*len(body) + elements*elementBytes; size > unreservedBytes {
+		if err := k.requestMemory.resize(c.open, size); err != nil {
+			return err
+		}
+	}
+	if err := req.ReadFrom(body); err != nil {
+		return protocolError(fmt.Sprintf("malformed %s request: %v", k.row.key.Name(), err))
+	}
+	k.run = func() kmsg.Response {
+		resp := req.ResponseKind()
+		if err := k.row.handle(k, req, resp); err != nil {
+			return k.reject(req, err)
+		}
+		return resp
+	}
+	return nil
+}
+
+// respond completes the requests and sends their responses, in order.
+func (c *conn) respond() {
+	for k := range c.calls {
+		if resp := k.run(); resp != nil {
+			frame := k.encode(resp)
+			if writeFrame(c.nc, *frame) != nil {
+				c.kill()
+			}
+			putBuffer(frame)
+		}
+		if k.last {
+			c.drain()
+		}
+		k.release()
+		c.idle.Reset(idleTimeout)
+		c.unanswered.Add(-1)
+		close(k.answered)
+	}
+}

@@ -1,0 +1,4 @@
+package kafka
+
+// groupRequests returns the rows of the requests for consumer groups.
+func groupRequests() []request { return nil }

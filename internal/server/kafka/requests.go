@@ -1,0 +1,110 @@
+package kafka
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// request is a row of the table of requests.
+type request struct {
+	key                    kmsg.Key
+	minVersion, maxVersion int16
+	// handle fills in the response. If it returns an error, the response is replaced by one that has the error's code
+	// for every topic, partition or group of the request.
+	handle handler
+	// stream is set in place of handle if the request reads its own body. It must set call.run.
+	stream func(*call, *frameReader) error
+	// codes selects the error codes that clients expect from this request. The default is topicCodes.
+	codes *errorCodes
+	// longPoll is set if the request can wait for a long time. See call.ctx.
+	longPoll bool
+	// beforeLogin is set if a client may send the request before it has logged in.
+	beforeLogin bool
+
+	shape shape
+}
+
+func (r *request) supports(version int16) bool {
+	return version >= r.minVersion && version <= r.maxVersion
+}
+
+type handler func(*call, kmsg.Request, kmsg.Response) error
+
+// bind adapts a function for one kind of request.
+func bind[Req kmsg.Request, Resp kmsg.Response](f func(*call, Req, Resp) error) handler {
+	return func(k *call, req kmsg.Request, resp kmsg.Response) error { return f(k, req.(Req), resp.(Resp)) }
+}
+
+// requestTable holds the requests that the server advertises.
+type requestTable map[kmsg.Key]*request
+
+func newRequestTable() requestTable {
+	rows := []request{
+		{key: kmsg.ApiVersions, maxVersion: 3, handle: bind(apiVersions), beforeLogin: true},
+		{key: kmsg.SASLHandshake, maxVersion: 1, handle: bind(saslHandshake), beforeLogin: true},
+		{key: kmsg.SASLAuthenticate, maxVersion: 2, handle: bind(saslAuthenticate), beforeLogin: true},
+	}
+	table := requestTable{}
+	for _, row := range append(rows, groupRequests()...) {
+		row.shape = parseShape(shapes[row.key])
+		table[row.key] = &row
+	}
+	return table
+}
+
+// lookup returns the row of a key. The row of a request that is not advertised supports no version.
+func (t requestTable) lookup(key kmsg.Key) *request {
+	if row := t[key]; row != nil {
+		return row
+	}
+	return &request{key: key, maxVersion: -1}
+}
+
+// shapes has the shape of each request that is decoded by kmsg, up to its version in Kafka 2.8.
+var shapes = map[kmsg.Key]string{
+	kmsg.Fetch:                   "12 4@3 1@4 8@7 [s [4 4@9 8 4@12 8@5 4]] [s (4)]@7 s@11",
+	kmsg.ListOffsets:             "4 1@2 [s [4 4@4 8 4@0-0]]",
+	kmsg.Metadata:                "[16@10 s] 1@4 1@8-10 1@8",
+	kmsg.OffsetCommit:            "s 4@1 s@1 s@7 8@2-4 [s [12 8@1-1 4@6 s]]",
+	kmsg.OffsetFetch:             "s [s (4)] 1@7",
+	kmsg.FindCoordinator:         "s 1@1",
+	kmsg.JoinGroup:               "s 4 4@1 s s@5 s [s b]",
+	kmsg.Heartbeat:               "s 4 s s@3",
+	kmsg.LeaveGroup:              "s s@0-2 [s s]@3",
+	kmsg.SyncGroup:               "s 4 s s@3 s@5 s@5 [s b]",
+	kmsg.DescribeGroups:          "(s) 1@3",
+	kmsg.ListGroups:              "(s)@4",
+	kmsg.SASLHandshake:           "s",
+	kmsg.ApiVersions:             "s@3 s@3",
+	kmsg.CreateTopics:            "[s 6 [4 (4)] [s s]] 4 1@1",
+	kmsg.DeleteTopics:            "(s)@0-5 [s 16]@6 4",
+	kmsg.DeleteRecords:           "[s [12]] 4",
+	kmsg.InitProducerID:          "s 4 10@3",
+	kmsg.DescribeConfigs:         "[1 s (s)] 1@1 1@3",
+	kmsg.AlterConfigs:            "[1 s [s s]] 1",
+	kmsg.SASLAuthenticate:        "b",
+	kmsg.CreatePartitions:        "[s 4 [(4)]] 5",
+	kmsg.DeleteGroups:            "(s)",
+	kmsg.IncrementalAlterConfigs: "[1 s [s 1 s]] 1",
+	kmsg.OffsetDelete:            "s [s [4]]",
+}
+
+// versions lists the versions of all requests, ordered by key.
+func (t requestTable) versions() (list []kmsg.ApiVersionsResponseApiKey) {
+	for _, key := range slices.Sorted(maps.Keys(t)) {
+		list = append(list, kmsg.ApiVersionsResponseApiKey{ApiKey: key.Int16(), MinVersion: t[key].minVersion, MaxVersion: t[key].maxVersion})
+	}
+	return list
+}
+
+func apiVersions(k *call, req *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsResponse) error {
+	library := req.ClientSoftwareName
+	if library != "" {
+		library += " " + req.ClientSoftwareVersion
+	}
+	k.conn.client.SetSoftware(k.clientID, library)
+	resp.ApiKeys = k.srv.requests.versions()
+	return nil
+}
