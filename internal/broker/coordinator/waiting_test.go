@@ -680,16 +680,18 @@ func TestCachedPagesCountTowardsMemoryAndAreReleased(t *testing.T) {
 		d.create("t")
 		d.produceJobs(0, 20_000, 1, time.Hour)
 		d.readAll()
-		for m := (&quirev1.PeekQueueRequest{Topic: "t", Queue: "q", Delayed: true, Limit: 1000}); ; {
-			if m.After = ask[*quirev1.PeekQueueResponse](d, wire.TypePeekQueueRequest, m).Next; m.After == "" {
-				break
+		for _, state := range []string{"active", "resting"} {
+			for m := (&quirev1.PeekQueueRequest{Topic: "t", Queue: "q", Delayed: true, Limit: 1000}); ; {
+				if m.After = ask[*quirev1.PeekQueueResponse](d, wire.TypePeekQueueRequest, m).Next; m.After == "" {
+					break
+				}
 			}
-		}
-		if used := d.ReadAheadBytes(); used == 0 || used > limit/2 {
-			t.Errorf("the pages use %d bytes", used)
-		}
-		if pass(time.Minute); d.ReadAheadBytes() != 0 {
-			t.Errorf("an idle queue uses %d bytes", d.ReadAheadBytes())
+			if used := d.ReadAheadBytes(); used == 0 || used > limit/2 {
+				t.Errorf("the pages of the %s queue use %d bytes", state, used)
+			}
+			if pass(time.Minute); d.ReadAheadBytes() != 0 {
+				t.Errorf("a minute after the %s queue was read, it uses %d bytes", state, d.ReadAheadBytes())
+			}
 		}
 	})
 }

@@ -124,7 +124,7 @@ func (lr *logReader) maintain() {
 	if q.prefetch.full() {
 		after = min(after, pressureIdleTimeout)
 	}
-	if reads.Resting() || reads.HasWaiters(q.now()) || time.Since(q.used) < after {
+	if reads.HasWaiters(q.now()) || time.Since(q.used) < after {
 		return
 	}
 	if err := lr.rest(); err != nil {
@@ -132,14 +132,17 @@ func (lr *logReader) maintain() {
 	}
 }
 
-// rest drops the prefetched records and stops prefetching until the next claim, unless the reader is running.
+// rest drops the prefetched records and stops prefetching until the next claim, unless the reader is running. A resting
+// queue may still read pages and payloads, for example for a peek, so rest is called repeatedly.
 func (lr *logReader) rest() error {
 	q := lr.q
 	if q.dispatcher.Reads.Running() {
 		return nil
 	}
 	q.prefetch.drop()
-	lr.waiting.runs.dropCache()
+	if lr.waiting.runs.dropCache(); q.dispatcher.Reads.Resting() {
+		return nil
+	}
 	return q.dispatcher.Reads.Rest(q.now())
 }
 
