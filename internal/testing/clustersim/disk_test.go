@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/storage/objstore"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
@@ -27,6 +28,8 @@ type diskFaults struct {
 	frozen    int // all changes block
 	full      int // the disk reports almost no free space
 	busy      int // files cannot be removed, as on Windows while another program has them open
+
+	stalledWrites int // the number of operations that have hung for long enough to be reported
 }
 
 func newDisk() *faultfs.FS { return faultfs.New(faultfs.Config{Seed: rand.Uint64(), WriteBack: 10}) }
@@ -38,9 +41,9 @@ func (m *machine) disk(p *process) vfs.FS {
 		if syncs {
 			time.Sleep(rand.N(m.w.syncTime + m.syncDelay))
 		}
-		for !p.dead && (m.hung > 0 && syncs || m.frozen > 0 && op.Kind.ReadOrWrite() == errorfs.OpIsWrite) {
-			time.Sleep(50 * time.Millisecond)
-		}
+		m.hang(func() bool {
+			return !p.dead && (m.hung > 0 && syncs || m.frozen > 0 && op.Kind.ReadOrWrite() == errorfs.OpIsWrite)
+		})
 		if m.busy > 0 && op.Kind == errorfs.OpRemove {
 			return &os.PathError{Op: "remove", Path: op.Path, Err: syscall.EBUSY}
 		}
@@ -105,4 +108,22 @@ func (b bucketAccess) Delete(ctx context.Context, key string) error {
 		return objstore.ErrUnavailable
 	}
 	return b.Bucket.Delete(ctx, key)
+}
+
+// hang blocks a disk operation for as long as blocked returns true.
+func (m *machine) hang(blocked func() bool) {
+	const poll, noticeAfter = 50 * time.Millisecond, membership.StalledCommit + time.Second
+	for waited := time.Duration(0); blocked(); waited += poll {
+		if waited == noticeAfter {
+			m.stalledWrites++
+			defer func() { m.stalledWrites-- }()
+		}
+		time.Sleep(poll)
+	}
+}
+
+// hangsUnnoticed reports whether the machine's disk hangs, but no write has waited long enough to show it. That happens on a node
+// without replicas while the catalog does not change, and delays nobody.
+func (m *machine) hangsUnnoticed() bool {
+	return m.hung+m.frozen > 0 && m.stalledWrites == 0
 }
