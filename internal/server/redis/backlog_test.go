@@ -50,6 +50,11 @@ func TestPipelineCanBeWrittenBeforeReading(t *testing.T) {
 				t.Fatalf("reply %d is %s", i, got)
 			}
 		}
+		synctest.Wait()
+		if got := c.server.reserved.Load(); got != pipelineBufferBytes-idleBufferBytes {
+			t.Errorf("%d bytes are reserved, want only the grown read buffer", got)
+		}
+		_ = c.nc.Close()
 		c.expectNoReservedMemory()
 	})
 }

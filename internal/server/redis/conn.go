@@ -83,7 +83,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c.backlog = backlog{server: s, nc: nc, src: eventloop.ReaderOf(nc), killed: c.open.Done()}
 	c.out = output{nc: nc, tryWriter: eventloop.TryWriterOf(nc), stall: s.cfg.Stall, memory: &c.memory}
 	c.in = newReader(&c.backlog)
-	c.in.reserve = c.memory.reserve
+	c.in.reserve, c.in.hasSpare = c.memory.reserve, s.hasSpare
 	c.created = s.uptime()
 	c.timedSince = c.created
 	c.startFunc = c.startCommands

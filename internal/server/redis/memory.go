@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"net"
 	"sync/atomic"
 	"time"
@@ -78,6 +79,12 @@ func (s *Server) reserve(bytes int) bool {
 	}
 	s.reserved.Add(-int64(bytes))
 	return false
+}
+
+// hasSpare reports whether this many more bytes would leave the command memory nearly unused. Idle connections keep what
+// they take this way, so the limit is half of what would deny a large command the use of all memory.
+func (s *Server) hasSpare(bytes int) bool {
+	return s.reserved.Load()+int64(bytes) <= cmp.Or(s.cfg.SharedMemory, s.cfg.CommandMemory)/32
 }
 
 // StreamBytes returns the estimated memory of the loaded streams.

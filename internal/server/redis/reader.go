@@ -80,13 +80,23 @@ type reader struct {
 	// reserve accounts for growing the buffer beyond idleBufferBytes, and reports whether the memory is
 	// available. A negative size releases memory.
 	reserve func(bytes int) bool
+	// hasSpare reports whether the server can spare this much more memory for a buffer that is useful but not needed.
+	hasSpare func(bytes int) bool
 }
 
-// idleBufferBytes is the initial size of the read buffer, to which a large buffer shrinks between commands.
-const idleBufferBytes = 16 << 10
+const (
+	// idleBufferBytes is the initial size of the read buffer, to which a large buffer shrinks between commands.
+	idleBufferBytes = 16 << 10
+	// keptBufferBytes is the size of the largest buffer that never shrinks.
+	keptBufferBytes = 4 * idleBufferBytes
+	// pipelineBufferBytes is the size to which the buffer grows for a pipeline, and which it keeps while there is spare
+	// memory. A round holds only the commands in the buffer, and each round of writes waits for a commit.
+	pipelineBufferBytes = 8 * idleBufferBytes
+)
 
 func newReader(src io.Reader) *reader {
-	return &reader{src: src, buf: make([]byte, idleBufferBytes), missing: -1, length: -1, reserve: func(int) bool { return true }}
+	unlimited := func(int) bool { return true }
+	return &reader{src: src, buf: make([]byte, idleBufferBytes), missing: -1, length: -1, reserve: unlimited, hasSpare: unlimited}
 }
 
 // release drops the buffer and returns its reserved memory.
@@ -99,7 +109,7 @@ func (r *reader) release() {
 // them may have been large, either in bytes or in its number of arguments.
 func (r *reader) releaseParsed() (large bool) {
 	if r.reservedParsed == 0 {
-		return len(r.buf) > 4*idleBufferBytes
+		return len(r.buf) > keptBufferBytes
 	}
 	r.reserve(-r.reservedParsed)
 	r.reservedParsed = 0
@@ -131,12 +141,24 @@ func (r *reader) grow() bool {
 	return true
 }
 
+// growForPipeline doubles the buffer if several commands have filled it, and reports whether it did.
+func (r *reader) growForPipeline() bool {
+	more := min(len(r.buf), pipelineBufferBytes-len(r.buf))
+	if r.end < len(r.buf) || r.start == 0 || more <= 0 || r.unauthenticated || r.rejected != nil || !r.hasSpare(more) || !r.reserve(more) {
+		return false
+	}
+	grown := make([]byte, len(r.buf)+more)
+	r.buf, r.start, r.end = grown, 0, copy(grown, r.buf[r.start:r.end])
+	return true
+}
+
 // fill reads more input, blocking until some arrives. It invalidates all arguments returned earlier.
 func (r *reader) fill() error {
 	switch {
+	case r.growForPipeline():
 	case r.start == r.end && r.at == 0:
 		r.start, r.end = 0, 0
-		if len(r.buf) > 4*idleBufferBytes {
+		if len(r.buf) > pipelineBufferBytes || len(r.buf) > keptBufferBytes && !r.hasSpare(0) {
 			r.reserve(idleBufferBytes - len(r.buf))
 			r.buf = make([]byte, idleBufferBytes)
 		}

@@ -76,6 +76,48 @@ func TestMalformedInputIsRejectedBeforeAllocation(t *testing.T) {
 	}
 }
 
+// roundsFor returns the number of reads that deliver a pipeline of 16 commands of 4 KiB.
+func roundsFor(t *testing.T, r *reader) (rounds int) {
+	t.Helper()
+	const commands = 16
+	value := strings.Repeat("x", 4096)
+	r.src = strings.NewReader(strings.Repeat("*1\r\n$4096\r\n"+value+"\r\n", commands))
+	for parsed := 0; parsed < commands; rounds++ {
+		if err := r.fill(); err != nil {
+			t.Fatal(err)
+		}
+		for args, whole, err := r.next(nil); whole || err != nil; args, whole, err = r.next(nil) {
+			if parsed++; err != nil || string(args[0]) != value {
+				t.Fatalf("command %d is wrong: %v", parsed, err)
+			}
+		}
+	}
+	return rounds
+}
+
+func TestBufferGrowsForPipelinesWhileMemoryIsSpare(t *testing.T) {
+	r, reserved, spare := newReader(nil), 0, false
+	r.reserve = func(n int) bool { reserved += n; return true }
+	r.hasSpare = func(int) bool { return spare }
+	if rounds := roundsFor(t, r); rounds < 5 || reserved != 0 {
+		t.Errorf("without spare memory: %d rounds, %d bytes reserved", rounds, reserved)
+	}
+	spare, r.unauthenticated = true, true
+	if roundsFor(t, r); reserved != 0 {
+		t.Errorf("%d bytes are reserved before the login", reserved)
+	}
+	r.unauthenticated = false
+	roundsFor(t, r)
+	roundsFor(t, r)
+	if rounds := roundsFor(t, r); rounds != 1 || reserved != pipelineBufferBytes-idleBufferBytes {
+		t.Errorf("with spare memory: %d rounds, %d bytes reserved", rounds, reserved)
+	}
+	spare = false
+	if roundsFor(t, r); reserved != 0 {
+		t.Errorf("%d bytes stay reserved although memory is short", reserved)
+	}
+}
+
 func TestLargeCommandsReleaseMemory(t *testing.T) {
 	large := strings.Repeat("x", 10*idleBufferBytes)
 	input := strings.Repeat("*1\r\n$"+strconv.Itoa(len(large))+"\r\n"+large+"\r\n", 5)
