@@ -2,24 +2,30 @@ package bench
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/quirelog/quire/internal/cli/devcluster"
 	"github.com/quirelog/quire/status"
 )
 
 // failover kills a cluster node under write load. For each topic it measures the time until the first record
 // sent after the kill is acknowledged.
 //
-// All topics are created and first written through the first node, which therefore leads all ranges. The last
-// node leads none, and is the victim if Follower is set.
+// The victim is the leader of the first topic, and only the topics that it leads count. If Follower is set, the victim is
+// another node, and only the topics that it does not lead count.
 func (r *run) failover(ctx context.Context) error {
-	if err := r.leadFromFirstNode(ctx); err != nil {
+	if _, err := r.warm(ctx); err != nil {
 		return err
 	}
-	victim, role := 0, "primary"
+	leaders, err := r.topicLeaders(ctx)
+	if err != nil {
+		return err
+	}
+	victim, role := leaders[0], "primary"
 	if r.Follower {
-		victim, role = len(r.cluster.nodes)-1, "follower"
+		victim, role = (victim+1)%len(r.cluster.nodes), "follower"
 	}
 	r.progressf("writing; the %s is killed after %s", role, r.Duration/2)
 	o := newOutage(r.content.plan.Workers)
@@ -44,7 +50,9 @@ func (r *run) failover(ctx context.Context) error {
 		if d == 0 {
 			return status.New(status.Unavailable, "benchmark topic %d accepted no writes after a node was killed to test failover", i)
 		}
-		first.Add(i, d)
+		if led := leaders[r.content.plan.Topic(i, 0)] == victim; led != r.Follower {
+			first.Add(i, d)
+		}
 	}
 	q := first.Quantiles()
 	r.result.Errors, _ = r.ledger.Errors()
@@ -56,20 +64,27 @@ func (r *run) failover(ctx context.Context) error {
 	return err
 }
 
-// leadFromFirstNode writes the first record of each topic through the first node, making that node the leader.
-func (r *run) leadFromFirstNode(ctx context.Context) error {
-	clients := r.clients
-	r.clients = clients[:1]
-	_, err := r.warm(ctx)
-	r.clients = clients
-	return err
+// topicLeaders returns for each topic the index of the node that leads it.
+func (r *run) topicLeaders(ctx context.Context) ([]int, error) {
+	leaders := make([]int, len(r.names))
+	for i, name := range r.names {
+		d, err := r.clients[0].Admin().DescribeTopic(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		leaders[i] = slices.IndexFunc(r.cluster.nodes, func(n devcluster.Node) bool { return n.Name == d.Ranges[0].Leader })
+		if leaders[i] < 0 {
+			return nil, status.New(status.Unavailable, "benchmark topic %s has no leader", name)
+		}
+	}
+	return leaders, nil
 }
 
 // FailoverTimes reports how long writers were blocked by the loss of a node.
 type FailoverTimes struct {
 	Killed string `json:"killed"`
-	// FirstP50, FirstP99 and FirstMax are quantiles, over all topics, of the time from the kill to the first
-	// acknowledgement of a record sent after it.
+	// FirstP50, FirstP99 and FirstMax are quantiles, over the topics in which the killed node had that role, of the time
+	// from the kill to the first acknowledgement of a record sent after it.
 	FirstP50 float64 `json:"first_ack_p50_us"`
 	FirstP99 float64 `json:"first_ack_p99_us"`
 	FirstMax float64 `json:"first_ack_max_us"`

@@ -122,7 +122,7 @@ type Settings struct {
 	NetworkDelayUS float64       `json:"network_delay_us,omitempty"`
 	SyncDelay      time.Duration `json:"-"`
 	SyncDelayUS    float64       `json:"sync_delay_us,omitempty"`
-	// Follower makes the failover workload kill a node that leads no range.
+	// Follower makes the failover workload measure the topics of which the killed node is a follower.
 	Follower bool `json:"follower,omitempty"`
 	// OwnBroker is set if the run started its own broker.
 	OwnBroker bool `json:"own_broker"`
