@@ -24,7 +24,7 @@ func TestDefaultsAreDurable(t *testing.T) {
 	}
 	values := map[string]string{
 		"ack": "quorum", "fsync": "always", "replicas": "auto", "spread": "zone", "spread-min": "0", "spread-mode": "hard", "segment-bytes": "1073741824", "segment-age": "1h",
-		"retention-bytes": "0", "retention-hold-bytes": "0", "compact-after": "0", "when-full": "reject", "local-age": "0", "local-bytes": "0", "retention-age": "0", "max-value-bytes": "1048576", "max-ranges": "512", "split-rate": "33554432", "split-bytes": "68719476736",
+		"retention-bytes": "0", "retention-hold-bytes": "0", "compact-after": "0", "when-full": "reject", "local-age": "0", "local-bytes": "0", "retention-age": "0", "max-value-bytes": "1048576", "max-ranges": "512", "partitions": "0", "split-rate": "33554432", "split-bytes": "68719476736",
 		"duplicate-window": "2m", "key-index": "false",
 	}
 	if got := DefaultSettings().Values(); !maps.Equal(got, values) {
@@ -125,6 +125,9 @@ var settingValues = []struct{ name, in, out string }{
 	{"max-ranges", "99999999999999999999", ""},
 	{"max-ranges", "0", ""},
 	{"max-ranges", "many", ""},
+	{"partitions", "4096", "4096"},
+	{"partitions", "4097", ""},
+	{"partitions", "-1", ""},
 	{"split-bytes", "0", "0"},
 	{"split-bytes", "1KiB", ""},
 	{"split-rate", "0", "0"},
@@ -178,7 +181,7 @@ func TestSettingErrorMessages(t *testing.T) {
 		{
 			"color", "red",
 			`unknown setting "color", valid settings are ack, fsync, replicas, spread, spread-min, spread-mode, ` +
-				`segment-bytes, segment-age, retention-bytes, retention-age, retention-hold-bytes, compact-after, when-full, local-bytes, local-age, max-value-bytes, max-ranges, split-rate, split-bytes, duplicate-window, key-index`,
+				`segment-bytes, segment-age, retention-bytes, retention-age, retention-hold-bytes, compact-after, when-full, local-bytes, local-age, max-value-bytes, max-ranges, partitions, split-rate, split-bytes, duplicate-window, key-index`,
 		},
 	} {
 		_, err := DefaultSettings().With(map[string]string{tc.name: tc.value})
