@@ -132,6 +132,9 @@ func (s TopicSettings) MaxValueBytes(n int64) TopicSettings {
 // MaxRanges limits the number of active ranges.
 func (s TopicSettings) MaxRanges(n int) TopicSettings { return s.with("max-ranges", strconv.Itoa(n)) }
 
+// Partitions gives a log a fixed number of ranges, which Kafka clients see as partitions. The setting is permanent.
+func (s TopicSettings) Partitions(n int) TopicSettings { return s.with("partitions", strconv.Itoa(n)) }
+
 // SplitRate sets the write rate, in bytes per second, at which a range is split. Zero means never.
 func (s TopicSettings) SplitRate(n int64) TopicSettings {
 	return s.with("split-rate", strconv.FormatInt(n, 10))

@@ -456,6 +456,9 @@ func (a *app) backupTopics(ctx context.Context, dir *backup.Dir, into backup.Top
 		for _, name := range t.IncompleteStreams {
 			fmt.Fprintf(a.stderr, "topic %s: stream %q is incomplete: the backup lacks some of its records, for example after retention\n", t.As, name)
 		}
+		if len(t.Shifted) > 0 {
+			fmt.Fprintf(a.stderr, "topic %s: partitions %v had lost records, so the later ones have new offsets: reset their Kafka consumers\n", t.As, t.Shifted)
+		}
 		asOf, stale := topicAsOf(&point, t.Topic)
 		if t.There {
 			asOf, stale = time.Time{}, false

@@ -55,11 +55,13 @@ func (tn *Tenants) CreateTopic(ctx context.Context, name string, typ catalog.Top
 }
 
 // CreateRestoredTopic extends topics.Admin.CreateRestoredTopic as CreateTopic does.
-func (tn *Tenants) CreateRestoredTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (topics.TopicInfo, error) {
+func (tn *Tenants) CreateRestoredTopic(
+	ctx context.Context, name string, typ catalog.TopicType, settings map[string]string, starts catalog.PartitionStarts,
+) (topics.TopicInfo, error) {
 	if err := tn.checkTenantOf(ctx, name); err != nil {
 		return topics.TopicInfo{}, err
 	}
-	return tn.cfg.Topics.Admin().CreateRestoredTopic(ctx, name, typ, settings)
+	return tn.cfg.Topics.Admin().CreateRestoredTopic(ctx, name, typ, settings, starts)
 }
 
 func (tn *Tenants) checkTenantOf(ctx context.Context, topic string) error {

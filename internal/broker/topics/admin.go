@@ -33,7 +33,9 @@ func (a *Admin) CreateTopic(ctx context.Context, name string, typ catalog.TopicT
 
 // CreateRestoredTopic is like CreateTopic for a topic that will receive the data of a backup. Its epochs start after a
 // random jump, so that it does not issue the key versions of its original or of another restore.
-func (a *Admin) CreateRestoredTopic(ctx context.Context, name string, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
+func (a *Admin) CreateRestoredTopic(
+	ctx context.Context, name string, typ catalog.TopicType, settings map[string]string, starts catalog.PartitionStarts,
+) (TopicInfo, error) {
 	n, err := catalog.ParseName(name)
 	if err != nil {
 		return TopicInfo{}, err
@@ -42,27 +44,26 @@ func (a *Admin) CreateRestoredTopic(ctx context.Context, name string, typ catalo
 	if a.b.Level().Has(feature.RestoredIDs) {
 		jump = catalog.EpochJump(ident.NewIncarnation())
 	}
-	return a.create(ctx, n, typ, settings, jump)
+	return a.create(ctx, catalog.CreateTopic{Name: n, Type: typ, SkippedEpochs: jump, Starts: starts.Compact()}, settings)
 }
 
 // Create is like CreateTopic for a parsed name, and can also create internal topics.
 func (a *Admin) Create(ctx context.Context, n catalog.Name, typ catalog.TopicType, settings map[string]string) (TopicInfo, error) {
-	return a.create(ctx, n, typ, settings, 0)
+	return a.create(ctx, catalog.CreateTopic{Name: n, Type: typ}, settings)
 }
 
-func (a *Admin) create(ctx context.Context, n catalog.Name, typ catalog.TopicType, settings map[string]string, jump ident.Epoch) (TopicInfo, error) {
-	b := a.b
+// create completes and proposes a command that has its name and type, and the fields of a restored topic.
+func (a *Admin) create(ctx context.Context, cmd catalog.CreateTopic, settings map[string]string) (TopicInfo, error) {
+	b, n, typ := a.b, cmd.Name, cmd.Type
 	parsed, err := catalog.ParseSettings(settings)
 	if err != nil {
 		return TopicInfo{}, err
 	}
-	if err := cmp.Or(a.validateSettings(typ, parsed), a.validateReplicas(parsed.Replicas)); err != nil {
+	if err := cmp.Or(a.validateSettings(typ, parsed), a.validateReplicas(parsed.Replicas), cmd.Starts.Check(parsed.Partitions)); err != nil {
 		return TopicInfo{}, err
 	}
-	cmd := catalog.CreateTopic{
-		ID: ident.NewIncarnation(), Name: n, Type: typ, Settings: parsed, Created: b.clock.Timestamp(),
-		OwnEpochs: b.Level().Has(feature.TopicEpochs), SkippedEpochs: jump, AnyNamespace: !n.InDefault() && b.Level().Has(feature.Tenants),
-	}
+	cmd.ID, cmd.Settings, cmd.Created = ident.NewIncarnation(), parsed, b.clock.Timestamp()
+	cmd.OwnEpochs, cmd.AnyNamespace = b.Level().Has(feature.TopicEpochs), !n.InDefault() && b.Level().Has(feature.Tenants)
 	nodes, key := b.Nodes(), binary.LittleEndian.Uint64(cmd.ID[:])
 	leaders, release := b.census.ReserveFirstLeaders(n, key, int(max(parsed.Partitions, 1)))
 	defer release()

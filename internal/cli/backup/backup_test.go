@@ -27,6 +27,7 @@ type cluster struct {
 	n int
 	// disk holds the broker's data directory, /data, and close stops the broker.
 	disk  *faultfs.FS
+	node  *node.Broker
 	close func()
 }
 

@@ -44,7 +44,7 @@ func openInMemory(t *testing.T, disk vfs.FS, bucket objstore.Bucket) *cluster {
 		defer close(stopped)
 		b.Node().Manifests.Run(ctx, time.Minute)
 	}()
-	c := &cluster{t: t}
+	c := &cluster{t: t, node: b.Node()}
 	c.Client, err = client.Dial(t.Context(), embedded.Addr, client.WithDialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return b.Dial(ctx)
 	}))

@@ -51,6 +51,8 @@ type Copy struct {
 	// lacks records.
 	Streams           int
 	IncompleteStreams []string
+	// Shifted lists the partitions of which the backup lacks lost records, so that the later ones have lower offsets.
+	Shifted []int
 }
 
 // Copies is the result of RestoreTopics.
@@ -156,6 +158,9 @@ func (r *topicRestore) fill(ctx context.Context, t *catalog.Topic, c *Copy) (err
 		c.Records, err = r.restoreKeys(ctx, t, c.As)
 		return err
 	}
+	if t.Partitioned() {
+		return r.restorePartitions(ctx, t, c)
+	}
 	streams, err := r.indexStreams(ctx, t)
 	if err != nil {
 		return err
@@ -215,7 +220,7 @@ func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (c
 		delete(settings, name)
 	}
 	for {
-		made, err := r.to.Client.Admin().CreateRestoredTopic(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings})
+		made, err := r.to.Client.Admin().CreateRestoredPartitions(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings}, partitionStarts(t))
 		if status.CodeOf(err) == status.TopicExists {
 			made, err = r.adoptEmpty(ctx, t, c.As, settings, err)
 		}

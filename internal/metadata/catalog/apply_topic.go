@@ -1,13 +1,13 @@
 package catalog
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/status"
 )
 
@@ -92,7 +92,11 @@ func (c CreateTopic) firstRanges() ([]*Range, error) {
 		if err != nil {
 			return nil, err
 		}
-		ranges[i] = &Range{KeyRange: keyspace.Part(i, len(ranges)), Owner: p.Owner, Version: 1, Open: &OpenSegment{Replicas: slots}}
+		keys, start := c.Starts.of(i, len(ranges))
+		ranges[i] = &Range{
+			KeyRange: keys, Owner: p.Owner, Version: 1, Start: ident.Offset(start), UserBefore: start,
+			Open: &OpenSegment{Base: ident.Offset(start), UserBefore: start, Replicas: slots},
+		}
 	}
 	return ranges, nil
 }
@@ -115,7 +119,7 @@ func (c CreateTopic) check() error {
 	case !c.Layout.fits(c.Settings.Partitions):
 		return fmt.Errorf("%w: create %s: the layout does not place each of the %d partitions", ErrMalformed, c.Name, c.Settings.Partitions)
 	}
-	if err := c.Name.check(); err != nil {
+	if err := cmp.Or(c.Name.check(), c.Starts.Check(c.Settings.Partitions)); err != nil {
 		return err
 	}
 	return checkSettings(c.Type, c.Settings)

@@ -92,7 +92,7 @@ func minCommandVersion(c Command) uint32 {
 	first, slots := uint32(1), 0
 	switch c := c.(type) {
 	case CreateTopic:
-		if c.SkippedEpochs > 0 || len(c.Layout.Placements)+len(c.Layout.Of) > 0 {
+		if c.SkippedEpochs > 0 || len(c.Layout.Placements)+len(c.Layout.Of)+len(c.Starts.Positions)+len(c.Starts.Offsets) > 0 {
 			return 10
 		}
 		if c.AnyNamespace {
@@ -157,6 +157,7 @@ func commandToPB(c Command) (*pb.Command, error) {
 			CreatedUs: int64(c.Created), Owner: ownerToPB(c.Owner), Deletions: c.Deletions, Replicas: storesToPB(c.Replicas),
 			OwnEpochs: c.OwnEpochs, AnyNamespace: c.AnyNamespace, SkippedEpochs: uint64(c.SkippedEpochs),
 			Placements: placementsToPB(c.Layout.Placements), PlacementOf: c.Layout.Of,
+			PartitionPositions: c.Starts.Positions, PartitionOffsets: c.Starts.Offsets,
 		}}
 	case AlterTopic:
 		if err := c.Settings.Check(); err != nil {
@@ -281,6 +282,7 @@ func commandFromPB(m *pb.Command) (Command, error) {
 			Created: ident.Timestamp(m2.CreatedUs), Owner: d.owner(m2.Owner), Deletions: m2.Deletions,
 			Replicas: d.stores(m2.Replicas), OwnEpochs: m2.OwnEpochs, AnyNamespace: m2.AnyNamespace,
 			SkippedEpochs: ident.Epoch(m2.SkippedEpochs), Layout: Layout{d.placements(m2.Placements), m2.PlacementOf},
+			Starts: PartitionStarts{m2.PartitionPositions, m2.PartitionOffsets},
 		}
 	case *pb.Command_AlterTopic:
 		m2 := m.AlterTopic

@@ -67,6 +67,8 @@ type CreateTopic struct {
 	AnyNamespace bool
 	// Layout places the partitions. If it is empty, all of them have Owner and Replicas.
 	Layout Layout
+	// Starts lets the partitions of a restored topic continue those of its original.
+	Starts PartitionStarts
 }
 
 // AlterTopic replaces all settings of a topic if its version is still Version. Token, chosen at random by the

@@ -89,7 +89,7 @@ type Placement struct {
 }
 
 // maxPlacements keeps the Layout of the largest topic within MaxCommand.
-const maxPlacements = 256
+const maxPlacements = 96
 
 // Layout places the partitions of a new topic. Partitions share placements, because one for each would not fit in a
 // command.
@@ -126,4 +126,43 @@ func (l *Layout) fits(partitions uint32) bool {
 	}
 	unowned := func(p Placement) bool { return p.Owner.Store.IsZero() || p.Owner.Process.IsZero() }
 	return len(l.Of) == int(partitions) && int64(slices.Max(l.Of)) < int64(len(l.Placements)) && !slices.ContainsFunc(l.Placements, unowned)
+}
+
+// PartitionStarts holds the first key position and the first offset of each partition of a new topic. Without positions, the
+// partitions divide the keyspace evenly. Without offsets, they start at 0.
+type PartitionStarts struct{ Positions, Offsets []uint64 }
+
+// Compact returns s without its positions if they are the default, so that the largest topic fits in a command.
+func (s PartitionStarts) Compact() PartitionStarts {
+	for i, p := range s.Positions {
+		if ident.Position(p) != keyspace.Part(i, len(s.Positions)).First {
+			return s
+		}
+	}
+	return PartitionStarts{Offsets: s.Offsets}
+}
+
+// of returns the key range and the first offset of the i-th of n partitions.
+func (s *PartitionStarts) of(i, n int) (keys keyspace.KeyRange, offset uint64) {
+	if keys = keyspace.Part(i, n); len(s.Positions) > 0 {
+		keys = keyspace.KeyRange{First: ident.Position(s.Positions[i]), Last: ident.Position(s.Positions[(i+1)%n] - 1)}
+	}
+	if len(s.Offsets) > 0 {
+		offset = s.Offsets[i]
+	}
+	return keys, offset
+}
+
+// Check returns an error unless s describes the given number of partitions.
+func (s *PartitionStarts) Check(partitions uint32) error {
+	valid := (len(s.Positions) == 0 || len(s.Positions) == int(partitions) && s.Positions[0] == 0) &&
+		(len(s.Offsets) == 0 || len(s.Offsets) == int(partitions) && slices.Max(s.Offsets) <= counterBound/2)
+	for i := 1; valid && i < len(s.Positions); i++ {
+		valid = s.Positions[i] > s.Positions[i-1]
+	}
+	if !valid {
+		return status.New(status.InvalidArgument,
+			"a restored topic needs a first offset and a first key hash for each of its %d partitions, and the hashes must ascend from 0", partitions)
+	}
+	return nil
 }

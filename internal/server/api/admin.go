@@ -39,9 +39,9 @@ func (a Admin) CreateTopic(ctx context.Context, name string, typ TopicType, sett
 }
 
 // CreateRestoredTopic is like CreateTopic for a topic that will receive the data of a backup.
-func (a Admin) CreateRestoredTopic(ctx context.Context, name string, typ TopicType, settings map[string]string) (TopicInfo, error) {
+func (a Admin) CreateRestoredTopic(ctx context.Context, name string, typ TopicType, settings map[string]string, starts catalog.PartitionStarts) (TopicInfo, error) {
 	return a.createTopic(ctx, name, func(name string) (TopicInfo, error) {
-		return a.s.backend.Tenants.CreateRestoredTopic(ctx, name, typ, settings)
+		return a.s.backend.Tenants.CreateRestoredTopic(ctx, name, typ, settings, starts)
 	})
 }
 

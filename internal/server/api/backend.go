@@ -114,7 +114,7 @@ type CoordinatorBackend interface {
 // TenantBackend creates and lists the topics of tenants.
 type TenantBackend interface {
 	CreateTopic(ctx context.Context, name string, typ TopicType, settings map[string]string) (TopicInfo, error)
-	CreateRestoredTopic(ctx context.Context, name string, typ TopicType, settings map[string]string) (TopicInfo, error)
+	CreateRestoredTopic(ctx context.Context, name string, typ TopicType, settings map[string]string, starts catalog.PartitionStarts) (TopicInfo, error)
 	ListTopics(ctx context.Context, internal bool, after string, limit int) (list []TopicInfo, more bool, err error)
 	ListTopicsOf(ctx context.Context, tenant string, from catalog.Name, limit int, shown func(catalog.Name) bool) ([]TopicInfo, bool, error)
 }

@@ -33,6 +33,9 @@ type ProduceRequest struct {
 	If        Condition
 	// WantIDs asks for AppendResult.IDs.
 	WantIDs bool
+	// ToPartition sends a batch that has a batch.KafkaMark to Partition, and overrides the options above. A restore uses it.
+	ToPartition bool
+	Partition   int32
 }
 
 // Produce submits a batch. It blocks only for the client's quota, which is the only use of ctx, so consecutive calls
@@ -42,7 +45,25 @@ func (l Log) Produce(ctx context.Context, req ProduceRequest, done func(AppendRe
 		done(AppendResult{}, err)
 		return
 	}
+	if req.ToPartition {
+		l.produceToPartition(&req, done)
+		return
+	}
 	l.s.produce(topics.ProduceRequest{Topic: req.Topic, Batch: req.Batch, KeyRanges: req.KeyRanges, If: req.If, WantIDs: req.WantIDs}, done)
+}
+
+func (l Log) produceToPartition(req *ProduceRequest, done func(AppendResult, error)) {
+	var p topics.Partition
+	t, err := l.s.backend.Reader.Lookup(req.Topic)
+	if err == nil {
+		p, err = t.Partition(req.Partition)
+	}
+	if err != nil {
+		done(AppendResult{}, err)
+		return
+	}
+	l.s.chargeBatch(req.Batch)
+	p.Append([][]byte{req.Batch}, done)
 }
 
 // produce charges a batch to the client's quota and submits it to the broker. The caller must already have

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
 // maxListedTopics is the default and maximum number of topics in a list response.
@@ -88,11 +89,12 @@ func (a Admin) serveCreateTopic(ctx context.Context, m *quirev1.CreateTopicReque
 	if err != nil {
 		return nil, err
 	}
-	create := a.CreateTopic
-	if m.Restored {
-		create = a.CreateRestoredTopic
+	var t TopicInfo
+	if settings := m.GetSettings().GetValues(); m.Restored {
+		t, err = a.CreateRestoredTopic(ctx, m.Name, typ, settings, catalog.PartitionStarts{Positions: m.PartitionHashes, Offsets: m.PartitionOffsets})
+	} else {
+		t, err = a.CreateTopic(ctx, m.Name, typ, settings)
 	}
-	t, err := create(ctx, m.Name, typ, m.GetSettings().GetValues())
 	return &quirev1.CreateTopicResponse{Topic: TopicMessage(&t)}, err
 }
 

@@ -1281,9 +1281,13 @@ type CreateTopicRequest struct {
 	Settings *TopicSettings `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
 	// The topic will receive the data of another cluster's topic, whose key versions it must not issue again.
 	// Ignored below feature level 9.
-	Restored      bool `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Restored bool `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`
+	// Level 9, for a restored topic with the setting `partitions`: the lowest key hash and the first Kafka offset
+	// of each partition.
+	PartitionHashes  []uint64 `protobuf:"fixed64,5,rep,packed,name=partition_hashes,json=partitionHashes,proto3" json:"partition_hashes,omitempty"`
+	PartitionOffsets []uint64 `protobuf:"varint,6,rep,packed,name=partition_offsets,json=partitionOffsets,proto3" json:"partition_offsets,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *CreateTopicRequest) Reset() {
@@ -1342,6 +1346,20 @@ func (x *CreateTopicRequest) GetRestored() bool {
 		return x.Restored
 	}
 	return false
+}
+
+func (x *CreateTopicRequest) GetPartitionHashes() []uint64 {
+	if x != nil {
+		return x.PartitionHashes
+	}
+	return nil
+}
+
+func (x *CreateTopicRequest) GetPartitionOffsets() []uint64 {
+	if x != nil {
+		return x.PartitionOffsets
+	}
+	return nil
 }
 
 type CreateTopicResponse struct {
@@ -4359,7 +4377,10 @@ type ProduceRequest struct {
 	IfAbsent  bool   `protobuf:"varint,3,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`
 	IfVersion string `protobuf:"bytes,4,opt,name=if_version,json=ifVersion,proto3" json:"if_version,omitempty"`
 	// Level 9: return the IDs of the records.
-	WantIds       bool `protobuf:"varint,5,opt,name=want_ids,json=wantIds,proto3" json:"want_ids,omitempty"`
+	WantIds bool `protobuf:"varint,5,opt,name=want_ids,json=wantIds,proto3" json:"want_ids,omitempty"`
+	// Level 9, for restoring a backup: the batch has a Kafka mark, and goes to this partition whatever its keys are.
+	ToPartition   bool   `protobuf:"varint,6,opt,name=to_partition,json=toPartition,proto3" json:"to_partition,omitempty"`
+	Partition     uint32 `protobuf:"varint,7,opt,name=partition,proto3" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4427,6 +4448,20 @@ func (x *ProduceRequest) GetWantIds() bool {
 		return x.WantIds
 	}
 	return false
+}
+
+func (x *ProduceRequest) GetToPartition() bool {
+	if x != nil {
+		return x.ToPartition
+	}
+	return false
+}
+
+func (x *ProduceRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
 }
 
 type ProduceResponse struct {
@@ -8733,12 +8768,14 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\bsettings\x18\x03 \x01(\v2\x17.quire.v1.TopicSettingsR\bsettings\x12\x1d\n" +
 	"\n" +
 	"created_us\x18\x04 \x01(\x03R\tcreatedUs\x12\x0e\n" +
-	"\x02id\x18\x05 \x01(\tR\x02id\"\x8d\x01\n" +
+	"\x02id\x18\x05 \x01(\tR\x02id\"\xe5\x01\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x123\n" +
 	"\bsettings\x18\x03 \x01(\v2\x17.quire.v1.TopicSettingsR\bsettings\x12\x1a\n" +
-	"\brestored\x18\x04 \x01(\bR\brestored\"<\n" +
+	"\brestored\x18\x04 \x01(\bR\brestored\x12)\n" +
+	"\x10partition_hashes\x18\x05 \x03(\x06R\x0fpartitionHashes\x12+\n" +
+	"\x11partition_offsets\x18\x06 \x03(\x04R\x10partitionOffsets\"<\n" +
 	"\x13CreateTopicResponse\x12%\n" +
 	"\x05topic\x18\x01 \x01(\v2\x0f.quire.v1.TopicR\x05topic\"\x84\x01\n" +
 	"\x11ListTopicsRequest\x12\x1a\n" +
@@ -9029,14 +9066,16 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\rnarrow_ranges\x18\t \x01(\rR\fnarrowRanges\x12\x14\n" +
 	"\x05zones\x18\n" +
 	" \x01(\rR\x05zones\x12!\n" +
-	"\fzones_wanted\x18\v \x01(\rR\vzonesWanted\"\x93\x01\n" +
+	"\fzones_wanted\x18\v \x01(\rR\vzonesWanted\"\xd4\x01\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05bands\x18\x02 \x01(\rR\x05bands\x12\x1b\n" +
 	"\tif_absent\x18\x03 \x01(\bR\bifAbsent\x12\x1d\n" +
 	"\n" +
 	"if_version\x18\x04 \x01(\tR\tifVersion\x12\x19\n" +
-	"\bwant_ids\x18\x05 \x01(\bR\awantIds\"\xdc\x01\n" +
+	"\bwant_ids\x18\x05 \x01(\bR\awantIds\x12!\n" +
+	"\fto_partition\x18\x06 \x01(\bR\vtoPartition\x12\x1c\n" +
+	"\tpartition\x18\a \x01(\rR\tpartition\"\xdc\x01\n" +
 	"\x0fProduceResponse\x12$\n" +
 	"\x0eappend_time_us\x18\x01 \x01(\x03R\fappendTimeUs\x12\x12\n" +
 	"\x04cuts\x18\x02 \x03(\x06R\x04cuts\x12\x1a\n" +

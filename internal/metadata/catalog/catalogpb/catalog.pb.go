@@ -1267,10 +1267,14 @@ type CreateTopic struct {
 	SkippedEpochs uint64 `protobuf:"varint,11,opt,name=skipped_epochs,json=skippedEpochs,proto3" json:"skipped_epochs,omitempty"`
 	// Since version 10: partition i of a partitioned topic starts at placements[placement_of[i]].
 	// Without them, all partitions have the owner and replicas above.
-	Placements    []*Placement `protobuf:"bytes,12,rep,name=placements,proto3" json:"placements,omitempty"`
-	PlacementOf   []uint32     `protobuf:"varint,13,rep,packed,name=placement_of,json=placementOf,proto3" json:"placement_of,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Placements  []*Placement `protobuf:"bytes,12,rep,name=placements,proto3" json:"placements,omitempty"`
+	PlacementOf []uint32     `protobuf:"varint,13,rep,packed,name=placement_of,json=placementOf,proto3" json:"placement_of,omitempty"`
+	// Since version 10, for a restored topic: the first key position and the first offset of each partition.
+	// Without them, the partitions divide the keyspace evenly and start at 0.
+	PartitionPositions []uint64 `protobuf:"fixed64,14,rep,packed,name=partition_positions,json=partitionPositions,proto3" json:"partition_positions,omitempty"`
+	PartitionOffsets   []uint64 `protobuf:"varint,15,rep,packed,name=partition_offsets,json=partitionOffsets,proto3" json:"partition_offsets,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *CreateTopic) Reset() {
@@ -1390,6 +1394,20 @@ func (x *CreateTopic) GetPlacements() []*Placement {
 func (x *CreateTopic) GetPlacementOf() []uint32 {
 	if x != nil {
 		return x.PlacementOf
+	}
+	return nil
+}
+
+func (x *CreateTopic) GetPartitionPositions() []uint64 {
+	if x != nil {
+		return x.PartitionPositions
+	}
+	return nil
+}
+
+func (x *CreateTopic) GetPartitionOffsets() []uint64 {
+	if x != nil {
+		return x.PartitionOffsets
 	}
 	return nil
 }
@@ -5175,7 +5193,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\fpinned_level\x18\r \x01(\rR\vpinnedLevel\">\n" +
 	"\x0eSnapshotFooter\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\x04R\x05items\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\x85\x04\n" +
+	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xe3\x04\n" +
 	"\vCreateTopic\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12*\n" +
 	"\x04name\x18\x02 \x01(\v2\x16.quire.catalog.v1.NameR\x04name\x12/\n" +
@@ -5194,7 +5212,9 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
 	"placements\x18\f \x03(\v2\x1b.quire.catalog.v1.PlacementR\n" +
 	"placements\x12!\n" +
-	"\fplacement_of\x18\r \x03(\rR\vplacementOf\"V\n" +
+	"\fplacement_of\x18\r \x03(\rR\vplacementOf\x12/\n" +
+	"\x13partition_positions\x18\x0e \x03(\x06R\x12partitionPositions\x12+\n" +
+	"\x11partition_offsets\x18\x0f \x03(\x04R\x10partitionOffsets\"V\n" +
 	"\tPlacement\x12-\n" +
 	"\x05owner\x18\x01 \x01(\v2\x17.quire.catalog.v1.OwnerR\x05owner\x12\x1a\n" +
 	"\breplicas\x18\x02 \x03(\fR\breplicas\"\x8a\x01\n" +
