@@ -6,6 +6,7 @@
 # Each workload runs on brokers of its own. The environment may set:
 #
 #   QUIRE     the program to measure, by default built from this tree
+#   PPROF     the pprof program, by default that of the Go toolchain
 #   PORT      the first loopback port to use, by default 14600
 #   DURATION  the length of each profile in seconds, by default 5
 #   PROFILES  a directory in which to keep the CPU and mutex profiles
@@ -25,12 +26,14 @@ cluster-single  3 writing$  produce --unbatched --in-flight 64 --connections 64'
 
 root=$(cd "$(dirname "$0")/.." && pwd) work=$(mktemp -d)
 port=${PORT:-14600} duration=${DURATION:-5} profiles=${PROFILES:-$work} quire=${QUIRE:-$work/quire}
+pprof=${PPROF:-$(go tool -n pprof)}
 running=()
 
+# stop kills the brokers and the benchmark, which would otherwise wait for them to delete its topic.
 stop() {
 	if ((${#running[@]})); then
-		kill "${running[@]}" 2>/dev/null || true
-		wait "${running[@]}" || true
+		kill -KILL "${running[@]}" 2>/dev/null || true
+		wait "${running[@]}" 2>/dev/null || true
 	fi
 	running=()
 	rm -rf "$work/data"
@@ -64,7 +67,7 @@ start() {
 
 # share PROFILE OPTION prints the percentage of the samples that a pprof filter selects.
 share() {
-	go tool pprof -top -nodefraction=0 "$2" "$1" 2>/dev/null | sed -n 's/^Showing nodes accounting for [^,]*, \([0-9.]*\)%.*/\1/p'
+	"$pprof" -top -nodefraction=0 "$2" "$1" 2>/dev/null | sed -n 's/^Showing nodes accounting for [^,]*, \([0-9.]*\)%.*/\1/p'
 }
 
 # report NAME PROFILE prints a row. A group commit may run inline in another stage, so the writer is selected by function.
@@ -74,7 +77,7 @@ report() {
 	shares=$(share "$2" '-focus=storage\.\(\*writer\)\.(run|commitQueued)$')
 	for stage in write-loop peer-reader control-plane read-loop large-write; do shares+=" $(share "$2" "-tagfocus=stage=$stage")"; done
 	shares+=" $(share "$2" '-focus=native\.\(\*conn\)\.readRequests$')"
-	seconds=$(go tool pprof -top "$2" 2>/dev/null | sed -n 's/.*Total samples = \([^ ]*\).*/\1/p')
+	seconds=$("$pprof" -top "$2" 2>/dev/null | sed -n 's/.*Total samples = \([^ ]*\).*/\1/p')
 	awk -v name="$1" -v cpu="$seconds" '{
 		printf "%-20s %7s", name, cpu
 		for (i = 1; i <= NF; i++) { printf " %12.0f%%", $i; if (i <= 4 && $i > most) most = $i }
