@@ -2,9 +2,10 @@ package kv
 
 import (
 	"bytes"
-	"math/rand/v2"
 	"reflect"
+	"runtime"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -15,7 +16,7 @@ import (
 
 func TestValueCacheReturnsMatchingRecord(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		c := &newValueShards(rapid.SampledFrom([]int64{1, 500, 20_000, 1 << 20}).Draw(t, "limit"))[0]
+		c := &newValueShards(rapid.SampledFrom([]int64{1, 500, 20_000, 1 << 20}).Draw(t, "limit"), 1)[0]
 		var written []cache.Value
 		id := func(i int) valueID { return valueID{uint64(i % 2), uint64(i / 2 % 10), 1, uint64(i / 20)} }
 		for i, size := range rapid.SliceOfN(rapid.SampledFrom([]int{0, 1, 900, chunkBytes - valueHeaderBytes, 100_000}), 1, 200).Draw(t, "sizes") {
@@ -39,7 +40,7 @@ func TestValueCacheReturnsMatchingRecord(t *testing.T) {
 }
 
 func TestValueCacheKeepsRecentlyReadValue(t *testing.T) {
-	c, v := &newValueShards(1 << 20)[0], cache.Value{Bytes: make([]byte, 1000)}
+	c, v := &newValueShards(1<<20, 1)[0], cache.Value{Bytes: make([]byte, 1000)}
 	for i := range 10_000 {
 		c.put(valueID{1: uint64(i)}, &v)
 		if !c.get(valueID{}, new(cache.Value)) {
@@ -53,7 +54,7 @@ func TestValueCacheKeepsRecentlyReadValue(t *testing.T) {
 
 func TestValueCacheGrowsWithKeysNotWrites(t *testing.T) {
 	for _, shape := range []struct{ keys, size, writes int }{{20_000, 256, 200_000}, {20, 100_000, 2000}} {
-		c := newValueShards(1 << 28)
+		c := newValueShards(1<<28, 32)
 		versions := make([]uint64, shape.keys)
 		id := func(key int) valueID { return valueID{1, uint64(key), 1, versions[key]} }
 		value := make([]byte, shape.size)
@@ -86,7 +87,7 @@ func TestValueCacheGrowsWithKeysNotWrites(t *testing.T) {
 
 // The writer grows the table, and reclaims the chunks that hold the readers' values.
 func TestValueCacheHitsWhileValuesMove(t *testing.T) {
-	c := &newValueShards(minShardBytes)[0]
+	c := &newValueShards(minShardBytes, 1)[0]
 	const kept = 16
 	for i := range kept {
 		c.put(valueID{1: uint64(i)}, &cache.Value{Bytes: bytes.Repeat([]byte{byte(i)}, 100)})
@@ -120,11 +121,12 @@ func TestValueCacheHitsWhileValuesMove(t *testing.T) {
 // BenchmarkValueCache shows with -cpu how lookups and writes scale.
 func BenchmarkValueCache(b *testing.B) {
 	const keys = 1 << 16
-	c, value := newValueShards(256<<20), cache.Value{Bytes: make([]byte, 256)}
+	var start atomic.Uint64
+	c, value := newValueShards(256<<20, runtime.GOMAXPROCS(0)), cache.Value{Bytes: make([]byte, 256)}
 	run := func(name string, f func(id valueID, v *cache.Value)) {
 		b.Run(name, func(b *testing.B) {
 			b.RunParallel(func(pb *testing.PB) {
-				for v, key := value, rand.Uint64(); pb.Next(); key++ {
+				for v, key := value, start.Add(keys/7); pb.Next(); key++ {
 					f(valueID{1: key % keys * 0x2545f4914f6cdd1d}, &v)
 				}
 			})

@@ -3,6 +3,7 @@ package kv
 import (
 	"context"
 	"errors"
+	"runtime"
 
 	"golang.org/x/sync/semaphore"
 
@@ -28,7 +29,7 @@ const minDiskReadBytes = 16 << 20
 
 // NewValues returns a Values that caches up to cacheBytes in memory.
 func NewValues(cacheBytes int64) *Values {
-	return &Values{cache: newValueShards(cacheBytes), diskReads: semaphore.NewWeighted(max(cacheBytes, minDiskReadBytes))}
+	return &Values{cache: newValueShards(cacheBytes, runtime.GOMAXPROCS(0)), diskReads: semaphore.NewWeighted(max(cacheBytes, minDiskReadBytes))}
 }
 
 // valueAt reads the value of a key from the committed record at p.

@@ -20,9 +20,10 @@ const (
 // one range can still use all of it.
 type valueShards []valueCache
 
-// newValueShards returns a cache of limit bytes, which holds no value larger than an eighth of that.
-func newValueShards(limit int64) valueShards {
-	n := min(max(limit/minShardBytes, 1), maxShards)
+// newValueShards returns a cache of limit bytes, which holds no value larger than an eighth of that. Each shard
+// spreads the writes over more CPU cache lines, so there is at most one for two cores.
+func newValueShards(limit int64, cores int) valueShards {
+	n := max(min(limit/minShardBytes, int64(cores/2), maxShards), 1)
 	shards := make(valueShards, n)
 	for i := range shards {
 		shards[i].limit, shards[i].maxEntryBytes, shards[i].reclaimBytes = limit/n, min(limit/8, limit/n/2), minReclaimBytes/n
