@@ -74,8 +74,8 @@ type clientQuery struct {
 
 func parseClientQuery(m *quirev1.ListClientsRequest) (q clientQuery, err error) {
 	q = clientQuery{limit: int(min(cmp.Or(m.Limit, DefaultClientPage), MaxClientPage)), identity: m.Identity, protocol: m.Protocol}
-	if !slices.Contains([]string{"", Native, HTTP, RESP}, m.Protocol) {
-		return q, invalid("protocol must be %s, %s or %s, got %q", Native, HTTP, RESP, m.Protocol)
+	if !slices.Contains([]string{"", Native, HTTP, RESP, KafkaProtocol}, m.Protocol) {
+		return q, invalid("protocol must be %s, %s, %s or %s, got %q", Native, HTTP, RESP, KafkaProtocol, m.Protocol)
 	}
 	if m.Topic != "" {
 		name, err := catalog.ParseName(m.Topic)

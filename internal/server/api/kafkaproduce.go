@@ -59,6 +59,9 @@ func (k Kafka) NewWriter(ctx context.Context) KafkaWriter {
 	return KafkaWriter{k, k.finder(MayWrite), sync.OnceValue(func() error { return k.throttle(ctx, Write) })}
 }
 
+// Admit waits for the quota in advance, and returns an error if the client may not write now.
+func (w KafkaWriter) Admit() error { return w.throttle() }
+
 // Append submits a batch. done is called exactly once, from any goroutine, and must return quickly.
 func (w KafkaWriter) Append(b KafkaBatch, done func(KafkaAppended)) {
 	p, err := w.admit(&b)

@@ -12,3 +12,11 @@ type SettingInfo = catalog.Setting
 func SettingsTables() (topic, queue []SettingInfo) {
 	return catalog.SettingsTable(), queuesettings.Table()
 }
+
+// MaxReplicas is the highest value of the setting replicas.
+const MaxReplicas = catalog.MaxReplicas
+
+// ParseSettings returns the settings of a topic that is created with the given values.
+func ParseSettings(values map[string]string) (catalog.Settings, error) {
+	return catalog.ParseSettings(values)
+}

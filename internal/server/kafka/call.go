@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"math"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -91,6 +92,19 @@ func (k *call) release() {
 	k.requestMemory.shrink(0)
 	k.responseMemory.shrink(0)
 	k.run, k.buffer = nil, nil // an idle connection keeps its last call
+}
+
+// reserveResponse waits until there is memory for a response of n bytes, unless that is small.
+func (k *call) reserveResponse(n int) error {
+	if n <= unreservedBytes {
+		return nil
+	}
+	return k.responseMemory.resize(k.ctx, n)
+}
+
+// throttleMillis returns how long the client should wait for its quota. If it does not, its next request is delayed.
+func (k *call) throttleMillis(use api.Use) int32 {
+	return int32(min(k.session.Kafka().Debt(use).Milliseconds(), math.MaxInt32))
 }
 
 // clientAddress returns the client's network address.

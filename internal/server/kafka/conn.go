@@ -34,8 +34,9 @@ type conn struct {
 	nc     net.Conn
 	in     *frameReader
 	client *api.Connection
-	// login and fetches belong to the reader, and to the responder while a request runs alone.
-	login *login
+	// login belongs to the reader, and to the responder while a request runs alone.
+	login  *login
+	window window
 
 	// open is canceled, with kill, to close the connection at once. reading is canceled, with drain, to close it
 	// after the requests in flight have been answered.

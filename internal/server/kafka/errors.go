@@ -33,8 +33,11 @@ type errorCodes struct {
 
 var (
 	// topicCodes make a client refresh its metadata before it retries, and so find another node.
-	topicCodes = &errorCodes{kerr.TopicAuthorizationFailed, kerr.NotLeaderForPartition, kerr.InvalidRequest}
-	groupCodes = &errorCodes{kerr.GroupAuthorizationFailed, kerr.CoordinatorNotAvailable, kerr.InvalidRequest}
+	topicCodes    = &errorCodes{kerr.TopicAuthorizationFailed, kerr.NotLeaderForPartition, kerr.InvalidRequest}
+	produceCodes  = &errorCodes{kerr.TopicAuthorizationFailed, kerr.NotLeaderForPartition, kerr.InvalidRecord}
+	metadataCodes = &errorCodes{kerr.TopicAuthorizationFailed, kerr.LeaderNotAvailable, kerr.InvalidTopicException}
+	adminCodes    = &errorCodes{kerr.TopicAuthorizationFailed, kerr.RequestTimedOut, kerr.InvalidConfig}
+	groupCodes    = &errorCodes{kerr.GroupAuthorizationFailed, kerr.CoordinatorNotAvailable, kerr.InvalidRequest}
 )
 
 // of returns the code for an error of the request API, or the code that err already has.
@@ -46,6 +49,8 @@ func (c *errorCodes) of(err error) *kerr.Error {
 	switch code {
 	case status.TopicNotFound, status.CursorTopicGone:
 		return kerr.UnknownTopicOrPartition
+	case status.CursorInvalid:
+		return kerr.OffsetOutOfRange
 	case status.TopicExists:
 		return kerr.TopicAlreadyExists
 	case status.InvalidName, status.WrongTopicType:
@@ -75,6 +80,8 @@ func isTransient(err error) bool {
 	switch code := status.CodeOf(err); code {
 	case status.Quota:
 		return status.RetryAfterOf(err) > 0
+	case status.OutOfOrder:
+		return false
 	case status.Canceled, status.Unknown, status.Timeout, status.StoreFailed:
 		return true
 	default:

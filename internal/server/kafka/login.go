@@ -38,6 +38,7 @@ type login struct {
 	conn *conn
 	// session is nil until the client has logged in.
 	session *api.Session
+	fetcher fetcher
 	step    saslStep
 	// certificateErr is the reason why the client's certificate did not log it in.
 	certificateErr error
@@ -68,7 +69,7 @@ func (l *login) identify(claim tlsconf.Credentials) error {
 	}
 	tlsconf.MarkAuthenticated(c.nc)
 	l.close()
-	l.session = session
+	l.session, l.fetcher = session, fetcher{api: session.Kafka().NewFetcher()}
 	l.stopWatching = context.AfterFunc(session.Over(), func() { // the client reconnects and gets its new permissions
 		c.drain()
 		select {

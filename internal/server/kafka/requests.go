@@ -42,6 +42,19 @@ type requestTable map[kmsg.Key]*request
 
 func newRequestTable() requestTable {
 	rows := []request{
+		// Versions 0 to 2 carry old message formats, which are rejected. librdkafka compresses only if they are advertised.
+		{key: kmsg.Produce, maxVersion: 9, stream: readProduce, codes: produceCodes},
+		{key: kmsg.InitProducerID, maxVersion: 4, handle: bind(initProducerID), codes: groupCodes},
+		{key: kmsg.Fetch, minVersion: 4, maxVersion: 12, handle: bind(fetch), longPoll: true},
+		{key: kmsg.ListOffsets, maxVersion: 6, handle: bind(listOffsets)},
+		{key: kmsg.Metadata, maxVersion: 11, handle: bind(metadata), codes: metadataCodes},
+		{key: kmsg.CreateTopics, maxVersion: 7, handle: bind(createTopics), codes: adminCodes},
+		{key: kmsg.DeleteTopics, maxVersion: 6, handle: bind(deleteTopics), codes: adminCodes},
+		{key: kmsg.CreatePartitions, maxVersion: 3, handle: bind(createPartitions), codes: adminCodes},
+		{key: kmsg.DeleteRecords, maxVersion: 2, handle: bind(deleteRecords)},
+		{key: kmsg.DescribeConfigs, maxVersion: 4, handle: bind(describeConfigs), codes: adminCodes},
+		{key: kmsg.AlterConfigs, maxVersion: 2, handle: bind(alterConfigs), codes: adminCodes},
+		{key: kmsg.IncrementalAlterConfigs, maxVersion: 1, handle: bind(incrementalAlterConfigs), codes: adminCodes},
 		{key: kmsg.ApiVersions, maxVersion: 3, handle: bind(apiVersions), beforeLogin: true},
 		{key: kmsg.SASLHandshake, maxVersion: 1, handle: bind(saslHandshake), beforeLogin: true},
 		{key: kmsg.SASLAuthenticate, maxVersion: 2, handle: bind(saslAuthenticate), beforeLogin: true},

@@ -1,0 +1,143 @@
+package kafka
+
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/format/kafkabatch"
+	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	// maxFetchWait limits a long poll, which holds the memory of its request.
+	maxFetchWait = 30 * time.Second
+	// pollBytes limits a fetch that may wait. It reserves memory only once it has records, or idle consumers would take it all.
+	// A larger min_bytes raises the limit up to maxPollBytes.
+	pollBytes, maxPollBytes = 256 << 10, 1 << 20
+	// fetchCopies is how often a fetched record is in memory: as stored, converted, and in the response's frame.
+	fetchCopies = 3
+)
+
+// fetcher serves the fetches of one session.
+type fetcher struct {
+	api *api.KafkaFetcher
+	// behind is set if the last fetch found so many records that the next will probably not wait.
+	behind bool
+}
+
+func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
+	if req.SessionID != 0 { // the response's session ID of 0 declines every session
+		resp.ErrorCode = k.errorCode(kerr.FetchSessionIDNotFound)
+		return nil
+	}
+	q := api.KafkaFetch{
+		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes),
+		Wait: min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxFetchWait),
+	}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			q.Partitions = append(q.Partitions, api.KafkaRead{Topic: t.Topic, Partition: p.Partition, Offset: p.FetchOffset, MaxBytes: int(p.PartitionMaxBytes)})
+		}
+	}
+	results, release, err := k.conn.login.fetcher.read(k, q)
+	if err != nil {
+		return err
+	}
+	defer release()
+	size := encodedBytes(results)
+	if err := k.reserveResponse(fetchCopies * size); err != nil {
+		return err
+	}
+	k.buffer = getBuffer(size)
+	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
+	for i, t := range req.Topics {
+		resp.Topics[i] = kmsg.FetchResponseTopic{Topic: t.Topic, Partitions: make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))}
+		for j, p := range t.Partitions {
+			fillFetched(k, &resp.Topics[i].Partitions[j], p.Partition, &results[j])
+		}
+		results = results[len(t.Partitions):]
+	}
+	k.responseBytes = len(*k.buffer) + 64*(len(req.Topics)+len(q.Partitions))
+	resp.ThrottleMillis = k.throttleMillis(api.Read)
+	return nil
+}
+
+// read fetches records. A consumer that is behind reserves memory first and gets a large response at once. Any other waits
+// for a small one.
+func (f *fetcher) read(k *call, q api.KafkaFetch) (results []api.KafkaFetched, release func(), err error) {
+	if f.behind && k.session.Kafka().Debt(api.Read) == 0 {
+		large := q
+		large.Wait, large.MaxBytes = 0, min(q.MaxBytes, api.MaxFetchBytes, int(k.srv.memory.responses.Size()/(2*fetchCopies)))
+		if err := k.responseMemory.resize(k.ctx, fetchCopies*max(large.MaxBytes, 0)); err != nil {
+			return nil, nil, err
+		}
+		results, release = f.api.Fetch(k.ctx, large)
+		size := encodedBytes(results)
+		k.responseMemory.shrink(fetchCopies * size)
+		if f.behind = size >= max(pollBytes/2, q.MinBytes); size > 0 {
+			return results, release, nil
+		}
+		release()
+	}
+	if len(q.Partitions) == 0 {
+		tasks.Pause(k.ctx, q.Wait)
+		return nil, func() {}, nil
+	}
+	q.MaxBytes = min(q.MaxBytes, max(pollBytes, min(q.MinBytes, maxPollBytes)))
+	results, release = f.api.Fetch(k.ctx, q)
+	f.behind = encodedBytes(results) >= pollBytes/2
+	return results, release, nil
+}
+
+func encodedBytes(results []api.KafkaFetched) (n int) {
+	for i := range results {
+		for _, s := range results[i].Slices {
+			n += kafkabatch.MaxEncodedBytes(s.Batch)
+		}
+	}
+	return n
+}
+
+// fillFetched converts the records of one partition into k.buffer, and fills in its part of the response.
+func fillFetched(k *call, out *kmsg.FetchResponseTopicPartition, partition int32, res *api.KafkaFetched) {
+	out.Default()
+	start, err := len(*k.buffer), res.Err
+	for _, s := range res.Slices {
+		if *k.buffer, err = kafkabatch.Append(*k.buffer, s.Batch, s.Skip, s.Offset); err != nil {
+			err = status.New(status.DataCorrupt, "partition %d at offset %d: %w", partition, s.Offset, err)
+			break
+		}
+	}
+	out.Partition, out.RecordBatches = partition, (*k.buffer)[start:]
+	out.HighWatermark, out.LastStableOffset, out.LogStartOffset = res.End, res.End, res.Start
+	if len(out.RecordBatches) == 0 { // otherwise the next fetch meets the error
+		out.ErrorCode = k.errorCode(err)
+	}
+}
+
+func listOffsets(k *call, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse) error {
+	var queries []api.KafkaOffsetQuery
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			queries = append(queries, api.KafkaOffsetQuery{Topic: t.Topic, Partition: p.Partition, Time: p.Timestamp})
+		}
+	}
+	results := k.session.Kafka().ListOffsets(k.ctx, queries)
+	for _, t := range req.Topics {
+		topic := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
+		for i, p := range t.Partitions {
+			out, res := kmsg.NewListOffsetsResponseTopicPartition(), results[i]
+			out.Partition, out.Offset, out.Timestamp, out.ErrorCode = p.Partition, res.Offset, res.Time, k.errorCode(res.Err)
+			if req.Version == 0 && res.Offset >= 0 {
+				out.OldStyleOffsets = []int64{res.Offset}
+			}
+			topic.Partitions = append(topic.Partitions, out)
+		}
+		resp.Topics, results = append(resp.Topics, topic), results[len(t.Partitions):]
+	}
+	return nil
+}

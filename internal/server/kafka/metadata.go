@@ -1,0 +1,120 @@
+package kafka
+
+import (
+	"cmp"
+	"net"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/status"
+)
+
+const (
+	// partitionMetadataBytes is the memory for one partition in a Metadata response, decoded and encoded.
+	partitionMetadataBytes = 256
+	// maxAutoCreations limits the topics that one Metadata request creates. The client asks again for the others.
+	maxAutoCreations = 16
+)
+
+// brokers returns the nodes that clients can use, each with its address.
+func (k *call) brokers() api.KafkaBrokers {
+	b := k.session.Kafka().Brokers()
+	b.Nodes = slices.Clone(b.Nodes)
+	for i := range b.Nodes {
+		if b.Nodes[i].ID == b.Self {
+			b.Nodes[i].Address = k.srv.cfg.Address
+		}
+	}
+	return b
+}
+
+// hostPort splits the address of a node, which that node has validated.
+func hostPort(address string) (string, int32) {
+	host, port, _ := net.SplitHostPort(address)
+	n, _ := strconv.ParseUint(port, 10, 16)
+	return host, int32(n)
+}
+
+func metadata(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) error {
+	topics, err := requestedTopics(k, req, resp)
+	if err != nil {
+		return err
+	}
+	size := 0
+	for _, t := range topics {
+		size += len(t.Partitions) * partitionMetadataBytes
+	}
+	if err := k.reserveResponse(size); err != nil {
+		return err
+	}
+	for i := range topics {
+		resp.Topics = append(resp.Topics, topicMetadata(&topics[i]))
+	}
+	brokers := k.brokers()
+	// Every node can change topics, and this one is known to be reachable.
+	resp.ClusterID, resp.ControllerID = new(cmp.Or(brokers.Cluster, "quire")), brokers.Self
+	for _, n := range brokers.Nodes {
+		b := kmsg.MetadataResponseBroker{NodeID: n.ID}
+		if b.Host, b.Port = hostPort(n.Address); n.Zone != "" {
+			b.Rack = &n.Zone
+		}
+		resp.Brokers = append(resp.Brokers, b)
+	}
+	return nil
+}
+
+// requestedTopics returns the topics of a request, each once. It adds those that it cannot return to the response, with their errors.
+func requestedTopics(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) (topics []api.KafkaTopic, err error) {
+	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
+		return k.session.Kafka().Topics(k.ctx)
+	}
+	mayCreate := k.srv.cfg.AutoCreatePartitions > 0 && (req.Version < 4 || req.AllowAutoTopicCreation)
+	seen, creations := map[string]bool{}, 0
+	for _, asked := range req.Topics {
+		if asked.Topic == nil {
+			return nil, newError(kerr.InvalidRequest, "a Metadata request of this version must name its topics")
+		}
+		name := *asked.Topic
+		if seen[name] {
+			continue
+		}
+		seen[name] = true
+		t, err := k.session.Kafka().Topic(name)
+		if mayCreate && status.CodeOf(err) == status.TopicNotFound {
+			if creations++; creations <= maxAutoCreations {
+				t, err = autoCreate(k, name)
+			}
+		}
+		if err == nil {
+			topics = append(topics, t)
+			continue
+		}
+		failed := kmsg.NewMetadataResponseTopic()
+		failed.Topic, failed.ErrorCode = asked.Topic, k.errorCode(err)
+		resp.Topics = append(resp.Topics, failed)
+	}
+	return topics, nil
+}
+
+func autoCreate(k *call, name string) (api.KafkaTopic, error) {
+	_, err := k.session.Admin().CreateTopic(k.ctx, name, api.LogTopic, defaultSettings(k.srv.cfg.AutoCreatePartitions))
+	if err != nil && status.CodeOf(err) != status.TopicExists {
+		return api.KafkaTopic{}, err
+	}
+	return k.session.Kafka().Topic(name)
+}
+
+func topicMetadata(t *api.KafkaTopic) kmsg.MetadataResponseTopic {
+	out := kmsg.NewMetadataResponseTopic()
+	out.Topic, out.TopicID = &t.Name, t.ID
+	out.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
+	for i, p := range t.Partitions {
+		// Without an epoch, clients do not check for truncation, which cannot happen to acknowledged records.
+		out.Partitions[i] = kmsg.MetadataResponseTopicPartition{Partition: int32(i), Leader: p.Leader, LeaderEpoch: -1, Replicas: p.Replicas, ISR: p.InSync}
+	}
+	return out
+}

@@ -1,0 +1,240 @@
+package kafka
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/format/kafkabatch"
+	"github.com/quirelog/quire/internal/server/api"
+)
+
+// errTransactions has the one code that makes every client give up a transaction at once.
+var errTransactions = newError(kerr.TransactionalIDAuthorizationFailed,
+	"Quire does not support Kafka transactions: remove transactional.id, and use an idempotent producer")
+
+// initProducerID returns a random ID. The partitions learn of a producer from its first batch, so nothing is stored.
+func initProducerID(_ *call, req *kmsg.InitProducerIDRequest, resp *kmsg.InitProducerIDResponse) error {
+	if req.TransactionalID != nil && *req.TransactionalID != "" {
+		return errTransactions
+	}
+	var id [8]byte
+	_, _ = rand.Read(id[:]) // never fails
+	// 53 bits survive clients that keep the ID in a float.
+	resp.ProducerID, resp.ProducerEpoch = int64(binary.BigEndian.Uint64(id[:])>>11), 0
+	return nil
+}
+
+// production is a Produce request. Clients fill one with up to 100 MiB, so it is not decoded as a whole: each batch is read,
+// converted and submitted in turn.
+type production struct {
+	k      *call
+	in     *frameReader
+	writer api.KafkaWriter
+	// rejection, if not nil, is the outcome of every batch.
+	rejection error
+	elements  int
+	topics    []producedTopic
+	appending sync.WaitGroup
+}
+
+type producedTopic struct {
+	name       string
+	partitions []producedPartition
+}
+
+type producedPartition struct {
+	api.KafkaAppended
+	index int32
+	// blocked is set if the partition accepts no more batches on this connection.
+	blocked bool
+}
+
+func readProduce(k *call, in *frameReader) error {
+	p := &production{k: k, in: in, writer: k.session.Kafka().NewWriter(k.conn.reading)}
+	// A client that is over its quota must wait before it holds memory that others need.
+	p.rejection = p.writer.Admit()
+	if k.version >= 3 && in.string() != "" {
+		p.rejection = errTransactions
+	}
+	acks := in.int16()
+	if acks < -1 || acks > 1 {
+		p.rejection = kerr.InvalidRequiredAcks
+	}
+	in.int32() // the broker has its own timeout
+	p.topics = make([]producedTopic, p.readCount())
+	for i := 0; i < len(p.topics) && in.err == nil; i++ {
+		p.readTopic(&p.topics[i])
+	}
+	in.skipTags()
+	if in.skip(in.left); in.err != nil {
+		p.appending.Wait()
+		return in.err
+	}
+	k.pipelined = true
+	k.run = func() kmsg.Response {
+		if resp := p.finish(); acks != 0 {
+			return resp
+		}
+		return nil
+	}
+	return nil
+}
+
+// readCount reads the length of an array, and reserves memory for its elements. It returns 0 after an error.
+func (p *production) readCount() int {
+	n := p.in.length()
+	switch p.elements += n; {
+	case p.in.err != nil:
+	case p.elements > maxElements:
+		p.in.err = errTooManyElements
+	default:
+		p.in.err = p.k.requestMemory.resize(p.k.ctx, p.elements*elementBytes)
+	}
+	if p.in.err != nil {
+		return 0
+	}
+	return n
+}
+
+func (p *production) readTopic(t *producedTopic) {
+	t.name = p.in.string()
+	t.partitions = make([]producedPartition, p.readCount())
+	var info api.TopicInfo
+	rejection := p.rejection
+	if rejection == nil && len(t.partitions) > 0 {
+		info, rejection = p.k.session.Kafka().Lookup(api.MayWrite, t.name)
+	}
+	for i := 0; i < len(t.partitions) && p.in.err == nil; i++ {
+		part := &t.partitions[i]
+		part.index = p.in.int32()
+		size, err := p.in.length(), rejection
+		if err == nil {
+			err = conversionError(kafkabatch.CheckSize(size))
+		}
+		if err == nil {
+			err = p.readBatch(&info, part, size)
+		} else {
+			p.in.skip(size)
+		}
+		if err != nil {
+			part.Err = err
+		}
+		p.in.skipTags()
+	}
+	p.in.skipTags()
+}
+
+// readBatch reads a batch and submits it, unless it returns an error.
+func (p *production) readBatch(topic *api.TopicInfo, part *producedPartition, size int) error {
+	held := &reservation{of: p.k.srv.memory.batches}
+	b, err := p.convert(size, int(topic.Settings.MaxValueBytes), held)
+	if err == nil {
+		b.Topic, b.Partition = topic.Name, part.index
+		err = p.k.conn.window.enter(&b)
+	}
+	if err != nil {
+		held.shrink(0)
+		return err
+	}
+	p.appending.Add(1)
+	window, entry := &p.k.conn.window, entryOf(&b)
+	p.writer.Append(b, func(res api.KafkaAppended) {
+		part.KafkaAppended, part.blocked = res, window.leave(entry, res.Err)
+		held.shrink(0)
+		p.appending.Done()
+	})
+	return nil
+}
+
+// convert reads a batch of the given size. On success, held covers the pieces of the result.
+func (p *production) convert(size, maxValueBytes int, held *reservation) (b api.KafkaBatch, err error) {
+	var encoded []byte
+	if size <= readBufferBytes {
+		encoded = p.in.view(size)
+	} else {
+		input := reservation{of: p.k.srv.memory.input}
+		if p.in.err = input.resize(p.k.ctx, size); p.in.err != nil {
+			return b, p.in.err
+		}
+		defer input.shrink(0)
+		buffer := getBuffer(size)
+		defer putBuffer(buffer)
+		encoded = (*buffer)[:size]
+		p.in.read(encoded)
+	}
+	if p.in.err != nil {
+		return b, p.in.err
+	}
+	parsed, err := kafkabatch.Parse(encoded)
+	if err != nil {
+		return b, conversionError(err)
+	}
+	b.ProducerID, b.Epoch, b.Sequence = parsed.ProducerID, parsed.Epoch, parsed.Sequence
+	for n := parsed.BufferHint(); ; n = min(max(4*n, 64<<10), kafkabatch.MaxBytes) {
+		if err := held.resize(p.k.ctx, parsed.ConvertBytes(n)); err != nil {
+			return b, err
+		}
+		buffer := getBuffer(n)
+		b.Pieces, err = parsed.Convert((*buffer)[:n], maxValueBytes)
+		if putBuffer(buffer); !errors.Is(err, kafkabatch.ErrShortBuffer) {
+			break
+		}
+	}
+	if err != nil {
+		return b, conversionError(err)
+	}
+	stored := 0
+	for _, piece := range b.Pieces {
+		stored += len(piece)
+	}
+	return b, held.resize(p.k.ctx, stored)
+}
+
+// conversionError gives an error of package kafkabatch its code. Clients retry CORRUPT_MESSAGE, so it is only for damage
+// in transit.
+func conversionError(err error) error {
+	code := kerr.InvalidRecord
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, kafkabatch.ErrTransactional):
+		return errTransactions
+	case errors.Is(err, kafkabatch.ErrChecksum):
+		code = kerr.CorruptMessage
+	case errors.Is(err, kafkabatch.ErrOldFormat):
+		code = kerr.UnsupportedForMessageFormat
+	case errors.Is(err, kafkabatch.ErrTimestamp):
+		code = kerr.InvalidTimestamp
+	case errors.Is(err, kafkabatch.ErrTooLarge):
+		code = kerr.MessageTooLarge
+	}
+	return newError(code, "%v", err)
+}
+
+// finish waits for the outcomes of the batches, and returns the response.
+func (p *production) finish() *kmsg.ProduceResponse {
+	p.appending.Wait()
+	k := p.k
+	resp := &kmsg.ProduceResponse{Version: k.version, ThrottleMillis: k.throttleMillis(api.Write)}
+	resp.Topics = make([]kmsg.ProduceResponseTopic, len(p.topics))
+	for i, t := range p.topics {
+		partitions := make([]kmsg.ProduceResponseTopicPartition, len(t.partitions))
+		for j, part := range t.partitions {
+			out := &partitions[j]
+			out.Default()
+			out.Partition, out.BaseOffset, out.LogStartOffset = part.index, part.Offset, part.Start
+			if part.Err != nil {
+				out.BaseOffset, out.LogStartOffset = -1, -1
+				out.ErrorCode, out.ErrorMessage = k.describeError(part.Err)
+			}
+			k.last = k.last || part.blocked
+		}
+		resp.Topics[i] = kmsg.ProduceResponseTopic{Topic: t.name, Partitions: partitions}
+	}
+	return resp
+}

@@ -1,0 +1,212 @@
+package kafka_test
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"runtime"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/server/kafka"
+	"github.com/quirelog/quire/internal/testing/faultfs"
+)
+
+func newBatch(producer int64, sequence int32, values ...string) *kmsg.RecordBatch {
+	b := &kmsg.RecordBatch{Magic: 2, ProducerID: producer, FirstSequence: sequence, NumRecords: int32(len(values)), LastOffsetDelta: int32(len(values) - 1)}
+	for i, v := range values {
+		body := (&kmsg.Record{OffsetDelta: int32(i), Value: []byte(v)}).AppendTo(nil)[1:]
+		b.Records = append(binary.AppendVarint(b.Records, int64(len(body))), body...)
+	}
+	return b
+}
+
+// seal encodes a batch with its length and checksum.
+func seal(b *kmsg.RecordBatch) []byte {
+	b.Length = int32(49 + len(b.Records))
+	b.CRC = int32(crc32.Checksum(b.AppendTo(nil)[21:], crc32.MakeTable(crc32.Castagnoli)))
+	return b.AppendTo(nil)
+}
+
+func encodeBatch(producer int64, sequence int32, values ...string) []byte {
+	return seal(newBatch(producer, sequence, values...))
+}
+
+// produceRequest has the given batches for partitions 0, 1 and so on.
+func produceRequest(topic string, batches ...[]byte) *kmsg.ProduceRequest {
+	t := kmsg.ProduceRequestTopic{Topic: topic}
+	for i, b := range batches {
+		t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: int32(i), Records: b})
+	}
+	return &kmsg.ProduceRequest{Version: 9, Acks: -1, Topics: []kmsg.ProduceRequestTopic{t}}
+}
+
+func (c rawConn) produce(req *kmsg.ProduceRequest) kmsg.ProduceResponseTopicPartition {
+	c.t.Helper()
+	return roundTrip[*kmsg.ProduceResponse](c, req).Topics[0].Partitions[0]
+}
+
+// wantEnd checks the end offset of partition 0.
+func (b *testBroker) wantEnd(topic string, want int) {
+	b.t.Helper()
+	if res := b.admin.Kafka().ListOffsets(b.t.Context(), []api.KafkaOffsetQuery{{Topic: topic, Time: api.KafkaLatest}})[0]; res.Err != nil || res.Offset != int64(want) {
+		b.t.Errorf("the partition ends at %d (%v), want %d", res.Offset, res.Err, want)
+	}
+}
+
+func TestBadBatchIsRejectedAndStoresNothing(t *testing.T) {
+	changed := func(change func(*kmsg.RecordBatch)) []byte {
+		b := newBatch(-1, -1, "a", "b")
+		change(b)
+		return seal(b)
+	}
+	damaged := encodeBatch(-1, -1, "a")
+	damaged[len(damaged)-2]++
+	var bomb bytes.Buffer
+	z, _ := gzip.NewWriterLevel(&bomb, gzip.BestSpeed)
+	_, _ = z.Write(make([]byte, 1<<20))
+	check(t, z.Close())
+	cases := map[string]struct {
+		batch []byte
+		want  error
+	}{
+		"damaged":           {damaged, kerr.CorruptMessage},
+		"null":              {nil, kerr.InvalidRecord},
+		"two batches":       {slices.Repeat(encodeBatch(-1, -1, "a"), 2), kerr.InvalidRecord},
+		"truncated record":  {changed(func(b *kmsg.RecordBatch) { b.Records = b.Records[:len(b.Records)-1] }), kerr.InvalidRecord},
+		"old format":        {changed(func(b *kmsg.RecordBatch) { b.Magic = 1 }), kerr.UnsupportedForMessageFormat},
+		"transactional":     {changed(func(b *kmsg.RecordBatch) { b.Attributes = 0x10 }), kerr.TransactionalIDAuthorizationFailed},
+		"nanoseconds":       {changed(func(b *kmsg.RecordBatch) { b.FirstTimestamp = 1e18 }), kerr.InvalidTimestamp},
+		"expands to 1 GiB":  {changed(func(b *kmsg.RecordBatch) { b.Attributes, b.Records = 1, bytes.Repeat(bomb.Bytes(), 1024) }), kerr.MessageTooLarge},
+		"large value":       {encodeBatch(-1, -1, "a", string(make([]byte, 1<<20+1))), kerr.MessageTooLarge},
+		"large batch":       {make([]byte, 13<<20), kerr.MessageTooLarge},
+		"negative sequence": {encodeBatch(1, -1, "a"), kerr.InvalidRecord},
+	}
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		b.partitioned("t", 2)
+		c := b.dial()
+		for name, tc := range cases {
+			got := roundTrip[*kmsg.ProduceResponse](c, produceRequest("t", tc.batch, encodeBatch(-1, -1, "fine"))).Topics[0].Partitions
+			wantCode(t, name, got[0].ErrorCode, tc.want)
+			wantCode(t, "the partition after "+name, got[1].ErrorCode, nil)
+		}
+		b.wantEnd("t", 0)
+	})
+}
+
+func TestOversizedRequestClosesConnectionWithoutAllocating(t *testing.T) {
+	header := func(key kmsg.Key, version int16, body ...byte) []byte {
+		frame := []byte{0, 0, 0, 0, 0, byte(key), 0, byte(version), 0, 0, 0, 7, 0xff, 0xff}
+		binary.BigEndian.PutUint32(frame, uint32(len(frame)-4+len(body)))
+		return append(frame, body...)
+	}
+	manyEmpty := append(binary.BigEndian.AppendUint32(nil, 150_000), make([]byte, 900_000)...)
+	frames := map[string][]byte{
+		"1 GiB":                 {0x40, 0, 0, 0},
+		"a negative size":       {0xff, 0xff, 0xff, 0xff},
+		"a large Metadata":      header(kmsg.Metadata, 1, make([]byte, 3<<20)...),
+		"many names":            header(kmsg.Metadata, 1, manyEmpty...),
+		"a count without names": header(kmsg.Metadata, 1, 0x7f, 0xff, 0xff, 0xff),
+		"many topics":           header(kmsg.Produce, 2, append([]byte{0, 1, 0, 0, 0, 0}, manyEmpty...)...),
+		"an unknown key":        header(250, 0),
+	}
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		for name, frame := range frames {
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			c := b.dial()
+			go func() { _, _ = c.Write(frame) }()
+			if d := c.awaitClose(); d > time.Second {
+				t.Errorf("%s: closed after %s", name, d)
+			}
+			runtime.ReadMemStats(&after)
+			if n := after.TotalAlloc - before.TotalAlloc; n > 4<<20 {
+				t.Errorf("%s: a frame of %d bytes allocated %d", name, len(frame), n)
+			}
+		}
+	})
+}
+
+func TestProduceRequestMayExceedMemoryShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t, func(_ *node.Config, cfg *kafka.Config) { cfg.MemoryBytes = 1 << 20 })
+		b.partitioned("t", 16)
+		req := produceRequest("t", slices.Repeat([][]byte{encodeBatch(-1, -1, string(make([]byte, 200<<10)))}, 16)...)
+		for _, p := range roundTrip[*kmsg.ProduceResponse](b.dial(), req).Topics[0].Partitions {
+			wantCode(t, fmt.Sprint("partition ", p.Partition), p.ErrorCode, nil)
+		}
+		b.readTopic("t", 16)
+	})
+}
+
+func TestPipelinedProduceRequestsShareSyncs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := faultfs.New(faultfs.Config{})
+		b := startBroker(t, func(cfg *node.Config, _ *kafka.Config) { cfg.FS = fs })
+		b.partitioned("t", 1)
+		c := b.dial()
+		c.produce(produceRequest("t", encodeBatch(1, 0, "first")))
+		release := fs.HoldSyncs()
+		const requests = 5
+		for i := range int32(requests) {
+			c.send(produceRequest("t", encodeBatch(1, i+1, "next")))
+		}
+		synctest.Wait()
+		if held, least := b.server.MemoryInUse(), int64(requests*2*320); held < least {
+			t.Errorf("the server holds %d bytes, so it has not started all requests", held)
+		}
+		release()
+		for i := range int64(requests) {
+			resp := kmsg.ProduceResponse{Version: 9}
+			if c.receive(&resp); resp.Topics[0].Partitions[0].BaseOffset != i+1 {
+				t.Errorf("response %d: %+v", i, resp)
+			}
+		}
+	})
+}
+
+func TestSequenceErrorsHaveKafkaCodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		b.partitioned("t", 1)
+		c := b.dial()
+		bumped := newBatch(1, 0, "a")
+		bumped.ProducerEpoch = 1
+		wantCode(t, "epoch 0", c.produce(produceRequest("t", encodeBatch(1, 0, "a"))).ErrorCode, nil)
+		wantCode(t, "a gap", c.produce(produceRequest("t", encodeBatch(1, 5, "a"))).ErrorCode, kerr.OutOfOrderSequenceNumber)
+		wantCode(t, "epoch 1", c.produce(produceRequest("t", seal(bumped))).ErrorCode, nil)
+		wantCode(t, "epoch 0 again", c.produce(produceRequest("t", encodeBatch(1, 1, "a"))).ErrorCode, kerr.InvalidProducerEpoch)
+		b.wantEnd("t", 2)
+	})
+}
+
+func TestProduceWithoutAcksGetsNoResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		b.partitioned("t", 1)
+		c, silent := b.dial(), produceRequest("t", encodeBatch(-1, -1, "a"))
+		silent.Acks, silent.Version = 0, 3
+		c.send(silent)
+		if res := c.produce(produceRequest("t", encodeBatch(-1, -1, "b"))); res.BaseOffset != 1 {
+			t.Errorf("got %+v", res)
+		}
+	})
+}
+
+func TestTransactionalProducerIsRejected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		resp := roundTrip[*kmsg.InitProducerIDResponse](startBroker(t).dial(), &kmsg.InitProducerIDRequest{Version: 4, TransactionalID: new("id")})
+		wantCode(t, "InitProducerId", resp.ErrorCode, kerr.TransactionalIDAuthorizationFailed)
+	})
+}

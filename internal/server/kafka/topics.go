@@ -1,0 +1,159 @@
+package kafka
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/status"
+)
+
+// defaultReplicas is the most replicas that a topic has with replicas=auto. A smaller replication factor gets them too:
+// tools send 1 by default, and that must not weaken what an acknowledgement means.
+const defaultReplicas = 3
+
+func createTopics(k *call, req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse) error {
+	if err := k.reserveResponse(len(req.Topics) * describedTopicBytes); err != nil {
+		return err
+	}
+	for i := range req.Topics {
+		out := kmsg.NewCreateTopicsResponseTopic()
+		out.Topic = req.Topics[i].Topic
+		t, err := createTopic(k, &req.Topics[i], req.ValidateOnly)
+		if out.ErrorCode, out.ErrorMessage = k.describeError(err); err == nil {
+			out.TopicID, out.NumPartitions = t.ID, int32(t.Settings.Partitions)
+			out.ReplicationFactor = int16(cmp.Or(int(t.Settings.Replicas), min(len(k.brokers().Nodes), defaultReplicas)))
+			for _, c := range configsOf(&t) {
+				out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: c.name, Value: &c.value, Source: int8(c.source)})
+			}
+		}
+		resp.Topics = append(resp.Topics, out)
+	}
+	return nil
+}
+
+func createTopic(k *call, req *kmsg.CreateTopicsRequestTopic, validateOnly bool) (t api.TopicInfo, err error) {
+	settings, err := creationSettings(req, cmp.Or(k.srv.cfg.AutoCreatePartitions, 1))
+	if err != nil {
+		return t, err
+	}
+	if validateOnly {
+		return validateCreation(k, req.Topic, settings)
+	}
+	if t, err = k.session.Admin().CreateTopic(k.ctx, req.Topic, api.LogTopic, settings); err == nil {
+		warnIfCompacted(k, req.Topic, settings)
+	}
+	return t, err
+}
+
+// creationSettings returns the settings of a new topic.
+func creationSettings(req *kmsg.CreateTopicsRequestTopic, defaultPartitions int) (map[string]string, error) {
+	partitions := int(req.NumPartitions)
+	if partitions == -1 {
+		partitions = defaultPartitions
+	}
+	switch {
+	case len(req.ReplicaAssignment) > 0:
+		return nil, newError(kerr.InvalidReplicaAssignment, "Quire places replicas itself: give a number of partitions instead of an assignment")
+	case partitions < 1 || partitions > api.MaxPartitions:
+		return nil, newError(kerr.InvalidPartitions, "the number of partitions must be between 1 and %d, got %d", api.MaxPartitions, partitions)
+	case req.ReplicationFactor == 0 || req.ReplicationFactor < -1 || req.ReplicationFactor > api.MaxReplicas:
+		return nil, newError(kerr.InvalidReplicationFactor, "the replication factor must be between 1 and %d, got %d", api.MaxReplicas, req.ReplicationFactor)
+	}
+	configs := map[string]*string{}
+	for _, c := range req.Configs {
+		configs[c.Name] = c.Value
+	}
+	changes, err := settingsFor(configs, partitions, false)
+	settings := defaultSettings(partitions)
+	if maps.Copy(settings, changes); req.ReplicationFactor > defaultReplicas {
+		settings["replicas"] = strconv.Itoa(int(req.ReplicationFactor))
+	}
+	return settings, err
+}
+
+// validateCreation returns the topic that the settings would create.
+func validateCreation(k *call, name string, settings map[string]string) (t api.TopicInfo, err error) {
+	if _, err := k.session.TopicName(name); err != nil {
+		return t, err
+	}
+	if err := k.session.Authorize(api.MayManage, name); err != nil {
+		return t, status.New(status.NotPermitted, "%s does not have permission to manage a topic with this name", k.session.Name())
+	}
+	if _, err := k.session.Lookup(k.ctx, api.MayManage, name); err == nil {
+		return t, status.New(status.TopicExists, "topic %s already exists", name)
+	}
+	t.Settings, err = api.ParseSettings(settings)
+	return t, err
+}
+
+func deleteTopics(k *call, req *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopicsResponse) error {
+	topics := req.Topics
+	for _, name := range req.TopicNames {
+		topics = append(topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
+	}
+	var visible []api.KafkaTopic
+	if slices.ContainsFunc(topics, func(t kmsg.DeleteTopicsRequestTopic) bool { return t.Topic == nil }) {
+		var err error
+		if visible, err = k.session.Kafka().Topics(k.ctx); err != nil {
+			return err
+		}
+	}
+	for _, t := range topics {
+		out := kmsg.DeleteTopicsResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
+		if i := slices.IndexFunc(visible, func(v api.KafkaTopic) bool { return v.ID == t.TopicID }); t.Topic == nil && i >= 0 {
+			out.Topic = &visible[i].Name
+		}
+		err := error(kerr.UnknownTopicID)
+		if out.Topic != nil {
+			err = deleteTopic(k, *out.Topic)
+		}
+		out.ErrorCode, out.ErrorMessage = k.describeError(err)
+		resp.Topics = append(resp.Topics, out)
+	}
+	return nil
+}
+
+// deleteTopic deletes a topic only if Kafka clients can see it.
+func deleteTopic(k *call, name string) error {
+	if _, err := k.session.Kafka().Lookup(api.MayManage, name); err != nil {
+		return err
+	}
+	_, err := api.DeleteTopic.Do(k.ctx, k.session, &quirev1.DeleteTopicRequest{Name: name})
+	return err
+}
+
+func createPartitions(k *call, req *kmsg.CreatePartitionsRequest, resp *kmsg.CreatePartitionsResponse) error {
+	for _, t := range req.Topics {
+		info, err := k.session.Kafka().Lookup(api.MayManage, t.Topic)
+		if err == nil {
+			err = newError(kerr.InvalidPartitions, "topic %s has %d partitions, and Quire cannot add more: create a new topic and copy the records into it",
+				t.Topic, info.Settings.Partitions)
+		}
+		out := kmsg.CreatePartitionsResponseTopic{Topic: t.Topic}
+		out.ErrorCode, out.ErrorMessage = k.describeError(err)
+		resp.Topics = append(resp.Topics, out)
+	}
+	return nil
+}
+
+func deleteRecords(k *call, req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRecordsResponse) error {
+	for _, t := range req.Topics {
+		topic := kmsg.DeleteRecordsResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			start, err := k.session.Kafka().DeleteRecords(k.ctx, t.Topic, p.Partition, p.Offset)
+			if err != nil {
+				start = -1
+			}
+			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsResponseTopicPartition{Partition: p.Partition, LowWatermark: start, ErrorCode: k.errorCode(err)})
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	return nil
+}
