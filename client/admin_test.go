@@ -3,7 +3,6 @@ package client_test
 import (
 	"context"
 	"maps"
-	"net"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -26,7 +25,7 @@ func dialDaemon(t *testing.T) *client.Client {
 		ended <- daemon.Run(ctx, daemon.Config{
 			Node:   node.Config{Dir: "data", FS: vfs.NewMem(), Store: storage.Config{JournalFileBytes: 1 << 20, BallastReserve: -1}},
 			Listen: "127.0.0.1:0",
-			Ready:  func(native, _, _ net.Addr) { ready <- native.String() },
+			Ready:  func(at daemon.Addresses) { ready <- at.Native.String() },
 		})
 	}()
 	t.Cleanup(func() {

@@ -3,7 +3,6 @@ package cli_test
 import (
 	"bytes"
 	"context"
-	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -22,7 +21,7 @@ func TestCommandsReportFailingBucket(t *testing.T) {
 	bucket, ready, ended := faultbucket.New(), make(chan string, 1), make(chan error, 1)
 	cfg := daemon.Config{
 		Node: node.Config{Dir: t.TempDir(), Bucket: bucket, MaintenanceInterval: 10 * time.Millisecond}, Listen: "127.0.0.1:0",
-		Ready: func(native, _, _ net.Addr) { ready <- native.String() },
+		Ready: func(at daemon.Addresses) { ready <- at.Native.String() },
 	}
 	go func() { ended <- daemon.Run(ctx, cfg) }()
 	var environ []string

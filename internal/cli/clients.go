@@ -22,7 +22,7 @@ func (a *app) clusterClientsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "clients",
 		Short: "List the client connections of all nodes, or close one",
-		Long: "List the connections of native, HTTP and Redis clients on all nodes, with the topics that\n" +
+		Long: "List the connections of native, HTTP, Redis and Kafka clients on all nodes, with the topics that\n" +
 			"each has read, written, or consumed through a group or queue.\n\n" +
 			"--close ends one connection. Most clients reconnect at once; `quire access revoke` keeps\n" +
 			"one out.",
@@ -32,7 +32,7 @@ func (a *app) clusterClientsCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&query.Identity, "identity", "", "list only the connections of this identity")
 	flags.StringVar(&query.Topic, "topic", "", "list only connections that have used this topic")
-	flags.StringVar(&query.Protocol, "protocol", "", "list only connections of this protocol: native, http or redis")
+	flags.StringVar(&query.Protocol, "protocol", "", "list only connections of this protocol: native, http, redis or kafka")
 	id := flags.String("close", "", "close the connection with this `ID`")
 	for _, filter := range []string{"identity", "topic", "protocol"} {
 		cmd.MarkFlagsMutuallyExclusive("close", filter)

@@ -53,6 +53,11 @@ func serveSettings() []setting {
 		{"redis", "off", "listen address (HOST:PORT) for Redis clients, such as 127.0.0.1:6379; off disables it"},
 		{"redis-topics", "", "maps Redis key prefixes to topics, as prefix=topic separated by commas; use a cache " +
 			"for strings and a log with a key index for streams"},
+		{"kafka", "off", "listen address (HOST:PORT) for Kafka clients, such as 127.0.0.1:9092; off disables it"},
+		{"kafka-advertise", "", "HOST or HOST:PORT at which Kafka clients reach this node; by default the host of advertise " +
+			"or kafka, and the port of kafka"},
+		{"kafka-auto-create", "off", "number of partitions of a topic that is created when a Kafka client first uses it; " +
+			"off creates none"},
 		{"http-host", "", "additional host names accepted in HTTP requests, separated by commas; .example.com " +
 			"matches all subdomains; IP addresses and localhost are always accepted"},
 		{
@@ -100,7 +105,7 @@ func serveSettings() []setting {
 		},
 		{"insecure", "false", "disable TLS and authentication on all addresses, including those reachable from the network"},
 		{"memory", "auto", "memory budget that sizes all caches and buffers, such as 512MiB or 4GiB; auto is 80% of " +
-			"the container's limit or the machine's memory; at least 128MiB, or 256MiB with the Redis port"},
+			"the container's limit or the machine's memory; at least 128MiB, 256MiB with the Redis or Kafka port, and 512MiB with both"},
 		{"bucket", "", "bucket for tiered topics and recovery manifests, as s3://BUCKET/PREFIX and the same on every node; " +
 			"by default none"},
 		{"bucket-grace", "24h", "how long an object stays in the bucket after its records were deleted"},
@@ -120,6 +125,7 @@ func serveSettings() []setting {
 type serveConfig struct {
 	data, listen, http, redis, node string
 	redisPrefixes                   []redis.Prefix
+	kafka                           daemon.KafkaConfig
 	httpHosts, httpOrigins          []string
 	cluster                         *daemon.ClusterConfig // nil for a standalone broker
 	insecure, secure                bool
@@ -134,7 +140,7 @@ type serveConfig struct {
 }
 
 func (c *serveConfig) servers() membudget.Servers {
-	return membudget.Servers{HTTP: c.http != "", Redis: c.redis != ""}
+	return membudget.Servers{HTTP: c.http != "", Redis: c.redis != "", Kafka: c.kafka.Listen != ""}
 }
 
 // addSettingFlags defines --config and a flag for each setting.
@@ -252,6 +258,9 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 	if cfg.redisPrefixes, err = parsePrefixes(text("redis-topics")); err != nil {
 		return cfg, err
 	}
+	if cfg.kafka, err = parseKafka(text); err != nil {
+		return cfg, err
+	}
 	if cfg.memory, err = parseMemory(text("memory"), cfg.servers()); err != nil {
 		return cfg, err
 	}
@@ -327,6 +336,16 @@ func parseMemory(text string, servers membudget.Servers) (membudget.Shares, erro
 		return membudget.Shares{}, usage("memory must be auto or a whole number with KiB, MiB, GiB or TiB, such as 512MiB, got %q", text)
 	}
 	return membudget.Divide(int64(total), servers)
+}
+
+func parseKafka(text func(string) string) (cfg daemon.KafkaConfig, err error) {
+	cfg.Listen, cfg.Advertise = optionalAddress(text("kafka")), text("kafka-advertise")
+	if partitions := text("kafka-auto-create"); optionalAddress(partitions) != "" {
+		if cfg.AutoCreatePartitions, err = strconv.Atoi(partitions); err != nil {
+			return cfg, usage("kafka-auto-create must be off or a number of partitions, got %q", partitions)
+		}
+	}
+	return cfg, nil
 }
 
 // parsePrefixes parses redis-topics, which maps Redis key prefixes to topics.

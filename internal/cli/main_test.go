@@ -55,7 +55,7 @@ func broker(t *testing.T) string {
 	go func() {
 		ended <- daemon.Run(ctx, daemon.Config{
 			Node: node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: store}, Listen: "127.0.0.1:0",
-			Ready: func(native, _, _ net.Addr) { ready <- native.String() },
+			Ready: func(at daemon.Addresses) { ready <- at.Native.String() },
 		})
 	}()
 	t.Cleanup(func() {

@@ -48,7 +48,10 @@ func newServeLog(out io.Writer, cfg *serveConfig) *serveLog {
 	return &serveLog{
 		queue: queue, out: queue.Reserved(), terminal: terminal,
 		json: cfg.logJSON, log: newLogger(queue, cfg.logJSON, cfg.logLevel).With("node", cfg.node),
-		listeners: daemon.Config{Listen: cfg.listen, HTTP: cfg.http, Redis: cfg.redis, Secure: cfg.secure, Insecure: cfg.insecure, Advertise: cfg.advertise},
+		listeners: daemon.Config{
+			Listen: cfg.listen, HTTP: cfg.http, Redis: cfg.redis, Kafka: cfg.kafka,
+			Secure: cfg.secure, Insecure: cfg.insecure, Advertise: cfg.advertise,
+		},
 	}
 }
 
@@ -78,18 +81,18 @@ func (l *serveLog) logAlways(level slog.Level, message string, attrs ...any) {
 
 // ready prints the console's URL and the addresses that the broker listens on. Scripts search for the line with the
 // addresses, so the JSON form uses the same text as its message.
-func (l *serveLog) ready(native, http, redis net.Addr) {
+func (l *serveLog) ready(at daemon.Addresses) {
 	line, attrs := "quire ready", []any{}
 	for _, on := range []struct {
 		name string
 		addr net.Addr
-	}{{"listen", native}, {"http", http}, {"redis", redis}} {
+	}{{"listen", at.Native}, {"http", at.HTTP}, {"redis", at.Redis}, {"kafka", at.Kafka}} {
 		if on.addr != nil {
 			line, attrs = line+" "+on.name+"="+on.addr.String(), append(attrs, on.name, on.addr.String())
 		}
 	}
-	if http != nil {
-		url := l.listeners.ConsoleURL(http)
+	if at.HTTP != nil {
+		url := l.listeners.ConsoleURL(at.HTTP)
 		if attrs = append(attrs, "console", url); !l.json {
 			fmt.Fprintln(l.out, "web console: "+url)
 		}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/quirelog/quire/internal/server/daemon"
 )
 
 func TestReadyLineMatchesInTextAndJSON(t *testing.T) {
@@ -17,8 +19,8 @@ func TestReadyLineMatchesInTextAndJSON(t *testing.T) {
 	const console = "http://127.0.0.1:4680/console/"
 	var text, object bytes.Buffer
 	synctest.Test(t, func(*testing.T) {
-		newServeLog(&text, &serveConfig{}).ready(native, http, nil)
-		newServeLog(&object, &serveConfig{logJSON: true}).ready(native, http, nil)
+		newServeLog(&text, &serveConfig{}).ready(daemon.Addresses{Native: native, HTTP: http})
+		newServeLog(&object, &serveConfig{logJSON: true}).ready(daemon.Addresses{Native: native, HTTP: http})
 		synctest.Wait()
 	})
 	if text.String() != "web console: "+console+"\n"+want+"\n" {
@@ -42,7 +44,7 @@ func TestUnreadOutputBlocksNeitherLoggingNorExit(t *testing.T) {
 				l.log.Info(strings.Repeat("x", 10_000))
 				synctest.Wait()
 			}
-			l.ready(&net.TCPAddr{Port: 4600}, nil, nil)
+			l.ready(daemon.Addresses{Native: &net.TCPAddr{Port: 4600}})
 			if exit := (&app{stderr: stderr}).printError(l.failed(errors.New("disk failed"))); exit == 0 || l.queue.Flush() {
 				t.Errorf("exit status is %d; want a failure and a flush that times out", exit)
 			}

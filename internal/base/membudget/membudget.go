@@ -21,14 +21,25 @@ const (
 
 // Servers lists the optional servers that a broker runs. A server that is not running gets no share of the
 // budget.
-type Servers struct{ HTTP, Redis bool }
+type Servers struct{ HTTP, Redis, Kafka bool }
 
 // Minimum returns the smallest budget in which each server can still process its largest request.
 func (s Servers) Minimum() int64 {
-	if s.Redis {
-		return 256 * mib
+	least, _ := s.minimum()
+	return least
+}
+
+// minimum returns the smallest budget, and the ports that raise it as the end of a sentence.
+func (s Servers) minimum() (int64, string) {
+	switch {
+	case s.Redis && s.Kafka:
+		return 512 * mib, " with the Redis and Kafka ports"
+	case s.Redis:
+		return 256 * mib, " with the Redis port"
+	case s.Kafka:
+		return 256 * mib, " with the Kafka port"
 	}
-	return 128 * mib
+	return 128 * mib, ""
 }
 
 // Shares holds the size limits, in bytes, that follow from a budget. In the zero value, all components use their
@@ -52,9 +63,9 @@ type Shares struct {
 	BucketReads, BucketUploads int64
 	// Connections is the memory reserved for the fixed cost of client connections, at ConnectionBytes each.
 	Connections int64
-	// NativeRequests, NativeResponses, HTTP and Redis limit the memory that each protocol's server uses for
+	// NativeRequests, NativeResponses, HTTP, Redis and Kafka limit the memory that each protocol's server uses for
 	// requests and responses in flight.
-	NativeRequests, NativeResponses, HTTP, Redis int64
+	NativeRequests, NativeResponses, HTTP, Redis, Kafka int64
 	// RedisShared is how much of the Redis server's memory limit several connections may use at once for large
 	// commands and replies. The remainder is left for copies of that data, or for a single very large command.
 	RedisShared int64
@@ -73,11 +84,7 @@ type Shares struct {
 // Divide returns the shares of a budget of total bytes. Their sum does not exceed the budget. It fails with
 // status.UsageError if the budget is below the minimum.
 func Divide(total int64, servers Servers) (Shares, error) {
-	if least := servers.Minimum(); total < least {
-		reason := ""
-		if servers.Redis {
-			reason = " with the Redis port"
-		}
+	if least, reason := servers.minimum(); total < least {
 		return Shares{}, status.New(status.UsageError, "memory must be at least %dMiB%s, got %d bytes", least/mib, reason, total)
 	}
 	return divide(total, servers), nil
@@ -115,6 +122,9 @@ func divide(total int64, servers Servers) Shares {
 		s.RedisShared = part(6, 26*mib, gib)
 		s.RedisStreams = share(4, 0, math.MaxInt64)
 		s.RedisStream = total / 4
+	}
+	if servers.Kafka {
+		s.Kafka = share(16, 72*mib, gib)
 	}
 	// Where the budget allows it, a quarter is left. Deduplication gets a part of that, and the rest stays free for
 	// the catalog, the runtime and garbage.
@@ -186,6 +196,7 @@ func (s Shares) List() (list []Share) {
 		{"http", s.HTTP},
 		{"redis", s.Redis},
 		{"redis_streams", s.RedisStreams},
+		{"kafka", s.Kafka},
 	} {
 		if share.Bytes > 0 {
 			list = append(list, share)

@@ -11,7 +11,7 @@ import (
 
 func TestSharesFitBudget(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		servers := Servers{rapid.Bool().Draw(t, "http"), rapid.Bool().Draw(t, "redis")}
+		servers := Servers{rapid.Bool().Draw(t, "http"), rapid.Bool().Draw(t, "redis"), rapid.Bool().Draw(t, "kafka")}
 		total := rapid.Int64Range(servers.Minimum(), 1<<44).Draw(t, "total")
 		s, err := Divide(total, servers)
 		if err != nil {
@@ -24,7 +24,7 @@ func TestSharesFitBudget(t *testing.T) {
 		if sum > total {
 			t.Errorf("the shares add up to %d, more than the budget of %d: %+v", sum, total, s)
 		}
-		if (s.HTTP > 0) != servers.HTTP || (s.Redis > 0) != servers.Redis {
+		if (s.HTTP > 0) != servers.HTTP || (s.Redis > 0) != servers.Redis || (s.Kafka > 0) != servers.Kafka {
 			t.Errorf("shares %+v do not match the servers %+v", s, servers)
 		}
 		if own := PerConnection(s.NativeRequests); own < 16*mib || own > s.NativeRequests {

@@ -40,8 +40,8 @@ func serve(t *testing.T, disk *faultfs.FS, secure bool, skew time.Duration, chan
 			},
 			Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0", Redis: "127.0.0.1:0", Secure: secure,
 			FirstAdmin: func(url string) (func(), error) { s.adminURL = url; return func() {}, nil },
-			Ready: func(native, http, redis net.Addr) {
-				s.nativeAddr, s.httpAddr, s.redisAddr = native.String(), http.String(), redis.String()
+			Ready: func(at daemon.Addresses) {
+				s.nativeAddr, s.httpAddr, s.redisAddr = at.Native.String(), at.HTTP.String(), at.Redis.String()
 				ready <- true
 			},
 		}

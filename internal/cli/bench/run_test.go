@@ -35,7 +35,7 @@ func serve(t *testing.T) Options {
 		ended <- daemon.Run(ctx, daemon.Config{
 			Node:   node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: store, Log: log, Registry: registry},
 			Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0",
-			Ready: func(native, http, _ net.Addr) { ready <- [2]net.Addr{native, http} },
+			Ready: func(at daemon.Addresses) { ready <- [2]net.Addr{at.Native, at.HTTP} },
 		})
 	}()
 	t.Cleanup(func() {

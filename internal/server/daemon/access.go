@@ -25,7 +25,8 @@ func (d *daemon) clock() func() time.Time {
 // certificate files are watched for changes until ctx is canceled.
 func (d *daemon) initTLS(ctx context.Context) error {
 	advertised, _ := d.cfg.advertised()
-	d.certs = tlsconf.NewCertificates(d.clock(), advertised)
+	forKafka, _ := splitAdvertised(d.cfg.Kafka.Advertise)
+	d.certs = tlsconf.NewCertificates(d.clock(), advertised, forKafka)
 	d.certs.SetStale(true) // until bootstrapAccess has read the current catalog
 	if cfg := d.cfg.Provider; d.cfg.usesProvider() {
 		cfg.Clock, cfg.Log = d.clock(), d.cfg.Node.Log

@@ -18,7 +18,7 @@ import (
 // checkAddresses returns an error if an address in cfg is malformed.
 func checkAddresses(cfg Config) error {
 	addrs := []string{cfg.Listen}
-	for _, optional := range []string{cfg.HTTP, cfg.Redis} {
+	for _, optional := range []string{cfg.HTTP, cfg.Redis, cfg.Kafka.Listen} {
 		if optional != "" {
 			addrs = append(addrs, optional)
 		}
@@ -34,7 +34,7 @@ func checkAddresses(cfg Config) error {
 	if host, _, err := net.SplitHostPort(cfg.Advertise); cfg.Advertise != "" && err == nil && host == "" {
 		return status.New(status.UsageError, "advertise must include a host, got %q", cfg.Advertise)
 	}
-	return nil
+	return cfg.Kafka.check()
 }
 
 // needsTLS reports whether connections to addr must be encrypted.
@@ -47,7 +47,7 @@ func needsTLS(cfg *Config, addr string) (bool, error) {
 // needs TLS.
 func requiresAuth(cfg *Config) (bool, error) {
 	asked, err := needsTLS(cfg, cfg.Listen)
-	for _, addr := range []string{cfg.HTTP, cfg.Redis} {
+	for _, addr := range []string{cfg.HTTP, cfg.Redis, cfg.Kafka.Listen} {
 		if err == nil && addr != "" {
 			var more bool
 			more, err = needsTLS(cfg, addr)
@@ -61,7 +61,7 @@ func requiresAuth(cfg *Config) (bool, error) {
 // reports that to operators through the quire_insecure metric and the node's attributes.
 func reportExposure(cfg *Config) error {
 	open := false
-	for _, addr := range []string{cfg.Listen, cfg.HTTP, cfg.Redis} {
+	for _, addr := range []string{cfg.Listen, cfg.HTTP, cfg.Redis, cfg.Kafka.Listen} {
 		if addr == "" {
 			continue
 		}
@@ -133,11 +133,13 @@ func (d *daemon) followAddresses(ctx context.Context) {
 	}
 }
 
-// advertised splits cfg.Advertise into host and port. A missing component is empty.
-func (cfg *Config) advertised() (host, port string) {
-	host, port, err := net.SplitHostPort(cfg.Advertise)
+func (cfg *Config) advertised() (host, port string) { return splitAdvertised(cfg.Advertise) }
+
+// splitAdvertised splits HOST or HOST:PORT. A missing component is empty.
+func splitAdvertised(address string) (host, port string) {
+	host, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return strings.Trim(cfg.Advertise, "[]"), ""
+		return strings.Trim(address, "[]"), ""
 	}
 	return host, port
 }

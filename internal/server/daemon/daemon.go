@@ -1,5 +1,5 @@
-// Package daemon runs a broker with its servers: it opens the node, listens for native, HTTP and Redis clients,
-// and shuts everything down in order. Both the quire command and the fault-injection binary use it, so fault
+// Package daemon runs a broker with its servers: it opens the node, listens for native, HTTP, Redis and Kafka
+// clients, and shuts everything down in order. Both the quire command and the fault-injection binary use it, so fault
 // tests exercise the code that ships.
 package daemon
 
@@ -18,10 +18,12 @@ import (
 	"github.com/quirelog/quire/internal/auth/rotation"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/authz"
 	httpfront "github.com/quirelog/quire/internal/server/http"
+	"github.com/quirelog/quire/internal/server/kafka"
 	"github.com/quirelog/quire/internal/server/native"
 	"github.com/quirelog/quire/internal/server/redis"
 )
@@ -50,6 +52,8 @@ type Config struct {
 	Redis string
 	// RedisPrefixes maps Redis key prefixes to topics other than the default ones.
 	RedisPrefixes []redis.Prefix
+	// Kafka configures the Kafka server.
+	Kafka KafkaConfig
 	// RecoveryInterval is how often the cluster writes a recovery manifest to Node.Bucket. Zero disables the manifests.
 	RecoveryInterval time.Duration
 	// Cluster configures membership in a cluster. It is nil for a single-node broker.
@@ -86,10 +90,12 @@ type Config struct {
 	OpenListener func(addr string) (net.Listener, error)
 	// Opened, if not nil, receives the broker before the servers start, so that a test can inspect it.
 	Opened func(*node.Broker)
-	// Ready, if not nil, is called once when the daemon starts serving. http and redis are nil if those servers
-	// are disabled.
-	Ready func(native, http, redis net.Addr)
+	// Ready, if not nil, is called once when the daemon starts serving.
+	Ready func(Addresses)
 }
+
+// Addresses holds the address that each server listens on, which is nil if the server is disabled.
+type Addresses struct{ Native, HTTP, Redis, Kafka net.Addr }
 
 // ClusterConfig configures a broker's membership in a cluster; see node.ClusterConfig.
 type ClusterConfig struct {
@@ -124,7 +130,7 @@ func runUntilStopped(ctx context.Context, cfg Config, stopping func()) error {
 	if err := reportExposure(&cfg); err != nil {
 		return err
 	}
-	d := &daemon{cfg: cfg, failed: make(chan error, 3)}
+	d := &daemon{cfg: cfg, failed: make(chan error, 4)}
 	// Open the listeners before the node, which advertises their addresses to its peers.
 	var err error
 	if d.authRequired, err = requiresAuth(&cfg); err != nil {
@@ -169,7 +175,7 @@ func runUntilStopped(ctx context.Context, cfg Config, stopping func()) error {
 		err = d.redisStartup.wait(ctx)
 	}
 	if err == nil && cfg.Ready != nil {
-		cfg.Ready(addrOf(d.nativeListener), addrOf(d.httpListener), addrOf(d.redisListener))
+		cfg.Ready(Addresses{addrOf(d.nativeListener), addrOf(d.httpListener), addrOf(d.redisListener), addrOf(d.kafkaListener)})
 	}
 	if err == nil || ctx.Err() != nil {
 		err = d.wait(ctx)
@@ -204,7 +210,7 @@ type daemon struct {
 	// cancel stops the daemon's background goroutines.
 	cancel context.CancelFunc
 
-	nativeListener, httpListener, redisListener, peerListener net.Listener
+	nativeListener, httpListener, redisListener, kafkaListener, peerListener net.Listener
 
 	clients *api.Clients
 	service *api.Service
@@ -212,6 +218,7 @@ type daemon struct {
 	native  *native.Server
 	http    *httpfront.Server
 	redis   *redis.Server
+	kafka   *kafka.Server
 	workers sync.WaitGroup
 	// failed receives the servers' errors. It is buffered so that no server blocks.
 	failed chan error
@@ -236,6 +243,11 @@ func (d *daemon) listen() (err error) {
 			return err
 		}
 	}
+	if d.cfg.Kafka.Listen != "" {
+		if d.kafkaListener, err = d.cfg.OpenListener(d.cfg.Kafka.Listen); err != nil {
+			return err
+		}
+	}
 	if c := d.cfg.Cluster; c != nil {
 		secure, err := needsTLS(&d.cfg, c.Peer)
 		if err != nil {
@@ -249,13 +261,17 @@ func (d *daemon) listen() (err error) {
 			FoundWith: c.FoundWith, FoundAfter: membership.DefaultFoundAfter, ReadSecrets: c.ReadSecrets,
 			Peer: d.advertisedAddr(d.peerListener, c.Peer), Client: d.advertisedAddr(d.nativeListener, d.cfg.Listen), HTTP: d.advertisedAddr(d.httpListener, d.cfg.HTTP),
 		}
+		if d.kafkaListener != nil {
+			d.cfg.Node.Cluster.Attributes, err = catalog.WithKafka(c.Attributes, d.kafkaAddress())
+			return err
+		}
 	}
 	return nil
 }
 
 func (d *daemon) closeListeners() error {
 	var all []error
-	for _, l := range []net.Listener{d.nativeListener, d.httpListener, d.redisListener, d.peerListener} {
+	for _, l := range []net.Listener{d.nativeListener, d.httpListener, d.redisListener, d.kafkaListener, d.peerListener} {
 		if l != nil {
 			all = append(all, l.Close())
 		}

@@ -39,11 +39,11 @@ func run(t *testing.T, cfg Config) *running {
 	ctx, stop := context.WithCancel(t.Context())
 	r := &running{stop: stop, ended: make(chan error, 1)}
 	ready := make(chan struct{})
-	cfg.Ready = func(native, http, redis net.Addr) {
-		if redis != nil {
-			r.redis = redis.String()
+	cfg.Ready = func(at Addresses) {
+		if at.Redis != nil {
+			r.redis = at.Redis.String()
 		}
-		r.native, r.http = native.String(), http.String()
+		r.native, r.http = at.Native.String(), at.HTTP.String()
 		close(ready)
 	}
 	go func() { r.ended <- Run(ctx, cfg) }()

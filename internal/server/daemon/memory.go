@@ -50,7 +50,7 @@ func connectionLimit(files int, memory membudget.Shares) int {
 // limitConnections applies one connection limit to all client listeners, and returns it.
 func (d *daemon) limitConnections() int {
 	limit := eventloop.NewConnLimit(connectionLimit(storage.ProcessFiles(), d.cfg.Node.Memory))
-	for _, ln := range []*net.Listener{&d.nativeListener, &d.httpListener, &d.redisListener} {
+	for _, ln := range []*net.Listener{&d.nativeListener, &d.httpListener, &d.redisListener, &d.kafkaListener} {
 		if *ln != nil {
 			*ln = limit.Listen(*ln)
 		}
@@ -76,5 +76,8 @@ func (d *daemon) reportMemory() {
 	if d.redis != nil {
 		d.broker.ReportMemory("redis_streams", d.redis.StreamBytes)
 		d.broker.ReportMemory("redis", d.redis.CommandBytes)
+	}
+	if d.kafka != nil {
+		d.broker.ReportMemory("kafka", d.kafka.MemoryInUse)
 	}
 }

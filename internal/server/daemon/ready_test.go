@@ -19,10 +19,10 @@ func TestRedisRunsCommandsOnceDaemonIsReady(t *testing.T) {
 	defer stop()
 	cfg := config(fs)
 	cfg.Redis = "127.0.0.1:0"
-	cfg.Ready = func(_, _, redis net.Addr) {
+	cfg.Ready = func(at Addresses) {
 		defer stop()
 		defer fs.HoldSyncs()() // a topic that is missing now stays missing
-		conn, err := net.Dial("tcp", redis.String())
+		conn, err := net.Dial("tcp", at.Redis.String())
 		if err != nil {
 			t.Error(err)
 			return

@@ -58,7 +58,7 @@ func (d *daemon) serve() error {
 		service.Authenticate = known.login
 	}
 	d.service = api.New(service)
-	for _, open := range []func(authenticator) error{d.openGuard, d.openHTTP, d.openNative, d.openRedis} {
+	for _, open := range []func(authenticator) error{d.openGuard, d.openHTTP, d.openNative, d.openRedis, d.openKafka} {
 		if err := open(known); err != nil {
 			d.guard.Close()
 			return errors.Join(err, d.closeListeners())
@@ -71,6 +71,9 @@ func (d *daemon) serve() error {
 	}
 	if d.redis != nil {
 		d.run("redis", func() error { return d.redis.Serve(d.redisListener) })
+	}
+	if d.kafka != nil {
+		d.run("kafka", func() error { return d.kafka.Serve(d.kafkaListener) })
 	}
 	return nil
 }
@@ -198,6 +201,11 @@ func (d *daemon) stop() {
 	if d.redis != nil {
 		if err := d.redis.Shutdown(ctx); err != nil {
 			d.cfg.Node.Log.Warn("aborted in-flight redis commands at shutdown", "err", err)
+		}
+	}
+	if d.kafka != nil {
+		if err := d.kafka.Shutdown(ctx); err != nil {
+			d.cfg.Node.Log.Warn("aborted in-flight kafka requests at shutdown", "err", err)
 		}
 	}
 	if err := d.native.Shutdown(ctx); err != nil {

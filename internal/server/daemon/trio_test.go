@@ -79,7 +79,7 @@ func (c *trio) start(m *member) error {
 			return numberedListener{c.net.Listen(m.name + strings.TrimPrefix(addr, host)), &c.ports}, nil
 		},
 		FirstAdmin: func(url string) (func(), error) { return func() { c.url.Store(url) }, nil },
-		Ready:      func(_, _, _ net.Addr) { close(ready) },
+		Ready:      func(Addresses) { close(ready) },
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { ended <- Run(ctx, cfg) }()

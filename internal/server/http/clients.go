@@ -48,7 +48,7 @@ var listClientsRoute = route{
 	query: append([]param{
 		{name: "identity", description: "return only the connections of this identity"},
 		{name: "topic", description: "return only connections that have used this topic"},
-		{name: "protocol", description: "return only connections of this protocol: native, http or redis"},
+		{name: "protocol", description: "return only connections of this protocol: native, http, redis or kafka"},
 	}, entryPageParams...),
 }
 

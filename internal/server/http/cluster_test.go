@@ -51,7 +51,7 @@ func startCluster(t *testing.T, n int) *brokers {
 			cfg.Cluster.Join = []string{first}
 		}
 		ready, ended := make(chan string, 1), make(chan error, 1)
-		cfg.Ready = func(_, http, _ net.Addr) { ready <- http.String() }
+		cfg.Ready = func(at daemon.Addresses) { ready <- at.HTTP.String() }
 		ctx, cancel := context.WithCancel(context.Background())
 		go func() { ended <- daemon.Run(ctx, cfg) }()
 		stopped := false

@@ -34,7 +34,7 @@ func startBoth(t *testing.T, prefixes ...server.Prefix) (redis, native string) {
 		Node:   node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: storage.Config{JournalFileBytes: 1 << 20}},
 		Name:   "quire/test",
 		Listen: "127.0.0.1:0", Redis: "127.0.0.1:0", RedisPrefixes: prefixes,
-		Ready: func(native, _, redis net.Addr) { ready <- [2]net.Addr{native, redis} },
+		Ready: func(at daemon.Addresses) { ready <- [2]net.Addr{at.Native, at.Redis} },
 	}
 	go func() { ended <- daemon.Run(t.Context(), cfg) }()
 	select {

@@ -3,7 +3,6 @@ package redis_test
 import (
 	"bufio"
 	"crypto/tls"
-	"net"
 	"net/url"
 	"strings"
 	"testing"
@@ -25,7 +24,7 @@ func TestRedisClientsLogIn(t *testing.T) {
 		Node:   node.Config{Dir: "data", FS: faultfs.New(faultfs.Config{}), Store: storage.Config{JournalFileBytes: 1 << 20}},
 		Listen: "127.0.0.1:0", Redis: "127.0.0.1:0", Secure: true,
 		FirstAdmin: func(url string) (func(), error) { first = url; return func() {}, nil },
-		Ready:      func(_, _, redis net.Addr) { ready <- redis.String() },
+		Ready:      func(at daemon.Addresses) { ready <- at.Redis.String() },
 	}
 	go func() { ended <- daemon.Run(t.Context(), cfg) }()
 	t.Cleanup(func() { <-ended })

@@ -48,9 +48,9 @@ func openReleased(t *testing.T, commit string) *releasedBroker {
 	go func() {
 		ended <- daemon.Run(ctx, daemon.Config{
 			Node: node.Config{Dir: filepath.Join(dir, "data"), Clock: clock}, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0", Redis: "127.0.0.1:0",
-			Ready: func(native, http, redis net.Addr) {
-				b.httpAddr, b.redisAddr = http.String(), redis.String()
-				ready <- native.String()
+			Ready: func(at daemon.Addresses) {
+				b.httpAddr, b.redisAddr = at.HTTP.String(), at.Redis.String()
+				ready <- at.Native.String()
 			},
 		})
 		close(ready)

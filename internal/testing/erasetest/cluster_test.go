@@ -103,7 +103,7 @@ func (c *cluster) config(m *machine) daemon.Config {
 		OpenListener: func(addr string) (net.Listener, error) {
 			return c.net.Listen(m.name + strings.TrimPrefix(addr, host)), nil
 		},
-		Ready: func(_, _, _ net.Addr) { close(m.ready) },
+		Ready: func(daemon.Addresses) { close(m.ready) },
 	}
 	if len(c.nodes) > 1 {
 		cfg.Cluster = &daemon.ClusterConfig{

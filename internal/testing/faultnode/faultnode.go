@@ -49,6 +49,7 @@ func Main(args []string, stderr io.Writer) int {
 	flags.StringVar(&cfg.Node.Dir, "data", "./quire-data", "directory of the data")
 	flags.StringVar(&cfg.Listen, "listen", "127.0.0.1:0", "address for clients")
 	flags.StringVar(&cfg.HTTP, "http", "127.0.0.1:0", "address for health and metrics")
+	flags.StringVar(&cfg.Kafka.Listen, "kafka", "", "address for Kafka clients; empty for none")
 	flags.StringVar(&cfg.Redis, "redis", "", "address for Redis clients; empty for none")
 	flags.StringVar(&cluster.Name, "node", "n1", "name of the node")
 	flags.StringVar(&cluster.Peer, "peer", "127.0.0.1:0", "address for other brokers")
@@ -64,7 +65,7 @@ func Main(args []string, stderr io.Writer) int {
 	}
 	if *memory != 0 {
 		var err error
-		if cfg.Node.Memory, err = membudget.Divide(*memory, membudget.Servers{HTTP: cfg.HTTP != "", Redis: cfg.Redis != ""}); err != nil {
+		if cfg.Node.Memory, err = membudget.Divide(*memory, membudget.Servers{HTTP: cfg.HTTP != "", Redis: cfg.Redis != "", Kafka: cfg.Kafka.Listen != ""}); err != nil {
 			fmt.Fprintln(stderr, "faultnode:", err)
 			return 2
 		}
@@ -106,8 +107,8 @@ func run(cfg daemon.Config, control string, stderr io.Writer) error {
 	cfg.Node.Registry = prometheus.NewRegistry()
 	cfg.Node.Registry.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	cfg.Name = "faultnode"
-	cfg.Ready = func(native, http, _ net.Addr) {
-		fmt.Fprintf(stderr, "quire ready listen=%v http=%v peer=%s control=%v\n", native, http, cfg.Cluster.Peer, port.Addr())
+	cfg.Ready = func(at daemon.Addresses) {
+		fmt.Fprintf(stderr, "quire ready listen=%v http=%v peer=%s control=%v\n", at.Native, at.HTTP, cfg.Cluster.Peer, port.Addr())
 	}
 	return daemon.Run(ctx, cfg)
 }

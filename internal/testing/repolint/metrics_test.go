@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"fmt"
 	"maps"
-	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -122,12 +121,12 @@ func startFullBroker(t *testing.T) *prometheus.Registry {
 	ready, stopped := make(chan struct{}), make(chan struct{})
 	cfg := daemon.Config{
 		Node:   node.Config{Dir: t.TempDir(), Registry: prometheus.NewRegistry(), Bucket: faultbucket.New()},
-		Listen: anyPort, HTTP: anyPort, Redis: anyPort,
+		Listen: anyPort, HTTP: anyPort, Redis: anyPort, Kafka: daemon.KafkaConfig{Listen: anyPort},
 		Cluster:      &daemon.ClusterConfig{Name: "n1", Peer: anyPort, Secret: []byte(rand.Text())},
 		Secure:       true,
 		Certificates: writeCertificate(t),
 		FirstAdmin:   func(string) (func(), error) { return func() {}, nil },
-		Ready:        func(_, _, _ net.Addr) { close(ready) },
+		Ready:        func(daemon.Addresses) { close(ready) },
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
