@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -44,6 +45,8 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 			"is the part of the keyspace that a range covers. START and END are offsets. NODES shows\n" +
 			"the leader of a range, and the replicas of a segment. A segment of a tiered topic is\n" +
 			"uploaded once the bucket has a verified copy, and released once the nodes have none.\n\n" +
+			"A topic with the setting partitions also lists the range of each partition. START and END\n" +
+			"count the broker's internal records too, so they are higher than Kafka's offsets.\n\n" +
 			"A pipe, a file and --json also get each EPOCH, which identifies a leadership term. It\n" +
 			"increases when a range gets a new leader, but starts at an arbitrary, large number.",
 		Example: "  quire topic describe orders",
@@ -118,7 +121,11 @@ func (a *app) printDescription(d view.TopicDescription, from *client.TopicDescri
 		return err
 	}
 	fmt.Fprintln(a.stdout)
-	if last := &from.Ranges[len(from.Ranges)-1]; len(d.Ranges) > 1 || last.Rate > 0 {
+	if last := &from.Ranges[len(from.Ranges)-1]; cmp.Or(from.Settings["partitions"], "0") != "0" {
+		if err := a.printPartitions(d.Ranges); err != nil {
+			return err
+		}
+	} else if len(d.Ranges) > 1 || last.Rate > 0 {
 		fmt.Fprintf(a.stdout, "keyspace, oldest ranges first (= marks active ranges):\n%s\n", drawRanges(from.Ranges))
 	}
 	var rows [][]string
@@ -154,6 +161,18 @@ func (a *app) printDescription(d view.TopicDescription, from *client.TopicDescri
 		rows[i] = slices.Delete(rows[i], epochColumn, epochColumn+1)
 	}
 	return a.table("RANGE POSITIONS START END SIZE STATE NODES", rows)
+}
+
+// printPartitions lists the active ranges of a partitioned topic by the numbers that Kafka clients use.
+func (a *app) printPartitions(ranges []view.Range) error {
+	active := slices.DeleteFunc(slices.Clone(ranges), func(r view.Range) bool { return len(r.Children) > 0 })
+	slices.SortFunc(active, func(x, y view.Range) int { return strings.Compare(x.First, y.First) })
+	var rows [][]string
+	for i, r := range active {
+		rows = append(rows, []string{strconv.Itoa(i), "r" + number(r.ID), number(r.Records), r.Leader})
+	}
+	defer fmt.Fprintln(a.stdout)
+	return a.table("PARTITION RANGE RECORDS LEADER", rows)
 }
 
 // printTopicSettings prints the settings by name. On a terminal, sizes have units.

@@ -64,6 +64,7 @@ func (a *app) topicCreateCommand() *cobra.Command {
 			"  quire topic create events --retention-age 168h --segment-bytes 67108864\n" +
 			"  quire topic create accounts --key-index\n" +
 			"  quire topic create clicks --ranges 8\n" +
+			"  quire topic create payments --partitions 12\n" +
 			"  quire topic create orders --if-not-exists",
 		Args: cobra.ExactArgs(1),
 	}
@@ -91,6 +92,9 @@ func (a *app) topicCreateCommand() *cobra.Command {
 		}
 		if ranges < 1 || ranges > maxInitialRanges {
 			return usage("--ranges must be between 1 and %d, got %d", maxInitialRanges, ranges)
+		}
+		if ranges > 1 && cmp.Or(cfg.Settings["partitions"], "0") != "0" {
+			return usage("--ranges cannot be combined with --partitions, which creates one range for each partition")
 		}
 		return a.run(func(ctx context.Context, args []string) error {
 			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
@@ -136,6 +140,10 @@ func (a *app) acceptExistingTopic(ctx context.Context, c *client.Client, name st
 	requested, err := catalog.ParseSettings(cfg.Settings)
 	if err != nil {
 		return err
+	}
+	if have := cmp.Or(d.Settings["partitions"], "0"); cfg.Settings["partitions"] != "" && have != "0" && have != requested.Values()["partitions"] {
+		return withHint(status.New(status.TopicExists, "topic %s already exists, but with partitions=%s", d.Name, have),
+			"use another name: the number of partitions cannot be changed")
 	}
 	differing := requested.Values()
 	maps.DeleteFunc(differing, func(name, value string) bool { return cfg.Settings[name] == "" || d.Settings[name] == value })

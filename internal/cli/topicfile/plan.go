@@ -154,22 +154,30 @@ func (p *planner) addTopic(t *Topic, name catalog.Name, existing *Existing) erro
 	case existing.Settings.KeyIndex != t.Settings.KeyIndex:
 		return explain(t.lineOf("key-index"), c.Target,
 			status.New(status.ConditionFailed, "it has key-index=%v, which %s", existing.Settings.KeyIndex, fixed))
+	case existing.Settings.Partitions != 0 && existing.Settings.Partitions != t.Settings.Partitions:
+		return explain(t.lineOf("partitions"), c.Target,
+			status.New(status.ConditionFailed, "it has partitions=%d, which %s", existing.Settings.Partitions, fixed))
 	case existing.Settings == t.Settings:
 		return nil
 	default:
 		old = existing.Settings
 		c.Losses = losses(t.Type, old, t.Settings)
 	}
+	// Only the broker knows whether the ranges of an existing topic can become its partitions.
+	adopts := existing != nil && old.Partitions != t.Settings.Partitions
 	unverified, line, err := p.cluster.checkSettings(t, old)
 	switch {
 	case err != nil:
 		return explain(line, c.Target, err)
 	case len(c.Losses) > 0:
 		c.Stage = Destructive
-	case unverified:
+	case unverified, adopts:
 		c.Stage = Unverified
 	}
 	c.Settings, c.Warnings = topicDifferences(old, t.Settings), p.cluster.warnings(t.Settings, old)
+	if adopts {
+		c.Warnings = append(c.Warnings, "partitions is permanent, and must equal the number of ranges that the topic has")
+	}
 	p.Changes = append(p.Changes, c)
 	return nil
 }

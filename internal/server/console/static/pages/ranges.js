@@ -44,8 +44,9 @@ export function RangesTab({ topic, may }) {
 	const chosen = topic.ranges.find((r) => String(r.id) === selected);
 	const splitRate = Number(topic.settings.split_rate);
 	const periods = [['start', 'All'], ['24h', '24 h'], ['1h', '1 h'], ['5m', '5 min']].map(([id, label]) => [id, label, withParams({ period: id })]);
-	const actions = html`
-		<${Tabs} compact tabs=${periods} current=${period} />
+	const partitioned = Number(topic.settings.partitions) > 0;
+	const splits = splitRate > 0 ? `A range splits when it receives ${size(splitRate)}/s.` : 'Automatic splits are off.';
+	const reshape = html`
 		<${Action} label="Split" title="Split a range" permission=${may.manage}><${SplitForm} topic=${topic.name} /><//>
 		<${Action} label="Merge" title="Merge two ranges" permission=${may.manage}>
 			<${Form} submit="Merge" command=${command('topic merge', [topic.name])}
@@ -53,9 +54,10 @@ export function RangesTab({ topic, may }) {
 				<p>Merges the smallest pair of adjacent ranges. Records keep their order, and cursors stay valid.</p>
 			<//>
 		<//>`;
+	const actions = html`<${Tabs} compact tabs=${periods} current=${period} />${!partitioned && reshape}`;
 	return html`
 		<${Card} title="Key space over time" actions=${actions}
-			note=${splitRate > 0 ? `A range splits when it receives ${size(splitRate)}/s.` : 'Automatic splits are off.'}>
+			note=${partitioned ? 'Each range is a Kafka partition, and never splits or merges.' : splits}>
 			<${Loaded} from=${history}>
 				${(/** @type {object} */ data) => html`<${RangeMap} ...${data} whole=${period === 'start'} selected=${selected} />`}
 			<//>
@@ -64,7 +66,7 @@ export function RangesTab({ topic, may }) {
 		<${Card} title="Active ranges" note=${plural(active.length, 'range')}>
 			${table(active.slice(offset, offset + pageSize), [
 				['Range', (r) => html`<a class="row-link" href=${withParams({ range: String(r.id) })} aria-current=${r === chosen ? 'true' : undefined}>${r.id}</a>`],
-				['Origin', describeOrigin, 'wide'],
+				partitioned ? ['Partition', (r) => String(active.indexOf(r)), 'number'] : ['Origin', describeOrigin, 'wide'],
 				['Leader', (r) => r.leader],
 				['Hot key', (r) => r.hot_key && html`<${HotKey} topic=${topic.name} range=${r} />`, 'fill'],
 				['Key space', (r) => `${rate(100 * share(r))}%`, 'number wide'],

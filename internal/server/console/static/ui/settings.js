@@ -15,7 +15,8 @@ import { table } from './table.js';
 
 /** Settings whose change can delete records. */
 const retention = /^retention-/;
-const fixed = 'key-index';
+/** Reports whether a setting cannot be changed any more. @param {string} name @param {string=} value */
+const fixed = (name, value) => name === 'key-index' || (name === 'partitions' && Number(value) > 0);
 
 /** Formats a value with its unit. The broker gives sizes in bytes, and durations with their unit. @param {string} value @param {string=} unit */
 function withUnit(value, unit) {
@@ -29,7 +30,7 @@ function withUnit(value, unit) {
  */
 export function Settings({ of, values, target, permission }) {
 	const reference = usePoll((signal) => get('settings', { signal }), [], 60_000);
-	const change = (/** @type {Row} */ row) => row.name !== fixed && html`
+	const change = (/** @type {Row} */ row) => !fixed(row.name, row.value) && html`
 		<div class="actions">
 			<${Action} label="Change" title="Change ${row.name}" permission=${permission}><${SettingForm} row=${row} target=${target} /><//>
 		</div>`;
