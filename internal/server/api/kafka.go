@@ -102,7 +102,7 @@ func (k Kafka) Topics(ctx context.Context) (list []KafkaTopic, err error) {
 			if from, err = catalog.ParseInternalName(page[i].Name); err != nil || from.Namespace != namespace.Namespace {
 				return list, err
 			}
-			if page[i].Settings.Partitions == 0 || !s.allows(MayDescribe, from.Topic) {
+			if page[i].Settings.Partitions == 0 || !s.who.CanSee(from.Topic) {
 				continue
 			}
 			if t, err := s.backend.Reader.Lookup(page[i].Name); err == nil && t.Info().Partitioned() { // it may have been deleted
