@@ -266,9 +266,9 @@ func TestFetchWaitsOnSeveralTopics(t *testing.T) {
 		var fetching sync.WaitGroup
 		began := time.Now()
 		fetching.Go(func() { new(logs.PartitionFetcher).Fetch(t.Context(), parts, int(h.RawSize)+1, 1<<20, time.Minute) })
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 		expectOffset(t, 0, partitionOf(t, c.nodes[0].Broker, "b", 1), first)
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 		expectOffset(t, 0, partitionOf(t, c.nodes[0].Broker, "a", 0), kafkaPiece(sequence(0), "v1"))
 		if fetching.Wait(); time.Since(began).Round(time.Second) != 2*time.Second {
 			t.Errorf("the fetch took %v, but its minimum was reached after 2s", time.Since(began))

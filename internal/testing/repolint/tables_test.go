@@ -101,6 +101,7 @@ func connectionTable() string {
 	row("cursor", fmt.Sprintf("%d characters", cursors.MaxToken), "`"+string(status.CursorInvalid)+"`")
 	row("vnodes", fmt.Sprint(catalog.MaxVnodes), "`"+string(status.LimitReached)+"`")
 	row("topics", fmt.Sprint(catalog.MaxTopics), "`"+string(status.LimitReached)+"`")
+	row("partitions per topic", fmt.Sprint(catalog.MaxPartitions), "`"+string(status.InvalidArgument)+"`")
 	row("active ranges per topic", fmt.Sprint(catalog.MaxRanges), "`"+string(status.LimitReached)+"`")
 	row("ended ranges per topic that are kept for old cursors", fmt.Sprint(catalog.MaxStubs),
 		"the oldest is forgotten; a cursor in it gets a gap")
