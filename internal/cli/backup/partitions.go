@@ -25,14 +25,15 @@ const (
 	partitionBatchBytes = 1 << 20
 )
 
-// partitionStarts returns where the partitions of t begin, or nil if it has none.
-func partitionStarts(t *catalog.Topic) (starts []client.RestoredPartition) {
+// layoutOf returns where the partitions of t begin, if it has any.
+func layoutOf(t *catalog.Topic) (layout client.RestoreLayout) {
 	if t.Partitioned() {
 		for _, p := range t.Partitions() {
-			starts = append(starts, client.RestoredPartition{FirstHash: uint64(p.KeyRange.First), Offset: p.First().UserBefore})
+			layout.Hashes = append(layout.Hashes, uint64(p.KeyRange.First))
+			layout.Offsets = append(layout.Offsets, p.First().UserBefore)
 		}
 	}
-	return starts
+	return layout
 }
 
 func (r *topicRestore) restorePartitions(ctx context.Context, t *catalog.Topic, c *Copy) error {

@@ -220,7 +220,7 @@ func (r *topicRestore) create(ctx context.Context, t *catalog.Topic, c *Copy) (c
 		delete(settings, name)
 	}
 	for {
-		made, err := r.to.Client.Admin().CreateRestoredPartitions(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings}, partitionStarts(t))
+		made, err := r.to.Client.Admin().CreateRestoredTopicWithLayout(ctx, c.As, client.TopicConfig{Type: t.Type.String(), Settings: settings}, layoutOf(t))
 		if status.CodeOf(err) == status.TopicExists {
 			made, err = r.adoptEmpty(ctx, t, c.As, settings, err)
 		}

@@ -91,7 +91,7 @@ func (a Admin) serveCreateTopic(ctx context.Context, m *quirev1.CreateTopicReque
 	}
 	var t TopicInfo
 	if settings := m.GetSettings().GetValues(); m.Restored {
-		t, err = a.CreateRestoredTopic(ctx, m.Name, typ, settings, catalog.PartitionStarts{Positions: m.PartitionHashes, Offsets: m.PartitionOffsets})
+		t, err = a.CreateRestoredTopic(ctx, m.Name, typ, settings, catalog.PartitionStarts{Positions: m.Layout.GetHashes(), Offsets: m.Layout.GetOffsets()})
 	} else {
 		t, err = a.CreateTopic(ctx, m.Name, typ, settings)
 	}

@@ -182,7 +182,7 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 	id := f.ID
 	req := api.ProduceRequest{
 		Topic: m.Topic, Batch: f.Payload, KeyRanges: int(m.Bands), If: api.Condition{IfAbsent: m.IfAbsent, IfVersion: m.IfVersion}, WantIDs: m.WantIds,
-		ToPartition: m.ToPartition, Partition: int32(m.Partition),
+		ToPartition: m.Target != nil, Partition: int32(m.Target.GetPartition()),
 	}
 	conditional := req.If != api.Condition{}
 	c.beginWrite()

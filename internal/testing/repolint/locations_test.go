@@ -19,7 +19,7 @@ var locationTerms = []string{"partition", "offset", "range", "epoch", "segment",
 var operatorTypes = []string{
 	"TopicDescription", "TopicSettings", "RangeInfo", "SegmentInfo", // client
 	"Range", "Segment", "DescribeTopicResponse", // proto
-	"TopicHealth", "Vnode", // both
+	"TopicHealth", "Vnode", "RestoreLayout", "RestoreTarget", // both
 }
 
 // TestPublicNamesHideStorageLocations checks that names in the public packages and the protocol do not expose

@@ -309,7 +309,7 @@ func (x PlanRequest_Plan) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlanRequest_Plan.Descriptor instead.
 func (PlanRequest_Plan) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{33, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{34, 0}
 }
 
 type AccessRequest_Action int32
@@ -408,7 +408,7 @@ func (x AccessRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AccessRequest_Action.Descriptor instead.
 func (AccessRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{35, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{36, 0}
 }
 
 type WriteKeyRequest_Change int32
@@ -464,7 +464,7 @@ func (x WriteKeyRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WriteKeyRequest_Change.Descriptor instead.
 func (WriteKeyRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{65, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{67, 0}
 }
 
 type SettleRequest_Verdict int32
@@ -531,7 +531,7 @@ func (x SettleRequest_Verdict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SettleRequest_Verdict.Descriptor instead.
 func (SettleRequest_Verdict) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{77, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{79, 0}
 }
 
 // HelloRequest is the first frame of a connection, from the client.
@@ -1282,12 +1282,10 @@ type CreateTopicRequest struct {
 	// The topic will receive the data of another cluster's topic, whose key versions it must not issue again.
 	// Ignored below feature level 9.
 	Restored bool `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`
-	// Level 9, for a restored topic with the setting `partitions`: the lowest key hash and the first Kafka offset
-	// of each partition.
-	PartitionHashes  []uint64 `protobuf:"fixed64,5,rep,packed,name=partition_hashes,json=partitionHashes,proto3" json:"partition_hashes,omitempty"`
-	PartitionOffsets []uint64 `protobuf:"varint,6,rep,packed,name=partition_offsets,json=partitionOffsets,proto3" json:"partition_offsets,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Level 9, for a restored topic with the setting `partitions`.
+	Layout        *RestoreLayout `protobuf:"bytes,5,opt,name=layout,proto3" json:"layout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateTopicRequest) Reset() {
@@ -1348,16 +1346,62 @@ func (x *CreateTopicRequest) GetRestored() bool {
 	return false
 }
 
-func (x *CreateTopicRequest) GetPartitionHashes() []uint64 {
+func (x *CreateTopicRequest) GetLayout() *RestoreLayout {
 	if x != nil {
-		return x.PartitionHashes
+		return x.Layout
 	}
 	return nil
 }
 
-func (x *CreateTopicRequest) GetPartitionOffsets() []uint64 {
+// RestoreLayout has the lowest key hash and the first Kafka offset of each partition.
+type RestoreLayout struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hashes        []uint64               `protobuf:"fixed64,1,rep,packed,name=hashes,proto3" json:"hashes,omitempty"`
+	Offsets       []uint64               `protobuf:"varint,2,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreLayout) Reset() {
+	*x = RestoreLayout{}
+	mi := &file_quire_v1_native_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreLayout) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreLayout) ProtoMessage() {}
+
+func (x *RestoreLayout) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[11]
 	if x != nil {
-		return x.PartitionOffsets
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreLayout.ProtoReflect.Descriptor instead.
+func (*RestoreLayout) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *RestoreLayout) GetHashes() []uint64 {
+	if x != nil {
+		return x.Hashes
+	}
+	return nil
+}
+
+func (x *RestoreLayout) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
 	}
 	return nil
 }
@@ -1371,7 +1415,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[11]
+	mi := &file_quire_v1_native_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1383,7 +1427,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[11]
+	mi := &file_quire_v1_native_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1396,7 +1440,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{11}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CreateTopicResponse) GetTopic() *Topic {
@@ -1421,7 +1465,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[12]
+	mi := &file_quire_v1_native_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1433,7 +1477,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[12]
+	mi := &file_quire_v1_native_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1446,7 +1490,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{12}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListTopicsRequest) GetInternal() bool {
@@ -1487,7 +1531,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[13]
+	mi := &file_quire_v1_native_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1499,7 +1543,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[13]
+	mi := &file_quire_v1_native_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1512,7 +1556,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{13}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*Topic {
@@ -1538,7 +1582,7 @@ type DescribeTopicRequest struct {
 
 func (x *DescribeTopicRequest) Reset() {
 	*x = DescribeTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[14]
+	mi := &file_quire_v1_native_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1550,7 +1594,7 @@ func (x *DescribeTopicRequest) String() string {
 func (*DescribeTopicRequest) ProtoMessage() {}
 
 func (x *DescribeTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[14]
+	mi := &file_quire_v1_native_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1563,7 +1607,7 @@ func (x *DescribeTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeTopicRequest.ProtoReflect.Descriptor instead.
 func (*DescribeTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{14}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DescribeTopicRequest) GetName() string {
@@ -1585,7 +1629,7 @@ type DescribeTopicResponse struct {
 
 func (x *DescribeTopicResponse) Reset() {
 	*x = DescribeTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[15]
+	mi := &file_quire_v1_native_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1597,7 +1641,7 @@ func (x *DescribeTopicResponse) String() string {
 func (*DescribeTopicResponse) ProtoMessage() {}
 
 func (x *DescribeTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[15]
+	mi := &file_quire_v1_native_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1610,7 +1654,7 @@ func (x *DescribeTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeTopicResponse.ProtoReflect.Descriptor instead.
 func (*DescribeTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{15}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DescribeTopicResponse) GetTopic() *Topic {
@@ -1648,7 +1692,7 @@ type KeyUsage struct {
 
 func (x *KeyUsage) Reset() {
 	*x = KeyUsage{}
-	mi := &file_quire_v1_native_proto_msgTypes[16]
+	mi := &file_quire_v1_native_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1704,7 @@ func (x *KeyUsage) String() string {
 func (*KeyUsage) ProtoMessage() {}
 
 func (x *KeyUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[16]
+	mi := &file_quire_v1_native_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1717,7 @@ func (x *KeyUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyUsage.ProtoReflect.Descriptor instead.
 func (*KeyUsage) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{16}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *KeyUsage) GetLiveBytes() uint64 {
@@ -1732,7 +1776,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_quire_v1_native_proto_msgTypes[17]
+	mi := &file_quire_v1_native_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +1788,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[17]
+	mi := &file_quire_v1_native_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +1801,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{17}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Range) GetId() uint64 {
@@ -1913,7 +1957,7 @@ type Segment struct {
 
 func (x *Segment) Reset() {
 	*x = Segment{}
-	mi := &file_quire_v1_native_proto_msgTypes[18]
+	mi := &file_quire_v1_native_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1925,7 +1969,7 @@ func (x *Segment) String() string {
 func (*Segment) ProtoMessage() {}
 
 func (x *Segment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[18]
+	mi := &file_quire_v1_native_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1938,7 +1982,7 @@ func (x *Segment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Segment.ProtoReflect.Descriptor instead.
 func (*Segment) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{18}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Segment) GetId() uint64 {
@@ -2015,7 +2059,7 @@ type AlterTopicRequest struct {
 
 func (x *AlterTopicRequest) Reset() {
 	*x = AlterTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[19]
+	mi := &file_quire_v1_native_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2027,7 +2071,7 @@ func (x *AlterTopicRequest) String() string {
 func (*AlterTopicRequest) ProtoMessage() {}
 
 func (x *AlterTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[19]
+	mi := &file_quire_v1_native_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2040,7 +2084,7 @@ func (x *AlterTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopicRequest.ProtoReflect.Descriptor instead.
 func (*AlterTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{19}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AlterTopicRequest) GetName() string {
@@ -2066,7 +2110,7 @@ type AlterTopicResponse struct {
 
 func (x *AlterTopicResponse) Reset() {
 	*x = AlterTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[20]
+	mi := &file_quire_v1_native_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2122,7 @@ func (x *AlterTopicResponse) String() string {
 func (*AlterTopicResponse) ProtoMessage() {}
 
 func (x *AlterTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[20]
+	mi := &file_quire_v1_native_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2135,7 @@ func (x *AlterTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopicResponse.ProtoReflect.Descriptor instead.
 func (*AlterTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{20}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AlterTopicResponse) GetTopic() *Topic {
@@ -2110,7 +2154,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[21]
+	mi := &file_quire_v1_native_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2122,7 +2166,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[21]
+	mi := &file_quire_v1_native_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2135,7 +2179,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{21}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DeleteTopicRequest) GetName() string {
@@ -2153,7 +2197,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[22]
+	mi := &file_quire_v1_native_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2165,7 +2209,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[22]
+	mi := &file_quire_v1_native_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2178,7 +2222,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{22}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{23}
 }
 
 // SplitTopicRequest splits a range in two at the given key. Without a key, it splits the largest
@@ -2193,7 +2237,7 @@ type SplitTopicRequest struct {
 
 func (x *SplitTopicRequest) Reset() {
 	*x = SplitTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[23]
+	mi := &file_quire_v1_native_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2205,7 +2249,7 @@ func (x *SplitTopicRequest) String() string {
 func (*SplitTopicRequest) ProtoMessage() {}
 
 func (x *SplitTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[23]
+	mi := &file_quire_v1_native_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2218,7 +2262,7 @@ func (x *SplitTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitTopicRequest.ProtoReflect.Descriptor instead.
 func (*SplitTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{23}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SplitTopicRequest) GetName() string {
@@ -2243,7 +2287,7 @@ type SplitTopicResponse struct {
 
 func (x *SplitTopicResponse) Reset() {
 	*x = SplitTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[24]
+	mi := &file_quire_v1_native_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2255,7 +2299,7 @@ func (x *SplitTopicResponse) String() string {
 func (*SplitTopicResponse) ProtoMessage() {}
 
 func (x *SplitTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[24]
+	mi := &file_quire_v1_native_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2268,7 +2312,7 @@ func (x *SplitTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitTopicResponse.ProtoReflect.Descriptor instead.
 func (*SplitTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{24}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{25}
 }
 
 // MergeTopicRequest merges the smallest pair of adjacent ranges.
@@ -2281,7 +2325,7 @@ type MergeTopicRequest struct {
 
 func (x *MergeTopicRequest) Reset() {
 	*x = MergeTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[25]
+	mi := &file_quire_v1_native_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2337,7 @@ func (x *MergeTopicRequest) String() string {
 func (*MergeTopicRequest) ProtoMessage() {}
 
 func (x *MergeTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[25]
+	mi := &file_quire_v1_native_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2350,7 @@ func (x *MergeTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeTopicRequest.ProtoReflect.Descriptor instead.
 func (*MergeTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{25}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *MergeTopicRequest) GetName() string {
@@ -2324,7 +2368,7 @@ type MergeTopicResponse struct {
 
 func (x *MergeTopicResponse) Reset() {
 	*x = MergeTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[26]
+	mi := &file_quire_v1_native_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2336,7 +2380,7 @@ func (x *MergeTopicResponse) String() string {
 func (*MergeTopicResponse) ProtoMessage() {}
 
 func (x *MergeTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[26]
+	mi := &file_quire_v1_native_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2349,7 +2393,7 @@ func (x *MergeTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeTopicResponse.ProtoReflect.Descriptor instead.
 func (*MergeTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{26}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{27}
 }
 
 // RestripeTopicRequest starts new segments on the nodes that the current placement selects.
@@ -2362,7 +2406,7 @@ type RestripeTopicRequest struct {
 
 func (x *RestripeTopicRequest) Reset() {
 	*x = RestripeTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[27]
+	mi := &file_quire_v1_native_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2374,7 +2418,7 @@ func (x *RestripeTopicRequest) String() string {
 func (*RestripeTopicRequest) ProtoMessage() {}
 
 func (x *RestripeTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[27]
+	mi := &file_quire_v1_native_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2387,7 +2431,7 @@ func (x *RestripeTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestripeTopicRequest.ProtoReflect.Descriptor instead.
 func (*RestripeTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{27}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RestripeTopicRequest) GetName() string {
@@ -2405,7 +2449,7 @@ type RestripeTopicResponse struct {
 
 func (x *RestripeTopicResponse) Reset() {
 	*x = RestripeTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[28]
+	mi := &file_quire_v1_native_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2417,7 +2461,7 @@ func (x *RestripeTopicResponse) String() string {
 func (*RestripeTopicResponse) ProtoMessage() {}
 
 func (x *RestripeTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[28]
+	mi := &file_quire_v1_native_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2430,7 +2474,7 @@ func (x *RestripeTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestripeTopicResponse.ProtoReflect.Descriptor instead.
 func (*RestripeTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{28}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{29}
 }
 
 // CompactTopicRequest compacts a cache or counter now. The response is sent once compaction has
@@ -2444,7 +2488,7 @@ type CompactTopicRequest struct {
 
 func (x *CompactTopicRequest) Reset() {
 	*x = CompactTopicRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[29]
+	mi := &file_quire_v1_native_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2456,7 +2500,7 @@ func (x *CompactTopicRequest) String() string {
 func (*CompactTopicRequest) ProtoMessage() {}
 
 func (x *CompactTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[29]
+	mi := &file_quire_v1_native_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2469,7 +2513,7 @@ func (x *CompactTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactTopicRequest.ProtoReflect.Descriptor instead.
 func (*CompactTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{29}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CompactTopicRequest) GetName() string {
@@ -2487,7 +2531,7 @@ type CompactTopicResponse struct {
 
 func (x *CompactTopicResponse) Reset() {
 	*x = CompactTopicResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[30]
+	mi := &file_quire_v1_native_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2543,7 @@ func (x *CompactTopicResponse) String() string {
 func (*CompactTopicResponse) ProtoMessage() {}
 
 func (x *CompactTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[30]
+	mi := &file_quire_v1_native_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2556,7 @@ func (x *CompactTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactTopicResponse.ProtoReflect.Descriptor instead.
 func (*CompactTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{30}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{31}
 }
 
 // RemoveNodeRequest permanently removes a dead node. Requires level 2.
@@ -2527,7 +2571,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[31]
+	mi := &file_quire_v1_native_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2583,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[31]
+	mi := &file_quire_v1_native_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2596,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{31}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RemoveNodeRequest) GetName() string {
@@ -2577,7 +2621,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[32]
+	mi := &file_quire_v1_native_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2589,7 +2633,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[32]
+	mi := &file_quire_v1_native_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2602,7 +2646,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{32}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{33}
 }
 
 // PlanRequest starts or cancels a node drain or a rebalance of sealed segments, or splits the
@@ -2621,7 +2665,7 @@ type PlanRequest struct {
 
 func (x *PlanRequest) Reset() {
 	*x = PlanRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[33]
+	mi := &file_quire_v1_native_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +2677,7 @@ func (x *PlanRequest) String() string {
 func (*PlanRequest) ProtoMessage() {}
 
 func (x *PlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[33]
+	mi := &file_quire_v1_native_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +2690,7 @@ func (x *PlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRequest.ProtoReflect.Descriptor instead.
 func (*PlanRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{33}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PlanRequest) GetPlan() PlanRequest_Plan {
@@ -2685,7 +2729,7 @@ type PlanResponse struct {
 
 func (x *PlanResponse) Reset() {
 	*x = PlanResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[34]
+	mi := &file_quire_v1_native_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2697,7 +2741,7 @@ func (x *PlanResponse) String() string {
 func (*PlanResponse) ProtoMessage() {}
 
 func (x *PlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[34]
+	mi := &file_quire_v1_native_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2710,7 +2754,7 @@ func (x *PlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanResponse.ProtoReflect.Descriptor instead.
 func (*PlanResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{34}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{35}
 }
 
 // AccessRequest reads or changes access control. Requires level 2.
@@ -2751,7 +2795,7 @@ type AccessRequest struct {
 
 func (x *AccessRequest) Reset() {
 	*x = AccessRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[35]
+	mi := &file_quire_v1_native_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2763,7 +2807,7 @@ func (x *AccessRequest) String() string {
 func (*AccessRequest) ProtoMessage() {}
 
 func (x *AccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[35]
+	mi := &file_quire_v1_native_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2776,7 +2820,7 @@ func (x *AccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRequest.ProtoReflect.Descriptor instead.
 func (*AccessRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{35}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AccessRequest) GetAction() AccessRequest_Action {
@@ -2915,7 +2959,7 @@ type AccessResponse struct {
 
 func (x *AccessResponse) Reset() {
 	*x = AccessResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[36]
+	mi := &file_quire_v1_native_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2927,7 +2971,7 @@ func (x *AccessResponse) String() string {
 func (*AccessResponse) ProtoMessage() {}
 
 func (x *AccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[36]
+	mi := &file_quire_v1_native_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2940,7 +2984,7 @@ func (x *AccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessResponse.ProtoReflect.Descriptor instead.
 func (*AccessResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{36}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AccessResponse) GetLogin() string {
@@ -3034,7 +3078,7 @@ type Tenant struct {
 
 func (x *Tenant) Reset() {
 	*x = Tenant{}
-	mi := &file_quire_v1_native_proto_msgTypes[37]
+	mi := &file_quire_v1_native_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3046,7 +3090,7 @@ func (x *Tenant) String() string {
 func (*Tenant) ProtoMessage() {}
 
 func (x *Tenant) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[37]
+	mi := &file_quire_v1_native_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3059,7 +3103,7 @@ func (x *Tenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tenant.ProtoReflect.Descriptor instead.
 func (*Tenant) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{37}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Tenant) GetName() string {
@@ -3109,7 +3153,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_quire_v1_native_proto_msgTypes[38]
+	mi := &file_quire_v1_native_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3121,7 +3165,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[38]
+	mi := &file_quire_v1_native_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3134,7 +3178,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{38}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Identity) GetName() string {
@@ -3213,7 +3257,7 @@ type Share struct {
 
 func (x *Share) Reset() {
 	*x = Share{}
-	mi := &file_quire_v1_native_proto_msgTypes[39]
+	mi := &file_quire_v1_native_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3225,7 +3269,7 @@ func (x *Share) String() string {
 func (*Share) ProtoMessage() {}
 
 func (x *Share) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[39]
+	mi := &file_quire_v1_native_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3238,7 +3282,7 @@ func (x *Share) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Share.ProtoReflect.Descriptor instead.
 func (*Share) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{39}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Share) GetTopic() string {
@@ -3269,7 +3313,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_quire_v1_native_proto_msgTypes[40]
+	mi := &file_quire_v1_native_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3281,7 +3325,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[40]
+	mi := &file_quire_v1_native_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3294,7 +3338,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{40}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Token) GetId() string {
@@ -3358,7 +3402,7 @@ type BackupCatalogRequest struct {
 
 func (x *BackupCatalogRequest) Reset() {
 	*x = BackupCatalogRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[41]
+	mi := &file_quire_v1_native_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3370,7 +3414,7 @@ func (x *BackupCatalogRequest) String() string {
 func (*BackupCatalogRequest) ProtoMessage() {}
 
 func (x *BackupCatalogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[41]
+	mi := &file_quire_v1_native_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3383,7 +3427,7 @@ func (x *BackupCatalogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCatalogRequest.ProtoReflect.Descriptor instead.
 func (*BackupCatalogRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{41}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BackupCatalogRequest) GetTopic() string {
@@ -3470,7 +3514,7 @@ type BackupCatalogResponse struct {
 
 func (x *BackupCatalogResponse) Reset() {
 	*x = BackupCatalogResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[42]
+	mi := &file_quire_v1_native_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3482,7 +3526,7 @@ func (x *BackupCatalogResponse) String() string {
 func (*BackupCatalogResponse) ProtoMessage() {}
 
 func (x *BackupCatalogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[42]
+	mi := &file_quire_v1_native_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3495,7 +3539,7 @@ func (x *BackupCatalogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCatalogResponse.ProtoReflect.Descriptor instead.
 func (*BackupCatalogResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{42}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BackupCatalogResponse) GetChunks() [][]byte {
@@ -3592,7 +3636,7 @@ type BackupRecordsRequest struct {
 
 func (x *BackupRecordsRequest) Reset() {
 	*x = BackupRecordsRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[43]
+	mi := &file_quire_v1_native_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3604,7 +3648,7 @@ func (x *BackupRecordsRequest) String() string {
 func (*BackupRecordsRequest) ProtoMessage() {}
 
 func (x *BackupRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[43]
+	mi := &file_quire_v1_native_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3617,7 +3661,7 @@ func (x *BackupRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecordsRequest.ProtoReflect.Descriptor instead.
 func (*BackupRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{43}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *BackupRecordsRequest) GetTopic() []byte {
@@ -3684,7 +3728,7 @@ type BackupRecordsResponse struct {
 
 func (x *BackupRecordsResponse) Reset() {
 	*x = BackupRecordsResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[44]
+	mi := &file_quire_v1_native_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3696,7 +3740,7 @@ func (x *BackupRecordsResponse) String() string {
 func (*BackupRecordsResponse) ProtoMessage() {}
 
 func (x *BackupRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[44]
+	mi := &file_quire_v1_native_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3709,7 +3753,7 @@ func (x *BackupRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecordsResponse.ProtoReflect.Descriptor instead.
 func (*BackupRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{44}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *BackupRecordsResponse) GetGone() bool {
@@ -3752,7 +3796,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[45]
+	mi := &file_quire_v1_native_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3764,7 +3808,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[45]
+	mi := &file_quire_v1_native_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3777,7 +3821,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{45}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ClusterStatusRequest) GetLivenessOnly() bool {
@@ -3820,7 +3864,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[46]
+	mi := &file_quire_v1_native_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3832,7 +3876,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[46]
+	mi := &file_quire_v1_native_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3845,7 +3889,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{46}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ClusterStatusResponse) GetCluster() string {
@@ -3966,7 +4010,7 @@ type Vnode struct {
 
 func (x *Vnode) Reset() {
 	*x = Vnode{}
-	mi := &file_quire_v1_native_proto_msgTypes[47]
+	mi := &file_quire_v1_native_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3978,7 +4022,7 @@ func (x *Vnode) String() string {
 func (*Vnode) ProtoMessage() {}
 
 func (x *Vnode) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[47]
+	mi := &file_quire_v1_native_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3991,7 +4035,7 @@ func (x *Vnode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Vnode.ProtoReflect.Descriptor instead.
 func (*Vnode) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{47}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Vnode) GetNumber() uint32 {
@@ -4086,7 +4130,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_v1_native_proto_msgTypes[48]
+	mi := &file_quire_v1_native_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4098,7 +4142,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[48]
+	mi := &file_quire_v1_native_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4111,7 +4155,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{48}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Node) GetName() string {
@@ -4259,7 +4303,7 @@ type TopicHealth struct {
 
 func (x *TopicHealth) Reset() {
 	*x = TopicHealth{}
-	mi := &file_quire_v1_native_proto_msgTypes[49]
+	mi := &file_quire_v1_native_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4271,7 +4315,7 @@ func (x *TopicHealth) String() string {
 func (*TopicHealth) ProtoMessage() {}
 
 func (x *TopicHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[49]
+	mi := &file_quire_v1_native_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4284,7 +4328,7 @@ func (x *TopicHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicHealth.ProtoReflect.Descriptor instead.
 func (*TopicHealth) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{49}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TopicHealth) GetTopic() string {
@@ -4378,16 +4422,15 @@ type ProduceRequest struct {
 	IfVersion string `protobuf:"bytes,4,opt,name=if_version,json=ifVersion,proto3" json:"if_version,omitempty"`
 	// Level 9: return the IDs of the records.
 	WantIds bool `protobuf:"varint,5,opt,name=want_ids,json=wantIds,proto3" json:"want_ids,omitempty"`
-	// Level 9, for restoring a backup: the batch has a Kafka mark, and goes to this partition whatever its keys are.
-	ToPartition   bool   `protobuf:"varint,6,opt,name=to_partition,json=toPartition,proto3" json:"to_partition,omitempty"`
-	Partition     uint32 `protobuf:"varint,7,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Level 9: set only by a restore.
+	Target        *RestoreTarget `protobuf:"bytes,6,opt,name=target,proto3" json:"target,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProduceRequest) Reset() {
 	*x = ProduceRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[50]
+	mi := &file_quire_v1_native_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4399,7 +4442,7 @@ func (x *ProduceRequest) String() string {
 func (*ProduceRequest) ProtoMessage() {}
 
 func (x *ProduceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[50]
+	mi := &file_quire_v1_native_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4412,7 +4455,7 @@ func (x *ProduceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceRequest.ProtoReflect.Descriptor instead.
 func (*ProduceRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{50}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ProduceRequest) GetTopic() string {
@@ -4450,14 +4493,52 @@ func (x *ProduceRequest) GetWantIds() bool {
 	return false
 }
 
-func (x *ProduceRequest) GetToPartition() bool {
+func (x *ProduceRequest) GetTarget() *RestoreTarget {
 	if x != nil {
-		return x.ToPartition
+		return x.Target
 	}
-	return false
+	return nil
 }
 
-func (x *ProduceRequest) GetPartition() uint32 {
+// RestoreTarget sends a batch that has a Kafka mark to a partition, whatever its keys are.
+type RestoreTarget struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreTarget) Reset() {
+	*x = RestoreTarget{}
+	mi := &file_quire_v1_native_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreTarget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreTarget) ProtoMessage() {}
+
+func (x *RestoreTarget) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreTarget.ProtoReflect.Descriptor instead.
+func (*RestoreTarget) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *RestoreTarget) GetPartition() uint32 {
 	if x != nil {
 		return x.Partition
 	}
@@ -4491,7 +4572,7 @@ type ProduceResponse struct {
 
 func (x *ProduceResponse) Reset() {
 	*x = ProduceResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[51]
+	mi := &file_quire_v1_native_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4503,7 +4584,7 @@ func (x *ProduceResponse) String() string {
 func (*ProduceResponse) ProtoMessage() {}
 
 func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[51]
+	mi := &file_quire_v1_native_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4516,7 +4597,7 @@ func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceResponse.ProtoReflect.Descriptor instead.
 func (*ProduceResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{51}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ProduceResponse) GetAppendTimeUs() int64 {
@@ -4579,7 +4660,7 @@ type OpenProducerRequest struct {
 
 func (x *OpenProducerRequest) Reset() {
 	*x = OpenProducerRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[52]
+	mi := &file_quire_v1_native_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4591,7 +4672,7 @@ func (x *OpenProducerRequest) String() string {
 func (*OpenProducerRequest) ProtoMessage() {}
 
 func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[52]
+	mi := &file_quire_v1_native_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4604,7 +4685,7 @@ func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerRequest.ProtoReflect.Descriptor instead.
 func (*OpenProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{52}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *OpenProducerRequest) GetTopic() string {
@@ -4632,7 +4713,7 @@ type OpenProducerResponse struct {
 
 func (x *OpenProducerResponse) Reset() {
 	*x = OpenProducerResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[53]
+	mi := &file_quire_v1_native_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4644,7 +4725,7 @@ func (x *OpenProducerResponse) String() string {
 func (*OpenProducerResponse) ProtoMessage() {}
 
 func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[53]
+	mi := &file_quire_v1_native_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4657,7 +4738,7 @@ func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerResponse.ProtoReflect.Descriptor instead.
 func (*OpenProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{53}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *OpenProducerResponse) GetProducer() []byte {
@@ -4690,7 +4771,7 @@ type CloseProducerRequest struct {
 
 func (x *CloseProducerRequest) Reset() {
 	*x = CloseProducerRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[54]
+	mi := &file_quire_v1_native_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4702,7 +4783,7 @@ func (x *CloseProducerRequest) String() string {
 func (*CloseProducerRequest) ProtoMessage() {}
 
 func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[54]
+	mi := &file_quire_v1_native_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4715,7 +4796,7 @@ func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerRequest.ProtoReflect.Descriptor instead.
 func (*CloseProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{54}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CloseProducerRequest) GetTopic() string {
@@ -4756,7 +4837,7 @@ type CloseProducerResponse struct {
 
 func (x *CloseProducerResponse) Reset() {
 	*x = CloseProducerResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[55]
+	mi := &file_quire_v1_native_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4768,7 +4849,7 @@ func (x *CloseProducerResponse) String() string {
 func (*CloseProducerResponse) ProtoMessage() {}
 
 func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[55]
+	mi := &file_quire_v1_native_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4781,7 +4862,7 @@ func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerResponse.ProtoReflect.Descriptor instead.
 func (*CloseProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{55}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CloseProducerResponse) GetInDoubt() bool {
@@ -4807,7 +4888,7 @@ type Start struct {
 
 func (x *Start) Reset() {
 	*x = Start{}
-	mi := &file_quire_v1_native_proto_msgTypes[56]
+	mi := &file_quire_v1_native_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4819,7 +4900,7 @@ func (x *Start) String() string {
 func (*Start) ProtoMessage() {}
 
 func (x *Start) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[56]
+	mi := &file_quire_v1_native_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4832,7 +4913,7 @@ func (x *Start) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Start.ProtoReflect.Descriptor instead.
 func (*Start) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{56}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Start) GetAt() isStart_At {
@@ -4922,7 +5003,7 @@ type Filter struct {
 
 func (x *Filter) Reset() {
 	*x = Filter{}
-	mi := &file_quire_v1_native_proto_msgTypes[57]
+	mi := &file_quire_v1_native_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4934,7 +5015,7 @@ func (x *Filter) String() string {
 func (*Filter) ProtoMessage() {}
 
 func (x *Filter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[57]
+	mi := &file_quire_v1_native_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4947,7 +5028,7 @@ func (x *Filter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filter.ProtoReflect.Descriptor instead.
 func (*Filter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{57}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Filter) GetBy() isFilter_By {
@@ -5014,7 +5095,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[58]
+	mi := &file_quire_v1_native_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5026,7 +5107,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[58]
+	mi := &file_quire_v1_native_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5039,7 +5120,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{58}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *FetchRequest) GetTopic() string {
@@ -5106,7 +5187,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_quire_v1_native_proto_msgTypes[59]
+	mi := &file_quire_v1_native_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5118,7 +5199,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[59]
+	mi := &file_quire_v1_native_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5131,7 +5212,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{59}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Delivery) GetSlices() []*Slice {
@@ -5183,7 +5264,7 @@ type Slice struct {
 
 func (x *Slice) Reset() {
 	*x = Slice{}
-	mi := &file_quire_v1_native_proto_msgTypes[60]
+	mi := &file_quire_v1_native_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5195,7 +5276,7 @@ func (x *Slice) String() string {
 func (*Slice) ProtoMessage() {}
 
 func (x *Slice) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[60]
+	mi := &file_quire_v1_native_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5208,7 +5289,7 @@ func (x *Slice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slice.ProtoReflect.Descriptor instead.
 func (*Slice) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{60}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Slice) GetSize() uint32 {
@@ -5253,7 +5334,7 @@ type Gap struct {
 
 func (x *Gap) Reset() {
 	*x = Gap{}
-	mi := &file_quire_v1_native_proto_msgTypes[61]
+	mi := &file_quire_v1_native_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5265,7 +5346,7 @@ func (x *Gap) String() string {
 func (*Gap) ProtoMessage() {}
 
 func (x *Gap) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[61]
+	mi := &file_quire_v1_native_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5278,7 +5359,7 @@ func (x *Gap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gap.ProtoReflect.Descriptor instead.
 func (*Gap) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{61}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Gap) GetReason() GapReason {
@@ -5319,7 +5400,7 @@ type SubscribeRequest struct {
 
 func (x *SubscribeRequest) Reset() {
 	*x = SubscribeRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[62]
+	mi := &file_quire_v1_native_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5331,7 +5412,7 @@ func (x *SubscribeRequest) String() string {
 func (*SubscribeRequest) ProtoMessage() {}
 
 func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[62]
+	mi := &file_quire_v1_native_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5344,7 +5425,7 @@ func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
 func (*SubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{62}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SubscribeRequest) GetTopic() string {
@@ -5407,7 +5488,7 @@ type Credit struct {
 
 func (x *Credit) Reset() {
 	*x = Credit{}
-	mi := &file_quire_v1_native_proto_msgTypes[63]
+	mi := &file_quire_v1_native_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5419,7 +5500,7 @@ func (x *Credit) String() string {
 func (*Credit) ProtoMessage() {}
 
 func (x *Credit) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[63]
+	mi := &file_quire_v1_native_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5432,7 +5513,7 @@ func (x *Credit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credit.ProtoReflect.Descriptor instead.
 func (*Credit) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{63}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Credit) GetRecords() uint64 {
@@ -5458,7 +5539,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_quire_v1_native_proto_msgTypes[64]
+	mi := &file_quire_v1_native_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5470,7 +5551,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[64]
+	mi := &file_quire_v1_native_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5483,7 +5564,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{64}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{66}
 }
 
 // WriteKeyRequest changes one key of a cache or a counter. The value of a put is the
@@ -5513,7 +5594,7 @@ type WriteKeyRequest struct {
 
 func (x *WriteKeyRequest) Reset() {
 	*x = WriteKeyRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[65]
+	mi := &file_quire_v1_native_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5525,7 +5606,7 @@ func (x *WriteKeyRequest) String() string {
 func (*WriteKeyRequest) ProtoMessage() {}
 
 func (x *WriteKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[65]
+	mi := &file_quire_v1_native_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5538,7 +5619,7 @@ func (x *WriteKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteKeyRequest.ProtoReflect.Descriptor instead.
 func (*WriteKeyRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{65}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *WriteKeyRequest) GetTopic() string {
@@ -5626,7 +5707,7 @@ type WriteNumber struct {
 
 func (x *WriteNumber) Reset() {
 	*x = WriteNumber{}
-	mi := &file_quire_v1_native_proto_msgTypes[66]
+	mi := &file_quire_v1_native_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5638,7 +5719,7 @@ func (x *WriteNumber) String() string {
 func (*WriteNumber) ProtoMessage() {}
 
 func (x *WriteNumber) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[66]
+	mi := &file_quire_v1_native_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5651,7 +5732,7 @@ func (x *WriteNumber) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteNumber.ProtoReflect.Descriptor instead.
 func (*WriteNumber) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{66}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *WriteNumber) GetProducer() []byte {
@@ -5697,7 +5778,7 @@ type WriteKeyResponse struct {
 
 func (x *WriteKeyResponse) Reset() {
 	*x = WriteKeyResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[67]
+	mi := &file_quire_v1_native_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5709,7 +5790,7 @@ func (x *WriteKeyResponse) String() string {
 func (*WriteKeyResponse) ProtoMessage() {}
 
 func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[67]
+	mi := &file_quire_v1_native_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5722,7 +5803,7 @@ func (x *WriteKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteKeyResponse.ProtoReflect.Descriptor instead.
 func (*WriteKeyResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{67}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *WriteKeyResponse) GetVersion() string {
@@ -5769,7 +5850,7 @@ type ReadKeyRequest struct {
 
 func (x *ReadKeyRequest) Reset() {
 	*x = ReadKeyRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[68]
+	mi := &file_quire_v1_native_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5781,7 +5862,7 @@ func (x *ReadKeyRequest) String() string {
 func (*ReadKeyRequest) ProtoMessage() {}
 
 func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[68]
+	mi := &file_quire_v1_native_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5794,7 +5875,7 @@ func (x *ReadKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyRequest.ProtoReflect.Descriptor instead.
 func (*ReadKeyRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{68}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReadKeyRequest) GetTopic() string {
@@ -5847,7 +5928,7 @@ type ReadKeyResponse struct {
 
 func (x *ReadKeyResponse) Reset() {
 	*x = ReadKeyResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[69]
+	mi := &file_quire_v1_native_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5859,7 +5940,7 @@ func (x *ReadKeyResponse) String() string {
 func (*ReadKeyResponse) ProtoMessage() {}
 
 func (x *ReadKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[69]
+	mi := &file_quire_v1_native_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5872,7 +5953,7 @@ func (x *ReadKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadKeyResponse.ProtoReflect.Descriptor instead.
 func (*ReadKeyResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{69}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReadKeyResponse) GetFound() bool {
@@ -5927,7 +6008,7 @@ type ScanKeysRequest struct {
 
 func (x *ScanKeysRequest) Reset() {
 	*x = ScanKeysRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[70]
+	mi := &file_quire_v1_native_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5939,7 +6020,7 @@ func (x *ScanKeysRequest) String() string {
 func (*ScanKeysRequest) ProtoMessage() {}
 
 func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[70]
+	mi := &file_quire_v1_native_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5952,7 +6033,7 @@ func (x *ScanKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysRequest.ProtoReflect.Descriptor instead.
 func (*ScanKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{70}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ScanKeysRequest) GetTopic() string {
@@ -6002,7 +6083,7 @@ type ScanKeysResponse struct {
 
 func (x *ScanKeysResponse) Reset() {
 	*x = ScanKeysResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[71]
+	mi := &file_quire_v1_native_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6014,7 +6095,7 @@ func (x *ScanKeysResponse) String() string {
 func (*ScanKeysResponse) ProtoMessage() {}
 
 func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[71]
+	mi := &file_quire_v1_native_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6027,7 +6108,7 @@ func (x *ScanKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanKeysResponse.ProtoReflect.Descriptor instead.
 func (*ScanKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{71}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ScanKeysResponse) GetItems() []*KeyValue {
@@ -6059,7 +6140,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_quire_v1_native_proto_msgTypes[72]
+	mi := &file_quire_v1_native_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6071,7 +6152,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[72]
+	mi := &file_quire_v1_native_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6084,7 +6165,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{72}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -6140,7 +6221,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_quire_v1_native_proto_msgTypes[73]
+	mi := &file_quire_v1_native_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6152,7 +6233,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[73]
+	mi := &file_quire_v1_native_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6165,7 +6246,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{73}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Header) GetKey() string {
@@ -6213,7 +6294,7 @@ type QueueRecord struct {
 
 func (x *QueueRecord) Reset() {
 	*x = QueueRecord{}
-	mi := &file_quire_v1_native_proto_msgTypes[74]
+	mi := &file_quire_v1_native_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6225,7 +6306,7 @@ func (x *QueueRecord) String() string {
 func (*QueueRecord) ProtoMessage() {}
 
 func (x *QueueRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[74]
+	mi := &file_quire_v1_native_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6238,7 +6319,7 @@ func (x *QueueRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord.ProtoReflect.Descriptor instead.
 func (*QueueRecord) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{74}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *QueueRecord) GetReceipt() string {
@@ -6351,7 +6432,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[75]
+	mi := &file_quire_v1_native_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6363,7 +6444,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[75]
+	mi := &file_quire_v1_native_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6376,7 +6457,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{75}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ClaimRequest) GetTopic() string {
@@ -6457,7 +6538,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[76]
+	mi := &file_quire_v1_native_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6469,7 +6550,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[76]
+	mi := &file_quire_v1_native_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6482,7 +6563,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{76}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ClaimResponse) GetRecords() []*QueueRecord {
@@ -6526,7 +6607,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[77]
+	mi := &file_quire_v1_native_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6538,7 +6619,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[77]
+	mi := &file_quire_v1_native_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6551,7 +6632,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{77}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SettleRequest) GetTopic() string {
@@ -6614,7 +6695,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[78]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6626,7 +6707,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[78]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6639,7 +6720,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{78}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SettleResponse) GetRefused() []uint32 {
@@ -6659,7 +6740,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6671,7 +6752,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6684,7 +6765,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *QueueSettings) GetValues() map[string]string {
@@ -6704,7 +6785,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6716,7 +6797,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6729,7 +6810,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *DescribeQueueRequest) GetTopic() string {
@@ -6760,7 +6841,7 @@ type QueueRates struct {
 
 func (x *QueueRates) Reset() {
 	*x = QueueRates{}
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6772,7 +6853,7 @@ func (x *QueueRates) String() string {
 func (*QueueRates) ProtoMessage() {}
 
 func (x *QueueRates) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6785,7 +6866,7 @@ func (x *QueueRates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRates.ProtoReflect.Descriptor instead.
 func (*QueueRates) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *QueueRates) GetAcked() float64 {
@@ -6852,7 +6933,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6864,7 +6945,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6877,7 +6958,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *DescribeQueueResponse) GetSettings() *QueueSettings {
@@ -7032,7 +7113,7 @@ type QueueHolds struct {
 
 func (x *QueueHolds) Reset() {
 	*x = QueueHolds{}
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7044,7 +7125,7 @@ func (x *QueueHolds) String() string {
 func (*QueueHolds) ProtoMessage() {}
 
 func (x *QueueHolds) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7057,7 +7138,7 @@ func (x *QueueHolds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueHolds.ProtoReflect.Descriptor instead.
 func (*QueueHolds) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *QueueHolds) GetSuspects() uint64 {
@@ -7122,7 +7203,7 @@ type QueueCounts struct {
 
 func (x *QueueCounts) Reset() {
 	*x = QueueCounts{}
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7134,7 +7215,7 @@ func (x *QueueCounts) String() string {
 func (*QueueCounts) ProtoMessage() {}
 
 func (x *QueueCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7147,7 +7228,7 @@ func (x *QueueCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueCounts.ProtoReflect.Descriptor instead.
 func (*QueueCounts) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *QueueCounts) GetReady() uint64 {
@@ -7206,7 +7287,7 @@ type RetentionRisk struct {
 
 func (x *RetentionRisk) Reset() {
 	*x = RetentionRisk{}
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7218,7 +7299,7 @@ func (x *RetentionRisk) String() string {
 func (*RetentionRisk) ProtoMessage() {}
 
 func (x *RetentionRisk) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7231,7 +7312,7 @@ func (x *RetentionRisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRisk.ProtoReflect.Descriptor instead.
 func (*RetentionRisk) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RetentionRisk) GetSetting() string {
@@ -7268,7 +7349,7 @@ type ExtendedLease struct {
 
 func (x *ExtendedLease) Reset() {
 	*x = ExtendedLease{}
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7280,7 +7361,7 @@ func (x *ExtendedLease) String() string {
 func (*ExtendedLease) ProtoMessage() {}
 
 func (x *ExtendedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7293,7 +7374,7 @@ func (x *ExtendedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendedLease.ProtoReflect.Descriptor instead.
 func (*ExtendedLease) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ExtendedLease) GetConsumer() string {
@@ -7330,7 +7411,7 @@ type StuckTransactions struct {
 
 func (x *StuckTransactions) Reset() {
 	*x = StuckTransactions{}
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7342,7 +7423,7 @@ func (x *StuckTransactions) String() string {
 func (*StuckTransactions) ProtoMessage() {}
 
 func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7355,7 +7436,7 @@ func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckTransactions.ProtoReflect.Descriptor instead.
 func (*StuckTransactions) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *StuckTransactions) GetTopic() string {
@@ -7392,7 +7473,7 @@ type QueueConsumer struct {
 
 func (x *QueueConsumer) Reset() {
 	*x = QueueConsumer{}
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7404,7 +7485,7 @@ func (x *QueueConsumer) String() string {
 func (*QueueConsumer) ProtoMessage() {}
 
 func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7417,7 +7498,7 @@ func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
 func (*QueueConsumer) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *QueueConsumer) GetName() string {
@@ -7455,7 +7536,7 @@ type AlterQueueRequest struct {
 
 func (x *AlterQueueRequest) Reset() {
 	*x = AlterQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7467,7 +7548,7 @@ func (x *AlterQueueRequest) String() string {
 func (*AlterQueueRequest) ProtoMessage() {}
 
 func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7480,7 +7561,7 @@ func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueRequest.ProtoReflect.Descriptor instead.
 func (*AlterQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *AlterQueueRequest) GetTopic() string {
@@ -7520,7 +7601,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7532,7 +7613,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7545,7 +7626,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -7570,7 +7651,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7582,7 +7663,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7595,7 +7676,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -7640,7 +7721,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7652,7 +7733,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7665,7 +7746,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -7708,7 +7789,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7720,7 +7801,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7733,7 +7814,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -7767,7 +7848,7 @@ type SettleDeadLettersRequest struct {
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7779,7 +7860,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7792,7 +7873,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -7840,7 +7921,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7852,7 +7933,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7865,7 +7946,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -7909,7 +7990,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7921,7 +8002,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7934,7 +8015,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -8052,7 +8133,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8064,7 +8145,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8077,7 +8158,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -8114,7 +8195,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8126,7 +8207,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8139,7 +8220,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -8173,7 +8254,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8185,7 +8266,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8198,7 +8279,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -8225,7 +8306,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8237,7 +8318,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8250,7 +8331,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -8286,7 +8367,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8298,7 +8379,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8311,7 +8392,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -8377,7 +8458,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8389,7 +8470,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8402,7 +8483,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -8439,7 +8520,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8451,7 +8532,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8464,7 +8545,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -8507,7 +8588,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[104]
+	mi := &file_quire_v1_native_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8519,7 +8600,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[104]
+	mi := &file_quire_v1_native_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8532,7 +8613,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{104}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -8565,7 +8646,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[105]
+	mi := &file_quire_v1_native_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8577,7 +8658,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[105]
+	mi := &file_quire_v1_native_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8590,7 +8671,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{105}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -8613,7 +8694,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[106]
+	mi := &file_quire_v1_native_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8625,7 +8706,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[106]
+	mi := &file_quire_v1_native_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8638,7 +8719,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{106}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -8670,7 +8751,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[107]
+	mi := &file_quire_v1_native_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8682,7 +8763,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[107]
+	mi := &file_quire_v1_native_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8695,7 +8776,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{107}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{109}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -8768,14 +8849,16 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\bsettings\x18\x03 \x01(\v2\x17.quire.v1.TopicSettingsR\bsettings\x12\x1d\n" +
 	"\n" +
 	"created_us\x18\x04 \x01(\x03R\tcreatedUs\x12\x0e\n" +
-	"\x02id\x18\x05 \x01(\tR\x02id\"\xe5\x01\n" +
+	"\x02id\x18\x05 \x01(\tR\x02id\"\xbe\x01\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x123\n" +
 	"\bsettings\x18\x03 \x01(\v2\x17.quire.v1.TopicSettingsR\bsettings\x12\x1a\n" +
-	"\brestored\x18\x04 \x01(\bR\brestored\x12)\n" +
-	"\x10partition_hashes\x18\x05 \x03(\x06R\x0fpartitionHashes\x12+\n" +
-	"\x11partition_offsets\x18\x06 \x03(\x04R\x10partitionOffsets\"<\n" +
+	"\brestored\x18\x04 \x01(\bR\brestored\x12/\n" +
+	"\x06layout\x18\x05 \x01(\v2\x17.quire.v1.RestoreLayoutR\x06layout\"A\n" +
+	"\rRestoreLayout\x12\x16\n" +
+	"\x06hashes\x18\x01 \x03(\x06R\x06hashes\x12\x18\n" +
+	"\aoffsets\x18\x02 \x03(\x04R\aoffsets\"<\n" +
 	"\x13CreateTopicResponse\x12%\n" +
 	"\x05topic\x18\x01 \x01(\v2\x0f.quire.v1.TopicR\x05topic\"\x84\x01\n" +
 	"\x11ListTopicsRequest\x12\x1a\n" +
@@ -9066,16 +9149,17 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\rnarrow_ranges\x18\t \x01(\rR\fnarrowRanges\x12\x14\n" +
 	"\x05zones\x18\n" +
 	" \x01(\rR\x05zones\x12!\n" +
-	"\fzones_wanted\x18\v \x01(\rR\vzonesWanted\"\xd4\x01\n" +
+	"\fzones_wanted\x18\v \x01(\rR\vzonesWanted\"\xc4\x01\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05bands\x18\x02 \x01(\rR\x05bands\x12\x1b\n" +
 	"\tif_absent\x18\x03 \x01(\bR\bifAbsent\x12\x1d\n" +
 	"\n" +
 	"if_version\x18\x04 \x01(\tR\tifVersion\x12\x19\n" +
-	"\bwant_ids\x18\x05 \x01(\bR\awantIds\x12!\n" +
-	"\fto_partition\x18\x06 \x01(\bR\vtoPartition\x12\x1c\n" +
-	"\tpartition\x18\a \x01(\rR\tpartition\"\xdc\x01\n" +
+	"\bwant_ids\x18\x05 \x01(\bR\awantIds\x12/\n" +
+	"\x06target\x18\x06 \x01(\v2\x17.quire.v1.RestoreTargetR\x06target\"-\n" +
+	"\rRestoreTarget\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\"\xdc\x01\n" +
 	"\x0fProduceResponse\x12$\n" +
 	"\x0eappend_time_us\x18\x01 \x01(\x03R\fappendTimeUs\x12\x12\n" +
 	"\x04cuts\x18\x02 \x03(\x06R\x04cuts\x12\x1a\n" +
@@ -9460,7 +9544,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 116)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -9481,190 +9565,194 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*TopicSettings)(nil),             // 16: quire.v1.TopicSettings
 	(*Topic)(nil),                     // 17: quire.v1.Topic
 	(*CreateTopicRequest)(nil),        // 18: quire.v1.CreateTopicRequest
-	(*CreateTopicResponse)(nil),       // 19: quire.v1.CreateTopicResponse
-	(*ListTopicsRequest)(nil),         // 20: quire.v1.ListTopicsRequest
-	(*ListTopicsResponse)(nil),        // 21: quire.v1.ListTopicsResponse
-	(*DescribeTopicRequest)(nil),      // 22: quire.v1.DescribeTopicRequest
-	(*DescribeTopicResponse)(nil),     // 23: quire.v1.DescribeTopicResponse
-	(*KeyUsage)(nil),                  // 24: quire.v1.KeyUsage
-	(*Range)(nil),                     // 25: quire.v1.Range
-	(*Segment)(nil),                   // 26: quire.v1.Segment
-	(*AlterTopicRequest)(nil),         // 27: quire.v1.AlterTopicRequest
-	(*AlterTopicResponse)(nil),        // 28: quire.v1.AlterTopicResponse
-	(*DeleteTopicRequest)(nil),        // 29: quire.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),       // 30: quire.v1.DeleteTopicResponse
-	(*SplitTopicRequest)(nil),         // 31: quire.v1.SplitTopicRequest
-	(*SplitTopicResponse)(nil),        // 32: quire.v1.SplitTopicResponse
-	(*MergeTopicRequest)(nil),         // 33: quire.v1.MergeTopicRequest
-	(*MergeTopicResponse)(nil),        // 34: quire.v1.MergeTopicResponse
-	(*RestripeTopicRequest)(nil),      // 35: quire.v1.RestripeTopicRequest
-	(*RestripeTopicResponse)(nil),     // 36: quire.v1.RestripeTopicResponse
-	(*CompactTopicRequest)(nil),       // 37: quire.v1.CompactTopicRequest
-	(*CompactTopicResponse)(nil),      // 38: quire.v1.CompactTopicResponse
-	(*RemoveNodeRequest)(nil),         // 39: quire.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),        // 40: quire.v1.RemoveNodeResponse
-	(*PlanRequest)(nil),               // 41: quire.v1.PlanRequest
-	(*PlanResponse)(nil),              // 42: quire.v1.PlanResponse
-	(*AccessRequest)(nil),             // 43: quire.v1.AccessRequest
-	(*AccessResponse)(nil),            // 44: quire.v1.AccessResponse
-	(*Tenant)(nil),                    // 45: quire.v1.Tenant
-	(*Identity)(nil),                  // 46: quire.v1.Identity
-	(*Share)(nil),                     // 47: quire.v1.Share
-	(*Token)(nil),                     // 48: quire.v1.Token
-	(*BackupCatalogRequest)(nil),      // 49: quire.v1.BackupCatalogRequest
-	(*BackupCatalogResponse)(nil),     // 50: quire.v1.BackupCatalogResponse
-	(*BackupRecordsRequest)(nil),      // 51: quire.v1.BackupRecordsRequest
-	(*BackupRecordsResponse)(nil),     // 52: quire.v1.BackupRecordsResponse
-	(*ClusterStatusRequest)(nil),      // 53: quire.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),     // 54: quire.v1.ClusterStatusResponse
-	(*Vnode)(nil),                     // 55: quire.v1.Vnode
-	(*Node)(nil),                      // 56: quire.v1.Node
-	(*TopicHealth)(nil),               // 57: quire.v1.TopicHealth
-	(*ProduceRequest)(nil),            // 58: quire.v1.ProduceRequest
-	(*ProduceResponse)(nil),           // 59: quire.v1.ProduceResponse
-	(*OpenProducerRequest)(nil),       // 60: quire.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),      // 61: quire.v1.OpenProducerResponse
-	(*CloseProducerRequest)(nil),      // 62: quire.v1.CloseProducerRequest
-	(*CloseProducerResponse)(nil),     // 63: quire.v1.CloseProducerResponse
-	(*Start)(nil),                     // 64: quire.v1.Start
-	(*Filter)(nil),                    // 65: quire.v1.Filter
-	(*FetchRequest)(nil),              // 66: quire.v1.FetchRequest
-	(*Delivery)(nil),                  // 67: quire.v1.Delivery
-	(*Slice)(nil),                     // 68: quire.v1.Slice
-	(*Gap)(nil),                       // 69: quire.v1.Gap
-	(*SubscribeRequest)(nil),          // 70: quire.v1.SubscribeRequest
-	(*Credit)(nil),                    // 71: quire.v1.Credit
-	(*Cancel)(nil),                    // 72: quire.v1.Cancel
-	(*WriteKeyRequest)(nil),           // 73: quire.v1.WriteKeyRequest
-	(*WriteNumber)(nil),               // 74: quire.v1.WriteNumber
-	(*WriteKeyResponse)(nil),          // 75: quire.v1.WriteKeyResponse
-	(*ReadKeyRequest)(nil),            // 76: quire.v1.ReadKeyRequest
-	(*ReadKeyResponse)(nil),           // 77: quire.v1.ReadKeyResponse
-	(*ScanKeysRequest)(nil),           // 78: quire.v1.ScanKeysRequest
-	(*ScanKeysResponse)(nil),          // 79: quire.v1.ScanKeysResponse
-	(*KeyValue)(nil),                  // 80: quire.v1.KeyValue
-	(*Header)(nil),                    // 81: quire.v1.Header
-	(*QueueRecord)(nil),               // 82: quire.v1.QueueRecord
-	(*ClaimRequest)(nil),              // 83: quire.v1.ClaimRequest
-	(*ClaimResponse)(nil),             // 84: quire.v1.ClaimResponse
-	(*SettleRequest)(nil),             // 85: quire.v1.SettleRequest
-	(*SettleResponse)(nil),            // 86: quire.v1.SettleResponse
-	(*QueueSettings)(nil),             // 87: quire.v1.QueueSettings
-	(*DescribeQueueRequest)(nil),      // 88: quire.v1.DescribeQueueRequest
-	(*QueueRates)(nil),                // 89: quire.v1.QueueRates
-	(*DescribeQueueResponse)(nil),     // 90: quire.v1.DescribeQueueResponse
-	(*QueueHolds)(nil),                // 91: quire.v1.QueueHolds
-	(*QueueCounts)(nil),               // 92: quire.v1.QueueCounts
-	(*RetentionRisk)(nil),             // 93: quire.v1.RetentionRisk
-	(*ExtendedLease)(nil),             // 94: quire.v1.ExtendedLease
-	(*StuckTransactions)(nil),         // 95: quire.v1.StuckTransactions
-	(*QueueConsumer)(nil),             // 96: quire.v1.QueueConsumer
-	(*AlterQueueRequest)(nil),         // 97: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 98: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 99: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 100: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 101: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 102: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 103: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 104: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 105: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 106: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 107: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 108: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 109: quire.v1.DescribeGroupResponse
-	(*Lag)(nil),                       // 110: quire.v1.Lag
-	(*GroupMember)(nil),               // 111: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 112: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 113: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 114: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 115: quire.v1.DeleteReaderResponse
-	nil,                               // 116: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 117: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 118: quire.v1.Tenant.QuotaEntry
-	nil,                               // 119: quire.v1.Identity.QuotaEntry
-	nil,                               // 120: quire.v1.Node.AttributesEntry
-	nil,                               // 121: quire.v1.QueueSettings.ValuesEntry
-	(*RotationRequest)(nil),           // 122: quire.v1.RotationRequest
-	(*RotationStatus)(nil),            // 123: quire.v1.RotationStatus
-	(*Problem)(nil),                   // 124: quire.v1.Problem
-	(*NodeUsage)(nil),                 // 125: quire.v1.NodeUsage
-	(*BucketStatus)(nil),              // 126: quire.v1.BucketStatus
+	(*RestoreLayout)(nil),             // 19: quire.v1.RestoreLayout
+	(*CreateTopicResponse)(nil),       // 20: quire.v1.CreateTopicResponse
+	(*ListTopicsRequest)(nil),         // 21: quire.v1.ListTopicsRequest
+	(*ListTopicsResponse)(nil),        // 22: quire.v1.ListTopicsResponse
+	(*DescribeTopicRequest)(nil),      // 23: quire.v1.DescribeTopicRequest
+	(*DescribeTopicResponse)(nil),     // 24: quire.v1.DescribeTopicResponse
+	(*KeyUsage)(nil),                  // 25: quire.v1.KeyUsage
+	(*Range)(nil),                     // 26: quire.v1.Range
+	(*Segment)(nil),                   // 27: quire.v1.Segment
+	(*AlterTopicRequest)(nil),         // 28: quire.v1.AlterTopicRequest
+	(*AlterTopicResponse)(nil),        // 29: quire.v1.AlterTopicResponse
+	(*DeleteTopicRequest)(nil),        // 30: quire.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),       // 31: quire.v1.DeleteTopicResponse
+	(*SplitTopicRequest)(nil),         // 32: quire.v1.SplitTopicRequest
+	(*SplitTopicResponse)(nil),        // 33: quire.v1.SplitTopicResponse
+	(*MergeTopicRequest)(nil),         // 34: quire.v1.MergeTopicRequest
+	(*MergeTopicResponse)(nil),        // 35: quire.v1.MergeTopicResponse
+	(*RestripeTopicRequest)(nil),      // 36: quire.v1.RestripeTopicRequest
+	(*RestripeTopicResponse)(nil),     // 37: quire.v1.RestripeTopicResponse
+	(*CompactTopicRequest)(nil),       // 38: quire.v1.CompactTopicRequest
+	(*CompactTopicResponse)(nil),      // 39: quire.v1.CompactTopicResponse
+	(*RemoveNodeRequest)(nil),         // 40: quire.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),        // 41: quire.v1.RemoveNodeResponse
+	(*PlanRequest)(nil),               // 42: quire.v1.PlanRequest
+	(*PlanResponse)(nil),              // 43: quire.v1.PlanResponse
+	(*AccessRequest)(nil),             // 44: quire.v1.AccessRequest
+	(*AccessResponse)(nil),            // 45: quire.v1.AccessResponse
+	(*Tenant)(nil),                    // 46: quire.v1.Tenant
+	(*Identity)(nil),                  // 47: quire.v1.Identity
+	(*Share)(nil),                     // 48: quire.v1.Share
+	(*Token)(nil),                     // 49: quire.v1.Token
+	(*BackupCatalogRequest)(nil),      // 50: quire.v1.BackupCatalogRequest
+	(*BackupCatalogResponse)(nil),     // 51: quire.v1.BackupCatalogResponse
+	(*BackupRecordsRequest)(nil),      // 52: quire.v1.BackupRecordsRequest
+	(*BackupRecordsResponse)(nil),     // 53: quire.v1.BackupRecordsResponse
+	(*ClusterStatusRequest)(nil),      // 54: quire.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),     // 55: quire.v1.ClusterStatusResponse
+	(*Vnode)(nil),                     // 56: quire.v1.Vnode
+	(*Node)(nil),                      // 57: quire.v1.Node
+	(*TopicHealth)(nil),               // 58: quire.v1.TopicHealth
+	(*ProduceRequest)(nil),            // 59: quire.v1.ProduceRequest
+	(*RestoreTarget)(nil),             // 60: quire.v1.RestoreTarget
+	(*ProduceResponse)(nil),           // 61: quire.v1.ProduceResponse
+	(*OpenProducerRequest)(nil),       // 62: quire.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),      // 63: quire.v1.OpenProducerResponse
+	(*CloseProducerRequest)(nil),      // 64: quire.v1.CloseProducerRequest
+	(*CloseProducerResponse)(nil),     // 65: quire.v1.CloseProducerResponse
+	(*Start)(nil),                     // 66: quire.v1.Start
+	(*Filter)(nil),                    // 67: quire.v1.Filter
+	(*FetchRequest)(nil),              // 68: quire.v1.FetchRequest
+	(*Delivery)(nil),                  // 69: quire.v1.Delivery
+	(*Slice)(nil),                     // 70: quire.v1.Slice
+	(*Gap)(nil),                       // 71: quire.v1.Gap
+	(*SubscribeRequest)(nil),          // 72: quire.v1.SubscribeRequest
+	(*Credit)(nil),                    // 73: quire.v1.Credit
+	(*Cancel)(nil),                    // 74: quire.v1.Cancel
+	(*WriteKeyRequest)(nil),           // 75: quire.v1.WriteKeyRequest
+	(*WriteNumber)(nil),               // 76: quire.v1.WriteNumber
+	(*WriteKeyResponse)(nil),          // 77: quire.v1.WriteKeyResponse
+	(*ReadKeyRequest)(nil),            // 78: quire.v1.ReadKeyRequest
+	(*ReadKeyResponse)(nil),           // 79: quire.v1.ReadKeyResponse
+	(*ScanKeysRequest)(nil),           // 80: quire.v1.ScanKeysRequest
+	(*ScanKeysResponse)(nil),          // 81: quire.v1.ScanKeysResponse
+	(*KeyValue)(nil),                  // 82: quire.v1.KeyValue
+	(*Header)(nil),                    // 83: quire.v1.Header
+	(*QueueRecord)(nil),               // 84: quire.v1.QueueRecord
+	(*ClaimRequest)(nil),              // 85: quire.v1.ClaimRequest
+	(*ClaimResponse)(nil),             // 86: quire.v1.ClaimResponse
+	(*SettleRequest)(nil),             // 87: quire.v1.SettleRequest
+	(*SettleResponse)(nil),            // 88: quire.v1.SettleResponse
+	(*QueueSettings)(nil),             // 89: quire.v1.QueueSettings
+	(*DescribeQueueRequest)(nil),      // 90: quire.v1.DescribeQueueRequest
+	(*QueueRates)(nil),                // 91: quire.v1.QueueRates
+	(*DescribeQueueResponse)(nil),     // 92: quire.v1.DescribeQueueResponse
+	(*QueueHolds)(nil),                // 93: quire.v1.QueueHolds
+	(*QueueCounts)(nil),               // 94: quire.v1.QueueCounts
+	(*RetentionRisk)(nil),             // 95: quire.v1.RetentionRisk
+	(*ExtendedLease)(nil),             // 96: quire.v1.ExtendedLease
+	(*StuckTransactions)(nil),         // 97: quire.v1.StuckTransactions
+	(*QueueConsumer)(nil),             // 98: quire.v1.QueueConsumer
+	(*AlterQueueRequest)(nil),         // 99: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 100: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 101: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 102: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 103: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 104: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 105: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 106: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 107: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 108: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 109: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 110: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 111: quire.v1.DescribeGroupResponse
+	(*Lag)(nil),                       // 112: quire.v1.Lag
+	(*GroupMember)(nil),               // 113: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 114: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 115: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 116: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 117: quire.v1.DeleteReaderResponse
+	nil,                               // 118: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 119: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 120: quire.v1.Tenant.QuotaEntry
+	nil,                               // 121: quire.v1.Identity.QuotaEntry
+	nil,                               // 122: quire.v1.Node.AttributesEntry
+	nil,                               // 123: quire.v1.QueueSettings.ValuesEntry
+	(*RotationRequest)(nil),           // 124: quire.v1.RotationRequest
+	(*RotationStatus)(nil),            // 125: quire.v1.RotationStatus
+	(*Problem)(nil),                   // 126: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 127: quire.v1.NodeUsage
+	(*BucketStatus)(nil),              // 128: quire.v1.BucketStatus
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	12,  // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
 	3,   // 1: quire.v1.Route.kind:type_name -> quire.v1.Route.Kind
 	11,  // 2: quire.v1.Route.nodes:type_name -> quire.v1.RouteNode
-	116, // 3: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	118, // 3: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	16,  // 4: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	16,  // 5: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
-	17,  // 6: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
-	17,  // 7: quire.v1.ListTopicsResponse.topics:type_name -> quire.v1.Topic
-	17,  // 8: quire.v1.DescribeTopicResponse.topic:type_name -> quire.v1.Topic
-	25,  // 9: quire.v1.DescribeTopicResponse.ranges:type_name -> quire.v1.Range
-	24,  // 10: quire.v1.DescribeTopicResponse.key_usage:type_name -> quire.v1.KeyUsage
-	26,  // 11: quire.v1.Range.segments:type_name -> quire.v1.Segment
-	16,  // 12: quire.v1.AlterTopicRequest.settings:type_name -> quire.v1.TopicSettings
-	17,  // 13: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
-	4,   // 14: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
-	5,   // 15: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	117, // 16: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
-	122, // 17: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
-	46,  // 18: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
-	45,  // 19: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
-	47,  // 20: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	123, // 21: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
-	118, // 22: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
-	48,  // 23: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	119, // 24: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
-	56,  // 25: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
-	57,  // 26: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
-	55,  // 27: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	124, // 28: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
-	125, // 29: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	126, // 30: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
-	120, // 31: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
-	81,  // 32: quire.v1.Filter.headers:type_name -> quire.v1.Header
-	64,  // 33: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
-	65,  // 34: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
-	68,  // 35: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
-	69,  // 36: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
-	0,   // 37: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
-	64,  // 38: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
-	65,  // 39: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
-	1,   // 40: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
-	71,  // 41: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
-	6,   // 42: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
-	74,  // 43: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
-	2,   // 44: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
-	80,  // 45: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
-	81,  // 46: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
-	82,  // 47: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
-	7,   // 48: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	121, // 49: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
-	87,  // 50: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	89,  // 51: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
-	92,  // 52: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
-	96,  // 53: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	95,  // 54: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
-	93,  // 55: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
-	94,  // 56: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
-	91,  // 57: quire.v1.DescribeQueueResponse.holds:type_name -> quire.v1.QueueHolds
-	87,  // 58: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	87,  // 59: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	82,  // 60: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	99,  // 61: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	64,  // 62: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	110, // 63: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	111, // 64: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	95,  // 65: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
-	93,  // 66: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
-	110, // 67: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	64,  // 68: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	69,  // [69:69] is the sub-list for method output_type
-	69,  // [69:69] is the sub-list for method input_type
-	69,  // [69:69] is the sub-list for extension type_name
-	69,  // [69:69] is the sub-list for extension extendee
-	0,   // [0:69] is the sub-list for field type_name
+	19,  // 6: quire.v1.CreateTopicRequest.layout:type_name -> quire.v1.RestoreLayout
+	17,  // 7: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
+	17,  // 8: quire.v1.ListTopicsResponse.topics:type_name -> quire.v1.Topic
+	17,  // 9: quire.v1.DescribeTopicResponse.topic:type_name -> quire.v1.Topic
+	26,  // 10: quire.v1.DescribeTopicResponse.ranges:type_name -> quire.v1.Range
+	25,  // 11: quire.v1.DescribeTopicResponse.key_usage:type_name -> quire.v1.KeyUsage
+	27,  // 12: quire.v1.Range.segments:type_name -> quire.v1.Segment
+	16,  // 13: quire.v1.AlterTopicRequest.settings:type_name -> quire.v1.TopicSettings
+	17,  // 14: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
+	4,   // 15: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
+	5,   // 16: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
+	119, // 17: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	124, // 18: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
+	47,  // 19: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
+	46,  // 20: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
+	48,  // 21: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
+	125, // 22: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
+	120, // 23: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	49,  // 24: quire.v1.Identity.tokens:type_name -> quire.v1.Token
+	121, // 25: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	57,  // 26: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
+	58,  // 27: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
+	56,  // 28: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
+	126, // 29: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	127, // 30: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	128, // 31: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
+	122, // 32: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	60,  // 33: quire.v1.ProduceRequest.target:type_name -> quire.v1.RestoreTarget
+	83,  // 34: quire.v1.Filter.headers:type_name -> quire.v1.Header
+	66,  // 35: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
+	67,  // 36: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
+	70,  // 37: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
+	71,  // 38: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
+	0,   // 39: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
+	66,  // 40: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
+	67,  // 41: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
+	1,   // 42: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
+	73,  // 43: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
+	6,   // 44: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
+	76,  // 45: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
+	2,   // 46: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
+	82,  // 47: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
+	83,  // 48: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
+	84,  // 49: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
+	7,   // 50: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
+	123, // 51: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	89,  // 52: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	91,  // 53: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
+	94,  // 54: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
+	98,  // 55: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	97,  // 56: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
+	95,  // 57: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
+	96,  // 58: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
+	93,  // 59: quire.v1.DescribeQueueResponse.holds:type_name -> quire.v1.QueueHolds
+	89,  // 60: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	89,  // 61: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	84,  // 62: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	101, // 63: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	66,  // 64: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	112, // 65: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	113, // 66: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	97,  // 67: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
+	95,  // 68: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
+	112, // 69: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	66,  // 70: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	71,  // [71:71] is the sub-list for method output_type
+	71,  // [71:71] is the sub-list for method input_type
+	71,  // [71:71] is the sub-list for extension type_name
+	71,  // [71:71] is the sub-list for extension extendee
+	0,   // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -9673,29 +9761,29 @@ func file_quire_v1_native_proto_init() {
 		return
 	}
 	file_quire_v1_admin_proto_init()
-	file_quire_v1_native_proto_msgTypes[17].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[23].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[41].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[56].OneofWrappers = []any{
+	file_quire_v1_native_proto_msgTypes[18].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[24].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[42].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[58].OneofWrappers = []any{
 		(*Start_Beginning)(nil),
 		(*Start_End)(nil),
 		(*Start_TimeUs)(nil),
 		(*Start_Cursor)(nil),
 	}
-	file_quire_v1_native_proto_msgTypes[57].OneofWrappers = []any{
+	file_quire_v1_native_proto_msgTypes[59].OneofWrappers = []any{
 		(*Filter_Key)(nil),
 		(*Filter_KeyPrefix)(nil),
 	}
-	file_quire_v1_native_proto_msgTypes[70].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[71].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[74].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[72].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[73].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[76].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   114,
+			NumMessages:   116,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
