@@ -29,7 +29,7 @@ type group struct {
 
 	// mu is the session's lock. It guards the remaining fields.
 	mu    *sync.Mutex
-	clock sessionClock
+	clock coord.SessionClock
 	state *rg.State
 	// waiters holds the requests that are long-polling for a new assignment.
 	waiters map[*waiter]struct{}
@@ -44,10 +44,10 @@ type waiter struct {
 	wake chan struct{}
 }
 
-func (g *group) now() time.Duration { return g.clock.now() }
+func (g *group) now() time.Duration { return g.clock.Now() }
 
 func (g *group) Restore(ctx context.Context, stored []byte) (found session.Restored, err error) {
-	g.clock = newSessionClock(g.svc.cfg.MaintenanceEvery)
+	g.clock = coord.NewSessionClock(g.svc.cfg.MaintenanceEvery)
 	if stored != nil {
 		if g.state, found.Repaired, err = rg.LoadOrRepair(stored, g.now()); err != nil {
 			return found, g.svc.dir.ExplainCorrupt(g.key, err)
@@ -111,7 +111,7 @@ func (g *group) Maintain() {
 	if g.own.Err() != nil {
 		return
 	}
-	g.clock.tick()
+	g.clock.Tick()
 	g.balanceLoad()
 	switch {
 	case g.state.Expire(g.now()), g.state.Upgrade(g.canShareRanges()):

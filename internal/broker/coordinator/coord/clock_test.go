@@ -1,4 +1,4 @@
-package groups
+package coord
 
 import (
 	"testing"
@@ -8,7 +8,7 @@ import (
 
 func TestSessionClockCountsPauseAsOneTick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newSessionClock(time.Second)
+		c := NewSessionClock(time.Second)
 		for _, step := range []struct{ passes, shows time.Duration }{
 			{300 * time.Millisecond, 300 * time.Millisecond},
 			{time.Second, 1300 * time.Millisecond},
@@ -16,9 +16,9 @@ func TestSessionClockCountsPauseAsOneTick(t *testing.T) {
 			{time.Second, 3300 * time.Millisecond},
 		} {
 			time.Sleep(step.passes)
-			before := c.now()
-			if c.tick(); before != step.shows || c.now() != step.shows {
-				t.Errorf("after advancing %v: clock = %v before the tick and %v after, want %v", step.passes, before, c.now(), step.shows)
+			before := c.Now()
+			if c.Tick(); before != step.shows || c.Now() != step.shows {
+				t.Errorf("after advancing %v: clock = %v before the tick and %v after, want %v", step.passes, before, c.Now(), step.shows)
 			}
 		}
 	})
