@@ -1,0 +1,164 @@
+package kafkagroup
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/varint"
+)
+
+const formatVersion = 1
+
+// ErrMalformed means that a stored state is invalid.
+var ErrMalformed = errors.New("malformed state of a Kafka group")
+
+// Append appends the group's stored form to b; see FORMAT.md. The fields that a commit changes are next to each other
+// where possible, which keeps the difference between two states short.
+func (s *State) Append(b []byte) []byte {
+	b = appendNumbers(append(b, formatVersion), uint64(s.phase), uint64(s.generation), uint64(s.used))
+	b = appendBytes(appendBytes(s.standalone.append(b), s.protocolType), s.protocol)
+	for _, r := range []*roster{&s.members, &s.invited} {
+		b = appendNumbers(b, uint64(len(r.list)))
+		for _, m := range r.list {
+			b = m.append(b)
+		}
+	}
+	b = appendNumbers(b, uint64(len(s.offsets)))
+	for i := range s.offsets {
+		t := &s.offsets[i]
+		b = appendNumbers(appendBytes(append(b, t.ID[:]...), t.Name), uint64(t.used), uint64(len(t.Offsets)))
+		for _, o := range t.Offsets {
+			b = appendBytes(appendNumbers(b, uint64(o.Partition), uint64(o.Offset)), o.Metadata)
+		}
+	}
+	return b
+}
+
+func (m *Member) append(b []byte) []byte {
+	for _, text := range []string{m.ID, m.Instance, m.Identity, m.ClientID, m.Host} {
+		b = appendBytes(b, text)
+	}
+	b = appendNumbers(b, uint64(m.SessionTimeout.Milliseconds()), uint64(m.RebalanceTimeout.Milliseconds()), uint64(len(m.Protocols)))
+	for _, p := range m.Protocols {
+		b = appendBytes(appendBytes(b, p.Name), p.Metadata)
+	}
+	b = appendNumbers(b, uint64(len(m.Topics)))
+	for _, topic := range m.Topics {
+		b = appendBytes(b, topic)
+	}
+	joined := byte(0)
+	if m.joined {
+		joined = 1
+	}
+	return m.stamp.append(append(appendBytes(b, m.Assignment), joined))
+}
+
+func (a Stamp) append(b []byte) []byte { return appendNumbers(b, uint64(a.Connected), a.Sequence) }
+
+func appendNumbers(b []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+func appendBytes[T string | []byte](b []byte, v T) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
+}
+
+// Load decodes a stored state, and starts all its timeouts at now. It keeps no reference to stored.
+func Load(stored []byte, now Time) (*State, error) {
+	d := decoder{varint.Scanner{Rest: stored}}
+	if version := d.Uvarint(); version != formatVersion {
+		return nil, fmt.Errorf("%w: unknown version %d", ErrMalformed, version)
+	}
+	s := &State{
+		phase: Phase(d.upTo(uint64(Stable))), generation: int32(d.upTo(math.MaxInt32)), used: ident.Timestamp(d.Uvarint()),
+		standalone: d.stamp(), protocolType: d.text(), protocol: d.text(),
+	}
+	for _, r := range []*roster{&s.members, &s.invited} {
+		for range d.upTo(MaxMembers) {
+			m := d.member()
+			d.require(m.ID != "" && s.members.byID[m.ID] == nil && s.invited.byID[m.ID] == nil && r.static(m.Instance) == nil)
+			m.touch(now)
+			r.add(m)
+		}
+	}
+	for n := d.Uvarint(); n > 0 && !d.Bad; n-- {
+		t := d.topic()
+		at, found := s.offsets.search(t.ID)
+		d.require(at == len(s.offsets) && !found)
+		s.offsets = append(s.offsets, t)
+	}
+	if d.Bad || len(d.Rest) > 0 || !s.isConsistent() {
+		return nil, ErrMalformed
+	}
+	s.restartDeadline(now)
+	return s, nil
+}
+
+// isConsistent reports whether a group has members unless it is empty, and whether they have a strategy in common.
+func (s *State) isConsistent() bool {
+	if len(s.members.list) == 0 {
+		return s.phase == Empty
+	}
+	return s.phase != Empty && slices.ContainsFunc(s.members.list[0].Protocols, func(p Protocol) bool { return s.allSupport(p.Name, nil) })
+}
+
+type decoder struct{ varint.Scanner }
+
+func (d *decoder) require(ok bool) {
+	if !ok {
+		d.Rest, d.Bad = nil, true
+	}
+}
+
+func (d *decoder) upTo(limit uint64) uint64 {
+	n := d.Uvarint()
+	if d.require(n <= limit); d.Bad {
+		return 0
+	}
+	return n
+}
+
+func (d *decoder) text() string  { return string(d.Take(d.Uvarint())) }
+func (d *decoder) bytes() []byte { return bytes.Clone(d.Take(d.Uvarint())) }
+func (d *decoder) stamp() Stamp  { return Stamp{ident.Timestamp(d.Uvarint()), d.Uvarint()} }
+
+func (d *decoder) timeout(limit time.Duration) time.Duration {
+	return time.Duration(d.upTo(uint64(limit.Milliseconds()))) * time.Millisecond
+}
+
+func (d *decoder) member() *Member {
+	m := &Member{Profile: Profile{
+		ID: d.text(), Instance: d.text(), Identity: d.text(), ClientID: d.text(), Host: d.text(),
+		SessionTimeout: d.timeout(MaxSessionTimeout), RebalanceTimeout: d.timeout(MaxRebalanceTimeout),
+	}}
+	for range d.upTo(MaxProtocols) {
+		m.Protocols = append(m.Protocols, Protocol{d.text(), d.bytes()})
+	}
+	for n := d.Uvarint(); n > 0 && !d.Bad; n-- {
+		m.Topics = append(m.Topics, d.text())
+	}
+	d.require(slices.IsSorted(m.Topics))
+	m.Assignment, m.joined, m.stamp = d.bytes(), d.upTo(1) == 1, d.stamp()
+	return m
+}
+
+func (d *decoder) topic() (t TopicOffsets) {
+	copy(t.ID[:], d.Take(uint64(len(t.ID))))
+	t.Name, t.used = d.text(), ident.Timestamp(d.Uvarint())
+	for n := d.Uvarint(); n > 0 && !d.Bad; n-- {
+		o := Offset{int32(d.upTo(math.MaxInt32)), int64(d.Uvarint()), d.text()}
+		d.require(len(t.Offsets) == 0 || t.Offsets[len(t.Offsets)-1].Partition < o.Partition)
+		t.Offsets = append(t.Offsets, o)
+	}
+	d.require(len(t.Offsets) > 0)
+	return t
+}

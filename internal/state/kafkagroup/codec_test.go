@@ -1,0 +1,67 @@
+package kafkagroup
+
+import (
+	"bytes"
+	"os"
+	"testing"
+)
+
+const goldenFile = "testdata/v1.bin"
+
+// example returns a group that uses every field of the format.
+func example(t *testing.T) *fixture {
+	first := static("a1", "a")
+	first.ClientID, first.Host = "billing", "10.0.0.7"
+	f := stable(t, first, request("b", Direct))
+	commit := append(at(300), TopicOffsets{ID: other, Name: "other", Offsets: []Offset{{7, -1, "note"}, {2, 1 << 40, ""}}})
+	f.expect(f.Commit(f.now, f.as("b"), Stamp{f.now.Cluster, 4}, commit), nil)
+	invited := request("c", Invited)
+	invited.Identity = "carol"
+	f.join(invited, ErrMemberIDRequired)
+	f.join(request("d", Direct), nil)
+	return f
+}
+
+func TestGoldenStateLoads(t *testing.T) {
+	golden, err := os.ReadFile(goldenFile)
+	f := example(t)
+	f.expect(err, nil)
+	if got := f.Append(nil); !bytes.Equal(got, golden) {
+		t.Errorf("the encoding has changed:\n got %x\nwant %x", got, golden)
+	}
+	f.State, err = Load(golden, f.now)
+	f.expect(err, nil)
+	f.expectOffset(300)
+	f.join(request("b", Known), nil)
+	if j := f.join(request("a1", Known), nil); j == nil || j.Generation != 2 || len(j.Members) != 3 {
+		t.Errorf("the stored rebalance ended with %+v", j)
+	}
+	for n := range golden {
+		if _, err := Load(golden[:n], f.now); err == nil {
+			t.Errorf("the first %d bytes were accepted", n)
+		}
+	}
+}
+
+func FuzzLoad(f *testing.F) {
+	golden, err := os.ReadFile(goldenFile)
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(golden)
+	f.Add(New(Time{}).Append(nil))
+	f.Fuzz(func(t *testing.T, stored []byte) {
+		s, err := Load(stored, Time{})
+		if err != nil {
+			return
+		}
+		if again := s.Append(nil); !bytes.Equal(again, stored) {
+			t.Fatalf("%x was encoded again as %x", stored, again)
+		}
+		_, _ = s.Join(Time{}, request("new", Direct))
+		s.Expire(Time{})
+		if s.Expire(Time{Elapsed: MaxSessionTimeout}); s.Phase() != Empty {
+			t.Fatalf("the group is %v after all sessions have ended", s.Phase())
+		}
+	})
+}

@@ -1,0 +1,125 @@
+package kafkagroup
+
+import (
+	"bytes"
+	"slices"
+	"time"
+)
+
+// Protocol is an assignment strategy that a member supports, with its input for that strategy.
+type Protocol struct {
+	Name     string
+	Metadata []byte
+}
+
+// Profile is what a member states when it joins. The group keeps its slices and never modifies them.
+type Profile struct {
+	ID, Instance, Identity string
+	ClientID, Host         string
+	SessionTimeout         time.Duration
+	RebalanceTimeout       time.Duration
+	// Protocols is in order of preference.
+	Protocols []Protocol
+	// Topics is the sorted subscription of a consumer.
+	Topics []string
+}
+
+// Member is a member of a group.
+type Member struct {
+	Profile
+	// Assignment is set when a generation becomes stable.
+	Assignment []byte
+
+	// joined is set during PreparingRebalance once the member waits for the next generation.
+	joined bool
+	// stamp is the latest stamp of its commits.
+	stamp   Stamp
+	expires time.Duration
+}
+
+func (m *Member) touch(now Time) { m.expires = now.Elapsed + m.SessionTimeout }
+
+// Metadata returns the member's input for a strategy, and whether it supports that strategy.
+func (p *Profile) Metadata(protocol string) ([]byte, bool) {
+	for _, candidate := range p.Protocols {
+		if candidate.Name == protocol {
+			return candidate.Metadata, true
+		}
+	}
+	return nil, false
+}
+
+func (p *Profile) subscribes(topic string) bool {
+	_, found := slices.BinarySearch(p.Topics, topic)
+	return found
+}
+
+// sameInput reports whether a leader would see no difference between the two profiles.
+func (p *Profile) sameInput(o *Profile) bool {
+	return slices.Equal(p.Topics, o.Topics) &&
+		slices.EqualFunc(p.Protocols, o.Protocols, func(a, b Protocol) bool { return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata) })
+}
+
+// size returns an upper bound of the member's encoded size, without its assignment.
+func (p *Profile) size() int {
+	const fixed, perLength = 64, 4
+	n := fixed + len(p.ID) + len(p.Instance) + len(p.Identity) + len(p.ClientID) + len(p.Host)
+	for _, protocol := range p.Protocols {
+		n += 2*perLength + len(protocol.Name) + len(protocol.Metadata)
+	}
+	for _, topic := range p.Topics {
+		n += perLength + len(topic)
+	}
+	return n
+}
+
+// roster is an ordered set of members. The zero value is empty.
+type roster struct {
+	list             []*Member
+	byID, byInstance map[string]*Member
+	bytes            int
+}
+
+// static returns the member with an instance ID, or nil.
+func (r *roster) static(instance string) *Member { return r.byInstance[instance] }
+
+func (r *roster) add(m *Member) {
+	r.list = append(r.list, m)
+	r.index(m)
+}
+
+// update replaces the profile of a member, which keeps its place.
+func (r *roster) update(m *Member, p Profile) {
+	r.unindex(m)
+	m.Profile = p
+	r.index(m)
+}
+
+// remove removes and returns the matching members.
+func (r *roster) remove(match func(*Member) bool) (gone []*Member) {
+	r.list = slices.DeleteFunc(r.list, func(m *Member) bool {
+		if !match(m) {
+			return false
+		}
+		r.unindex(m)
+		gone = append(gone, m)
+		return true
+	})
+	return gone
+}
+
+func (r *roster) index(m *Member) {
+	if r.byID == nil {
+		r.byID, r.byInstance = map[string]*Member{}, map[string]*Member{}
+	}
+	if r.byID[m.ID] = m; m.Instance != "" {
+		r.byInstance[m.Instance] = m
+	}
+	r.bytes += m.size()
+}
+
+func (r *roster) unindex(m *Member) {
+	delete(r.byID, m.ID)
+	delete(r.byInstance, m.Instance)
+	r.bytes -= m.size()
+}

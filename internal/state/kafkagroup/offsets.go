@@ -1,0 +1,238 @@
+package kafkagroup
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
+
+const (
+	// OffsetRetention is how long a topic's offsets are kept after the last commit or subscription.
+	OffsetRetention = 7 * 24 * time.Hour
+	// UnusedRetention is how long a group without members and offsets is kept.
+	UnusedRetention = 10 * time.Minute
+	// offsetOverhead is an upper bound of the encoded size of an offset without its metadata, and of a topic without its name.
+	offsetOverhead = 32
+)
+
+// Offset is the committed position in one partition.
+type Offset struct {
+	Partition int32
+	Offset    int64
+	Metadata  string
+}
+
+// TopicOffsets holds offsets of one topic. They belong to its ID, so a new topic with the same name has none.
+type TopicOffsets struct {
+	ID   ident.TopicID
+	Name string
+	// Offsets is sorted by partition in the results of a State.
+	Offsets []Offset
+
+	used ident.Timestamp
+}
+
+// Find returns the offset of a partition.
+func (t *TopicOffsets) Find(partition int32) (Offset, bool) {
+	if i, ok := t.search(partition); ok {
+		return t.Offsets[i], true
+	}
+	return Offset{}, false
+}
+
+func (t *TopicOffsets) search(partition int32) (int, bool) {
+	return slices.BinarySearchFunc(t.Offsets, partition, func(o Offset, p int32) int { return cmp.Compare(o.Partition, p) })
+}
+
+// offsetTable holds the offsets of a group, sorted by topic ID. No topic is empty.
+type offsetTable []TopicOffsets
+
+func (t offsetTable) search(id ident.TopicID) (int, bool) {
+	return slices.BinarySearchFunc(t, id, func(o TopicOffsets, id ident.TopicID) int { return bytes.Compare(o.ID[:], id[:]) })
+}
+
+func (t offsetTable) of(id ident.TopicID) *TopicOffsets {
+	if i, ok := t.search(id); ok {
+		return &t[i]
+	}
+	return &TopicOffsets{}
+}
+
+func (t offsetTable) size() (n int) {
+	for i := range t {
+		n += offsetOverhead + len(t[i].Name)
+		for _, o := range t[i].Offsets {
+			n += offsetOverhead + len(o.Metadata)
+		}
+	}
+	return n
+}
+
+func (t offsetTable) touch(now ident.Timestamp, match func(name string) bool) {
+	for i := range t {
+		if match(t[i].Name) {
+			t[i].used = now
+		}
+	}
+}
+
+// compare returns an upper bound of the bytes that a commit would add, and whether it would lower any offset.
+func (t offsetTable) compare(commit []TopicOffsets) (growth int, rewinds bool) {
+	for i := range commit {
+		stored := t.of(commit[i].ID)
+		if len(stored.Offsets) == 0 {
+			growth += offsetOverhead + len(commit[i].Name)
+		}
+		for _, o := range commit[i].Offsets {
+			if old, ok := stored.Find(o.Partition); ok {
+				growth, rewinds = growth+max(len(o.Metadata)-len(old.Metadata), 0), rewinds || o.Offset < old.Offset
+			} else {
+				growth += offsetOverhead + len(o.Metadata)
+			}
+		}
+	}
+	return growth, rewinds
+}
+
+func (t *offsetTable) put(now ident.Timestamp, commit *TopicOffsets) {
+	if len(commit.Offsets) == 0 {
+		return
+	}
+	at, ok := t.search(commit.ID)
+	if !ok {
+		*t = slices.Insert(*t, at, TopicOffsets{ID: commit.ID, Name: commit.Name})
+	}
+	topic := &(*t)[at]
+	topic.used = now
+	for _, o := range commit.Offsets {
+		if i, ok := topic.search(o.Partition); ok {
+			topic.Offsets[i] = o
+		} else {
+			topic.Offsets = slices.Insert(topic.Offsets, i, o)
+		}
+	}
+}
+
+// Stamp orders the commits of one client.
+//
+// Any node accepts a commit and forwards it, so a commit that its client has given up on can arrive after a later one.
+// Refusing every lower offset would break consumers that rewind on purpose. A lower offset is therefore refused only
+// with an earlier stamp. If its client is still waiting, it reconnects and retries with a later one, so a wrong clock can
+// delay a rewind but never lose a commit.
+type Stamp struct {
+	// Connected is when the client's connection was opened. The time of the request would not do, because a paused node
+	// reads an old request late.
+	Connected ident.Timestamp
+	// Sequence counts the commits on that connection.
+	Sequence uint64
+}
+
+func (a Stamp) before(b Stamp) bool {
+	return cmp.Or(cmp.Compare(a.Connected, b.Connected), cmp.Compare(a.Sequence, b.Sequence)) < 0
+}
+
+// IsStandalone reports whether a commit comes from outside the group: from a consumer that assigns its own partitions, or
+// from an administrator.
+func (c Caller) IsStandalone() bool { return c.Generation < 0 }
+
+// Commit stores all the offsets or none. It requires a member of the current generation, or an empty group.
+func (s *State) Commit(now Time, c Caller, stamp Stamp, commit []TopicOffsets) error {
+	latest := &s.standalone
+	if !c.IsStandalone() || s.phase != Empty {
+		m, err := s.current(now, c)
+		if err != nil {
+			return err
+		}
+		if s.phase == CompletingRebalance { // the member does not know its partitions yet
+			return ErrRebalancing
+		}
+		latest = &m.stamp
+	}
+	growth, rewinds := s.offsets.compare(commit)
+	switch {
+	case growth > 0 && s.offsets.size()+growth > MaxOffsetBytes:
+		return reject(InvalidCommitOffsetSize, "the offsets of a group must be at most %d bytes, at %d bytes plus metadata each: "+
+			"delete those of unused topics, or commit less metadata", MaxOffsetBytes, offsetOverhead)
+	case !stamp.before(*latest):
+		*latest = stamp
+	case rewinds:
+		return ErrOvertaken
+	}
+	for i := range commit {
+		s.offsets.put(now.Cluster, &commit[i])
+	}
+	s.used = now.Cluster
+	s.revision++
+	return nil
+}
+
+// Growth returns an upper bound of the bytes that a commit would add to the group.
+func (s *State) Growth(commit []TopicOffsets) int {
+	growth, _ := s.offsets.compare(commit)
+	return growth
+}
+
+// Offsets returns the committed offsets, which are valid until the next change of the group.
+func (s *State) Offsets() []TopicOffsets { return s.offsets }
+
+// OffsetsOf is like Offsets for one topic. The result is never nil.
+func (s *State) OffsetsOf(topic ident.TopicID) *TopicOffsets { return s.offsets.of(topic) }
+
+// Subscribers returns the number of members that may be reading a topic. That is all of them unless they are consumers.
+func (s *State) Subscribers(topic string) (n int) {
+	for _, m := range s.members.list {
+		if s.protocolType != ConsumerProtocol || m.subscribes(topic) {
+			n++
+		}
+	}
+	return n
+}
+
+// DeleteOffsets deletes the offsets of the given partitions, unless a member may be reading their topic.
+func (s *State) DeleteOffsets(of *TopicOffsets) error {
+	if s.Subscribers(of.Name) > 0 {
+		return ErrSubscribed
+	}
+	doomed := map[int32]bool{}
+	for _, o := range of.Offsets {
+		doomed[o.Partition] = true
+	}
+	topic := s.offsets.of(of.ID)
+	topic.Offsets = slices.DeleteFunc(topic.Offsets, func(o Offset) bool { return doomed[o.Partition] })
+	s.offsets = slices.DeleteFunc(s.offsets, func(t TopicOffsets) bool { return len(t.Offsets) == 0 })
+	s.revision++
+	return nil
+}
+
+// LimitOffset lowers the offset of a partition to end, and reports whether it was higher.
+func (s *State) LimitOffset(topic ident.TopicID, partition int32, end int64) bool {
+	t := s.offsets.of(topic)
+	i, ok := t.search(partition)
+	if !ok || t.Offsets[i].Offset <= end {
+		return false
+	}
+	t.Offsets[i].Offset = end
+	s.revision++
+	return true
+}
+
+// Prune drops the offsets of deleted topics and those whose retention has ended. It reports whether there were any.
+func (s *State) Prune(now Time, deleted func(ident.TopicID) bool) bool {
+	before := len(s.offsets)
+	s.offsets = slices.DeleteFunc(s.offsets, func(t TopicOffsets) bool {
+		return deleted(t.ID) || now.Cluster.Sub(t.used) >= OffsetRetention && s.Subscribers(t.Name) == 0
+	})
+	if len(s.offsets) == before {
+		return false
+	}
+	s.revision++
+	return true
+}
+
+// IsUnused reports whether the group has nothing worth keeping, and should be deleted.
+func (s *State) IsUnused(now Time) bool {
+	return !s.HasTimers() && len(s.offsets) == 0 && now.Cluster.Sub(s.used) >= UnusedRetention
+}
