@@ -19,6 +19,8 @@ func messagesOf(t wire.Type) (request, answer wire.Message) {
 		return &peerpb.QueuePartRequest{}, &peerpb.QueuePartResponse{}
 	case coord.TypeMoveReader:
 		return &peerpb.MoveReaderRequest{}, &peerpb.MoveReaderResponse{}
+	case coord.TypeKafkaGroup:
+		return &peerpb.KafkaGroupRequest{}, &peerpb.KafkaGroupResponse{}
 	case coord.TypeRelay:
 		return &peerpb.RelayRequest{}, &peerpb.RelayResponse{}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/coordinator/groups"
+	"github.com/quirelog/quire/internal/broker/coordinator/kafkagroups"
 	"github.com/quirelog/quire/internal/broker/coordinator/queues"
 	"github.com/quirelog/quire/internal/broker/coordinator/session"
 	"github.com/quirelog/quire/internal/broker/coordinator/txn"
@@ -26,6 +27,7 @@ type Broker interface {
 	backlog.Broker
 	groups.Broker
 	queues.Broker
+	kafkagroups.Broker
 	health
 	placer
 	// QueueTopic is like TopicID, but fails if the topic cannot have queues.
@@ -47,5 +49,6 @@ type placer interface {
 	// IsMisplaced reports whether PlanMove would move a state store, if it were called at that store's leader.
 	IsMisplaced(stores []string, which int) bool
 	PlanSideMove(number int) func(context.Context)
+	PartitionedTopics() []ident.TopicID
 	ProtectStateStores(ctx context.Context, topics []ident.TopicID)
 }

@@ -14,6 +14,8 @@
 //	txn        transactions
 //	groups     the sessions of consumer groups
 //	queues     the sessions of queues, and routing to their shards
+//
+// Package kafkagroups, beside the last two, has the sessions of the consumer groups of Kafka clients.
 package coordinator
 
 import (
@@ -26,6 +28,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/coordinator/groups"
+	"github.com/quirelog/quire/internal/broker/coordinator/kafkagroups"
 	"github.com/quirelog/quire/internal/broker/coordinator/queues"
 	"github.com/quirelog/quire/internal/broker/coordinator/session"
 	"github.com/quirelog/quire/internal/broker/coordinator/txn"
@@ -65,8 +68,8 @@ type Config struct {
 	MinBaseBytes int
 	// BusyFor is how long a queue must be busy before it is sharded. Default 10 s.
 	BusyFor time.Duration
-	// MaxReaders limits the number of consumer groups per topic and, separately, the number of queues. Default
-	// 10,000.
+	// MaxReaders limits the number of consumer groups per topic and, separately, the number of queues and the number of
+	// Kafka groups per tenant. Default 10,000.
 	MaxReaders int
 	// MaxWaiting limits the long polls for one group or queue through this broker. Default 20,000.
 	MaxWaiting int
@@ -103,7 +106,8 @@ type Coordinator struct {
 	backlog  *backlog.Meter
 	groups   *groups.Service
 	queues   *queues.Service
-	// services holds the implementation of each kind of session.
+	kafka    *kafkagroups.Service
+	// services holds the implementation of each kind of session that belongs to a topic.
 	services map[directory.Kind]service
 	waits    waitLimit
 	sweeper  sweeper
@@ -145,7 +149,12 @@ func New(b Broker, cfg Config) *Coordinator {
 	for kind, s := range c.services {
 		c.sessions.Register(kind, s)
 	}
-	c.sweeper = sweeper{env: c.env, b: b, dir: c.dir, relays: c.relays, queues: c.queues, services: c.services, sweeping: make(chan struct{}, 1)}
+	c.kafka = kafkagroups.NewService(c.env, b, c.dir, c.sessions, kafkagroups.Config{MaintenanceEvery: cfg.MaintenanceEvery})
+	c.sessions.Register(directory.KafkaGroup, c.kafka)
+	c.sweeper = sweeper{
+		env: c.env, b: b, dir: c.dir, relays: c.relays, queues: c.queues, services: c.services, sweepKafka: c.sweepKafkaGroups,
+		sweeping: make(chan struct{}, 1),
+	}
 	c.env.Registry.MustRegister(newBacklogCollector(c))
 	return c
 }
@@ -206,7 +215,8 @@ func (c *Coordinator) RetentionHolds(ctx context.Context, topic ident.TopicID) (
 			return nil, nil, err
 		}
 	}
-	return behind, open, nil
+	kafka, err := c.kafka.Holds(ctx, topic)
+	return append(behind, kafka...), open, err
 }
 
 // leftoverSweeps is the number of Config.SweepEvery intervals between two runs of RemoveLeftovers. With the default
@@ -230,6 +240,11 @@ func (c *Coordinator) maintainTopics() {
 		c.sessions.ForgetCounts()
 		if err := c.sweeper.sweepExclusively(c.env.Ctx); err != nil && c.env.Ctx.Err() == nil {
 			c.env.Log.Warn("failed to remove groups and queues of deleted topics", "err", err)
+		}
+		if sweeps%kafkaSweeps == 0 {
+			if err := c.sweeper.expireKafkaGroups(); err != nil && c.env.Ctx.Err() == nil {
+				c.env.Log.Warn("failed to remove expired offsets of Kafka groups", "err", err)
+			}
 		}
 		if err := c.groups.MergeSplits(sparse); err != nil && c.env.Ctx.Err() == nil {
 			c.env.Log.Warn("failed to merge topic that was split for a consumer group", "err", err)

@@ -8,6 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
+	"github.com/quirelog/quire/internal/broker/coordinator/kafkagroups"
 	"github.com/quirelog/quire/internal/broker/coordinator/queues"
 	"github.com/quirelog/quire/internal/broker/coordinator/session"
 	"github.com/quirelog/quire/internal/broker/coordinator/txn"
@@ -16,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/queuesettings"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
 )
@@ -33,6 +35,16 @@ func (c *Coordinator) Begin(m wire.Message) *wire.PendingResponse {
 
 // targetOf returns the group or queue that m addresses. ok is false if it addresses neither.
 func targetOf(m wire.Message) (s session.Target, ok bool) {
+	switch m := m.(type) {
+	case *peerpb.KafkaGroupRequest:
+		s = session.KafkaTarget(m.Tenant, m.Group)
+		s.Creates = kafkagroups.Creates(m)
+		return s, true
+	case *peerpb.MoveReaderRequest:
+		if m.KafkaGroup != "" {
+			return session.KafkaTarget(m.Tenant, m.KafkaGroup), true
+		}
+	}
 	topic, _ := m.(interface{ GetTopic() string })
 	group, _ := m.(interface{ GetGroup() string })
 	queue, _ := m.(interface{ GetQueue() string })
@@ -61,19 +73,21 @@ func targetOf(m wire.Message) (s session.Target, ok bool) {
 
 // locate validates the name of the requested group or queue, and fills in the store and the key under which its
 // state is kept.
-func (c *Coordinator) locate(ctx context.Context, s *session.Target) error {
+func (c *Coordinator) locate(ctx context.Context, s *session.Target) (err error) {
 	if err := queuesettings.CheckName(s.Name); err != nil {
 		return err
 	}
-	topic := c.b.TopicID
-	if s.Kind == directory.Queue {
-		topic = c.b.QueueTopic
+	if s.Kind != directory.KafkaGroup { // whose key depends on no topic
+		topic := c.b.TopicID
+		if s.Kind == directory.Queue {
+			topic = c.b.QueueTopic
+		}
+		id, err := topic(s.Topic)
+		if err != nil {
+			return err
+		}
+		s.Key = append(directory.PrefixOf(s.Kind, id), s.Name...)
 	}
-	id, err := topic(s.Topic)
-	if err != nil {
-		return err
-	}
-	s.Key = append(directory.PrefixOf(s.Kind, id), s.Name...)
 	if s.StoreNumber = s.Part.Number; !s.Part.IsSharded() {
 		s.StoreNumber, s.Hinted = c.dir.Hint(s.Key)
 	}

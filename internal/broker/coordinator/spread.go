@@ -116,8 +116,8 @@ type plannedMove struct {
 func (s *spreader) plan() (moves []plannedMove, err error) {
 	ctx, cancel := context.WithTimeout(s.c.env.Ctx, time.Minute)
 	defer cancel()
-	topics := map[ident.TopicID]bool{}
-	for _, k := range directory.Kinds() {
+	topics, hasKafkaGroups := map[ident.TopicID]bool{}, false
+	for _, k := range append(directory.Kinds(), directory.KafkaGroup) {
 		var keys [][]byte
 		var readers []planner.Reader
 		err := s.c.dir.Scan(ctx, []byte{byte(k)}, func(key []byte, entry ownership.Stored) error {
@@ -125,7 +125,12 @@ func (s *spreader) plan() (moves []plannedMove, err error) {
 			if s.c.b.Deleted(topic) {
 				return nil
 			}
-			if topics[topic] = true; k == directory.Group || entry.Store > 0 || !rq.LayoutOf(entry.State).IsSharded() {
+			if k == directory.KafkaGroup {
+				hasKafkaGroups = true
+			} else {
+				topics[topic] = true
+			}
+			if k != directory.Queue || entry.Store > 0 || !rq.LayoutOf(entry.State).IsSharded() {
 				keys = append(keys, slices.Clone(key))
 				readers = append(readers, planner.Reader{Hash: xxh3.Hash(key), Store: entry.Store})
 			}
@@ -138,6 +143,12 @@ func (s *spreader) plan() (moves []plannedMove, err error) {
 			if to != readers[i].Store {
 				moves = append(moves, plannedMove{keys[i], to})
 			}
+		}
+	}
+	// A scan of the states would tell which partitioned topics the Kafka groups read, but costs far more than protecting all.
+	if hasKafkaGroups {
+		for _, id := range s.c.b.PartitionedTopics() {
+			topics[id] = true
 		}
 	}
 	s.topics = slices.AppendSeq(make([]ident.TopicID, 0, len(topics)), maps.Keys(topics))
@@ -194,13 +205,16 @@ func (c *Coordinator) createStore(number int) error {
 
 // requestMove asks the coordinator of a group or queue to move it. It ignores one that no longer exists.
 func (c *Coordinator) requestMove(m plannedMove) error {
-	s, ok := c.sessions.TargetOf(m.key)
-	if !ok {
+	request := &peerpb.MoveReaderRequest{Store: uint32(m.to)}
+	switch s, ok := c.sessions.TargetOf(m.key); {
+	case s.Kind == directory.KafkaGroup:
+		request.Tenant, request.KafkaGroup = statestore.SplitKafkaGroupKey(m.key)
+	case !ok:
 		return nil
-	}
-	request := &peerpb.MoveReaderRequest{Topic: s.Topic, Queue: s.Name, Store: uint32(m.to)}
-	if s.Kind == directory.Group {
-		request.Group, request.Queue = s.Name, ""
+	case s.Kind == directory.Group:
+		request.Topic, request.Group = s.Topic, s.Name
+	default:
+		request.Topic, request.Queue = s.Topic, s.Name
 	}
 	ctx, cancel := context.WithTimeout(c.env.Ctx, 2*coord.Timeout)
 	defer cancel()

@@ -22,6 +22,8 @@ type sweeper struct {
 	relays   *txn.Relays
 	queues   *queues.Service
 	services map[directory.Kind]service
+	// sweepKafka removes what the Kafka groups no longer need.
+	sweepKafka func() error
 	// sweeping holds a token while a goroutine runs sweep. It guards swept.
 	sweeping chan struct{}
 	// swept is how many topics had been deleted at the last complete sweep.
@@ -97,8 +99,23 @@ func (s *sweeper) sweep() error {
 	if err := s.relays.SweepMarks(store); err != nil {
 		return err
 	}
+	if err := s.sweepKafka(); err != nil {
+		return err
+	}
 	s.swept = deletions
 	return nil
+}
+
+// expireKafkaGroups removes the expired offsets and groups of Kafka clients, if this broker leads the directory.
+func (s *sweeper) expireKafkaGroups() error {
+	if !s.b.KnowsStateStore(statestore.Readers) {
+		return nil
+	}
+	store, err := s.dir.Main(s.env.Ctx)
+	if err != nil || !store.Home(nil).IsZero() {
+		return err
+	}
+	return s.sweepKafka()
 }
 
 // sweepStore deletes the keys of deleted topics from a store, and those of trimmed records from the schedule. It skips

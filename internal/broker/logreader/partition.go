@@ -63,6 +63,9 @@ func (p Partition) Sync(ctx context.Context) error {
 	return p.l.topic.SyncWatermarksIn(ctx, []keyspace.KeyRange{p.Range().KeyRange})
 }
 
+// Sync is like Partition.Sync for all partitions.
+func (l *Log) Sync(ctx context.Context) error { return l.topic.SyncWatermarks(ctx) }
+
 // Place returns the location before the record at an offset, which is clamped to the bounds.
 func (p Partition) Place(offset int64) (cursors.Place, error) { return p.place(p.Range(), offset) }
 

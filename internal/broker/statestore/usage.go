@@ -48,6 +48,8 @@ type Meter struct {
 	mu sync.Mutex
 	// last has an entry for each topic that had data in a store when it was last measured.
 	last map[ident.TopicID]topicUsage
+	// lastKafka has the size of the Kafka groups of each tenant that had any.
+	lastKafka map[string]uint64
 }
 
 // topicUsage is one measurement of a topic. It does not change once it is in Meter.last.

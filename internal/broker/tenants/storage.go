@@ -2,6 +2,8 @@ package tenants
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -34,6 +36,11 @@ func (tn *Tenants) StoredBytes(ctx context.Context, list []*catalog.Topic) uint6
 		return !exists
 	})
 	n, err := tn.stateUsage.Measure(ctx, stores, ids)
+	// Kafka groups belong to no single topic, so they count for any list that has a topic which they could read.
+	if i := slices.IndexFunc(list, (*catalog.Topic).Partitioned); i >= 0 {
+		kafka, kafkaErr := tn.stateUsage.MeasureKafkaGroups(ctx, stores, list[i].Name.Tenant)
+		n, err = n+kafka, errors.Join(err, kafkaErr)
+	}
 	if err != nil {
 		tn.cfg.Log.Debug("failed to measure the storage of some groups and queues", "err", err)
 	}

@@ -16,6 +16,8 @@ const (
 	TypeQueuePart wire.Type = 0
 	// TypeMoveReader is the type of peerpb.MoveReaderRequest.
 	TypeMoveReader wire.Type = 170
+	// TypeKafkaGroup is the type of peerpb.KafkaGroupRequest.
+	TypeKafkaGroup wire.Type = 1<<16 - 4
 	// TypeRelay is the type of peerpb.RelayRequest.
 	TypeRelay wire.Type = 1<<16 - 2
 )

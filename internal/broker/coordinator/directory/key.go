@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -16,21 +17,23 @@ type Kind byte
 const (
 	Group Kind = statestore.GroupKind
 	Queue Kind = statestore.QueueKind
+	// KafkaGroup belongs to a tenant, so its keys have no topic's ID; see statestore.KafkaGroupPrefix.
+	KafkaGroup Kind = statestore.KafkaGroupKind
 )
 
-// nouns holds the word for each kind in messages and on the command line.
+// nouns holds the word for each kind that belongs to a topic, as used in messages and on the command line.
 var nouns = map[Kind]string{Group: "group", Queue: "queue"}
 
-// Kinds returns all kinds, in the order of their keys.
+// Kinds returns the kinds that belong to a topic, in the order of their keys.
 func Kinds() []Kind { return slices.Sorted(maps.Keys(nouns)) }
 
 // String returns the noun for the kind.
-func (k Kind) String() string { return nouns[k] }
+func (k Kind) String() string { return cmp.Or(nouns[k], "Kafka group") }
 
 // PrefixSize is the size of a state key without its name.
 const PrefixSize = 1 + len(ident.TopicID{})
 
-// IsKey reports whether b has the form of a state key.
+// IsKey reports whether b has the form of the state key of a topic's group or queue.
 func IsKey(b []byte) bool { return len(b) > PrefixSize && nouns[Kind(b[0])] != "" }
 
 // PrefixOf returns the common prefix of the state keys of a topic's groups or queues.

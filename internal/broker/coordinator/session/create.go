@@ -30,6 +30,9 @@ type readerCount struct {
 // Only creation is limited, so a
 // topic that already has more keeps working. Concurrent creations may exceed the limit slightly.
 func (t *Table) admitReader(ctx context.Context, s *Target) error {
+	if !s.Creates && s.Kind == directory.KafkaGroup {
+		return status.New(status.ReaderNotFound, "there is no Kafka group %q", s.Name)
+	}
 	if !s.Creates {
 		return cmp.Or(t.CheckKind(ctx, s), error(status.New(status.ReaderNotFound, "topic %q has no group or queue %q", s.Topic, s.Name)))
 	}
@@ -51,6 +54,9 @@ func (t *Table) admitReader(ctx context.Context, s *Target) error {
 	t.readerCounts[string(prefix)] = readerCount{count.n + 1, count.counted}
 	t.mu.Unlock()
 	switch {
+	case count.n >= t.cfg.MaxReaders && s.Kind == directory.KafkaGroup:
+		return status.New(status.LimitReached, "the tenant has reached the limit of %d Kafka groups: delete unused ones with a Kafka admin client",
+			t.cfg.MaxReaders)
 	case count.n >= t.cfg.MaxReaders:
 		return status.New(status.LimitReached, "topic %q has reached the limit of %d %ss: delete unused ones with `quire %[3]s delete`",
 			s.Topic, t.cfg.MaxReaders, s.Kind)

@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/format/wire"
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
@@ -87,3 +88,14 @@ type Outbox interface {
 	// Abandon is called when the session closes.
 	Abandon()
 }
+
+// NoOutbox is the Outbox of a session that has no transactions.
+type NoOutbox struct{}
+
+func (NoOutbox) Load(context.Context) error       { return nil }
+func (NoOutbox) Take() bool                       { return false }
+func (NoOutbox) AwaitEmpty(context.Context) error { return nil }
+func (NoOutbox) Abandon()                         {}
+
+// Put is never called, because Take selects nothing.
+func (NoOutbox) Put(_, _ []byte, _ string) (string, error) { return "", coord.ErrUnexpectedRequest }

@@ -146,7 +146,8 @@ func (t *Table) countLeases(to *Target) *peerpb.QueuePartResponse {
 // serveUnloaded handles a request for a group or queue that failed to load with the given error. A corrupt one can
 // still be deleted.
 func (t *Table) serveUnloaded(ctx context.Context, to *Target, m wire.Message, loadErr error) (wire.Message, error) {
-	if _, deletes := m.(*quirev1.DeleteReaderRequest); !deletes || status.CodeOf(loadErr) != status.DataCorrupt {
+	answer := deletionResponse(m)
+	if answer == nil || status.CodeOf(loadErr) != status.DataCorrupt {
 		return nil, loadErr
 	}
 	entry, _ := t.dir.ReadResident(ctx, to.Key, 0) // without it a queue's other shards stay, and a new queue ignores them
@@ -154,7 +155,20 @@ func (t *Table) serveUnloaded(ctx context.Context, to *Target, m wire.Message, l
 	if status.CodeOf(err) == status.DataCorrupt {
 		err = t.dir.DeleteCorrupt(ctx, to.Key)
 	}
-	return &quirev1.DeleteReaderResponse{}, err
+	return answer, err
+}
+
+// deletionResponse returns the response to a successful deletion, or nil if m is not a request for one.
+func deletionResponse(m wire.Message) wire.Message {
+	switch m := m.(type) {
+	case *quirev1.DeleteReaderRequest:
+		return &quirev1.DeleteReaderResponse{}
+	case *peerpb.KafkaGroupRequest:
+		if m.Op == peerpb.KafkaGroupRequest_OP_DELETE {
+			return &peerpb.KafkaGroupResponse{}
+		}
+	}
+	return nil
 }
 
 // Open returns the session of a group or queue. If necessary, it first loads the stored state and takes ownership of it.

@@ -39,6 +39,14 @@ type sessionID struct {
 
 func (s *Target) id() sessionID { return sessionID{string(s.Key), s.Part.Number} }
 
+// KafkaTarget returns the target for a tenant's Kafka group. Its Topic serves only to select the storage quota.
+func KafkaTarget(tenant, name string) Target {
+	return Target{
+		Kind: directory.KafkaGroup, Topic: statestore.KafkaGroupsOf(tenant).Short(), Name: name,
+		Key: append(statestore.KafkaGroupPrefix(tenant), name...),
+	}
+}
+
 // TargetOf returns the group or queue with the given key. It returns false if the topic does not exist.
 func (t *Table) TargetOf(key []byte) (to Target, ok bool) {
 	to = Target{Kind: directory.Kind(key[0]), Name: string(key[directory.PrefixSize:]), Key: key}

@@ -23,14 +23,17 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// MoveReaderRequest asks the coordinator of a group or queue to move it to a state store. Either
-// group or queue is set.
+// MoveReaderRequest asks the coordinator of a group or queue to move it to a state store. One of
+// group, queue and kafka_group is set.
 type MoveReaderRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
-	Queue         string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
-	Store         uint32                 `protobuf:"varint,4,opt,name=store,proto3" json:"store,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Queue string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	Store uint32                 `protobuf:"varint,4,opt,name=store,proto3" json:"store,omitempty"`
+	// Level 9: a Kafka group and its tenant, which takes the place of topic.
+	KafkaGroup    string `protobuf:"bytes,5,opt,name=kafka_group,json=kafkaGroup,proto3" json:"kafka_group,omitempty"`
+	Tenant        string `protobuf:"bytes,6,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -93,6 +96,20 @@ func (x *MoveReaderRequest) GetStore() uint32 {
 	return 0
 }
 
+func (x *MoveReaderRequest) GetKafkaGroup() string {
+	if x != nil {
+		return x.KafkaGroup
+	}
+	return ""
+}
+
+func (x *MoveReaderRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
 type MoveReaderResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -133,12 +150,15 @@ var File_quire_peer_v1_placement_proto protoreflect.FileDescriptor
 
 const file_quire_peer_v1_placement_proto_rawDesc = "" +
 	"\n" +
-	"\x1dquire/peer/v1/placement.proto\x12\rquire.peer.v1\"k\n" +
+	"\x1dquire/peer/v1/placement.proto\x12\rquire.peer.v1\"\xa4\x01\n" +
 	"\x11MoveReaderRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x14\n" +
 	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x14\n" +
-	"\x05store\x18\x04 \x01(\rR\x05store\"\x14\n" +
+	"\x05store\x18\x04 \x01(\rR\x05store\x12\x1f\n" +
+	"\vkafka_group\x18\x05 \x01(\tR\n" +
+	"kafkaGroup\x12\x16\n" +
+	"\x06tenant\x18\x06 \x01(\tR\x06tenant\"\x14\n" +
 	"\x12MoveReaderResponseB?Z=github.com/quirelog/quire/internal/network/peer/peerpb;peerpbb\x06proto3"
 
 var (

@@ -1,0 +1,43 @@
+package coordinator
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/broker/coordinator/kafkagroups"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+)
+
+// kafkaSweeps is the number of Config.SweepEvery intervals between two sweeps of the Kafka groups, which read every state.
+const kafkaSweeps = 10
+
+// KafkaGroup serves a request for a Kafka group, like Handle. The error for a group that does not exist is reader_not_found.
+func (c *Coordinator) KafkaGroup(ctx context.Context, m *peerpb.KafkaGroupRequest) (*peerpb.KafkaGroupResponse, error) {
+	if err := c.b.Level().Require(feature.Partitions, "a Kafka group"); err != nil {
+		return nil, err
+	}
+	if rejection := kafkagroups.Precheck(m); rejection != nil {
+		return rejection, nil
+	}
+	answer, err := c.Handle(ctx, coord.TypeKafkaGroup, m)
+	if err != nil {
+		return nil, err
+	}
+	return answer.(*peerpb.KafkaGroupResponse), nil
+}
+
+// ListKafkaGroups returns those of a tenant's Kafka groups whose names are wanted.
+func (c *Coordinator) ListKafkaGroups(ctx context.Context, tenant string, wanted func(name string) bool) ([]kafkagroups.Summary, error) {
+	return c.kafka.List(ctx, tenant, wanted)
+}
+
+// sweepKafkaGroups removes what the Kafka groups no longer need. The caller must lead the directory.
+func (c *Coordinator) sweepKafkaGroups() error {
+	return c.kafka.Sweep(c.env.Ctx, func(m *peerpb.KafkaGroupRequest) error {
+		ctx, cancel := context.WithTimeout(c.env.Ctx, 2*coord.Timeout)
+		defer cancel()
+		_, err := c.KafkaGroup(ctx, m)
+		return err
+	})
+}

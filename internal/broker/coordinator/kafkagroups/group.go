@@ -1,0 +1,274 @@
+package kafkagroups
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/tasks"
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/broker/coordinator/session"
+	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/state/kafkagroup"
+	"github.com/quirelog/quire/internal/state/ownership"
+	"github.com/quirelog/quire/status"
+)
+
+// freeBytes is the size up to which a group is exempt from the storage quota, so that a tenant that has used up its quota
+// can still run consumers.
+const freeBytes = 256 << 10
+
+// group is the in-memory instance of a Kafka group that this broker coordinates.
+type group struct {
+	session.NoHooks
+	svc *Service
+	own *session.Session
+	// progressed wakes the joins and syncs that wait for the next phase, and written the responses that wait for a write.
+	progressed, written tasks.Notifier
+
+	// mu is the session's lock. It guards the remaining fields.
+	mu    *sync.Mutex
+	clock coord.SessionClock
+	state *kafkagroup.State
+	used  time.Time
+	// requested, encoded and durable are the latest revisions whose write has been scheduled, has begun and has succeeded.
+	requested, encoded, durable uint64
+	// size is the size of the last encoded state.
+	size int
+	// announced is the progress of which the waiting requests know.
+	announced progress
+	// deleting is set once the group has been found empty, and must stay so until it is deleted.
+	deleting bool
+}
+
+type progress struct {
+	phase      kafkagroup.Phase
+	generation int32
+}
+
+func (g *group) now() kafkagroup.Time {
+	return kafkagroup.Time{Elapsed: g.clock.Now(), Cluster: g.svc.b.Now()}
+}
+
+func (g *group) Restore(_ context.Context, stored []byte) (_ session.Restored, err error) {
+	g.clock = coord.NewSessionClock(g.svc.cfg.MaintenanceEvery)
+	if stored == nil {
+		g.state = kafkagroup.New(g.now())
+	} else {
+		g.state, err = g.svc.load(g.own.Key, stored, g.now())
+	}
+	return session.Restored{}, err
+}
+
+// Reconcile fences the members of a restored group. It also lowers the offsets of records that a partial backup lacks, or
+// consumers would skip the new records at those offsets.
+func (g *group) Reconcile(ctx context.Context) error {
+	g.state.EndSessions(g.now())
+	for _, id := range topicIDs(g.state) {
+		_, ends, err := g.svc.b.PartitionBounds(ctx, id)
+		if err != nil && status.CodeOf(err) != status.TopicNotFound {
+			return err
+		}
+		lowered := false
+		for partition, end := range ends {
+			lowered = g.state.LimitOffset(id, int32(partition), end) || lowered
+		}
+		if lowered {
+			g.svc.env.Log.Warn("the backup lacks records that a Kafka group had committed", "topic", g.state.OffsetsOf(id).Name, "group", g.own.Name)
+		}
+	}
+	return nil
+}
+
+func (g *group) Encode(b []byte) []byte {
+	b = g.state.Append(b)
+	g.encoded, g.size = g.state.Revision(), len(b)
+	return b
+}
+
+func (g *group) OnDurable() {
+	g.durable = g.encoded
+	g.written.Notify()
+}
+
+func (g *group) Notify() {
+	g.progressed.Notify()
+	g.written.Notify()
+}
+
+// Maintain applies the timeouts, and unloads the group if it is empty and idle.
+func (g *group) Maintain() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.own.Err() != nil || g.own.Draining() || g.deleting {
+		return
+	}
+	g.clock.Tick()
+	g.state.Expire(g.now())
+	g.publish()
+	if !g.state.HasTimers() && !g.own.Saving() && time.Since(g.used) > coord.IdleTimeout {
+		g.own.Close(coord.ErrNotCoordinator)
+	}
+}
+
+// publish schedules the write of any change, and wakes the requests that wait for a new phase. Waking them for every change
+// would make a rebalance quadratic in the number of members. The caller must hold g.mu.
+func (g *group) publish() {
+	if revision := g.state.Revision(); revision > max(g.requested, g.encoded) {
+		g.requested = revision
+		_ = g.own.Save() // a failure closes the session
+	}
+	if now := (progress{g.state.Phase(), g.state.Generation()}); now != g.announced {
+		g.announced = now
+		g.progressed.Notify()
+	}
+}
+
+// Serve applies a request, and responds once the state that the response reflects is durable.
+func (g *group) Serve(ctx context.Context, request wire.Message) (wire.Message, error) {
+	m, ok := request.(*peerpb.KafkaGroupRequest)
+	switch {
+	case !ok:
+		return nil, coord.ErrUnexpectedRequest
+	case m.Op == peerpb.KafkaGroupRequest_OP_DELETE:
+		return g.deleteIf(ctx, func() bool { return len(g.state.Members()) == 0 })
+	case m.Op == peerpb.KafkaGroupRequest_OP_PRUNE:
+		return g.prune(ctx)
+	}
+	if err := g.checkQuota(ctx, m); err != nil {
+		return nil, err
+	}
+	res, revision, err := g.poll(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	return res, g.awaitDurable(ctx, revision)
+}
+
+// poll applies a request, and repeats it for a limited time while it must wait. It returns the revision of its result.
+func (g *group) poll(ctx context.Context, m *peerpb.KafkaGroupRequest) (*peerpb.KafkaGroupResponse, uint64, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.used = time.Now()
+	op := operation{svc: g.svc, state: g.state, m: m, arrival: kafkagroup.Arrival(m.Arrival)}
+	for began := time.Now(); ; {
+		if err := g.checkServing(); err != nil {
+			return nil, 0, err
+		}
+		res, err := op.apply(g.now())
+		g.publish()
+		if err != nil || !res.Waiting {
+			return res, g.state.Revision(), err
+		}
+		// The next poll must arrive within the session timeout.
+		left := min(coord.MaxLongPoll, g.state.SessionTimeout(m.Member)/3) - time.Since(began)
+		if left <= 0 {
+			return res, g.state.Revision(), nil
+		}
+		if delay := g.state.GatherDelay(g.now()); delay > 0 {
+			left = min(left, delay)
+		}
+		if g.own.Draining() {
+			return nil, 0, coord.ErrNotCoordinator
+		}
+		if err := g.wait(ctx, &g.progressed, left); err != nil {
+			return nil, 0, err
+		}
+	}
+}
+
+func (g *group) checkServing() error {
+	if g.deleting {
+		return coord.ErrDeleted
+	}
+	return g.own.Err()
+}
+
+// wait releases g.mu until n is notified or the limit has passed.
+func (g *group) wait(ctx context.Context, n *tasks.Notifier, limit time.Duration) error {
+	wake := n.Watch()
+	g.mu.Unlock()
+	defer g.mu.Lock()
+	return g.svc.env.Await(ctx, wake, limit)
+}
+
+// awaitDurable waits until a published revision is durable. Requests that change nothing share the writes of others.
+func (g *group) awaitDurable(ctx context.Context, revision uint64) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for g.durable < revision {
+		if err := g.own.Err(); err != nil {
+			return coord.Unavailable(err) // every request may be repeated
+		}
+		if err := g.wait(ctx, &g.written, coord.Timeout); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkQuota returns an error if a request would add a member or offsets to a large group, and the storage quota is used up.
+func (g *group) checkQuota(ctx context.Context, m *peerpb.KafkaGroupRequest) error {
+	growth := 0
+	g.mu.Lock()
+	switch {
+	case g.size < freeBytes:
+	case m.Op == peerpb.KafkaGroupRequest_OP_JOIN && Creates(m):
+		growth = m.Join.SizeVT()
+	case m.Op == peerpb.KafkaGroupRequest_OP_COMMIT:
+		growth = g.state.Growth(offsetsOf(m.Topics))
+	}
+	g.mu.Unlock()
+	if growth == 0 {
+		return nil
+	}
+	return g.svc.env.Quotas.ReserveStorage(ctx, g.own.Topic, growth, true)
+}
+
+// prune drops the offsets that have expired or whose topics are gone, and deletes the group if it is unused.
+func (g *group) prune(ctx context.Context) (*peerpb.KafkaGroupResponse, error) {
+	g.mu.Lock()
+	ids := topicIDs(g.state)
+	g.mu.Unlock()
+	gone, err := g.svc.deletedTopics(ids)
+	if err != nil {
+		return nil, err
+	}
+	g.mu.Lock()
+	if g.deleting || !g.state.Prune(g.now(), gone) {
+		g.mu.Unlock()
+		return g.deleteIf(ctx, func() bool { return g.state.IsUnused(g.now()) })
+	}
+	done := g.own.SaveLast() // an ordinary write might be a delta, whose base would keep the metadata of a deleted topic
+	g.mu.Unlock()
+	if err := g.own.AwaitSave(ctx, done); err != nil {
+		return nil, err
+	}
+	return nil, coord.ErrNotCoordinator // the retry loads the group again, and may find it unused
+}
+
+// deleteIf deletes the group if allowed, which is called with g.mu held, returns true.
+func (g *group) deleteIf(ctx context.Context, allowed func() bool) (*peerpb.KafkaGroupResponse, error) {
+	g.mu.Lock()
+	err := g.checkServing()
+	if err != nil || !allowed() {
+		g.mu.Unlock()
+		return rejectionOf(kafkagroup.ErrNotEmpty), err
+	}
+	g.deleting = true
+	revision := g.state.Revision()
+	g.mu.Unlock()
+	if err = g.awaitDurable(ctx, revision); err == nil {
+		err = g.Delete(ctx)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.own.Close(coord.ErrDeleted)
+	return &peerpb.KafkaGroupResponse{}, err
+}
+
+// Delete implements session.Handler. It fails if another broker has taken over, because the group may have members there.
+func (g *group) Delete(ctx context.Context) error {
+	return g.svc.dir.Delete(ctx, g.own.Key, func(l *ownership.Location) error { return g.own.CheckNoSuccessor(l) })
+}

@@ -1,0 +1,153 @@
+package kafkagroups
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/state/kafkagroup"
+)
+
+// operation translates one request into calls of the state machine. Its responses share no mutable memory with the state.
+type operation struct {
+	svc     *Service
+	state   *kafkagroup.State
+	m       *peerpb.KafkaGroupRequest
+	arrival kafkagroup.Arrival
+}
+
+// apply performs the request once. It reports a rejection in the response.
+func (op *operation) apply(now kafkagroup.Time) (*peerpb.KafkaGroupResponse, error) {
+	m, res := op.m, &peerpb.KafkaGroupResponse{}
+	var err error
+	switch m.Op {
+	case peerpb.KafkaGroupRequest_OP_JOIN:
+		err = op.join(now, res)
+	case peerpb.KafkaGroupRequest_OP_SYNC:
+		err = op.sync(now, res)
+	case peerpb.KafkaGroupRequest_OP_HEARTBEAT:
+		err = op.state.Heartbeat(now, callerOf(m))
+	case peerpb.KafkaGroupRequest_OP_LEAVE:
+		for _, member := range m.Members {
+			res.Codes = append(res.Codes, rejectionOf(op.state.Leave(now, member.Id, member.Instance)).Code)
+		}
+	case peerpb.KafkaGroupRequest_OP_COMMIT:
+		stamp := kafkagroup.Stamp{Connected: ident.Timestamp(m.Connected), Sequence: m.Sequence}
+		err = op.state.Commit(now, callerOf(m), stamp, offsetsOf(m.Topics))
+	case peerpb.KafkaGroupRequest_OP_FETCH_OFFSETS:
+		res.Topics = op.fetchOffsets()
+	case peerpb.KafkaGroupRequest_OP_DELETE_OFFSETS:
+		for _, topic := range offsetsOf(m.Topics) {
+			res.Codes = append(res.Codes, rejectionOf(op.state.DeleteOffsets(&topic)).Code)
+		}
+	case peerpb.KafkaGroupRequest_OP_SUMMARIZE, peerpb.KafkaGroupRequest_OP_DESCRIBE:
+		op.describe(res)
+	default:
+		return nil, coord.ErrUnexpectedRequest
+	}
+	if err != nil {
+		return rejectionOf(err), nil
+	}
+	res.State, res.Generation = op.state.Phase().String(), op.state.Generation()
+	res.ProtocolType, res.Protocol = op.state.Protocol()
+	return res, nil
+}
+
+func (op *operation) join(now kafkagroup.Time, res *peerpb.KafkaGroupResponse) error {
+	r := joinOf(op.m)
+	// Only the first attempt may create the member. Two processes with the same instance ID would otherwise keep replacing each other.
+	r.Arrival, op.arrival = op.arrival, kafkagroup.Known
+	joined, err := op.state.Join(now, r)
+	if res.Waiting = joined == nil; res.Waiting {
+		return err
+	}
+	res.Leader = joined.Leader
+	for _, m := range joined.Members {
+		metadata, _ := m.Metadata(joined.Protocol)
+		res.Members = append(res.Members, &peerpb.KafkaMember{Id: m.ID, Instance: m.Instance, Metadata: metadata})
+	}
+	return nil
+}
+
+func (op *operation) sync(now kafkagroup.Time, res *peerpb.KafkaGroupResponse) error {
+	m := op.m
+	r := kafkagroup.SyncRequest{Caller: callerOf(m), ProtocolType: m.ProtocolType, Protocol: m.Protocol, Assignments: map[string][]byte{}}
+	for _, member := range m.Members {
+		r.Assignments[member.Id] = member.Assignment
+	}
+	assignment, ready, err := op.state.Sync(now, r)
+	res.Assignment, res.Waiting = assignment, !ready
+	return err
+}
+
+func (op *operation) fetchOffsets() (list []*peerpb.KafkaOffsets) {
+	wanted := map[string]bool{}
+	for _, t := range op.m.Topics {
+		wanted[t.Name] = true
+	}
+	for _, t := range op.state.Offsets() {
+		if len(wanted) > 0 && !wanted[t.Name] || op.svc.b.Deleted(t.ID) {
+			continue
+		}
+		topic := &peerpb.KafkaOffsets{Id: slices.Clone(t.ID[:]), Name: t.Name}
+		for _, o := range t.Offsets {
+			topic.Offsets = append(topic.Offsets, &peerpb.KafkaOffset{Partition: o.Partition, Offset: o.Offset, Metadata: []byte(o.Metadata)})
+		}
+		list = append(list, topic)
+	}
+	return list
+}
+
+func (op *operation) describe(res *peerpb.KafkaGroupResponse) {
+	res.Scope = op.svc.scopeOf(op.state)
+	if op.m.Op == peerpb.KafkaGroupRequest_OP_SUMMARIZE {
+		return
+	}
+	_, protocol := op.state.Protocol()
+	for _, m := range op.state.Members() {
+		member := &peerpb.KafkaMember{Id: m.ID, Instance: m.Instance, ClientId: m.ClientID, Host: m.Host}
+		if op.state.Phase() == kafkagroup.Stable {
+			member.Metadata, _ = m.Metadata(protocol)
+			member.Assignment = m.Assignment
+		}
+		res.Members = append(res.Members, member)
+	}
+}
+
+// rejectionOf returns the response for an error of the state machine, which may be nil.
+func rejectionOf(err error) *peerpb.KafkaGroupResponse {
+	r, _ := errors.AsType[kafkagroup.Rejection](err)
+	return &peerpb.KafkaGroupResponse{Code: int32(r.Code), Reason: r.Reason}
+}
+
+func callerOf(m *peerpb.KafkaGroupRequest) kafkagroup.Caller {
+	return kafkagroup.Caller{Member: m.Member, Instance: m.Instance, Identity: m.Identity, Generation: m.Generation}
+}
+
+func joinOf(m *peerpb.KafkaGroupRequest) kafkagroup.JoinRequest {
+	j := m.GetJoin()
+	r := kafkagroup.JoinRequest{ProtocolType: m.ProtocolType, Profile: kafkagroup.Profile{
+		ID: m.Member, Instance: m.Instance, Identity: m.Identity, ClientID: j.GetClientId(), Host: j.GetHost(), Topics: j.GetTopics(),
+		SessionTimeout:   time.Duration(j.GetSessionTimeoutMs()) * time.Millisecond,
+		RebalanceTimeout: time.Duration(j.GetRebalanceTimeoutMs()) * time.Millisecond,
+	}}
+	for _, p := range j.GetProtocols() {
+		r.Protocols = append(r.Protocols, kafkagroup.Protocol{Name: p.Name, Metadata: p.Metadata})
+	}
+	return r
+}
+
+func offsetsOf(topics []*peerpb.KafkaOffsets) []kafkagroup.TopicOffsets {
+	list := make([]kafkagroup.TopicOffsets, len(topics))
+	for i, t := range topics {
+		list[i].Name = t.Name
+		copy(list[i].ID[:], t.Id)
+		for _, o := range t.Offsets {
+			list[i].Offsets = append(list[i].Offsets, kafkagroup.Offset{Partition: o.Partition, Offset: o.Offset, Metadata: string(o.Metadata)})
+		}
+	}
+	return list
+}
