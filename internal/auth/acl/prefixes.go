@@ -34,3 +34,8 @@ func (w *Principal) Owns(name string) bool {
 func (w *Principal) ReadsWholeTenant() bool {
 	return w.Admin || slices.ContainsFunc(w.grants, func(g grant) bool { return g.allNamespaces && g.rights&Read != 0 })
 }
+
+// AllowsSome reports whether the principal has a right on any name within its tenant.
+func (w *Principal) AllowsSome(right Rights) bool {
+	return w.Admin || slices.ContainsFunc(w.grants, func(g grant) bool { return g.rights&right != 0 })
+}

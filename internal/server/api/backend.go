@@ -24,6 +24,7 @@ type Backend struct {
 	Roster      RosterBackend
 	Routes      RouteBackend
 	Kafka       KafkaBackend
+	KafkaGroups KafkaGroupBackend
 	Reader      ReadBackend
 	Writer      WriteBackend
 	Producers   ProducerBackend

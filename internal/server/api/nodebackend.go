@@ -24,6 +24,7 @@ func NodeBackend(b *node.Broker) Backend {
 		Roster:       b.Roster,
 		Routes:       nodeRoutesOf(b),
 		Kafka:        b.Roster,
+		KafkaGroups:  b.Coordinator,
 		Reader:       nodeReader{b},
 		Writer:       b.Topics,
 		Producers:    b.Topics.Sessions(),

@@ -1,0 +1,120 @@
+package api_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/network/tlsconf"
+	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/server/authz"
+	"github.com/quirelog/quire/internal/state/kafkagroup"
+	"github.com/quirelog/quire/status"
+)
+
+// kafkaUser is an identity's access to the Kafka group "g" of its tenant.
+type kafkaUser struct {
+	api.KafkaGroup
+	t     *testing.T
+	kafka api.Kafka
+}
+
+func (b *testBroker) kafkaUser(tenant, name string, allow ...string) kafkaUser {
+	res, err := b.admin.Admin().Access(b.t.Context(), &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE, Tenant: tenant, Name: name, Allow: allow})
+	check(b.t, err)
+	s, err := b.service.Login(tlsconf.Credentials{Login: res.Login})
+	check(b.t, err)
+	b.t.Cleanup(s.Close)
+	g, err := s.Kafka().Group("g")
+	check(b.t, err)
+	return kafkaUser{g, b.t, s.Kafka()}
+}
+
+func (u kafkaUser) join(protocolType string, topics ...string) (api.KafkaCaller, error) {
+	member, res, err := u.Join(u.t.Context(), api.KafkaJoin{ProtocolType: protocolType, KafkaJoin: &peerpb.KafkaJoin{
+		SessionTimeoutMs: 60_000, Protocols: []*peerpb.KafkaProtocol{{Name: "range"}}, Topics: topics,
+	}})
+	caller := api.KafkaCaller{Member: member, Generation: res.GetGeneration()}
+	if err == nil {
+		_, err = u.Sync(u.t.Context(), caller, "", "", nil)
+	}
+	return caller, err
+}
+
+func (u kafkaUser) commit(c api.KafkaCaller, topic string, offset int64) error {
+	topics := []api.KafkaCommitted{{Topic: topic, Partitions: []api.KafkaCommittedOffset{{Offset: offset}}}}
+	return errors.Join(u.Commit(u.t.Context(), c, api.KafkaStamp{}, topics), topics[0].Partitions[0].Err)
+}
+
+// sees returns what the identity can learn about the group.
+func (u kafkaUser) sees() string {
+	groups, err := u.kafka.Groups(u.t.Context(), func(string) bool { return true })
+	check(u.t, err)
+	offsets, err := u.AllOffsets(u.t.Context())
+	check(u.t, err)
+	res, _ := u.Describe(u.t.Context())
+	return fmt.Sprintf("%d groups, %d offsets, %d members", len(groups), len(offsets), len(res.GetMembers()))
+}
+
+func TestKafkaGroupHasPermissionsOfItsTopics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, ctx := startBroker(t), t.Context()
+		_, err := b.admin.Admin().Access(ctx, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE_TENANT, Name: "acme"})
+		check(t, err)
+		for _, topic := range []string{"orders", "other", "acme/default/orders"} {
+			_, err := b.admin.Admin().CreateTopic(ctx, topic, api.LogTopic, map[string]string{"partitions": "1"})
+			check(t, err)
+		}
+		owner, colleague := b.kafkaUser("", "owner", "share:orders"), b.kafkaUser("", "colleague", "share:orders")
+		viewer, stranger := b.kafkaUser("", "viewer", "read:orders"), b.kafkaUser("", "stranger", "share,manage:other")
+		manager, foreign := b.kafkaUser("", "manager", "manage:orders"), b.kafkaUser("acme", "app", "share:*")
+		refused := func(what string, err error) {
+			t.Helper()
+			if status.CodeOf(err) != status.NotPermitted {
+				t.Errorf("%s got %v", what, err)
+			}
+		}
+		second := func(_ any, err error) error { return err }
+
+		refused("a viewer's join", second(viewer.join("consumer", "orders")))
+		refused("a viewer's join without topics", second(viewer.join("consumer")))
+		refused("a join with another protocol", second(owner.join("connect")))
+		member, err := owner.join("consumer", "orders")
+		check(t, err)
+		check(t, owner.commit(member, "orders", 5))
+		leave := []*peerpb.KafkaMember{{Id: member.Member}}
+		refused("a stranger's join", second(stranger.join("consumer", "other")))
+		refused("a stranger's removal of a member", second(stranger.Leave(ctx, leave)))
+		refused("a viewer's commit", viewer.commit(member, "orders", 9))
+		if err := colleague.commit(member, "orders", 9); !errors.Is(err, kafkagroup.ErrUnknownMember) {
+			t.Errorf("a commit in the name of another identity's member got %v", err)
+		}
+		const nothing, all = "0 groups, 0 offsets, 0 members", "1 groups, 1 offsets, 1 members"
+		if got := []string{owner.sees(), viewer.sees(), stranger.sees(), foreign.sees()}; !slices.Equal(got, []string{all, all, nothing, nothing}) {
+			t.Errorf("the owner, a viewer, a stranger and another tenant see %q", got)
+		}
+		check(t, second(foreign.join("consumer", "orders")))
+		check(t, owner.Heartbeat(ctx, member))
+
+		check(t, second(owner.Leave(ctx, leave)))
+		refused("a stranger's commit", stranger.commit(api.KafkaCaller{Generation: -1}, "other", 1))
+		refused("the owner's deletion", owner.Delete(ctx))
+		b.meter.Store(new(quota.Meter))
+		b.outcome("")
+		refused("a stranger's deletion", stranger.Delete(ctx))
+		check(t, manager.Delete(ctx))
+		synctest.Wait()
+		want := []authz.Event{
+			{Who: "stranger", Action: "manage", About: "orders", Code: status.NotPermitted},
+			{Who: "manager", Action: "delete kafka group", About: "kafka.groups", Code: "ok"},
+		}
+		if got := b.outcome("").Audit; !slices.Equal(got, want) {
+			t.Errorf("the audit log has %+v", got)
+		}
+	})
+}
