@@ -37,6 +37,8 @@ type conn struct {
 	// login belongs to the reader, and to the responder while a request runs alone.
 	login  *login
 	window window
+	// commits is the stamp of the last offset commit. Only the responder uses it.
+	commits api.KafkaStamp
 
 	// open is canceled, with kill, to close the connection at once. reading is canceled, with drain, to close it
 	// after the requests in flight have been answered.
@@ -51,6 +53,7 @@ type conn struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{srv: s, nc: nc, in: newFrameReader(nc), calls: make(chan *call, maxPipelined)}
+	c.commits.Connected = s.cfg.Service.Now()
 	c.open, c.kill = context.WithCancel(s.running)
 	c.reading, c.drain = context.WithCancel(s.serving)
 	c.client = s.cfg.Service.Connect(api.ConnectionInfo{Protocol: api.KafkaProtocol, Address: nc.RemoteAddr().String(), Close: c.kill})

@@ -1,0 +1,106 @@
+package kafka
+
+import (
+	"cmp"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/status"
+)
+
+// partitionCode returns the code for one partition of a request about offsets. own is the error of the partition or its topic,
+// which may be nil, and groupCode is the code of the whole request.
+func (k *call) partitionCode(group string, own error, groupCode int16) int16 {
+	if status.CodeOf(own) == status.NotPermitted {
+		own = kerr.TopicAuthorizationFailed
+	}
+	return cmp.Or(k.groupCode(group, own), groupCode)
+}
+
+func offsetCommit(k *call, req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse) error {
+	g, err := k.group(req.Group)
+	if err != nil {
+		return err
+	}
+	topics := make([]api.KafkaCommitted, len(req.Topics))
+	for i, t := range req.Topics {
+		topics[i].Topic = t.Topic
+		for _, p := range t.Partitions {
+			topics[i].Partitions = append(topics[i].Partitions, api.KafkaCommittedOffset{Partition: p.Partition, Offset: p.Offset, Metadata: orEmpty(p.Metadata)})
+		}
+	}
+	k.conn.commits.Sequence++
+	caller := api.KafkaCaller{Member: req.MemberID, Instance: orEmpty(req.InstanceID), Generation: req.Generation}
+	code := k.groupCode(req.Group, g.Commit(k.ctx, caller, k.conn.commits, topics))
+	// A newer connection has overtaken this commit, and only a still newer one may lower the offsets.
+	k.last = code == kerr.NotCoordinator.Code
+	for _, t := range topics {
+		topic := kmsg.OffsetCommitResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			topic.Partitions = append(topic.Partitions,
+				kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: k.partitionCode(req.Group, p.Err, code)})
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	return nil
+}
+
+func offsetFetch(k *call, req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetchResponse) error {
+	const firstVersionWithAll = 2
+	topics := make([]api.KafkaCommitted, len(req.Topics))
+	for i, t := range req.Topics {
+		topics[i].Topic = t.Topic
+		for _, p := range t.Partitions {
+			topics[i].Partitions = append(topics[i].Partitions, api.KafkaCommittedOffset{Partition: p, Offset: -1})
+		}
+	}
+	g, err := k.group(req.Group)
+	switch {
+	case err != nil:
+	case req.Topics == nil && req.Version >= firstVersionWithAll:
+		topics, err = g.AllOffsets(k.ctx)
+	default:
+		err = g.Offsets(k.ctx, topics)
+	}
+	// Each partition repeats the error, or a client that ignores the top level would take -1 for "never committed".
+	resp.ErrorCode = k.groupCode(req.Group, err)
+	for _, t := range topics {
+		topic := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			topic.Partitions = append(topic.Partitions, kmsg.OffsetFetchResponseTopicPartition{
+				Partition: p.Partition, Offset: p.Offset, LeaderEpoch: -1, Metadata: new(p.Metadata), ErrorCode: k.partitionCode(req.Group, p.Err, resp.ErrorCode),
+			})
+			k.responseBytes += elementBytes + len(p.Metadata)
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	return k.responseMemory.resize(k.ctx, k.responseBytes)
+}
+
+func offsetDelete(k *call, req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDeleteResponse) error {
+	g, err := k.group(req.Group)
+	if err != nil {
+		return err
+	}
+	topics := make([]api.KafkaCommitted, len(req.Topics))
+	for i, t := range req.Topics {
+		topics[i].Topic = t.Topic
+		for _, p := range t.Partitions {
+			topics[i].Partitions = append(topics[i].Partitions, api.KafkaCommittedOffset{Partition: p.Partition})
+		}
+	}
+	if resp.ErrorCode = k.groupCode(req.Group, g.DeleteOffsets(k.ctx, topics)); resp.ErrorCode != 0 {
+		return nil
+	}
+	for _, t := range topics {
+		topic := kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			topic.Partitions = append(topic.Partitions,
+				kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: k.partitionCode(req.Group, p.Err, 0)})
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	return nil
+}
