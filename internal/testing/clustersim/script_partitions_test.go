@@ -30,7 +30,7 @@ func TestKafkaRetriesKeepOffsetsThroughFailovers(t *testing.T) {
 		var stop atomic.Bool
 		writers := make([]partitionWriter, 3)
 		for i := range writers {
-			writers[i] = partitionWriter{w: w, id: i, offsets: map[string]int64{}}
+			writers[i] = partitionWriter{w: w, id: i}
 			writing.Go(func() {
 				for !stop.Load() {
 					writers[i].write()
@@ -59,7 +59,11 @@ func TestKafkaRetriesKeepOffsetsThroughFailovers(t *testing.T) {
 		for offset, value := range stored {
 			var id, sequence int
 			_, _ = fmt.Sscan(value, &id, &sequence)
-			if acked, ok := writers[id].offsets[value]; sequence != next[id] || ok && acked != int64(offset) {
+			acked := writers[id].offsets[sequence/batchRecords]
+			if acked >= 0 {
+				acked += int64(sequence % batchRecords)
+			}
+			if sequence != next[id] || acked >= 0 && acked != int64(offset) {
 				w.failf("kafka-offsets", "offset %d has record %q, which was acknowledged at %d; want sequence %d", offset, value, acked, next[id])
 			}
 			next[id]++
@@ -79,16 +83,16 @@ func TestKafkaRetriesKeepOffsetsThroughFailovers(t *testing.T) {
 type partitionWriter struct {
 	w                     *world
 	id, sequence, retries int
-	// offsets holds the acknowledged offsets by value, unless a failover separated the pieces.
-	offsets map[string]int64
+	// offsets holds the acknowledged offsets of the batches, or -1 if a failover separated the pieces.
+	offsets []int64
 }
 
-const kafkaPieces, pieceRecords = 3, 2
+const batchRecords, pieceRecords = 6, 2
 
 func (p *partitionWriter) value(i int) string { return fmt.Sprintf("%d %-100d", p.id, p.sequence+i) }
 
 func (p *partitionWriter) pieces() (list [][]byte) {
-	for i := 0; i < kafkaPieces*pieceRecords; i += pieceRecords {
+	for i := 0; i < batchRecords; i += pieceRecords {
 		mark := batch.KafkaMark{ID: batch.ProducerID{0x80, byte(p.id)}, Sequence: uint32(p.sequence + i), Continues: i > 0}
 		b := batch.NewBuilder(batch.Options{Producer: new(mark.Producer())})
 		for k := range pieceRecords {
@@ -119,10 +123,7 @@ func (p *partitionWriter) write() {
 		} else if err != nil {
 			continue
 		}
-		for i := 0; offset >= 0 && i < kafkaPieces*pieceRecords; i++ {
-			p.offsets[p.value(i)] = offset + int64(i)
-		}
-		p.sequence += kafkaPieces * pieceRecords
+		p.offsets, p.sequence = append(p.offsets, offset), p.sequence+batchRecords
 		return
 	}
 }
