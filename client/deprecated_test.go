@@ -17,7 +17,7 @@ func TestDeprecatedOptionsMatchTheirReplacements(t *testing.T) {
 		{[]any{MaxWait, MaxWaiting}, []any{5 * time.Minute, 10_000}},
 		{
 			applyOptions(Linger(1), BatchBytes(2), BatchRecords(3), MaxInFlight(4), MaxBuffered(5), WithCompression(CompressionS2)),
-			producerConfig{linger: 1, batchBytes: 2, batchRecords: 3, maxInFlight: 4, maxBuffered: 5, compression: CompressionS2},
+			producerConfig{linger: 1, batchBytes: 2, batchRecords: 3, maxInFlight: 4, fixedInFlight: true, maxBuffered: 5, compression: CompressionS2},
 		},
 		{applyOptions(Session(1), BeginAt(End()), PollWait(2)), memberConfig{session: 1, from: FromEnd(), wait: 2}},
 		{applyOptions(Lease(1), WaitFor(2), Workers(3)), claim{lease: 1, wait: 2, workers: 3}},

@@ -128,8 +128,8 @@ func TestKeyBatchInAnyOrderKeepsOrderOfEachKey(t *testing.T) {
 	b.Keys.WriteKeys(w)
 	<-done
 	for i := range w.Ops {
-		if out, want := w.Outcomes[i], i%8*(i/8+1); out.Err != nil || out.Sum != int64(want) {
-			t.Errorf("increment %d: got %+v, want the sum %d", i, out, want)
+		if out, want := w.Outcomes[i], i%8*(i/8+1); out.Err != nil || string(out.Bytes) != fmt.Sprint(want) {
+			t.Errorf("increment %d: got %+v, want the value %d", i, out, want)
 		}
 	}
 }
