@@ -24,6 +24,10 @@ type ReaderInfo struct {
 	Counts *QueueCounts
 }
 
+func readerInfoOf(r *quirev1.ReaderLag) ReaderInfo {
+	return ReaderInfo{r.Topic, r.Name, r.IsQueue, lagOf(r.Lag), r.Paused, int(r.Members), r.Dead, r.Error, queueCountsOf(r.Counts)}
+}
+
 // Readers returns an iterator over the groups and then the queues of a topic, or of all topics if topic is empty. It
 // omits topics that the client may not consume. The topics are in no particular order, and the figures may be about a
 // second old. The iteration stops after an error.
@@ -32,7 +36,7 @@ func (a *Admin) Readers(ctx context.Context, topic string) iter.Seq2[ReaderInfo,
 		var page quirev1.ListReaderLagResponse
 		err = a.c.request(ctx, &quirev1.ListReaderLagRequest{Topic: topic, After: after}, &page, "listing groups and queues")
 		for _, r := range page.Readers {
-			list = append(list, ReaderInfo{r.Topic, r.Name, r.IsQueue, lagOf(r.Lag), r.Paused, int(r.Members), r.Dead, r.Error, queueCountsOf(r.Counts)})
+			list = append(list, readerInfoOf(r))
 		}
 		return list, page.Next, err
 	})

@@ -23,7 +23,8 @@ func (a *app) allReadersCommand() *cobra.Command {
 			"LAG is the number of uncommitted or unacknowledged records, with ~ before an estimate.\n" +
 			"SECONDS is the age of the oldest of them; in a queue, it counts from when a job was due.\n" +
 			"On a terminal and with --json, a queue also shows how many jobs are ready, leased,\n" +
-			"delayed, retrying, and blocked behind their key.",
+			"delayed, retrying, and blocked behind their key. A Kafka group is listed once for each\n" +
+			"of its topics, and its lag covers the partitions in which it has committed an offset.",
 		Example: "  quire readers\n  quire readers orders --json",
 		Args:    cobra.MaximumNArgs(1),
 		GroupID: groupData,
@@ -41,6 +42,12 @@ func (a *app) allReadersCommand() *cobra.Command {
 				}
 				rows = append(rows, a.readerRow(&r))
 			}
+			for g, err := range c.Admin().KafkaGroups(ctx, topic) {
+				if err != nil {
+					return err
+				}
+				rows = append(rows, a.kafkaGroupRow(&g))
+			}
 			slices.SortStableFunc(rows, func(x, y []string) int { return cmp.Compare(x[0], y[0]) })
 			return a.table("TOPIC KIND NAME LAG SECONDS STATE", rows)
 		})
@@ -57,7 +64,7 @@ func (a *app) withPagedClient(ctx context.Context, requests func(*client.Client)
 // printReadersJSON prints each page of groups and queues as it arrives.
 func (a *app) printReadersJSON(ctx context.Context, c *client.Client, topic string) error {
 	ctx, pages := wire.Capture[*quirev1.ListReaderLagResponse](ctx)
-	for _, err := range c.Admin().Readers(ctx, topic) {
+	flush := func(err error) error {
 		if err != nil {
 			return err
 		}
@@ -68,8 +75,25 @@ func (a *app) printReadersJSON(ctx context.Context, c *client.Client, topic stri
 				}
 			}
 		}
+		return nil
+	}
+	for _, err := range c.Admin().Readers(ctx, topic) {
+		if err := flush(err); err != nil {
+			return err
+		}
+	}
+	for _, err := range c.Admin().KafkaGroups(ctx, topic) {
+		if err := flush(err); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+func (a *app) kafkaGroupRow(g *client.KafkaGroupInfo) []string {
+	row := a.readerRow(&g.ReaderInfo)
+	row[1], row[len(row)-1] = view.KafkaGroupKind, g.State+" "+row[len(row)-1]
+	return row
 }
 
 func kindOf(r *client.ReaderInfo) readerKind {

@@ -28,12 +28,16 @@ func (a *app) whyCommand() *cobra.Command {
 	key := flags.String("key", "", "key that the consumer filters on")
 	prefix := flags.String("key-prefix", "", "key prefix that the consumer filters on")
 	group := flags.String("group", "", "consumer group to diagnose")
+	kafkaGroup := flags.String("kafka-group", "", "Kafka group to diagnose, which --group also finds unless a native group has its name")
 	queue := flags.String("queue", "", "queue to diagnose")
-	cmd.MarkFlagsMutuallyExclusive("key", "key-prefix", "group", "queue")
-	cmd.MarkFlagsMutuallyExclusive("from", "group", "queue")
+	cmd.MarkFlagsMutuallyExclusive("key", "key-prefix", "group", "kafka-group", "queue")
+	cmd.MarkFlagsMutuallyExclusive("from", "group", "kafka-group", "queue")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("group") && *group == "" || flags.Changed("queue") && *queue == "" {
 			return usage("--group and --queue must not be empty")
+		}
+		if flags.Changed("kafka-group") && *kafkaGroup == "" {
+			return usage("--kafka-group must not be empty")
 		}
 		var filter []client.FilterOption
 		switch {
@@ -47,7 +51,9 @@ func (a *app) whyCommand() *cobra.Command {
 				var d client.Diagnosis
 				switch {
 				case *group != "":
-					d, err = c.Group(args[0], *group).Why(ctx)
+					d, err = whyGroup(ctx, c, args[0], *group)
+				case *kafkaGroup != "":
+					d, err = c.WhyKafkaGroup(ctx, args[0], *kafkaGroup)
 				case *queue != "":
 					d, err = c.Queue(args[0], *queue).Why(ctx)
 				default:
@@ -61,6 +67,17 @@ func (a *app) whyCommand() *cobra.Command {
 		})(cmd, args)
 	}
 	return cmd
+}
+
+// whyGroup diagnoses a group, or the Kafka group with its name if there is only that.
+func whyGroup(ctx context.Context, c *client.Client, topic, group string) (client.Diagnosis, error) {
+	d, err := c.Group(topic, group).Why(ctx)
+	if err == nil && d.Code == status.ReaderNotFound {
+		if kafka, err := c.WhyKafkaGroup(ctx, topic, group); err == nil && kafka.Code == "" {
+			return kafka, nil
+		}
+	}
+	return d, err
 }
 
 // whyReader diagnoses a plain reader. An invalid value of --from is itself reported as the cause.

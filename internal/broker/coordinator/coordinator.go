@@ -149,13 +149,13 @@ func New(b Broker, cfg Config) *Coordinator {
 	for kind, s := range c.services {
 		c.sessions.Register(kind, s)
 	}
-	c.kafka = kafkagroups.NewService(c.env, b, c.dir, c.sessions, kafkagroups.Config{MaintenanceEvery: cfg.MaintenanceEvery})
+	c.kafka = kafkagroups.NewService(c.env, b, c.dir, c.sessions, c.backlog, kafkagroups.Config{MaintenanceEvery: cfg.MaintenanceEvery})
 	c.sessions.Register(directory.KafkaGroup, c.kafka)
 	c.sweeper = sweeper{
 		env: c.env, b: b, dir: c.dir, relays: c.relays, queues: c.queues, services: c.services, sweepKafka: c.sweepKafkaGroups,
 		sweeping: make(chan struct{}, 1),
 	}
-	c.env.Registry.MustRegister(newBacklogCollector(c))
+	c.env.Registry.MustRegister(newBacklogCollector(c), newKafkaLagCollector(c))
 	return c
 }
 

@@ -28,6 +28,8 @@ const (
 type listedReader struct {
 	*quirev1.ReaderLag
 	key []byte
+	// measure, if not nil, fills in the figures from a state that has been read already.
+	measure func(context.Context) error
 }
 
 // ListReaderLag returns a page of groups and queues with their lag. It includes only the topics for which the
@@ -43,7 +45,7 @@ func (c *Coordinator) ListReaderLag(
 		return nil, err
 	}
 	after, err := base64.RawURLEncoding.DecodeString(m.After)
-	if err != nil || len(after) > 0 && !directory.IsKey(after) {
+	if err != nil || len(after) > 0 && !directory.IsKey(after) && !isKafkaEntryKey(after) {
 		return nil, coord.PageTokenError(m.After)
 	}
 	out := &quirev1.ListReaderLagResponse{}
@@ -56,9 +58,18 @@ func (c *Coordinator) ListReaderLag(
 	}
 	limit := coord.PageLimit(m.Limit)
 	search := strings.ToLower(m.Search)
-	found, err := c.findReaders(ctx, store, prefixes, after, limit+1, func(topic, name string) bool {
+	match := func(topic, name string) bool {
 		return visible(topic) && (strings.Contains(strings.ToLower(name), search) || strings.Contains(strings.ToLower(topic), search))
-	})
+	}
+	var found []listedReader
+	if !isKafkaEntryKey(after) {
+		found, err = c.findReaders(ctx, store, prefixes, after, limit+1, match)
+	}
+	if err == nil && m.KafkaGroups && len(found) <= limit {
+		var kafka []listedReader
+		kafka, err = c.findKafkaReaders(ctx, store, m.Topic, after, limit+1-len(found), match)
+		found = append(found, kafka...)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +129,7 @@ func (c *Coordinator) findReaders(
 					continue
 				}
 				r := &quirev1.ReaderLag{Topic: topic, Name: name, IsQueue: directory.Kind(key[0]) == directory.Queue}
-				if found = append(found, listedReader{r, key}); len(found) == limit {
+				if found = append(found, listedReader{ReaderLag: r, key: key}); len(found) == limit {
 					return found, nil
 				}
 			}
@@ -137,13 +148,11 @@ func (c *Coordinator) measureReaders(ctx context.Context, found []listedReader) 
 	measuring.SetLimit(lagConcurrency)
 	for i, r := range found {
 		measuring.Go(func() error {
-			l, err := c.dir.LookUp(ctx, r.key)
-			switch {
-			case err != nil:
-			case l.State() == nil:
-				deleted[i] = true
-			default:
-				err = c.measureReader(ctx, r, l.State())
+			var err error
+			if r.measure != nil {
+				err = r.measure(ctx)
+			} else {
+				deleted[i], err = c.measureStored(ctx, r)
 			}
 			if err != nil {
 				r.Lag, r.Error = nil, coord.MessageOf(err)
@@ -158,6 +167,15 @@ func (c *Coordinator) measureReaders(ctx context.Context, found []listedReader) 
 		}
 	}
 	return list
+}
+
+// measureStored reads the state of a group or queue and measures it, unless it has been deleted.
+func (c *Coordinator) measureStored(ctx context.Context, r listedReader) (deleted bool, err error) {
+	l, err := c.dir.LookUp(ctx, r.key)
+	if err != nil || l.State() == nil {
+		return err == nil, err
+	}
+	return false, c.measureReader(ctx, r, l.State())
 }
 
 // measureReader computes the lag and other statistics of one group or queue from its stored state.

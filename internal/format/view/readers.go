@@ -41,6 +41,9 @@ type Group struct {
 	// Missed counts the removed records after the group's position.
 	Missed    uint64         `json:"missed,omitempty"`
 	Retention *RetentionRisk `json:"retention,omitempty"`
+	// State and UncommittedPartitions are set only for a Kafka group. The lag omits those partitions.
+	State                 string `json:"state,omitempty"`
+	UncommittedPartitions uint32 `json:"uncommitted_partitions,omitempty"`
 }
 
 // Member is the JSON form of a member of a group.
@@ -56,6 +59,7 @@ func MemberName(id uint64, name string) string { return cmp.Or(name, strconv.For
 // GroupOf renders the description of a group.
 func GroupOf(m *quirev1.DescribeGroupResponse) Group {
 	out := Group{Lag: lagOf(m.Lag), Cursor: m.Cursor, Members: []Member{}, Paused: m.Paused, Missed: m.Missed, Retention: retentionRiskOf(m.Retention)}
+	out.State, out.UncommittedPartitions = m.KafkaState, m.UncommittedPartitions
 	for _, member := range m.Members {
 		out.Members = append(out.Members, Member{MemberName(member.Member, member.Name), member.Parts, lagOf(member.Lag)})
 	}
@@ -76,7 +80,12 @@ type Reader struct {
 	Missed    uint64         `json:"missed,omitempty"`
 	Retention *RetentionRisk `json:"retention,omitempty"`
 	Counts    *QueueCounts   `json:"counts,omitempty"`
+	// State is set only for a Kafka group.
+	State string `json:"state,omitempty"`
 }
+
+// KafkaGroupKind is the kind of a Reader that is a Kafka group.
+const KafkaGroupKind = "kafka-group"
 
 // ReadersOf renders a page of groups and queues.
 func ReadersOf(m *quirev1.ListReaderLagResponse) []Reader {
@@ -84,9 +93,12 @@ func ReadersOf(m *quirev1.ListReaderLagResponse) []Reader {
 	for i, r := range m.Readers {
 		out[i] = Reader{
 			r.Topic, "group", r.Name, lagOf(r.Lag), r.Paused, r.Members, r.Dead, r.Error, r.Missed, retentionRiskOf(r.Retention), queueCountsOf(r.Counts),
+			r.KafkaState,
 		}
 		if r.IsQueue {
 			out[i].Kind = "queue"
+		} else if r.KafkaState != "" {
+			out[i].Kind = KafkaGroupKind
 		}
 	}
 	return out

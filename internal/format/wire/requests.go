@@ -234,7 +234,14 @@ var requests = index(
 	row[quirev1.SyncGroupRequest, quirev1.SyncGroupResponse](TypeSyncGroupRequest, Traits{
 		Class: Interruptible, Retry: RetryAlways, Cancels: true,
 	}).refinedBy(refineSyncGroup),
-	row[quirev1.DescribeGroupRequest, quirev1.DescribeGroupResponse](TypeDescribeGroupRequest, Traits{Class: Interruptible, Retry: RetryAlways}),
+	row[quirev1.DescribeGroupRequest, quirev1.DescribeGroupResponse](TypeDescribeGroupRequest, Traits{
+		Class: Interruptible, Retry: RetryAlways,
+	}).refinedBy(func(m *quirev1.DescribeGroupRequest, t Traits) Traits {
+		if m.Kafka {
+			t.Feature, t.FeatureName = feature.Partitions, "Kafka groups"
+		}
+		return t
+	}),
 	row[quirev1.ResetGroupRequest, quirev1.ResetGroupResponse](TypeResetGroupRequest, Traits{
 		Class: Interruptible, Retry: RetryAlways, Mutates: true, Creates: true,
 	}),

@@ -67,6 +67,13 @@ func (g Groups) Why(ctx context.Context, topic, group string) (Diagnosis, error)
 	})
 }
 
+// WhyKafka is like Why for a Kafka group.
+func (g Groups) WhyKafka(ctx context.Context, topic, group string) (Diagnosis, error) {
+	return diagnosis.KafkaGroup(ctx, topic, group, topicFacts{g.s, topic}, func() (*quirev1.DescribeGroupResponse, error) {
+		return g.Describe(ctx, &quirev1.DescribeGroupRequest{Topic: topic, Group: group, Kafka: true})
+	})
+}
+
 // Why explains why the consumers of a queue receive no records.
 func (q Queues) Why(ctx context.Context, topic, queue string) (Diagnosis, error) {
 	return diagnosis.Queue(ctx, topic, queue, topicFacts{q.s, topic}, func() (diagnosis.QueueState, error) {

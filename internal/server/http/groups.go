@@ -188,9 +188,13 @@ func (q *request) heartbeat() error {
 
 func (q *request) groups() error { return q.listNames(q.session.Groups().List) }
 
-func (q *request) describeGroup() error {
+func (q *request) describeGroup() error { return q.describeGroupOf(false) }
+
+func (q *request) describeKafkaGroup() error { return q.describeGroupOf(true) }
+
+func (q *request) describeGroupOf(kafka bool) error {
 	d, err := q.session.Groups().Describe(q.Context(), &quirev1.DescribeGroupRequest{
-		Topic: q.topic, Group: q.pathValue("group"),
+		Topic: q.topic, Group: q.pathValue("group"), Kafka: kafka,
 	})
 	if err != nil {
 		return err

@@ -26,7 +26,7 @@ func inspectionRoutes() []route {
 			method: http.MethodGet, path: "/v1/readers", access: reads, serve: (*request).listReaderLag, responseBodies: []any{readerPage{}},
 			summary: "List the groups and queues of all topics with their lag",
 			query: append([]param{
-				{name: "kind", description: "group or queue (default: both)"},
+				{name: "kind", description: "group, queue or kafka-group, or several with commas (default: all)"},
 				{name: "topic", description: "list only the groups and queues of this topic"},
 				{name: "search", description: "list only those whose name or topic contains this text, without regard to case"},
 				{name: "names-only", description: "do not measure the groups and queues; their figures are then 0"},

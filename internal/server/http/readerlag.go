@@ -1,6 +1,9 @@
 package httpfront
 
 import (
+	"cmp"
+	"strings"
+
 	"github.com/quirelog/quire/internal/format/view"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
@@ -18,11 +21,19 @@ func (q *request) listReaderLag() error {
 	if err != nil {
 		return err
 	}
-	kind := q.query.Get("kind")
-	if kind != "" && kind != "group" && kind != "queue" {
-		return invalid("kind must be group or queue, got %q", kind)
+	req := &quirev1.ListReaderLagRequest{OmitGroups: true, OmitQueues: true, After: q.query.Get("from"), Limit: uint32(most)}
+	for kind := range strings.SplitSeq(cmp.Or(q.query.Get("kind"), "group,queue,"+view.KafkaGroupKind), ",") {
+		switch kind {
+		case "group":
+			req.OmitGroups = false
+		case "queue":
+			req.OmitQueues = false
+		case view.KafkaGroupKind:
+			req.KafkaGroups = true
+		default:
+			return invalid("kind must be group or queue or %s, or several of them with commas, got %q", view.KafkaGroupKind, kind)
+		}
 	}
-	req := &quirev1.ListReaderLagRequest{OmitGroups: kind == "queue", OmitQueues: kind == "group", After: q.query.Get("from"), Limit: uint32(most)}
 	req.Search = q.query.Get("search")
 	if req.NamesOnly, err = q.flag("names-only"); err != nil {
 		return err

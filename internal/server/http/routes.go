@@ -223,6 +223,10 @@ func groupRoutes() []route {
 			method: http.MethodGet, path: groupPath, access: reads, serve: (*request).describeGroup, responseBodies: []any{view.Group{}},
 			summary: "Describe a group, including its members and their lag",
 		},
+		{
+			method: http.MethodGet, path: topicPath + "/kafka-groups/{group}", access: reads, serve: (*request).describeKafkaGroup,
+			responseBodies: []any{view.Group{}}, summary: "Describe the progress of a Kafka consumer group in a topic",
+		},
 	}
 }
 

@@ -19,6 +19,7 @@ func diagnosisRoutes() []route {
 		summary:        "Diagnose why a reader, a group or a queue receives no records",
 		query: append([]param{
 			{name: "group", description: "the consumer group to diagnose"},
+			{name: "kafka-group", description: "the Kafka consumer group to diagnose"},
 			{name: "queue", description: "the queue to diagnose"},
 			{name: "from", description: "position of a plain reader: start (default), end, a time, an age (90m, 7d) or a cursor"},
 			prefixParam,
@@ -32,12 +33,14 @@ func (q *request) why() error {
 	var d api.Diagnosis
 	var err error
 	switch {
-	case !q.query.Has("group") && !q.query.Has("queue"):
+	case !q.query.Has("group") && !q.query.Has("queue") && !q.query.Has("kafka-group"):
 		d, err = q.whyReader(ctx)
 	case len(q.query) > 1:
 		err = invalid("group and queue cannot be combined with each other, a position or a filter")
 	case q.query.Has("group"):
 		d, err = q.session.Groups().Why(ctx, q.topic, q.query.Get("group"))
+	case q.query.Has("kafka-group"):
+		d, err = q.session.Groups().WhyKafka(ctx, q.topic, q.query.Get("kafka-group"))
 	default:
 		d, err = q.session.Queues().Why(ctx, q.topic, q.query.Get("queue"))
 	}

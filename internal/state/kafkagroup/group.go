@@ -255,7 +255,7 @@ func (s *State) evictLeader(now Time) {
 
 // release starts the retention of the offsets that a member's subscription has kept.
 func (s *State) release(now Time, m *Member) {
-	s.offsets.touch(now.Cluster, func(topic string) bool { return s.protocolType != ConsumerProtocol || m.subscribes(topic) })
+	s.offsets.touch(now.Cluster, func(topic string) bool { return s.Reads(m, topic) })
 	s.used = now.Cluster
 	s.revision++
 }

@@ -2,8 +2,11 @@ package kafkagroup
 
 import (
 	"bytes"
+	"encoding/binary"
 	"slices"
 	"time"
+
+	"github.com/quirelog/quire/internal/base/varint"
 )
 
 // Protocol is an assignment strategy that a member supports, with its input for that strategy.
@@ -38,6 +41,26 @@ type Member struct {
 }
 
 func (m *Member) touch(now Time) { m.expires = now.Elapsed + m.SessionTimeout }
+
+// Partitions returns the partitions of a topic in a consumer's assignment, or as many as can be decoded. It serves only reports.
+// Every version of an assignment starts with its number, and an array of topics with their partitions.
+func (m *Member) Partitions(topic string) (list []int32) {
+	in := varint.Scanner{Rest: m.Assignment}
+	number := func(size uint64) (n uint64) {
+		for _, b := range in.Take(size) {
+			n = n<<8 | uint64(b)
+		}
+		return n
+	}
+	number(2)
+	for topics := number(4); topics > 0 && !in.Bad; topics-- {
+		name := in.Take(number(2))
+		for raw := in.Take(4 * number(4)); len(raw) > 0 && string(name) == topic; raw = raw[4:] {
+			list = append(list, int32(binary.BigEndian.Uint32(raw)))
+		}
+	}
+	return list
+}
 
 // Metadata returns the member's input for a strategy, and whether it supports that strategy.
 func (p *Profile) Metadata(protocol string) ([]byte, bool) {

@@ -181,10 +181,15 @@ func (s *State) Offsets() []TopicOffsets { return s.offsets }
 // OffsetsOf is like Offsets for one topic. The result is never nil.
 func (s *State) OffsetsOf(topic ident.TopicID) *TopicOffsets { return s.offsets.of(topic) }
 
-// Subscribers returns the number of members that may be reading a topic. That is all of them unless they are consumers.
+// Reads reports whether a member may be reading a topic. Only consumers reveal that they are not.
+func (s *State) Reads(m *Member, topic string) bool {
+	return s.protocolType != ConsumerProtocol || m.subscribes(topic)
+}
+
+// Subscribers returns the number of members that may be reading a topic.
 func (s *State) Subscribers(topic string) (n int) {
 	for _, m := range s.members.list {
-		if s.protocolType != ConsumerProtocol || m.subscribes(topic) {
+		if s.Reads(m, topic) {
 			n++
 		}
 	}

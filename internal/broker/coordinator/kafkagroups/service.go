@@ -29,6 +29,7 @@ import (
 type Broker interface {
 	Now() ident.Timestamp
 	KnowsStateStore(name string) bool
+	TopicID(name string) (ident.TopicID, error)
 	Deleted(topic ident.TopicID) bool
 	// CursorAt returns the cursor that is before the given offset in each partition, or at the partition's nearest
 	// bound. Other partitions are unassigned.
@@ -50,11 +51,12 @@ type Service struct {
 	b        Broker
 	dir      *directory.Directory
 	sessions *session.Table
+	backlog  *backlog.Meter
 	cfg      Config
 }
 
 // NewService returns a Service, which the caller must register with sessions.
-func NewService(env *coord.Env, b Broker, dir *directory.Directory, sessions *session.Table, cfg Config) *Service {
+func NewService(env *coord.Env, b Broker, dir *directory.Directory, sessions *session.Table, meter *backlog.Meter, cfg Config) *Service {
 	env.Registry.MustRegister(
 		sessions.Gauge("quire_kafka_group_members", "Number of members in the Kafka groups coordinated by this broker.",
 			func(h session.Handler) int {
@@ -70,7 +72,7 @@ func NewService(env *coord.Env, b Broker, dir *directory.Directory, sessions *se
 				}
 				return 0
 			}))
-	return &Service{env: env, b: b, dir: dir, sessions: sessions, cfg: cfg}
+	return &Service{env: env, b: b, dir: dir, sessions: sessions, backlog: meter, cfg: cfg}
 }
 
 // NewSession implements session.Service.
@@ -126,6 +128,13 @@ type Stored struct {
 	Err   error
 }
 
+func (svc *Service) storedOf(key, state []byte) *Stored {
+	g := &Stored{Key: slices.Clone(key)}
+	g.Tenant, g.Name = statestore.SplitKafkaGroupKey(key)
+	g.State, g.Err = svc.load(key, state, kafkagroup.Time{})
+	return g
+}
+
 // Scan calls f with each group whose key has the given prefix, in key order. It skips those for which wanted returns false,
 // without reading a state that is in another store. wanted may be nil.
 func (svc *Service) Scan(ctx context.Context, prefix []byte, wanted func(key []byte, store int) bool, f func(*Stored) error) error {
@@ -140,10 +149,7 @@ func (svc *Service) Scan(ctx context.Context, prefix []byte, wanted func(key []b
 		if err != nil || l.State() == nil {
 			return err
 		}
-		g := Stored{Key: slices.Clone(key)}
-		g.Tenant, g.Name = statestore.SplitKafkaGroupKey(key)
-		g.State, g.Err = svc.load(key, l.State(), kafkagroup.Time{})
-		return f(&g)
+		return f(svc.storedOf(key, l.State()))
 	})
 }
 
@@ -187,19 +193,6 @@ func (svc *Service) scopeOf(s *kafkagroup.State) []string {
 	return slices.Compact(names)
 }
 
-// Position returns how far a group has read a topic. Only partitions with a committed offset count, as in Kafka's tools.
-func (svc *Service) Position(ctx context.Context, s *kafkagroup.State, topic ident.TopicID, name string) (p backlog.Position, err error) {
-	offsets := map[int32]int64{}
-	for _, o := range s.OffsetsOf(topic).Offsets {
-		if o.Offset >= 0 {
-			offsets[o.Partition] = o.Offset
-		}
-	}
-	p.Members = s.Subscribers(name)
-	p.At, err = svc.b.CursorAt(ctx, topic, offsets)
-	return p, err
-}
-
 // Holds returns the cursors of the groups that have offsets in a topic, from which retention must keep the log.
 func (svc *Service) Holds(ctx context.Context, topic ident.TopicID) (list []cursors.Cursor, err error) {
 	name, ok := svc.b.PartitionedName(topic)
@@ -211,8 +204,8 @@ func (svc *Service) Holds(ctx context.Context, topic ident.TopicID) (list []curs
 		if g.Err != nil || len(g.State.OffsetsOf(topic).Offsets) == 0 {
 			return nil
 		}
-		p, err := svc.Position(ctx, g.State, topic, name.Topic)
-		list = append(list, p.At)
+		at, err := svc.b.CursorAt(ctx, topic, committedOffsets(g.State, topic))
+		list = append(list, at)
 		return err
 	})
 	return list, err

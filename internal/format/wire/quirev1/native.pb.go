@@ -8297,9 +8297,11 @@ func (x *ListReadersResponse) GetMore() bool {
 }
 
 type DescribeGroupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	// Level 9: describe the progress in the topic of the Kafka group with this name.
+	Kafka         bool `protobuf:"varint,3,opt,name=kafka,proto3" json:"kafka,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8348,6 +8350,13 @@ func (x *DescribeGroupRequest) GetGroup() string {
 	return ""
 }
 
+func (x *DescribeGroupRequest) GetKafka() bool {
+	if x != nil {
+		return x.Kafka
+	}
+	return false
+}
+
 type DescribeGroupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The position of the whole group.
@@ -8360,9 +8369,12 @@ type DescribeGroupResponse struct {
 	// Set if retention is about to delete records that the group has not committed.
 	Retention *RetentionRisk `protobuf:"bytes,10,opt,name=retention,proto3" json:"retention,omitempty"`
 	// Records after the group's position that retention has deleted.
-	Missed        uint64 `protobuf:"varint,11,opt,name=missed,proto3" json:"missed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Missed uint64 `protobuf:"varint,11,opt,name=missed,proto3" json:"missed,omitempty"`
+	// Set only for a Kafka group: Kafka's name for its state, and the number of partitions without an offset, which the lag omits.
+	KafkaState            string `protobuf:"bytes,12,opt,name=kafka_state,json=kafkaState,proto3" json:"kafka_state,omitempty"`
+	UncommittedPartitions uint32 `protobuf:"varint,13,opt,name=uncommitted_partitions,json=uncommittedPartitions,proto3" json:"uncommitted_partitions,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *DescribeGroupResponse) Reset() {
@@ -8440,6 +8452,20 @@ func (x *DescribeGroupResponse) GetRetention() *RetentionRisk {
 func (x *DescribeGroupResponse) GetMissed() uint64 {
 	if x != nil {
 		return x.Missed
+	}
+	return 0
+}
+
+func (x *DescribeGroupResponse) GetKafkaState() string {
+	if x != nil {
+		return x.KafkaState
+	}
+	return ""
+}
+
+func (x *DescribeGroupResponse) GetUncommittedPartitions() uint32 {
+	if x != nil {
+		return x.UncommittedPartitions
 	}
 	return 0
 }
@@ -9480,10 +9506,11 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x05after\x18\x03 \x01(\tR\x05after\"?\n" +
 	"\x13ListReadersResponse\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"B\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"X\n" +
 	"\x14DescribeGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"\x9b\x02\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x14\n" +
+	"\x05kafka\x18\x03 \x01(\bR\x05kafka\"\xf3\x02\n" +
 	"\x15DescribeGroupResponse\x12\x16\n" +
 	"\x06cursor\x18\x01 \x01(\tR\x06cursor\x12\x1f\n" +
 	"\x03lag\x18\x02 \x01(\v2\r.quire.v1.LagR\x03lag\x12/\n" +
@@ -9492,7 +9519,10 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x05stuck\x18\x05 \x01(\v2\x1b.quire.v1.StuckTransactionsR\x05stuck\x125\n" +
 	"\tretention\x18\n" +
 	" \x01(\v2\x17.quire.v1.RetentionRiskR\tretention\x12\x16\n" +
-	"\x06missed\x18\v \x01(\x04R\x06missed\"Z\n" +
+	"\x06missed\x18\v \x01(\x04R\x06missed\x12\x1f\n" +
+	"\vkafka_state\x18\f \x01(\tR\n" +
+	"kafkaState\x125\n" +
+	"\x16uncommitted_partitions\x18\r \x01(\rR\x15uncommittedPartitions\"Z\n" +
 	"\x03Lag\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x1b\n" +
 	"\toldest_us\x18\x02 \x01(\x03R\boldestUs\x12\x1c\n" +

@@ -7046,6 +7046,16 @@ func (m *DescribeGroupRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Kafka {
+		i--
+		if m.Kafka {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x18
+	}
 	if len(m.Group) > 0 {
 		i -= len(m.Group)
 		copy(dAtA[i:], m.Group)
@@ -7092,6 +7102,18 @@ func (m *DescribeGroupResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.UncommittedPartitions != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.UncommittedPartitions))
+		i--
+		dAtA[i] = 0x68
+	}
+	if len(m.KafkaState) > 0 {
+		i -= len(m.KafkaState)
+		copy(dAtA[i:], m.KafkaState)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.KafkaState)))
+		i--
+		dAtA[i] = 0x62
 	}
 	if m.Missed != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Missed))
@@ -10251,6 +10273,9 @@ func (m *DescribeGroupRequest) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.Kafka {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -10288,6 +10313,13 @@ func (m *DescribeGroupResponse) SizeVT() (n int) {
 	}
 	if m.Missed != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Missed))
+	}
+	l = len(m.KafkaState)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.UncommittedPartitions != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.UncommittedPartitions))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -28635,6 +28667,26 @@ func (m *DescribeGroupRequest) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Group = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 3:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Kafka", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Kafka = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -28895,6 +28947,57 @@ func (m *DescribeGroupResponse) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Missed |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 12:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field KafkaState", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.KafkaState = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field UncommittedPartitions", wireType)
+			}
+			m.UncommittedPartitions = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.UncommittedPartitions |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

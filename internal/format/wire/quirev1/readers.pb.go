@@ -472,7 +472,9 @@ type ListReaderLagRequest struct {
 	// Level 9: list only those whose name or topic contains this text, without regard to case.
 	Search string `protobuf:"bytes,10,opt,name=search,proto3" json:"search,omitempty"`
 	// Level 9: leave out the figures, which makes the request cheap.
-	NamesOnly     bool `protobuf:"varint,11,opt,name=names_only,json=namesOnly,proto3" json:"names_only,omitempty"`
+	NamesOnly bool `protobuf:"varint,11,opt,name=names_only,json=namesOnly,proto3" json:"names_only,omitempty"`
+	// Level 9: also list the Kafka groups, after the others, with an entry for each of their topics.
+	KafkaGroups   bool `protobuf:"varint,12,opt,name=kafka_groups,json=kafkaGroups,proto3" json:"kafka_groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -556,6 +558,13 @@ func (x *ListReaderLagRequest) GetNamesOnly() bool {
 	return false
 }
 
+func (x *ListReaderLagRequest) GetKafkaGroups() bool {
+	if x != nil {
+		return x.KafkaGroups
+	}
+	return false
+}
+
 type ListReaderLagResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Readers []*ReaderLag           `protobuf:"bytes,1,rep,name=readers,proto3" json:"readers,omitempty"`
@@ -627,7 +636,9 @@ type ReaderLag struct {
 	Missed    uint64         `protobuf:"varint,20,opt,name=missed,proto3" json:"missed,omitempty"`
 	Retention *RetentionRisk `protobuf:"bytes,21,opt,name=retention,proto3" json:"retention,omitempty"`
 	// Only for a queue.
-	Counts        *QueueCounts `protobuf:"bytes,40,opt,name=counts,proto3" json:"counts,omitempty"`
+	Counts *QueueCounts `protobuf:"bytes,40,opt,name=counts,proto3" json:"counts,omitempty"`
+	// Set only for a Kafka group: Kafka's name for its state.
+	KafkaState    string `protobuf:"bytes,50,opt,name=kafka_state,json=kafkaState,proto3" json:"kafka_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -737,6 +748,13 @@ func (x *ReaderLag) GetCounts() *QueueCounts {
 		return x.Counts
 	}
 	return nil
+}
+
+func (x *ReaderLag) GetKafkaState() string {
+	if x != nil {
+		return x.KafkaState
+	}
+	return ""
 }
 
 // PeekQueueRequest lists leased or delayed records without claiming them.
@@ -1315,7 +1333,7 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"\x05start\x18\x04 \x01(\v2\x0f.quire.v1.StartR\x05start\x12\x14\n" +
 	"\x05purge\x18\x05 \x01(\bR\x05purge\"E\n" +
 	"\x14PreviewResetResponse\x12-\n" +
-	"\x06effect\x18\x01 \x01(\v2\x15.quire.v1.ResetEffectR\x06effect\"\xd1\x01\n" +
+	"\x06effect\x18\x01 \x01(\v2\x15.quire.v1.ResetEffectR\x06effect\"\xf4\x01\n" +
 	"\x14ListReaderLagRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1f\n" +
 	"\vomit_groups\x18\x02 \x01(\bR\n" +
@@ -1327,10 +1345,11 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"\x06search\x18\n" +
 	" \x01(\tR\x06search\x12\x1d\n" +
 	"\n" +
-	"names_only\x18\v \x01(\bR\tnamesOnly\"Z\n" +
+	"names_only\x18\v \x01(\bR\tnamesOnly\x12!\n" +
+	"\fkafka_groups\x18\f \x01(\bR\vkafkaGroups\"Z\n" +
 	"\x15ListReaderLagResponse\x12-\n" +
 	"\areaders\x18\x01 \x03(\v2\x13.quire.v1.ReaderLagR\areaders\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\tR\x04next\"\xcb\x02\n" +
+	"\x04next\x18\x02 \x01(\tR\x04next\"\xec\x02\n" +
 	"\tReaderLag\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -1342,7 +1361,9 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"\x05error\x18\b \x01(\tR\x05error\x12\x16\n" +
 	"\x06missed\x18\x14 \x01(\x04R\x06missed\x125\n" +
 	"\tretention\x18\x15 \x01(\v2\x17.quire.v1.RetentionRiskR\tretention\x12-\n" +
-	"\x06counts\x18( \x01(\v2\x15.quire.v1.QueueCountsR\x06counts\"\x84\x01\n" +
+	"\x06counts\x18( \x01(\v2\x15.quire.v1.QueueCountsR\x06counts\x12\x1f\n" +
+	"\vkafka_state\x182 \x01(\tR\n" +
+	"kafkaState\"\x84\x01\n" +
 	"\x10PeekQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x18\n" +

@@ -30,6 +30,7 @@ function resolve([section = 'overview', topic, tab, name]) {
 	if (section === 'topics' && topic) {
 		if (tab === 'queues' && name) return [tab, html`<${QueuePage} topic=${topic} name=${name} />`];
 		if (tab === 'groups' && name) return [tab, html`<${GroupPage} topic=${topic} name=${name} />`];
+		if (tab === 'kafka-groups' && name) return ['groups', html`<${GroupPage} topic=${topic} name=${name} kafka />`];
 		return [section, html`<${TopicPage} name=${topic} tab=${tab} />`];
 	}
 	const pages = new Map([

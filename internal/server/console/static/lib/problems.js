@@ -28,8 +28,14 @@ function remainder(items, kind, describe, remedy = 'see the pages Groups and Que
 	return n > 0 ? [{ kind, severity, summary: describe(n), cause: '', remedy }] : [];
 }
 
+/** Returns the noun for a reader's kind. @param {{kind: string}} r */
+export const kindOf = ({ kind }) => (kind === 'kafka-group' ? 'Kafka group' : kind);
+
+/** Returns the kinds that a list of groups or queues asks for. @param {string=} kind */
+export const listedKinds = (kind) => (kind === 'group' ? 'group,kafka-group' : kind);
+
 /** @param {Reader} r */
-const nameOf = (r) => `${r.kind} "${r.name}" of topic "${r.topic}"`;
+const nameOf = (r) => `${kindOf(r)} "${r.name}" of topic "${r.topic}"`;
 
 /** Returns a problem of a reader. @param {Reader} r @param {string} kind @param {string} summary @param {string} cause @param {string} remedy @returns {Problem} */
 const problemOf = (r, kind, summary, cause, remedy, severity = 'warning') => ({ kind, severity, summary, cause, remedy, topic: r.topic, href: readerLink(r) });

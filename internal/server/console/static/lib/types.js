@@ -57,10 +57,10 @@
  *
  * @typedef {{lag_records: Int, lag_seconds: number, estimated?: boolean}} Lag
  * @typedef {{ready: Int, leased: Int, delayed: Int, retrying: Int, blocked: Int, estimated?: boolean}} Counts
- * @typedef {Lag & {topic: string, kind: string, name: string, paused?: boolean, members?: number, dead?: Int,
+ * @typedef {Lag & {topic: string, kind: string, name: string, paused?: boolean, members?: number, dead?: Int, state?: string,
  *   error?: string, counts?: Counts, missed?: Int, retention?: {setting: string, limit: string, percent: number}}} Reader
  * @typedef {{readers: Reader[], cursor?: string, partial?: boolean}} ReaderPage
- * @typedef {Lag & {paused?: boolean, members: (Lag & {member: string, parts: number})[]}} Group
+ * @typedef {Lag & {paused?: boolean, state?: string, uncommitted_partitions?: number, members: (Lag & {member: string, parts: number})[]}} Group
  * @typedef {{
  *   depth: Int, in_flight: Int, delayed: Int, dead: Int, missed: Int, oldest_seconds: number, paused?: boolean,
  *   settings: Record<string, string>, consumers?: {name: string, in_flight: Int, idle_seconds: number}[],

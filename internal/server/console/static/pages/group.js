@@ -1,5 +1,5 @@
 import { get } from '../lib/api.js';
-import { count, duration, rate } from '../lib/format.js';
+import { count, duration, plural, rate } from '../lib/format.js';
 import { usePoll, useSamples } from '../lib/poll.js';
 import { lagThreshold } from '../lib/problems.js';
 import { topicLink } from '../lib/router.js';
@@ -17,18 +17,22 @@ import { lagRecords, secondsCell } from './readers.js';
 
 /** @import {Group} from '../lib/types.js' */
 
-/** @param {{topic: string, name: string}} props */
-export function GroupPage({ topic, name }) {
-	const reader = { topic, kind: 'group', name };
+/** @param {Group} g */
+const offsetsNote = ({ uncommitted_partitions: n }) => (n ? `no offset in ${plural(n, 'partition')}` : 'every partition has an offset');
+
+/** @param {{topic: string, name: string, kafka?: boolean}} props */
+export function GroupPage({ topic, name, kafka }) {
+	const reader = { topic, kind: kafka ? 'kafka-group' : 'group', name };
 	/** @type {import('../lib/poll.js').Polled<Group>} */
-	const group = usePoll((signal) => get(readerRoute(reader), { signal }), [topic, name], 1000);
+	const group = usePoll((signal) => get(readerRoute(reader), { signal }), [topic, name, kafka], 1000);
 	const samples = useSamples(group, (g) => [Number(g.lag_records)]);
 	const may = usePermissions(topic).data;
 	const render = (/** @type {Group} */ g) => html`
 		<div class="stats">
 			<${Stat} label="Lag" value=${lagRecords(g)} note=${g.estimated ? 'records, estimated' : 'records not yet committed'} />
 			<${Stat} label="Behind" value=${duration(g.lag_seconds)} note="age of the oldest of them" tone=${g.lag_seconds >= lagThreshold ? 'warning' : ''} />
-			<${Stat} label="Members" value=${count(g.members.length)} note="share the topic's keys" />
+			<${Stat} label="Members" value=${count(g.members.length)} note="share the topic's ${kafka ? 'partitions' : 'keys'}" />
+			${kafka && html`<${Stat} label="State" value=${g.state?.endsWith('Rebalance') ? 'Rebalancing' : g.state} note=${offsetsNote(g)} />`}
 		</div>
 		<div class="columns">
 			<${Card} title="Lag over time"><${LineChart} samples=${samples} names=${['Records']} format=${rate} /><//>
@@ -37,7 +41,7 @@ export function GroupPage({ topic, name }) {
 		<${Card} title="Members">
 			${table(g.members.map((member, i) => ({ ...member, i })), [
 				['Name', (m) => m.member, 'fill'],
-				['Parts', (m) => count(m.parts), 'number wide'],
+				[kafka ? 'Partitions' : 'Parts', (m) => count(m.parts), 'number wide'],
 				['Lag', lagRecords, 'number'],
 				['Behind', secondsCell(g.members), 'number'],
 			], {
@@ -47,9 +51,9 @@ export function GroupPage({ topic, name }) {
 		<//>`;
 	return html`
 		<${Header} title=${name} crumbs=${[['Groups', '#/groups']]} badges=${group.data?.paused && html`<${Badge} tone="warning">paused<//>`}
-			lead=${html`Consumer group of <a href=${topicLink(topic)}>${topic}</a>`}>
-			${may && group.data && html`<${ReaderActions} reader=${reader} paused=${group.data.paused} permission=${may.manage} />`}
+			lead=${html`${kafka ? 'Kafka consumer group' : 'Consumer group'} of <a href=${topicLink(topic)}>${topic}</a>`}>
+			${!kafka && may && group.data && html`<${ReaderActions} reader=${reader} paused=${group.data.paused} permission=${may.manage} />`}
 		<//>
 		<${Loaded} from=${group}>${render}<//>
-		<${Command} line=${command('group describe', [topic, name])} />`;
+		<${Command} line=${kafka ? command('readers', [topic]) : command('group describe', [topic, name])} />`;
 }

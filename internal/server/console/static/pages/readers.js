@@ -2,7 +2,7 @@
 import { get } from '../lib/api.js';
 import { count, duration } from '../lib/format.js';
 import { usePoll } from '../lib/poll.js';
-import { lagThreshold } from '../lib/problems.js';
+import { kindOf, lagThreshold, listedKinds } from '../lib/problems.js';
 import { readerLink, topicLink, useRoute } from '../lib/router.js';
 import { command } from '../lib/shell.js';
 import { html } from '../lib/view.js';
@@ -41,13 +41,13 @@ export const ReadersTab = ({ topic, may }) =>
 /** @param {{kind?: string, topic?: string}} props */
 function ReaderList({ kind, topic }) {
 	const { from, search } = useRoute().params;
-	const page = usePoll((signal) => get('readers', { query: { kind, topic, search, from, max: 50 }, signal }), [kind, topic, search, from], 3000);
+	const page = usePoll((signal) => get('readers', { query: { kind: listedKinds(kind), topic, search, from, max: 50 }, signal }), [kind, topic, search, from], 3000);
 	const render = (/** @type {import('../lib/types.js').ReaderPage} */ { readers, cursor, partial }) => {
 		/** @type {(Column | false)[]} */
 		const columns = [
 			['Name', nameCell],
-			kind ? ['Topic', (r) => html`<a href=${topicLink(r.topic)}>${r.topic}</a>`, 'fill'] : ['Kind', (r) => r.kind, 'fill'],
-			kind !== 'queue' && ['Members', (r) => r.kind === 'group' && !r.error && count(r.members ?? 0), 'number wide'],
+			kind ? ['Topic', (r) => html`<a href=${topicLink(r.topic)}>${r.topic}</a>`, 'fill'] : ['Kind', kindOf, 'fill'],
+			kind !== 'queue' && ['Members', (r) => r.kind !== 'queue' && !r.error && count(r.members ?? 0), 'number wide'],
 			kind !== 'group' && ['Dead letters', (r) => r.kind === 'queue' && !r.error && deadCell(r), 'number'],
 			...(kind === 'queue' ? countColumns : []),
 			[kind === 'queue' ? 'Depth' : 'Lag', (r) => (r.error ? '–' : lagRecords(r)), 'number'],
@@ -86,6 +86,8 @@ function noReaders(partial, kind, topic = '') {
 /** @param {Reader} r */
 const nameCell = (r) => html`
 	<a class="row-link" href=${readerLink(r)}>${r.name}</a>
+	${r.state && html`<${Badge}>Kafka<//>`}
+	${r.state?.endsWith('Rebalance') && html`<${Badge} tone="warning">rebalancing<//>`}
 	${r.paused && html`<${Badge} tone="warning">paused<//>`}
 	${Number(r.missed) > 0 && html`<${Badge} tone="critical">${count(r.missed ?? 0)} missed<//>`}
 	${r.retention && html`<${Badge} tone="warning">about to lose records<//>`}
@@ -107,7 +109,7 @@ export function secondsCell(all) {
 /** Renders groups and queues for the overview. @param {Reader[]} readers @param {boolean=} partial */
 export const readerSummary = (readers, partial) =>
 	table(readers, [
-		['Name', (r) => html`${nameCell(r)} <span class="faint">${r.kind} of ${r.topic}</span>`, 'fill'],
+		['Name', (r) => html`${nameCell(r)} <span class="faint">${r.state ? 'group' : r.kind} of ${r.topic}</span>`, 'fill'],
 		['Lag', (r) => (r.error ? '–' : lagRecords(r)), 'number wide'],
 		['Behind', secondsCell(readers), 'number'],
 	], { id: readerLink, empty: noReaders(partial) });

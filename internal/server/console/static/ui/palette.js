@@ -1,5 +1,6 @@
 import { encodeQuery, get, list } from '../lib/api.js';
 import { useDebounced, usePoll } from '../lib/poll.js';
+import { kindOf, listedKinds } from '../lib/problems.js';
 import { navigate, readerLink, topicLink } from '../lib/router.js';
 import { html, useEffect, useState } from '../lib/view.js';
 import { Dialog } from './dialog.js';
@@ -39,8 +40,8 @@ async function findTopics(search, signal) {
 async function findReaders(kind, search, signal) {
 	if (!search) return [];
 	/** @type {import('../lib/types.js').ReaderPage} */
-	const { readers } = await get('readers', { query: { kind, search, 'names-only': true, max: maxFetched }, signal });
-	return best(readers.map((r) => ({ label: r.name, href: readerLink(r), kind: `${kind} of ${r.topic}` })), search, `${kind}s`);
+	const { readers } = await get('readers', { query: { kind: listedKinds(kind), search, 'names-only': true, max: maxFetched }, signal });
+	return best(readers.map((r) => ({ label: r.name, href: readerLink(r), kind: `${kindOf(r)} of ${r.topic}` })), search, `${kind}s`);
 }
 
 /** A dialog that jumps to a page, topic, queue or group by any part of its name. @param {{pages: {label: string, href: string}[], onClose: () => void}} props */

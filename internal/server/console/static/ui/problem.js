@@ -2,7 +2,7 @@
 import { get, path } from '../lib/api.js';
 import { duration, sentence } from '../lib/format.js';
 import { usePoll } from '../lib/poll.js';
-import { lagThreshold } from '../lib/problems.js';
+import { kindOf, lagThreshold } from '../lib/problems.js';
 import { topicLink } from '../lib/router.js';
 import { useSession } from '../lib/session.js';
 import { command } from '../lib/shell.js';
@@ -44,7 +44,7 @@ export function Diagnosis({ topic, kind, name, seconds }) {
 			<${Loaded} from=${why}>
 				${(/** @type {Why} */ w) => html`
 					<div class="inset problems">
-						<${Notice} tone=${toneOf(w, isBehind(w), !blindSpot)} title=${prose(isBehind(w) ? `nothing blocks the ${kind}, but it is ${duration(seconds)} behind` : w.what)}>
+						<${Notice} tone=${toneOf(w, isBehind(w), !blindSpot)} title=${prose(isBehind(w) ? `nothing blocks the ${kindOf({ kind })}, but it is ${duration(seconds)} behind` : w.what)}>
 							${[isBehind(w) && w.what, w.do, w.also, blindSpot].map((text) => text && html`<p>${prose(text)}</p>`)}
 						<//>
 						${w.more?.map((f) => html`<${Notice} tone=${f.severity} title=${prose(f.what)}><p>${prose(f.do ?? '')}</p><//>`)}

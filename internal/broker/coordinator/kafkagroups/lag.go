@@ -1,0 +1,175 @@
+package kafkagroups
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
+	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/internal/state/kafkagroup"
+	"github.com/quirelog/quire/status"
+)
+
+// Topic is a partitioned topic that a group subscribes to or has offsets in.
+type Topic struct {
+	ID   ident.TopicID
+	Name catalog.Name
+}
+
+// TopicsOf returns the existing topics of a group, sorted by name.
+func (svc *Service) TopicsOf(g *Stored) (list []Topic) {
+	if g.Err != nil {
+		return nil
+	}
+	for _, short := range svc.scopeOf(g.State) {
+		name := catalog.Name{Tenant: g.Tenant, Namespace: catalog.DefaultNamespace, Topic: short}
+		if id, err := svc.b.TopicID(name.String()); err == nil {
+			if _, ok := svc.b.PartitionedName(id); ok {
+				list = append(list, Topic{id, name})
+			}
+		}
+	}
+	return list
+}
+
+// LookUp reads the stored state of a group. It returns nil if there is none.
+func (svc *Service) LookUp(ctx context.Context, key []byte) (*Stored, error) {
+	l, err := svc.dir.LookUp(ctx, key)
+	if err != nil || l.State() == nil {
+		return nil, err
+	}
+	return svc.storedOf(key, l.State()), nil
+}
+
+// Describe returns a group's progress in one topic, with its members.
+func (svc *Service) Describe(ctx context.Context, topic, group string) (*quirev1.DescribeGroupResponse, error) {
+	id, err := svc.b.TopicID(topic)
+	if err != nil {
+		return nil, err
+	}
+	var g *Stored
+	name, ok := svc.b.PartitionedName(id)
+	if ok && svc.b.KnowsStateStore(statestore.Readers) {
+		g, err = svc.LookUp(ctx, append(statestore.KafkaGroupPrefix(name.Tenant), group...))
+	}
+	switch t := (Topic{id, name}); {
+	case err != nil:
+		return nil, err
+	case g != nil && g.Err != nil:
+		return nil, g.Err
+	case g == nil || !slices.Contains(svc.TopicsOf(g), t):
+		return nil, status.New(status.ReaderNotFound, "topic %q has no Kafka group %q", topic, group)
+	default:
+		return svc.describe(ctx, g.State, t)
+	}
+}
+
+func (svc *Service) describe(ctx context.Context, s *kafkagroup.State, t Topic) (*quirev1.DescribeGroupResponse, error) {
+	p, err := svc.Measure(ctx, s, t)
+	if err != nil {
+		return nil, err
+	}
+	out := &quirev1.DescribeGroupResponse{
+		Cursor: p.at.Encode(), Lag: p.Lag, Missed: p.Missed, Retention: p.Retention,
+		KafkaState: s.Phase().String(), UncommittedPartitions: uint32(len(p.ends) - len(p.offsets)),
+	}
+	for _, m := range s.Members() {
+		if !s.Reads(m, t.Name.Topic) {
+			continue
+		}
+		partitions := m.Partitions(t.Name.Topic)
+		offsets := map[int32]int64{}
+		for _, partition := range partitions {
+			if offset, ok := p.offsets[partition]; ok {
+				offsets[partition] = offset
+			}
+		}
+		lag, err := svc.lag(ctx, t, p.at.Share(keyRangesOf(p, offsets)), p.behind(offsets))
+		if err != nil {
+			return nil, err
+		}
+		out.Members = append(out.Members, &quirev1.GroupMember{Name: strings.ToValidUTF8(m.ID, "?"), Parts: uint32(len(partitions)), Lag: lag})
+	}
+	return out, nil
+}
+
+// Progress is how far a group is behind one topic. Only partitions with a committed offset count, as in Kafka's tools.
+type Progress struct {
+	Lag *quirev1.Lag
+	// Missed counts the records that were removed before the group had committed them.
+	Missed uint64
+	// RetentionUsed and Retention are the results of backlog.Meter.RetentionUse.
+	RetentionUsed float64
+	Retention     *quirev1.RetentionRisk
+
+	at           cursors.Cursor
+	offsets      map[int32]int64
+	starts, ends []int64
+}
+
+// behind returns the number of records from the given offsets on.
+func (p *Progress) behind(offsets map[int32]int64) (records uint64) {
+	for partition, offset := range offsets {
+		records += uint64(max(p.ends[partition]-max(offset, p.starts[partition]), 0))
+	}
+	return records
+}
+
+// Measure returns the progress of a group in a topic.
+func (svc *Service) Measure(ctx context.Context, s *kafkagroup.State, t Topic) (p *Progress, err error) {
+	p = &Progress{offsets: committedOffsets(s, t.ID)}
+	if p.starts, p.ends, err = svc.b.PartitionBounds(ctx, t.ID); err != nil {
+		return nil, err
+	}
+	for partition, offset := range p.offsets {
+		p.Missed += uint64(max(p.starts[partition]-offset, 0))
+	}
+	if p.at, err = svc.b.CursorAt(ctx, t.ID, p.offsets); err != nil {
+		return nil, err
+	}
+	if p.Lag, err = svc.lag(ctx, t, p.at, p.behind(p.offsets)); err != nil {
+		return nil, err
+	}
+	p.RetentionUsed, p.Retention = svc.backlog.RetentionUse(t.Name.Short(), ident.Timestamp(p.Lag.OldestUs))
+	return p, nil
+}
+
+// lag returns the lag of a cursor that is the given number of records behind.
+func (svc *Service) lag(ctx context.Context, t Topic, at cursors.Cursor, records uint64) (*quirev1.Lag, error) {
+	lag, err := svc.backlog.Lag(ctx, t.Name.Short(), &backlog.Position{At: at}, records)
+	return &quirev1.Lag{Records: records, OldestUs: int64(lag.Oldest)}, err
+}
+
+// committedOffsets returns a group's offsets in a topic, by partition. A negative offset stands for none.
+func committedOffsets(s *kafkagroup.State, topic ident.TopicID) map[int32]int64 {
+	offsets := map[int32]int64{}
+	for _, o := range s.OffsetsOf(topic).Offsets {
+		if o.Offset >= 0 {
+			offsets[o.Partition] = o.Offset
+		}
+	}
+	return offsets
+}
+
+// keyRangesOf returns the key ranges of some of the partitions that have offsets. The cursor has one assigned entry for each
+// of those, in partition order.
+func keyRangesOf(p *Progress, some map[int32]int64) (list []keyspace.KeyRange) {
+	partitions := slices.Sorted(maps.Keys(p.offsets))
+	for _, e := range p.at.Entries {
+		if e.Unassigned() {
+			continue
+		}
+		if _, ok := some[partitions[0]]; ok {
+			list = append(list, e.KeyRange)
+		}
+		partitions = partitions[1:]
+	}
+	return list
+}
