@@ -28,6 +28,7 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/authz"
 	httpfront "github.com/quirelog/quire/internal/server/http"
+	"github.com/quirelog/quire/internal/server/kafka"
 	"github.com/quirelog/quire/internal/server/native"
 	"github.com/quirelog/quire/internal/server/redis"
 	"github.com/quirelog/quire/internal/storage"
@@ -45,7 +46,10 @@ type testBroker struct {
 	backend             api.Backend
 	guard               *authz.Guard
 	native, http, redis *pipeListener
-	auditFile           *os.File
+	kafka               *pipeListener
+	// partitioned makes createTopic create logs that Kafka clients can use.
+	partitioned bool
+	auditFile   *os.File
 	// meter belongs to the last client that logged in.
 	meter atomic.Pointer[quota.Meter]
 }
@@ -64,7 +68,7 @@ func startBroker(t *testing.T) *testBroker {
 	path, log := filepath.Join(t.TempDir(), "audit"), slog.New(slog.DiscardHandler)
 	audit, err := authz.OpenAudit(path, time.Now, log)
 	check(t, err)
-	b := &testBroker{t: t, native: newPipeListener(), http: newPipeListener(), redis: newPipeListener()}
+	b := &testBroker{t: t, native: newPipeListener(), http: newPipeListener(), redis: newPipeListener(), kafka: newPipeListener()}
 	b.auditFile, err = os.Open(path)
 	check(t, err)
 	t.Cleanup(func() { _ = b.auditFile.Close() })
@@ -96,7 +100,11 @@ func startBroker(t *testing.T) *testBroker {
 	check(t, err)
 	go func() { _ = redisServer.Serve(b.redis) }()
 	t.Cleanup(func() { _ = redisServer.Shutdown(context.Background()) })
-	time.Sleep(time.Second) // until it has created its topics
+	kafkaServer, err := kafka.New(kafka.Config{Service: service, Address: "broker:9092"})
+	check(t, err)
+	go func() { _ = kafkaServer.Serve(b.kafka) }()
+	t.Cleanup(func() { _ = kafkaServer.Shutdown(context.Background()) })
+	time.Sleep(time.Second) // until the Redis server has created its topics
 	go func() { _ = nativeServer.Serve(b.native) }()
 	go func() { _ = httpServer.Serve(b.http) }()
 	t.Cleanup(func() { _, _ = nativeServer.Close(), httpServer.Shutdown(context.Background()) })
@@ -112,9 +120,11 @@ func oneRecord() []byte {
 func (b *testBroker) createTopic(name string, op *operation) {
 	ctx := b.t.Context()
 	var settings map[string]string
-	isStream := strings.HasPrefix(op.redis, "X")
+	isStream := strings.HasPrefix(op.redis, "X") && !b.partitioned
 	if isStream {
 		settings = map[string]string{"key-index": "true"}
+	} else if b.partitioned && cmp.Or(op.topicType, api.LogTopic) == api.LogTopic {
+		settings = map[string]string{"partitions": "1"}
 	}
 	var err error
 	if op.topic == "" {

@@ -160,6 +160,7 @@ var servers = []struct {
 	{"native", (*testBroker).sendNative},
 	{"http", (*testBroker).sendHTTP},
 	{"redis", (*testBroker).sendRedis},
+	{"kafka", (*testBroker).sendKafka},
 }
 
 func TestOperationsFollowSameRulesOnEveryServer(t *testing.T) {
@@ -167,7 +168,11 @@ func TestOperationsFollowSameRulesOnEveryServer(t *testing.T) {
 	for _, server := range servers {
 		synctest.Test(t, func(t *testing.T) {
 			b := startBroker(t)
+			b.partitioned = server.name == "kafka"
 			for i, op := range operations() {
+				if b.partitioned && kafkaOperations[op.name] == nil {
+					continue
+				}
 				topic := cmp.Or(op.topic, topicName(i))
 				b.createTopic(topic, &op)
 				for _, who := range identities {
@@ -179,6 +184,9 @@ func TestOperationsFollowSameRulesOnEveryServer(t *testing.T) {
 					got := b.outcome(code)
 					if server.name == "redis" && who.right == "write" && op.name == "join group" {
 						continue // released versions let writers create the groups of Redis streams
+					}
+					if b.partitioned {
+						got = allowKafkaDifferences(&op, got, first[name])
 					}
 					if problem := checkRules(&op, who, got); problem != "" {
 						t.Errorf("%s: %s %s: got %+v (%s)", server.name, name, problem, got, code)

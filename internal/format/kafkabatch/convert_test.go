@@ -1,0 +1,225 @@
+package kafkabatch
+
+import (
+	"bytes"
+	"errors"
+	"hash/crc32"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/zstd"
+	"github.com/pierrec/lz4/v4"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/record"
+)
+
+const testTime = 1_700_000_000_000
+
+func encodeRecords(records []kmsg.Record) (raw []byte) {
+	for i, r := range records {
+		r.OffsetDelta = int32(i)
+		r.Length = int32(len(r.AppendTo(nil)) - 1)
+		raw = r.AppendTo(raw)
+	}
+	return raw
+}
+
+func encodeBatch(c codec, count int, payload []byte) []byte {
+	b := (&kmsg.RecordBatch{
+		Length: int32(headerBytes - atLeaderEpoch + len(payload)), Magic: magic, Attributes: int16(c), LastOffsetDelta: int32(count - 1),
+		FirstTimestamp: testTime, NumRecords: int32(count), Records: payload,
+	}).AppendTo(nil)
+	bigEndian.PutUint32(b[atChecksum:], crc32.Checksum(b[atAttributes:], castagnoli))
+	return b
+}
+
+// decodeRecords decodes uncompressed records with another implementation. It keeps only what a consumer sees.
+func decodeRecords(t *testing.T, raw []byte, baseTime int64) (records []kmsg.Record) {
+	t.Helper()
+	for in := (scanner{rest: raw}); len(in.rest) > 0; {
+		var r kmsg.Record
+		if err := r.ReadFrom(in.rest); err != nil {
+			t.Fatal(err)
+		}
+		in.bytes()
+		records = append(records, kmsg.Record{TimestampDelta64: baseTime + r.TimestampDelta64, Key: r.Key, Value: r.Value, Headers: append([]kmsg.Header{}, r.Headers...)})
+	}
+	return records
+}
+
+// fetchAll returns the records of stored batches as a consumer gets them.
+func fetchAll(t *testing.T, pieces [][]byte, skip int) (records []kmsg.Record) {
+	t.Helper()
+	for _, piece := range pieces {
+		if _, err := batch.Validate(piece, batch.Limits{MaxValue: record.MaxValueBound}); err != nil {
+			t.Fatal(err)
+		}
+		out, err := Append(nil, piece, skip, 40)
+		if err != nil || len(out) > MaxEncodedBytes(piece) {
+			t.Fatalf("%d bytes, at most %d expected: %v", len(out), MaxEncodedBytes(piece), err)
+		}
+		b, err := Parse(out)
+		if err != nil || bigEndian.Uint64(out) != 40 {
+			t.Fatalf("header %x: %v", out[:headerBytes], err)
+		}
+		records = append(records, decodeRecords(t, b.payload, b.baseTime)...)
+	}
+	return records
+}
+
+func convert(encoded []byte, buffer []byte) ([][]byte, error) {
+	b, err := Parse(encoded)
+	if err != nil {
+		return nil, err
+	}
+	return b.Convert(buffer, 0)
+}
+
+var compressors = []struct {
+	name     string
+	codec    codec
+	compress func([]byte) []byte
+}{
+	{"none", noCodec, slices.Clone[[]byte]},
+	{"gzip", gzipCodec, func(raw []byte) []byte {
+		var b bytes.Buffer
+		w, _ := gzip.NewWriterLevel(&b, gzip.BestSpeed)
+		_, _ = w.Write(raw)
+		_ = w.Close()
+		return b.Bytes()
+	}},
+	{"snappy", snappyCodec, func(raw []byte) []byte { return s2.EncodeSnappy(nil, raw) }},
+	{"xerial", snappyCodec, func(raw []byte) []byte {
+		b := []byte(xerialMagic + "\x00\x00\x00\x01\x00\x00\x00\x01")
+		for chunk := range slices.Chunk(raw, 32<<10) {
+			block := s2.EncodeSnappy(nil, chunk)
+			b = append(bigEndian.AppendUint32(b, uint32(len(block))), block...)
+		}
+		return b
+	}},
+	{"lz4", lz4Codec, func(raw []byte) []byte {
+		var b bytes.Buffer
+		w := lz4.NewWriter(&b)
+		_, _ = w.Write(raw)
+		_ = w.Close()
+		return b.Bytes()
+	}},
+	{"zstd", zstdCodec, func(raw []byte) []byte {
+		var b bytes.Buffer
+		w, _ := zstd.NewWriter(&b, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest))
+		_, _ = w.Write(raw) // as a stream, without the content's size
+		_ = w.Close()
+		return b.Bytes()
+	}},
+}
+
+var oddRecords = []kmsg.Record{
+	{},
+	{Key: []byte("tombstone"), TimestampDelta64: -testTime - 1},
+	{Key: []byte{}, Value: []byte{}, TimestampDelta64: 1 << 40},
+	{Headers: []kmsg.Header{{Key: "a"}, {Key: "", Value: []byte{}}, {Key: "a"}}},
+	{Value: []byte{}, Headers: []kmsg.Header{{Key: NullsHeader, Value: []byte("value")}}},
+}
+
+func TestEveryCodecKeepsRecordsAndNeedsOnlyTheirSize(t *testing.T) {
+	records := append(slices.Clone(oddRecords), kmsg.Record{Value: bytes.Repeat([]byte("value"), 60_000)})
+	raw := encodeRecords(records)
+	want := decodeRecords(t, raw, testTime)
+	for _, c := range compressors {
+		encoded := encodeBatch(c.codec, len(records), c.compress(raw))
+		pieces, err := convert(encoded, make([]byte, len(raw)))
+		if err != nil {
+			t.Fatalf("%s: %v", c.name, err)
+		}
+		if got := fetchAll(t, pieces, 0); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v, want %+v", c.name, got[:len(oddRecords)], want[:len(oddRecords)])
+		}
+		if got := fetchAll(t, pieces, 2); !reflect.DeepEqual(got, want[2:]) {
+			t.Errorf("%s: skipping two records left %d", c.name, len(got))
+		}
+		if compressed := len(pieces[0]) < len(raw)/2; compressed != (c.codec != noCodec) {
+			t.Errorf("%s: %d bytes are stored as %d", c.name, len(raw), len(pieces[0]))
+		}
+		if _, err := convert(encoded, make([]byte, len(raw)-1)); c.codec != noCodec && !errors.Is(err, ErrShortBuffer) {
+			t.Errorf("%s with a short buffer: %v", c.name, err)
+		}
+	}
+}
+
+func TestBatchThatExpandsBeyondLimitIsRejected(t *testing.T) {
+	raw, buffer := make([]byte, MaxBytes+1), make([]byte, MaxBytes)
+	for _, c := range compressors {
+		if _, err := convert(encodeBatch(c.codec, 1, c.compress(raw)), buffer); !errors.Is(err, ErrTooLarge) {
+			t.Errorf("%s: %v", c.name, err)
+		}
+	}
+}
+
+func TestNativeReaderSeesTombstonesAndListOfNulls(t *testing.T) {
+	pieces, err := convert(encodeBatch(noCodec, len(oddRecords), encodeRecords(oddRecords)), nil)
+	var r batch.Reader
+	if err := errors.Join(err, r.Reset(pieces[0])); err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for r.Next() {
+		switch rec := r.Record().ToRecord(); {
+		case rec.Deleted:
+			got = append(got, "deleted")
+		case len(rec.Headers) > 0:
+			last := rec.Headers[len(rec.Headers)-1]
+			got = append(got, last.Key+"="+string(last.Value))
+		}
+	}
+	if want := []string{"quire-kafka-nulls=value", "deleted", "quire-kafka-nulls=value,0,2", "quire-kafka-nulls="}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func FuzzConvert(f *testing.F) {
+	for _, c := range compressors {
+		f.Add(uint8(c.codec), uint16(len(oddRecords)), c.compress(encodeRecords(oddRecords)))
+	}
+	buffer := make([]byte, 1<<20)
+	f.Fuzz(func(t *testing.T, c uint8, count uint16, payload []byte) {
+		_, _ = Parse(payload)
+		pieces, err := convert(encodeBatch(codec(c&attributeCodec), int(count), payload), buffer)
+		if err != nil {
+			return
+		}
+		got := fetchAll(t, pieces, 0)
+		if len(got) != int(count) {
+			t.Fatalf("got %d records, want %d", len(got), count)
+		}
+		raw, _ := codec(c&attributeCodec).decompress(payload, buffer)
+		if want := decodeRecords(t, raw, testTime); !reflect.DeepEqual(got, want) {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	})
+}
+
+func BenchmarkConversion(b *testing.B) {
+	records := slices.Repeat([]kmsg.Record{{Key: []byte("key"), Value: make([]byte, 256), Headers: []kmsg.Header{{Key: "trace", Value: []byte("id")}}}}, 3000)
+	encoded := encodeBatch(noCodec, len(records), encodeRecords(records))
+	pieces, err := convert(encoded, nil)
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Run("Convert", func(b *testing.B) {
+		b.SetBytes(int64(len(encoded)))
+		for b.Loop() {
+			_, _ = convert(encoded, nil)
+		}
+	})
+	b.Run("Append", func(b *testing.B) {
+		b.SetBytes(int64(len(encoded)))
+		for out := []byte(nil); b.Loop(); {
+			out, _ = Append(out[:0], pieces[0], 0, 0)
+		}
+	})
+}
