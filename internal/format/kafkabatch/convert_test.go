@@ -151,6 +151,18 @@ func TestEveryCodecKeepsRecordsAndNeedsOnlyTheirSize(t *testing.T) {
 	}
 }
 
+func TestShortBufferIsNotMistakenForCorruption(t *testing.T) {
+	raw := encodeRecords(slices.Repeat([]kmsg.Record{{Value: bytes.Repeat([]byte("x"), 200)}}, 1000))
+	for _, c := range compressors[1:] {
+		encoded := encodeBatch(c.codec, 1000, c.compress(raw))
+		for size := 0; size < len(raw); size += 16 << 10 {
+			if _, err := convert(encoded, make([]byte, size)); !errors.Is(err, ErrShortBuffer) {
+				t.Errorf("%s into %d bytes: %v", c.name, size, err)
+			}
+		}
+	}
+}
+
 func TestBatchThatExpandsBeyondLimitIsRejected(t *testing.T) {
 	raw, buffer := make([]byte, MaxBytes+1), make([]byte, MaxBytes)
 	for _, c := range compressors {

@@ -35,6 +35,11 @@ func (b *Batch) BufferHint() int {
 			return nil
 		})
 		return total
+	case zstdCodec:
+		var h zstd.Header
+		if h.Decode(b.payload) == nil && h.HasFCS {
+			return int(min(h.FrameContentSize, MaxBytes))
+		}
 	}
 	return min(max(6*len(b.payload), 64<<10), MaxBytes)
 }
@@ -60,7 +65,8 @@ func (c codec) decompress(payload, buffer []byte) ([]byte, error) {
 		return readAll(r, buffer)
 	case zstdCodec:
 		out, err := zstdDecoder.DecodeAll(payload, buffer[:0:len(buffer)])
-		if errors.Is(err, zstd.ErrDecoderSizeExceeded) {
+		// The decoder reports a buffer that fills within a block like a corrupt block.
+		if errors.Is(err, zstd.ErrDecoderSizeExceeded) || err != nil && len(buffer) < MaxBytes {
 			err = ErrShortBuffer
 		}
 		return out, err

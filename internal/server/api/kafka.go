@@ -65,6 +65,9 @@ func (k Kafka) Lookup(p Permission, name string) (TopicInfo, error) {
 	return kafkaInfo(name, t.Info()), nil
 }
 
+// Allows reports whether the client has a permission on a topic. It audits nothing.
+func (k Kafka) Allows(p Permission, name string) bool { return k.s.allows(p, name) }
+
 func kafkaInfo(name string, t *catalog.Topic) TopicInfo {
 	return TopicInfo{Name: name, ID: t.ID, Type: t.Type, Settings: t.Settings, Created: t.Created}
 }

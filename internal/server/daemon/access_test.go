@@ -358,14 +358,15 @@ func eventually(t *testing.T, f func() bool) {
 }
 
 // Only an identity marked as external can log in with a certificate.
-func TestClientLogsInWithCertificate(t *testing.T) {
-	// The certificate is self-signed, so it also serves as the certificate authority.
+// clientCertificate returns a certificate for the names, and the path of its certificate authority, which is the certificate itself.
+func clientCertificate(t *testing.T, names ...string) (*tls.Certificate, string) {
+	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), DNSNames: []string{"127.0.0.1", "shop"},
+		SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), DNSNames: names,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, IsCA: true, BasicConstraintsValid: true,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
@@ -376,6 +377,11 @@ func TestClientLogsInWithCertificate(t *testing.T) {
 	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, ca
+}
+
+func TestClientLogsInWithCertificate(t *testing.T) {
+	certificate, ca := clientCertificate(t, "127.0.0.1", "shop")
 	var first string
 	cfg := config(faultfs.New(faultfs.Config{}))
 	cfg.Secure, cfg.FirstAdmin = true, func(url string) (func(), error) { first = url; return func() {}, nil }
@@ -383,14 +389,14 @@ func TestClientLogsInWithCertificate(t *testing.T) {
 	run(t, cfg)
 	admin := dial(t, first)
 	create(t, admin, "orders", "log")
-	_, err = admin.Admin().Grant(t.Context(), client.Access{Name: "shop", Allow: []string{"read:orders"}, External: true}, 0)
+	_, err := admin.Admin().Grant(t.Context(), client.Access{Name: "shop", Allow: []string{"read:orders"}, External: true}, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	grant(t, admin, "127.0.0.1", "write:orders") // a token identity, for which certificates are not accepted
 	_, addr, _ := strings.Cut(first, "@")
 	c, err := client.Dial(t.Context(), "quire://"+addr, client.WithCertificate(func() (*tls.Certificate, error) {
-		return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
+		return certificate, nil
 	}))
 	if err != nil {
 		t.Fatal(err)

@@ -23,9 +23,9 @@ const testTimeout = time.Minute
 
 // running is a daemon on an in-memory file system.
 type running struct {
-	native, http, redis string
-	stop                context.CancelFunc
-	ended               chan error
+	native, http, redis, kafka string
+	stop                       context.CancelFunc
+	ended                      chan error
 }
 
 // start runs a daemon and waits until it is ready.
@@ -42,6 +42,9 @@ func run(t *testing.T, cfg Config) *running {
 	cfg.Ready = func(at Addresses) {
 		if at.Redis != nil {
 			r.redis = at.Redis.String()
+		}
+		if at.Kafka != nil {
+			r.kafka = at.Kafka.String()
 		}
 		r.native, r.http = at.Native.String(), at.HTTP.String()
 		close(ready)

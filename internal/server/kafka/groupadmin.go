@@ -28,6 +28,9 @@ func describeGroups(k *call, req *kmsg.DescribeGroupsRequest, resp *kmsg.Describ
 		} else if k.responseBytes > maxDescribedBytes {
 			failed = newError(kerr.PolicyViolation, "the descriptions exceed %d bytes: ask for fewer groups at a time", maxDescribedBytes)
 		}
+		if req.IncludeAuthorizedOperations { // kafka-python fails on the value that stands for "not requested"
+			out.AuthorizedOperations = 1 << kmsg.ACLOperationDescribe
+		}
 		resp.Groups = append(resp.Groups, out)
 	}
 	return nil

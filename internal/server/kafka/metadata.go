@@ -54,6 +54,12 @@ func metadata(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) e
 	for i := range topics {
 		resp.Topics = append(resp.Topics, topicMetadata(&topics[i]))
 	}
+	for i := 0; req.IncludeTopicAuthorizedOperations && i < len(resp.Topics); i++ {
+		resp.Topics[i].AuthorizedOperations = topicOperations(k, *resp.Topics[i].Topic)
+	}
+	if req.IncludeClusterAuthorizedOperations {
+		resp.AuthorizedOperations = describeOperations | 1<<kmsg.ACLOperationIdempotentWrite
+	}
 	brokers := k.brokers()
 	// Every node can change topics, and this one is known to be reachable.
 	resp.ClusterID, resp.ControllerID = new(cmp.Or(brokers.Cluster, "quire")), brokers.Self
@@ -65,6 +71,24 @@ func metadata(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) e
 		resp.Brokers = append(resp.Brokers, b)
 	}
 	return nil
+}
+
+// describeOperations is the set of ACL operations that any permission implies.
+const describeOperations = 1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationDescribeConfigs
+
+// topicOperations returns the client's permissions on a topic as a set of ACL operations.
+func topicOperations(k *call, topic string) (set int32) {
+	for p, operations := range [...]int32{
+		api.MayDescribe: describeOperations,
+		api.MayRead:     1 << kmsg.ACLOperationRead,
+		api.MayWrite:    1 << kmsg.ACLOperationWrite,
+		api.MayManage:   1<<kmsg.ACLOperationCreate | 1<<kmsg.ACLOperationDelete | 1<<kmsg.ACLOperationAlter | 1<<kmsg.ACLOperationAlterConfigs,
+	} {
+		if k.session.Kafka().Allows(api.Permission(p), topic) {
+			set |= operations
+		}
+	}
+	return set
 }
 
 // requestedTopics returns the topics of a request, each once. It adds those that it cannot return to the response, with their errors.
