@@ -128,7 +128,7 @@ func TestLateCommitDoesNotRewind(t *testing.T) {
 	}
 }
 
-func TestRebalanceOutlastsNoMember(t *testing.T) {
+func TestStalledMemberCannotHoldUpRebalance(t *testing.T) {
 	f := stable(t, request("a", Direct), request("b", Direct))
 	f.join(request("c", Direct), nil)
 	for range 12 { // a sends heartbeats and never joins
