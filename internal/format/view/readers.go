@@ -59,7 +59,7 @@ func MemberName(id uint64, name string) string { return cmp.Or(name, strconv.For
 // GroupOf renders the description of a group.
 func GroupOf(m *quirev1.DescribeGroupResponse) Group {
 	out := Group{Lag: lagOf(m.Lag), Cursor: m.Cursor, Members: []Member{}, Paused: m.Paused, Missed: m.Missed, Retention: retentionRiskOf(m.Retention)}
-	out.State, out.UncommittedPartitions = m.KafkaState, m.UncommittedPartitions
+	out.State, out.UncommittedPartitions = m.KafkaState, m.UncommittedParts
 	for _, member := range m.Members {
 		out.Members = append(out.Members, Member{MemberName(member.Member, member.Name), member.Parts, lagOf(member.Lag)})
 	}

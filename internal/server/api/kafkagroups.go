@@ -229,6 +229,12 @@ func (g KafkaGroup) Describe(ctx context.Context) (*KafkaGroupResult, error) {
 	return res, nil
 }
 
+// Allows reports whether the client has a permission on the group, given the result of Describe.
+func (g KafkaGroup) Allows(p Permission, description *KafkaGroupResult) bool {
+	_, refused := g.s.refusedIn(p, description.Scope)
+	return !refused
+}
+
 // Delete deletes the group with its offsets, unless it has members.
 func (g KafkaGroup) Delete(ctx context.Context) error {
 	if err := g.authorize(ctx, MayManage); err != nil {

@@ -1,13 +1,19 @@
 package api_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/quirelog/quire/internal/auth/quota"
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/network/tlsconf"
@@ -117,4 +123,48 @@ func TestKafkaGroupHasPermissionsOfItsTopics(t *testing.T) {
 			t.Errorf("the audit log has %+v", got)
 		}
 	})
+}
+
+func TestKafkaGroupIsShownOverHTTPAndNativeProtocol(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, ctx := startBroker(t), t.Context()
+		_, err := b.admin.Admin().CreateTopic(ctx, "orders", api.LogTopic, map[string]string{"partitions": "2"})
+		check(t, err)
+		check(t, b.kafkaUser("", "owner", "share:orders").commit(api.KafkaCaller{Generation: -1}, "orders", 0))
+		for right, visible := range map[string]bool{"read": true, "write": false} {
+			login := b.createIdentity(identity{right: right}, "orders")
+			for path, want := range map[string]string{
+				"/v1/readers":                         `"kind":"kafka-group","name":"g"`,
+				"/v1/readers?kind=group,kafka-group":  `"state":"Empty"`,
+				"/v1/topics/orders/kafka-groups/g":    `"uncommitted_partitions":1`,
+				"/v1/topics/orders/why?kafka-group=g": `"cause":"no_members"`,
+			} {
+				if body := b.get(login, path); strings.Contains(body, want) != visible {
+					t.Errorf("with %s, %s returned %s", right, path, body)
+				}
+			}
+			if body := b.get(login, "/v1/readers?kind=group"); strings.Contains(body, "kafka") {
+				t.Errorf("the native groups are %s", body)
+			}
+			code, _ := b.sendNative(login, "orders", &operation{
+				frame: wire.TypeDescribeGroupRequest, message: &quirev1.DescribeGroupRequest{Group: "g", Kafka: true},
+			})
+			if (code == "") != visible {
+				t.Errorf("with %s, describing the group returned %q", right, code)
+			}
+		}
+	})
+}
+
+func (b *testBroker) get(login, path string) string {
+	req, err := http.NewRequestWithContext(b.t.Context(), http.MethodGet, "http://broker"+path, nil)
+	check(b.t, err)
+	req.Header.Set("Authorization", "Bearer "+login)
+	dial := func(context.Context, string, string) (net.Conn, error) { return b.http.dial(), nil }
+	resp, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(req)
+	check(b.t, err)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	check(b.t, err)
+	return string(body)
 }

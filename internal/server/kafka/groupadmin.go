@@ -19,34 +19,40 @@ func describeGroups(k *call, req *kmsg.DescribeGroupsRequest, resp *kmsg.Describ
 	for _, name := range req.Groups {
 		out := kmsg.NewDescribeGroupsResponseGroup()
 		out.Group = name
+		if req.IncludeAuthorizedOperations { // kafka-python fails on the value that stands for "not requested"
+			out.AuthorizedOperations = 0
+		}
 		err := failed
 		if err == nil {
-			err = describeGroup(k, &out)
+			err = describeGroup(k, &out, req.IncludeAuthorizedOperations)
 		}
 		if out.ErrorCode = k.groupCode(name, err); out.ErrorCode == kerr.CoordinatorNotAvailable.Code {
 			failed = err // each further group might take as long
 		} else if k.responseBytes > maxDescribedBytes {
 			failed = newError(kerr.PolicyViolation, "the descriptions exceed %d bytes: ask for fewer groups at a time", maxDescribedBytes)
 		}
-		if req.IncludeAuthorizedOperations { // kafka-python fails on the value that stands for "not requested"
-			out.AuthorizedOperations = 1 << kmsg.ACLOperationDescribe
-		}
 		resp.Groups = append(resp.Groups, out)
 	}
 	return nil
 }
 
-func describeGroup(k *call, out *kmsg.DescribeGroupsResponseGroup) error {
+func describeGroup(k *call, out *kmsg.DescribeGroupsResponseGroup, withOperations bool) error {
 	g, err := k.group(out.Group)
 	if err != nil {
 		return err
 	}
 	res, err := g.Describe(k.ctx)
 	if status.CodeOf(err) == status.ReaderNotFound {
-		out.State = "Dead"
-		return nil
+		res = &api.KafkaGroupResult{State: "Dead"}
 	} else if err != nil {
 		return err
+	}
+	for operation, p := range map[kmsg.ACLOperation]api.Permission{
+		kmsg.ACLOperationDescribe: api.MayRead, kmsg.ACLOperationRead: api.MayShare, kmsg.ACLOperationDelete: api.MayManage,
+	} {
+		if withOperations && g.Allows(p, res) {
+			out.AuthorizedOperations |= 1 << operation
+		}
 	}
 	out.State, out.ProtocolType, out.Protocol = res.State, res.ProtocolType, res.Protocol
 	for _, m := range res.Members {

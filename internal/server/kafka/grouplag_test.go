@@ -66,7 +66,7 @@ func TestKafkaGroupsAreListedWithLag(t *testing.T) {
 		}
 		d, err := b.admin.Groups().Describe(t.Context(), &quirev1.DescribeGroupRequest{Topic: "orders", Group: "g", Kafka: true})
 		check(t, err)
-		if m := d.Members[0]; m.Parts != 2 || m.Lag.Records != 1 || m.Lag.OldestUs == 0 || d.UncommittedPartitions != 1 {
+		if m := d.Members[0]; m.Parts != 2 || m.Lag.Records != 1 || m.Lag.OldestUs == 0 || d.UncommittedParts != 1 {
 			t.Errorf("the description is %v", d)
 		}
 

@@ -62,7 +62,7 @@ func (c rawConn) committed(group, topic string, partition int32) int64 {
 }
 
 func (c rawConn) describeGroup(group string) kmsg.DescribeGroupsResponseGroup {
-	return roundTrip[*kmsg.DescribeGroupsResponse](c, &kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{group}}).Groups[0]
+	return roundTrip[*kmsg.DescribeGroupsResponse](c, &kmsg.DescribeGroupsRequest{Version: 5, Groups: []string{group}, IncludeAuthorizedOperations: true}).Groups[0]
 }
 
 func (c rawConn) deleteGroup(group string) int16 {
@@ -220,7 +220,8 @@ func TestGroupAdministration(t *testing.T) {
 		expectCode(t, c.deleteGroup("idle"), kerr.GroupIDNotFound)
 		expectCode(t, c.commit(commitRequest("idle", "orders", 1, 7)), nil)
 		j := c.joinAlone("busy", "orders", 0, 1)
-		if g := c.describeGroup("busy"); g.State != "Stable" || g.Protocol != "range" || len(g.Members) != 1 || g.Members[0].ClientID != "test" {
+		if g := c.describeGroup("busy"); g.State != "Stable" || g.Protocol != "range" || len(g.Members) != 1 || g.Members[0].ClientID != "test" ||
+			g.AuthorizedOperations != 1<<kmsg.ACLOperationRead|1<<kmsg.ACLOperationDelete|1<<kmsg.ACLOperationDescribe {
 			t.Errorf("the group is %+v", g)
 		}
 		if all, empty := c.listGroups(), c.listGroups("empty"); fmt.Sprint(all, empty) != "[busy idle] [idle]" {

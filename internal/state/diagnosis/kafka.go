@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/status"
 )
 
 // These causes apply only to Kafka groups.
@@ -17,7 +18,7 @@ const (
 func KafkaGroup(
 	ctx context.Context, topic, group string, src Source, describe func() (*quirev1.DescribeGroupResponse, error),
 ) (Result, error) {
-	return diagnose(ctx, topic, src, func(h *Health) (Result, error) {
+	r, err := diagnose(ctx, topic, src, func(h *Health) (Result, error) {
 		g, err := describe()
 		if err != nil {
 			return Result{}, err
@@ -27,6 +28,10 @@ func KafkaGroup(
 		missed := missedFinding(ctx, src, reader, g.Missed, "the consumers continue where their auto.offset.reset says, and their next commit ends this problem")
 		return withFindings(r, missed, retentionFinding(reader, g.Retention)), nil
 	})
+	if r.Code == status.ReaderNotFound {
+		r.Do = "check the name with " + command("readers", topic) + "; a Kafka group is listed while it subscribes to the topic or has offsets in it"
+	}
+	return r, err
 }
 
 func kafkaGroupResult(topic string, g *quirev1.DescribeGroupResponse) (r Result) {
@@ -49,9 +54,9 @@ func kafkaGroupResult(topic string, g *quirev1.DescribeGroupResponse) (r Result)
 		r.What = fmt.Sprintf("the Kafka group is in the state %s, and waits for its members to join or for their leader's assignments", g.KafkaState)
 		r.Do = "a rebalance normally takes seconds; if it lasts, look for a member that does not poll, which is removed after its " +
 			"max.poll.interval.ms, or for one that keeps restarting"
-	case g.UncommittedPartitions > 0 && lag == 0:
+	case g.UncommittedParts > 0 && lag == 0:
 		r.Cause, r.Severity = NoOffsets, Info
-		r.What = fmt.Sprintf("the Kafka group has no offset in %s, and has read all records of any others", plural(uint64(g.UncommittedPartitions), "partition"))
+		r.What = fmt.Sprintf("the Kafka group has no offset in %s, and has read all records of any others", plural(uint64(g.UncommittedParts), "partition"))
 		r.Do = "without an offset, most clients skip the existing records: set auto.offset.reset=earliest to read them"
 	case lag == 0:
 		r.Cause, r.What, r.Do = AtEnd, "the Kafka group has read all records", waitForRecords
@@ -60,7 +65,7 @@ func kafkaGroupResult(topic string, g *quirev1.DescribeGroupResponse) (r Result)
 		r.Do = "each partition has only one consumer in a Kafka group: run fewer, or read the topic as a queue, which can have more workers than partitions"
 	default:
 		r.Cause, r.What = NothingWrong, fmt.Sprintf("%s ready to be read by %s", recordsAre(lag), plural(uint64(len(g.Members)), "member"))
-		r.Do = "check that the consumers poll and commit; the console shows the lag of each"
+		r.Do = "check that the consumers poll and commit; the group's page in the console shows the lag of each"
 	}
 	return r
 }

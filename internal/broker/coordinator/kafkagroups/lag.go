@@ -78,7 +78,7 @@ func (svc *Service) describe(ctx context.Context, s *kafkagroup.State, t Topic) 
 	}
 	out := &quirev1.DescribeGroupResponse{
 		Cursor: p.at.Encode(), Lag: p.Lag, Missed: p.Missed, Retention: p.Retention,
-		KafkaState: s.Phase().String(), UncommittedPartitions: uint32(len(p.ends) - len(p.offsets)),
+		KafkaState: s.Phase().String(), UncommittedParts: uint32(len(p.ends) - len(p.offsets)),
 	}
 	for _, m := range s.Members() {
 		if !s.Reads(m, t.Name.Topic) {
@@ -129,6 +129,10 @@ func (svc *Service) Measure(ctx context.Context, s *kafkagroup.State, t Topic) (
 		return nil, err
 	}
 	for partition, offset := range p.offsets {
+		if int(partition) >= len(p.starts) { // only in a damaged state
+			delete(p.offsets, partition)
+			continue
+		}
 		p.Missed += uint64(max(p.starts[partition]-offset, 0))
 	}
 	if p.at, err = svc.b.CursorAt(ctx, t.ID, p.offsets); err != nil {

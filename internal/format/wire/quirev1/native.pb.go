@@ -8371,10 +8371,10 @@ type DescribeGroupResponse struct {
 	// Records after the group's position that retention has deleted.
 	Missed uint64 `protobuf:"varint,11,opt,name=missed,proto3" json:"missed,omitempty"`
 	// Set only for a Kafka group: Kafka's name for its state, and the number of partitions without an offset, which the lag omits.
-	KafkaState            string `protobuf:"bytes,12,opt,name=kafka_state,json=kafkaState,proto3" json:"kafka_state,omitempty"`
-	UncommittedPartitions uint32 `protobuf:"varint,13,opt,name=uncommitted_partitions,json=uncommittedPartitions,proto3" json:"uncommitted_partitions,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	KafkaState       string `protobuf:"bytes,12,opt,name=kafka_state,json=kafkaState,proto3" json:"kafka_state,omitempty"`
+	UncommittedParts uint32 `protobuf:"varint,13,opt,name=uncommitted_parts,json=uncommittedParts,proto3" json:"uncommitted_parts,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *DescribeGroupResponse) Reset() {
@@ -8463,9 +8463,9 @@ func (x *DescribeGroupResponse) GetKafkaState() string {
 	return ""
 }
 
-func (x *DescribeGroupResponse) GetUncommittedPartitions() uint32 {
+func (x *DescribeGroupResponse) GetUncommittedParts() uint32 {
 	if x != nil {
-		return x.UncommittedPartitions
+		return x.UncommittedParts
 	}
 	return 0
 }
@@ -9510,7 +9510,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x14DescribeGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x14\n" +
-	"\x05kafka\x18\x03 \x01(\bR\x05kafka\"\xf3\x02\n" +
+	"\x05kafka\x18\x03 \x01(\bR\x05kafka\"\xe9\x02\n" +
 	"\x15DescribeGroupResponse\x12\x16\n" +
 	"\x06cursor\x18\x01 \x01(\tR\x06cursor\x12\x1f\n" +
 	"\x03lag\x18\x02 \x01(\v2\r.quire.v1.LagR\x03lag\x12/\n" +
@@ -9521,8 +9521,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	" \x01(\v2\x17.quire.v1.RetentionRiskR\tretention\x12\x16\n" +
 	"\x06missed\x18\v \x01(\x04R\x06missed\x12\x1f\n" +
 	"\vkafka_state\x18\f \x01(\tR\n" +
-	"kafkaState\x125\n" +
-	"\x16uncommitted_partitions\x18\r \x01(\rR\x15uncommittedPartitions\"Z\n" +
+	"kafkaState\x12+\n" +
+	"\x11uncommitted_parts\x18\r \x01(\rR\x10uncommittedParts\"Z\n" +
 	"\x03Lag\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x1b\n" +
 	"\toldest_us\x18\x02 \x01(\x03R\boldestUs\x12\x1c\n" +

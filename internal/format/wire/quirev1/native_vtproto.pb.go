@@ -7103,8 +7103,8 @@ func (m *DescribeGroupResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.UncommittedPartitions != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.UncommittedPartitions))
+	if m.UncommittedParts != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.UncommittedParts))
 		i--
 		dAtA[i] = 0x68
 	}
@@ -10318,8 +10318,8 @@ func (m *DescribeGroupResponse) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
-	if m.UncommittedPartitions != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.UncommittedPartitions))
+	if m.UncommittedParts != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.UncommittedParts))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -28985,9 +28985,9 @@ func (m *DescribeGroupResponse) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 13:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field UncommittedPartitions", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field UncommittedParts", wireType)
 			}
-			m.UncommittedPartitions = 0
+			m.UncommittedParts = 0
 			for shift := uint(0); ; shift += 7 {
 				if shift >= 64 {
 					return protohelpers.ErrIntOverflow
@@ -28997,7 +28997,7 @@ func (m *DescribeGroupResponse) UnmarshalVT(dAtA []byte) error {
 				}
 				b := dAtA[iNdEx]
 				iNdEx++
-				m.UncommittedPartitions |= uint32(b&0x7F) << shift
+				m.UncommittedParts |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
