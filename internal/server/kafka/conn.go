@@ -155,9 +155,15 @@ func (c *conn) decode(k *call, req kmsg.Request) error {
 	}
 	frame := reservation{of: c.srv.memory.frames}
 	defer frame.shrink(0)
-	body, err := c.in.rest(c.open, &frame)
-	if err != nil {
-		return err
+	if c.in.left > maxLoginFrameBytes { // so that clients without a login cannot hold memory that others need
+		if err := frame.resize(c.open, c.in.left); err != nil {
+			return err
+		}
+	}
+	stop := frame.guardTransfer(c.in.left, c.kill)
+	body := c.in.rest()
+	if stop(); c.in.err != nil {
+		return c.in.err
 	}
 	elements, err := k.row.shape.countElements(body, k.version, req.IsFlexible())
 	if err != nil {
@@ -186,11 +192,7 @@ func (c *conn) decode(k *call, req kmsg.Request) error {
 func (c *conn) respond() {
 	for k := range c.calls {
 		if resp := k.run(); resp != nil {
-			frame := k.encode(resp)
-			if writeFrame(c.nc, *frame) != nil {
-				c.kill()
-			}
-			putBuffer(frame)
+			c.send(k, resp)
 		}
 		if k.last {
 			c.drain()
@@ -199,5 +201,15 @@ func (c *conn) respond() {
 		c.idle.Reset(idleTimeout)
 		c.unanswered.Add(-1)
 		close(k.answered)
+	}
+}
+
+func (c *conn) send(k *call, resp kmsg.Response) {
+	frame := k.encode(resp)
+	defer putBuffer(frame)
+	defer k.requestMemory.guardTransfer(len(*frame), c.kill)()
+	defer k.responseMemory.guardTransfer(len(*frame), c.kill)()
+	if writeFrame(c.nc, *frame) != nil {
+		c.kill()
 	}
 }

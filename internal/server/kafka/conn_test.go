@@ -8,6 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/broker/node"
+	"github.com/quirelog/quire/internal/server/kafka"
 )
 
 func wantCode(t *testing.T, what string, got int16, want error) {
@@ -70,5 +73,21 @@ func TestSilentAndSlowConnectionsAreClosed(t *testing.T) {
 			t.Errorf("a client that sends a byte per second was closed after %s", d)
 		}
 		time.Sleep(2 * time.Second)
+	})
+}
+
+func TestSlowClientLosesMemoryThatOthersNeed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t, func(_ *node.Config, cfg *kafka.Config) { cfg.MemoryBytes = 1 << 20 })
+		b.partitioned("t", 1)
+		req := produceRequest("t", encodeBatch(-1, -1, string(make([]byte, 500<<10))))
+		slow := b.dial()
+		_, err := slow.Write(frameOf(req)[:1000])
+		check(t, err)
+		synctest.Wait()
+		start := time.Now()
+		if res := b.dial().produce(req); res.BaseOffset != 0 || time.Since(start) > 5*time.Second {
+			t.Errorf("after %s: %+v", time.Since(start), res)
+		}
 	})
 }

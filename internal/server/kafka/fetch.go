@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	// maxFetchWait limits a long poll, which holds the memory of its request.
-	maxFetchWait = 30 * time.Second
+	// maxFetchWait limits a long poll. maxLargeFetchWait, the default of most clients, limits one whose request is so large
+	// that it holds memory.
+	maxFetchWait, maxLargeFetchWait = 30 * time.Second, 500 * time.Millisecond
 	// pollBytes limits a fetch that may wait. It reserves memory only once it has records, or idle consumers would take it all.
 	// A larger min_bytes raises the limit up to maxPollBytes.
 	pollBytes, maxPollBytes = 256 << 10, 1 << 20
@@ -37,6 +38,9 @@ func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
 	q := api.KafkaFetch{
 		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes),
 		Wait: min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxFetchWait),
+	}
+	if k.requestMemory.bytes > 0 {
+		q.Wait = min(q.Wait, maxLargeFetchWait)
 	}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"bufio"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -129,16 +128,11 @@ func (r *frameReader) skip(n int) {
 	}
 }
 
-// rest returns a copy of the rest of the frame. Unless it is small, it first waits until held covers it.
-func (r *frameReader) rest(ctx context.Context, held *reservation) ([]byte, error) {
-	if r.left > unreservedBytes {
-		if err := held.resize(ctx, r.left); err != nil {
-			return nil, err
-		}
-	}
+// rest returns a copy of the rest of the frame.
+func (r *frameReader) rest() []byte {
 	b := make([]byte, r.left)
 	r.read(b)
-	return b, r.err
+	return b
 }
 
 func (r *frameReader) int16() int16 {

@@ -168,11 +168,9 @@ func readBareToken(k *call, in *frameReader) error {
 	if in.left > maxLoginFrameBytes {
 		return frameSizeError(in.left, maxLoginFrameBytes)
 	}
-	frame := reservation{of: k.srv.memory.frames}
-	defer frame.shrink(0)
-	token, err := in.rest(k.ctx, &frame)
-	if err != nil {
-		return err
+	token := in.rest()
+	if in.err != nil {
+		return in.err
 	}
 	if err := k.conn.login.authenticate(token); err != nil {
 		return protocolError(err.Error())

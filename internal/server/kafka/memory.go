@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/bits"
 	"sync"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/membudget"
 )
@@ -20,12 +21,14 @@ const (
 // memory divides the server's share of the budget. A goroutine that holds bytes of one semaphore waits only for those
 // that are listed after it, or for bytes that are released without its help, so waiting cannot deadlock.
 type memory struct {
+	// frames counts large requests other than Produce until they count against requests.
+	frames *membudget.Semaphore
 	// requests counts decoded requests until they are answered.
 	requests *membudget.Semaphore
+	// outcomes is like requests for Produce, so that long polls cannot hold up producers.
+	outcomes *membudget.Semaphore
 	// input counts the batches of Produce requests while they are read and converted.
 	input *membudget.Semaphore
-	// frames counts other requests while they are read. It is released once they count against requests.
-	frames *membudget.Semaphore
 	// batches counts decompression buffers, and converted batches until they are committed.
 	batches *membudget.Semaphore
 	// responses counts fetched records and metadata until they are sent.
@@ -34,11 +37,11 @@ type memory struct {
 
 func newMemory(total int64) *memory {
 	part := func(per36 int64) *membudget.Semaphore { return membudget.NewSemaphore(total / 36 * per36) }
-	return &memory{frames: part(1), requests: part(5), input: part(6), batches: part(16), responses: part(8)}
+	return &memory{frames: part(1), requests: part(4), outcomes: part(2), input: part(6), batches: part(15), responses: part(8)}
 }
 
 func (m *memory) inUse() int64 {
-	return m.requests.InUse() + m.input.InUse() + m.frames.InUse() + m.batches.InUse() + m.responses.InUse()
+	return m.requests.InUse() + m.outcomes.InUse() + m.input.InUse() + m.frames.InUse() + m.batches.InUse() + m.responses.InUse()
 }
 
 // reservation is a number of bytes held in a semaphore. It is not safe for concurrent use.
@@ -71,6 +74,36 @@ func (r *reservation) shrink(n int) {
 	if excess := r.bytes - int64(n); excess > 0 {
 		r.of.Release(excess)
 		r.bytes -= excess
+	}
+}
+
+// A transfer that holds memory for which others wait must end within contendedTimeout, plus the time that it takes at
+// contendedBytesPerSecond.
+const (
+	contendedTimeout        = 4 * time.Second
+	contendedBytesPerSecond = 1 << 20
+)
+
+// guardTransfer watches the transfer of n bytes for which the reservation is held, until stop is called. If the client is
+// slow while others wait for the memory, it calls abort.
+func (r *reservation) guardTransfer(n int, abort func()) (stop func()) {
+	if r.bytes == 0 {
+		return func() {}
+	}
+	done, of := make(chan struct{}), r.of
+	late := time.AfterFunc(contendedTimeout+time.Duration(n)*time.Second/contendedBytesPerSecond, func() {
+		for !of.HasWaiters() {
+			select {
+			case <-done:
+				return
+			case <-time.After(time.Second):
+			}
+		}
+		abort()
+	})
+	return func() {
+		late.Stop()
+		close(done)
 	}
 }
 

@@ -56,6 +56,7 @@ type producedPartition struct {
 
 func readProduce(k *call, in *frameReader) error {
 	p := &production{k: k, in: in, writer: k.session.Kafka().NewWriter(k.conn.reading)}
+	k.requestMemory.of = k.srv.memory.outcomes
 	// A client that is over its quota must wait before it holds memory that others need.
 	p.rejection = p.writer.Admit()
 	if k.version >= 3 && in.string() != "" {
@@ -165,7 +166,9 @@ func (p *production) convert(size, maxValueBytes int, held *reservation) (b api.
 		buffer := getBuffer(size)
 		defer putBuffer(buffer)
 		encoded = (*buffer)[:size]
+		stop := input.guardTransfer(size, p.k.conn.kill)
 		p.in.read(encoded)
+		stop()
 	}
 	if p.in.err != nil {
 		return b, p.in.err
