@@ -84,7 +84,7 @@ func (p *Producer) resume() (cn *conn, err error) {
 		late := err != nil && ctx.Err() != nil && p.ctx.Err() == nil
 		cancel()
 		if err == nil {
-			err = p.ensureSession()
+			err = p.ensureSession(withLongRunning(p.ctx, 0))
 		}
 		if err != nil && !late {
 			retry.reset() // later records start with a fresh timeout

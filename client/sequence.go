@@ -35,15 +35,25 @@ func randomProducerID() batch.ProducerID {
 	return producers.RandomID(random)
 }
 
+// Open fences the earlier producers with the same [ProducerName] at once, which otherwise happens when the first record
+// is sent. A program that reads the topic to find out where to continue must call it first, so that no record of its
+// predecessor can arrive after the read. Open must return before the first Send.
+func (p *Producer) Open(ctx context.Context) error {
+	if p.err != nil {
+		return p.err
+	}
+	return p.ensureSession(ctx)
+}
+
 // ensureSession sets the producer's ID and session on first use. A named producer gets them from the broker.
-func (p *Producer) ensureSession() error {
+func (p *Producer) ensureSession(ctx context.Context) error {
 	if p.session > 0 {
 		return nil
 	}
 	id, session := randomProducerID(), uint64(1)
 	if p.cfg.name != "" {
 		var err error
-		if id, session, err = p.open(); err != nil {
+		if id, session, err = p.open(ctx); err != nil {
 			return err
 		}
 	}
@@ -54,9 +64,9 @@ func (p *Producer) ensureSession() error {
 }
 
 // open starts a new session for a named producer.
-func (p *Producer) open() (id batch.ProducerID, session uint64, err error) {
+func (p *Producer) open(ctx context.Context) (id batch.ProducerID, session uint64, err error) {
 	var resp quirev1.OpenProducerResponse
-	_, err = p.c.do(withLongRunning(p.ctx, 0), newCall(&quirev1.OpenProducerRequest{Topic: p.topic.Topic, Name: p.cfg.name}, &resp,
+	_, err = p.c.do(ctx, newCall(&quirev1.OpenProducerRequest{Topic: p.topic.Topic, Name: p.cfg.name}, &resp,
 		"opening a producer"))
 	if err != nil {
 		return id, 0, err
