@@ -94,7 +94,7 @@ func (a *app) root() *cobra.Command {
 		a.demoCommand(),
 		a.doctorCommand(),
 		a.benchCommand(),
-		a.topicCommand(), a.applyCommand(), a.exportCommand(),
+		a.topicCommand(), a.applyCommand(), a.exportCommand(), a.importCommand(),
 		a.withTopicCompletion(a.produceCommand(), cobra.ShellCompDirectiveDefault),
 		a.withTopicCompletion(a.consumeCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.cacheCommand(),

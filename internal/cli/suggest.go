@@ -22,7 +22,7 @@ var synonyms = map[string][]string{
 	"add": {"create"}, "new": {"create"}, "alter": {"set"}, "update": {"set"}, "edit": {"set"}, "set": {"put"},
 	"publish": {"produce"}, "pub": {"produce"}, "send": {"produce"}, "write": {"produce"},
 	"read": {"consume"}, "tail": {"consume"}, "sub": {"consume"}, "subscribe": {"consume"},
-	"start": {"serve"}, "run": {"serve"}, "import": {"apply"}, "lag": {"readers"}, "consumers": {"readers"},
+	"start": {"serve"}, "run": {"serve"}, "lag": {"readers"}, "consumers": {"readers"},
 	"dlq": {"dead"}, "retry": {"redrive"}, "incr": {"add"},
 }
 

@@ -1,0 +1,218 @@
+package kafkaimport
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/zeebo/xxh3"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/status"
+)
+
+// GroupStatus is the outcome of importing a group's position in one topic. Its JSON keys are stable.
+type GroupStatus struct {
+	Group string `json:"group"`
+	Into  string `json:"into"`
+	// Kind is kafka or native.
+	Kind string `json:"kind"`
+	// Unchanged is set if the group was already imported with the same offsets. It is then left where it is.
+	Unchanged bool `json:"unchanged"`
+	// Lag counts the imported records after the new position. The group had already processed Repeats of them.
+	Lag     uint64 `json:"lag"`
+	Repeats uint64 `json:"repeats"`
+}
+
+// Groups is a kind of group that positions can be imported into.
+type Groups interface {
+	kind() string
+	// move sets a group's position in a topic. committed has the partitions in which the source has an offset.
+	move(ctx context.Context, im *Import, group string, to cursors.Cursor, committed commits) error
+}
+
+// ImportGroup moves the group of the same name to just before the first record of each range that g has not processed. It
+// therefore misses nothing. In a partitioned topic it also repeats nothing. found is false if g has no offsets in the topic.
+func (im *Import) ImportGroup(ctx context.Context, g Group, into Groups) (s GroupStatus, found bool, err error) {
+	committed := g.byTopic[im.cfg.Topic]
+	if committed == nil {
+		return s, false, nil
+	}
+	s = GroupStatus{Group: g.Name, Into: im.cfg.Into, Kind: into.kind()}
+	if err := im.importGroup(ctx, &s, committed, into); err != nil {
+		return s, true, im.explain(fmt.Errorf("group %q: %w", g.Name, err))
+	}
+	return s, true, nil
+}
+
+func (im *Import) importGroup(ctx context.Context, s *GroupStatus, committed commits, into Groups) error {
+	sum := xxh3.HashString128(fmt.Sprint(committed)).Bytes() // maps print in key order
+	name, digest := s.Kind+"/"+s.Group, hex.EncodeToString(sum[:])
+	if s.Unchanged = im.state.Groups[name] == digest; s.Unchanged {
+		return nil
+	}
+	if err := committed.checkCopied(im.state); err != nil {
+		return err
+	}
+	position, err := im.translate(ctx, committed)
+	if err == nil {
+		err = im.countAfter(ctx, position, committed, s)
+	}
+	if err == nil {
+		err = into.move(ctx, im, s.Group, position, committed)
+	}
+	if err != nil {
+		return err
+	}
+	if im.state.Groups == nil {
+		im.state.Groups = map[string]string{}
+	}
+	im.state.Groups[name] = digest
+	return im.store.save(ctx, im.state)
+}
+
+// translate returns the cursor for a group's commits.
+func (im *Import) translate(ctx context.Context, committed commits) (cursors.Cursor, error) {
+	mark, err := im.store.lastPassed(ctx, im.state, committed)
+	if err != nil {
+		return cursors.Cursor{}, err
+	}
+	start, err := cursors.Decode(mark.Cursor)
+	if err != nil {
+		return start, err
+	}
+	latest, err := cursors.Decode(im.state.Cursor) // it has the ranges of any splits since the mark
+	position := start
+	for i := 0; err == nil && i < len(latest.Entries); i++ {
+		var share cursors.Cursor
+		if share, err = im.skipConsumed(ctx, start.Share([]keyspace.KeyRange{latest.Entries[i].KeyRange}), committed); err == nil {
+			position = position.With(share)
+		}
+	}
+	return position, err
+}
+
+// skipConsumed advances a cursor up to the first record that the group has not processed.
+func (im *Import) skipConsumed(ctx context.Context, from cursors.Cursor, committed commits) (cursors.Cursor, error) {
+	for at, limit := from.Encode(), client.MaxFetchRecords; ; {
+		page, err := im.cfg.Client.Fetch(ctx, im.cfg.Into, client.FromCursor(at), client.FetchMaxRecords(limit))
+		if err != nil {
+			return from, err
+		}
+		switch first := slices.IndexFunc(page.Records, func(r record.Record) bool { return !committed.consumed(&r) }); {
+		case first > 0:
+			limit = first // the next page ends just before it
+		case first == 0:
+			return cursors.Decode(at)
+		case page.AtEnd:
+			return cursors.Decode(page.Cursor)
+		default:
+			at = page.Cursor
+		}
+	}
+}
+
+// countAfter counts the imported records after a position.
+func (im *Import) countAfter(ctx context.Context, position cursors.Cursor, committed commits, s *GroupStatus) error {
+	reader, err := im.cfg.Client.Read(ctx, im.cfg.Into, client.FromCursor(position.Encode()), client.ReadReuseMemory())
+	if err != nil {
+		return err
+	}
+	for r, err := range reader.All() {
+		if _, gap := errors.AsType[*client.GapError](err); err != nil && !gap {
+			return err
+		}
+		if _, imported := originOf(&r); imported {
+			s.Lag++
+		}
+		if committed.consumed(&r) {
+			s.Repeats++
+		}
+	}
+	return nil
+}
+
+// NativeGroups imports into Quire's own consumer groups. A partition without a committed offset is read from its start.
+type NativeGroups struct{}
+
+func (NativeGroups) kind() string { return "native" }
+
+func (NativeGroups) move(ctx context.Context, im *Import, name string, to cursors.Cursor, _ commits) error {
+	group := im.cfg.Client.Group(im.cfg.Into, name)
+	described, err := group.Describe(ctx)
+	if err != nil && status.CodeOf(err) != status.ReaderNotFound {
+		return err
+	}
+	if len(described.Members) > 0 {
+		return fmt.Errorf("in Quire, %w", errActive(len(described.Members)))
+	}
+	_, err = group.Reset(ctx, client.FromCursor(to.Encode()))
+	return err
+}
+
+// KafkaGroups imports into the groups of Quire's Kafka port. The topics must have partitions.
+type KafkaGroups struct{ *cluster }
+
+// OpenKafkaGroups returns a KafkaGroups, which connects on first use. The source must already have described a topic, so that
+// its brokers are known: Quire's credentials must not be sent to one of them by mistake.
+func OpenKafkaGroups(e Endpoint, source *Source) (KafkaGroups, error) {
+	for _, address := range e.Addresses {
+		if source.brokers[address] {
+			return KafkaGroups{}, status.New(status.UsageError, "--to must be Quire's Kafka port, but %s is a broker of the source", address)
+		}
+	}
+	c, err := connect("Quire's Kafka port", e)
+	return KafkaGroups{c}, err
+}
+
+func (KafkaGroups) kind() string { return "kafka" }
+
+func (k KafkaGroups) move(ctx context.Context, im *Import, group string, to cursors.Cursor, committed commits) error {
+	if len(to.Entries) != len(im.state.Partitions) {
+		return status.New(status.Internal, "the cursor has %d ranges for %d partitions", len(to.Entries), len(im.state.Partitions))
+	}
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Group, req.Topics = group, []kmsg.OffsetCommitRequestTopic{{Topic: im.cfg.Into}}
+	for _, partition := range slices.Sorted(maps.Keys(committed)) {
+		p := kmsg.NewOffsetCommitRequestTopicPartition()
+		p.Partition, p.Offset = partition, int64(to.Entries[partition].Place.Users())
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
+	}
+	return k.retry(ctx, "commit its offsets", func(ctx context.Context) error {
+		if err := k.checkNotSource(ctx, im.source.Cluster); err != nil {
+			return err
+		}
+		if err := k.checkIdle(ctx, group); err != nil {
+			return err
+		}
+		resp, err := req.RequestWith(ctx, k.client)
+		if err != nil {
+			return err
+		}
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// checkNotSource returns an error if the port is the source under another name, whose groups a commit would move.
+func (k KafkaGroups) checkNotSource(ctx context.Context, source string) error {
+	resp, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).RequestWith(ctx, k.client)
+	if err == nil && resp.ClusterID != nil && *resp.ClusterID == source {
+		return status.New(status.UsageError, "--to leads to the source, cluster %q", source)
+	}
+	return err
+}

@@ -1,0 +1,114 @@
+package kafkaimport
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/kafkabatch"
+	"github.com/quirelog/quire/record"
+)
+
+// OriginHeader holds the partition and offset that a record had at the source, such as "3:1200".
+const OriginHeader = "quire-kafka-origin"
+
+// origin is the location of a record at the source.
+type origin struct {
+	partition int32
+	offset    int64
+}
+
+func (o origin) header() record.Header {
+	text := strconv.AppendInt(make([]byte, 0, 16), int64(o.partition), 10)
+	return record.Header{Key: OriginHeader, Value: strconv.AppendInt(append(text, ':'), o.offset, 10)}
+}
+
+// originOf returns the origin of a stored record, and reports whether it has one. The last header counts, because the source
+// may itself have been imported.
+func originOf(r *record.Record) (origin, bool) {
+	for _, h := range slices.Backward(r.Headers) {
+		if h.Key == OriginHeader {
+			before, after, _ := bytes.Cut(h.Value, []byte(":"))
+			partition, err1 := strconv.ParseUint(string(before), 10, 31)
+			offset, err2 := strconv.ParseUint(string(after), 10, 63)
+			return origin{int32(partition), int64(offset)}, err1 == nil && err2 == nil
+		}
+	}
+	return origin{}, false
+}
+
+// incoming is a source record in the form in which it will be stored.
+type incoming struct {
+	origin
+	record.Record
+}
+
+// convert returns the record to store for r. An elastic topic would drop records whose message IDs repeat, so there that
+// header gets another name.
+func convert(r *kgo.Record, elastic bool) incoming {
+	in := incoming{origin{r.Partition, r.Offset}, record.Record{Key: r.Key, Value: r.Value, Time: r.Timestamp}}
+	in.Headers = make([]record.Header, 0, len(r.Headers)+1)
+	for _, h := range r.Headers {
+		if elastic && h.Key == record.MessageIDHeader {
+			h.Key = record.OriginalMessageIDHeader
+		}
+		in.Headers = append(in.Headers, record.Header{Key: h.Key, Value: h.Value})
+	}
+	in.Headers = append(in.Headers, in.header())
+	kafkabatch.MarkNulls(&in.Record)
+	return in
+}
+
+// checkLimits returns an error if a topic with the given max-value-bytes cannot store r.
+func checkLimits(r *record.Record, maxValueBytes int) error {
+	switch year := r.Time.UTC().Year(); {
+	case len(r.Key) > record.MaxKey:
+		return fmt.Errorf("its key has %d bytes, and the limit is %d", len(r.Key), record.MaxKey)
+	case len(r.Value) > record.MaxValueBound:
+		return fmt.Errorf("its value has %d bytes, and no topic accepts more than %d", len(r.Value), record.MaxValueBound)
+	case len(r.Value) > maxValueBytes:
+		return fmt.Errorf("its value has %d bytes, and the topic has max-value-bytes=%d, which `quire topic set` raises", len(r.Value), maxValueBytes)
+	case len(r.Headers) > record.MaxHeaders:
+		return fmt.Errorf("it has %d headers, including the import's, and the limit is %d", len(r.Headers), record.MaxHeaders)
+	case headerBytes(r) > record.MaxHeaderBytes:
+		return fmt.Errorf("its headers have %d bytes, including the import's, and the limit is %d", headerBytes(r), record.MaxHeaderBytes)
+	case slices.ContainsFunc(r.Headers, func(h record.Header) bool { return !utf8.ValidString(h.Key) }):
+		return fmt.Errorf("the name of one of its headers is not UTF-8")
+	case year < 0 || year > 9999:
+		return fmt.Errorf("its timestamp %d is not in the years 0 to 9999", r.Time.UnixMilli())
+	}
+	return nil
+}
+
+func headerBytes(r *record.Record) (n int) {
+	for _, h := range r.Headers {
+		n += len(h.Key) + len(h.Value)
+	}
+	return n
+}
+
+// sizeOf returns a limit on the bytes that r takes in a batch.
+func sizeOf(r *record.Record) int {
+	const recordOverhead, headerOverhead = 48, 6
+	return recordOverhead + len(r.Key) + len(r.Value) + headerBytes(r) + headerOverhead*len(r.Headers)
+}
+
+// roundBytes is the size of a round, unless its only record is larger.
+const roundBytes = 4 << 20
+
+// nextRound returns the longest prefix of records that fits in one batch, which has at least one record. No key is therefore
+// in two batches of a round, and a failed batch cannot be overtaken.
+func nextRound(records []incoming) []incoming {
+	size := 0
+	for i := range records {
+		if size += sizeOf(&records[i].Record); i > 0 && size > roundBytes || i == batch.MaxRecords {
+			return records[:i]
+		}
+	}
+	return records
+}
