@@ -17,6 +17,11 @@ http: 127.0.0.1:4680
 # redis: 127.0.0.1:6379
 # redis-topics: session:=sessions,order:=orders
 
+# Address of the port for Kafka clients, which is off by default. They then connect to each node at
+# kafka-advertise, which is needed only if it differs from the host of advertise and this port.
+# kafka: 127.0.0.1:9092
+# kafka-advertise: quire-1.example.com:9092
+
 # The HOST or HOST:PORT at which clients and other nodes reach this broker, if it differs from the
 # listen address.
 # advertise: quire-1.example.com

@@ -60,6 +60,17 @@ service:
 redis:
   enabled: false
 
+# The port for Kafka clients. They connect to each broker at the address that it advertises.
+kafka:
+  enabled: false
+  # For clients outside Kubernetes: each broker advertises POD.DOMAIN:9092 instead of its internal name, and gets a
+  # Service POD-kafka, at which you must point that name.
+  externalDomain: ""
+  # The type and annotations of those Services. In an annotation, {host} stands for POD.DOMAIN.
+  service:
+    type: LoadBalancer
+    annotations: {}
+
 # A certificate from cert-manager for clients that do not pin the cluster's own CA.
 certManager:
   enabled: false

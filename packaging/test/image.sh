@@ -100,11 +100,11 @@ survives_kill() {
 create plain 10 '{"services": {"plain": {"volumes": [{"target": "/data"}]}}}'
 survives_kill plain
 
-create quire 11 "$(docker-compose -f "$work/compose/one-node.yaml" config --format json)"
+create quire 11 "$(docker-compose -f "$work/compose/one-node.yaml" -f "$work/compose/one-node-kafka.yaml" config --format json)"
 survives_kill quire
 
 (cd "$work/compose" && "$quire" config secrets secrets && chmod 700 secrets && chmod 644 secrets/*) >/dev/null
-project=$(docker-compose -f "$work/compose/three-nodes.yaml" config --format json)
+project=$(docker-compose -f "$work/compose/three-nodes.yaml" -f "$work/compose/three-nodes-kafka.yaml" config --format json)
 for n in 1 2 3; do create "quire-$n" "$n" "$project"; done
 for n in 3 2 1; do start "quire-$n"; done
 for n in 1 2 3; do await_health "quire-$n"; done

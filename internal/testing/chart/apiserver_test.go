@@ -87,6 +87,7 @@ const allFeatures = "replicas=5,redis.enabled=true,backup.enabled=true,backup.cl
 	"monitoring.prometheusRule=true,monitoring.labels.release=prometheus,spread.zones=required,image.pullSecrets={pull}," +
 	"nodeSelector.disk=ssd,tolerations[0].operator=Exists,podAnnotations.team=data,priorityClassName=high,existingSecret=own," +
 	"service.type=LoadBalancer,service.annotations.team=data,settings.tls-client-ca=/clients/ca.crt," +
+	"kafka.enabled=true,kafka.externalDomain=kafka.example.com,kafka.service.annotations.team=data," +
 	"extraVolumes[0].name=clients,extraVolumes[0].secret.secretName=clients," +
 	"extraVolumeMounts[0].name=clients,extraVolumeMounts[0].mountPath=/clients"
 

@@ -160,6 +160,9 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 		"certManager.enabled=true": "issuerRef.name must name",
 		"settings.join=other:4601": "settings.join is set by the chart",
 
+		"kafka.externalDomain=example.com":     "needs kafka.enabled",
+		"kafka.externalDomain=example.com:1":   "externalDomain",
+		"settings.kafka=:9092":                 "settings.kafka is set by the chart",
 		"settings.loglevel=debug":              "loglevel",
 		"settings.memory=1GB":                  "memory",
 		"settings.memory=8GiB":                 "settings.memory (8GiB) exceeds resources.limits.memory (2Gi)",

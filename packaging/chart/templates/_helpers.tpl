@@ -133,3 +133,9 @@ resources:
 {{- $unit := regexFind "[A-Za-z]*$" (toString .) -}}
 {{- mulf (trimSuffix $unit (toString .)) (get $units $unit | default 1) -}}
 {{- end }}
+
+{{- /* The values under kafka, as YAML. An upgrade with --reuse-values from an older chart has none. */ -}}
+{{- define "quire.kafka" -}}
+{{- $defaults := dict "enabled" false "externalDomain" "" "service" (dict "type" "LoadBalancer") -}}
+{{- toYaml (mergeOverwrite $defaults (.Values.kafka | default dict)) -}}
+{{- end -}}

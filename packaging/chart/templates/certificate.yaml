@@ -15,6 +15,9 @@ spec:
     - {{ $name }}.{{ .Release.Namespace }}.svc
     - {{ include "quire.host" . }}
     - "*.{{ include "quire.podDomain" . }}"
+    {{- with (.Values.kafka).externalDomain }}
+    - "*.{{ . }}"
+    {{- end }}
     {{- range .Values.certManager.dnsNames }}
     - {{ . | quote }}
     {{- end }}

@@ -1,4 +1,5 @@
 {{- $name := include "quire.name" . -}}
+{{- $kafka := include "quire.kafka" . | fromYaml -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -70,6 +71,8 @@ spec:
               "peer" ":4601"
               "http" ":4680"
               "redis" (.Values.redis.enabled | ternary ":6379" "off")
+              "kafka" ($kafka.enabled | ternary ":9092" "off")
+              "kafka-advertise" (printf "$(QUIRE_NODE).%s" ($kafka.externalDomain | default (include "quire.podDomain" .)))
               "advertise" (printf "$(QUIRE_NODE).%s" (include "quire.podDomain" .))
               "join" (include "quire.join" .)
               "attr" "zone=$(POD_ZONE)"
@@ -105,6 +108,9 @@ spec:
             - {name: http, containerPort: 4680}
             {{- if .Values.redis.enabled }}
             - {name: redis, containerPort: 6379}
+            {{- end }}
+            {{- if $kafka.enabled }}
+            - {name: kafka, containerPort: 9092}
             {{- end }}
           # Waiting for its own replicas is a startup probe, because it must hold up a rollout once but never take a
           # serving broker out of the service. Recovering or copying a large volume may take up to a week.

@@ -19,3 +19,7 @@
 {{- if and (ne $budget "auto") (gt (include "quire.amount" (trimSuffix "B" $budget) | float64) (include "quire.amount" $limit | float64)) -}}
 {{- fail (printf "settings.memory (%s) exceeds resources.limits.memory (%v): raise the limit, or remove the setting to use 80%% of it" $budget $limit) -}}
 {{- end -}}
+
+{{- if and (.Values.kafka).externalDomain (not (.Values.kafka).enabled) -}}
+{{- fail "kafka.externalDomain needs kafka.enabled" -}}
+{{- end -}}
