@@ -138,6 +138,8 @@ type Bookmark struct {
 	valid bool
 	// stored and raw are the sizes of the last batch, from which the size of the next read is estimated.
 	stored, raw uint32
+	// refused is set if that batch is still to be delivered, because it did not fit.
+	refused bool
 }
 
 // PartitionSlice is a stored data batch, of which a reader gets the records from index Skip on. The others may have been
@@ -155,6 +157,8 @@ type PartitionRead struct {
 	Next int64
 	// Bytes is the uncompressed size of the slices, and Held is the size of the buffers that they point into.
 	Bytes, Held int
+	// Full is set if a read has stopped because the next batch does not fit, or probably would not.
+	Full bool
 
 	memory []storage.Batches
 }
@@ -211,13 +215,17 @@ func (p Partition) readOnce(cr *catalog.Range, r *PartitionRead, mark *Bookmark,
 		if err != nil {
 			return false, err
 		}
-		mark.next, mark.at, mark.valid = r.Next, at.Offset, true
+		mark.next, mark.at, mark.valid, mark.refused = r.Next, at.Offset, true, false
 	}
 	if lost := s.lostAt(cr, mark.at); lost != nil {
 		r.Next = max(r.Next, int64(uint64(lost.offset)-lost.hidden))
 		mark.next, mark.at = r.Next, lost.offset
 		p.l.metrics.Gaps.WithLabelValues(lost.Reason.String()).Add(float64(lost.Records))
 		return true, nil
+	}
+	// Do not read a batch only to drop it.
+	if r.Full = !first && (mark.refused || len(r.Slices) > 0) && r.Bytes+int(mark.raw) > limit; r.Full {
+		return false, nil
 	}
 	if !first && s.wouldWait(cr, mark.at) {
 		return false, nil
@@ -243,8 +251,7 @@ func (p Partition) readOnce(cr *catalog.Range, r *PartitionRead, mark *Bookmark,
 	for _, b := range batches.List {
 		r.Held += len(b)
 	}
-	// The next read would probably fetch a batch that does not fit.
-	return more && r.Bytes+int(mark.raw) <= limit, err
+	return more, err
 }
 
 // add appends the data batches that fit within limit, and reports whether all did.
@@ -256,7 +263,8 @@ func (r *PartitionRead) add(batches [][]byte, mark *Bookmark, limit int, first b
 		}
 		if base, end := int64(h.UserBefore), int64(h.UserBefore+h.UserRecords()); end > max(base, r.Next) {
 			mark.stored, mark.raw = h.Size, h.RawSize
-			if !first && r.Bytes+int(h.RawSize) > limit {
+			if mark.refused = !first && r.Bytes+int(h.RawSize) > limit; mark.refused {
+				r.Full = true
 				return false, nil
 			}
 			from := max(base, r.Next)

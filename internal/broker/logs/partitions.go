@@ -109,6 +109,7 @@ func confirm(ctx context.Context, parts []PartitionFetch) {
 	var asked errgroup.Group
 	asked.SetLimit(maxConfirms)
 	began := time.Now()
+	var waiting []*PartitionFetch
 	for i := range parts {
 		p := &parts[i]
 		if p.Err != nil {
@@ -119,27 +120,26 @@ func confirm(ctx context.Context, parts []PartitionFetch) {
 			p.position.confirmed, p.Err = true, p.Partition.CheckOffset(p.Next)
 			continue
 		}
+		deadline := began.Add(confirmTimeout)
+		if waiting = append(waiting, p); p.position.failed {
+			deadline = began.Add(reconfirmTimeout)
+		}
 		asked.Go(func() error {
-			p.Err = p.sync(ctx, began)
+			ctx, cancel := context.WithDeadlineCause(ctx, deadline, leader.ErrNoLeader)
+			defer cancel()
+			p.Err = p.Partition.Sync(ctx)
 			return nil
 		})
 	}
 	_ = asked.Wait() // the goroutines always return nil
-}
-
-func (p *PartitionFetch) sync(ctx context.Context, began time.Time) error {
-	timeout := confirmTimeout
-	if p.position.failed {
-		timeout = reconfirmTimeout
-	}
-	ctx, cancel := context.WithDeadlineCause(ctx, began.Add(timeout), leader.ErrNoLeader)
-	defer cancel()
-	err := p.Partition.Sync(ctx)
-	if p.position.confirmed, p.position.failed = err == nil, err != nil; err != nil {
+	for _, p := range waiting {
+		if p.position.confirmed, p.position.failed = p.Err == nil, p.Err != nil; p.Err == nil {
+			p.Err = p.Partition.CheckOffset(p.Next)
+			continue
+		}
 		p.Partition.Watch() // the election continues, and the next fetch finds its result
-		return status.New(status.Unavailable, "cannot confirm the end of the partition: %w", err)
+		p.Err = status.New(status.Unavailable, "cannot confirm the end of the partition: %w", p.Err)
 	}
-	return p.Partition.CheckOffset(p.Next)
 }
 
 // read adds the available records to parts, and reports whether the fetch is complete.
@@ -160,8 +160,8 @@ func (f *PartitionFetcher) read(parts []PartitionFetch, minBytes, maxBytes int) 
 			f.turn = i - 1 // the next fetch starts here
 			return true
 		}
-		bytes, buffers := p.Bytes, p.Held
-		err := p.Partition.Read(&p.PartitionRead, &p.position.mark, min(p.MaxBytes-p.Bytes, maxBytes-total), total == 0)
+		bytes, buffers, own, left := p.Bytes, p.Held, p.MaxBytes-p.Bytes, maxBytes-total
+		err := p.Partition.Read(&p.PartitionRead, &p.position.mark, min(own, left), total == 0)
 		total, held = total+p.Bytes-bytes, held+p.Held-buffers
 		if err == nil && p.Partition.Topic().Gone() {
 			err = status.New(status.TopicNotFound, "topic %q was deleted", p.Partition.Topic().Name())
@@ -169,8 +169,15 @@ func (f *PartitionFetcher) read(parts []PartitionFetch, minBytes, maxBytes int) 
 		if len(p.Slices) == 0 {
 			p.Err = err // otherwise the next fetch reports it
 		}
+		if p.Full && left < own {
+			// The response is full. Trying the other partitions would read a batch of each in vain.
+			if f.turn = i; len(p.Slices) == 0 {
+				f.turn--
+			}
+			return true
+		}
 		// Waiting cannot add to a partition that has reached its limit.
-		complete = complete || err != nil || p.Bytes > 0 && p.Bytes >= p.MaxBytes
+		complete = complete || err != nil || p.Full || p.Bytes > 0 && p.Bytes >= p.MaxBytes
 	}
 	return complete || total >= max(minBytes, 1)
 }

@@ -365,3 +365,26 @@ func TestKeysAreFoundInAnyPartitionAndTrimsAffectOnlyOne(t *testing.T) {
 		same(t, itemValues(readBackward(t, b, logreader.BackwardRequest{Before: topicEnd, Filter: filter})), []string{key})
 	}
 }
+
+func TestFullFetchReadsNoFurtherPartitions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := open(t, vfs.NewMem())
+		create(t, b, "t", map[string]string{"partitions": "20"})
+		var parts []logs.PartitionFetch
+		piece := func() []byte { return kafkaPiece(sequence(0), numbers(0, 100)...) }
+		for i := range int32(20) {
+			expectOffset(t, 0, partitionOf(t, b, "t", i), piece())
+			parts = append(parts, fetchOf(partitionOf(t, b, "t", i), 0))
+		}
+		new(logs.PartitionFetcher).Fetch(t.Context(), parts, 1<<20, len(piece())+1, time.Minute)
+		served, refused := 0, 0
+		for i := range parts {
+			if served += len(fetchedValues(t, &parts[i], 0)); parts[i].Full {
+				refused++
+			}
+		}
+		if served != 100 || refused != 1 {
+			t.Errorf("the fetch has %d records and has dropped %d batches, want 100 and 1", served, refused)
+		}
+	})
+}
