@@ -182,7 +182,9 @@ groups:
   - name: quire-consumers
     rules:
       - alert: QuireGroupIsStalled
-        expr: max by (job, topic, group) (quire_group_oldest_record_age_seconds unless quire_group_paused == 1) > 10 * 60
+        expr: >-
+          max by (job, topic, group) (quire_group_oldest_record_age_seconds unless quire_group_paused == 1) > 10 * 60
+          or max by (job, topic, group) (quire_kafka_group_oldest_record_age_seconds) > 10 * 60
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -203,7 +205,9 @@ groups:
           summary: "A transaction on {{ $labels.instance }} has been unfinished for {{ $value | humanizeDuration }}"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quiretransactionsarestuck
       - alert: QuireGroupFallsBehind
-        expr: quire_group_lag_records > 10000 and delta(quire_group_lag_records[15m]) > 0 unless quire_group_paused == 1
+        expr: >-
+          quire_group_lag_records > 10000 and delta(quire_group_lag_records[15m]) > 0 unless quire_group_paused == 1
+          or quire_kafka_group_lag_records > 10000 and delta(quire_kafka_group_lag_records[15m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -220,14 +224,18 @@ groups:
           summary: "Queue {{ $labels.queue }} of {{ $labels.topic }} has a growing backlog"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quirequeuefallsbehind
       - alert: QuireRetentionNearsBacklog
-        expr: max by (job, topic, group, queue) (quire_group_retention_used_ratio or quire_queue_retention_used_ratio) >= 0.75
+        expr: >-
+          max by (job, topic, group, queue) (quire_group_retention_used_ratio or quire_queue_retention_used_ratio) >= 0.75
+          or max by (job, topic, group) (quire_kafka_group_retention_used_ratio) >= 0.75
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The backlog of {{ $labels.group }}{{ $labels.queue }} has used {{ $value | humanizePercentage }} of the retention of {{ $labels.topic }}"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quireretentionnearsbacklog
       - alert: QuireBacklogWasDeleted
-        expr: max by (job, topic, group, queue) (quire_group_missed_records{cause="retention"} or quire_queue_missed_records{cause="retention"}) > 0
+        expr: >-
+          max by (job, topic, group, queue) (quire_group_missed_records{cause="retention"} or quire_queue_missed_records{cause="retention"}) > 0
+          or max by (job, topic, group) (quire_kafka_group_missed_records) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
