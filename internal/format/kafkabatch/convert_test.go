@@ -38,13 +38,13 @@ func encodeBatch(c codec, count int, payload []byte) []byte {
 	return b
 }
 
-// decodeRecords decodes uncompressed records with another implementation. It keeps only what a consumer sees.
-func decodeRecords(t *testing.T, raw []byte, baseTime int64) (records []kmsg.Record) {
-	t.Helper()
+// decodeRecords decodes uncompressed records with another implementation. It keeps only what a consumer sees, and returns
+// nil if that implementation rejects them.
+func decodeRecords(raw []byte, baseTime int64) (records []kmsg.Record) {
 	for in := (scanner{rest: raw}); len(in.rest) > 0; {
 		var r kmsg.Record
-		if err := r.ReadFrom(in.rest); err != nil {
-			t.Fatal(err)
+		if r.ReadFrom(in.rest) != nil {
+			return nil
 		}
 		in.bytes()
 		records = append(records, kmsg.Record{TimestampDelta64: baseTime + r.TimestampDelta64, Key: r.Key, Value: r.Value, Headers: append([]kmsg.Header{}, r.Headers...)})
@@ -67,7 +67,7 @@ func fetchAll(t *testing.T, pieces [][]byte, skip int) (records []kmsg.Record) {
 		if err != nil || bigEndian.Uint64(out) != 40 {
 			t.Fatalf("header %x: %v", out[:headerBytes], err)
 		}
-		records = append(records, decodeRecords(t, b.payload, b.baseTime)...)
+		records = append(records, decodeRecords(b.payload, b.baseTime)...)
 	}
 	return records
 }
@@ -129,7 +129,7 @@ var oddRecords = []kmsg.Record{
 func TestEveryCodecKeepsRecordsAndNeedsOnlyTheirSize(t *testing.T) {
 	records := append(slices.Clone(oddRecords), kmsg.Record{Value: bytes.Repeat([]byte("value"), 60_000)})
 	raw := encodeRecords(records)
-	want := decodeRecords(t, raw, testTime)
+	want := decodeRecords(raw, testTime)
 	for _, c := range compressors {
 		encoded := encodeBatch(c.codec, len(records), c.compress(raw))
 		pieces, err := convert(encoded, make([]byte, len(raw)))
@@ -209,7 +209,8 @@ func FuzzConvert(f *testing.F) {
 			t.Fatalf("got %d records, want %d", len(got), count)
 		}
 		raw, _ := codec(c&attributeCodec).decompress(payload, buffer)
-		if want := decodeRecords(t, raw, testTime); !reflect.DeepEqual(got, want) {
+		// Convert also accepts varints that are longer than necessary.
+		if want := decodeRecords(raw, testTime); want != nil && !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	})
