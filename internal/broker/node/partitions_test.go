@@ -171,13 +171,11 @@ func TestKafkaRetriesKeepTheirOffsetsAfterFailover(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		create(t, c.nodes[0].Broker, "t", map[string]string{"partitions": "2"})
 		for from := 0; from < 25; from += 5 {
-			expectOffset(t, from, partitionOf(t, c.nodes[from%3].Broker, "t", 1), twoPieces(from, from+5)...)
+			expectOffset(t, from, partitionOf(t, c.nodes[from%3].Broker, "t", 0), twoPieces(from, from+5)...)
 		}
-		if err := c.nodes[0].Close(); err != nil {
-			t.Fatal(err)
-		}
-		p := partitionOf(t, c.nodes[2].Broker, "t", 1)
-		eventually(t, "a retry after the leader ended", func() bool { _, err := appendPieces(p, twoPieces(0, 5)...); return err == nil })
+		c.partition(c.nodes[0]) // without a handover, the next leader must replay the batches
+		p := partitionOf(t, c.nodes[2].Broker, "t", 0)
+		eventually(t, "a retry after the leader was cut off", func() bool { _, err := appendPieces(p, twoPieces(0, 5)...); return err == nil })
 		for from := 0; from <= 25; from += 5 {
 			expectOffset(t, from, p, twoPieces(from, from+5)...)
 		}
