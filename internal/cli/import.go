@@ -101,7 +101,7 @@ func explainImport(err error) error {
 	if _, hinted := errors.AsType[*cliError](err); hinted || err == nil || status.CodeOf(err) == status.UsageError {
 		return err
 	}
-	return withHint(err, "the same command continues where this one stopped; see `quire import kafka --help`")
+	return withHint(err, "fix the cause and run the import again, which keeps what it has copied; see `quire import kafka --help`")
 }
 
 func (a *app) importKafka(ctx context.Context, f *importFlags) error {

@@ -187,7 +187,7 @@ func (k KafkaGroups) move(ctx context.Context, im *Import, group string, to curs
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}
 	return k.retry(ctx, "commit its offsets", func(ctx context.Context) error {
-		if err := k.checkNotSource(ctx, im.source.Cluster); err != nil {
+		if err := k.checkServes(ctx, im.topic); err != nil {
 			return err
 		}
 		if err := k.checkIdle(ctx, group); err != nil {
@@ -208,11 +208,13 @@ func (k KafkaGroups) move(ctx context.Context, im *Import, group string, to curs
 	})
 }
 
-// checkNotSource returns an error if the port is the source under another name, whose groups a commit would move.
-func (k KafkaGroups) checkNotSource(ctx context.Context, source string) error {
-	resp, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).RequestWith(ctx, k.client)
-	if err == nil && resp.ClusterID != nil && *resp.ClusterID == source {
-		return status.New(status.UsageError, "--to leads to the source, cluster %q", source)
+// checkServes returns an error unless the port has the destination. A commit at any other cluster, and above all at the source
+// under another name, would move that cluster's group.
+func (k KafkaGroups) checkServes(ctx context.Context, topic client.Topic) error {
+	resp, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic.Name}}}).RequestWith(ctx, k.client)
+	isCopy := func(t kmsg.MetadataResponseTopic) bool { return hex.EncodeToString(t.TopicID[:]) == topic.ID }
+	if err == nil && !slices.ContainsFunc(resp.Topics, isCopy) {
+		return status.New(status.UsageError, "--to leads to another cluster than the one that has the copy")
 	}
 	return err
 }

@@ -123,6 +123,6 @@ func TestUnsafeGroupImportsAreRejected(t *testing.T) {
 		w.check(err)
 		w.commit("idle", 1)
 		_, err = w.importGroup(im, "idle", into)
-		w.wantError(err, status.UsageError, "leads to the source")
+		w.wantError(err, status.UsageError, "leads to another cluster")
 	})
 }

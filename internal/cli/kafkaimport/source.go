@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/status"
 )
 
@@ -173,7 +174,7 @@ type fetched struct {
 }
 
 // errOutOfRange means that the bounds of a partition have changed so that an offset is no longer in them.
-var errOutOfRange = status.New(status.CursorInvalid, "the offset is out of range")
+var errOutOfRange = sentinel.New(status.CursorInvalid, "the offset is out of range")
 
 // fetch reads from the start of some of the spans, and makes progress in at least one. It asks the leader of a span that
 // depends on turn, so that the partitions advance together and the copy has roughly the source's order.

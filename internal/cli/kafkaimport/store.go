@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/status"
 )
 
@@ -52,7 +53,7 @@ func (s *store) get(ctx context.Context, key string) (*checkpoint, string, error
 	return c, item.Version, nil
 }
 
-var errTakenOver = status.New(status.ProducerFenced, "another run of the import has taken over")
+var errTakenOver = sentinel.New(status.ProducerFenced, "another run of the import has taken over")
 
 // confirm returns an error if another run has started.
 func (s *store) confirm(ctx context.Context) error {

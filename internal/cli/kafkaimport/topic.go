@@ -55,6 +55,7 @@ type Status struct {
 type Import struct {
 	cfg           Config
 	source        *sourceTopic
+	topic         client.Topic
 	state         *checkpoint
 	store         *store
 	writer        writer
@@ -94,17 +95,16 @@ func (im *Import) open(ctx context.Context) (err error) {
 	if im.source, err = im.cfg.Source.describe(ctx, im.cfg.Topic); err != nil {
 		return err
 	}
-	topic, err := im.openTopic(ctx)
-	if err != nil {
+	if im.topic, err = im.openTopic(ctx); err != nil {
 		return err
 	}
-	if im.store, err = openStore(ctx, im.cfg.Client, topic.ID); err != nil {
+	if im.store, err = openStore(ctx, im.cfg.Client, im.topic.ID); err != nil {
 		return err
 	}
 	if err := im.takeOver(ctx); err != nil {
 		return err
 	}
-	if err := im.openWriter(ctx, topic); err != nil {
+	if err := im.openWriter(ctx); err != nil {
 		return err
 	}
 	err = im.readBack(ctx)
@@ -134,12 +134,12 @@ func (im *Import) takeOver(ctx context.Context) (err error) {
 	return err
 }
 
-func (im *Import) openWriter(ctx context.Context, topic client.Topic) error {
+func (im *Import) openWriter(ctx context.Context) error {
 	if !im.cfg.Elastic {
-		im.writer = newPartitionWriter(im.cfg.Client, topic)
+		im.writer = newPartitionWriter(im.cfg.Client, im.topic)
 		return nil
 	}
-	w, err := openElasticWriter(ctx, im.cfg.Client, topic.Name)
+	w, err := openElasticWriter(ctx, im.cfg.Client, im.topic.Name)
 	if err == nil {
 		im.writer = w
 	}
