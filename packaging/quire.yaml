@@ -22,6 +22,9 @@ http: 127.0.0.1:4680
 # kafka: 127.0.0.1:9092
 # kafka-advertise: quire-1.example.com:9092
 
+# Number of partitions of a topic that is created when a Kafka client first uses it. "off" creates none.
+# kafka-auto-create: "off"
+
 # The HOST or HOST:PORT at which clients and other nodes reach this broker, if it differs from the
 # listen address.
 # advertise: quire-1.example.com
