@@ -75,8 +75,8 @@ func TestNativeGroupMissesNoRecord(t *testing.T) {
 			w.produce(12)
 			w.check(im.CatchUp(w.Context()))
 		}
-		for _, offsets := range [][]int64{{24, 24, 24}, {20, 20, 20}, {23, 9, 17}, {0, 24, 3}, {5}} {
-			name := fmt.Sprint("g", offsets[0])
+		for n, offsets := range [][]int64{{24, 24, 24}, {20, 20, 20}, {24, 24, 23}, {23, 9, 17}, {0, 24, 3}, {5}} {
+			name := fmt.Sprint("g", n)
 			w.commit(name, offsets...)
 			s, err := w.importGroup(im, name, kafkaimport.NativeGroups{})
 			w.check(err)
@@ -93,7 +93,7 @@ func TestNativeGroupMissesNoRecord(t *testing.T) {
 				}
 			}
 			// The first two groups stopped between two fetches, so even an elastic topic has an exact position for them.
-			exact := !w.elastic || processed >= 60
+			exact := !w.elastic || n < 2
 			if int64(len(records))-repeats != 72-processed || exact && repeats > 0 || s.Lag != uint64(len(records)) || s.Repeats != uint64(repeats) {
 				w.Errorf("offsets %v: the group reads %d records, of which %d are repeats; status %+v", offsets, len(records), repeats, s)
 			}
