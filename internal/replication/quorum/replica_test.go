@@ -74,3 +74,23 @@ func TestSlowDisksAreNotReportedAsQuorumLoss(t *testing.T) {
 		t.Error("loss of quorum was reported although both followers were reachable")
 	}
 }
+
+// While the leader's disk hangs, the followers commit batches that then leave the leader's memory.
+func TestLeaderCatchesUpItsOwnReplicaFromFollowers(t *testing.T) {
+	tr := newTrio(t, func(cfg *Config) { cfg.MaxRetainedBytes, cfg.MaxInflightBytes = 1, 1 })
+	tr.serve()
+	tr.must(tr.append(1))
+	tr.slow[0] = true
+	for token := range uint64(20) {
+		tr.must(tr.append(2 + token))
+		tr.advance(100 * time.Millisecond)
+	}
+	tr.catchUp(0, Durable)
+	tr.advance(5 * time.Second)
+
+	tr.partitioned[2] = true
+	tr.must(tr.append(22))
+	if committed := tr.tokensWith(Committed); len(committed) != 22 || len(tr.disk[0]) != 22 {
+		t.Errorf("%d of 22 appends are committed, and the leader's disk has %d", len(committed), len(tr.disk[0]))
+	}
+}

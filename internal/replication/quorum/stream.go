@@ -163,19 +163,26 @@ func (s *stream) quorumEnd(quorum int) ident.Offset {
 	return ends[n-quorum]
 }
 
-// pickSource returns a store from which to read batches that are not in memory. It prefers the local store, and
-// otherwise rotates among the stores that have all of the segment's batches.
+// pickSource returns a store from which to read the next batches for p, which are not in memory. It prefers the local
+// store, and otherwise rotates among the stores that have them. The local store may lack them even on the leader, whose
+// followers commit without it while its disk is slow.
 func (s *stream) pickSource(self ident.StoreID, p *peer) ident.StoreID {
-	if s.source == self {
+	me := s.peer(self)
+	if s.source == self && (me == nil || !me.known || me.durable.End > p.next) {
 		return self
 	}
-	if me := s.peer(self); me != nil && me.known && !me.excluded && me.durable.End >= s.tail.End {
+	if me != nil && me.known && !me.excluded && me.durable.End >= s.tail.End {
 		s.source = self
 		return self
 	}
+	// Only batches that are committed, or that are followed by the whole tail, are certain to be the right ones.
+	needed := s.tail.End
+	if s.commit.End > p.next {
+		needed = s.commit.End
+	}
 	for i := range s.peers {
 		q := &s.peers[(int(p.seq)+i)%len(s.peers)]
-		if q.known && !q.excluded && q.durable.End >= s.tail.End && q != p {
+		if q.known && !q.excluded && q.durable.End >= needed && q != p {
 			return q.store
 		}
 	}
