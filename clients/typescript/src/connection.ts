@@ -99,6 +99,7 @@ export class Connection {
 		let attempt = build();
 		checkOptions(attempt, { signal: 'signal' });
 		let endRetries: (() => void) | undefined;
+		let mayRoute = true;
 		try {
 			for (const attempts = this.#start(attempt); ; attempt = build()) {
 				throwIfCanceled(attempt, attempts.state);
@@ -106,7 +107,7 @@ export class Connection {
 					throwIfCanceled(attempt, attempts.state);
 					throw attempts.state.outcome(noTurn());
 				}
-				const route = this.#router?.choose(attempt);
+				const route = mayRoute ? this.#router?.choose(attempt) : undefined;
 				const broker = route?.url ?? this.#brokers.current;
 				let reply: Reply, result: T;
 				try {
@@ -114,8 +115,9 @@ export class Connection {
 					reply = await this.#fetch(broker, route, attempt).finally(() => attempt.gate?.leave());
 					result = parseReply(reply, parse);
 				} catch (error) {
-					if (error instanceof QuireError && this.#brokers.soften(broker, error).again) {
-						route?.fail();
+					if (route && error instanceof QuireError && this.#brokers.soften(broker, error).again) {
+						route.fail();
+						mayRoute = false; // The route may pass its next check, and fail this request again.
 					}
 					endRetries ??= attempt.longRunning ? undefined : this.#noteRetries(started);
 					await this.#waitOrThrow(error, broker, attempt, attempts);
@@ -202,17 +204,13 @@ export class Connection {
 	}
 
 	async #fetch(broker: string, route: Route | undefined, request: Request): Promise<Reply> {
-		if (route === undefined && this.#needsRefresh(broker, request)) {
+		if (route && this.#router) {
+			return this.#router.send(route, request);
+		}
+		if (this.#needsRefresh(broker, request)) {
 			await this.#refresh(broker, request);
 		}
-		const exchange = (route && this.#router?.exchange(route, request)) ?? this.#exchange(broker, request);
-		try {
-			const { status, headers } = await exchange.open();
-			this.#reached = true;
-			return { status, headers, text: await exchange.readAll() };
-		} finally {
-			exchange.close();
-		}
+		return this.#exchange(broker, request).complete(() => (this.#reached = true));
 	}
 
 	/** Handles a failed attempt: returns when it is time to retry, or throws the final error. */

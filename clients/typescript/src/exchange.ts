@@ -1,7 +1,7 @@
 import { onAbort } from './abort.js';
 import { QuireError, responseError } from './errors.js';
 import { networkError } from './network.js';
-import type { Request } from './request.js';
+import type { Reply, Request } from './request.js';
 import { maxTimerDelay } from './time.js';
 import { redact, resolveToken, type Token } from './token.js';
 import { userAgent } from './version.js';
@@ -30,6 +30,7 @@ export class Exchange {
 	readonly #decoder = new TextDecoder();
 	#reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
 	#token: string | undefined;
+	#interrupt: ((error: QuireError) => void) | undefined;
 	#sent = false;
 	#finished = false;
 
@@ -80,6 +81,22 @@ export class Exchange {
 		return text;
 	}
 
+	/** Sends the request, reads the whole response, and closes the exchange. `onOpen` is called before the body is read. */
+	async complete(onOpen?: () => void): Promise<Reply> {
+		try {
+			const { status, headers } = await this.open();
+			onOpen?.();
+			return { status, headers, text: await this.readAll() };
+		} finally {
+			this.close();
+		}
+	}
+
+	/** Ends the current wait with the same kind of error as a timeout. */
+	abandon(message: string): void {
+		this.#interrupt?.(new QuireError('unavailable', message, 'check the network and `quire cluster status`', true, this.#sent));
+	}
+
 	/** Closes the connection, unless the response was read to its end and the connection can be reused. */
 	close(): void {
 		if (!this.#finished) {
@@ -89,14 +106,12 @@ export class Exchange {
 
 	/** Waits for one step of the exchange, until the timeout passes or the caller's signal aborts. */
 	async #within<T>(timeout: number, peer: string, step: Promise<T>): Promise<T> {
-		let interrupt: (error: QuireError) => void;
-		const interrupted = new Promise<never>((_, reject) => (interrupt = reject));
+		const interrupted = new Promise<never>((_, reject) => (this.#interrupt = reject));
 		const unsubscribe = onAbort(this.#request.signal, () => {
-			interrupt(new QuireError('canceled', 'the request was canceled', '', false, this.#sent));
+			this.#interrupt?.(new QuireError('canceled', 'the request was canceled', '', false, this.#sent));
 		});
 		const timer = setTimeout(() => {
-			const message = `${redact(peer, this.#token)} did not respond for ${Math.round(timeout)} ms`;
-			interrupt(new QuireError('unavailable', message, 'check the network and `quire cluster status`', true, this.#sent));
+			this.abandon(`${redact(peer, this.#token)} did not respond for ${Math.round(timeout)} ms`);
 		}, Math.min(timeout, maxTimerDelay));
 		try {
 			return await Promise.race([step, interrupted]);

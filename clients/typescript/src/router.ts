@@ -1,6 +1,8 @@
 import { Exchange, type Transport } from './exchange.js';
 import type { Reply, Request } from './request.js';
 import { type Route, Routes } from './routes.js';
+import { RouteWatch, tickInterval } from './routewatch.js';
+import { repeat } from './time.js';
 
 /** The configuration of direct routes. */
 export interface Routing {
@@ -13,12 +15,16 @@ export interface Routing {
 /** The time limit for checking a route. */
 const checkTimeout = 3000;
 
-/** Router sends the requests of workers directly to their coordinators. It checks in the background which ones it can reach. */
+/**
+ * Router sends the requests of workers directly to their coordinators. It checks in the background which ones it can
+ * reach, and interrupts the requests on a route that has stopped responding.
+ */
 export class Router {
 	readonly #routes: Routes;
 	readonly #given: string[];
 	readonly #transport: Transport;
 	readonly #pinned: Transport;
+	readonly #watches = new Map<Route, RouteWatch<Exchange>>();
 
 	constructor(transport: Transport, { given, hasCredentials, pinnedFetch }: Routing) {
 		this.#routes = new Routes({ given, hasCredentials, pinned: pinnedFetch !== undefined });
@@ -39,9 +45,18 @@ export class Router {
 		return undefined;
 	}
 
-	/** Returns an attempt at a request on a route. */
-	exchange(route: Route, request: Request): Exchange {
-		return new Exchange(this.#transportOf(route), route.url, { ...request, headers: { ...request.headers, 'Quire-Node': route.node } });
+	/** Makes one attempt at a request on a route. */
+	async send(route: Route, request: Request): Promise<Reply> {
+		const exchange = new Exchange(this.#transportOf(route), route.url, { ...request, headers: { ...request.headers, 'Quire-Node': route.node } });
+		const watch = this.#watches.get(route) ?? this.#startWatch(route);
+		watch.add(exchange, request);
+		try {
+			const reply = await exchange.complete();
+			watch.responded('request');
+			return reply;
+		} finally {
+			watch.remove(exchange);
+		}
 	}
 
 	/** Records a successful response, which came by `route` if that is set. */
@@ -56,18 +71,40 @@ export class Router {
 		return this.#given.includes(route.url) ? this.#transport : this.#pinned;
 	}
 
-	async #check(route: Route): Promise<void> {
-		const exchange = new Exchange({ ...this.#transportOf(route), token: undefined }, route.url, { path: '/healthz', timeout: checkTimeout });
-		try {
-			const { headers } = await exchange.open();
-			await exchange.readAll();
-			if (headers.get('Quire-Node') === route.node) {
-				route.confirm(performance.now());
+	/** Watches a route until it fails or has no pending requests. */
+	#startWatch(route: Route): RouteWatch<Exchange> {
+		const watch = new RouteWatch<Exchange>();
+		let previous = performance.now();
+		const stop = repeat(tickInterval, async (signal) => {
+			// A process that was stalled may not have read its responses yet.
+			const stalled = performance.now() - previous > 2 * tickInterval;
+			previous = performance.now();
+			const action = stalled ? 'wait' : watch.tick();
+			const { pending } = watch;
+			if (action === 'fail' || pending.length === 0) {
+				stop();
+				this.#watches.delete(route);
+				for (const exchange of pending) {
+					exchange.abandon(`the coordinator at ${route.url} stopped responding`);
+				}
+			} else if (action === 'check' && (await this.#responds(route, signal))) {
+				watch.responded('check');
 			}
-		} catch {
-			// The client does without the route.
-		} finally {
-			exchange.close();
+		});
+		this.#watches.set(route, watch);
+		return watch;
+	}
+
+	async #check(route: Route): Promise<void> {
+		if (await this.#responds(route)) {
+			route.confirm(performance.now());
 		}
+	}
+
+	/** Returns whether a route's address leads to its node. */
+	async #responds(route: Route, signal?: AbortSignal): Promise<boolean> {
+		const exchange = new Exchange({ ...this.#transportOf(route), token: undefined }, route.url, { path: '/healthz', timeout: checkTimeout, signal });
+		const reply = await exchange.complete().catch(() => undefined);
+		return reply?.headers.get('Quire-Node') === route.node;
 	}
 }

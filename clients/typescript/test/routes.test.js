@@ -8,11 +8,12 @@ import { fetchFailure } from './support.js';
 
 /** Replaces the global fetch with the nodes a and b, of which b coordinates. Their queues are empty. */
 function mockCluster(t) {
-	const cluster = { requests: [], idOfB: 'b', down: false };
+	const cluster = { requests: [], idOfB: 'b', down: false, silentOn: [] };
 	t.mock.method(globalThis, 'fetch', async (input, { headers }) => {
 		const { hostname, pathname } = new URL(input);
 		cluster.requests.push([hostname[0], pathname.split('/').at(-1), headers['Quire-Node'], headers.Authorization].filter(Boolean).join(' '));
 		if (hostname === 'a.test') return new Response('', { headers: { 'Quire-Coordinator': 'b@b.test:4680' } });
+		if (cluster.silentOn.some((part) => pathname.includes(part))) return new Promise(() => {});
 		if (cluster.down) throw fetchFailure('ECONNREFUSED');
 		return new Response('', { headers: { 'Quire-Node': cluster.idOfB, 'Quire-Coordinator': 'local' } });
 	});
@@ -34,6 +35,57 @@ test('claims move to the coordinator, and back after a failure', async (t) => {
 	assert.deepEqual(await claim(cluster, quire, 4), ['a claim', 'b healthz', 'a claim', 'b claim b', 'b claim b']);
 	cluster.down = true;
 	assert.deepEqual((await claim(cluster, quire, 2)).filter((r) => r.includes('claim')), ['b claim b', 'a claim', 'a claim']);
+});
+
+/** Returns a queue whose route is in use, and a function that advances the route's watch and returns the new requests. */
+async function routedQueue(t, cluster) {
+	t.mock.timers.enable({ apis: ['setInterval'] });
+	t.mock.method(performance, 'now', () => cluster.now ?? 0);
+	const quire = new Quire('http://a.test:4680');
+	await claim(cluster, quire, 3);
+	const tick = async (n) => {
+		for (let i = 0; i < n; i++) {
+			await setImmediate();
+			t.mock.timers.tick(500);
+		}
+		await setImmediate();
+		return cluster.requests.splice(0);
+	};
+	return { queue: quire.topic('t').queue('q'), tick };
+}
+
+test('all pending requests leave a route that does not respond to a check', { timeout: 10_000 }, async (t) => {
+	const cluster = mockCluster(t);
+	const { queue, tick } = await routedQueue(t, cluster);
+	cluster.silentOn = ['/'];
+	const claims = [queue.claim(1, 30), queue.claim()];
+	assert.deepEqual(await tick(4), ['b claim b', 'b claim b', 'b healthz']);
+	const moved = await tick(1);
+	await Promise.all(claims);
+	assert.deepEqual([...moved, ...cluster.requests], ['a claim', 'a claim']);
+});
+
+test('a long poll on a healthy route costs few checks, and moves when it is overdue', { timeout: 10_000 }, async (t) => {
+	const cluster = mockCluster(t);
+	const { queue, tick } = await routedQueue(t, cluster);
+	cluster.silentOn = ['/claim'];
+	const claimed = queue.claim(1, 30);
+	assert.deepEqual(await tick(60), ['b claim b', ...Array(10).fill('b healthz')]);
+	await tick(11);
+	assert.deepEqual(await claimed, []);
+});
+
+test('a stalled process does not blame its route', { timeout: 10_000 }, async (t) => {
+	const cluster = mockCluster(t);
+	const { queue, tick } = await routedQueue(t, cluster);
+	cluster.silentOn = ['/'];
+	const claimed = queue.claim();
+	for (let i = 1; i <= 20; i++) {
+		cluster.now = i * 2000;
+		assert.deepEqual(await tick(1), i === 1 ? ['b claim b'] : []);
+	}
+	await tick(5);
+	await claimed;
 });
 
 test('the address of another process gets only the check', async (t) => {

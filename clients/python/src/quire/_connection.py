@@ -5,7 +5,7 @@ import math
 import random
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 from typing import TypeVar
 
@@ -17,6 +17,7 @@ from ._errors import QuireError, from_problem, invalid, log, malformed
 from ._options import Options
 from ._request import Request, parse_object
 from ._retry import RetryState, retried_calls
+from ._routeguard import RouteGuard
 from ._routes import Route, Routes
 from ._runtime import Exchange, Runtime, Signal
 from ._sse import Event, EventParser
@@ -29,7 +30,7 @@ _EVENT_KEEP_ALIVE = 15
 # An event stream that stayed open for this many seconds counts as a success, which resets the backoff.
 _STABLE_STREAM_AGE = 1
 _MAX_WARNED_TOPICS = 1000
-# Seconds for connecting to a spare address, and for asking a broker for such addresses.
+# Seconds for connecting to a spare address or a route, and for asking a broker for such addresses.
 _SPARE_TIMEOUT = 3
 
 
@@ -58,6 +59,7 @@ class Connection:
             has_credentials=own_tls or "token" in options or parsed.token is not None,
             pinned=parsed.pin is not None and not own_tls,
         )
+        self._guard = RouteGuard(runtime, self._responds)
         # Until a broker has responded, the addresses may be wrong, so even loops stop after retry_timeout.
         self._reached = False
         self._warned: set[str] = set()
@@ -78,10 +80,11 @@ class Connection:
         build = request if callable(request) else lambda: request
         attempt = build()
         state, retried, ended = self._start(attempt), retried_calls.get(), Signal()
+        may_route = True
         try:
             while True:
                 async with self._turn(attempt, state):
-                    route = self._choose_route(attempt)
+                    route = self._choose_route(attempt) if may_route else None
                     broker = await self._choose(attempt) if route is None else route.url
                     try:
                         return await self._attempt(broker, route, attempt, parse)
@@ -89,6 +92,7 @@ class Connection:
                         failure = error
                     if route is not None and self._brokers.soften(broker, failure).again:
                         self._routes.fail(route)
+                        may_route = False  # the route may pass its next check, and fail this request again
                 if retried is not None and attempt.wait == 0 and not attempt.long_running:
                     retried.add(ended)
                 await self._wait_or_raise(failure, broker, attempt, state)
@@ -113,22 +117,27 @@ class Connection:
     async def _attempt(
         self, broker: str, route: Route | None, request: Request, parse: Callable[[httpx.Response], T]
     ) -> T:
-        if route is not None:
-            request = replace(request, headers={**request.headers, "Quire-Node": route.node})
         try:
-            async with self._open(broker, request) as exchange:
-                self._reached = True
-                await exchange.read()
-            result = parse(exchange.response)
+            if route is None:
+                response = await self._fetch(self._open(broker, request))
+            else:
+                response = await self._guard.run(route, request, lambda: self._fetch(self._open_route(route, request)))
+            result = parse(response)
         except (ValueError, LookupError):
             raise malformed() from None
-        self._check_duplicate_window(request, exchange.response)
+        self._check_duplicate_window(request, response)
         if route is not None and self._routes.is_usable(route, now := time.monotonic()):
             self._routes.confirm(route, now)
         if self._routing:
-            coordinator = exchange.response.headers.get("Quire-Coordinator", "")
+            coordinator = response.headers.get("Quire-Coordinator", "")
             self._routes.learn(request.path, broker, coordinator, routed=route is not None)
         return result
+
+    async def _fetch(self, opening: AbstractAsyncContextManager[Exchange]) -> httpx.Response:
+        async with opening as exchange:
+            self._reached = True
+            await exchange.read()
+        return exchange.response
 
     def _choose_route(self, request: Request) -> Route | None:
         """Return a usable route for a request. One that is not usable is checked in the background."""
@@ -140,11 +149,17 @@ class Connection:
         return None
 
     async def _check_route(self, route: Route) -> None:
-        with suppress(QuireError):  # the client does without the route
-            async with self._open(route.url, Request("GET", "/healthz", timeout=_SPARE_TIMEOUT, anonymous=True)) as got:
-                await got.read()
-            if got.response.headers.get("Quire-Node") == route.node:
-                self._routes.confirm(route, time.monotonic())
+        if await self._responds(route):
+            self._routes.confirm(route, time.monotonic())
+
+    async def _responds(self, route: Route) -> bool:
+        """Return whether a route's address leads to its node."""
+        check = Request("GET", "/healthz", timeout=_SPARE_TIMEOUT, anonymous=True)
+        try:
+            response = await self._fetch(self._open(route.url, check))
+        except QuireError:
+            return False
+        return bool(response.headers.get("Quire-Node") == route.node)
 
     async def events(self, build: Callable[[], Request]) -> AsyncGenerator[list[Event], None]:
         """Follow server-sent events. The function builds the request that resumes the stream."""
@@ -169,6 +184,10 @@ class Connection:
 
     def _open(self, broker: str, request: Request) -> AbstractAsyncContextManager[Exchange]:
         return self._transport.open(broker, request, _SPARE_TIMEOUT if self._brokers.is_spare(broker) else math.inf)
+
+    def _open_route(self, route: Route, request: Request) -> AbstractAsyncContextManager[Exchange]:
+        request = replace(request, headers={**request.headers, "Quire-Node": route.node})
+        return self._transport.open(route.url, request, _SPARE_TIMEOUT)  # a blocking connect cannot be interrupted
 
     async def _choose(self, request: Request) -> str:
         """Return the broker for an attempt. From time to time, first ask it for the addresses of the others."""
