@@ -67,7 +67,7 @@ func (dl *deadLetters) write(places []keyindex.Place, reserve reserveFunc) (int,
 	}
 	scheduled := dl.scheduled.prepareDelete(places, later)
 	err = q.letters.write(q.env.Ctx, func(to *statestore.Store) error {
-		if err := to.Write(values...); err != nil {
+		if err := q.writeOverflow(to, values); err != nil {
 			return err
 		}
 		return q.writeCopies(to, changes)

@@ -44,6 +44,15 @@ func (svc *Service) encodeStored(key []byte, m message, r *quirev1.QueueRecord, 
 	return true, err
 }
 
+// writeOverflow stores the values list of encodeStored. It is fenced like the entries, because nothing would delete a value
+// that arrives after its entry has been deleted or moved.
+func (q *instance) writeOverflow(to *statestore.Store, values []kv.Change) error {
+	if len(values) == 0 {
+		return nil
+	}
+	return q.writeCopies(to, values)
+}
+
 // hasOverflow reports whether a stored dead letter or delayed record keeps its value under a separate key,
 // because it was too large for one entry.
 func hasOverflow(stored []byte) bool { return len(stored) > 0 && stored[0] == 0 }

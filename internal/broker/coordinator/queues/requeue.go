@@ -56,7 +56,7 @@ func (rd *redriver) requeue(ctx context.Context, letters []*storedLetter) error 
 	}
 	var outcomes []leader.KeyOutcome
 	err := q.letters.write(ctx, func(to *statestore.Store) error { // runs once, because rd.settling is held
-		err := to.Write(values...)
+		err := q.writeOverflow(to, values)
 		if err == nil {
 			outcomes = to.WriteInOrder(ops)
 		}

@@ -83,7 +83,7 @@ func (sc *scheduler) copyToSchedule(places []keyindex.Place, reserve reserveFunc
 	if err := reserve(values, changes); err != nil {
 		return 0, err
 	}
-	if err := schedule.Write(values...); err != nil {
+	if err := q.writeOverflow(schedule, values); err != nil {
 		return 0, err
 	}
 	if err := q.writeCopies(schedule, changes); err != nil {
