@@ -23,6 +23,7 @@ func TestTopicSettingsCoverEverySetting(t *testing.T) {
 	if got, err := catalog.ParseSettings(s); err != nil || got != want {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
+	s = s.Partitions(4) // it excludes several of the settings above
 	for name := range want.Values() {
 		if s[name] == "" {
 			t.Errorf("TopicSettings has no method for %s", name)

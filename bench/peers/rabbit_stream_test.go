@@ -33,7 +33,9 @@ func TestRabbitMQListensOnlyOnLoopback(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	//lint:ignore SA1019 the replacement is a netlink library, which one test does not justify
 	v4, _ := fs.NetTCP()
+	//lint:ignore SA1019 as above
 	v6, _ := fs.NetTCP6() // absent without IPv6
 	const listening = 0x0a
 	first, ports := uint64(node.streamPort-3), map[uint64]bool{}

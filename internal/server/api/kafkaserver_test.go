@@ -52,6 +52,9 @@ var kafkaOperations = map[string]func(call kafkaCall, topic string) int16{
 }
 
 func (b *testBroker) sendKafka(login, topic string, op *operation) (status.Code, bool) {
+	if kafkaOperations[op.name] == nil {
+		return "", false
+	}
 	nc := b.kafka.dial()
 	defer nc.Close()
 	call := func(version int16, req kmsg.Request) kmsg.Response {
