@@ -7,8 +7,8 @@ cd "$(dirname "$0")"
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 
-ruff format --check .
-ruff check .
+ruff format --config pyproject.toml --check . ../conformance/kafka
+ruff check --config pyproject.toml . ../conformance/kafka
 mypy src examples
 python -m build --no-isolation --wheel --outdir "$out" >/dev/null
 python -m pip install --quiet --no-index --no-deps --root-user-action ignore --target "$out/site" "$out"/*.whl

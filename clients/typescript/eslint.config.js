@@ -1,4 +1,4 @@
-// `npm run lint` runs ESLint in the parent directory, so that it also checks ../scenarios.
+// `npm run lint` runs ESLint in the parent directory, so that it also checks ../scenarios and ../conformance/kafka.
 import js from '@eslint/js';
 import { defineConfig } from 'eslint/config';
 import globals from 'globals';

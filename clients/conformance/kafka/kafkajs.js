@@ -1,0 +1,55 @@
+// Drives kafkajs for the conformance tests. clients.js describes the commands.
+import { createInterface } from 'node:readline';
+import kafkajs from 'kafkajs';
+
+const [command, brokers, topic, ...args] = process.argv.slice(2);
+// At the default level, kafkajs logs to stdout.
+const kafka = new kafkajs.Kafka({ brokers: brokers.split(','), logLevel: kafkajs.logLevel.WARN });
+
+async function withProducer(codec, use) {
+	const compression = { none: kafkajs.CompressionTypes.None, gzip: kafkajs.CompressionTypes.GZIP }[codec];
+	const message = (line) => {
+		const [key, value] = line.split('|');
+		return { key, value, headers: { codec } };
+	};
+	const producer = kafka.producer();
+	await producer.connect();
+	const send = (lines) => producer.send({ topic, compression, messages: lines.map(message) });
+	await use(send, createInterface({ input: process.stdin }));
+	await producer.disconnect();
+}
+
+const commands = {
+	produce: (codec) =>
+		withProducer(codec, async (send, input) => {
+			const lines = [];
+			for await (const line of input) lines.push(line);
+			await send(lines);
+		}),
+
+	each: (codec) =>
+		withProducer(codec, async (send, input) => {
+			for await (const line of input) console.log(await send([line]).then(() => 'ok', String));
+		}),
+
+	async consume(groupId, count) {
+		const consumer = kafka.consumer({ groupId });
+		await consumer.connect();
+		await consumer.subscribe({ topic, fromBeginning: true });
+		let remaining = Number(count);
+		await new Promise((resolve, reject) => {
+			// A batch ends after its offsets are resolved, and disconnect waits for their commit.
+			consumer.on(consumer.events.END_BATCH_PROCESS, () => remaining <= 0 && resolve());
+			consumer.on(consumer.events.CRASH, ({ payload }) => reject(payload.error));
+			const eachMessage = async ({ partition, message: { offset, key, value, headers } }) => {
+				const pairs = Object.entries(headers).map(([name, text]) => `${name}=${text}`);
+				console.log([partition, offset, key, value, pairs].join('|'));
+				remaining--;
+			};
+			consumer.run({ eachMessage }).catch(reject);
+		});
+		await consumer.disconnect();
+	},
+};
+
+await commands[command](...args);

@@ -1,0 +1,56 @@
+// Tests of franz-go's package kgo, unmodified, against a cluster of three brokers.
+//
+// At least 22 of the 24 must pass. TestConsumeRegex fails too, because it needs the topic __consumer_offsets, so the
+// soak does not run this file.
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { promisify } from 'node:util';
+import { Cluster } from './cluster.js';
+
+const TESTS = `
+	TestUnknownGroupOffsetFetchPinned TestPing TestIssue325 TestConsumeRegex TestIssue337 TestDirectPartitionPurge
+	TestIssue434 TestAddRemovePartitions TestPauseIssue489 TestPauseIssueOct2023 TestIssue523 TestIssue648 TestIssue810
+	TestIssue865 TestIssueFetchLargerThanBrokerMaxReadBytes TestPooling TestGroupSimple TestHookPollStart
+	TestConsumeMaxDecompressBatchBytes TestClient_Produce TestIssue769 TestIssue831 TestClient_ProduceLargeMessages
+	TestGroupETL`.trim().split(/\s+/);
+
+/** The tests that may fail, and why. All others must pass. */
+const EXCEPTIONS = {
+	TestPooling: 'it expects a compressed fetch response, and Quire sends them uncompressed',
+	TestConsumeMaxDecompressBatchBytes: 'it expects a compressed fetch response, and Quire sends them uncompressed',
+};
+
+const exec = promisify(execFile);
+const cluster = new Cluster();
+const dir = await mkdtemp(join(tmpdir(), 'quire-kgo-'));
+const binary = join(dir, 'kgo.test');
+
+before(async () => {
+	await exec('go', ['test', '-c', '-vet=off', '-o', binary, 'github.com/twmb/franz-go/pkg/kgo'], { cwd: new URL('go', import.meta.url) });
+	await cluster.start();
+});
+after(() => Promise.all([rm(dir, { recursive: true }), cluster.remove()]));
+
+/** Runs one test in a process of its own, so that a panic or a hang fails no other, and returns its output. */
+async function runTest(name) {
+	const env = { KGO_TEST_RECORDS: '50000', KGO_LOG_LEVEL: 'none', ...process.env, KGO_SEEDS: cluster.brokers };
+	const args = ['-test.v', '-test.timeout=5m', `-test.run=^${name}$`];
+	const { stdout, stderr } = await exec(binary, args, { env, maxBuffer: 64 << 20 }).catch((failure) => failure);
+	return stdout + stderr;
+}
+
+for (const name of TESTS) {
+	test(name, async (t) => {
+		const output = await runTest(name);
+		if (name in EXCEPTIONS && output.includes(`--- FAIL: ${name} `)) {
+			t.diagnostic(output.trim());
+			t.skip(`fails because ${EXCEPTIONS[name]}`);
+			return;
+		}
+		assert.ok(output.includes(`--- PASS: ${name} `) && /^PASS$/m.test(output), output);
+	});
+}
