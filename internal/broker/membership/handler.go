@@ -101,10 +101,10 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 		return nil, status.New(status.ProtocolViolation,
 			"store %v tried to join with a different store ID, %v", from.Store, node.Store)
 	}
-	var known *catalog.Node
-	var holder *catalog.Node
+	var self, known, holder *catalog.Node
 	var lost error
 	c.control.ViewRoot(func(s *catalog.State) {
+		self, _ = s.Node(c.Owner.Store)
 		known, _ = s.Node(node.Store)
 		lost = s.CheckNotLost(node.Store)
 		for _, n := range s.Nodes() {
@@ -115,6 +115,10 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 	})
 	if lost != nil {
 		return nil, lost
+	}
+	// A founder registers itself just after it has founded the cluster. Until then the list of members would lack the leader.
+	if self == nil && node.Store != c.Owner.Store {
+		return nil, status.New(status.Unavailable, "node %s cannot accept joins: it is not a member of its cluster yet", c.cfg.Name)
 	}
 	if len(c.control.Vnodes()) > 1 && !node.Level().Has(feature.Vnodes) {
 		return nil, status.New(status.NotSupported,
