@@ -59,7 +59,7 @@ func (t *targetRun) deploy(ctx context.Context, w workload, nodes int, withRedis
 // startServers starts the given number of brokers for each Quire binary, and optionally a Redis server.
 func (t *targetRun) startServers(ctx context.Context, nodes int, withRedis bool) (all deployments, err error) {
 	for i, program := range t.quires {
-		d, err := startQuire(ctx, program, t.dir, binaryLabel(i), nodes, delays{})
+		d, err := startQuire(ctx, program, t.dir, binaryLabel(i), nodes, brokerOptions{})
 		if all = append(all, d); err != nil {
 			all.stop()
 			return nil, err
@@ -91,9 +91,15 @@ func startRedis(ctx context.Context, program, parent string) (deployment, error)
 	return deployment{{name: "Redis", pid: s.cmd.Process.Pid, addrs: map[protocol]string{protocolRedis: s.url}, stop: stop}}, nil
 }
 
-// startQuire starts a single broker or a cluster, with default settings and all three protocols. After an error,
-// the caller must still stop the returned nodes.
-func startQuire(ctx context.Context, program, parent, label string, nodes int, slow delays) (d deployment, err error) {
+// brokerOptions holds the differences from a broker with default settings and the native, HTTP and Redis ports.
+type brokerOptions struct {
+	delays
+	// kafka opens the Kafka port instead of the Redis port, and sets the memory budget to kafkaMemory.
+	kafka bool
+}
+
+// startQuire starts a single broker or a cluster. After an error, the caller must still stop the returned nodes.
+func startQuire(ctx context.Context, program, parent, label string, nodes int, opts brokerOptions) (d deployment, err error) {
 	firstPort, err := devcluster.FreePort(nodes)
 	if err != nil {
 		return nil, err
@@ -104,24 +110,31 @@ func startQuire(ctx context.Context, program, parent, label string, nodes int, s
 	}
 	var ports [4][]endpoint
 	for i := range ports {
-		if ports[i], err = endpointsOf(firstPort+i, nodes, slow.network); err != nil {
+		if ports[i], err = endpointsOf(firstPort+i, nodes, opts.network); err != nil {
 			return nil, err
 		}
 	}
-	native, peer, http, redis := ports[0], ports[1], ports[2], ports[3]
+	native, peer, http, extra := ports[0], ports[1], ports[2], ports[3]
+	extraProtocol := protocolRedis
+	if opts.kafka {
+		extraProtocol = protocolKafka
+	}
 	var processes []*devcluster.Process
 	for i := range nodes {
 		n := node{
 			name:  fmt.Sprint(label, i+1),
-			addrs: map[protocol]string{protocolNative: native[i].advertised, protocolHTTP: http[i].advertised, protocolRedis: redis[i].advertised},
+			addrs: map[protocol]string{protocolNative: native[i].advertised, protocolHTTP: http[i].advertised, extraProtocol: extra[i].advertised},
 		}
 		dir, err := os.MkdirTemp(parent, "quire-")
 		if err != nil {
 			return d, err
 		}
-		line := append(bench.BrokerCommand(program, slow.sync), "--node", serverName(i), "--data", filepath.Join(dir, "data"),
-			"--listen", native[i].listen, "--http", http[i].listen, "--redis", redis[i].listen)
-		if slow.network != nil {
+		line := append(bench.BrokerCommand(program, opts.sync), "--node", serverName(i), "--data", filepath.Join(dir, "data"),
+			"--listen", native[i].listen, "--http", http[i].listen, "--"+string(extraProtocol), extra[i].listen)
+		if opts.kafka {
+			line = append(line, "--memory", kafkaMemory)
+		}
+		if opts.network != nil {
 			line = append(line, "--advertise", delay.Host)
 		}
 		if nodes > 1 {
@@ -146,6 +159,9 @@ func startQuire(ctx context.Context, program, parent, label string, nodes int, s
 		if _, err := p.Ready(ctx); err != nil {
 			return d, fmt.Errorf("start %s: %w", d[i].name, err)
 		}
+	}
+	if opts.kafka {
+		return d, nil
 	}
 	return d, poll(ctx, func() error { return d.checkReady(ctx) })
 }

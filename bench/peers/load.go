@@ -35,6 +35,7 @@ const (
 	protocolRedis  protocol = "redis"
 	protocolNative protocol = "native"
 	protocolHTTP   protocol = "http"
+	protocolKafka  protocol = "kafka"
 )
 
 type operation string

@@ -11,7 +11,7 @@
 // same code to generate, count and verify records. A lost record aborts the comparison.
 //
 // The targets subcommand measures the key and stream shapes that have a target ratio: followers against the leader,
-// one broker against Redis, memory, the cost of blocked readers, and the effect of slow links and disks.
+// one broker against Redis, memory, the cost of blocked readers, the effect of slow links and disks, and Kafka clients.
 // bench/README.md describes them.
 //
 //	go run . targets -only cluster/redis -quire ./old -quire ./new

@@ -120,3 +120,13 @@ func processUsage(pid int) (cpu time.Duration, memory uint64, err error) {
 	}
 	return time.Duration(stat.CPUTime() * float64(time.Second)), uint64(stat.ResidentMemory()), nil
 }
+
+// peakMemory returns the highest resident memory of a process so far.
+func peakMemory(pid int) (uint64, error) {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return 0, err
+	}
+	status, err := p.NewStatus()
+	return status.VmHWM, err
+}

@@ -22,21 +22,30 @@ type shape struct {
 // Name returns the name by which the -only flag selects this benchmark.
 func (s shape) Name() string { return s.name }
 
-// target is the lowest acceptable ratio, or the highest if atMost is set.
+// target is the lowest acceptable median ratio, or the highest if atMost is set.
 type target struct {
 	ratio  float64
 	atMost bool
+	// limit, if not zero, replaces the ratio: no measured value may exceed it.
+	limit float64
 }
 
-func (t target) metBy(ratio float64) bool {
-	if t.atMost {
-		return ratio <= t.ratio
+func (t target) metBy(runs pairedRuns) bool {
+	switch {
+	case t.limit != 0:
+		return slices.Max(runs.measured) <= t.limit
+	case t.atMost:
+		return runs.ratio().Median <= t.ratio
 	}
-	return ratio >= t.ratio
+	return runs.ratio().Median >= t.ratio
 }
 
-func (t target) String() string {
-	if t.atMost {
+// format describes the target of a shape whose values have the given unit.
+func (t target) format(unit string) string {
+	switch {
+	case t.limit != 0:
+		return fmt.Sprintf("≤ %g%s", t.limit, unit)
+	case t.atMost:
 		return fmt.Sprintf("≤ %g", t.ratio)
 	}
 	return fmt.Sprintf("≥ %g", t.ratio)
@@ -62,13 +71,13 @@ func shapes() (all []shape) {
 			measure: (*targetRun).rateBesideRedis,
 		})
 	}
-	return append(slices.Concat(all, scriptShapes(), zoneShapes()),
+	return append(slices.Concat(all, scriptShapes(), zoneShapes(), kafkaShapes()),
 		shape{
-			name: "memory", workload: workload{protocolRedis, opSet, pipelineDepth}, target: target{3, true},
+			name: "memory", workload: workload{protocolRedis, opSet, pipelineDepth}, target: target{ratio: 3, atMost: true},
 			unit: " MiB", needsRedis: true, measure: (*targetRun).memoryBesideRedis,
 		},
 		shape{
-			name: "blocked-readers", workload: workload{protocolRedis, opXAdd, 1}, target: target{1.2, true},
+			name: "blocked-readers", workload: workload{protocolRedis, opXAdd, 1}, target: target{ratio: 1.2, atMost: true},
 			unit: " µs", measure: (*targetRun).blockedReaderCost,
 		})
 }

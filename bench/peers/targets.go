@@ -265,8 +265,5 @@ func (t *targetRun) blockedReaderCost(ctx context.Context, w workload) (results 
 	if err != nil {
 		return nil, err
 	}
-	for pair := range slices.Chunk(costs, 2) {
-		results = append(results, pairedRuns{pair[0], pair[1]})
-	}
-	return results, nil
+	return pairNeighbours(costs), nil
 }

@@ -34,6 +34,14 @@ func pairWithLast(values [][]float64) (pairs []pairedRuns) {
 	return pairs
 }
 
+// pairNeighbours pairs the measurements of each even-numbered system with those of the next, which is its baseline.
+func pairNeighbours(values [][]float64) (pairs []pairedRuns) {
+	for pair := range slices.Chunk(values, 2) {
+		pairs = append(pairs, pairedRuns{pair[0], pair[1]})
+	}
+	return pairs
+}
+
 // slowestFollower pairs the leader's rates with those of the follower that has the lowest median ratio. Taking the
 // slower follower of each round instead would turn noise into a lower ratio.
 func slowestFollower(rates [][]float64, leader int) pairedRuns {
@@ -66,11 +74,11 @@ func printTargets(out io.Writer, rows []targetRow) error {
 		switch {
 		case ratio.Median == 0:
 			result = "run too short"
-		case r.shape.target.metBy(ratio.Median):
+		case r.shape.target.metBy(r.runs):
 			result = "met"
 		}
 		line(r.shape.name, r.binary, formatMedian(r.runs.measured, r.shape.unit), formatMedian(r.runs.baseline, r.shape.unit),
-			fmt.Sprintf("%.2f", ratio.Median), fmt.Sprintf("%.2f–%.2f", ratio.Min, ratio.Max), r.shape.target.String(), result)
+			fmt.Sprintf("%.2f", ratio.Median), fmt.Sprintf("%.2f–%.2f", ratio.Min, ratio.Max), r.shape.target.format(r.shape.unit), result)
 	}
 	return flush()
 }

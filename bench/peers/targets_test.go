@@ -30,7 +30,8 @@ func TestSlowestFollowerHasLowestMedianRatio(t *testing.T) {
 
 func TestTargetTableComparesRatiosWithTargets(t *testing.T) {
 	rate := shape{name: "rate", unit: "/s", target: target{ratio: 0.9}}
-	cost := shape{name: "cost", unit: " µs", target: target{1.2, true}}
+	cost := shape{name: "cost", unit: " µs", target: target{ratio: 1.2, atMost: true}}
+	pause := shape{name: "pause", unit: " ms", target: target{limit: 500}}
 	rates := pairWithLast([][]float64{{900, 1800, 500}, {800, 800, 800}, {1000, 2000, 1000}})
 	var out strings.Builder
 	if err := printTargets(&out, []targetRow{
@@ -39,6 +40,8 @@ func TestTargetTableComparesRatiosWithTargets(t *testing.T) {
 		{cost, "A", pairedRuns{[]float64{24}, []float64{2}}},
 		{cost, "B", pairedRuns{[]float64{2}, []float64{2}}},
 		{cost, "C", pairedRuns{[]float64{2}, []float64{0}}},
+		{pause, "A", pairedRuns{[]float64{400, 400, 500}, []float64{100, 100, 100}}},
+		{pause, "B", pairedRuns{[]float64{100, 100, 600}, []float64{100, 100, 100}}},
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -52,6 +55,8 @@ func TestTargetTableComparesRatiosWithTargets(t *testing.T) {
 		"| cost | A | 24.0 µs | 2.0 µs | 12.00 | 12.00–12.00 | ≤ 1.2 | MISSED |",
 		"| cost | B | 2.0 µs | 2.0 µs | 1.00 | 1.00–1.00 | ≤ 1.2 | met |",
 		"| cost | C | 2.0 µs | 0.0 µs | 0.00 | 0.00–0.00 | ≤ 1.2 | run too short |",
+		"| pause | A | 400 ms | 100 ms | 4.00 | 4.00–5.00 | ≤ 500 ms | met |",
+		"| pause | B | 100 ms | 100 ms | 1.00 | 1.00–6.00 | ≤ 500 ms | MISSED |",
 	}
 	if !slices.Equal(got[2:], want) {
 		t.Errorf("got:\n%s\nwant:\n%s", &out, strings.Join(want, "\n"))
@@ -79,7 +84,19 @@ func TestTargetsRejectsInvalidArguments(t *testing.T) {
 
 // TestTargetsMeasuresRealServers runs one shape of each kind. It needs an installed redis-server.
 func TestTargetsMeasuresRealServers(t *testing.T) {
-	names := []string{"cluster/native/incr-plain", "single/mget-plain", "memory", "blocked-readers", "zones/set-4k-p16"}
+	measureBriefly(t, "cluster/native/incr-plain", "single/mget-plain", "memory", "blocked-readers", "zones/set-4k-p16")
+}
+
+func TestTargetsMeasuresKafkaClients(t *testing.T) {
+	out := measureBriefly(t, "kafka/produce", "kafka/replay", "kafka/partitions-keyed", "kafka/partitions-keyless", "kafka/failover")
+	if !strings.Contains(out, "peak memory") {
+		t.Errorf("the broker's memory is not reported:\n%s", out)
+	}
+}
+
+// measureBriefly runs the named shapes once, checks that each has a row, and returns the output.
+func measureBriefly(t *testing.T, names ...string) string {
+	t.Helper()
 	args := strings.Fields("targets -duration 100ms -alternations 1 -keys 200 -readers 5 -idle 0s")
 	var stdout strings.Builder
 	if err := run(t.Context(), append(args, "-dir", t.TempDir(), "-only", strings.Join(names, ",")), &stdout, t.Output()); err != nil {
@@ -90,4 +107,5 @@ func TestTargetsMeasuresRealServers(t *testing.T) {
 			t.Errorf("the table has no row for %s:\n%s", name, &stdout)
 		}
 	}
+	return stdout.String()
 }

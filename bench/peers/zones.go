@@ -43,7 +43,7 @@ func (t *targetRun) rateAcrossZones(ctx context.Context, w workload) (results []
 			d = delays{delay.NewNetwork(zoneRoundTrip), zoneSync}
 			defer d.network.Close()
 		}
-		c, err := startQuire(ctx, t.quires[i/2], t.dir, binaryLabel(i/2), nodes, d)
+		c, err := startQuire(ctx, t.quires[i/2], t.dir, binaryLabel(i/2), nodes, brokerOptions{delays: d})
 		if clusters = append(clusters, c); err != nil {
 			return nil, err
 		}
