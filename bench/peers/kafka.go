@@ -226,7 +226,7 @@ func (t *targetRun) failoverPauses(ctx context.Context, _ workload) ([]pairedRun
 
 // failoverPause writes one record at a time, kills the leader, and returns the time until the next record is acknowledged.
 func (t *targetRun) failoverPause(ctx context.Context, l *partitionedLog, p protocol) (time.Duration, error) {
-	ctx, cancel := withTimeout(ctx, t.duration+2*serverTimeout)
+	ctx, cancel := withTimeout(ctx, t.killAfter+2*serverTimeout)
 	defer cancel(nil)
 	c, err := l.dialLog(ctx, p)
 	if err != nil {
@@ -238,7 +238,7 @@ func (t *targetRun) failoverPause(ctx context.Context, l *partitionedLog, p prot
 		}
 		return c.flush(ctx)
 	}
-	for start := time.Now(); l.sent == 0 || time.Since(start) < t.duration; {
+	for start := time.Now(); l.sent == 0 || time.Since(start) < t.killAfter; {
 		if err := write(); err != nil {
 			return 0, err
 		}

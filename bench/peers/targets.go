@@ -30,6 +30,8 @@ type targetRun struct {
 	writes int
 	// idleTime is the time between the end of the load and the measurement of memory.
 	idleTime time.Duration
+	// killAfter is how long a producer runs before its leader is killed.
+	killAfter time.Duration
 	// quires holds the paths of the binaries under test.
 	quires []string
 	// notes are printed below the table.
@@ -51,6 +53,7 @@ func runTargets(ctx context.Context, args []string, stdout, stderr io.Writer) er
 	flags.IntVar(&t.readers, "readers", 1000, "number of readers in the shape blocked-readers")
 	flags.IntVar(&t.writes, "writes", 5, "number of writes per key in the shape memory")
 	flags.DurationVar(&t.idleTime, "idle", 10*time.Second, "time between the load and the measurement in the shape memory")
+	flags.DurationVar(&t.killAfter, "kill-after", 5500*time.Millisecond, "time for which a producer runs before the kill in the shape kafka/failover")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}

@@ -97,7 +97,7 @@ func TestTargetsMeasuresKafkaClients(t *testing.T) {
 // measureBriefly runs the named shapes once, checks that each has a row, and returns the output.
 func measureBriefly(t *testing.T, names ...string) string {
 	t.Helper()
-	args := strings.Fields("targets -duration 100ms -alternations 1 -keys 200 -readers 5 -idle 0s")
+	args := strings.Fields("targets -duration 100ms -alternations 1 -keys 200 -readers 5 -idle 0s -kill-after 0s")
 	var stdout strings.Builder
 	if err := run(t.Context(), append(args, "-dir", t.TempDir(), "-only", strings.Join(names, ",")), &stdout, t.Output()); err != nil {
 		t.Fatal(err)
