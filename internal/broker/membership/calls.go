@@ -36,5 +36,12 @@ func (c *Cluster) SendReplica(m *quorum.Message) {
 	c.mesh.Send(m.To, lane, peer.Message{Type: rpc.TypeReplica, Body: quorum.AppendMessage(nil, m)}, m.Batches...)
 }
 
+// Connected reports whether this node has a connection to another store. The connections of a killed process close well before
+// the cluster considers it dead.
+func (c *Cluster) Connected(s ident.StoreID) bool {
+	outbound, _ := c.mesh.Links(s)
+	return outbound
+}
+
 // Nodes returns all nodes in the catalog, including lost ones.
 func (c *Cluster) Nodes() []*catalog.Node { return c.control.Nodes() }

@@ -327,6 +327,37 @@ func TestPartitionsAreSpreadAndNamedAlikeOnAllNodes(t *testing.T) {
 	})
 }
 
+func TestDisconnectedNodeIsNotNamedAsPartitionLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &testCluster{t: t, pipes: pipenet.New(), spread: true, configure: func(cfg *node.Config) {
+			cfg.Cluster.Attributes, _ = catalog.WithKafka(nil, cfg.Cluster.Name+":9092")
+		}}
+		c.grow(3)
+		time.Sleep(2 * time.Second)
+		create(t, c.nodes[0].Broker, "t", map[string]string{"partitions": "6"})
+		time.Sleep(time.Second)
+		other, isolated := c.nodes[0], c.nodes[2]
+		id := isolated.Roster.KafkaCluster().Self
+		ledByIsolated := func(asked *member) (n int) {
+			cluster := asked.Roster.KafkaCluster()
+			for _, r := range partitionOf(t, asked.Broker, "t", 0).Topic().Info().Partitions() {
+				if cluster.Partition(r).Leader == id {
+					n++
+				}
+			}
+			return n
+		}
+		before := ledByIsolated(other)
+		c.partition(isolated)
+		synctest.Wait() // no time passes, so the node still counts as alive
+		if after, own := ledByIsolated(other), ledByIsolated(isolated); before == 0 || after != 0 || own != before {
+			t.Errorf("the node led %d partitions; now it leads %d according to another node and %d according to itself, want 0 and %[1]d",
+				before, after, own)
+		}
+	})
+}
+
 func TestPartitionedTopicIsNeverReshaped(t *testing.T) {
 	b, ctx := open(t, vfs.NewMem()), t.Context()
 	admin := b.Topics.Admin()

@@ -37,15 +37,16 @@ type KafkaCluster struct {
 	Nodes []KafkaNode
 
 	ro *Roster
-	// ids has all nodes that are not lost, and listed the stores of Nodes.
-	ids    map[ident.StoreID]int32
-	listed map[ident.StoreID]bool
+	// ids has all nodes that are not lost.
+	ids map[ident.StoreID]int32
+	// leaders holds the stores of the Nodes that may be named as a partition's leader. It is never empty.
+	leaders []ident.StoreID
 }
 
 // KafkaCluster returns the nodes in this broker's copy of the catalog.
 func (ro *Roster) KafkaCluster() *KafkaCluster {
 	self := ro.cfg.Self
-	c := &KafkaCluster{ro: ro, Self: 1, ids: map[ident.StoreID]int32{self: 1}, listed: map[ident.StoreID]bool{self: true}}
+	c := &KafkaCluster{ro: ro, Self: 1, ids: map[ident.StoreID]int32{self: 1}, leaders: []ident.StoreID{self}}
 	var nodes []*catalog.Node
 	if ro.cfg.Cluster != nil {
 		brokers, _ := ro.Brokers()
@@ -56,13 +57,22 @@ func (ro *Roster) KafkaCluster() *KafkaCluster {
 		return c
 	}
 	c.ids = kafkaIDs(nodes)
-	c.Self = c.ids[self]
+	c.Self, c.leaders = c.ids[self], nil
 	for _, n := range nodes {
 		if n.Store == self || !n.Lost && n.Kafka() != "" && ro.cfg.Members.Alive(n.Store) {
-			c.Nodes, c.listed[n.Store] = append(c.Nodes, KafkaNode{c.ids[n.Store], n.Kafka(), n.Attrs["zone"]}), true
+			c.Nodes = append(c.Nodes, KafkaNode{c.ids[n.Store], n.Kafka(), n.Attrs["zone"]})
+			c.leaders = append(c.leaders, n.Store)
 		}
 	}
 	slices.SortFunc(c.Nodes, func(a, b KafkaNode) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(c.leaders, func(a, b ident.StoreID) int { return cmp.Compare(c.ids[a], c.ids[b]) })
+	// A client asks for metadata as soon as its leader's connection breaks, which is before that node counts as dead. If it is
+	// sent back there, franz-go waits five seconds before it asks again. A node that has lost most of its peers may be the one
+	// at fault, and must not attract the clients.
+	disconnected := func(s ident.StoreID) bool { return s != self && !ro.cfg.Cluster.Connected(s) }
+	if connected := slices.DeleteFunc(slices.Clone(c.leaders), disconnected); 2*len(connected) > len(c.leaders) {
+		c.leaders = connected
+	}
 	return c
 }
 
@@ -86,12 +96,12 @@ func kafkaIDs(nodes []*catalog.Node) map[ident.StoreID]int32 {
 }
 
 // Partition returns the nodes of a range. It always names a leader, because a failover starts only when a request arrives. Any
-// node can serve any partition, so a replica or another node stands in for a leader that has no Kafka address.
+// node can serve any partition, so a replica or another node stands in for a leader that is disconnected or has no Kafka address.
 func (c *KafkaCluster) Partition(r *catalog.Range) (p KafkaPartition) {
 	members := c.ro.cfg.Members
-	p.Leader = c.Nodes[uint64(r.ID)%uint64(len(c.Nodes))].ID
+	p.Leader = c.ids[c.leaders[uint64(r.ID)%uint64(len(c.leaders))]]
 	candidates := append([]ident.StoreID{members.LeaderOf(r)}, r.Open.Replicas...)
-	if i := slices.IndexFunc(candidates, func(s ident.StoreID) bool { return c.listed[s] }); i >= 0 {
+	if i := slices.IndexFunc(candidates, func(s ident.StoreID) bool { return slices.Contains(c.leaders, s) }); i >= 0 {
 		p.Leader = c.ids[candidates[i]]
 	}
 	for _, s := range r.Open.Replicas {
