@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"hash/crc32"
+	"math"
 	"reflect"
 	"slices"
 	"testing"
@@ -59,7 +60,7 @@ func fetchAll(t *testing.T, pieces [][]byte, skip int) (records []kmsg.Record) {
 		if _, err := batch.Validate(piece, batch.Limits{MaxValue: record.MaxValueBound}); err != nil {
 			t.Fatal(err)
 		}
-		out, err := Append(nil, piece, skip, 40)
+		out, err := Append(nil, piece, skip, 40, math.MaxInt)
 		if err != nil || len(out) > MaxEncodedBytes(piece) {
 			t.Fatalf("%d bytes, at most %d expected: %v", len(out), MaxEncodedBytes(piece), err)
 		}
@@ -232,7 +233,7 @@ func BenchmarkConversion(b *testing.B) {
 	b.Run("Append", func(b *testing.B) {
 		b.SetBytes(int64(len(encoded)))
 		for out := []byte(nil); b.Loop(); {
-			out, _ = Append(out[:0], pieces[0], 0, 0)
+			out, _ = Append(out[:0], pieces[0], 0, 0, math.MaxInt)
 		}
 	})
 }

@@ -23,9 +23,13 @@ func MaxEncodedBytes(stored []byte) int {
 
 var readers = sync.Pool{New: func() any { return new(batch.Reader) }}
 
-// Append appends the records of a stored batch, except for the first skip, to dst as one uncompressed Kafka batch that
-// starts at the given offset. If the stored batch is corrupt, it returns dst unchanged, with an error.
-func Append(dst, stored []byte, skip int, offset int64) ([]byte, error) {
+// Append appends the records of a stored batch, except for the first skip, to dst as one Kafka batch that starts at the
+// given offset. If the stored batch is corrupt, it returns dst unchanged, with an error.
+//
+// The result is uncompressed, with one exception. Kafka's size limits apply to compressed batches, so a consumer may be
+// unable to read the uncompressed form of what a Kafka producer has sent. Such a batch is compressed again if it then fits
+// in the consumer's limit, with gzip because every client has that codec.
+func Append(dst, stored []byte, skip int, offset int64, limit int) ([]byte, error) {
 	r := readers.Get().(*batch.Reader)
 	defer readers.Put(r)
 	defer r.Reset(nil) // drops the reference to stored
@@ -46,6 +50,12 @@ func Append(dst, stored []byte, skip int, offset int64) ([]byte, error) {
 	if r.Err() != nil || count == 0 {
 		return dst, r.Err()
 	}
+	if len(out)-len(dst) > limit && compressedByKafkaProducer(r) {
+		if n, ok := gzipInPlace(out[len(dst)+headerBytes:], limit-headerBytes); ok {
+			out = out[:len(dst)+headerBytes+n]
+			bigEndian.PutUint16(out[len(dst)+atAttributes:], uint16(gzipCodec))
+		}
+	}
 	b := out[len(dst):]
 	bigEndian.PutUint64(b[atBaseOffset:], uint64(offset))
 	bigEndian.PutUint32(b[atLength:], uint32(len(b)-atLeaderEpoch))
@@ -60,6 +70,12 @@ func Append(dst, stored []byte, skip int, offset int64) ([]byte, error) {
 	bigEndian.PutUint32(b[atCount:], uint32(count))
 	bigEndian.PutUint32(b[atChecksum:], crc32.Checksum(b[atAttributes:], castagnoli))
 	return out, nil
+}
+
+func compressedByKafkaProducer(r *batch.Reader) bool {
+	p, _ := r.Producer()
+	_, marked := batch.KafkaMarkOf(&p)
+	return marked && r.Header().Compression != batch.None
 }
 
 func floorMillis(micros int64) int64 {

@@ -61,7 +61,7 @@ func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
 	for i, t := range req.Topics {
 		resp.Topics[i] = kmsg.FetchResponseTopic{Topic: t.Topic, Partitions: make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))}
 		for j, p := range t.Partitions {
-			fillFetched(k, &resp.Topics[i].Partitions[j], p.Partition, &results[j])
+			fillFetched(k, &resp.Topics[i].Partitions[j], p.Partition, int(min(p.PartitionMaxBytes, req.MaxBytes)), &results[j])
 		}
 		results = results[len(t.Partitions):]
 	}
@@ -107,11 +107,11 @@ func encodedBytes(results []api.KafkaFetched) (n int) {
 }
 
 // fillFetched converts the records of one partition into k.buffer, and fills in its part of the response.
-func fillFetched(k *call, out *kmsg.FetchResponseTopicPartition, partition int32, res *api.KafkaFetched) {
+func fillFetched(k *call, out *kmsg.FetchResponseTopicPartition, partition int32, maxBytes int, res *api.KafkaFetched) {
 	out.Default()
 	start, err := len(*k.buffer), res.Err
 	for _, s := range res.Slices {
-		if *k.buffer, err = kafkabatch.Append(*k.buffer, s.Batch, s.Skip, s.Offset); err != nil {
+		if *k.buffer, err = kafkabatch.Append(*k.buffer, s.Batch, s.Skip, s.Offset, maxBytes); err != nil {
 			err = status.New(status.DataCorrupt, "partition %d at offset %d: %w", partition, s.Offset, err)
 			break
 		}

@@ -3,6 +3,7 @@ package kafka_test
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"reflect"
 	"testing"
@@ -100,6 +101,28 @@ func TestBatchBeyondNativeLimitIsStoredInOrder(t *testing.T) {
 			}
 		}
 		b.wantEnd("t", len(values))
+	})
+}
+
+func TestBatchThatFitsOnlyCompressedIsFetchedCompressed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 100 << 10
+		b := startBroker(t)
+		b.partitioned("t", 1)
+		random := make([]byte, 2*limit)
+		_, _ = rand.Read(random)
+		values := [][]byte{make([]byte, limit/2), bytes.Repeat([]byte("text"), 2*limit), append(random, make([]byte, limit)...)}
+		producer := b.client(kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+		for _, v := range values {
+			check(t, producer.ProduceSync(t.Context(), &kgo.Record{Value: v}).FirstErr())
+		}
+		// The first batch fits anyway, and the last cannot fit.
+		wantCodecs := []uint8{0, uint8(kgo.CodecGzip), 0}
+		for i, r := range b.readTopic("t", len(values), kgo.FetchMaxPartitionBytes(limit)) {
+			if !bytes.Equal(r.Value, values[i]) || r.Attrs.CompressionType() != wantCodecs[i] {
+				t.Errorf("record %d has %d bytes and codec %d, want %d and %d", i, len(r.Value), r.Attrs.CompressionType(), len(values[i]), wantCodecs[i])
+			}
+		}
 	})
 }
 
