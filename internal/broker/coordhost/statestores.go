@@ -112,18 +112,12 @@ func (h *Host) PlanSideMove(number int) func(context.Context) {
 
 // transferStore transfers the leadership of a store's range, unless another node has taken it in the meantime.
 func (h *Host) transferStore(ctx context.Context, r *topics.Range, to catalog.Owner) {
-	if !r.RemoteLeader().IsZero() {
-		return
-	}
-	err := r.EnsureLeader(ctx) // an idle range must be acquired before it can be transferred
-	if err == nil {
-		err = r.TransferLeadership(ctx, to)
-	}
+	moved, err := r.GiveAway(ctx, to)
 	if err != nil {
 		h.cfg.Log.Warn("failed to transfer leadership", "topic", r.Topic().Name(), "range", r.ID(), "err", err)
-		return
+	} else if moved {
+		h.cfg.Log.Info("moved a state store to another node", "topic", r.Topic().Name(), "to", membership.NameOf(h.cfg.Control.Nodes(), to.Store))
 	}
-	h.cfg.Log.Info("moved a state store to another node", "topic", r.Topic().Name(), "to", membership.NameOf(h.cfg.Control.Nodes(), to.Store))
 }
 
 // ProtectStateStores gives the state stores as many replicas, in as many zones, as the most replicated of readTopics,
