@@ -129,10 +129,11 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 	}
 	bounded, cancel := c.b.CancelIfDegraded(ctx)
 	defer cancel()
-	if c.b.Degraded() {
-		shortenWait(m, membership.DegradedWait)
-	}
+	shortened := c.b.Degraded() && shortenWait(m, membership.DegradedWait)
 	answer, interrupted, err := c.sendWithRetries(bounded, &s, t, m)
+	if claimed, ok := answer.(*quirev1.ClaimResponse); ok && shortened && err == nil && !queues.ClaimIsDone(claimed) {
+		claimed.ClaimAgain = true
+	}
 	if status.CodeOf(err) == status.Canceled && ctx.Err() == nil && bounded.Err() != nil {
 		interrupted, err = true, timeoutError(m, err, cmp.Or(c.b.CheckInService(), errDegraded))
 	}
@@ -145,14 +146,18 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 var errDegraded error = status.New(status.Unavailable,
 	"the coordinator of the group or queue did not respond, and this node has no contact with a majority of the cluster")
 
-// shortenWait limits the waiting time of a long poll.
-func shortenWait(m wire.Message, limit time.Duration) {
+// shortenWait limits the waiting time of a long poll, and reports whether it was longer.
+func shortenWait(m wire.Message, limit time.Duration) (shortened bool) {
+	wait := new(uint32)
 	switch m := m.(type) {
 	case *quirev1.ClaimRequest:
-		m.WaitMs = min(m.WaitMs, uint32(limit.Milliseconds()))
+		wait = &m.WaitMs
 	case *quirev1.SyncGroupRequest:
-		m.WaitMs = min(m.WaitMs, uint32(limit.Milliseconds()))
+		wait = &m.WaitMs
 	}
+	asked := *wait
+	*wait = min(asked, uint32(limit.Milliseconds()))
+	return *wait < asked
 }
 
 // sendWithRetries passes a request to its coordinator, and retries while there is none. interrupted reports whether an

@@ -139,3 +139,21 @@ func TestClockJumpOfLeaderExpiresNothing(t *testing.T) {
 		}
 	})
 }
+
+// A node that has lost the control plane's leader shortens long polls, so that it can fail them early.
+func TestClaimThroughDegradedNodeWaitsItsWholeTime(t *testing.T) {
+	scenario(t, func(w *world, n1, n2, n3 *machine) {
+		const wait = 2500 * time.Millisecond
+		w.createAt(n2, "t", client.TopicLog)
+		w.configureQueue("t", false)
+		q := w.via(n3).Queue("t", "q")
+		_, err := q.Claim(w.ctx, 1)
+		w.must(err)
+		defer w.cutPeers(n3, []*machine{n1}, true, true)()
+		time.Sleep(detectionTime)
+		began := time.Now()
+		if jobs, err := q.Claim(w.ctx, 1, client.ClaimMaxWait(wait)); err != nil || time.Since(began) < wait {
+			w.failf("script", "got %d jobs and the error %v after %v", len(jobs), err, time.Since(began))
+		}
+	})
+}

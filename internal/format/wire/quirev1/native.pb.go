@@ -6529,8 +6529,8 @@ type ClaimResponse struct {
 	// Used between brokers. If it is not 0, nothing was leased because the ready records exceed max_bytes, and the claim
 	// should be repeated with this value.
 	NeededBytes uint32 `protobuf:"varint,2,opt,name=needed_bytes,json=neededBytes,proto3" json:"needed_bytes,omitempty"`
-	// The wait has ended early without records, because the next record goes only to a new claim, which shows that its
-	// consumer is alive. The client should claim again.
+	// The wait has ended early without records, and the client should claim again. Either the next record goes only to a new
+	// claim, which shows that its consumer is alive, or the broker has no contact with the control plane.
 	ClaimAgain    bool `protobuf:"varint,3,opt,name=claim_again,json=claimAgain,proto3" json:"claim_again,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
