@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/quirelog/quire/client"
 )
@@ -48,7 +49,7 @@ func (r *reconnectingClient) request(method, path, body string) (lines []map[str
 		}
 		text, err := io.ReadAll(res.Body)
 		if _ = res.Body.Close(); err != nil || res.StatusCode >= http.StatusBadRequest {
-			r.t.Errorf("%s %s through %s: %s %s, %v", method, path, m.name, res.Status, text, err)
+			r.t.Errorf("%s %s through %s at %s: %s %s, %v", method, path, m.name, time.Now().UTC().Format(time.StampMilli), res.Status, text, err)
 			return nil
 		}
 		for line := range strings.Lines(string(text)) {

@@ -80,11 +80,15 @@ func (s *Session) handOver(ctx context.Context) {
 			return
 		}
 	}
-	if s.handler.Flush(ctx) == nil {
+	err := s.handler.Flush(ctx)
+	if err == nil {
 		s.mu.Lock()
 		done := s.SaveLast()
 		s.mu.Unlock()
-		_ = s.AwaitSave(ctx, done) // on failure, the next coordinator redelivers the leased records
+		err = s.AwaitSave(ctx, done)
+	}
+	if err != nil {
+		s.env.Log.Warn("failed to hand over a group or queue, whose leased jobs may be delivered again", "topic", s.Topic, "name", s.Name, "err", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -52,8 +52,11 @@ func (s *Session) acquire() error {
 	} else if found.HandedOver {
 		inherited = stored
 	}
-	if err = s.takeOver(ctx, &l, inherited); err == nil && isNew {
+	switch err = s.takeOver(ctx, &l, inherited); {
+	case err == nil && isNew:
 		s.table.readerCreated.Store(true)
+	case err != nil && inherited != nil:
+		s.env.Log.Info("failed to take over a queue that has leases", "topic", s.Topic, "queue", s.Name, "err", err)
 	}
 	return err
 }
