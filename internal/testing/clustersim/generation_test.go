@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/record"
 )
@@ -27,13 +29,14 @@ func (w *world) createLastingTopics() {
 	w.createTopic("events", client.TopicLog, "retention-age=30s")
 	w.createTopic("archive", client.TopicLog, "retention-age=30s", "local-bytes=1", "segment-age=1s")
 	w.createTopic("history", client.TopicLog, "retention-age=30s", "key-index=true")
+	w.createTopic("partitioned", client.TopicLog, "retention-age=30s", "partitions=2")
 	w.createTopic("sessions", client.TopicCache)
 	w.createTopic("rates", client.TopicCounter)
 	w.configureQueue("events", false)
 }
 
 func (g *generation) run(ctx context.Context) {
-	for _, step := range []func(context.Context) error{g.useKeys, g.useProducers, g.useLastingReaders, g.useTopics, g.useRedis} {
+	for _, step := range []func(context.Context) error{g.useKeys, g.useProducers, g.useLastingReaders, g.useTopics, g.useRedis, g.useKafka} {
 		g.w.must(step(ctx))
 	}
 }
@@ -138,4 +141,13 @@ func (g *generation) useRedis(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// useKafka writes with a new idempotent producer, and commits in a new group that nobody deletes.
+func (g *generation) useKafka(ctx context.Context) error {
+	c := g.w.kafkaClient(g.name, kgo.DefaultProduceTopic("partitioned"), kgo.ConsumeTopics("partitioned"), kgo.ConsumerGroup(g.name))
+	if err := c.ProduceSync(ctx, &kgo.Record{Key: g.key(0), Value: value(1)}).FirstErr(); err != nil {
+		return err
+	}
+	return errors.Join(c.PollFetches(ctx).Err(), c.CommitUncommittedOffsets(ctx))
 }

@@ -93,7 +93,7 @@ type plan struct {
 	recoveryInterval          time.Duration
 	// preempt lets the brokers' goroutines overtake each other at locks.
 	preempt bool
-	// allServers adds the HTTP and Redis servers to the native one.
+	// allServers adds the HTTP, Redis and Kafka servers to the native one.
 	allServers bool
 	// spreadLeaders lets the brokers spread the leaders, as in production. Most scripts need to choose them instead.
 	spreadLeaders bool

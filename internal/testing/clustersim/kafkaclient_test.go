@@ -1,0 +1,121 @@
+//go:build simruntime
+
+package clustersim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/status"
+)
+
+// kafkaTimeout is how long franz-go waits for a connection, and for a response beyond the time that its request allows. The
+// default of 10 s would hide the brokers' stalls behind the client's.
+const kafkaTimeout = 2 * time.Second
+
+// kafkaClient is franz-go on the simulated network.
+type kafkaClient struct{ *kgo.Client }
+
+func (c kafkaClient) Close() error {
+	c.Client.Close()
+	return nil
+}
+
+// dialKafka returns a client that knows all brokers. The caller must close it.
+func (w *world) dialKafka(host string, opts ...kgo.Opt) kafkaClient {
+	seeds := w.addresses(kafkaPort)
+	rand.Shuffle(len(seeds), func(i, j int) { seeds[i], seeds[j] = seeds[j], seeds[i] })
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, kafkaTimeout)
+		defer cancel()
+		return (&endpoint{net: w.net, host: host}).dial(ctx, network, addr)
+	}
+	defaults := []kgo.Opt{
+		kgo.SeedBrokers(seeds...), kgo.Dialer(dial), kgo.WithLogger(kafkaLog{w, host}), kgo.DisableClientMetrics(),
+		kgo.RequestTimeoutOverhead(kafkaTimeout), kgo.ProduceRequestTimeout(kafkaTimeout), kgo.FetchMaxWait(kafkaTimeout),
+		kgo.MetadataMinAge(500 * time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 250 * time.Millisecond }),
+	}
+	c, err := kgo.NewClient(append(defaults, opts...)...)
+	w.must(err)
+	return kafkaClient{c}
+}
+
+// kafkaClient is like dialKafka for a client that is closed with the others.
+func (w *world) kafkaClient(host string, opts ...kgo.Opt) kafkaClient {
+	c := w.dialKafka(host, opts...)
+	w.clients = append(w.clients, c)
+	return c
+}
+
+// kafkaLog passes franz-go's messages to the trace.
+type kafkaLog struct {
+	w    *world
+	host string
+}
+
+func (kafkaLog) Level() kgo.LogLevel { return kgo.LogLevelInfo }
+
+func (l kafkaLog) Log(_ kgo.LogLevel, msg string, pairs ...any) {
+	l.w.logf("%s: %s %v", l.host, msg, pairs)
+}
+
+// kafkaStatus converts an error of franz-go to a status that actor.note accepts only if a fault can explain it.
+func kafkaStatus(err error) error {
+	if err == nil {
+		return nil
+	}
+	code, ok := errors.AsType[*kerr.Error](err)
+	rebalanced := code == kerr.RebalanceInProgress || code == kerr.IllegalGeneration || code == kerr.UnknownMemberID || code == kerr.FencedInstanceID
+	if _, lost := errors.AsType[*kgo.ErrDataLoss](err); lost || ok && !code.Retriable && !rebalanced {
+		return status.New(status.Internal, "%v", err)
+	}
+	return status.New(status.Timeout, "%v", err)
+}
+
+// committed returns a group's offset in each partition of a topic that has one.
+func (c kafkaClient) committed(ctx context.Context, group, topic string) (map[int32]int64, error) {
+	resp, err := (&kmsg.OffsetFetchRequest{Group: group}).RequestWith(ctx, c)
+	if err != nil {
+		_, _ = kmsg.NewPtrMetadataRequest().RequestWith(ctx, c) // or franz-go keeps asking a coordinator that has left the cluster
+		return nil, err
+	}
+	offsets, err := map[int32]int64{}, kerr.ErrorForCode(resp.ErrorCode)
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if err = errors.Join(err, kerr.ErrorForCode(p.ErrorCode)); t.Topic == topic && p.Offset >= 0 {
+				offsets[p.Partition] = p.Offset
+			}
+		}
+	}
+	return offsets, err
+}
+
+// expectStable returns an error unless a group has finished its rebalance, and has assigned each of its topic's partitions once.
+func (c kafkaClient) expectStable(ctx context.Context, group string, partitions int) error {
+	resp, err := (&kmsg.DescribeGroupsRequest{Groups: []string{group}}).RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	g, owners, assigned := resp.Groups[0], map[int32]bool{}, 0
+	for _, m := range g.Members {
+		var assignment kmsg.ConsumerMemberAssignment
+		_ = assignment.ReadFrom(m.MemberAssignment) // it is empty during a rebalance
+		for _, t := range assignment.Topics {
+			for _, p := range t.Partitions {
+				owners[p], assigned = true, assigned+1
+			}
+		}
+	}
+	if g.State != "Stable" || len(owners) != partitions || assigned != partitions {
+		return fmt.Errorf("group %s is %q with error %d, and has %d assignments of %d partitions", group, g.State, g.ErrorCode, assigned, len(owners))
+	}
+	return nil
+}
