@@ -59,6 +59,18 @@ func (rd *Reader) PartitionBounds(ctx context.Context, id ident.TopicID) (starts
 	return starts, ends, nil
 }
 
+// RestoredEnds returns the high watermark that each partition had when the cluster was restored.
+func (rd *Reader) RestoredEnds(ctx context.Context, id ident.TopicID) (ends []int64, err error) {
+	t, err := rd.syncedPartitions(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range t.Info().Partitions() {
+		ends = append(ends, int64(r.RestoredRecords()))
+	}
+	return ends, nil
+}
+
 // PartitionedTopics returns the IDs of all topics that have partitions.
 func (rd *Reader) PartitionedTopics() (ids []ident.TopicID) {
 	rd.cfg.Control.View(func(s *catalog.Catalog) {

@@ -76,6 +76,19 @@ func (s *State) SkipIssuedIDs(r Restore) error {
 	return nil
 }
 
+// RestoredRecords returns the number of user records that an active range had when it was last restored. If all the segments
+// from that time are gone, it returns the number of records before the remaining ones.
+func (r *Range) RestoredRecords() uint64 {
+	next := r.Open
+	for i := range slices.Backward(r.Segments) {
+		if next.Epoch >= r.Segments[i].Epoch+MinRestoreEpochs {
+			break
+		}
+		next = &r.Segments[i].OpenSegment
+	}
+	return next.UserBefore
+}
+
 // highestEpoch returns an upper bound of the epochs of all topics, including the deleted ones.
 func (s *State) highestEpoch() ident.Epoch {
 	highest := firstEpoch(s.nextRange)

@@ -3,9 +3,13 @@
 package clustersim
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/archive"
@@ -50,5 +54,34 @@ func TestReaderOfAnotherRestoreIsWarned(t *testing.T) {
 			_ = c.Close()
 			m.terminate(m.proc)
 		}
+	})
+}
+
+// The group's offset is beyond the backup's records, as in a partial backup. Producers pass it before the group is used again.
+func TestRestoredKafkaGroupSkipsNoNewRecord(t *testing.T) {
+	withAllServers(t, func(w *world, n1, _ *machine) {
+		const stored, committed = 2, 5
+		w.createAt(n1, "t", client.TopicLog, "partitions=1", "segment-age=1s")
+		for range stored {
+			w.must(produce(w.admin, "t", 1)(w.ctx))
+		}
+		commit := kmsg.OffsetCommitRequest{Group: "g", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
+			{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: committed}}},
+		}}
+		_, err := commit.RequestWith(w.ctx, w.kafkaClient("admin"))
+		w.must(err)
+		dir := backup.NewDir(vfs.NewMem(), "backups")
+		done, err := dir.Create(w.ctx, w.admin.Admin(), archive.Config{})
+		w.must(err)
+		w.withRestored(dir.Repository, done.Name, func(ctx context.Context, c *client.Client) {
+			for range committed {
+				w.must(produce(c, "t", 1)(ctx))
+				time.Sleep(time.Second) // so that segments roll
+			}
+			offsets, err := w.kafkaClient("consumer", kgo.SeedBrokers("restored"+kafkaPort)).committed(ctx, "g", "t")
+			if w.must(err); offsets[0] != stored {
+				w.failf("kafka-skipped", "the restored group has the offsets %v, want %d", offsets, stored)
+			}
+		})
 	})
 }

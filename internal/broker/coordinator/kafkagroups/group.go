@@ -62,11 +62,11 @@ func (g *group) Restore(_ context.Context, stored []byte) (_ session.Restored, e
 }
 
 // Reconcile fences the members of a restored group. It also lowers the offsets of records that a partial backup lacks, or
-// consumers would skip the new records at those offsets.
+// consumers would skip the new records at those offsets, which may have been appended before the group is first used.
 func (g *group) Reconcile(ctx context.Context) error {
 	g.state.EndSessions(g.now())
 	for _, id := range topicIDs(g.state) {
-		_, ends, err := g.svc.b.PartitionBounds(ctx, id)
+		ends, err := g.svc.b.RestoredEnds(ctx, id)
 		if err != nil && status.CodeOf(err) != status.TopicNotFound {
 			return err
 		}

@@ -35,6 +35,7 @@ type Broker interface {
 	// bound. Other partitions are unassigned.
 	CursorAt(ctx context.Context, topic ident.TopicID, offsets map[int32]int64) (cursors.Cursor, error)
 	PartitionBounds(ctx context.Context, topic ident.TopicID) (starts, ends []int64, err error)
+	RestoredEnds(ctx context.Context, topic ident.TopicID) ([]int64, error)
 	// PartitionedName returns the name of a topic, and whether it exists and has partitions.
 	PartitionedName(topic ident.TopicID) (catalog.Name, bool)
 }
