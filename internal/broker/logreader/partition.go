@@ -58,6 +58,19 @@ func (p Partition) bounds(cr *catalog.Range) (start, end int64) {
 	return int64(cr.First().UserBefore), int64(p.l.segments.Committed(cr).Users())
 }
 
+// Bytes returns the size of the partition's segments, up to the known high watermark.
+func (p Partition) Bytes() int64 {
+	cr := p.Range()
+	var n uint64
+	if open := p.l.topic.HighWatermark(cr); open.Open == cr.Open.ID {
+		n = open.Bytes
+	}
+	for i := range cr.Segments {
+		n += cr.Segments[i].Bytes
+	}
+	return int64(n)
+}
+
 // Sync blocks until Bounds includes every append that was acknowledged before the call.
 func (p Partition) Sync(ctx context.Context) error {
 	return p.l.topic.SyncWatermarksIn(ctx, []keyspace.KeyRange{p.Range().KeyRange})

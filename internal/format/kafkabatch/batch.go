@@ -31,11 +31,24 @@ var (
 	ErrTransactional = errors.New("the batch belongs to a transaction")
 	// ErrTimestamp means that a record's time is not in the years 0 to 9999.
 	ErrTimestamp = errors.New("invalid timestamp")
-	// ErrTooLarge means that the batch or one of its records exceeds a limit.
+	// ErrTooLarge means that the batch or one of its values exceeds a limit. A limit that Kafka does not have, on a key or on
+	// headers, is ErrInvalid: Java's producer takes a size error to mean that smaller batches help, and would retry for ever.
 	ErrTooLarge = errors.New("too large")
 	// ErrShortBuffer means that Convert needs a larger buffer.
 	ErrShortBuffer = errors.New("the uncompressed records do not fit in the buffer")
 )
+
+// RecordError names the record for which a batch was rejected.
+type RecordError struct {
+	// Index counts from 0.
+	Index int
+	Err   error
+}
+
+func (e *RecordError) Error() string {
+	return fmt.Sprintf("record %d of the batch: %v", e.Index+1, e.Err)
+}
+func (e *RecordError) Unwrap() error { return e.Err }
 
 // The positions of the fields in a batch's header. Integers are big-endian.
 const (

@@ -49,10 +49,10 @@ func (b *Batch) Convert(buffer []byte, maxValueBytes int) (pieces [][]byte, err 
 	in := scanner{rest: raw}
 	for i := range b.count {
 		if err = c.decode(in.bytes(), b.baseTime); err == nil {
-			pieces, err = c.add(pieces)
+			pieces, err = c.add(pieces, maxValueBytes)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("record %d of %d: %w", i+1, b.count, err)
+			return nil, &RecordError{i, err}
 		}
 	}
 	if len(in.rest) > 0 {
@@ -115,7 +115,7 @@ func (c *converter) decodeHeaders(in *scanner) error {
 	case count < 0:
 		return errMalformedRecord
 	case count > record.MaxHeaders:
-		return fmt.Errorf("the record is %w: it must have at most %d headers, got %d", ErrTooLarge, record.MaxHeaders, count)
+		return fmt.Errorf("%w: a record must have at most %d headers, got %d", ErrInvalid, record.MaxHeaders, count)
 	}
 	r.Headers = c.headers[:count]
 	missing := nulls{value: r.Value == nil && r.Key == nil}
@@ -126,7 +126,7 @@ func (c *converter) decodeHeaders(in *scanner) error {
 			return errMalformedRecord
 		case string(name) == h.Key:
 		case len(name) > record.MaxHeaderBytes:
-			return fmt.Errorf("the record is %w: its headers must have at most %d bytes", ErrTooLarge, record.MaxHeaderBytes)
+			return fmt.Errorf("%w: the headers of a record must have at most %d bytes", ErrInvalid, record.MaxHeaderBytes)
 		case !utf8.Valid(name):
 			return fmt.Errorf("%w: the name of a header must be UTF-8", ErrInvalid)
 		default:
@@ -144,15 +144,17 @@ func (c *converter) decodeHeaders(in *scanner) error {
 }
 
 // add adds c.record to the current piece. If that is full, it appends it to pieces and starts the next.
-func (c *converter) add(pieces [][]byte) ([][]byte, error) {
+func (c *converter) add(pieces [][]byte, maxValueBytes int) ([][]byte, error) {
 	c.record.Sequence = uint64(c.builder.Count() + 1)
 	switch err := c.builder.Add(&c.record); {
 	case err == nil:
 		return pieces, nil
 	case errors.Is(err, batch.ErrFull):
-		return c.add(append(pieces, c.builder.Finish()))
-	default:
+		return c.add(append(pieces, c.builder.Finish()), maxValueBytes)
+	case len(c.record.Value) > maxValueBytes:
 		return nil, fmt.Errorf("%w: %w", ErrTooLarge, err)
+	default:
+		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 }
 

@@ -39,6 +39,17 @@ const MaxPartitions = catalog.MaxPartitions
 type KafkaTopic struct {
 	TopicInfo
 	Partitions []KafkaPartition
+
+	topic *topics.Topic
+}
+
+// Bytes returns the size of one copy of a partition, as far as this node knows it.
+func (t *KafkaTopic) Bytes(partition int32) int64 {
+	p, err := t.topic.Partition(partition)
+	if err != nil {
+		return 0 // the topic has been deleted
+	}
+	return p.Bytes()
 }
 
 // Brokers returns the nodes that Kafka clients can use.
@@ -84,7 +95,7 @@ func (k Kafka) Topic(name string) (KafkaTopic, error) {
 func kafkaTopic(name string, t *topics.Topic, cluster *roster.KafkaCluster) KafkaTopic {
 	t.Refresh()
 	info := t.Info()
-	topic := KafkaTopic{TopicInfo: kafkaInfo(name, info)}
+	topic := KafkaTopic{TopicInfo: kafkaInfo(name, info), topic: t}
 	for _, r := range info.Partitions() {
 		topic.Partitions = append(topic.Partitions, cluster.Partition(r))
 	}

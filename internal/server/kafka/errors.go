@@ -11,18 +11,18 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// kafkaError is an error with one of Kafka's codes and a message of our own.
+// kafkaError is an error with one of Kafka's codes and a cause of our own.
 type kafkaError struct {
-	code    *kerr.Error
-	message string
+	code  *kerr.Error
+	cause error
 }
 
 func newError(code *kerr.Error, format string, args ...any) error {
-	return &kafkaError{code, fmt.Sprintf(format, args...)}
+	return &kafkaError{code, fmt.Errorf(format, args...)}
 }
 
-func (e *kafkaError) Error() string { return e.message }
-func (e *kafkaError) Unwrap() error { return e.code }
+func (e *kafkaError) Error() string   { return e.cause.Error() }
+func (e *kafkaError) Unwrap() []error { return []error{e.code, e.cause} }
 
 // errorCodes holds the codes that depend on the request. A client decides by the code whether to retry, and retries
 // only the codes that it expects from that request.

@@ -44,11 +44,7 @@ func metadata(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) e
 	if err != nil {
 		return err
 	}
-	size := 0
-	for _, t := range topics {
-		size += len(t.Partitions) * partitionMetadataBytes
-	}
-	if err := k.reserveResponse(size); err != nil {
+	if err := k.reserveResponse(countPartitions(topics) * partitionMetadataBytes); err != nil {
 		return err
 	}
 	for i := range topics {
@@ -57,20 +53,34 @@ func metadata(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) e
 	for i := 0; req.IncludeTopicAuthorizedOperations && i < len(resp.Topics); i++ {
 		resp.Topics[i].AuthorizedOperations = topicOperations(k, *resp.Topics[i].Topic)
 	}
-	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = describeOperations | 1<<kmsg.ACLOperationIdempotentWrite
-	}
-	brokers := k.brokers()
-	// Every node can change topics, and this one is known to be reachable.
-	resp.ClusterID, resp.ControllerID = new(cmp.Or(brokers.Cluster, "quire")), brokers.Self
-	for _, n := range brokers.Nodes {
-		b := kmsg.MetadataResponseBroker{NodeID: n.ID}
-		if b.Host, b.Port = hostPort(n.Address); n.Zone != "" {
-			b.Rack = &n.Zone
-		}
-		resp.Brokers = append(resp.Brokers, b)
+	cluster := k.cluster(req.IncludeClusterAuthorizedOperations)
+	resp.ClusterID, resp.ControllerID, resp.AuthorizedOperations = &cluster.ClusterID, cluster.ControllerID, cluster.ClusterAuthorizedOperations
+	for _, b := range cluster.Brokers {
+		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
 	}
 	return nil
+}
+
+func describeCluster(k *call, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) error {
+	*resp = k.cluster(req.IncludeClusterAuthorizedOperations)
+	resp.Version = req.Version
+	return nil
+}
+
+// cluster describes the cluster and its nodes.
+func (k *call) cluster(withOperations bool) kmsg.DescribeClusterResponse {
+	brokers, out := k.brokers(), kmsg.NewDescribeClusterResponse()
+	// Every node can change topics, and this one is known to be reachable.
+	out.ClusterID, out.ControllerID = cmp.Or(brokers.Cluster, "quire"), brokers.Self
+	if withOperations {
+		out.ClusterAuthorizedOperations = describeOperations | 1<<kmsg.ACLOperationIdempotentWrite
+	}
+	for _, n := range brokers.Nodes {
+		b := kmsg.DescribeClusterResponseBroker{NodeID: n.ID, Rack: orNull(n.Zone)}
+		b.Host, b.Port = hostPort(n.Address)
+		out.Brokers = append(out.Brokers, b)
+	}
+	return out
 }
 
 // describeOperations is the set of ACL operations that any permission implies.

@@ -216,7 +216,7 @@ func conversionError(err error) error {
 	case errors.Is(err, kafkabatch.ErrTooLarge):
 		code = kerr.MessageTooLarge
 	}
-	return newError(code, "%v", err)
+	return &kafkaError{code, err}
 }
 
 // finish waits for the outcomes of the batches, and returns the response.
@@ -234,6 +234,9 @@ func (p *production) finish() *kmsg.ProduceResponse {
 			if part.Err != nil {
 				out.BaseOffset, out.LogStartOffset = -1, -1
 				out.ErrorCode, out.ErrorMessage = k.describeError(part.Err)
+			}
+			if culprit, ok := errors.AsType[*kafkabatch.RecordError](part.Err); ok {
+				out.ErrorRecords = []kmsg.ProduceResponseTopicPartitionErrorRecord{{RelativeOffset: int32(culprit.Index), ErrorMessage: out.ErrorMessage}}
 			}
 			k.last = k.last || part.blocked
 		}

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/kafka"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/record"
 )
 
 func newBatch(producer int64, sequence int32, values ...string) *kmsg.RecordBatch {
@@ -101,6 +103,30 @@ func TestBadBatchIsRejectedAndStoresNothing(t *testing.T) {
 			wantCode(t, "the partition after "+name, got[1].ErrorCode, nil)
 		}
 		b.wantEnd("t", 0)
+	})
+}
+
+// Java's producer answers MESSAGE_TOO_LARGE by splitting the batch at batch.size, which a small batch survives unchanged.
+func TestLimitThatKafkaLacksNamesItsRecord(t *testing.T) {
+	records := map[string]kmsg.Record{
+		"key":          {Key: make([]byte, record.MaxKey+1)},
+		"headers":      {Headers: make([]kmsg.Header, record.MaxHeaders+1)},
+		"header bytes": {Headers: []kmsg.Header{{Key: "h", Value: make([]byte, record.MaxHeaderBytes)}}},
+	}
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		b.partitioned("t", 1)
+		c := b.dial()
+		for name, r := range records {
+			batch := newBatch(-1, -1, "a", "b")
+			body := r.AppendTo(nil)[1:] // without its length, which is still 0
+			batch.Records = append(binary.AppendVarint(batch.Records, int64(len(body))), body...)
+			batch.NumRecords, batch.LastOffsetDelta = 3, 2
+			got := c.produce(produceRequest("t", seal(batch)))
+			if wantCode(t, name, got.ErrorCode, kerr.InvalidRecord); len(got.ErrorRecords) != 1 || got.ErrorRecords[0].RelativeOffset != 2 || !strings.Contains(*got.ErrorMessage, name[:3]) {
+				t.Errorf("%s: got %+v, %s", name, got, *got.ErrorMessage)
+			}
+		}
 	})
 }
 

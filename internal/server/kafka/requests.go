@@ -48,6 +48,8 @@ func newRequestTable() requestTable {
 		{key: kmsg.Fetch, minVersion: 4, maxVersion: 12, handle: bind(fetch), longPoll: true},
 		{key: kmsg.ListOffsets, maxVersion: 6, handle: bind(listOffsets)},
 		{key: kmsg.Metadata, maxVersion: 11, handle: bind(metadata), codes: metadataCodes},
+		{key: kmsg.DescribeCluster, handle: bind(describeCluster), codes: adminCodes},
+		{key: kmsg.DescribeLogDirs, maxVersion: 2, handle: bind(describeLogDirs), codes: adminCodes},
 		{key: kmsg.CreateTopics, maxVersion: 7, handle: bind(createTopics), codes: adminCodes},
 		{key: kmsg.DeleteTopics, maxVersion: 6, handle: bind(deleteTopics), codes: adminCodes},
 		{key: kmsg.CreatePartitions, maxVersion: 3, handle: bind(createPartitions), codes: adminCodes},
@@ -101,6 +103,8 @@ var shapes = map[kmsg.Key]string{
 	kmsg.CreatePartitions:        "[s 4 [(4)]] 5",
 	kmsg.DeleteGroups:            "(s)",
 	kmsg.IncrementalAlterConfigs: "[1 s [s 1 s]] 1",
+	kmsg.DescribeCluster:         "1",
+	kmsg.DescribeLogDirs:         "[s (4)]",
 	kmsg.OffsetDelete:            "s [s [4]]",
 }
 

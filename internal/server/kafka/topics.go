@@ -39,7 +39,7 @@ func createTopics(k *call, req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopic
 }
 
 func createTopic(k *call, req *kmsg.CreateTopicsRequestTopic, validateOnly bool) (t api.TopicInfo, err error) {
-	settings, err := creationSettings(req, cmp.Or(k.srv.cfg.AutoCreatePartitions, 1))
+	settings, err := creationSettings(req, cmp.Or(k.srv.cfg.AutoCreatePartitions, 1), len(k.brokers().Nodes))
 	if err != nil {
 		return t, err
 	}
@@ -53,7 +53,7 @@ func createTopic(k *call, req *kmsg.CreateTopicsRequestTopic, validateOnly bool)
 }
 
 // creationSettings returns the settings of a new topic.
-func creationSettings(req *kmsg.CreateTopicsRequestTopic, defaultPartitions int) (map[string]string, error) {
+func creationSettings(req *kmsg.CreateTopicsRequestTopic, defaultPartitions, nodes int) (map[string]string, error) {
 	partitions := int(req.NumPartitions)
 	if partitions == -1 {
 		partitions = defaultPartitions
@@ -65,6 +65,8 @@ func creationSettings(req *kmsg.CreateTopicsRequestTopic, defaultPartitions int)
 		return nil, newError(kerr.InvalidPartitions, "the number of partitions must be between 1 and %d, got %d", api.MaxPartitions, partitions)
 	case req.ReplicationFactor == 0 || req.ReplicationFactor < -1 || req.ReplicationFactor > api.MaxReplicas:
 		return nil, newError(kerr.InvalidReplicationFactor, "the replication factor must be between 1 and %d, got %d", api.MaxReplicas, req.ReplicationFactor)
+	case int(req.ReplicationFactor) > max(nodes, defaultReplicas):
+		return nil, newError(kerr.InvalidReplicationFactor, "the replication factor is %d, but only %d nodes are available", req.ReplicationFactor, nodes)
 	}
 	configs := map[string]*string{}
 	for _, c := range req.Configs {

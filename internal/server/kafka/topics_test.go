@@ -95,14 +95,17 @@ func TestInvalidTopicIsNotCreated(t *testing.T) {
 		b := startBroker(t)
 		b.partitioned("existing", 1)
 		c := b.dial()
+		fiveCopies := creation("t", 1)
+		fiveCopies.Topics[0].ReplicationFactor = 5
 		for _, validateOnly := range []bool{true, false} {
 			for req, want := range map[*kmsg.CreateTopicsRequest]error{
-				creation("existing", 1):                                  kerr.TopicAlreadyExists,
-				creation("a b", 1):                                       kerr.InvalidTopicException,
-				creation("t", 0):                                         kerr.InvalidPartitions,
-				creation("t", 5000):                                      kerr.InvalidPartitions,
-				creation("t", 1, "retension.ms=1"):                       kerr.InvalidConfig,
-				creation("t", 1, "retention.ms=soon"):                    kerr.InvalidConfig,
+				creation("existing", 1):               kerr.TopicAlreadyExists,
+				fiveCopies:                            kerr.InvalidReplicationFactor,
+				creation("a b", 1):                    kerr.InvalidTopicException,
+				creation("t", 0):                      kerr.InvalidPartitions,
+				creation("t", 5000):                   kerr.InvalidPartitions,
+				creation("t", 1, "retension.ms=1"):    kerr.InvalidConfig,
+				creation("t", 1, "retention.ms=soon"): kerr.InvalidConfig,
 				creation("t", 1, "message.timestamp.type=LogAppendTime"): kerr.InvalidConfig,
 			} {
 				req.ValidateOnly = validateOnly
@@ -140,6 +143,29 @@ func TestTopicIsCreatedAutomaticallyIfBothSidesAllow(t *testing.T) {
 		c := startBroker(t, func(_ *node.Config, cfg *kafka.Config) { cfg.AutoCreatePartitions = 3 }).dial()
 		wantCode(t, "without the client's consent", c.describe("t", false).ErrorCode, kerr.UnknownTopicOrPartition)
 		if got := c.describe("t", true); len(got.Partitions) != 3 {
+			t.Errorf("got %+v", got)
+		}
+	})
+}
+
+func TestDashboardsSeeClusterAndPartitionSizes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		b.partitioned("t", 2)
+		b.partitioned("other", 1)
+		c := b.dial()
+		cluster := roundTrip[*kmsg.DescribeClusterResponse](c, &kmsg.DescribeClusterRequest{IncludeClusterAuthorizedOperations: true})
+		if len(cluster.Brokers) != 1 || cluster.Brokers[0].Host != "broker" || cluster.Brokers[0].NodeID != cluster.ControllerID || cluster.ClusterAuthorizedOperations <= 0 {
+			t.Errorf("got %+v", cluster)
+		}
+		const size = 50_000
+		c.produce(produceRequest("t", encodeBatch(-1, -1, string(make([]byte, size)))))
+		if all := roundTrip[*kmsg.DescribeLogDirsResponse](c, &kmsg.DescribeLogDirsRequest{Version: 2}).Dirs[0].Topics; len(all) != 2 {
+			t.Errorf("got %+v, want both topics", all)
+		}
+		named := &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: "t", Partitions: []int32{0, 1, 7}}, {Topic: "missing"}}}
+		got := roundTrip[*kmsg.DescribeLogDirsResponse](c, named).Dirs[0].Topics
+		if len(got) != 1 || len(got[0].Partitions) != 2 || got[0].Partitions[0].Size/1000 != size/1000 || got[0].Partitions[1].Size >= 1000 {
 			t.Errorf("got %+v", got)
 		}
 	})
