@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -354,6 +355,38 @@ func TestDisconnectedNodeIsNotNamedAsPartitionLeader(t *testing.T) {
 		if after, own := ledByIsolated(other), ledByIsolated(isolated); before == 0 || after != 0 || own != before {
 			t.Errorf("the node led %d partitions; now it leads %d according to another node and %d according to itself, want 0 and %[1]d",
 				before, after, own)
+		}
+	})
+}
+
+func TestDisconnectedNodeIsNotNamedAsGroupCoordinator(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &testCluster{t: t, pipes: pipenet.New(), spread: true, configure: func(cfg *node.Config) {
+			cfg.Cluster.Attributes, _ = catalog.WithKafka(nil, cfg.Cluster.Name+":9092")
+		}}
+		c.grow(3)
+		time.Sleep(2 * time.Second)
+		other, isolated := c.nodes[0], c.nodes[2]
+		before, id := other.Roster.KafkaCluster(), isolated.Roster.KafkaCluster().Self
+		c.partition(isolated)
+		synctest.Wait() // no time passes, so the node still counts as alive
+		after, moved := other.Roster.KafkaCluster(), 0
+		for i := range 30 {
+			group := fmt.Sprint("group", i)
+			was, is := before.Coordinator(group).ID, after.Coordinator(group).ID
+			if was == id {
+				moved++
+			}
+			if is == id || was != id && is != was {
+				t.Errorf("%s went from node %d to %d, want only the groups of node %d to move", group, was, is, id)
+			}
+			if got, want := after.ListsGroup(group), was == after.Self; got != want {
+				t.Errorf("ListsGroup(%s) = %t, want %t as before", group, got, want)
+			}
+		}
+		if moved == 0 {
+			t.Error("the disconnected node coordinated no group")
 		}
 	})
 }

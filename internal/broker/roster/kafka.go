@@ -39,7 +39,7 @@ type KafkaCluster struct {
 	ro *Roster
 	// ids has all nodes that are not lost.
 	ids map[ident.StoreID]int32
-	// leaders holds the stores of the Nodes that may be named as a partition's leader. It is never empty.
+	// leaders holds the stores of the Nodes that may be named as a partition's leader or a group's coordinator. It is never empty.
 	leaders []ident.StoreID
 }
 
@@ -67,8 +67,8 @@ func (ro *Roster) KafkaCluster() *KafkaCluster {
 	slices.SortFunc(c.Nodes, func(a, b KafkaNode) int { return cmp.Compare(a.ID, b.ID) })
 	slices.SortFunc(c.leaders, func(a, b ident.StoreID) int { return cmp.Compare(c.ids[a], c.ids[b]) })
 	// A client asks for metadata as soon as its leader's connection breaks, which is before that node counts as dead. If it is
-	// sent back there, franz-go waits five seconds before it asks again. A node that has lost most of its peers may be the one
-	// at fault, and must not attract the clients.
+	// sent back there, franz-go waits five seconds before it asks again, or gives up its partitions if the node was its
+	// coordinator. A node that has lost most of its peers may be the one at fault, and must not attract the clients.
 	disconnected := func(s ident.StoreID) bool { return s != self && !ro.cfg.Cluster.Connected(s) }
 	if connected := slices.DeleteFunc(slices.Clone(c.leaders), disconnected); 2*len(connected) > len(c.leaders) {
 		c.leaders = connected
@@ -112,4 +112,23 @@ func (c *KafkaCluster) Partition(r *catalog.Range) (p KafkaPartition) {
 		}
 	}
 	return p
+}
+
+// Coordinator returns the node to which the clients of a group are sent. Any node would do, since it forwards their requests.
+func (c *KafkaCluster) Coordinator(group string) KafkaNode {
+	disconnected := func(n KafkaNode) bool {
+		return !slices.ContainsFunc(c.leaders, func(s ident.StoreID) bool { return c.ids[s] == n.ID })
+	}
+	return nodeForGroup(group, slices.DeleteFunc(slices.Clone(c.Nodes), disconnected))
+}
+
+// ListsGroup reports whether this is the one node that lists a group. It ignores broken connections, on which the nodes disagree.
+func (c *KafkaCluster) ListsGroup(group string) bool {
+	return nodeForGroup(group, c.Nodes).ID == c.Self
+}
+
+// nodeForGroup picks a node by rendezvous hashing, which spreads the groups, and moves only those of a node that comes or goes.
+func nodeForGroup(group string, nodes []KafkaNode) KafkaNode {
+	weight := func(n KafkaNode) uint64 { return xxh3.HashStringSeed(group, uint64(n.ID)) }
+	return slices.MaxFunc(nodes, func(a, b KafkaNode) int { return cmp.Compare(weight(a), weight(b)) })
 }

@@ -65,10 +65,10 @@ func describeGroup(k *call, out *kmsg.DescribeGroupsResponseGroup, withOperation
 	return k.responseMemory.resize(k.ctx, k.responseBytes)
 }
 
-// listGroups returns only the groups whose clients are sent to this node, because a client asks every node.
+// listGroups returns only this node's share of the groups, because a client asks every node.
 func listGroups(k *call, req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResponse) error {
 	brokers := k.brokers()
-	list, err := k.session.Kafka().Groups(k.ctx, func(name string) bool { return coordinatorOf(name, brokers.Nodes).ID == brokers.Self })
+	list, err := k.session.Kafka().Groups(k.ctx, brokers.ListsGroup)
 	if err != nil {
 		return err
 	}

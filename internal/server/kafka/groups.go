@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"cmp"
 	"errors"
 	"net"
 	"slices"
@@ -10,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/zeebo/xxh3"
 
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/server/api"
@@ -61,19 +59,13 @@ func (k *call) groupCode(group string, err error) int16 {
 	return k.errorCode(err)
 }
 
-// coordinatorOf returns the node to which the clients of a group are sent. Any node would do, since it forwards their requests.
-// Rendezvous hashing spreads the groups, and moves only those of a node that comes or goes.
-func coordinatorOf(group string, nodes []api.KafkaNode) api.KafkaNode {
-	weight := func(n api.KafkaNode) uint64 { return xxh3.HashStringSeed(group, uint64(n.ID)) }
-	return slices.MaxFunc(nodes, func(a, b api.KafkaNode) int { return cmp.Compare(weight(a), weight(b)) })
-}
-
 func findCoordinator(k *call, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse) error {
 	const groupKey, transactionKey = 0, 1
 	resp.NodeID, resp.Port = -1, -1
 	switch req.CoordinatorType {
 	case groupKey:
-		node := coordinatorOf(req.CoordinatorKey, k.brokers().Nodes)
+		brokers := k.brokers()
+		node := brokers.Coordinator(req.CoordinatorKey)
 		resp.NodeID = node.ID
 		resp.Host, resp.Port = hostPort(node.Address)
 	case transactionKey:
