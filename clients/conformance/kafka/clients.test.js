@@ -1,12 +1,10 @@
 // Unmodified Kafka clients against a cluster of three brokers.
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
-import { setTimeout } from 'node:timers/promises';
 import { CODECS, kcat, libraries } from './clients.js';
 import { Cluster } from './cluster.js';
-import { until } from './process.js';
+import { SteadyProducer } from './producer.js';
+import { assertDense, content, grouped, records } from './records.js';
 import * as rsyslog from './rsyslog.js';
 
 const PARTITIONS = 6;
@@ -16,30 +14,6 @@ const cluster = new Cluster();
 
 before(() => cluster.start());
 after(() => cluster.remove());
-
-const createTopic = (topic) => cluster.quire(['topic', 'create', topic, '--partitions', `${PARTITIONS}`]);
-
-/** Returns a writer's record number i as KEY|VALUE. Keys repeat, and values are unique and compressible. */
-const record = (writer, i) => `${writer}-${i % 40}|${writer} ${i} żółć ${'abc'.repeat(i % 100)}.`;
-const records = (writer) => Array.from({ length: 200 }, (_, i) => record(writer, i));
-
-/** Removes the partition and the offset from a consumed record. */
-const content = (line) => line.split('|').slice(2).join('|');
-
-/** Groups lines by their first field, in order: records by key, or consumed records by partition. */
-function grouped(lines) {
-	const groups = {};
-	for (const line of lines) (groups[line.split('|')[0]] ??= []).push(line);
-	return groups;
-}
-
-/** Checks that the offsets of each partition continue from `next` without a gap, and advances `next`. */
-function assertDense(consumed, next) {
-	for (const line of consumed) {
-		const [partition, offset] = line.split('|').map(Number);
-		assert.equal(offset, next[partition]++, line);
-	}
-}
 
 /** Has every writer append to the topic with each of its codecs, and returns the records as KEY|VALUE|HEADERS. */
 async function writeWithAll(t, topic, round, codecsOf) {
@@ -88,7 +62,7 @@ async function readWithAll(t, topic, expected, start) {
 
 test('every client reads what every client writes, and resumes at its committed offsets', async (t) => {
 	const topic = 'shared';
-	await createTopic(topic);
+	await cluster.createTopic(topic, PARTITIONS);
 	const first = await writeWithAll(t, topic, 'first', (codecs) => codecs);
 	const committed = await readWithAll(t, topic, first, Array(PARTITIONS).fill(0));
 	const second = await writeWithAll(t, topic, 'second', () => ['none']);
@@ -98,69 +72,10 @@ test('every client reads what every client writes, and resumes at its committed 
 	});
 });
 
-/** SteadyProducer sends one record at a time with a library. After an error it continues with the next record. */
-class SteadyProducer {
-	acknowledged = [];
-	failed = [];
-	errors = new Set();
-	/** The longest time between two acknowledgements, in seconds. */
-	longestPause = 0;
-	#process;
-	#stopping = false;
-	#finished;
-
-	constructor(library, topic) {
-		this.library = library;
-		const [program, ...args] = library.driver;
-		this.#process = spawn(program, [...args, 'each', cluster.brokers, topic, 'none'], { stdio: ['pipe', 'pipe', 'ignore'] });
-		this.#finished = this.#run();
-	}
-
-	async #run() {
-		const results = createInterface({ input: this.#process.stdout })[Symbol.asyncIterator]();
-		let last;
-		for (let i = 0; !this.#stopping; i++) {
-			const line = record(this.library.name, i);
-			this.#process.stdin.write(`${line}\n`);
-			const { value: result, done } = await results.next();
-			if (done) return;
-			if (result === 'ok') {
-				const now = performance.now() / 1000;
-				this.longestPause = Math.max(this.longestPause, now - (last ?? now));
-				last = now;
-				this.acknowledged.push(`${line}|codec=none`);
-			} else {
-				this.failed.push(`${line}|codec=none`);
-				this.errors.add(result);
-			}
-			await setTimeout(20);
-		}
-	}
-
-	/** Waits until two more records of each key, in a row, are acknowledged. */
-	async progress() {
-		let from, failures;
-		await until(`${this.library.name} to produce`, () => {
-			if (failures !== this.failed.length) [from, failures] = [this.acknowledged.length, this.failed.length];
-			return this.acknowledged.length >= from + 80;
-		});
-	}
-
-	async stop() {
-		this.#stopping = true;
-		await this.#finished;
-	}
-
-	kill() {
-		this.#process.kill('SIGKILL');
-	}
-}
-
 test('producers resume after a leader is killed, and no acknowledged record is lost', async (t) => {
 	const topic = 'failover';
-	await createTopic(topic);
-	const producers = libraries.map((library) => new SteadyProducer(library, topic));
-	t.after(() => producers.forEach((producer) => producer.kill()));
+	await cluster.createTopic(topic, PARTITIONS);
+	const producers = libraries.map((library) => new SteadyProducer(t, library, cluster.brokers, topic));
 	await Promise.all(producers.map((producer) => producer.progress()));
 	for (const producer of producers) producer.longestPause = 0;
 	const led = await cluster.killLeader(topic);

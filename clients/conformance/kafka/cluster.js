@@ -1,18 +1,19 @@
-import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Broker } from '../../scenarios/broker.js';
+import { kcat } from './clients.js';
 import { lines, run, until } from './process.js';
 
 const NODES = 3;
 
+let nextPort = Number(process.env.FIRST_PORT);
+
 /** Returns distinct free loopback addresses: consecutive ones from FIRST_PORT if it is set, or else any. */
-async function freeAddresses(count) {
-	const first = Number(process.env.FIRST_PORT);
-	const servers = Array.from({ length: count }, (_, i) => createServer().listen(first ? first + i : 0, '127.0.0.1'));
+export async function freeAddresses(count) {
+	const servers = Array.from({ length: count }, () => createServer().listen(nextPort ? nextPort++ : 0, '127.0.0.1'));
 	try {
 		await Promise.all(servers.map((server) => once(server, 'listening')));
 		return servers.map((server) => `127.0.0.1:${server.address().port}`);
@@ -25,25 +26,36 @@ async function freeAddresses(count) {
 export class Cluster {
 	/** The Kafka addresses of all nodes, including killed ones, separated by commas. */
 	brokers;
+	/** The file with the certificate of the cluster's CA. */
+	ca;
 	#dir;
 	/** The running brokers by Kafka address. */
 	#nodes = new Map();
+	/** The administrator's login and the pin of the CA, if the cluster requires TLS and a login. */
+	#admin;
 
-	async start() {
+	/** Starts the nodes. With clientCA, the file of a CA for client certificates, they require TLS and a login. */
+	async start({ clientCA } = {}) {
 		this.#dir = await mkdtemp(join(tmpdir(), 'quire-kafka-'));
-		const secret = join(this.#dir, 'secret');
-		await writeFile(secret, randomBytes(32).toString('hex'), { mode: 0o600 });
+		await run([process.env.QUIRE, 'config', 'secrets', this.#secret('')]);
+		this.ca = this.#secret('ca.crt');
 		const addresses = await freeAddresses(4 * NODES);
 		const [kafka, peer, native, http] = Array.from({ length: 4 }, () => addresses.splice(0, NODES));
 		this.brokers = kafka.join();
-		const shared = ['--join', peer.join(), '--secret-file', secret, '--memory', '512MiB'];
+		const shared = ['--join', peer.join(), '--secret-file', this.#secret('secret'), '--memory', '512MiB'];
+		if (clientCA) {
+			shared.push('--secure', '--tls-client-ca', clientCA);
+			shared.push('--ca-keypair-file', this.#secret('ca-keypair.pem'), '--admin-token-file', this.#secret('admin-token'));
+			const read = async (name) => (await readFile(this.#secret(name), 'utf8')).trim();
+			this.#admin = { token: await read('admin-token'), pin: await read('pin') };
+		}
 		await Promise.all(
 			kafka.map(async (address, i) => {
 				const own = ['--node', `n${i + 1}`, '--kafka', address, '--peer', peer[i], '--listen', native[i], '--http', http[i]];
 				this.#nodes.set(address, await Broker.create(...own, ...shared));
 			}),
 		);
-		await until('all nodes to be listed', async () => (await this.#metadata()).brokers.length === NODES);
+		await this.#untilAllListed();
 	}
 
 	async remove() {
@@ -51,23 +63,43 @@ export class Cluster {
 		await rm(this.#dir, { recursive: true, force: true });
 	}
 
+	/** Returns the SASL login for a token of the form NAME.SECRET. */
+	login(token) {
+		const [user, password] = token.split('.');
+		return { KAFKA_CA: this.ca, KAFKA_USER: user, KAFKA_PASSWORD: password };
+	}
+
+	/** The HOST:PORT of a running node's native protocol. */
+	get nativeAddress() {
+		const [node] = this.#nodes.values();
+		return node.nativeAddress;
+	}
+
 	/** Runs the command line against a running node, and returns the lines that it prints. */
 	async quire(args, input) {
-		const [node] = this.#nodes.values();
-		return lines((await run([process.env.QUIRE, ...args, '--addr', node.nativeAddress], input)).stdout);
+		const address = this.#admin ? `quire://${this.#admin.token}@${this.nativeAddress}?pin=${this.#admin.pin}` : this.nativeAddress;
+		return lines((await run([process.env.QUIRE, ...args], input, { QUIRE_ADDR: address })).stdout);
+	}
+
+	/** Runs the command line with --json, and returns the objects that it prints. */
+	async json(args) {
+		return (await this.quire([...args, '--json'])).map((line) => JSON.parse(line));
+	}
+
+	async createTopic(topic, partitions) {
+		await this.quire(['topic', 'create', topic, '--partitions', `${partitions}`]);
 	}
 
 	/** Returns a topic's records as the native protocol reads them, each as KEY|VALUE|HEADERS. */
 	async records(topic) {
-		const objects = (await this.quire(['consume', topic, '--json'])).map((line) => JSON.parse(line));
-		return objects
+		return (await this.json(['consume', topic]))
 			.filter(({ type }) => type === 'record')
 			.map(({ key, value, headers }) => [key, value, Object.entries(headers).map((pair) => pair.join('='))].join('|'));
 	}
 
 	/** Kills the node that leads the most partitions of a topic with SIGKILL, and returns how many it led. */
 	async killLeader(topic) {
-		const { brokers, topics } = await this.#metadata('-t', topic);
+		const { brokers, topics } = await this.#metadata(this.brokers, '-t', topic);
 		const led = ({ id }) => topics[0].partitions.filter(({ leader }) => leader === id).length;
 		const [victim] = brokers.sort((a, b) => led(b) - led(a));
 		const node = this.#nodes.get(victim.name);
@@ -76,7 +108,31 @@ export class Cluster {
 		return led(victim);
 	}
 
-	async #metadata(...flags) {
-		return JSON.parse((await run(['kcat', '-b', this.brokers, '-L', '-J', '-m', '30', ...flags])).stdout);
+	/** Kills the node with this Kafka address with SIGKILL, and starts it again when the function has returned. */
+	async whileKilled(address, action) {
+		const node = this.#nodes.get(address);
+		this.#nodes.delete(address);
+		await node.kill();
+		try {
+			await action();
+		} finally {
+			this.#nodes.set(address, node);
+			await node.start();
+		}
+		await this.#untilAllListed();
+	}
+
+	async #untilAllListed() {
+		for (const address of this.#nodes.keys()) {
+			await until(`${address} to list all nodes`, async () => (await this.#metadata(address)).brokers.length === NODES);
+		}
+	}
+
+	#metadata(brokers, ...flags) {
+		return kcat.metadata(brokers, flags, this.#admin && this.login(this.#admin.token));
+	}
+
+	#secret(name) {
+		return join(this.#dir, 'secrets', name);
 	}
 }

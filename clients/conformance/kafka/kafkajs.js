@@ -1,10 +1,17 @@
 // Drives kafkajs for the conformance tests. clients.js describes the commands.
+import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import kafkajs from 'kafkajs';
 
 const [command, brokers, topic, ...args] = process.argv.slice(2);
-// At the default level, kafkajs logs to stdout.
-const kafka = new kafkajs.Kafka({ brokers: brokers.split(','), logLevel: kafkajs.logLevel.WARN });
+const { KAFKA_CA: ca, KAFKA_CERTIFICATE: certificate, KAFKA_USER: username, KAFKA_PASSWORD: password } = process.env;
+const pem = certificate && readFileSync(certificate);
+const kafka = new kafkajs.Kafka({
+	brokers: brokers.split(','),
+	ssl: ca && { ca: readFileSync(ca), cert: pem, key: pem },
+	sasl: username && { mechanism: 'plain', username, password },
+	logLevel: kafkajs.logLevel.WARN, // at the default level, kafkajs logs to stdout
+});
 
 async function withProducer(codec, use) {
 	const compression = { none: kafkajs.CompressionTypes.None, gzip: kafkajs.CompressionTypes.GZIP }[codec];

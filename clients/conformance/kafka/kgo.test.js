@@ -1,13 +1,10 @@
 // Tests of franz-go's package kgo, unmodified, against a cluster of three brokers.
-//
-// At least 22 of the 24 must pass. TestConsumeRegex fails too, because it needs the topic __consumer_offsets, so the
-// soak does not run this file.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, before, test } from 'node:test';
+import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { Cluster } from './cluster.js';
 
@@ -20,8 +17,8 @@ const TESTS = `
 
 /** The tests that may fail, and why. All others must pass. */
 const EXCEPTIONS = {
-	TestPooling: 'it expects a compressed fetch response, and Quire sends them uncompressed',
-	TestConsumeMaxDecompressBatchBytes: 'it expects a compressed fetch response, and Quire sends them uncompressed',
+	TestConsumeRegex: 'it needs the topic __consumer_offsets',
+	TestPooling: 'it expects a small batch to be compressed in a fetch response',
 };
 
 const exec = promisify(execFile);
@@ -43,14 +40,17 @@ async function runTest(name) {
 	return stdout + stderr;
 }
 
-for (const name of TESTS) {
-	test(name, async (t) => {
-		const output = await runTest(name);
-		if (name in EXCEPTIONS && output.includes(`--- FAIL: ${name} `)) {
-			t.diagnostic(output.trim());
-			t.skip(`fails because ${EXCEPTIONS[name]}`);
-			return;
-		}
-		assert.ok(output.includes(`--- PASS: ${name} `) && /^PASS$/m.test(output), output);
-	});
-}
+// Most of these tests spend their time waiting, and franz-go runs them in parallel too.
+describe('kgo', { concurrency: 4 }, () => {
+	for (const name of TESTS) {
+		test(name, async (t) => {
+			const output = await runTest(name);
+			if (name in EXCEPTIONS && output.includes(`--- FAIL: ${name} `)) {
+				t.diagnostic(output.trim());
+				t.skip(`fails because ${EXCEPTIONS[name]}`);
+				return;
+			}
+			assert.ok(output.includes(`--- PASS: ${name} `) && /^PASS$/m.test(output), output);
+		});
+	}
+});

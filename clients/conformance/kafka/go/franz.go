@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 )
 
 var franzCodecs = map[string]kgo.CompressionCodec{
@@ -17,10 +18,19 @@ var franzCodecs = map[string]kgo.CompressionCodec{
 type franzClient struct {
 	brokers []string
 	topic   string
+	login   login
+}
+
+func (c franzClient) connect(opts ...kgo.Opt) (*kgo.Client, error) {
+	opts = append(opts, kgo.SeedBrokers(c.brokers...), kgo.DialTLSConfig(c.login.tls))
+	if c.login.user != "" {
+		opts = append(opts, kgo.SASL(plain.Auth{User: c.login.user, Pass: c.login.password}.AsMechanism()))
+	}
+	return kgo.NewClient(opts...)
 }
 
 func (c franzClient) producer(codec string) (func([]record) error, error) {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(c.brokers...), kgo.ProducerBatchCompression(franzCodecs[codec]))
+	cl, err := c.connect(kgo.ProducerBatchCompression(franzCodecs[codec]))
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +45,7 @@ func (c franzClient) producer(codec string) (func([]record) error, error) {
 }
 
 func (c franzClient) consume(group string, count int) error {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(c.brokers...), kgo.ConsumerGroup(group), kgo.ConsumeTopics(c.topic))
+	cl, err := c.connect(kgo.ConsumerGroup(group), kgo.ConsumeTopics(c.topic))
 	if err != nil {
 		return err
 	}

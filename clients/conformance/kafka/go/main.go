@@ -34,7 +34,11 @@ func main() {
 		log.Fatal("usage: franz-go|sarama COMMAND BROKERS TOPIC ARGUMENT...")
 	}
 	brokers, topic := strings.Split(os.Args[3], ","), os.Args[4]
-	clients := map[string]client{"franz-go": franzClient{brokers, topic}, "sarama": saramaClient{brokers, topic}}
+	l, err := loginFromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	clients := map[string]client{"franz-go": franzClient{brokers, topic, l}, "sarama": saramaClient{brokers, topic, l}}
 	c, ok := clients[os.Args[1]]
 	if !ok {
 		log.Fatalf("unknown client %q", os.Args[1])

@@ -11,10 +11,18 @@ import (
 type saramaClient struct {
 	brokers []string
 	topic   string
+	login   login
+}
+
+func (c saramaClient) config() *sarama.Config {
+	config := sarama.NewConfig()
+	config.Net.TLS.Enable, config.Net.TLS.Config = c.login.tls != nil, c.login.tls
+	config.Net.SASL.Enable, config.Net.SASL.User, config.Net.SASL.Password = c.login.user != "", c.login.user, c.login.password
+	return config
 }
 
 func (c saramaClient) producer(codec string) (func([]record) error, error) {
-	config := sarama.NewConfig()
+	config := c.config()
 	config.Producer.Return.Successes = true // a SyncProducer requires it
 	if err := config.Producer.Compression.UnmarshalText([]byte(codec)); err != nil {
 		return nil, err
@@ -36,7 +44,7 @@ func (c saramaClient) producer(codec string) (func([]record) error, error) {
 }
 
 func (c saramaClient) consume(group string, count int) error {
-	config := sarama.NewConfig()
+	config := c.config()
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	member, err := sarama.NewConsumerGroup(c.brokers, group, config)
 	if err != nil {
