@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -158,6 +159,7 @@ func (r *importRun) do(ctx context.Context) error {
 		cfg := r.flags.options
 		cfg.Source, cfg.Client, cfg.Topic, cfg.Into = r.source, r.client, topic, cmp.Or(r.flags.into, topic)
 		cfg.Warn, cfg.Progress = r.warn, func(s kafkaimport.Status) { r.progress.update(i, s) }
+		cfg.GroupProgress = r.progress.report
 		im, err := kafkaimport.Open(ctx, cfg)
 		if err != nil {
 			return err
@@ -246,20 +248,33 @@ func (r *importRun) importGroups(ctx context.Context, groups []kafkaimport.Group
 		defer port.Close()
 		into = port
 	}
+	var failed []string
 	for _, g := range groups {
 		for _, im := range r.imports {
-			s, found, err := im.ImportGroup(ctx, g, into)
-			if err == nil && s.Unchanged {
-				err = r.print(s, "%s group %s of %s: already imported with these offsets, and not changed", s.Kind, s.Group, s.Into)
-			} else if err == nil && found {
-				err = r.print(s, "%s group %s of %s: lag=%d repeats=%d", s.Kind, s.Group, s.Into, s.Lag, s.Repeats)
-			}
-			if err != nil {
+			// A failed condition concerns only this group, so the others are still imported.
+			if err := r.importGroup(ctx, im, g, into); status.CodeOf(err) == status.ConditionFailed {
+				r.warn("%v", err)
+				failed = append(failed, g.Name)
+			} else if err != nil {
 				return err
 			}
 		}
 	}
+	if len(failed) > 0 {
+		return status.New(status.ConditionFailed, "these groups were not imported, for the reasons above: %s", strings.Join(slices.Compact(failed), ", "))
+	}
 	return nil
+}
+
+func (r *importRun) importGroup(ctx context.Context, im *kafkaimport.Import, g kafkaimport.Group, into kafkaimport.Groups) error {
+	switch s, found, err := im.ImportGroup(ctx, g, into); {
+	case err != nil || !found:
+		return err
+	case s.Unchanged:
+		return r.print(s, "%s group %s of %s: already imported with these offsets, and not changed", s.Kind, s.Group, s.Into)
+	default:
+		return r.print(s, "%s group %s of %s: lag=%d repeats=%d", s.Kind, s.Group, s.Into, s.Lag, s.Repeats)
+	}
 }
 
 // importProgress shows a bar on a terminal until the import has caught up. Otherwise it prints a line now and then, unless
@@ -288,8 +303,15 @@ func (p *importProgress) update(topic int, s kafkaimport.Status) {
 		p.bar, p.total = p.a.meter("import", remaining, plainCount), remaining
 	}
 	p.bar.Set(max(p.total-remaining, 0))
-	if line := fmt.Sprintf("copied=%d remaining=%d", copied, remaining); p.bar.bar == nil && line != p.last && time.Since(p.reported) >= importReportInterval {
-		fmt.Fprintln(p.a.stderr, line)
+	if p.bar.bar == nil {
+		p.report(fmt.Sprintf("copied=%d remaining=%d", copied, remaining))
+	}
+}
+
+// report prints a line of progress if one is due.
+func (p *importProgress) report(line string) {
+	if line != p.last && time.Since(p.reported) >= importReportInterval {
+		fmt.Fprintln(p.a.stderr, printable(line))
 		p.reported, p.last = time.Now(), line
 	}
 }

@@ -200,6 +200,9 @@ func TestImportLogsInToEachClusterWithItsOwnCredentials(t *testing.T) {
 	}}
 	_, err := commit.RequestWith(t.Context(), m.producer)
 	m.check(err)
+	commit.Group, commit.Topics[0].Partitions[0].Offset = "ahead", 100
+	_, err = commit.RequestWith(t.Context(), m.producer)
+	m.check(err)
 	logins := make(chan string, 1000)
 	m.fake.ControlKey(kmsg.SASLAuthenticate.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		logins <- string(req.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes)
@@ -215,7 +218,8 @@ func TestImportLogsInToEachClusterWithItsOwnCredentials(t *testing.T) {
 		{[]string{"--sasl", "plain"}, 0, "topic orders into orders: copied=10 total=10 rejected=0 deleted=0 remaining=0\n"},
 		{[]string{"--sasl", "scram-sha-256"}, 0, "copied=0 total=10"},
 		{[]string{"--groups", "billing", "--to", m.fake.ListenAddrs()[1]}, 2, "is a broker of the source"},
-		{[]string{"--groups", "billing", "--to", m.kafka}, 0, "kafka group billing of orders: lag=10 repeats=0\n"},
+		{[]string{"--groups", "ahead,billing", "--to", m.kafka}, 1, "kafka group billing of orders: lag=10 repeats=0\n"},
+		{[]string{"--groups", "billing", "--to", m.kafka}, 0, "already imported"},
 		{[]string{"--groups", "billing", "--as", "native", "--json"}, 0, `{"group":"billing","into":"orders","kind":"native","unchanged":false,"lag":10,"repeats":0}`},
 		{[]string{"--sasl-password-file", wrong, "--timeout", "300ms"}, 1, "at the source"},
 		{[]string{"--tls-ca", ""}, 1, "certificate"},

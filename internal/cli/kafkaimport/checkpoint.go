@@ -1,15 +1,17 @@
 package kafkaimport
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
 // checkpointVersion is the version of the JSON form of a checkpoint.
-const checkpointVersion = 1
+const checkpointVersion = 2
 
 // checkpoint is the progress of one topic's import.
 type checkpoint struct {
@@ -23,6 +25,8 @@ type checkpoint struct {
 	// Bytes is the approximate size of the copied records, and Marks the number of marks that have been saved.
 	Bytes uint64 `json:"bytes"`
 	Marks int    `json:"marks"`
+	// CaughtUp is a time before which every record committed at the source has been fetched, or else when the import began.
+	CaughtUp time.Time `json:"caught_up"`
 	// Groups has a digest of the offsets with which each group was last imported.
 	Groups map[string]string `json:"groups,omitempty"`
 }
@@ -36,13 +40,14 @@ type identity struct {
 
 // progress is the progress of one source partition.
 type progress struct {
-	// Next is the offset from which to fetch. Ahead holds the offsets from Next on that are already stored.
+	// Next is the first offset that is not done. Ahead holds the offsets from Next on that are already stored.
 	Next  int64          `json:"next"`
 	Ahead map[int64]bool `json:"ahead,omitempty"`
 	// Top is one more than the highest offset stored. It is below Next after a transaction's marker.
 	Top int64 `json:"top"`
 	// Copied is the number of records stored, and therefore the sequence number of the next.
-	Copied uint64 `json:"copied"`
+	Copied uint64     `json:"copied"`
+	Last   lastRecord `json:"last"`
 }
 
 // bounds are the offsets of a source partition. Between stable and end are records of open transactions, and those after them.
@@ -67,6 +72,7 @@ func (c *checkpoint) observe(r *record.Record) {
 	}
 	p.Ahead[o.offset], p.Top = true, max(p.Top, o.offset+1)
 	p.Copied++
+	p.Last.note(o.offset, r)
 	c.Bytes += uint64(sizeOf(r))
 }
 
@@ -106,9 +112,6 @@ func (c *checkpoint) reconcile(source identity, partitions []bounds, elastic boo
 			delete(p.Ahead, p.Next)
 			p.Next++
 		}
-		if p.Top > b.end {
-			return nil, conflict("partition %d of the source ends at offset %d, but offset %d was copied: the source has lost records", i, b.end, p.Top-1)
-		}
 		if p.Next < b.start {
 			deleted = append(deleted, offsetSpan{int32(i), p.Next, b.start})
 		}
@@ -121,14 +124,33 @@ func conflict(format string, args ...any) error {
 	return status.New(status.ConditionFailed, format+"; import into a new topic with --into, or delete this one", args...)
 }
 
-// behind returns the offsets that remain to be fetched to reach the given bounds.
-func (c *checkpoint) behind(partitions []bounds) (spans []offsetSpan) {
+// behind returns the number of offsets that remain to be done to reach the given bounds.
+func (c *checkpoint) behind(partitions []bounds) (n int64) {
 	for i, b := range partitions {
-		if next := c.Partitions[i].Next; next < b.stable {
-			spans = append(spans, offsetSpan{int32(i), next, b.stable})
-		}
+		n += max(b.stable-c.Partitions[i].Next, 0)
 	}
-	return spans
+	return n
+}
+
+// lastStageOffsets is the backlog that an elastic import copies in one stage.
+const lastStageOffsets = 1000
+
+// nextStage returns the offset that each partition must reach before any goes further, and reports whether those are the ends.
+//
+// In an elastic topic, a group repeats all that it has processed after the first record that it has not. If one partition
+// were finished before the next began, a group that lags by one record would repeat nearly the whole topic. Each stage
+// therefore leaves the last quarter of every partition's backlog, which keeps the repeats in proportion to the lag. A merge by
+// timestamp would need a batch of every partition in memory.
+func (c *checkpoint) nextStage(partitions []bounds, elastic bool) (targets []int64, last bool) {
+	last = !elastic || c.behind(partitions) <= lastStageOffsets
+	for i, b := range partitions {
+		target := b.stable
+		if !last {
+			target -= max(b.stable-c.Partitions[i].Next, 0) / 4
+		}
+		targets = append(targets, target)
+	}
+	return targets, last
 }
 
 // copied returns the number of records that all runs have stored.
@@ -159,12 +181,20 @@ func (g commits) passed(c *checkpoint) bool {
 }
 
 // checkCopied returns an error if the group is ahead of the import. It would receive records again that it has processed.
-func (g commits) checkCopied(c *checkpoint) error {
+func (g commits) checkCopied(c *checkpoint, partitions []bounds) error {
 	for _, partition := range slices.Sorted(maps.Keys(g)) {
-		if int(partition) >= len(c.Partitions) || g[partition] > c.Partitions[partition].Next {
-			return status.New(status.ConditionFailed, "it has committed offset %d of partition %d, which the import has not reached: "+
-				"wait for open transactions to end, and run the import again", g[partition], partition)
+		var reason string
+		switch offset := g[partition]; {
+		case int(partition) >= len(partitions):
+			reason = "which the source does not have: delete that offset at the source"
+		case offset > partitions[partition].end:
+			reason = fmt.Sprintf("which ends at offset %d at the source: reset the group's offset there", partitions[partition].end)
+		case offset > c.Partitions[partition].Next:
+			reason = "which the import has not reached: wait for open transactions to end"
+		default:
+			continue
 		}
+		return status.New(status.ConditionFailed, "it has committed offset %d of partition %d, %s, and run the import again", g[partition], partition, reason)
 	}
 	return nil
 }

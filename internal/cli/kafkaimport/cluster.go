@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -54,6 +55,14 @@ type cluster struct {
 	endpoint Endpoint
 	// name is what error messages call the cluster.
 	name string
+	// interruptions counts the failed attempts and the new connections. A broker cannot restart or lose its leadership between
+	// two fetches without one of those.
+	interruptions atomic.Uint64
+}
+
+// OnBrokerConnect implements [kgo.HookBrokerConnect].
+func (c *cluster) OnBrokerConnect(kgo.BrokerMetadata, time.Duration, net.Conn, error) {
+	c.interruptions.Add(1)
 }
 
 func connect(name string, e Endpoint) (*cluster, error) {
@@ -70,11 +79,12 @@ func connect(name string, e Endpoint) (*cluster, error) {
 		}
 		opts = append(opts, kgo.SASL(m))
 	}
-	c, err := kgo.NewClient(opts...)
-	if err != nil {
+	c := &cluster{endpoint: e, name: name}
+	var err error
+	if c.client, err = kgo.NewClient(append(opts, kgo.WithHooks(c))...); err != nil {
 		return nil, status.New(status.UsageError, "invalid address of %s: %w", name, err)
 	}
-	return &cluster{c, e, name}, nil
+	return c, nil
 }
 
 // Close closes the connections.
@@ -90,6 +100,7 @@ func (c *cluster) retry(ctx context.Context, action string, attempt func(context
 		if cancel(); err == nil || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
+		c.interruptions.Add(1)
 		code := codeOf(err)
 		if errors.Is(err, io.EOF) {
 			err = fmt.Errorf("%w; a broker also closes the connection if TLS or the login is wrong", err)

@@ -9,7 +9,9 @@
 //     end, and saves the checkpoint. A run starts with the same read.
 //  3. A batch of a killed run may still be in flight. In a partitioned topic it competes with the new run's batch for one
 //     sequence number, so only one of them is stored. In an elastic topic, the new run fences its predecessor before it reads.
+//  4. The checkpoint has a checksum of each partition's last record. After any interruption the import fetches from that
+//     record, and stops if the source has given its offset to another.
 //
-// Records are written with the native protocol. Only [KafkaGroups] uses Quire's Kafka port. The rules are in checkpoint.go and
-// record.go, which do no I/O.
+// Records are written with the native protocol. Only [KafkaGroups] uses Quire's Kafka port. The rules are in checkpoint.go,
+// continuity.go and record.go, which do no I/O.
 package kafkaimport

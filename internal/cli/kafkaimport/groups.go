@@ -25,7 +25,7 @@ type GroupStatus struct {
 	Into  string `json:"into"`
 	// Kind is kafka or native.
 	Kind string `json:"kind"`
-	// Unchanged is set if the group was already imported with the same offsets. It is then left where it is.
+	// Unchanged is set if the group was already imported with the same offsets. It is then left where it is, unless it has been deleted.
 	Unchanged bool `json:"unchanged"`
 	// Lag counts the imported records after the new position. The group had already processed Repeats of them.
 	Lag     uint64 `json:"lag"`
@@ -35,6 +35,8 @@ type GroupStatus struct {
 // Groups is a kind of group that positions can be imported into.
 type Groups interface {
 	kind() string
+	// has reports whether a group has a position in a topic.
+	has(ctx context.Context, im *Import, group string) (bool, error)
 	// move sets a group's position in a topic. committed has the partitions in which the source has an offset.
 	move(ctx context.Context, im *Import, group string, to cursors.Cursor, committed commits) error
 }
@@ -56,13 +58,16 @@ func (im *Import) ImportGroup(ctx context.Context, g Group, into Groups) (s Grou
 func (im *Import) importGroup(ctx context.Context, s *GroupStatus, committed commits, into Groups) error {
 	sum := xxh3.HashString128(fmt.Sprint(committed)).Bytes() // maps print in key order
 	name, digest := s.Kind+"/"+s.Group, hex.EncodeToString(sum[:])
-	if s.Unchanged = im.state.Groups[name] == digest; s.Unchanged {
-		return nil
+	if im.state.Groups[name] == digest {
+		var err error
+		if s.Unchanged, err = into.has(ctx, im, s.Group); err != nil || s.Unchanged {
+			return err
+		}
 	}
-	if err := committed.checkCopied(im.state); err != nil {
+	if err := committed.checkCopied(im.state, im.source.bounds); err != nil {
 		return err
 	}
-	position, err := im.translate(ctx, committed)
+	position, err := im.translate(ctx, s.Group, committed)
 	if err == nil {
 		err = im.countAfter(ctx, position, committed, s)
 	}
@@ -72,6 +77,9 @@ func (im *Import) importGroup(ctx context.Context, s *GroupStatus, committed com
 	if err != nil {
 		return err
 	}
+	if s.Repeats > 0 {
+		im.cfg.Warn("group %s will receive %d records of %s again, because %s", s.Group, s.Repeats, s.Into, im.causeOfRepeats())
+	}
 	if im.state.Groups == nil {
 		im.state.Groups = map[string]string{}
 	}
@@ -79,8 +87,15 @@ func (im *Import) importGroup(ctx context.Context, s *GroupStatus, committed com
 	return im.store.save(ctx, im.state)
 }
 
+func (im *Import) causeOfRepeats() string {
+	if im.state.Foreign > 0 {
+		return "they follow a record of another writer"
+	}
+	return "an elastic topic has no exact position for a group that lags; to avoid that, let it catch up at the source and import it again"
+}
+
 // translate returns the cursor for a group's commits.
-func (im *Import) translate(ctx context.Context, committed commits) (cursors.Cursor, error) {
+func (im *Import) translate(ctx context.Context, group string, committed commits) (cursors.Cursor, error) {
 	mark, err := im.store.lastPassed(ctx, im.state, committed)
 	if err != nil {
 		return cursors.Cursor{}, err
@@ -92,6 +107,7 @@ func (im *Import) translate(ctx context.Context, committed commits) (cursors.Cur
 	latest, err := cursors.Decode(im.state.Cursor) // it has the ranges of any splits since the mark
 	position := start
 	for i := 0; err == nil && i < len(latest.Entries); i++ {
+		im.cfg.GroupProgress(fmt.Sprintf("group %s of %s: searching range %d of %d", group, im.cfg.Into, i+1, len(latest.Entries)))
 		var share cursors.Cursor
 		if share, err = im.skipConsumed(ctx, start.Share([]keyspace.KeyRange{latest.Entries[i].KeyRange}), committed); err == nil {
 			position = position.With(share)
@@ -131,7 +147,9 @@ func (im *Import) countAfter(ctx context.Context, position cursors.Cursor, commi
 			return err
 		}
 		if _, imported := originOf(&r); imported {
-			s.Lag++
+			if s.Lag++; s.Lag%1024 == 0 {
+				im.cfg.GroupProgress(fmt.Sprintf("group %s of %s: counting its lag, %d so far", s.Group, s.Into, s.Lag))
+			}
 		}
 		if committed.consumed(&r) {
 			s.Repeats++
@@ -144,6 +162,14 @@ func (im *Import) countAfter(ctx context.Context, position cursors.Cursor, commi
 type NativeGroups struct{}
 
 func (NativeGroups) kind() string { return "native" }
+
+func (NativeGroups) has(ctx context.Context, im *Import, name string) (bool, error) {
+	_, err := im.cfg.Client.Group(im.cfg.Into, name).Describe(ctx)
+	if status.CodeOf(err) == status.ReaderNotFound {
+		return false, nil
+	}
+	return err == nil, err
+}
 
 func (NativeGroups) move(ctx context.Context, im *Import, name string, to cursors.Cursor, _ commits) error {
 	group := im.cfg.Client.Group(im.cfg.Into, name)
@@ -174,6 +200,17 @@ func OpenKafkaGroups(e Endpoint, source *Source) (KafkaGroups, error) {
 }
 
 func (KafkaGroups) kind() string { return "kafka" }
+
+func (k KafkaGroups) has(ctx context.Context, im *Import, name string) (bool, error) {
+	g := Group{name, map[string]commits{}}
+	err := k.retry(ctx, "read its offsets", func(ctx context.Context) error {
+		if err := k.checkServes(ctx, im.topic); err != nil {
+			return err
+		}
+		return k.readCommits(ctx, g)
+	})
+	return g.byTopic[im.cfg.Into] != nil, err
+}
 
 func (k KafkaGroups) move(ctx context.Context, im *Import, group string, to cursors.Cursor, committed commits) error {
 	if len(to.Entries) != len(im.state.Partitions) {

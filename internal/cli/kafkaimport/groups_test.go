@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/cli/kafkaimport"
@@ -110,7 +112,15 @@ func TestUnsafeGroupImportsAreRejected(t *testing.T) {
 
 		w.commit("ahead", 2)
 		_, err = w.importGroup(im, "ahead", native)
-		w.wantError(err, status.ConditionFailed, "has not reached")
+		w.wantError(err, status.ConditionFailed, "which ends at offset 1 at the source")
+		w.produce(3)
+		open := w.kafka(sourceAddress, kgo.TransactionalID("open"))
+		w.check(open.BeginTransaction())
+		w.check(open.ProduceSync(w.Context(), kgo.StringRecord("open")).FirstErr())
+		w.check(im.CatchUp(w.Context()))
+		w.commit("ahead", 3)
+		_, err = w.importGroup(im, "ahead", native)
+		w.wantError(err, status.ConditionFailed, "wait for open transactions")
 
 		w.poll(w.kafka(sourceAddress, kgo.ConsumeTopics("orders"), kgo.ConsumerGroup("active")), 3)
 		_, err = w.importGroup(im, "active", native)
@@ -124,5 +134,47 @@ func TestUnsafeGroupImportsAreRejected(t *testing.T) {
 		w.commit("idle", 1)
 		_, err = w.importGroup(im, "idle", into)
 		w.wantError(err, status.UsageError, "leads to another cluster")
+	})
+}
+
+func TestGroupDeletedInQuireIsImportedAgain(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.produce(6)
+		w.commit("billing", 1, 1, 1)
+		im := w.run(config{})
+		port, err := w.kafkaGroups(kafkaAddress)
+		w.check(err)
+		wantImported := func(unchanged bool) {
+			w.Helper()
+			for _, into := range []kafkaimport.Groups{port, kafkaimport.NativeGroups{}} {
+				if s, err := w.importGroup(im, "billing", into); err != nil || s.Unchanged != unchanged || !unchanged && s.Lag != 3 {
+					w.Errorf("status %+v, error %v", s, err)
+				}
+			}
+		}
+		wantImported(false)
+		wantImported(true)
+		w.check(w.quire.Group("orders", "billing").Delete(w.Context()))
+		_, err = (&kmsg.DeleteGroupsRequest{Groups: []string{"billing"}}).RequestWith(w.Context(), w.kafka(kafkaAddress))
+		w.check(err)
+		wantImported(false)
+		wantImported(true)
+	})
+}
+
+func TestRepeatsInElasticTopicAreInProportionToTheLag(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.elastic = true
+		w.produce(partitions * 2000)
+		w.commit("billing", 1800, 1800, 1800)
+		var lines []string
+		im := w.run(config{GroupProgress: func(line string) { lines = append(lines, line) }})
+		s, err := w.importGroup(im, "billing", kafkaimport.NativeGroups{})
+		if w.check(err); s.Lag-s.Repeats != 600 || s.Repeats > 3*600 {
+			w.Errorf("status %+v", s)
+		}
+		if len(w.warnings) != 1 || !strings.Contains(w.warnings[0], "let it catch up") || len(lines) != 2 {
+			w.Errorf("warnings %q, progress %q", w.warnings, lines)
+		}
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -52,6 +53,9 @@ type incoming struct {
 // header gets another name.
 func convert(r *kgo.Record, elastic bool) incoming {
 	in := incoming{origin{r.Partition, r.Offset}, record.Record{Key: r.Key, Value: r.Value, Time: r.Timestamp}}
+	if in.Time.IsZero() {
+		in.Time = in.Time.Add(time.Microsecond) // the start of the year 1 would be taken for a record without a time
+	}
 	in.Headers = make([]record.Header, 0, len(r.Headers)+1)
 	for _, h := range r.Headers {
 		if elastic && h.Key == record.MessageIDHeader {
@@ -74,9 +78,9 @@ func checkLimits(r *record.Record, maxValueBytes int) error {
 	case len(r.Value) > maxValueBytes:
 		return fmt.Errorf("its value has %d bytes, and the topic has max-value-bytes=%d, which `quire topic set` raises", len(r.Value), maxValueBytes)
 	case len(r.Headers) > record.MaxHeaders:
-		return fmt.Errorf("it has %d headers, including the import's, and the limit is %d", len(r.Headers), record.MaxHeaders)
+		return fmt.Errorf("it has %d headers, including the added %s, and the limit is %d", len(r.Headers), OriginHeader, record.MaxHeaders)
 	case headerBytes(r) > record.MaxHeaderBytes:
-		return fmt.Errorf("its headers have %d bytes, including the import's, and the limit is %d", headerBytes(r), record.MaxHeaderBytes)
+		return fmt.Errorf("its headers have %d bytes, including the added %s, and the limit is %d", headerBytes(r), OriginHeader, record.MaxHeaderBytes)
 	case slices.ContainsFunc(r.Headers, func(h record.Header) bool { return !utf8.ValidString(h.Key) }):
 		return fmt.Errorf("the name of one of its headers is not UTF-8")
 	case year < 0 || year > 9999:

@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -26,6 +25,7 @@ type Source struct {
 	*cluster
 	// brokers holds the addresses that the source is known by.
 	brokers map[string]bool
+	codecs  kgo.Decompressor
 }
 
 // OpenSource returns a Source, which connects on first use.
@@ -34,7 +34,7 @@ func OpenSource(e Endpoint) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Source{c, map[string]bool{}}
+	s := &Source{c, map[string]bool{}, kgo.DefaultDecompressor()}
 	for _, address := range e.Addresses {
 		s.brokers[address] = true
 	}
@@ -166,13 +166,6 @@ func (s *Source) configs(ctx context.Context, topic string) (map[string]*string,
 	})
 }
 
-// fetched is the committed records of one partition from the requested offset up to next.
-type fetched struct {
-	partition int32
-	records   []*kgo.Record
-	next      int64
-}
-
 // errOutOfRange means that the bounds of a partition have changed so that an offset is no longer in them.
 var errOutOfRange = sentinel.New(status.CursorInvalid, "the offset is out of range")
 
@@ -191,18 +184,18 @@ func (s *Source) fetch(ctx context.Context, t *sourceTopic, spans []offsetSpan, 
 		stale = true
 		first := turn % len(spans)
 		leader := t.leaders[spans[first].partition]
-		from := map[int32]int64{}
+		asked := map[int32]offsetSpan{}
 		req := newFetchRequest(t)
 		for _, span := range slices.Concat(spans[first:], spans[:first]) {
 			if t.leaders[span.partition] == leader {
 				p := kmsg.NewFetchRequestTopicPartition()
 				p.Partition, p.FetchOffset, p.PartitionMaxBytes = span.partition, span.from, partitionFetchBytes
-				req.Topics[0].Partitions, from[span.partition] = append(req.Topics[0].Partitions, p), span.from
+				req.Topics[0].Partitions, asked[span.partition] = append(req.Topics[0].Partitions, p), span
 			}
 		}
 		resp, err := req.RequestWith(ctx, s.client.Broker(int(leader)))
 		if err == nil {
-			list, err = decodeFetch(resp, from)
+			list, err = decodeFetch(resp, asked, s.codecs)
 		}
 		return err
 	})
@@ -217,34 +210,6 @@ func newFetchRequest(t *sourceTopic) *kmsg.FetchRequest {
 	req.IsolationLevel, req.MinBytes, req.MaxBytes, req.MaxWaitMillis, req.SessionEpoch = readCommitted, 1, roundBytes, 500, -1
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: t.Topic, TopicID: t.id}}
 	return req
-}
-
-func decodeFetch(resp *kmsg.FetchResponse, from map[int32]int64) (list []fetched, err error) {
-	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return nil, err
-	}
-	for _, topic := range resp.Topics {
-		for i := range topic.Partitions {
-			p := &topic.Partitions[i]
-			offset, asked := from[p.Partition]
-			if p.ErrorCode == kerr.OffsetOutOfRange.Code {
-				return nil, errOutOfRange
-			}
-			options := kgo.ProcessFetchPartitionOpts{Offset: offset, IsolationLevel: kgo.ReadCommitted(), Partition: p.Partition}
-			decoded, next := kgo.ProcessFetchPartition(options, p, kgo.DefaultDecompressor(), nil)
-			if decoded.Err != nil {
-				return nil, fmt.Errorf("partition %d, offset %d: %w", p.Partition, next, decoded.Err)
-			}
-			if asked && next > offset {
-				list = append(list, fetched{p.Partition, decoded.Records, next})
-				delete(from, p.Partition)
-			}
-		}
-	}
-	if len(list) == 0 {
-		return nil, fmt.Errorf("partitions %v returned no records, although they have more", slices.Sorted(maps.Keys(from)))
-	}
-	return list, nil
 }
 
 // Group is a consumer group of the source with its committed offsets.
@@ -305,10 +270,10 @@ func errActive(members int) error {
 	return status.New(status.ConditionFailed, "it is in use (members=%d): stop its consumers first", members)
 }
 
-func (s *Source) readCommits(ctx context.Context, g Group) error {
+func (c *cluster) readCommits(ctx context.Context, g Group) error {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group, req.RequireStable = g.Name, true
-	resp, err := req.RequestWith(ctx, s.client)
+	resp, err := req.RequestWith(ctx, c.client)
 	if err != nil || resp.ErrorCode == kerr.GroupIDNotFound.Code {
 		return err
 	}

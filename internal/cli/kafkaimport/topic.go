@@ -6,8 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-
-	"github.com/twmb/franz-go/pkg/kgo"
+	"time"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -32,6 +31,8 @@ type Config struct {
 	// Warn reports something that the user should know, and Progress reports the status after each fetch.
 	Warn     func(format string, args ...any)
 	Progress func(Status)
+	// GroupProgress reports, many times a second, how far the import of a group is.
+	GroupProgress func(line string)
 	// MarkBytes is the distance between marks. The default is 256 MiB.
 	MarkBytes uint64
 }
@@ -60,6 +61,12 @@ type Import struct {
 	store         *store
 	writer        writer
 	maxValueBytes int
+	tombstones    tombstoneRetention
+	// offsets is nil before the first catch-up. It was last rewound when the source had had that many interruptions.
+	offsets       fetchOffsets
+	interruptions uint64
+	// savedCaughtUp is the last CaughtUp that this run has saved for its own sake.
+	savedCaughtUp time.Time
 	// before is the number of records that earlier runs have stored.
 	before   uint64
 	rejected uint64
@@ -80,6 +87,9 @@ func Open(ctx context.Context, cfg Config) (*Import, error) {
 func (im *Import) explain(err error) error {
 	if err == nil {
 		return nil
+	}
+	if status.CodeOf(err) == status.ProducerFenced {
+		err = errTakenOver // only another run has the producer's name
 	}
 	return fmt.Errorf("import into %q: %w", im.cfg.Into, err)
 }
@@ -148,10 +158,21 @@ func (im *Import) openWriter(ctx context.Context) error {
 
 // openTopic returns the destination, after creating it or checking that it fits.
 func (im *Import) openTopic(ctx context.Context) (client.Topic, error) {
+	// An existing destination can do without the configs, which a source may not provide.
+	configs, unknown := im.cfg.Source.configs(ctx, im.cfg.Topic)
+	if status.CodeOf(unknown) == status.Unavailable {
+		return client.Topic{}, unknown
+	}
+	im.tombstones = tombstoneRetentionOf(configs)
 	described, err := im.cfg.Client.Admin().DescribeTopic(ctx, im.cfg.Into)
 	topic := described.Topic
 	if status.CodeOf(err) == status.TopicNotFound {
-		topic, err = im.createTopic(ctx)
+		if status.CodeOf(unknown) == status.NotPermitted {
+			im.cfg.Warn("topic %s will keep every record, because its retention is unknown: %v", im.cfg.Into, unknown)
+		} else if unknown != nil {
+			return topic, unknown
+		}
+		topic, err = im.createTopic(ctx, configs)
 	}
 	if err != nil {
 		return topic, err
@@ -173,13 +194,7 @@ func (im *Import) openTopic(ctx context.Context) (client.Topic, error) {
 	return topic, err
 }
 
-func (im *Import) createTopic(ctx context.Context) (client.Topic, error) {
-	configs, err := im.cfg.Source.configs(ctx, im.cfg.Topic)
-	if status.CodeOf(err) == status.NotPermitted {
-		im.cfg.Warn("topic %s will keep every record, because its retention is unknown: %v", im.cfg.Into, err)
-	} else if err != nil {
-		return client.Topic{}, err
-	}
+func (im *Import) createTopic(ctx context.Context, configs map[string]*string) (client.Topic, error) {
 	if policy := configs["cleanup.policy"]; policy != nil && *policy == "compact" {
 		im.cfg.Warn("topic %s is compacted at the source, but Quire keeps every record: it grows, and tombstones erase nothing", im.cfg.Into)
 	}
@@ -195,9 +210,9 @@ func (im *Import) createTopic(ctx context.Context) (client.Topic, error) {
 
 // begin makes the first checkpoint, which starts at the oldest records of the source.
 func (im *Import) begin(ctx context.Context) error {
-	im.state = &checkpoint{Version: checkpointVersion, Source: im.source.identity}
+	im.state = &checkpoint{Version: checkpointVersion, Source: im.source.identity, CaughtUp: time.Now()}
 	for _, b := range im.source.bounds {
-		im.state.Partitions = append(im.state.Partitions, progress{Next: b.start})
+		im.state.Partitions = append(im.state.Partitions, progress{Next: b.start, Last: lastRecord{End: b.start}})
 	}
 	for from := client.FromStart(); ; from = client.FromCursor(im.state.Cursor) {
 		page, err := im.cfg.Client.Fetch(ctx, im.cfg.Into, from, client.FetchMaxRecords(1))
@@ -243,134 +258,4 @@ func (im *Import) Status() Status {
 		s.Remaining += max(im.source.bounds[i].end-im.state.Partitions[i].Next, 0)
 	}
 	return s
-}
-
-// CatchUp copies at least the records that are committed at the source when it is called.
-func (im *Import) CatchUp(ctx context.Context) error {
-	err := im.catchUp(ctx)
-	if errors.Is(err, errOutOfRange) {
-		err = im.catchUp(ctx) // the new bounds show what has happened
-	}
-	return im.explain(err)
-}
-
-func (im *Import) catchUp(ctx context.Context) error {
-	if err := im.refresh(ctx); err != nil {
-		return err
-	}
-	for turn := 0; ; turn++ {
-		im.cfg.Progress(im.Status())
-		spans := im.state.behind(im.source.bounds)
-		if len(spans) == 0 {
-			return nil
-		}
-		list, err := im.cfg.Source.fetch(ctx, im.source, spans, turn)
-		if err == nil {
-			err = im.copy(ctx, list)
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-// refresh reads the source's bounds, and deals with the offsets that it has deleted.
-func (im *Import) refresh(ctx context.Context) error {
-	source, err := im.cfg.Source.describe(ctx, im.cfg.Topic)
-	if err != nil {
-		return err
-	}
-	deleted, err := im.state.reconcile(source.identity, source.bounds, im.cfg.Elastic)
-	if im.source = source; err != nil || len(deleted) == 0 {
-		return err
-	}
-	for _, span := range deleted {
-		what := fmt.Sprintf("the source deleted offsets %d to %d of partition %d before they were copied", span.from, span.to-1, span.partition)
-		if !im.cfg.SkipDeleted {
-			return status.New(status.ConditionFailed, "%s; raise its retention, and accept the loss with --skip-deleted", what)
-		}
-		im.cfg.Warn("topic %s: %s", im.cfg.Topic, what)
-		im.state.advance(span.partition, span.to)
-		im.deleted += span.to - span.from
-	}
-	return im.store.save(ctx, im.state)
-}
-
-// copy stores the records of a fetch and saves the checkpoint.
-func (im *Import) copy(ctx context.Context, list []fetched) error {
-	records, rejects, err := im.admit(list)
-	if err != nil {
-		return err
-	}
-	for len(records) > 0 {
-		round := nextRound(records)
-		if err := im.storeRound(ctx, round); err != nil {
-			return err
-		}
-		records = records[len(round):]
-	}
-	if len(rejects) > 0 {
-		if err := im.cfg.Rejects.add(im.cfg.Topic, rejects); err != nil {
-			return err
-		}
-		im.rejected += uint64(len(rejects))
-	}
-	for _, f := range list {
-		im.state.advance(f.partition, f.next)
-	}
-	if im.state.Bytes >= uint64(im.state.Marks)*im.cfg.MarkBytes {
-		if err := im.store.addMark(ctx, im.state); err != nil {
-			return err
-		}
-	}
-	return im.store.save(ctx, im.state)
-}
-
-// admit converts the fetched records that are not stored yet, and separates those that exceed a limit.
-func (im *Import) admit(list []fetched) (records []incoming, rejects []reject, err error) {
-	for _, f := range list {
-		for _, r := range f.records {
-			in := convert(r, im.cfg.Elastic)
-			switch err := checkLimits(&in.Record, im.maxValueBytes); {
-			case im.state.has(in.origin):
-			case err == nil:
-				records = append(records, in)
-			case im.cfg.Rejects != nil:
-				rejects = append(rejects, reject{r, err})
-			default:
-				return nil, nil, unstorable(im.cfg.Topic, r, err)
-			}
-		}
-	}
-	return records, rejects, nil
-}
-
-func unstorable(topic string, r *kgo.Record, reason error) error {
-	return status.New(status.RecordTooLarge, "cannot store the record at offset %d of partition %d of %q: %w; "+
-		"--rejects FILE saves such records and continues", r.Offset, r.Partition, topic, reason)
-}
-
-// storeRound writes records until it has read all of them back. A second write is needed only if a batch of an earlier run has
-// arrived in the meantime.
-func (im *Import) storeRound(ctx context.Context, round []incoming) error {
-	for len(round) > 0 {
-		if im.state.Foreign > 0 && !im.cfg.AllowOtherWriters {
-			return status.New(status.ConditionFailed, "the source has more records, but another writer has appended to the topic, or its "+
-				"retention has deleted unverified records (%d); --allow-other-writers appends the rest after them", im.state.Foreign)
-		}
-		before := im.state.copied()
-		if err := im.store.confirm(ctx); err != nil {
-			return err
-		}
-		if err := im.writer.write(ctx, round, im.state); err != nil {
-			return err
-		}
-		if err := im.readBack(ctx); err != nil {
-			return err
-		}
-		if round = im.state.missing(round); len(round) > 0 && im.state.copied() == before {
-			return conflict("the record at offset %d of partition %d was written, but cannot be read back", round[0].offset, round[0].partition)
-		}
-	}
-	return nil
 }

@@ -296,6 +296,39 @@ func TestOtherWriterStopsTheImportOnlyIfMoreRemains(t *testing.T) {
 	})
 }
 
+func TestOtherWriterStopsARunningImport(t *testing.T) {
+	inBothModes(t, func(w *world) {
+		intrude := func(topic string) {
+			_, err := w.quire.Produce(w.Context(), topic, record.Record{Key: []byte("other"), Value: []byte("new")})
+			w.check(err)
+		}
+		w.send(kgo.KeyStringRecord("k", "old"))
+		following := w.run(config{})
+		intrude("orders")
+		w.send(kgo.KeyStringRecord("k", "late"))
+		w.wantError(following.CatchUp(w.Context()), status.ConditionFailed, "another writer")
+		w.wantValues("orders", "map[k:[old] other:[new]]")
+
+		// A record that arrives during the last round is found afterwards.
+		im, err := w.open(w.Context(), config{Into: "second"})
+		w.check(err)
+		intrude("second")
+		w.wantError(im.CatchUp(w.Context()), status.ConditionFailed, "another writer")
+	})
+}
+
+func TestFencedProducerIsReportedAsAnotherRun(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.elastic = true
+		im := w.run(config{})
+		rival := w.quire.NewProducer("orders", client.ProducerName("quire-import-kafka"))
+		w.check(rival.Open(w.Context()))
+		w.check(rival.Close(w.Context()))
+		w.produce(1)
+		w.wantError(im.CatchUp(w.Context()), status.ProducerFenced, "another run of the import has taken over")
+	})
+}
+
 func TestUnsuitableDestinationIsRejected(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.produce(3)

@@ -169,7 +169,12 @@ func (w *world) commit(group string, offsets ...int64) {
 func (w *world) open(ctx context.Context, cfg kafkaimport.Config) (*kafkaimport.Import, error) {
 	cfg.Source, cfg.Client, cfg.Elastic = w.source, cmp.Or(cfg.Client, w.quire), w.elastic
 	cfg.Topic, cfg.Into = cmp.Or(cfg.Topic, "orders"), cmp.Or(cfg.Into, "orders")
-	cfg.Progress = func(kafkaimport.Status) {}
+	if cfg.Progress == nil {
+		cfg.Progress = func(kafkaimport.Status) {}
+	}
+	if cfg.GroupProgress == nil {
+		cfg.GroupProgress = func(string) {}
+	}
 	cfg.Warn = func(format string, args ...any) { w.warnings = append(w.warnings, fmt.Sprintf(format, args...)) }
 	im, err := kafkaimport.Open(ctx, cfg)
 	if err == nil {

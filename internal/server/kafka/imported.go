@@ -1,14 +1,21 @@
 package kafka
 
-import "maps"
+import (
+	"maps"
+	"strconv"
 
-// ImportedSettings returns the settings for a copy of a Kafka topic with the given configs. Only its retention and its
-// limit on records carry over. If the retention is unknown, the copy keeps every record.
+	"github.com/quirelog/quire/record"
+)
+
+// ImportedSettings returns the settings for a copy of a Kafka topic with the given configs. Only its retention carries over.
+// If that is unknown, the copy keeps every record. Values get the highest limit, because Kafka's max.message.bytes applies to
+// compressed batches, and so does not limit a value.
 func ImportedSettings(configs map[string]*string, partitions int) (map[string]string, error) {
 	kept := map[string]*string{"retention.ms": new("-1")}
 	maps.Copy(kept, configs)
 	maps.DeleteFunc(kept, func(name string, _ *string) bool {
-		return name != cleanupPolicy && name != "retention.ms" && name != "retention.bytes" && name != "max.message.bytes"
+		return name != cleanupPolicy && name != "retention.ms" && name != "retention.bytes"
 	})
+	kept["max.message.bytes"] = new(strconv.Itoa(record.MaxValueBound))
 	return settingsFor(kept, partitions, false)
 }

@@ -1,0 +1,228 @@
+package kafkaimport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/quirelog/quire/status"
+)
+
+// CatchUp copies at least the records that are committed at the source when it is called.
+func (im *Import) CatchUp(ctx context.Context) error {
+	err := im.catchUp(ctx)
+	if errors.Is(err, errOutOfRange) {
+		err = im.catchUp(ctx) // the new bounds show what has happened
+	}
+	return im.explain(err)
+}
+
+func (im *Import) catchUp(ctx context.Context) error {
+	began := time.Now()
+	if err := im.refresh(ctx); err != nil {
+		return err
+	}
+	behind := im.state.behind(im.source.bounds) > 0
+	if following := im.offsets != nil; following && behind {
+		// Another writer may have appended since the last round.
+		if err := im.readBack(ctx); err != nil {
+			return err
+		}
+	}
+	im.rewind()
+	for last := false; !last; {
+		var targets []int64
+		targets, last = im.state.nextStage(im.source.bounds, im.cfg.Elastic)
+		if err := im.copyUpTo(ctx, targets); err != nil {
+			return err
+		}
+	}
+	if behind {
+		im.checkTombstones()
+	}
+	return im.noteCaughtUp(ctx, began)
+}
+
+func (im *Import) rewind() {
+	im.interruptions = im.cfg.Source.interruptions.Load()
+	im.offsets.rewind(im.state, im.source.bounds)
+}
+
+// copyUpTo copies each partition up to its target.
+func (im *Import) copyUpTo(ctx context.Context, targets []int64) error {
+	for turn := 0; ; {
+		im.cfg.Progress(im.Status())
+		spans := im.offsets.upTo(targets)
+		if len(spans) == 0 {
+			return nil
+		}
+		list, err := im.cfg.Source.fetch(ctx, im.source, spans, turn)
+		if err != nil {
+			return err
+		}
+		if im.cfg.Source.interruptions.Load() != im.interruptions {
+			im.rewind() // the response may be from another log than the previous one
+			continue
+		}
+		advanced := false
+		for i := range list {
+			f := &list[i]
+			if err := im.state.checkFetched(f); err != nil {
+				return im.saveRefusal(ctx, err)
+			}
+			im.offsets[f.partition], advanced = f.to, advanced || f.to > im.state.Partitions[f.partition].Next
+		}
+		if advanced {
+			if err := im.copy(ctx, list); err != nil {
+				return err
+			}
+			turn++
+		}
+	}
+}
+
+// saveRefusal saves a checkpoint that has found the source to have lost records, and returns that error.
+func (im *Import) saveRefusal(ctx context.Context, refusal error) error {
+	return errors.Join(refusal, im.store.save(ctx, im.state))
+}
+
+// checkTombstones warns, once in a run, if the records that have just been fetched were old enough to have lost tombstones.
+func (im *Import) checkTombstones() {
+	if age := time.Since(im.state.CaughtUp); im.tombstones.exceededBy(age) {
+		im.cfg.Warn("topic %s is compacted, and the import was up to %s behind, which exceeds its delete.retention.ms=%d: keys that were deleted "+
+			"meanwhile may remain in the copy; raise that config and import into a new topic", im.cfg.Topic, age.Round(time.Millisecond), im.tombstones.millis)
+		im.tombstones = tombstoneRetention{}
+	}
+}
+
+// caughtUpSaveInterval is how often a run that has nothing to copy saves its checkpoint.
+const caughtUpSaveInterval = time.Minute
+
+func (im *Import) noteCaughtUp(ctx context.Context, at time.Time) error {
+	if im.state.CaughtUp = at; at.Sub(im.savedCaughtUp) < caughtUpSaveInterval {
+		return nil
+	}
+	im.savedCaughtUp = at
+	return im.store.save(ctx, im.state)
+}
+
+// refresh reads the source's bounds, and deals with the offsets that it has deleted.
+func (im *Import) refresh(ctx context.Context) error {
+	source, err := im.cfg.Source.describe(ctx, im.cfg.Topic)
+	if err != nil {
+		return err
+	}
+	deleted, err := im.state.reconcile(source.identity, source.bounds, im.cfg.Elastic)
+	if im.source = source; err != nil {
+		return err
+	}
+	if err := im.state.checkBounds(source.bounds); err != nil {
+		return im.saveRefusal(ctx, err)
+	}
+	if len(deleted) == 0 {
+		return nil
+	}
+	for _, span := range deleted {
+		what := fmt.Sprintf("the source deleted offsets %d to %d of partition %d before they were copied", span.from, span.to-1, span.partition)
+		if !im.cfg.SkipDeleted {
+			return status.New(status.ConditionFailed, "%s; raise its retention, and accept the loss with --skip-deleted", what)
+		}
+		im.cfg.Warn("topic %s: %s", im.cfg.Topic, what)
+		im.state.advance(span.partition, span.to)
+		im.deleted += span.to - span.from
+	}
+	return im.store.save(ctx, im.state)
+}
+
+// copy stores the records of a fetch and saves the checkpoint.
+func (im *Import) copy(ctx context.Context, list []fetched) error {
+	records, rejects, err := im.admit(list)
+	if err != nil {
+		return err
+	}
+	for len(records) > 0 {
+		round := nextRound(records)
+		if err := im.storeRound(ctx, round); err != nil {
+			return err
+		}
+		records = records[len(round):]
+	}
+	if len(rejects) > 0 {
+		if err := im.cfg.Rejects.add(im.cfg.Topic, rejects); err != nil {
+			return err
+		}
+		im.rejected += uint64(len(rejects))
+	}
+	for _, r := range rejects {
+		in := convert(r.Record, im.cfg.Elastic)
+		im.state.Partitions[in.partition].Last.note(in.offset, &in.Record)
+	}
+	for _, f := range list {
+		im.state.advance(f.partition, f.to)
+	}
+	if im.state.Bytes >= uint64(im.state.Marks)*im.cfg.MarkBytes {
+		if err := im.store.addMark(ctx, im.state); err != nil {
+			return err
+		}
+	}
+	return im.store.save(ctx, im.state)
+}
+
+// admit converts the fetched records that are not stored yet, and separates those that exceed a limit.
+func (im *Import) admit(list []fetched) (records []incoming, rejects []reject, err error) {
+	for _, f := range list {
+		for _, r := range f.records {
+			in := convert(r, im.cfg.Elastic)
+			switch err := checkLimits(&in.Record, im.maxValueBytes); {
+			case im.state.has(in.origin):
+			case err == nil:
+				records = append(records, in)
+			case im.cfg.Rejects != nil:
+				rejects = append(rejects, reject{r, err})
+			default:
+				return nil, nil, unstorable(im.cfg.Topic, r, err)
+			}
+		}
+	}
+	return records, rejects, nil
+}
+
+func unstorable(topic string, r *kgo.Record, reason error) error {
+	return status.New(status.RecordTooLarge, "cannot store the record at offset %d of partition %d of %q: %w; "+
+		"--rejects FILE saves such records and continues", r.Offset, r.Partition, topic, reason)
+}
+
+// storeRound writes records until it has read all of them back. A second write is needed only if a batch of an earlier run has
+// arrived in the meantime.
+func (im *Import) storeRound(ctx context.Context, round []incoming) error {
+	for len(round) > 0 {
+		before := im.state.copied()
+		if err := im.store.confirm(ctx); err != nil {
+			return err
+		}
+		if err := im.checkSoleWriter(); err != nil {
+			return err
+		}
+		if err := im.writer.write(ctx, round, im.state); err != nil {
+			return err
+		}
+		if err := im.readBack(ctx); err != nil {
+			return err
+		}
+		if round = im.state.missing(round); len(round) > 0 && im.state.copied() == before {
+			return conflict("the record at offset %d of partition %d was written, but cannot be read back", round[0].offset, round[0].partition)
+		}
+	}
+	return im.checkSoleWriter()
+}
+
+func (im *Import) checkSoleWriter() error {
+	if im.state.Foreign == 0 || im.cfg.AllowOtherWriters {
+		return nil
+	}
+	return status.New(status.ConditionFailed, "another writer has appended to the topic before the import was complete, or its "+
+		"retention has deleted unverified records (%d); --allow-other-writers appends the rest after them", im.state.Foreign)
+}
