@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -117,7 +118,8 @@ func TestLossBetweenTwoFetchesIsRefused(t *testing.T) {
 }
 
 func TestCleanerMayRemoveTheLastRecordButTombstonesAreWarnedOf(t *testing.T) {
-	inWorld(t, func(w *world) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
 		w.check(w.fake.CreateTopic("users", 1, map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "-1", "delete.retention.ms": "120000"}))
 		cfg := config{Topic: "users", Into: "users"}
 		w.write("users", "ab")

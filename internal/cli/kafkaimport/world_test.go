@@ -48,21 +48,24 @@ type world struct {
 }
 
 func inWorld(t *testing.T, test func(*world)) {
-	synctest.Test(t, func(t *testing.T) {
-		w := &world{T: t, network: pipenet.New()}
-		var err error
-		w.fake, err = kfake.NewCluster(kfake.Ports(11, 12), kfake.SeedTopics(partitions, "orders"),
-			kfake.ListenFn(func(_, address string) (net.Listener, error) { return w.network.Listen(address), nil }))
-		w.check(err)
-		t.Cleanup(w.fake.Close)
-		w.startQuire()
-		w.producer = w.kafka(sourceAddress)
-		w.source, err = kafkaimport.OpenSource(w.endpoint(sourceAddress))
-		w.check(err)
-		t.Cleanup(w.source.Close)
-		w.quire = w.dial(w.network.Dial)
-		test(w)
-	})
+	synctest.Test(t, func(t *testing.T) { test(newWorld(t)) })
+}
+
+// newWorld must be called in a synctest bubble.
+func newWorld(t *testing.T) *world {
+	w := &world{T: t, network: pipenet.New()}
+	var err error
+	w.fake, err = kfake.NewCluster(kfake.Ports(11, 12), kfake.SeedTopics(partitions, "orders"),
+		kfake.ListenFn(func(_, address string) (net.Listener, error) { return w.network.Listen(address), nil }))
+	w.check(err)
+	t.Cleanup(w.fake.Close)
+	w.startQuire()
+	w.producer = w.kafka(sourceAddress)
+	w.source, err = kafkaimport.OpenSource(w.endpoint(sourceAddress))
+	w.check(err)
+	t.Cleanup(w.source.Close)
+	w.quire = w.dial(w.network.Dial)
+	return w
 }
 
 // inBothModes runs a test with a partitioned and with an elastic destination.
