@@ -23,6 +23,13 @@ func (s sizes) String() string {
 	return strings.Join(list, " ")
 }
 
+func (s sizes) total() (n int) {
+	for _, size := range s {
+		n += size
+	}
+	return n
+}
+
 type ageReport struct {
 	sizes sizes
 	heap  heapProfile
@@ -117,6 +124,22 @@ func (w *world) measureFiles() sizes {
 		}
 	}
 	return s
+}
+
+// measureLogs returns the number of segments of each topic, and the size of their files on the first node.
+func (w *world) measureLogs() map[string]sizes {
+	logs, files := map[string]sizes{}, w.machines[0].segmentFiles()
+	for _, t := range w.catalog() {
+		s := sizes{}
+		for _, r := range t.Ranges {
+			for _, segment := range r.All() {
+				s["segments"]++
+				s["bytes"] += int(files[segment.ID].Size)
+			}
+		}
+		logs[t.Name.Short()] = s
+	}
+	return logs
 }
 
 // measureRestart restarts the broker, and returns the bytes that it reads from its disk until the cluster is healthy.

@@ -32,16 +32,17 @@ const (
 var noise = map[string]int{
 	"heap":          512 << 10, // buffers grow to their largest use so far, and a side store is created on first use
 	"files":         9,         // a state store is created when the first reader moves to it
-	"topic-bytes":   8 << 10,
-	"promise-bytes": 2 << 10, // written only once a range has changed leaders, as a side store does to follow its state store
+	"topic-bytes":   32 << 10,  // the copy that a moved group leaves behind is kept for two hours of elapsed time
+	"objects":       1,         // the last one may be in its grace period
+	"promise-bytes": 2 << 10,   // written only once a range has changed leaders, as a side store does to follow its state store
 	"catalog-bytes": 1 << 10,
 	// A node's Raft log takes up to twice the size of its snapshot, which includes the IDs of the last 4,096 commands.
 	"raft-bytes":    3 * 2 * 80 << 10,
 	"restart-bytes": 2 * 80 << 10,
 	"share-bytes":   8 << 10,
-	// An era sees one or two cycles of each log, and these do not always peak together.
-	"peak-files":       60,
-	"peak-topic-bytes": 1 << 20,
+	// An era sees only one or two cycles of each log, and the first also sees some logs being created.
+	"peak-segments":    30,
+	"peak-topic-bytes": 256 << 10,
 }
 
 // TestNothingGrowsWithAge runs generations of short-lived keys, topics, readers, producers and streams, and compares the
@@ -72,10 +73,10 @@ func TestNothingGrowsWithAge(t *testing.T) {
 	})
 }
 
-// runEra runs n generations and one failover. If it is long enough, it returns the peak use of the disks, which shows whether
-// brokers reclaim space without the help of measureAge.
+// runEra runs n generations and one failover. If it is long enough, it returns the peak sizes of the logs, which show whether
+// brokers reclaim space without the help of measureAge. The logs peak at different times, so each has its own maximum.
 func (w *world) runEra(era, n int) sizes {
-	peaks := sizes{}
+	segments, bytes := sizes{}, sizes{}
 	for i := range n {
 		w.runGeneration(fmt.Sprintf("g%04d", era*n+i))
 		if i == 0 {
@@ -87,14 +88,14 @@ func (w *world) runEra(era, n int) sizes {
 			m.fs.ResetCounts()
 		}
 		time.Sleep(2 * time.Second)
-		if n >= cycleGenerations {
-			now := w.measureFiles()
-			for _, name := range []string{"files", "topic-bytes"} {
-				peaks["peak-"+name] = max(peaks["peak-"+name], now[name])
-			}
+		for name, log := range w.measureLogs() {
+			segments[name], bytes[name] = max(segments[name], log["segments"]), max(bytes[name], log["bytes"])
 		}
 	}
-	return peaks
+	if n < cycleGenerations {
+		return nil
+	}
+	return sizes{"peak-segments": segments.total(), "peak-topic-bytes": bytes.total()}
 }
 
 // runGeneration runs one generation with new clients, and closes them.
