@@ -389,3 +389,15 @@ func TestWaitingClaimWakesToRepeatFailedScan(t *testing.T) {
 		t.Errorf("the claim wakes after %v, want %v", c.wakeAt-m.now, scanRetryInterval)
 	}
 }
+
+func TestSearchThatNeverStartedDoesNotPreventRest(t *testing.T) {
+	m := newModelDriver(t, Settings{})
+	reads := &m.d.Reads
+	reads.RequestSearch(1)
+	if reads.waitFor(m.now + time.Second); reads.MayRest(m.now) {
+		t.Error("the queue may rest during a long poll")
+	}
+	if m.pass(time.Second); !reads.MayRest(m.now) {
+		t.Error("the queue may not rest after the last claim")
+	}
+}

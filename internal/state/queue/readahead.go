@@ -74,10 +74,14 @@ func (r *ReadAhead) Polling() bool { return r.phase == readerPolling }
 // Resting reports whether the queue has released its read-ahead and has had no claim since.
 func (r *ReadAhead) Resting() bool { return r.resting }
 
-// HasWaiters reports whether a claim is waiting for the next fetch.
-func (r *ReadAhead) HasWaiters(now time.Duration) bool {
+// hasWaiters reports whether a claim is waiting for the next fetch.
+func (r *ReadAhead) hasWaiters(now time.Duration) bool {
 	return r.ended < r.requested || now < r.waitUntil
 }
+
+// MayRest reports whether no claim depends on the reader. A search that was requested but never started does not count: its
+// claim has found records in another way.
+func (r *ReadAhead) MayRest(now time.Duration) bool { return !r.Running() && now >= r.waitUntil }
 
 func (r *ReadAhead) numberClaim() uint64 {
 	r.claims++
@@ -132,7 +136,7 @@ func (r *ReadAhead) needsRead(in Conditions) bool {
 	case s.FreeSlots() == 0:
 		return false
 	case in.BufferFull || r.resting:
-		return s.Ready() == 0 && r.HasWaiters(in.Now)
+		return s.Ready() == 0 && r.hasWaiters(in.Now)
 	case s.Ordered:
 		// Records that wait behind another record with the same key count as read ahead too.
 		few := fresh < max(r.lastClaim, 1) || s.Open()-s.Leased() < r.wanted()
@@ -199,7 +203,7 @@ type Fetch struct {
 func (r *ReadAhead) StartFetch(in Conditions, wait time.Duration) (f Fetch, ok bool) {
 	s := r.state
 	f = Fetch{Wait: wait, Wanted: max(r.maxWanted, 1), claims: r.claims}
-	if f.From, f.lagging, ok = s.ReadFrom(s.Ready() == 0 && r.HasWaiters(in.Now) || s.OthersDue(r.wanted())); !ok {
+	if f.From, f.lagging, ok = s.ReadFrom(s.Ready() == 0 && r.hasWaiters(in.Now) || s.OthersDue(r.wanted())); !ok {
 		r.more = false
 		return Fetch{}, false
 	}
@@ -259,7 +263,7 @@ func (r *ReadAhead) FinishFetch(f Fetch, o FetchOutcome) {
 // After an error it must pause first.
 func (r *ReadAhead) Continue(now time.Duration, found bool, err error) bool {
 	if r.err = err; err != nil {
-		return !isPermanent(err) && r.HasWaiters(now)
+		return !isPermanent(err) && r.hasWaiters(now)
 	}
 	return found || r.state.Ready() == 0
 }

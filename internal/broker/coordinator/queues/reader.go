@@ -124,7 +124,7 @@ func (lr *logReader) maintain() {
 	if q.prefetch.full() {
 		after = min(after, pressureIdleTimeout)
 	}
-	if reads.HasWaiters(q.now()) || time.Since(q.used) < after {
+	if !reads.MayRest(q.now()) || time.Since(q.used) < after {
 		return
 	}
 	if err := lr.rest(); err != nil {
