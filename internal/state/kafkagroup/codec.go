@@ -56,10 +56,12 @@ func (m *Member) append(b []byte) []byte {
 	if m.joined {
 		joined = 1
 	}
-	return m.stamp.append(append(appendBytes(b, m.Assignment), joined))
+	return m.commits.append(append(appendBytes(b, m.Assignment), joined))
 }
 
-func (a Stamp) append(b []byte) []byte { return appendNumbers(b, uint64(a.Connected), a.Sequence) }
+func (o commitOrder) append(b []byte) []byte {
+	return appendNumbers(b, uint64(o.applied), uint64(o.last.Connected), o.last.Sequence)
+}
 
 func appendNumbers(b []byte, numbers ...uint64) []byte {
 	for _, n := range numbers {
@@ -80,7 +82,7 @@ func Load(stored []byte, now Time) (*State, error) {
 	}
 	s := &State{
 		phase: Phase(d.upTo(uint64(Stable))), generation: int32(d.upTo(math.MaxInt32)), used: ident.Timestamp(d.Uvarint()),
-		standalone: d.stamp(), protocolType: d.text(), protocol: d.text(),
+		standalone: d.commitOrder(), protocolType: d.text(), protocol: d.text(),
 	}
 	for _, r := range []*roster{&s.members, &s.invited} {
 		for range d.upTo(MaxMembers) {
@@ -129,7 +131,10 @@ func (d *decoder) upTo(limit uint64) uint64 {
 
 func (d *decoder) text() string  { return string(d.Take(d.Uvarint())) }
 func (d *decoder) bytes() []byte { return bytes.Clone(d.Take(d.Uvarint())) }
-func (d *decoder) stamp() Stamp  { return Stamp{ident.Timestamp(d.Uvarint()), d.Uvarint()} }
+
+func (d *decoder) commitOrder() commitOrder {
+	return commitOrder{ident.Timestamp(d.Uvarint()), Stamp{ident.Timestamp(d.Uvarint()), d.Uvarint()}}
+}
 
 func (d *decoder) timeout(limit time.Duration) time.Duration {
 	return time.Duration(d.upTo(uint64(limit.Milliseconds()))) * time.Millisecond
@@ -147,7 +152,7 @@ func (d *decoder) member() *Member {
 		m.Topics = append(m.Topics, d.text())
 	}
 	d.require(slices.IsSorted(m.Topics))
-	m.Assignment, m.joined, m.stamp = d.bytes(), d.upTo(1) == 1, d.stamp()
+	m.Assignment, m.joined, m.commits = d.bytes(), d.upTo(1) == 1, d.commitOrder()
 	return m
 }
 

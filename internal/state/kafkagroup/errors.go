@@ -42,7 +42,7 @@ var (
 	ErrMemberIDRequired  error = Rejection{Code: MemberIDRequired}
 	ErrNotEmpty          error = Rejection{Code: NonEmptyGroup}
 	ErrSubscribed        error = Rejection{Code: GroupSubscribedToTopic}
-	// ErrOvertaken rejects a commit that would undo a later one; see Stamp. Its code makes a client reconnect and retry.
+	// ErrOvertaken rejects a commit that would undo a later one; see commitOrder. Its code makes a client reconnect and retry.
 	ErrOvertaken error = Rejection{Code: NotCoordinator}
 )
 

@@ -87,8 +87,8 @@ type State struct {
 	// invited holds the clients that have been given a member ID, with which they have yet to join.
 	invited roster
 	offsets offsetTable
-	// standalone is the latest stamp of the commits from outside the group.
-	standalone Stamp
+	// standalone orders the commits from outside the group.
+	standalone commitOrder
 	// used is the time of the last commit or removal of a member.
 	used ident.Timestamp
 
@@ -225,7 +225,7 @@ func (s *State) EndSessions(now Time) {
 	s.uninvite(all)
 	s.evict(now, all)
 	s.offsets.touch(now.Cluster, func(string) bool { return true })
-	s.used, s.standalone = now.Cluster, Stamp{}
+	s.used, s.standalone = now.Cluster, commitOrder{}
 	s.revision++
 }
 

@@ -115,16 +115,24 @@ func TestLateCommitDoesNotRewind(t *testing.T) {
 		if f.Phase() != Empty {
 			c = f.as("a")
 		}
-		f.expect(f.Commit(f.now, c, Stamp{20, 2}, at(50)), nil)
+		old, newer := f.now.Cluster-20, f.now.Cluster-10 // two connections
+		f.expect(f.Commit(f.now, c, Stamp{newer, 2}, at(50)), nil)
 		var err error
 		f.State, err = Load(f.Append(nil), f.now)
 		f.expect(err, nil)
-		f.expect(f.Commit(f.now, c, Stamp{10, 7}, at(40)), ErrOvertaken)
-		f.expect(f.Commit(f.now, c, Stamp{20, 1}, at(45)), ErrOvertaken)
+		f.expect(f.Commit(f.now, c, Stamp{old, 7}, at(40)), ErrOvertaken)
+		f.expect(f.Commit(f.now, c, Stamp{newer, 1}, at(45)), ErrOvertaken)
 		f.expectOffset(50)
-		f.expect(f.Commit(f.now, c, Stamp{10, 8}, at(60)), nil)
-		f.expect(f.Commit(f.now, c, Stamp{20, 3}, at(5)), nil)
+		f.expect(f.Commit(f.now, c, Stamp{newer, 3}, at(5)), nil)
 		f.expectOffset(5)
+
+		// The client gives up on the newer connection, and returns to the old one.
+		f.expect(f.Commit(f.now, c, Stamp{old, 8}, at(60)), nil)
+		f.expect(f.Commit(f.now, c, Stamp{newer, 4}, at(55)), ErrOvertaken)
+		f.expectOffset(60)
+		f.pass(time.Second)
+		f.expect(f.Commit(f.now, c, Stamp{f.now.Cluster, 1}, at(7)), nil)
+		f.expectOffset(7)
 	}
 }
 

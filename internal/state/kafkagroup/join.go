@@ -196,7 +196,7 @@ func (s *State) replace(now Time, m *Member, r *JoinRequest) (*Joined, error) {
 		return nil, err
 	}
 	s.uninvite(func(other *Member) bool { return other.ID == r.ID })
-	m.stamp = Stamp{}
+	m.commits = commitOrder{}
 	if !inherits {
 		s.rebalance(now)
 		return s.await(now, m), nil

@@ -35,8 +35,8 @@ type Member struct {
 
 	// joined is set during PreparingRebalance once the member waits for the next generation.
 	joined bool
-	// stamp is the latest stamp of its commits.
-	stamp   Stamp
+	// commits orders its commits.
+	commits commitOrder
 	expires time.Duration
 }
 

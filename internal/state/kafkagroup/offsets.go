@@ -116,31 +116,13 @@ func (t *offsetTable) put(now ident.Timestamp, commit *TopicOffsets) {
 	}
 }
 
-// Stamp orders the commits of one client.
-//
-// Any node accepts a commit and forwards it, so a commit that its client has given up on can arrive after a later one.
-// Refusing every lower offset would break consumers that rewind on purpose. A lower offset is therefore refused only
-// with an earlier stamp. If its client is still waiting, it reconnects and retries with a later one, so a wrong clock can
-// delay a rewind but never lose a commit.
-type Stamp struct {
-	// Connected is when the client's connection was opened. The time of the request would not do, because a paused node
-	// reads an old request late.
-	Connected ident.Timestamp
-	// Sequence counts the commits on that connection.
-	Sequence uint64
-}
-
-func (a Stamp) before(b Stamp) bool {
-	return cmp.Or(cmp.Compare(a.Connected, b.Connected), cmp.Compare(a.Sequence, b.Sequence)) < 0
-}
-
 // IsStandalone reports whether a commit comes from outside the group: from a consumer that assigns its own partitions, or
 // from an administrator.
 func (c Caller) IsStandalone() bool { return c.Generation < 0 }
 
 // Commit stores all the offsets or none. It requires a member of the current generation, or an empty group.
 func (s *State) Commit(now Time, c Caller, stamp Stamp, commit []TopicOffsets) error {
-	latest := &s.standalone
+	order := &s.standalone
 	if !c.IsStandalone() || s.phase != Empty {
 		m, err := s.current(now, c)
 		if err != nil {
@@ -149,18 +131,17 @@ func (s *State) Commit(now Time, c Caller, stamp Stamp, commit []TopicOffsets) e
 		if s.phase == CompletingRebalance { // the member does not know its partitions yet
 			return ErrRebalancing
 		}
-		latest = &m.stamp
+		order = &m.commits
 	}
 	growth, rewinds := s.offsets.compare(commit)
 	switch {
 	case growth > 0 && s.offsets.size()+growth > MaxOffsetBytes:
 		return reject(InvalidCommitOffsetSize, "the offsets of a group must be at most %d bytes, at %d bytes plus metadata each: "+
 			"delete those of unused topics, or commit less metadata", MaxOffsetBytes, offsetOverhead)
-	case !stamp.before(*latest):
-		*latest = stamp
-	case rewinds:
+	case rewinds && !order.isLatest(stamp):
 		return ErrOvertaken
 	}
+	order.add(now.Cluster, stamp)
 	for i := range commit {
 		s.offsets.put(now.Cluster, &commit[i])
 	}

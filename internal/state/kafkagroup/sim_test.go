@@ -68,7 +68,8 @@ type consumer struct {
 	plan    map[string][]byte
 	syncing bool
 	owned   []byte
-	stamp   Stamp
+	// stamp belongs to the connection in use, and spare to an idle one.
+	stamp, spare Stamp
 	// request identifies the request whose response it accepts. It sends the next one at wake.
 	request int
 	wake    time.Duration
@@ -242,7 +243,9 @@ func (w *world) sync(c *consumer) {
 // commit commits a position that is higher than any before it, so no stored offset may ever decrease.
 func (w *world) commit(c *consumer) {
 	if c.request != 0 { // the last request timed out
-		c.stamp = Stamp{Connected: w.now.Cluster}
+		if c.stamp = (Stamp{Connected: w.now.Cluster}); w.rnd.IntN(2) == 0 {
+			c.stamp, c.spare = c.spare, c.stamp
+		}
 	}
 	c.stamp.Sequence++
 	caller, stamp, o := c.caller, c.stamp, Offset{Partition: int32(c.owned[w.rnd.IntN(len(c.owned))]), Offset: int64(w.next())}
