@@ -242,10 +242,14 @@ func (w *world) sync(c *consumer) {
 
 // commit commits a position that is higher than any before it, so no stored offset may ever decrease.
 func (w *world) commit(c *consumer) {
-	if c.request != 0 { // the last request timed out
-		if c.stamp = (Stamp{Connected: w.now.Cluster}); w.rnd.IntN(2) == 0 {
-			c.stamp, c.spare = c.spare, c.stamp
-		}
+	opened := Stamp{Connected: w.now.Cluster}
+	switch timedOut := c.request != 0; {
+	case c.stamp.Connected == 0:
+		c.stamp, c.spare = opened, Stamp{Connected: w.now.Cluster - 1}
+	case timedOut && w.rnd.IntN(2) == 0:
+		c.stamp, c.spare = c.spare, opened
+	case timedOut:
+		c.stamp = opened
 	}
 	c.stamp.Sequence++
 	caller, stamp, o := c.caller, c.stamp, Offset{Partition: int32(c.owned[w.rnd.IntN(len(c.owned))]), Offset: int64(w.next())}
