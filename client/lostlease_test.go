@@ -6,6 +6,7 @@ import (
 	"log"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quirelog/quire/client"
@@ -26,6 +27,7 @@ func TestLostLeasesAreLoggedUpToALimit(t *testing.T) {
 				<-ctx.Done()
 				return nil
 			}, client.ProcessWorkers(jobs))
+			synctest.Wait() // a warning is logged by a goroutine of its own
 			text := logged.String()
 			if got := strings.Count(text, "lost its lease"); err != nil || got != want || jobs == 1 && !strings.Contains(text, <-ids) {
 				t.Errorf("Process = %v after %d lost leases, want %d warnings with job IDs in:\n%s", err, jobs, want, text)

@@ -253,6 +253,19 @@ func TestLaggingNodeConfirmsOffsetsWithLeader(t *testing.T) {
 	})
 }
 
+func TestDeposedLeaderReportsNoGapInSequences(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+		create(t, c.nodes[0].Broker, "t", map[string]string{"partitions": "1"})
+		deposed, other := partitionOf(t, c.nodes[0].Broker, "t", 0), partitionOf(t, c.nodes[1].Broker, "t", 0)
+		expectOffset(t, 0, deposed, kafkaPiece(sequence(0), "v0"))
+		c.partition(c.nodes[0])
+		expectOffset(t, 1, other, kafkaPiece(sequence(1), "v1"))
+		if _, err := appendPieces(deposed, kafkaPiece(sequence(2), "v2")); err == nil || status.CodeOf(err) == status.OutOfOrder {
+			t.Errorf("the deposed leader returned %v, want an error that makes the producer retry", err)
+		}
+	})
+}
+
 func TestFetchWaitsOnSeveralTopics(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		var parts []logs.PartitionFetch

@@ -125,6 +125,10 @@ func tryKafkaPiece(r *Leader, a *Append, at ident.Timestamp) bool {
 			p.res = Result{Duplicate: true, AppendTime: original.AppendTime, KafkaOffset: original.Sum}
 		} else if p.err = v.Err; v.Err.Code == status.LimitReached {
 			r.cfg.Env.Limit("producers")
+		} else if v.Err.Code == status.OutOfOrder {
+			// Kafka's producers take this for a loss of data, so it must not come from a deposed leader.
+			err := r.completeRead(p, false, at)
+			return err == nil || r.handleAppendError(a, err)
 		}
 		r.completeAfterCommit(p, ruleEarlyAnswer)
 		return true
