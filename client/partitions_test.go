@@ -68,6 +68,7 @@ func TestGroupSharesOutKeysOfOnePartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := shared(t)
 		const rounds, members = 3, 32
+		const enough = 12 // the keys that belong to the partition by their hash can keep about nine members busy
 		writeAsKafka(t, c, rounds)
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
@@ -101,7 +102,7 @@ func TestGroupSharesOutKeysOfOnePartition(t *testing.T) {
 			<-time.After(50 * time.Millisecond) // members join while others are busy
 		}
 		working.Wait()
-		if len(next) != kafkaKeys || slices.Min(slices.Collect(maps.Values(next))) != rounds || len(readers) < 3 {
+		if len(next) != kafkaKeys || slices.Min(slices.Collect(maps.Values(next))) != rounds || len(readers) < enough {
 			t.Errorf("%d members have read these numbers of records by key: %v", len(readers), next)
 		}
 	})
