@@ -369,6 +369,9 @@ func TestDisconnectedNodeIsNotNamedAsPartitionLeader(t *testing.T) {
 			t.Errorf("the node led %d partitions; now it leads %d according to another node and %d according to itself, want 0 and %[1]d",
 				before, after, own)
 		}
+		if time.Sleep(5 * time.Second); ledByIsolated(isolated) > 0 {
+			t.Error("the node still names itself, although it knows that it is cut off")
+		}
 	})
 }
 

@@ -73,6 +73,10 @@ func (ro *Roster) KafkaCluster() *KafkaCluster {
 	if connected := slices.DeleteFunc(slices.Clone(c.leaders), disconnected); 2*len(connected) > len(c.leaders) {
 		c.leaders = connected
 	}
+	// A degraded node fails requests, and a client that it names to itself could keep returning.
+	if len(c.leaders) > 1 && ro.cfg.Members.Degraded() {
+		c.leaders = slices.DeleteFunc(c.leaders, func(s ident.StoreID) bool { return s == self })
+	}
 	return c
 }
 
