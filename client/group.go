@@ -181,11 +181,15 @@ func (m *Member) checkMembership(ctx context.Context) error {
 
 // noteAssignment stores the assignment in res if it is new. The caller must hold m.mu.
 func (m *Member) noteAssignment(res *quirev1.SyncGroupResponse) {
-	if res.Cursor == "" || res.Turn == m.generation {
-		return
+	switch {
+	case res.Cursor == "":
+	case res.Turn != m.generation:
+		m.next = res
+		m.wake()
+	case m.next != nil && m.next.Turn < m.generation:
+		// That assignment came in a late response. The broker would answer every heartbeat that names it at once.
+		m.next = nil
 	}
-	m.next = res
-	m.wake()
 }
 
 func (m *Member) wake() {
