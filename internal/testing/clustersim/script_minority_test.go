@@ -150,6 +150,7 @@ func TestClaimThroughDegradedNodeWaitsItsWholeTime(t *testing.T) {
 		_, err := q.Claim(w.ctx, 1)
 		w.must(err)
 		defer w.cutPeers(n3, []*machine{n1}, true, true)()
+		defer w.net.cut(route{"client", n1.name}, route{"client", n2.name})() // or the client would leave n3
 		time.Sleep(detectionTime)
 		began := time.Now()
 		if jobs, err := q.Claim(w.ctx, 1, client.ClaimMaxWait(wait)); err != nil || time.Since(began) < wait {
