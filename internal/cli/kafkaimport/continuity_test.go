@@ -1,6 +1,7 @@
 package kafkaimport_test
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"sync/atomic"
@@ -114,6 +115,44 @@ func TestLossBetweenTwoFetchesIsRefused(t *testing.T) {
 			}
 		}})
 		w.wantError(err, status.ConditionFailed, "offset 1 of partition 0 has changed")
+	})
+}
+
+// failEveryOtherFetch interrupts each of the import's fetches once, and limits a response to the given bytes of a partition.
+func (w *world) failEveryOtherFetch(partitionBytes int32) {
+	fail := false
+	w.fake.ControlKey(kmsg.Fetch.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		w.fake.KeepControl()
+		if fail = !fail; fail {
+			return nil, errors.New("connection closed"), true
+		}
+		req.(*kmsg.FetchRequest).Topics[0].Partitions[0].PartitionMaxBytes = partitionBytes
+		return nil, nil, false
+	})
+}
+
+func TestImportAdvancesAlthoughEveryFetchIsInterrupted(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.write("orders", "abcdef")
+		w.failEveryOtherFetch(160) // two batches
+		ctx, cancel := context.WithTimeout(w.Context(), time.Minute)
+		defer cancel()
+		im, err := w.open(ctx, config{})
+		w.check(err)
+		w.check(im.CatchUp(ctx))
+		w.wantValues("orders", "map[a:[v] b:[v] c:[v] d:[v] e:[v] f:[v]]")
+	})
+}
+
+func TestImportThatCannotGetPastItsLastRecordSaysSo(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.write("orders", "abc")
+		w.failEveryOtherFetch(1) // one batch
+		ctx, cancel := context.WithTimeout(w.Context(), time.Minute)
+		defer cancel()
+		im, err := w.open(ctx, config{})
+		w.check(err)
+		w.wantError(im.CatchUp(ctx), status.Unavailable, "without progress")
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -51,21 +52,31 @@ func (im *Import) rewind() {
 	im.offsets.rewind(im.state, im.source.bounds)
 }
 
+// maxFruitlessRewinds is how often an import rewinds without copying anything before it gives up. Only a source that closes its
+// connection after every response, with batches that fill a response, gets there.
+const maxFruitlessRewinds = 50
+
 // copyUpTo copies each partition up to its target.
 func (im *Import) copyUpTo(ctx context.Context, targets []int64) error {
-	for turn := 0; ; {
+	for turn, rewinds := 0, 0; ; {
 		im.cfg.Progress(im.Status())
 		spans := im.offsets.upTo(targets)
 		if len(spans) == 0 {
 			return nil
+		}
+		if rewinds > maxFruitlessRewinds {
+			return status.New(status.Unavailable, "the connection to the source was interrupted %d times without progress; "+
+				"it must last for two fetches in a row, so check any proxy in between", rewinds)
 		}
 		list, err := im.cfg.Source.fetch(ctx, im.source, spans, turn)
 		if err != nil {
 			return err
 		}
 		if im.cfg.Source.interruptions.Load() != im.interruptions {
-			im.rewind() // the response may be from another log than the previous one
-			continue
+			// The response may be from another log than the previous one. That shows only where it starts at the last record.
+			im.rewind()
+			list = slices.DeleteFunc(list, func(f fetched) bool { return f.from != im.offsets[f.partition] })
+			rewinds++
 		}
 		advanced := false
 		for i := range list {
@@ -79,7 +90,7 @@ func (im *Import) copyUpTo(ctx context.Context, targets []int64) error {
 			if err := im.copy(ctx, list); err != nil {
 				return err
 			}
-			turn++
+			turn, rewinds = turn+1, 0
 		}
 	}
 }
