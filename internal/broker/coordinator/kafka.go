@@ -27,7 +27,7 @@ func (c *Coordinator) KafkaGroup(ctx context.Context, m *peerpb.KafkaGroupReques
 	return answer.(*peerpb.KafkaGroupResponse), nil
 }
 
-// ListKafkaGroups returns those of a tenant's Kafka groups whose names are wanted.
+// ListKafkaGroups returns a tenant's Kafka groups, filtered by name.
 func (c *Coordinator) ListKafkaGroups(ctx context.Context, tenant string, wanted func(name string) bool) ([]kafkagroups.Summary, error) {
 	return c.kafka.List(ctx, tenant, wanted)
 }

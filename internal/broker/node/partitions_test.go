@@ -312,14 +312,20 @@ func TestFullFetchesServeEveryPartitionInTurn(t *testing.T) {
 	}
 }
 
+// startKafkaNodes starts three nodes that advertise a Kafka port. It must be called in a synctest bubble.
+func startKafkaNodes(t *testing.T, maintenance time.Duration) *testCluster {
+	c := &testCluster{t: t, pipes: pipenet.New(), spread: true, maintenance: maintenance, configure: func(cfg *node.Config) {
+		cfg.Cluster.Attributes, _ = catalog.WithKafka(nil, cfg.Cluster.Name+":9092")
+	}}
+	c.grow(3)
+	time.Sleep(2 * time.Second)
+	return c
+}
+
 func TestPartitionsAreSpreadAndNamedAlikeOnAllNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &testCluster{t: t, pipes: pipenet.New(), spread: true, maintenance: time.Second, configure: func(cfg *node.Config) {
-			cfg.Cluster.Attributes, _ = catalog.WithKafka(nil, cfg.Cluster.Name+":9092")
-		}}
-		c.grow(3)
-		time.Sleep(2 * time.Second)
+		c := startKafkaNodes(t, time.Second)
 		create(t, c.nodes[0].Broker, "t", map[string]string{"partitions": "1000"})
 		leaders := func(m *member) map[int32]int {
 			cluster, led := m.Roster.KafkaCluster(), map[int32]int{}
@@ -344,11 +350,7 @@ func TestPartitionsAreSpreadAndNamedAlikeOnAllNodes(t *testing.T) {
 func TestDisconnectedNodeIsNotNamedAsPartitionLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &testCluster{t: t, pipes: pipenet.New(), spread: true, configure: func(cfg *node.Config) {
-			cfg.Cluster.Attributes, _ = catalog.WithKafka(nil, cfg.Cluster.Name+":9092")
-		}}
-		c.grow(3)
-		time.Sleep(2 * time.Second)
+		c := startKafkaNodes(t, 0)
 		create(t, c.nodes[0].Broker, "t", map[string]string{"partitions": "6"})
 		time.Sleep(time.Second)
 		other, isolated := c.nodes[0], c.nodes[2]
@@ -378,11 +380,7 @@ func TestDisconnectedNodeIsNotNamedAsPartitionLeader(t *testing.T) {
 func TestDisconnectedNodeIsNotNamedAsGroupCoordinator(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := &testCluster{t: t, pipes: pipenet.New(), spread: true, configure: func(cfg *node.Config) {
-			cfg.Cluster.Attributes, _ = catalog.WithKafka(nil, cfg.Cluster.Name+":9092")
-		}}
-		c.grow(3)
-		time.Sleep(2 * time.Second)
+		c := startKafkaNodes(t, 0)
 		other, isolated := c.nodes[0], c.nodes[2]
 		before, id := other.Roster.KafkaCluster(), isolated.Roster.KafkaCluster().Self
 		c.partition(isolated)

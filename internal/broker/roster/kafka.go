@@ -66,14 +66,14 @@ func (ro *Roster) KafkaCluster() *KafkaCluster {
 	}
 	slices.SortFunc(c.Nodes, func(a, b KafkaNode) int { return cmp.Compare(a.ID, b.ID) })
 	slices.SortFunc(c.leaders, func(a, b ident.StoreID) int { return cmp.Compare(c.ids[a], c.ids[b]) })
-	// A client asks for metadata as soon as its leader's connection breaks, which is before that node counts as dead. If it is
-	// sent back there, franz-go waits five seconds before it asks again, or gives up its partitions if the node was its
+	// A client requests metadata as soon as its leader's connection breaks, which is before that node counts as dead. If the
+	// response names that node again, franz-go waits five seconds before it retries, or drops its partitions if the node was its
 	// coordinator. A node that has lost most of its peers may be the one at fault, and must not attract the clients.
 	disconnected := func(s ident.StoreID) bool { return s != self && !ro.cfg.Cluster.Connected(s) }
 	if connected := slices.DeleteFunc(slices.Clone(c.leaders), disconnected); 2*len(connected) > len(c.leaders) {
 		c.leaders = connected
 	}
-	// A degraded node fails requests, and a client that it names to itself could keep returning.
+	// A degraded node fails requests. If it named itself as the leader, a client could keep returning to it.
 	if len(c.leaders) > 1 && ro.cfg.Members.Degraded() {
 		c.leaders = slices.DeleteFunc(c.leaders, func(s ident.StoreID) bool { return s == self })
 	}
@@ -131,7 +131,7 @@ func (c *KafkaCluster) ListsGroup(group string) bool {
 	return nodeForGroup(group, c.Nodes).ID == c.Self
 }
 
-// nodeForGroup picks a node by rendezvous hashing, which spreads the groups, and moves only those of a node that comes or goes.
+// nodeForGroup picks a node by rendezvous hashing, which spreads the groups. When a node joins or leaves, only its groups move.
 func nodeForGroup(group string, nodes []KafkaNode) KafkaNode {
 	weight := func(n KafkaNode) uint64 { return xxh3.HashStringSeed(group, uint64(n.ID)) }
 	return slices.MaxFunc(nodes, func(a, b KafkaNode) int { return cmp.Compare(weight(a), weight(b)) })

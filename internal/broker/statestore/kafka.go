@@ -15,7 +15,7 @@ import (
 // KafkaGroupKind is the first byte of the state key of a Kafka group.
 const KafkaGroupKind = 'k'
 
-// KafkaGroups is the name that stands for a tenant's Kafka groups where permissions and quotas need that of a topic. No such topic
+// KafkaGroups is the topic name under which permissions and quotas apply to a tenant's Kafka groups. No such topic
 // has to exist.
 const KafkaGroups = "kafka.groups"
 

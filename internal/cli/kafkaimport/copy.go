@@ -52,8 +52,8 @@ func (im *Import) rewind() {
 	im.offsets.rewind(im.state, im.source.bounds)
 }
 
-// maxFruitlessRewinds is how often an import rewinds without copying anything before it gives up. Only a source that closes its
-// connection after every response, with batches that fill a response, gets there.
+// maxFruitlessRewinds is how often an import rewinds without copying anything before it fails. That happens only if the
+// source closes its connection after every response, and one batch fills a response.
 const maxFruitlessRewinds = 50
 
 // copyUpTo copies each partition up to its target.

@@ -20,7 +20,7 @@ const StateTopic = "kafka-imports"
 type store struct {
 	cache *client.Cache
 	key   string
-	// version is that of the checkpoint that this run last loaded or saved. It is empty if there was none.
+	// version is the version of the checkpoint that this run last loaded or saved. It is empty if there was none.
 	version string
 }
 

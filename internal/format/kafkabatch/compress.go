@@ -9,8 +9,8 @@ import (
 
 var gzipWriters = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
 
-// gzipInPlace replaces the start of payload with its compressed form, and returns the size of that. If the size would exceed
-// limit, which must be less than that of payload, it stops early and leaves payload unchanged.
+// gzipInPlace replaces the start of payload with its compressed form, and returns the compressed size. If that would exceed
+// limit, which must be less than len(payload), it stops early and leaves payload unchanged.
 func gzipInPlace(payload []byte, limit int) (n int, ok bool) {
 	out := boundedBuffer{limit: limit}
 	w := gzipWriters.Get().(*gzip.Writer)

@@ -27,7 +27,7 @@ var readers = sync.Pool{New: func() any { return new(batch.Reader) }}
 // given offset. If the stored batch is corrupt, it returns dst unchanged, with an error.
 //
 // The result is uncompressed, with one exception. Kafka's size limits apply to compressed batches, so a consumer may be
-// unable to read the uncompressed form of what a Kafka producer has sent. Such a batch is compressed again if it then fits
+// unable to read the uncompressed form of a Kafka producer's batch. Such a batch is compressed again if it then fits
 // in the consumer's limit, with gzip because every client has that codec.
 func Append(dst, stored []byte, skip int, offset int64, limit int) ([]byte, error) {
 	r := readers.Get().(*batch.Reader)

@@ -40,9 +40,9 @@ const KafkaConsumerProtocol = kafkagroup.ConsumerProtocol
 // KafkaGroup is a Kafka consumer group of the client's tenant. A group that does not exist is reader_not_found, unless the
 // protocol has a rejection for that.
 //
-// A group has no permissions of its own. It has those of its scope, which is the topics that its members subscribe to or that it
+// A group has no permissions of its own. It inherits them from its scope: the topics that its members subscribe to or that it
 // has offsets in. Entering it needs share on all of them, inspecting it read, and deleting it manage. A member is then bound to
-// its identity, so its further requests need no look at the scope. No call is delayed by a rate quota.
+// its identity, so its further requests skip the check of the scope. No call is delayed by a rate quota.
 type KafkaGroup struct {
 	s    *Session
 	name string

@@ -39,7 +39,7 @@ type KafkaBatch struct {
 
 // KafkaAppended is the outcome of a KafkaBatch.
 type KafkaAppended struct {
-	// Offset is the offset of the first record. A retry gets that of the original. It is -1 if a failover has separated
+	// Offset is the offset of the first record. A retry gets the original offset. It is -1 if a failover has separated
 	// the pieces. Start is the first offset of the partition.
 	Offset, Start int64
 	// Err is out_of_order for a wrong sequence number, producer_fenced for an old epoch, or any error of Log.Produce.

@@ -46,7 +46,7 @@ func (k *call) reject(req kmsg.Request, err error) kmsg.Response {
 	}
 	code, message := k.describeError(err)
 	resp := fill(code, message)
-	// Many error fields exist only in some versions, so only the encoding tells whether the client will see one.
+	// Many error fields exist only in some versions, so only the encoding shows whether the client will see one.
 	if string(resp.AppendTo(nil)) == string(fill(0, message).AppendTo(nil)) {
 		k.last = true
 		return nil

@@ -13,7 +13,7 @@ import (
 const maxElements = 32 << 10
 
 // A shape is the layout of a request's body, without the meaning of its fields. It exists because a decoded element can be
-// a hundred times as large as its encoding: counting the elements first tells how much memory decoding will take.
+// a hundred times as large as its encoding: counting the elements first shows how much memory decoding will take.
 //
 // In the text form, spaces separate the fields:
 //

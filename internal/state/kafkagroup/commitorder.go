@@ -2,7 +2,7 @@ package kafkagroup
 
 import "github.com/quirelog/quire/internal/base/ident"
 
-// Stamp is what a node knows about when a client has sent a commit.
+// Stamp is a commit's position in the requests of its client.
 type Stamp struct {
 	// Connected is when the client's connection was opened, and identifies it. The time of the request would not do,
 	// because a paused node reads an old request late.
@@ -11,14 +11,14 @@ type Stamp struct {
 	Sequence uint64
 }
 
-// commitOrder tells whether a commit was sent after all that have been applied.
+// commitOrder decides whether a commit was sent after all that have been applied.
 //
-// Any node accepts a commit and forwards it, so a commit that its client has given up on can arrive after a later one.
-// Refusing every lower offset would break consumers that rewind on purpose. A lower offset is therefore refused only if
+// Any node accepts a commit and forwards it, so a commit that has timed out at its client can arrive after a later one.
+// Rejecting every lower offset would break consumers that rewind on purpose. A lower offset is therefore rejected only if
 // it may be such a commit. If its client is still waiting, it retries on a new connection, so a wrong clock can delay a
 // rewind but never lose a commit.
 //
-// The ages of two connections say nothing about the order of their commits, because clients keep one to each node.
+// The ages of two connections do not order their commits, because clients keep a connection to each node.
 type commitOrder struct {
 	// applied is when the last commit was applied.
 	applied ident.Timestamp

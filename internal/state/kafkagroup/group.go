@@ -219,7 +219,7 @@ func (s *State) Expire(now Time) {
 }
 
 // EndSessions removes all members and restarts the retention of the offsets. It is for a state from a backup, whose
-// members may have been in later generations, and whose age says nothing about its use.
+// members may have been in later generations, and whose age does not show when it was last used.
 func (s *State) EndSessions(now Time) {
 	all := func(*Member) bool { return true }
 	s.uninvite(all)

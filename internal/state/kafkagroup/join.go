@@ -202,7 +202,7 @@ func (s *State) replace(now Time, m *Member, r *JoinRequest) (*Joined, error) {
 		return s.await(now, m), nil
 	}
 	m.touch(now)
-	// A restarted leader sees its old ID as the leader's, so it computes no assignments, which nobody would fetch.
+	// A restarted leader sees its old ID as the leader's, so it computes no assignments, which no member would fetch.
 	return &Joined{Generation: s.generation, Protocol: s.protocol, Leader: leader}, nil
 }
 

@@ -124,7 +124,7 @@ func (svc *Service) load(key, stored []byte, now kafkagroup.Time) (*kafkagroup.S
 type Stored struct {
 	Key          []byte
 	Tenant, Name string
-	// State is nil if the state is corrupt, and Err then says so.
+	// State is nil if the state is corrupt, and Err is then set.
 	State *kafkagroup.State
 	Err   error
 }
@@ -161,7 +161,7 @@ type Summary struct {
 	Scope []string
 }
 
-// List returns those of a tenant's groups whose names are wanted. It loads none of them into a session.
+// List returns a tenant's groups, filtered by name. It loads none of them into a session.
 func (svc *Service) List(ctx context.Context, tenant string, wanted func(name string) bool) (list []Summary, err error) {
 	err = svc.Scan(ctx, statestore.KafkaGroupPrefix(tenant), func(key []byte, _ int) bool {
 		_, name := statestore.SplitKafkaGroupKey(key)
