@@ -169,6 +169,29 @@ func TestShardsKeepDeadLettersDuringMigration(t *testing.T) {
 	})
 }
 
+func TestShardsCountRedrivenJobsAfterCrash(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		w := newWorker(c)
+		w.shardQueue()
+		values := oneEach('a', "")
+		ids, redriven := w.rejectAll(values...), string(statestore.QueuePrefix(c.queueKey("q")))+"r"
+		c.intercept(func(op operation) error {
+			if !op.write && strings.HasPrefix(string(op.key), redriven) {
+				pass(300 * time.Millisecond) // the shards find the records later than they could save their states
+			}
+			op.apply()
+			return nil
+		})
+		for _, value := range values {
+			w.settleLetter(ids, value, true)
+		}
+		c.crash()
+		if q := w.describe(); q.Depth != 3 || q.Dead != 0 {
+			t.Errorf("depth = %d with %d dead letters, want 3 and 0", q.Depth, q.Dead)
+		}
+	})
+}
+
 // withStalledMove moves a queue from store 0 to store 2, and calls f once the mover has executed a matching operation. That
 // operation returns when f does.
 func withStalledMove(c *cluster, matches func(operation) bool, f func()) {

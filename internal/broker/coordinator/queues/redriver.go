@@ -66,10 +66,14 @@ func (rd *redriver) settle(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 }
 
 // release prepares this shard for the first shard's deletion of the given dead letters, and makes it load the records that
-// the first shard has redriven.
+// the first shard has redriven. A request without IDs follows a redrive, and saves a state that counts its records.
 func (rd *redriver) release(ctx context.Context, ids []string) error {
 	rd.q.mu.Lock()
-	rd.scheduler.loadRedriven()
+	if len(ids) == 0 {
+		rd.scheduler.awaitRedriven(ctx)
+	} else {
+		rd.scheduler.loadRedriven()
+	}
 	rd.q.mu.Unlock()
 	return rd.dead.ensureDurable(ctx, ids)
 }

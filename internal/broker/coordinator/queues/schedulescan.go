@@ -1,8 +1,10 @@
 package queues
 
 import (
+	"context"
 	"encoding/binary"
 	"slices"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
@@ -18,7 +20,25 @@ func (sc *scheduler) loadRedriven() {
 		return
 	}
 	q.dispatcher.Scans.Invalidate()
-	if from, ok := q.dispatcher.StartScan(q.conditions()); ok {
+	sc.startScanIfDue()
+}
+
+// redrivenScanTimeout is how long a redrive waits for another shard to find its records.
+const redrivenScanTimeout = time.Second
+
+// awaitRedriven is like loadRedriven, but waits briefly until the state counts the records. It releases q.mu meanwhile.
+func (sc *scheduler) awaitRedriven(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, redrivenScanTimeout)
+	defer cancel()
+	sc.loadRedriven()
+	// A scan that was already running may have passed the records, and is then followed by another.
+	for sc.q.dispatcher.Scans.Running() && sc.q.awaitChange(ctx, redrivenScanTimeout) == nil {
+		sc.startScanIfDue()
+	}
+}
+
+func (sc *scheduler) startScanIfDue() {
+	if from, ok := sc.q.dispatcher.StartScan(sc.q.conditions()); ok {
 		sc.startScan(from)
 	}
 }
