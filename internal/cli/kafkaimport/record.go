@@ -78,15 +78,23 @@ func checkLimits(r *record.Record, maxValueBytes int) error {
 	case len(r.Value) > maxValueBytes:
 		return fmt.Errorf("its value has %d bytes, and the topic has max-value-bytes=%d, which `quire topic set` raises", len(r.Value), maxValueBytes)
 	case len(r.Headers) > record.MaxHeaders:
-		return fmt.Errorf("it has %d headers, including the added %s, and the limit is %d", len(r.Headers), OriginHeader, record.MaxHeaders)
+		return fmt.Errorf("it has %d headers, including the added %s, and the limit is %d", len(r.Headers), addedHeaders(r), record.MaxHeaders)
 	case headerBytes(r) > record.MaxHeaderBytes:
-		return fmt.Errorf("its headers have %d bytes, including the added %s, and the limit is %d", headerBytes(r), OriginHeader, record.MaxHeaderBytes)
+		return fmt.Errorf("its headers have %d bytes, including the added %s, and the limit is %d", headerBytes(r), addedHeaders(r), record.MaxHeaderBytes)
 	case slices.ContainsFunc(r.Headers, func(h record.Header) bool { return !utf8.ValidString(h.Key) }):
 		return fmt.Errorf("the name of one of its headers is not UTF-8")
 	case year < 0 || year > 9999:
 		return fmt.Errorf("its timestamp %d is not in the years 0 to 9999", r.Time.UnixMilli())
 	}
 	return nil
+}
+
+// addedHeaders names the headers that convert has added to r.
+func addedHeaders(r *record.Record) string {
+	if r.Headers[len(r.Headers)-1].Key == kafkabatch.NullsHeader {
+		return OriginHeader + " and " + kafkabatch.NullsHeader
+	}
+	return OriginHeader
 }
 
 func headerBytes(r *record.Record) (n int) {

@@ -194,9 +194,10 @@ func (s *Source) fetch(ctx context.Context, t *sourceTopic, spans []offsetSpan, 
 			}
 		}
 		resp, err := req.RequestWith(ctx, s.client.Broker(int(leader)))
-		if err == nil {
-			list, err = decodeFetch(resp, asked, s.codecs)
+		if err != nil {
+			return fmt.Errorf("broker %d, which leads partition %d: %w", leader, spans[first].partition, err)
 		}
+		list, err = decodeFetch(resp, asked, s.codecs)
 		return err
 	})
 	return list, err
