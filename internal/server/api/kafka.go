@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/roster"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -43,13 +45,29 @@ type KafkaTopic struct {
 	topic *topics.Topic
 }
 
-// Bytes returns the size of one copy of a partition, as far as this node knows it.
+// Bytes returns the size of one copy of a partition, as far as this node knows it; see [Kafka.RefreshSizes].
 func (t *KafkaTopic) Bytes(partition int32) int64 {
 	p, err := t.topic.Partition(partition)
 	if err != nil {
 		return 0 // the topic has been deleted
 	}
 	return p.Bytes()
+}
+
+// sizeRefreshTimeout is how long an unavailable leader delays the sizes of all partitions.
+const sizeRefreshTimeout = 2 * time.Second
+
+// RefreshSizes fetches the sizes of the topics' open segments from their leaders. A partition whose leader does not respond
+// keeps its last known size.
+func (k Kafka) RefreshSizes(ctx context.Context, list []KafkaTopic) {
+	ctx, cancel := context.WithTimeout(ctx, sizeRefreshTimeout)
+	defer cancel()
+	var group errgroup.Group
+	group.SetLimit(maxOffsetQueries)
+	for i := range list {
+		group.Go(func() error { return list[i].topic.Log().Sync(ctx) })
+	}
+	_ = group.Wait()
 }
 
 // Brokers returns the nodes that Kafka clients can use.

@@ -167,7 +167,7 @@ func (c *conn) decode(k *call, req kmsg.Request) error {
 	}
 	elements, err := k.row.shape.countElements(body, k.version, req.IsFlexible())
 	if err != nil {
-		return err
+		return malformed(k, err)
 	}
 	// Decoding copies the strings.
 	if size := 2*len(body) + elements*elementBytes; size > unreservedBytes {
@@ -176,7 +176,7 @@ func (c *conn) decode(k *call, req kmsg.Request) error {
 		}
 	}
 	if err := req.ReadFrom(body); err != nil {
-		return protocolError(fmt.Sprintf("malformed %s request: %v", k.row.key.Name(), err))
+		return malformed(k, err)
 	}
 	k.run = func() kmsg.Response {
 		resp := req.ResponseKind()
@@ -186,6 +186,10 @@ func (c *conn) decode(k *call, req kmsg.Request) error {
 		return resp
 	}
 	return nil
+}
+
+func malformed(k *call, err error) error {
+	return protocolError(fmt.Sprintf("cannot decode version %d of %s: %v", k.version, k.row.key.Name(), err))
 }
 
 // respond completes the requests and sends their responses, in order.

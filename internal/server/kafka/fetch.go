@@ -31,7 +31,8 @@ type fetcher struct {
 }
 
 func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
-	if req.SessionID != 0 { // the response's session ID of 0 declines every session
+	// The response's session ID of 0 declines every session. The epochs 0 and -1 mark a full fetch, whatever its ID (KIP-227).
+	if req.SessionID != 0 && req.SessionEpoch > 0 {
 		resp.ErrorCode = k.errorCode(kerr.FetchSessionIDNotFound)
 		return nil
 	}

@@ -25,6 +25,10 @@ func describeLogDirs(k *call, req *kmsg.DescribeLogDirsRequest, resp *kmsg.Descr
 	for _, t := range req.Topics {
 		wanted[t.Topic] = append(wanted[t.Topic], t.Partitions...)
 	}
+	if req.Topics != nil {
+		topics = slices.DeleteFunc(topics, func(t api.KafkaTopic) bool { return wanted[t.Name] == nil })
+	}
+	k.session.Kafka().RefreshSizes(k.ctx, topics)
 	dir, self := kmsg.NewDescribeLogDirsResponseDir(), k.brokers().Self
 	dir.Dir = logDir
 	for _, t := range topics {

@@ -51,7 +51,9 @@ func metadata(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) e
 		resp.Topics = append(resp.Topics, topicMetadata(&topics[i]))
 	}
 	for i := 0; req.IncludeTopicAuthorizedOperations && i < len(resp.Topics); i++ {
-		resp.Topics[i].AuthorizedOperations = topicOperations(k, *resp.Topics[i].Topic)
+		if t := &resp.Topics[i]; t.Topic != nil {
+			t.AuthorizedOperations = topicOperations(k, *t.Topic)
+		}
 	}
 	cluster := k.cluster(req.IncludeClusterAuthorizedOperations)
 	resp.ClusterID, resp.ControllerID, resp.AuthorizedOperations = &cluster.ClusterID, cluster.ControllerID, cluster.ClusterAuthorizedOperations
@@ -106,11 +108,14 @@ func requestedTopics(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResp
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
 		return k.session.Kafka().Topics(k.ctx)
 	}
+	if req.Version >= 12 && slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.TopicID != [16]byte{} }) {
+		return topicsByID(k, req, resp)
+	}
 	mayCreate := k.srv.cfg.AutoCreatePartitions > 0 && (req.Version < 4 || req.AllowAutoTopicCreation)
 	seen, creations := map[string]bool{}, 0
 	for _, asked := range req.Topics {
 		if asked.Topic == nil {
-			return nil, newError(kerr.InvalidRequest, "a Metadata request of this version must name its topics")
+			return nil, newError(kerr.InvalidRequest, "a Metadata request must name its topics, or from version 12 on give their IDs")
 		}
 		name := *asked.Topic
 		if seen[name] {
@@ -130,6 +135,31 @@ func requestedTopics(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResp
 		failed := kmsg.NewMetadataResponseTopic()
 		failed.Topic, failed.ErrorCode = asked.Topic, k.errorCode(err)
 		resp.Topics = append(resp.Topics, failed)
+	}
+	return topics, nil
+}
+
+// topicsByID is requestedTopics for a request with topic IDs. Like Kafka, it ignores the names in such a request.
+func topicsByID(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) ([]api.KafkaTopic, error) {
+	topics, err := k.session.Kafka().Topics(k.ctx)
+	if err != nil {
+		return nil, err
+	}
+	unknown := map[[16]byte]bool{}
+	for _, asked := range req.Topics {
+		unknown[asked.TopicID] = asked.TopicID != [16]byte{}
+	}
+	topics = slices.DeleteFunc(topics, func(t api.KafkaTopic) bool { return !unknown[t.ID] })
+	for i := range topics {
+		delete(unknown, topics[i].ID)
+	}
+	for _, asked := range req.Topics {
+		if unknown[asked.TopicID] {
+			delete(unknown, asked.TopicID)
+			failed := kmsg.NewMetadataResponseTopic()
+			failed.TopicID, failed.ErrorCode = asked.TopicID, k.errorCode(kerr.UnknownTopicID)
+			resp.Topics = append(resp.Topics, failed)
+		}
 	}
 	return topics, nil
 }

@@ -133,6 +133,23 @@ func fetchRequest(topic string, offset int64, wait time.Duration) *kmsg.FetchReq
 	return req
 }
 
+func TestFullFetchMayHaveAnySessionID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		b.partitioned("t", 1)
+		c, req := b.dial(), fetchRequest("t", 0, 0)
+		c.produce(produceRequest("t", encodeBatch(-1, -1, "value")))
+		for _, session := range [][2]int32{{-1, -1}, {7, -1}, {7, 0}, {0, 0}} {
+			req.SessionID, req.SessionEpoch = session[0], session[1]
+			if resp := roundTrip[*kmsg.FetchResponse](c, req); len(resp.Topics) != 1 || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 || resp.SessionID != 0 {
+				t.Errorf("session and epoch %v: got %+v", session, resp)
+			}
+		}
+		req.SessionID, req.SessionEpoch = 7, 1
+		wantCode(t, "an incremental fetch", roundTrip[*kmsg.FetchResponse](c, req).ErrorCode, kerr.FetchSessionIDNotFound)
+	})
+}
+
 func TestFetchWaitsForNativeWriterWithoutHoldingMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startBroker(t)

@@ -47,7 +47,8 @@ func newRequestTable() requestTable {
 		{key: kmsg.InitProducerID, maxVersion: 4, handle: bind(initProducerID), codes: groupCodes},
 		{key: kmsg.Fetch, minVersion: 4, maxVersion: 12, handle: bind(fetch), longPoll: true},
 		{key: kmsg.ListOffsets, maxVersion: 6, handle: bind(listOffsets)},
-		{key: kmsg.Metadata, maxVersion: 11, handle: bind(metadata), codes: metadataCodes},
+		// Version 12 is from Kafka 3.1. Admin clients need it to describe a topic by its ID.
+		{key: kmsg.Metadata, maxVersion: 12, handle: bind(metadata), codes: metadataCodes},
 		{key: kmsg.DescribeCluster, handle: bind(describeCluster), codes: adminCodes},
 		{key: kmsg.DescribeLogDirs, maxVersion: 2, handle: bind(describeLogDirs), codes: adminCodes},
 		{key: kmsg.CreateTopics, maxVersion: 7, handle: bind(createTopics), codes: adminCodes},
@@ -77,7 +78,7 @@ func (t requestTable) lookup(key kmsg.Key) *request {
 	return &request{key: key, maxVersion: -1}
 }
 
-// shapes has the shape of each request that is decoded by kmsg, up to its version in Kafka 2.8.
+// shapes has the shape of each request that is decoded by kmsg, up to the newest version that is served.
 var shapes = map[kmsg.Key]string{
 	kmsg.Fetch:                   "12 4@3 1@4 8@7 [s [4 4@9 8 4@12 8@5 4]] [s (4)]@7 s@11",
 	kmsg.ListOffsets:             "4 1@2 [s [4 4@4 8 4@0-0]]",

@@ -30,17 +30,17 @@ func populate(v reflect.Value) {
 }
 
 func TestShapesMatchEncodingOfEveryVersion(t *testing.T) {
-	for key, row := range newRequestTable() {
+	table := newRequestTable()
+	for key, row := range table {
+		if newest, _ := kversion.V2_8_0().LookupMaxKeyVersion(key.Int16()); row.maxVersion < newest {
+			t.Errorf("%s is served up to version %d, want at least %d", key.Name(), row.maxVersion, newest)
+		}
 		if _, ok := shapes[key]; !ok && row.stream == nil {
 			t.Errorf("%s has no shape", key.Name())
 		}
-		if newest, _ := kversion.V2_8_0().LookupMaxKeyVersion(key.Int16()); row.maxVersion != newest {
-			t.Errorf("%s is served up to version %d, want %d", key.Name(), row.maxVersion, newest)
-		}
 	}
 	for key, text := range shapes {
-		newest, _ := kversion.V2_8_0().LookupMaxKeyVersion(key.Int16())
-		for version := range newest + 1 {
+		for version := range table[key].maxVersion + 1 {
 			req := kmsg.RequestForKey(key.Int16())
 			populate(reflect.ValueOf(req).Elem())
 			req.SetVersion(version)

@@ -138,6 +138,25 @@ func TestElasticTopicIsHiddenFromKafkaClients(t *testing.T) {
 	})
 }
 
+func TestTopicIsDescribedByItsID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		b.partitioned("t", 2)
+		b.partitioned("other", 1)
+		elastic, err := b.admin.Admin().CreateTopic(t.Context(), "elastic", api.LogTopic, nil)
+		check(t, err)
+		c := b.dial()
+		id := c.describe("t", false).TopicID
+		// Java sends an empty name with an ID.
+		asked := []kmsg.MetadataRequestTopic{{TopicID: id}, {TopicID: id, Topic: new("")}, {TopicID: elastic.ID}, {TopicID: elastic.ID}}
+		got := roundTrip[*kmsg.MetadataResponse](c, &kmsg.MetadataRequest{Version: 12, Topics: asked, IncludeTopicAuthorizedOperations: true}).Topics
+		if len(got) != 2 || got[0].TopicID != elastic.ID || got[0].Topic != nil || *got[1].Topic != "t" || len(got[1].Partitions) != 2 {
+			t.Fatalf("got %+v", got)
+		}
+		wantCode(t, "an elastic topic", got[0].ErrorCode, kerr.UnknownTopicID)
+	})
+}
+
 func TestTopicIsCreatedAutomaticallyIfBothSidesAllow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startBroker(t, func(_ *node.Config, cfg *kafka.Config) { cfg.AutoCreatePartitions = 3 }).dial()

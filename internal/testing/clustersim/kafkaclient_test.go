@@ -119,3 +119,31 @@ func (c kafkaClient) expectStable(ctx context.Context, group string, partitions 
 	}
 	return nil
 }
+
+// expectSizes returns an error unless all replicas of each partition of a topic report the same size.
+func (c kafkaClient) expectSizes(ctx context.Context, topic string) error {
+	if _, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c); err != nil { // to forget the nodes that have left
+		return err
+	}
+	sizes := map[int32]int64{}
+	for _, shard := range c.RequestSharded(ctx, kmsg.NewPtrDescribeLogDirsRequest()) {
+		if shard.Err != nil {
+			return shard.Err
+		}
+		for _, dir := range shard.Resp.(*kmsg.DescribeLogDirsResponse).Dirs {
+			for _, t := range dir.Topics {
+				for _, p := range t.Partitions {
+					if other, ok := sizes[p.Partition]; t.Topic == topic && ok && other != p.Size {
+						return fmt.Errorf("node %d reports %d bytes in partition %d, and another node %d", shard.Meta.NodeID, p.Size, p.Partition, other)
+					} else if t.Topic == topic {
+						sizes[p.Partition] = p.Size
+					}
+				}
+			}
+		}
+	}
+	if len(sizes) == 0 {
+		return errors.New("no node reports a partition")
+	}
+	return nil
+}

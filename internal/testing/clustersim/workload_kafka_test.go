@@ -48,6 +48,8 @@ func kafkaWorkload(w *world) {
 	w.repeat(func(ctx context.Context) { l.write(ctx, native, l.next()) })
 	l.follow(w.slowActor("kafka-consumer"))
 	(&kafkaGroup{partitionedLog: l, name: "g", consumed: map[kafkaPlace]bool{}, floor: map[int32]int64{}}).run()
+	dashboard := w.kafkaClient("kafka-dashboard")
+	w.finally("kafka-sizes", func(ctx context.Context) error { return dashboard.expectSizes(ctx, l.topic) })
 	w.finalChecks = append(w.finalChecks, func() { l.replay(l.topic, false) })
 }
 
