@@ -73,6 +73,8 @@ type ReadBackend interface {
 	// Topic returns the current metadata of a topic, which is immutable.
 	Topic(name string) (*catalog.Topic, error)
 	Lookup(name string) (*topics.Topic, error)
+	// PartitionedName returns the name of a topic, and reports whether it exists and has partitions.
+	PartitionedName(id ident.TopicID) (catalog.Name, bool)
 	// AuditTopic returns the one internal topic that clients can read, creating it if necessary.
 	AuditTopic(ctx context.Context) (*topics.Topic, error)
 	Fetch(ctx context.Context, req FetchRequest) (Delivery, error)

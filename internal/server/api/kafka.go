@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/roster"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -99,6 +100,15 @@ func (k Kafka) Allows(p Permission, name string) bool { return k.s.allows(p, nam
 
 func kafkaInfo(name string, t *catalog.Topic) TopicInfo {
 	return TopicInfo{Name: name, ID: t.ID, Type: t.Type, Settings: t.Settings, Created: t.Created}
+}
+
+// TopicName returns the name of the topic with the given ID, and reports whether it is among the client's Topics.
+func (k Kafka) TopicName(id ident.TopicID) (name string, ok bool) {
+	n, ok := k.s.backend.Reader.PartitionedName(id)
+	if !ok || n.Tenant != k.s.who.Tenant || n.Namespace != catalog.DefaultNamespace || !k.s.who.CanSee(n.Topic) {
+		return "", false
+	}
+	return n.Topic, true
 }
 
 // Topic returns a topic and the nodes of its partitions.

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/clusterops"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
@@ -53,6 +54,10 @@ func (r nodeReader) Topic(name string) (*catalog.Topic, error) {
 }
 
 func (r nodeReader) Lookup(name string) (*topics.Topic, error) { return r.b.Topics.Lookup(name) }
+
+func (r nodeReader) PartitionedName(id ident.TopicID) (catalog.Name, bool) {
+	return r.b.Logs.PartitionedName(id)
+}
 
 func (r nodeReader) AuditTopic(ctx context.Context) (*topics.Topic, error) {
 	return authz.OpenAuditTopic(ctx, r.b)

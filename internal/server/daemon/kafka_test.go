@@ -73,6 +73,7 @@ func TestKafkaClientsMustUseTLSAndLogIn(t *testing.T) {
 		"SCRAM":          {admin.kafka(secure, kgo.SASL(scram.Auth{User: "admin", Pass: "any"}.AsSha256Mechanism())), kerr.UnsupportedSaslMechanism},
 		"a token":        {admin.loggedInKafka(), nil},
 		"a bare token":   {admin.loggedInKafka(kgo.MaxVersions(oldHandshake())), nil},
+		"NAME.TOKEN":     {admin.kafka(secure, kgo.SASL(plain.Auth{User: "admin", Pass: admin.login}.AsMechanism())), nil},
 		"too few rights": {admin.kafka(kgo.DialTLSConfig(&tls.Config{RootCAs: admin.trust.RootCAs, Certificates: []tls.Certificate{*certificate}})), kerr.TopicAuthorizationFailed},
 	} {
 		if err := askForTopic(t, tc.client); !errors.Is(err, tc.want) {
@@ -108,6 +109,35 @@ func TestKafkaClientsStayInTheirTenantAndQuota(t *testing.T) {
 	}
 	if list, _ := admin.http(http.StatusOK, "GET", "/v1/cluster/clients?protocol=kafka", ""); !strings.Contains(list, "billing") || !strings.Contains(list, "orders") {
 		t.Errorf("the list of clients is %s", list)
+	}
+}
+
+func TestKafkaTopicIDIsUselessWithoutPermission(t *testing.T) {
+	admin := kafkaAdministrator(t, "")
+	acme := admin.tenant("acme", nil)
+	ids := map[*user][16]byte{}
+	for _, u := range []*user{admin, acme} {
+		req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("orders")}}, AllowAutoTopicCreation: true}
+		resp, err := req.RequestWith(t.Context(), u.loggedInKafka().SeedBrokers()[0])
+		must(t, err)
+		ids[u] = resp.Topics[0].TopicID
+	}
+	for name, tc := range map[string]struct {
+		user *user
+		id   [16]byte
+		want error
+	}{
+		"its own topic":          {acme, ids[acme], nil},
+		"another tenant's topic": {acme, ids[admin], kerr.UnknownTopicID},
+		"a hidden topic":         {admin.identity(client.Access{Name: "shop", Allow: []string{"read:other"}}), ids[admin], kerr.UnknownTopicID},
+		"a write-only topic":     {admin.identity(client.Access{Name: "writer", Allow: []string{"write:orders"}}), ids[admin], kerr.TopicAuthorizationFailed},
+	} {
+		req := kmsg.NewPtrFetchRequest()
+		req.Topics = []kmsg.FetchRequestTopic{{TopicID: tc.id, Partitions: []kmsg.FetchRequestTopicPartition{{}}}}
+		resp, err := req.RequestWith(t.Context(), tc.user.loggedInKafka().SeedBrokers()[0])
+		if must(t, err); !errors.Is(kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode), tc.want) {
+			t.Errorf("%s: got %+v, want %v", name, resp.Topics, tc.want)
+		}
 	}
 }
 

@@ -21,6 +21,8 @@ const (
 	pollBytes, maxPollBytes = 256 << 10, 1 << 20
 	// fetchCopies is how often a fetched record is in memory: as stored, converted, and in the response's frame.
 	fetchCopies = 3
+	// firstFetchByID is the first version of Fetch that has the IDs of topics in place of their names.
+	firstFetchByID = 13
 )
 
 // fetcher serves the fetches of one session.
@@ -43,7 +45,11 @@ func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
 	if k.requestMemory.bytes > 0 {
 		q.Wait = min(q.Wait, maxLargeFetchWait)
 	}
-	for _, t := range req.Topics {
+	for i := range req.Topics {
+		t := &req.Topics[i]
+		if req.Version >= firstFetchByID {
+			t.Topic, _ = k.session.Kafka().TopicName(t.TopicID) // the empty name fails, and so ends the wait
+		}
 		for _, p := range t.Partitions {
 			q.Partitions = append(q.Partitions, api.KafkaRead{Topic: t.Topic, Partition: p.Partition, Offset: p.FetchOffset, MaxBytes: int(p.PartitionMaxBytes)})
 		}
@@ -60,8 +66,11 @@ func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
 	k.buffer = getBuffer(size)
 	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
 	for i, t := range req.Topics {
-		resp.Topics[i] = kmsg.FetchResponseTopic{Topic: t.Topic, Partitions: make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))}
+		resp.Topics[i] = kmsg.FetchResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))}
 		for j, p := range t.Partitions {
+			if req.Version >= firstFetchByID && t.Topic == "" {
+				results[j].Err = kerr.UnknownTopicID
+			}
 			fillFetched(k, &resp.Topics[i].Partitions[j], p.Partition, int(min(p.PartitionMaxBytes, req.MaxBytes)), &results[j])
 		}
 		results = results[len(t.Partitions):]

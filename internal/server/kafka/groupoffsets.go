@@ -48,7 +48,51 @@ func offsetCommit(k *call, req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommi
 }
 
 func offsetFetch(k *call, req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetchResponse) error {
+	const firstBatchVersion = 8
+	if req.Version < firstBatchVersion {
+		return fetchOneGroup(k, req, resp)
+	}
+	var failed error
+	for i := range req.Groups {
+		out := fetchOffsets(k, &req.Groups[i], failed)
+		if out.ErrorCode == kerr.CoordinatorNotAvailable.Code {
+			failed = kerr.CoordinatorNotAvailable // each further group might take as long
+		} else if k.responseBytes > maxDescribedBytes {
+			failed = newError(kerr.PolicyViolation, "the offsets exceed %d bytes: ask for fewer groups at a time", maxDescribedBytes)
+		}
+		resp.Groups = append(resp.Groups, out)
+		if err := k.responseMemory.resize(k.ctx, k.responseBytes); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fetchOneGroup translates the versions of OffsetFetch that have a single group.
+func fetchOneGroup(k *call, req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetchResponse) error {
 	const firstVersionWithAll = 2
+	group := kmsg.OffsetFetchRequestGroup{Group: req.Group}
+	if req.Topics != nil || req.Version < firstVersionWithAll {
+		group.Topics = make([]kmsg.OffsetFetchRequestGroupTopic, len(req.Topics))
+	}
+	for i, t := range req.Topics {
+		group.Topics[i] = kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions}
+	}
+	out := fetchOffsets(k, &group, nil)
+	resp.ErrorCode = out.ErrorCode
+	for _, t := range out.Topics {
+		topic := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			topic.Partitions = append(topic.Partitions, kmsg.OffsetFetchResponseTopicPartition(p))
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	return k.responseMemory.resize(k.ctx, k.responseBytes)
+}
+
+// fetchOffsets returns a group's offsets in the requested partitions, or in all if req.Topics is nil. If err is not nil, it
+// reports that instead.
+func fetchOffsets(k *call, req *kmsg.OffsetFetchRequestGroup, err error) kmsg.OffsetFetchResponseGroup {
 	topics := make([]api.KafkaCommitted, len(req.Topics))
 	for i, t := range req.Topics {
 		topics[i].Topic = t.Topic
@@ -56,27 +100,30 @@ func offsetFetch(k *call, req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetchRe
 			topics[i].Partitions = append(topics[i].Partitions, api.KafkaCommittedOffset{Partition: p, Offset: -1})
 		}
 	}
-	g, err := k.group(req.Group)
+	var g api.KafkaGroup
+	if err == nil {
+		g, err = k.group(req.Group)
+	}
 	switch {
 	case err != nil:
-	case req.Topics == nil && req.Version >= firstVersionWithAll:
+	case req.Topics == nil:
 		topics, err = g.AllOffsets(k.ctx)
 	default:
 		err = g.Offsets(k.ctx, topics)
 	}
-	// Each partition repeats the error, or a client that ignores the top level would take -1 for "never committed".
-	resp.ErrorCode = k.groupCode(req.Group, err)
+	// Each partition repeats the error, or a client that ignores the group's would take -1 for "never committed".
+	out := kmsg.OffsetFetchResponseGroup{Group: req.Group, ErrorCode: k.groupCode(req.Group, err)}
 	for _, t := range topics {
-		topic := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
+		topic := kmsg.OffsetFetchResponseGroupTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
-			topic.Partitions = append(topic.Partitions, kmsg.OffsetFetchResponseTopicPartition{
-				Partition: p.Partition, Offset: p.Offset, LeaderEpoch: -1, Metadata: new(p.Metadata), ErrorCode: k.partitionCode(req.Group, p.Err, resp.ErrorCode),
+			topic.Partitions = append(topic.Partitions, kmsg.OffsetFetchResponseGroupTopicPartition{
+				Partition: p.Partition, Offset: p.Offset, LeaderEpoch: -1, Metadata: new(p.Metadata), ErrorCode: k.partitionCode(req.Group, p.Err, out.ErrorCode),
 			})
 			k.responseBytes += elementBytes + len(p.Metadata)
 		}
-		resp.Topics = append(resp.Topics, topic)
+		out.Topics = append(out.Topics, topic)
 	}
-	return k.responseMemory.resize(k.ctx, k.responseBytes)
+	return out
 }
 
 func offsetDelete(k *call, req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDeleteResponse) error {

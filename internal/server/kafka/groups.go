@@ -18,13 +18,13 @@ import (
 // groupRequests returns the rows of the requests for consumer groups.
 func groupRequests() []request {
 	rows := []request{
-		{key: kmsg.FindCoordinator, maxVersion: 3, handle: bind(findCoordinator)},
+		{key: kmsg.FindCoordinator, maxVersion: 4, handle: bind(findCoordinator)},
 		{key: kmsg.JoinGroup, maxVersion: 7, handle: bind(joinGroup), longPoll: true},
 		{key: kmsg.SyncGroup, maxVersion: 5, handle: bind(syncGroup), longPoll: true},
 		{key: kmsg.Heartbeat, maxVersion: 4, handle: bind(heartbeat)},
 		{key: kmsg.LeaveGroup, maxVersion: 4, handle: bind(leaveGroup)},
 		{key: kmsg.OffsetCommit, maxVersion: 8, handle: bind(offsetCommit)},
-		{key: kmsg.OffsetFetch, maxVersion: 7, handle: bind(offsetFetch)},
+		{key: kmsg.OffsetFetch, maxVersion: 8, handle: bind(offsetFetch)},
 		{key: kmsg.OffsetDelete, handle: bind(offsetDelete)},
 		{key: kmsg.DescribeGroups, maxVersion: 5, handle: bind(describeGroups)},
 		{key: kmsg.ListGroups, maxVersion: 4, handle: bind(listGroups)},
@@ -60,19 +60,31 @@ func (k *call) groupCode(group string, err error) int16 {
 }
 
 func findCoordinator(k *call, req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse) error {
-	const groupKey, transactionKey = 0, 1
-	resp.NodeID, resp.Port = -1, -1
-	switch req.CoordinatorType {
-	case groupKey:
-		brokers := k.brokers()
-		node := brokers.Coordinator(req.CoordinatorKey)
-		resp.NodeID = node.ID
-		resp.Host, resp.Port = hostPort(node.Address)
-	case transactionKey:
-		resp.ErrorCode, resp.ErrorMessage = k.describeError(errTransactions)
-	default:
-		resp.ErrorCode, resp.ErrorMessage = k.describeError(newError(kerr.InvalidRequest, "unknown coordinator type %d", req.CoordinatorType))
+	const groupKey, transactionKey, firstBatchVersion = 0, 1, 4
+	if req.Version < firstBatchVersion {
+		req.CoordinatorKeys = []string{req.CoordinatorKey}
 	}
+	if err := k.reserveResponse(len(req.CoordinatorKeys) * elementBytes); err != nil {
+		return err
+	}
+	var err error
+	if req.CoordinatorType == transactionKey {
+		err = errTransactions
+	} else if req.CoordinatorType != groupKey {
+		err = newError(kerr.InvalidRequest, "unknown coordinator type %d", req.CoordinatorType)
+	}
+	brokers, out := k.brokers(), kmsg.FindCoordinatorResponseCoordinator{NodeID: -1, Port: -1}
+	out.ErrorCode, out.ErrorMessage = k.describeError(err)
+	for _, key := range req.CoordinatorKeys {
+		if out.Key = key; err == nil {
+			node := brokers.Coordinator(key)
+			out.NodeID = node.ID
+			out.Host, out.Port = hostPort(node.Address)
+		}
+		resp.Coordinators = append(resp.Coordinators, out)
+	}
+	// The older versions encode these fields instead.
+	resp.ErrorCode, resp.ErrorMessage, resp.NodeID, resp.Host, resp.Port = out.ErrorCode, out.ErrorMessage, out.NodeID, out.Host, out.Port
 	return nil
 }
 

@@ -250,6 +250,43 @@ func TestGroupAdministration(t *testing.T) {
 	})
 }
 
+func TestOneRequestCoversSeveralGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		b.groupTopic("t", 2)
+		b.fill("t", 2, 5)
+		c := b.dial()
+		expectCode(t, c.commit(commitRequest("a", "t", 0, 3)), nil)
+		expectCode(t, c.commit(commitRequest("b", "t", 1, 4)), nil)
+
+		find := &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: []string{"a", "b"}}
+		if got := roundTrip[*kmsg.FindCoordinatorResponse](c, find).Coordinators; len(got) != 2 || got[0].Key != "a" || got[1].Key != "b" || got[1].Host != "broker" {
+			t.Errorf("coordinators = %+v", got)
+		}
+		find.CoordinatorType = 1
+		expectCode(t, roundTrip[*kmsg.FindCoordinatorResponse](c, find).Coordinators[1].ErrorCode, kerr.TransactionalIDAuthorizationFailed)
+
+		both := []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: []int32{0, 1}}}
+		fetch := &kmsg.OffsetFetchRequest{Version: 8, Groups: []kmsg.OffsetFetchRequestGroup{
+			{Group: "a", Topics: both}, {Group: "", Topics: both}, {Group: "b"}, {Group: "unknown"},
+		}}
+		var got []string
+		for _, g := range roundTrip[*kmsg.OffsetFetchResponse](c, fetch).Groups {
+			line := fmt.Sprintf("%q error %d", g.Group, g.ErrorCode)
+			for _, topic := range g.Topics {
+				for _, p := range topic.Partitions {
+					line += fmt.Sprintf(" %d:%d", p.Partition, p.Offset)
+				}
+			}
+			got = append(got, line)
+		}
+		want := []string{`"a" error 0 0:3 1:-1`, `"" error 24 0:-1 1:-1`, `"b" error 0 1:4`, `"unknown" error 0`}
+		if !slices.Equal(got, want) {
+			t.Errorf("offsets = %q, want %q", got, want)
+		}
+	})
+}
+
 func TestInvalidGroupRequestCreatesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startBroker(t)

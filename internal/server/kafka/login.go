@@ -127,10 +127,15 @@ func (l *login) authenticate(message []byte) error {
 		return status.New(status.Unauthorized, "a SASL/PLAIN message must have a user and a password, and no other authorization identity")
 	}
 	user, password := parts[1], parts[2]
-	if user != "default" {
-		password = user + "." + password
+	if user == "default" {
+		return l.identify(tlsconf.Credentials{Login: password})
 	}
-	return l.identify(tlsconf.Credentials{Login: password})
+	// The password may repeat the name, because that is how `quire access create` prints it.
+	err := l.identify(tlsconf.Credentials{Login: user + "." + strings.TrimPrefix(password, user+".")})
+	if status.CodeOf(err) == status.LoginNeeded {
+		return status.New(status.LoginNeeded, "%w; with SASL, the user is the identity's name and the password its token", err)
+	}
+	return err
 }
 
 func saslHandshake(k *call, req *kmsg.SASLHandshakeRequest, resp *kmsg.SASLHandshakeResponse) error {

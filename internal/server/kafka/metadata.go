@@ -18,6 +18,8 @@ const (
 	partitionMetadataBytes = 256
 	// maxAutoCreations limits the topics that one Metadata request creates. The client asks again for the others.
 	maxAutoCreations = 16
+	// firstMetadataByID is the first version of Metadata that can ask for a topic by its ID.
+	firstMetadataByID = 12
 )
 
 // brokers returns the nodes that clients can use, each with its address.
@@ -108,14 +110,20 @@ func requestedTopics(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResp
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
 		return k.session.Kafka().Topics(k.ctx)
 	}
-	if req.Version >= 12 && slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.TopicID != [16]byte{} }) {
-		return topicsByID(k, req, resp)
-	}
 	mayCreate := k.srv.cfg.AutoCreatePartitions > 0 && (req.Version < 4 || req.AllowAutoTopicCreation)
 	seen, creations := map[string]bool{}, 0
 	for _, asked := range req.Topics {
+		if req.Version >= firstMetadataByID && asked.TopicID != [16]byte{} {
+			name, ok := k.session.Kafka().TopicName(asked.TopicID)
+			if asked.Topic = &name; !ok {
+				failed := kmsg.NewMetadataResponseTopic()
+				failed.TopicID, failed.ErrorCode = asked.TopicID, k.errorCode(kerr.UnknownTopicID)
+				resp.Topics = append(resp.Topics, failed)
+				continue
+			}
+		}
 		if asked.Topic == nil {
-			return nil, newError(kerr.InvalidRequest, "a Metadata request must name its topics, or from version 12 on give their IDs")
+			return nil, newError(kerr.InvalidRequest, "a Metadata request must name its topics, or from version %d on give their IDs", firstMetadataByID)
 		}
 		name := *asked.Topic
 		if seen[name] {
@@ -135,31 +143,6 @@ func requestedTopics(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResp
 		failed := kmsg.NewMetadataResponseTopic()
 		failed.Topic, failed.ErrorCode = asked.Topic, k.errorCode(err)
 		resp.Topics = append(resp.Topics, failed)
-	}
-	return topics, nil
-}
-
-// topicsByID is requestedTopics for a request with topic IDs. Like Kafka, it ignores the names in such a request.
-func topicsByID(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) ([]api.KafkaTopic, error) {
-	topics, err := k.session.Kafka().Topics(k.ctx)
-	if err != nil {
-		return nil, err
-	}
-	unknown := map[[16]byte]bool{}
-	for _, asked := range req.Topics {
-		unknown[asked.TopicID] = asked.TopicID != [16]byte{}
-	}
-	topics = slices.DeleteFunc(topics, func(t api.KafkaTopic) bool { return !unknown[t.ID] })
-	for i := range topics {
-		delete(unknown, topics[i].ID)
-	}
-	for _, asked := range req.Topics {
-		if unknown[asked.TopicID] {
-			delete(unknown, asked.TopicID)
-			failed := kmsg.NewMetadataResponseTopic()
-			failed.TopicID, failed.ErrorCode = asked.TopicID, k.errorCode(kerr.UnknownTopicID)
-			resp.Topics = append(resp.Topics, failed)
-		}
 	}
 	return topics, nil
 }

@@ -150,6 +150,29 @@ func TestFullFetchMayHaveAnySessionID(t *testing.T) {
 	})
 }
 
+func TestFetchByIDNoticesRecreatedTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		b.partitioned("t", 1)
+		c, req := b.dial(), fetchRequest("", 0, 20*time.Second)
+		c.produce(produceRequest("t", encodeBatch(-1, -1, "old")))
+		req.Version, req.Topics[0].TopicID = 13, c.describe("t", false).TopicID
+		got := roundTrip[*kmsg.FetchResponse](c, req).Topics[0]
+		if got.TopicID != req.Topics[0].TopicID || !bytes.Contains(got.Partitions[0].RecordBatches, []byte("old")) {
+			t.Errorf("got %+v", got)
+		}
+		deletion := &kmsg.DeleteTopicsRequest{Version: 6, Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: got.TopicID}}}
+		wantCode(t, "the deletion", roundTrip[*kmsg.DeleteTopicsResponse](c, deletion).Topics[0].ErrorCode, nil)
+		b.partitioned("t", 1)
+		c.produce(produceRequest("t", encodeBatch(-1, -1, "new")))
+		start := time.Now()
+		wantCode(t, "the old ID", roundTrip[*kmsg.FetchResponse](c, req).Topics[0].Partitions[0].ErrorCode, kerr.UnknownTopicID)
+		if d := time.Since(start); d > time.Second {
+			t.Errorf("the error took %s", d)
+		}
+	})
+}
+
 func TestFetchWaitsForNativeWriterWithoutHoldingMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startBroker(t)

@@ -68,6 +68,8 @@ func mirrorError(req, resp reflect.Value, code int16, message *string) {
 		case isStructSlice(to):
 			if !from.IsValid() && field.Name == "Results" {
 				from = firstStructSlice(req)
+			} else if field.Name == "Coordinators" {
+				from = req.FieldByName("CoordinatorKeys")
 			}
 			mirrorElements(from, to, code, message)
 		case from.IsValid() && from.Type() == to.Type() && to.Kind() != reflect.Slice && to.Kind() != reflect.Struct:

@@ -40,14 +40,15 @@ func bind[Req kmsg.Request, Resp kmsg.Response](f func(*call, Req, Resp) error) 
 // requestTable holds the requests that the server advertises.
 type requestTable map[kmsg.Key]*request
 
+// newRequestTable returns the versions of Kafka 2.8. Metadata, Fetch, FindCoordinator and OffsetFetch also have the
+// versions of Kafka 3.1, without which some clients do not work.
 func newRequestTable() requestTable {
 	rows := []request{
 		// Versions 0 to 2 carry old message formats, which are rejected. librdkafka compresses only if they are advertised.
 		{key: kmsg.Produce, maxVersion: 9, stream: readProduce, codes: produceCodes},
 		{key: kmsg.InitProducerID, maxVersion: 4, handle: bind(initProducerID), codes: groupCodes},
-		{key: kmsg.Fetch, minVersion: 4, maxVersion: 12, handle: bind(fetch), longPoll: true},
+		{key: kmsg.Fetch, minVersion: 4, maxVersion: 13, handle: bind(fetch), longPoll: true},
 		{key: kmsg.ListOffsets, maxVersion: 6, handle: bind(listOffsets)},
-		// Version 12 is from Kafka 3.1. Admin clients need it to describe a topic by its ID.
 		{key: kmsg.Metadata, maxVersion: 12, handle: bind(metadata), codes: metadataCodes},
 		{key: kmsg.DescribeCluster, handle: bind(describeCluster), codes: adminCodes},
 		{key: kmsg.DescribeLogDirs, maxVersion: 2, handle: bind(describeLogDirs), codes: adminCodes},
@@ -80,12 +81,12 @@ func (t requestTable) lookup(key kmsg.Key) *request {
 
 // shapes has the shape of each request that is decoded by kmsg, up to the newest version that is served.
 var shapes = map[kmsg.Key]string{
-	kmsg.Fetch:                   "12 4@3 1@4 8@7 [s [4 4@9 8 4@12 8@5 4]] [s (4)]@7 s@11",
+	kmsg.Fetch:                   "12 4@3 1@4 8@7 [s@0-12 16@13 [4 4@9 8 4@12 8@5 4]] [s@0-12 16@13 (4)]@7 s@11",
 	kmsg.ListOffsets:             "4 1@2 [s [4 4@4 8 4@0-0]]",
 	kmsg.Metadata:                "[16@10 s] 1@4 1@8-10 1@8",
 	kmsg.OffsetCommit:            "s 4@1 s@1 s@7 8@2-4 [s [12 8@1-1 4@6 s]]",
-	kmsg.OffsetFetch:             "s [s (4)] 1@7",
-	kmsg.FindCoordinator:         "s 1@1",
+	kmsg.OffsetFetch:             "s@0-7 [s (4)]@0-7 [s [s (4)]]@8 1@7",
+	kmsg.FindCoordinator:         "s@0-3 1@1 (s)@4",
 	kmsg.JoinGroup:               "s 4 4@1 s s@5 s [s b]",
 	kmsg.Heartbeat:               "s 4 s s@3",
 	kmsg.LeaveGroup:              "s s@0-2 [s s]@3",

@@ -3,7 +3,6 @@ package kafka
 import (
 	"cmp"
 	"maps"
-	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -100,17 +99,10 @@ func deleteTopics(k *call, req *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopic
 	for _, name := range req.TopicNames {
 		topics = append(topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
-	var visible []api.KafkaTopic
-	if slices.ContainsFunc(topics, func(t kmsg.DeleteTopicsRequestTopic) bool { return t.Topic == nil }) {
-		var err error
-		if visible, err = k.session.Kafka().Topics(k.ctx); err != nil {
-			return err
-		}
-	}
 	for _, t := range topics {
 		out := kmsg.DeleteTopicsResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
-		if i := slices.IndexFunc(visible, func(v api.KafkaTopic) bool { return v.ID == t.TopicID }); t.Topic == nil && i >= 0 {
-			out.Topic = &visible[i].Name
+		if name, ok := k.session.Kafka().TopicName(t.TopicID); t.Topic == nil && ok {
+			out.Topic = &name
 		}
 		err := error(kerr.UnknownTopicID)
 		if out.Topic != nil {

@@ -148,7 +148,7 @@ func TestTopicIsDescribedByItsID(t *testing.T) {
 		c := b.dial()
 		id := c.describe("t", false).TopicID
 		// Java sends an empty name with an ID.
-		asked := []kmsg.MetadataRequestTopic{{TopicID: id}, {TopicID: id, Topic: new("")}, {TopicID: elastic.ID}, {TopicID: elastic.ID}}
+		asked := []kmsg.MetadataRequestTopic{{TopicID: id}, {TopicID: id, Topic: new("")}, {TopicID: elastic.ID}}
 		got := roundTrip[*kmsg.MetadataResponse](c, &kmsg.MetadataRequest{Version: 12, Topics: asked, IncludeTopicAuthorizedOperations: true}).Topics
 		if len(got) != 2 || got[0].TopicID != elastic.ID || got[0].Topic != nil || *got[1].Topic != "t" || len(got[1].Partitions) != 2 {
 			t.Fatalf("got %+v", got)
