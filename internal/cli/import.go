@@ -191,7 +191,14 @@ func (r *importRun) copy(ctx context.Context) error {
 	}
 	for first := true; ; first = false {
 		for _, im := range r.imports {
-			if err := im.CatchUp(ctx); err != nil {
+			err := im.CatchUp(ctx)
+			for err != nil && r.flags.follow {
+				if err := im.WaitOutOutage(ctx, err); err != nil {
+					return err
+				}
+				err = im.CatchUp(ctx)
+			}
+			if err != nil {
 				return err
 			}
 		}

@@ -17,6 +17,8 @@ const checkpointVersion = 2
 type checkpoint struct {
 	Version int      `json:"version"`
 	Source  identity `json:"source"`
+	// Run is the random ID of the run that has last taken the import over.
+	Run string `json:"run"`
 	// Cursor is how far the destination has been read back.
 	Cursor     string     `json:"cursor"`
 	Partitions []progress `json:"partitions"`
@@ -133,7 +135,7 @@ func (c *checkpoint) behind(partitions []bounds) (n int64) {
 }
 
 // lastStageOffsets is the backlog that an elastic import copies in one stage.
-const lastStageOffsets = 1000
+const lastStageOffsets = 100
 
 // nextStage returns the offset that each partition must reach before any goes further, and reports whether those are the ends.
 //

@@ -41,7 +41,7 @@ func (c *checkpoint) checkBounds(partitions []bounds) error {
 		last := &c.Partitions[i].Last
 		if last.End > b.stable {
 			last.Lost = true
-			return conflict("the source has lost records: partition %d ends at offset %d, but the import had reached %d", i, b.stable, last.End)
+			return conflict("the source has lost records: partition %d is committed up to offset %d, but the import had reached %d", i, b.stable, last.End)
 		}
 		if last.Lost && (last.End <= b.start || last.Digest == 0) {
 			return errReusedOffset(int32(i), last.End-1)

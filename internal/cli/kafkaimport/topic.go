@@ -3,6 +3,7 @@ package kafkaimport
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"strconv"
@@ -52,7 +53,8 @@ type Status struct {
 	Remaining int64 `json:"remaining"`
 }
 
-// Import is a run of one topic's import. It is not safe for concurrent use, and cannot be used after an error.
+// Import is a run of one topic's import. It is not safe for concurrent use, and after an error only WaitOutOutage can make it
+// usable again.
 type Import struct {
 	cfg           Config
 	source        *sourceTopic
@@ -98,6 +100,7 @@ func (im *Import) explain(err error) error {
 func (im *Import) Close() {
 	if im.writer != nil {
 		im.writer.close()
+		im.writer = nil
 	}
 }
 
@@ -135,6 +138,7 @@ func (im *Import) takeOver(ctx context.Context) (err error) {
 			_, err = im.state.reconcile(im.source.identity, im.source.bounds, im.cfg.Elastic)
 		}
 		if err == nil {
+			im.state.Run = rand.Text()
 			err = im.store.save(ctx, im.state)
 		}
 		if !errors.Is(err, errTakenOver) {
