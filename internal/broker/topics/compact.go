@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/status"
 )
 
 // This file executes the compaction of caches and counters. The leader state machine plans the steps; the code
@@ -142,6 +143,9 @@ func (c *rangeCompaction) runJob(work func(context.Context) error) {
 		if c.running = false; c.rerun {
 			c.rerun = false
 			c.compactNow()
+		}
+		if status.CodeOf(err) == status.DiskFull {
+			rangeDisk{r}.yieldIfFull()
 		}
 		expected := err == nil || errors.Is(err, leader.ErrInterrupted) || errors.Is(err, leader.ErrMoved) ||
 			r.t.gone.Load() != nil || r.b.ctx.Err() != nil

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -102,6 +103,18 @@ func (d rangeDisk) Check(p batch.Priority, bytes int64) error {
 var errReserveUsedUp = status.New(status.DiskFull, "the disk is full and its reserve is used up: delete a topic, or free space on the disk")
 
 func (d rangeDisk) full() bool { return d.Check(batch.Ordinary, 0) != nil }
+
+// yieldIfFull hands the range to a replica that has disk space, if the local disk has none. A compaction needs space on the
+// leader's disk, but otherwise only on a majority.
+func (d rangeDisk) yieldIfFull() {
+	b, open := d.r.b, d.r.Catalog().Open
+	hasSpace := func(s ident.StoreID) bool {
+		return !s.IsZero() && s != b.owner.Store && b.members.Alive(s) && !b.members.Full(s)
+	}
+	if b.cluster != nil && open != nil && b.store.KnownFull() && slices.ContainsFunc(open.Replicas, hasSpace) {
+		d.r.abdicate()
+	}
+}
 
 // Stalled reports whether the open segment has several replicas, of which too few have space.
 func (d rangeDisk) Stalled() bool {

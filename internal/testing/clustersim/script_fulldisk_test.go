@@ -17,19 +17,22 @@ import (
 // reserveBytes is the free space below which a broker's disk counts as full.
 const reserveBytes = 64 << 20
 
-// leaveSpace shrinks the disks so that each is full after n more bytes.
+// leaveSpace shrinks the disks so that each is full after n more bytes, and waits until all brokers know.
 func leaveSpace(n int64, machines ...*machine) {
 	for _, m := range machines {
 		usage, _ := m.fs.GetDiskUsage("d")
 		m.fs.SetCapacity(int64(usage.UsedBytes) + reserveBytes + n)
 	}
+	time.Sleep(time.Second)
 }
 
-// fillWith calls write from several goroutines until the disks are full, so that appends are in flight at that moment. It
+const fillWriters = 4
+
+// fillWith calls write from fillWriters goroutines until the disks are full, so that appends are in flight at that moment. It
 // returns the number of calls.
 func (w *world) fillWith(write func(ctx context.Context, n int) error) (calls int) {
 	var writers sync.WaitGroup
-	for range 4 {
+	for range fillWriters {
 		writers.Go(func() {
 			for err := error(nil); status.CodeOf(err) != status.DiskFull && calls < 1000; {
 				calls++
@@ -66,8 +69,12 @@ func TestBacklogIsDrainedAfterRestartOnFullDisks(t *testing.T) {
 			m.kill(true)
 		}
 		w.eventually("healthy", func(ctx context.Context) error { _, err := q.Describe(ctx); return err })
-		if err := write(w.ctx); status.CodeOf(err) != status.DiskFull {
-			w.failf("reserve", "an append to full disks returned %v", err)
+		// Appends in flight are rejected together, which can leave space for some. A restart forgets that the disk was full.
+		for accepted := 0; status.CodeOf(write(w.ctx)) != status.DiskFull; accepted++ {
+			if accepted == fillWriters {
+				w.failf("reserve", "full disks keep accepting appends")
+				break
+			}
 		}
 		for {
 			jobs, err := q.Claim(w.ctx, 10)
@@ -103,6 +110,24 @@ func TestCacheIsCompactedOnTwoFullDisks(t *testing.T) {
 	})
 }
 
+// Another program takes most of the leader's reserve, but the two other nodes have enough for a copy.
+func TestLeaderWithoutSpaceToCompactStepsDown(t *testing.T) {
+	scenario(t, func(w *world, n1, n2, n3 *machine) {
+		const keys, size = 100, 500_000
+		w.createAt(n1, "c", client.TopicCache, "segment-bytes=1GiB", "max-ranges=1")
+		c := w.via(n3)
+		for n := range keys {
+			w.must(w.putValue(c, fmt.Sprint(n), size)(w.ctx))
+		}
+		for n := range 45 {
+			w.must(c.Cache("c").Delete(w.ctx, fmt.Append(nil, n)))
+		}
+		leaveSpace(-50<<20, n1)
+		leaveSpace(-1<<20, n2)
+		w.within(30*time.Second, "resume", w.putValue(c, "new", size))
+	})
+}
+
 // stallPut starts a put that reaches only the disk of the leader n1, because the others fill up just before. The returned
 // channel receives its result.
 func (w *world) stallPut(n1 *machine) <-chan error {
@@ -110,7 +135,6 @@ func (w *world) stallPut(n1 *machine) <-chan error {
 	w.must(w.putValue(w.admin, "old", 1)(w.ctx))
 	time.Sleep(time.Second)
 	leaveSpace(256<<10, w.others(n1)...)
-	time.Sleep(time.Second)
 	result := make(chan error, 1)
 	go func() {
 		ctx, cancel := context.WithTimeout(w.ctx, 5*time.Second)
