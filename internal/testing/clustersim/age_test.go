@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
@@ -43,6 +45,12 @@ var fixedRings = []string{"controlplane.(*tokens).add", "controlplane.(*recentCh
 func (w *world) measureAge(peaks sizes) ageReport {
 	w.reclaimAll()
 	r := ageReport{sizes: w.measureFiles()}
+	for _, t := range w.catalog() {
+		// The number of state stores is limited, but each is created only on first use, with a file on each node.
+		if t.Name.IsInternal() && slices.Contains(statestore.AllStores(), t.Name.Short()) {
+			r.sizes["files"] -= len(w.machines)
+		}
+	}
 	maps.Copy(r.sizes, peaks)
 	for _, m := range w.machines {
 		m.measureMemory(r.sizes) // first, because a scrape drops the series of deleted topics
