@@ -186,19 +186,14 @@ func (r *importRun) warn(format string, args ...any) {
 const followInterval = 500 * time.Millisecond
 
 func (r *importRun) copy(ctx context.Context) error {
+	catchUp := (*kafkaimport.Import).CatchUp
 	if r.flags.follow {
+		catchUp = (*kafkaimport.Import).CatchUpThroughOutages
 		r.source.WaitOutOutages(func(err error) { r.warn("still trying: %v", err) })
 	}
 	for first := true; ; first = false {
 		for _, im := range r.imports {
-			err := im.CatchUp(ctx)
-			for err != nil && r.flags.follow {
-				if err := im.WaitOutOutage(ctx, err); err != nil {
-					return err
-				}
-				err = im.CatchUp(ctx)
-			}
-			if err != nil {
+			if err := catchUp(im, ctx); err != nil {
 				return err
 			}
 		}

@@ -11,19 +11,26 @@ import (
 // resumeInterval is the pause before each attempt to resume after an outage.
 const resumeInterval = time.Second
 
-// WaitOutOutage makes the import usable again after CatchUp has failed with err. If that was an outage, it warns, and blocks
-// until Quire responds. Otherwise it returns err.
-func (im *Import) WaitOutOutage(ctx context.Context, err error) error {
-	if isOutage(err) && ctx.Err() == nil {
-		im.cfg.Warn("still trying: %v", err)
-	}
-	for isOutage(err) {
-		if err = sleep(ctx, resumeInterval); err != nil {
+// CatchUpThroughOutages is like CatchUp, but warns of each outage of Quire and waits for its end.
+func (im *Import) CatchUpThroughOutages(ctx context.Context) error {
+	for {
+		err := im.CatchUp(ctx)
+		if !isOutage(err) || ctx.Err() != nil {
 			return err
 		}
-		err = im.explain(im.resume(ctx))
+		im.cfg.Warn("still trying: %v", err)
+		for isOutage(err) {
+			if err = sleep(ctx, resumeInterval); err == nil {
+				err = im.resume(ctx)
+			}
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+		}
+		if err != nil {
+			return im.explain(err)
+		}
 	}
-	return err
 }
 
 func isOutage(err error) bool {

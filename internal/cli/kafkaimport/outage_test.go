@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quirelog/quire/client"
@@ -68,36 +69,34 @@ func (o *outage) client(w *world) *client.Client {
 
 func TestImportResumesAfterOutageAtEachWrite(t *testing.T) {
 	inBothModes(t, func(w *world) {
-		failures := 0
 		for write := 1; write <= 12; write++ {
 			down := &outage{}
 			cfg := config{Into: fmt.Sprint("copy-", write), Client: down.client(w)}
 			im := w.run(cfg)
 			w.produce(6)
 			down.startAfter(write)
-			for err := im.CatchUp(w.Context()); err != nil; err = im.CatchUp(w.Context()) {
-				failures++
-				w.check(im.WaitOutOutage(w.Context(), err))
-			}
+			w.check(im.CatchUpThroughOutages(w.Context()))
 			if w.wantCopy(cfg.Into); im.Status().Copied != uint64(w.produced) {
 				w.Errorf("status = %+v, want %d copied", im.Status(), w.produced)
 			}
 		}
-		if failures < 4 || len(w.warnings) != failures {
-			w.Errorf("%d outages were noticed, with the warnings %q", failures, w.warnings)
+		if len(w.warnings) < 4 {
+			w.Errorf("warnings = %q, want one for each write of a round", w.warnings)
 		}
 	})
 }
 
 func TestImportThatResumesYieldsToNewerRun(t *testing.T) {
-	inWorld(t, func(w *world) {
-		down := &outage{}
+	synctest.Test(t, func(t *testing.T) {
+		w, down := newWorld(t), &outage{}
 		older := w.run(config{Client: down.client(w)})
 		w.produce(6)
 		down.startAfter(1)
-		err := older.CatchUp(w.Context())
+		result := make(chan error, 1)
+		go func() { result <- older.CatchUpThroughOutages(w.Context()) }()
+		time.Sleep(time.Minute)
 		newer := w.run(config{})
-		w.wantError(older.WaitOutOutage(w.Context(), err), status.ProducerFenced, "another run")
+		w.wantError(<-result, status.ProducerFenced, "another run")
 		w.produce(6)
 		w.check(newer.CatchUp(w.Context()))
 		w.wantCopy("orders")

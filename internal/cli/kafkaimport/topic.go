@@ -53,8 +53,7 @@ type Status struct {
 	Remaining int64 `json:"remaining"`
 }
 
-// Import is a run of one topic's import. It is not safe for concurrent use, and after an error only WaitOutOutage can make it
-// usable again.
+// Import is a run of one topic's import. It is not safe for concurrent use, and cannot be used after an error.
 type Import struct {
 	cfg           Config
 	source        *sourceTopic
