@@ -119,6 +119,7 @@ func TestPurgeRemovesEverythingButDeadLetters(t *testing.T) {
 		d.produceDelayed(5*time.Second, "delayed")
 		d.produce("t", "dead", "leased", "retrying", "ready")
 		held := d.claim(3, time.Hour)
+		eventually(t, "a run with the scheduled job", func() bool { return d.stores("scheduled") })
 		d.rejectWithReason("bad", held[0])
 		d.settle(nack, held[2])
 		d.produce("t", "unread")
@@ -153,6 +154,7 @@ func TestPurgeRemovesEverythingButDeadLetters(t *testing.T) {
 		if n, err := schedule.Count(t.Context(), nil); n != 0 || err != nil {
 			t.Errorf("the schedule has %d keys, error %v; want none", n, err)
 		}
+		d.wantNoPages()
 	})
 }
 
