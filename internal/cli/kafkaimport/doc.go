@@ -12,6 +12,8 @@
 //  4. The checkpoint has a checksum of each partition's last record. After any interruption the import fetches from that
 //     record, and stops if the source has given its offset to another.
 //
+// A run that follows the source resumes in the same way after an outage of Quire (outage.go).
+//
 // Records are written with the native protocol. Only [KafkaGroups] uses Quire's Kafka port. The rules are in checkpoint.go,
 // continuity.go and record.go, which do no I/O.
 package kafkaimport

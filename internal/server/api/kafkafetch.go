@@ -28,6 +28,8 @@ type KafkaRead struct {
 	Partition int32
 	Offset    int64
 	MaxBytes  int
+	// Err, if not nil, is the result. Like any other error, it ends the fetch's wait.
+	Err error
 }
 
 // KafkaFetched is the result of a KafkaRead.
@@ -55,6 +57,9 @@ func (f *KafkaFetcher) Fetch(ctx context.Context, req KafkaFetch) (results []Kaf
 	parts := make([]logs.PartitionFetch, len(req.Partitions))
 	for i, q := range req.Partitions {
 		p := &parts[i]
+		if p.Err = q.Err; p.Err != nil {
+			continue
+		}
 		if p.Partition, p.Err = finder.find(q.Topic, q.Partition); p.Err == nil {
 			p.Next, p.MaxBytes, p.Err = q.Offset, q.MaxBytes, throttle()
 		}

@@ -45,13 +45,17 @@ func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
 	if k.requestMemory.bytes > 0 {
 		q.Wait = min(q.Wait, maxLargeFetchWait)
 	}
-	for i := range req.Topics {
-		t := &req.Topics[i]
+	for _, t := range req.Topics {
+		read := api.KafkaRead{Topic: t.Topic}
 		if req.Version >= firstFetchByID {
-			t.Topic, _ = k.session.Kafka().TopicName(t.TopicID) // the empty name fails, and so ends the wait
+			var known bool
+			if read.Topic, known = k.session.Kafka().TopicName(t.TopicID); !known {
+				read.Err = kerr.UnknownTopicID
+			}
 		}
 		for _, p := range t.Partitions {
-			q.Partitions = append(q.Partitions, api.KafkaRead{Topic: t.Topic, Partition: p.Partition, Offset: p.FetchOffset, MaxBytes: int(p.PartitionMaxBytes)})
+			read.Partition, read.Offset, read.MaxBytes = p.Partition, p.FetchOffset, int(p.PartitionMaxBytes)
+			q.Partitions = append(q.Partitions, read)
 		}
 	}
 	results, release, err := k.conn.login.fetcher.read(k, q)
@@ -68,9 +72,6 @@ func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
 	for i, t := range req.Topics {
 		resp.Topics[i] = kmsg.FetchResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))}
 		for j, p := range t.Partitions {
-			if req.Version >= firstFetchByID && t.Topic == "" {
-				results[j].Err = kerr.UnknownTopicID
-			}
 			fillFetched(k, &resp.Topics[i].Partitions[j], p.Partition, int(min(p.PartitionMaxBytes, req.MaxBytes)), &results[j])
 		}
 		results = results[len(t.Partitions):]

@@ -11,7 +11,7 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// maxDescribedBytes limits a DescribeGroups response, whose request may name any number of large groups.
+// maxDescribedBytes limits a DescribeGroups or OffsetFetch response, whose request may name any number of large groups.
 const maxDescribedBytes = 32 << 20
 
 func describeGroups(k *call, req *kmsg.DescribeGroupsRequest, resp *kmsg.DescribeGroupsResponse) error {
