@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -406,4 +407,41 @@ func TestSnoozeBeyondLongestDelayIsRejected(t *testing.T) {
 		ask[*quirev1.SettleResponse](d, wire.TypeSettleRequest, m)
 		d.wantJob(showJob, id, "delayed")
 	})
+}
+
+// A purge chooses its position some time before it takes effect. A job is appended and canceled at each of its steps in turn.
+func TestPurgeKeepsCancellationOfLaterJob(t *testing.T) {
+	for step, reached := int64(1), true; reached; step++ {
+		withCluster(t, func(t *testing.T, c *cluster) {
+			w := newWorker(c)
+			w.shardQueue()
+			var steps atomic.Int64
+			canceled := make(chan struct{})
+			c.intercept(func(op operation) error {
+				if steps.Add(1) == step {
+					go func() {
+						defer close(canceled)
+						for _, id := range c.enqueue(0, oneEach('a', "")...) {
+							// The job is done already if the purge has covered it.
+							_, err := retry[wire.Message](c, wire.TypeJobRequest, &quirev1.JobRequest{Topic: "t", Queue: "q", Id: id, Action: cancelJob})
+							if err != nil && status.ReasonOf(err) != status.ReasonJobDone {
+								t.Errorf("step %d: %v", step, err)
+							}
+						}
+					}()
+					pass(500 * time.Millisecond)
+				}
+				op.apply()
+				return nil
+			})
+			mustRetry[wire.Message](c, wire.TypeResetQueueRequest, &quirev1.ResetQueueRequest{Topic: "t", Queue: "q", Purge: true, Id: 1})
+			c.heal()
+			if reached = steps.Load() >= step; reached {
+				<-canceled
+			}
+			if jobs := w.claim(); len(jobs) > 0 {
+				t.Errorf("step %d: %s is delivered after its cancellation", step, jobs[0].Value)
+			}
+		})
+	}
 }

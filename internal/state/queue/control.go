@@ -74,7 +74,10 @@ func EffectOf(held, forward, back uint64, toStart bool) Effect {
 }
 
 // Delivers reports whether records may be claimed.
-func (s *State) Delivers() bool { return !s.Paused && !s.suspended && !s.NeedsReset(s) }
+func (s *State) Delivers() bool { return !s.Paused && !s.Resetting() }
+
+// Resetting reports whether a reset is being prepared, or is committed and not applied.
+func (s *State) Resetting() bool { return s.suspended || s.NeedsReset(s) }
 
 // SetPaused pauses or resumes the queue. For a sharded queue, call it on the first shard.
 func (s *State) SetPaused(paused bool) {

@@ -144,7 +144,7 @@ func (jc *jobControl) mustPull(r *jobRequest, seen *sighting) (bool, error) {
 	if r.Action == quirev1.JobRequest_ACTION_UNSPECIFIED {
 		return false, nil
 	}
-	if err := jc.checkOverride(r); err != nil || q.state.Has(r.Place) {
+	if err := jc.checkChange(r); err != nil || q.state.Has(r.Place) {
 		return false, err
 	}
 	if r.Action == quirev1.JobRequest_ACTION_CANCEL {
@@ -176,8 +176,12 @@ func (jc *jobControl) isUnread(r *jobRequest) bool {
 	return r.missing == nil && jc.q.state.IsUnread(&r.LogRecord)
 }
 
-func (jc *jobControl) checkOverride(r *jobRequest) error {
+// checkChange returns an error if the job cannot be canceled or run now. The caller must hold q.mu.
+func (jc *jobControl) checkChange(r *jobRequest) error {
 	q := jc.q
+	if q.state.Resetting() {
+		return errReset // the reset may already have chosen a cursor before the job, and would forget the change
+	}
 	if jc.overrideFor(r) == rq.NoOverride || q.state.Overrides.Fits(r.Place) {
 		return nil
 	}
@@ -206,7 +210,7 @@ func (jc *jobControl) decide(r *jobRequest, seen *sighting) (*quirev1.JobRespons
 	if r.Action == quirev1.JobRequest_ACTION_UNSPECIFIED || job.Phase == rq.JobDying || job.Phase == rq.JobCommitting {
 		return jc.describe(r, seen)
 	}
-	if err := jc.checkOverride(r); err != nil {
+	if err := jc.checkChange(r); err != nil {
 		return nil, err
 	}
 	if override := jc.overrideFor(r); override != rq.NoOverride {
