@@ -19,7 +19,7 @@ import (
 type Level uint32
 
 // Latest is the level of this build.
-const Latest Level = 9
+const Latest Level = 10
 
 // Feature names a format or request that older builds do not support. The zero value is [Initial], which every build has.
 type Feature uint8

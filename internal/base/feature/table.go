@@ -85,6 +85,13 @@ const (
 	RequestLoad
 	Partitions
 
+	KafkaForm
+	LargeHeaders
+	ShardPositions
+	Partitioners
+	TimeSummaries
+	KafkaConfigs
+
 	count
 )
 
@@ -173,7 +180,14 @@ var table = [count]Row{
 	DelegatedTxns:   {9, "running Redis transactions and scripts on the leader of their keys"},
 	RequestLoad:     {9, "balancing leaders by their requests"},
 	Partitions:      {9, "`partitions`, and the Kafka protocol"},
+
+	KafkaForm:      {10, "compressed Kafka batches that are stored and fetched as their producer sent them"},
+	LargeHeaders:   {10, "records with more than 16 KiB of headers"},
+	ShardPositions: {10, "sharding a queue on a partitioned topic in key order"},
+	Partitioners:   {10, "`partitioner`"},
+	TimeSummaries:  {10, "the index for seeking by a Kafka record's time"},
+	KafkaConfigs:   {10, "storing the Kafka configs that have no setting"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.
-var releases = map[Level]string{1: "1d9a511", 3: "7867cce", 7: "dae24d8e"}
+var releases = map[Level]string{1: "1d9a511", 3: "7867cce", 7: "dae24d8e", 9: "8033b700"}
