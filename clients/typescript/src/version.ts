@@ -1,5 +1,5 @@
 /** The version in package.json. */
-const version = '0.2.0';
+const version = '0.3.0';
 
 const { process, document } = globalThis as { process?: { versions?: { node?: string } }; document?: unknown };
 
