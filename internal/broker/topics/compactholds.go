@@ -38,11 +38,11 @@ func (t *Topic) compactionHolds(ctx context.Context) (leader.Holds, error) {
 	}
 	t.Refresh()
 	info := t.Info()
-	return holdsOf(info, t.bytes(info), behind, open), nil
+	return holdsOf(info, t.rangeBytes, behind, open), nil
 }
 
-// holdsOf computes the holds of a topic of the given size from its readers' cursors and open jobs.
-func holdsOf(info *catalog.Topic, size uint64, behind []cursors.Cursor, open []keyindex.Place) leader.Holds {
+// holdsOf computes the holds of a topic from the sizes of its ranges, and its readers' cursors and open jobs.
+func holdsOf(info *catalog.Topic, size func(*catalog.Range) uint64, behind []cursors.Cursor, open []keyindex.Place) leader.Holds {
 	holds := leader.Holds{}
 	hold := func(id ident.RangeID, from ident.Offset) {
 		if first, ok := holds[id]; !ok || from < first {

@@ -53,8 +53,7 @@ func expiry(written ident.Timestamp, age time.Duration) ident.Timestamp {
 // running. It reports whether there are any such segments.
 func (rt *retention) deleteExpired(info *catalog.Topic, now ident.Timestamp, clockOK bool) bool {
 	t := rt.t
-	kept := t.bytes(info)
-	gone := planner.Expired(info, info.Settings, kept, func(from []catalog.SealedSegment) bool {
+	gone := planner.Expired(info, info.Settings, t.rangeBytes, func(from []catalog.SealedSegment) bool {
 		s := &info.Settings
 		return clockOK && (now.Sub(t.ages.written(&from[0])) > s.RetentionAge ||
 			timeofday.IsAhead(from[0].LastTime, now) && planner.Outlived(from, s.RetentionAge, leader.RollAge(s)))
@@ -66,7 +65,7 @@ func (rt *retention) deleteExpired(info *catalog.Topic, now ident.Timestamp, clo
 		defer rt.deleting.Store(false)
 		if hold := info.Settings.RetentionHoldBytes; hold > 0 {
 			var err error
-			if gone, err = rt.applyHolds(info, gone, planner.Expired(info, catalog.Settings{RetentionBytes: hold}, kept, nil)); err != nil {
+			if gone, err = rt.applyHolds(info, gone, planner.Expired(info, catalog.Settings{RetentionBytes: hold}, t.rangeBytes, nil)); err != nil {
 				t.b.log.Warn("retention postponed: failed to read the positions of groups and queues", "topic", info.Name.Short(), "err", err)
 				return
 			}
@@ -162,11 +161,5 @@ func (rt *retention) trimSegments(ctx context.Context, info *catalog.Topic, cr *
 
 // RetentionUse returns how close retention is to deleting an unfinished record with the given append time.
 func (t *Topic) RetentionUse(appended, now ident.Timestamp) planner.RetentionUse {
-	info, open := t.Info(), uint64(0)
-	for _, r := range info.Ranges {
-		if r.Open != nil {
-			open += t.highWatermarkOf(r).Bytes
-		}
-	}
-	return planner.RetentionUseAt(info, appended, now, open)
+	return planner.RetentionUseAt(t.Info(), appended, now, t.rangeBytes)
 }

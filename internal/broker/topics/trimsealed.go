@@ -92,7 +92,7 @@ func (rt *retention) freeSealed(cut *catalog.Topic, before keyindex.Version) (fr
 		}
 	}
 	if hold := info.Settings.RetentionHoldBytes; hold > 0 {
-		over = planner.Expired(info, catalog.Settings{RetentionBytes: hold}, rt.t.bytes(info), nil)
+		over = planner.Expired(info, catalog.Settings{RetentionBytes: hold}, rt.t.rangeBytes, nil)
 	}
 	free, err = rt.applyHolds(info, gone, over)
 	return free, slices.Equal(free, gone), err

@@ -87,7 +87,7 @@ var settingsTable = []Setting{
 		func(s *Settings) *time.Duration { return &s.SegmentAge }),
 	sizeSetting("retention-bytes", "0", 1, 1<<50, true,
 		"the oldest sealed segment is deleted as long as the rest of the topic is at least this large, "+
-			"which in a cache drops the least recently written values; 0 keeps everything; not for counters",
+			"which in a cache drops the least recently written values; each partition keeps an equal share; 0 keeps everything; not for counters",
 		func(s *Settings) *uint64 { return &s.RetentionBytes }),
 	durationSetting("retention-age", "0", time.Second, 36_500*day, true,
 		"sealed segments are deleted when their newest record is older than this, "+

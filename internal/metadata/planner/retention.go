@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -15,42 +16,50 @@ type Expiry struct {
 
 // Expired returns, per range, the sealed segments that retention may delete. It selects the topic's oldest
 // segment repeatedly, as long as that segment is older than RetentionAge or the rest would still hold
-// RetentionBytes. Parent ranges therefore expire before their children. kept is the topic's current size in
+// RetentionBytes. Parent ranges therefore expire before their children. size returns the current size of a range in
 // bytes. If there is an age limit, isOld reports whether the first of a range's remaining segments exceeds it.
-func Expired(info *catalog.Topic, s catalog.Settings, kept uint64, isOld func([]catalog.SealedSegment) bool) []Expiry {
+//
+// In a partitioned topic, only age can take a partition below its share of RetentionBytes. A busy partition may use the
+// room that the others leave, but cannot displace their records.
+func Expired(info *catalog.Topic, s catalog.Settings, size func(*catalog.Range) uint64, isOld func([]catalog.SealedSegment) bool) []Expiry {
+	// candidate is the part of a range that has not expired.
 	type candidate struct {
-		r    *catalog.Range
-		next int
+		id          ident.RangeID
+		segments    []catalog.SealedSegment
+		size, share uint64
 	}
-	var open []*candidate
+	tooOld := func(c *candidate) bool { return s.RetentionAge > 0 && isOld(c.segments) }
+	mayExpire := func(c *candidate) bool {
+		return len(c.segments) > 0 && (c.size-c.segments[0].Bytes >= c.share || tooOld(c))
+	}
+	var open []candidate
+	var kept uint64
 	for _, r := range info.Ranges {
-		if len(r.Segments) > 0 {
-			open = append(open, &candidate{r: r})
+		c := candidate{r.ID, r.Segments, size(r), shareOf(info, r, s.RetentionBytes)}
+		if kept += c.size; mayExpire(&c) {
+			open = append(open, c)
 		}
 	}
 	gone := map[ident.RangeID]ident.SegmentID{}
-	for {
+	for len(open) > 0 {
 		// Find the oldest remaining segment. Append times never decrease from parent to child, and ties go to
 		// the lower range ID, which is the parent.
-		var oldest *candidate
-		for _, c := range open {
-			if c.next < len(c.r.Segments) &&
-				(oldest == nil || c.r.Segments[c.next].LastTime < oldest.r.Segments[oldest.next].LastTime) {
-				oldest = c
+		oldest := 0
+		for i := range open {
+			if open[i].segments[0].LastTime < open[oldest].segments[0].LastTime {
+				oldest = i
 			}
 		}
-		if oldest == nil {
+		c := &open[oldest]
+		g := &c.segments[0]
+		if tooLarge := s.RetentionBytes > 0 && kept-g.Bytes >= s.RetentionBytes; !tooLarge && !tooOld(c) {
 			break
 		}
-		g := &oldest.r.Segments[oldest.next]
-		tooMany := s.RetentionBytes > 0 && kept-g.Bytes >= s.RetentionBytes
-		tooOld := s.RetentionAge > 0 && isOld(oldest.r.Segments[oldest.next:])
-		if !tooMany && !tooOld {
-			break
+		gone[c.id] = g.ID
+		kept, c.size, c.segments = kept-g.Bytes, c.size-g.Bytes, c.segments[1:]
+		if !mayExpire(c) {
+			open = slices.Delete(open, oldest, oldest+1)
 		}
-		gone[oldest.r.ID] = g.ID
-		kept -= g.Bytes
-		oldest.next++
 	}
 	var list []Expiry
 	for _, r := range info.Ranges {
@@ -59,6 +68,15 @@ func Expired(info *catalog.Topic, s catalog.Settings, kept uint64, isOld func([]
 		}
 	}
 	return list
+}
+
+// shareOf returns how many bytes a range keeps under a size limit of its topic, however large the other ranges are. Only
+// partitions have a share.
+func shareOf(info *catalog.Topic, r *catalog.Range, limit uint64) uint64 {
+	if !info.Partitioned() || r.Sealed() {
+		return 0
+	}
+	return info.Settings.PerPartition(limit)
 }
 
 // Outlived reports whether the later segments of a range show that the first one is older than age. It serves for append

@@ -14,33 +14,41 @@ type RetentionUse struct {
 }
 
 // RetentionUseAt returns how close retention is to deleting a record with the given append time, by the rules of Expired.
-// openBytes is the size of the topic's open segments.
-func RetentionUseAt(info *catalog.Topic, appended, now ident.Timestamp, openBytes uint64) (use RetentionUse) {
+// size returns the current size of a range.
+func RetentionUseAt(info *catalog.Topic, appended, now ident.Timestamp, size func(*catalog.Range) uint64) (use RetentionUse) {
 	s := &info.Settings
-	newer := float64(bytesAfter(info, appended, openBytes))
+	used := func(limit uint64) float64 {
+		if info.Partitioned() {
+			return partitionUse(info, appended, limit, size)
+		}
+		return float64(bytesAfter(info, appended, size)) / float64(limit)
+	}
 	if s.RetentionAge > 0 {
 		use = RetentionUse{"retention-age", float64(max(now.Sub(appended), 0)) / float64(s.RetentionAge)}
 	}
-	if s.RetentionBytes > 0 && newer/float64(s.RetentionBytes) >= use.Fraction {
-		use = RetentionUse{"retention-bytes", newer / float64(s.RetentionBytes)}
+	if s.RetentionBytes > 0 {
+		if f := used(s.RetentionBytes); f >= use.Fraction {
+			use = RetentionUse{"retention-bytes", f}
+		}
 	}
-	if s.RetentionHoldBytes > 0 && newer/float64(s.RetentionHoldBytes) < use.Fraction {
-		use = RetentionUse{"retention-hold-bytes", newer / float64(s.RetentionHoldBytes)}
+	if s.RetentionHoldBytes > 0 {
+		if f := used(s.RetentionHoldBytes); f < use.Fraction {
+			use = RetentionUse{"retention-hold-bytes", f}
+		}
 	}
 	return use
 }
 
 // bytesAfter returns the size of the segments that retention deletes after the one with the given append time.
-func bytesAfter(info *catalog.Topic, appended ident.Timestamp, openBytes uint64) uint64 {
+func bytesAfter(info *catalog.Topic, appended ident.Timestamp, size func(*catalog.Range) uint64) uint64 {
 	var first *catalog.SealedSegment
-	total := openBytes
+	var total uint64
 	for _, r := range info.Ranges {
+		total += size(r)
 		for i := range r.Segments {
-			g := &r.Segments[i]
-			if g.LastTime < appended {
-				continue
-			}
-			if total += g.Bytes; first == nil || g.LastTime < first.LastTime {
+			if g := &r.Segments[i]; g.LastTime < appended {
+				total -= g.Bytes
+			} else if first == nil || g.LastTime < first.LastTime {
 				first = g
 			}
 		}
@@ -49,4 +57,34 @@ func bytesAfter(info *catalog.Topic, appended ident.Timestamp, openBytes uint64)
 		return 0 // the record is in an open segment
 	}
 	return total - first.Bytes
+}
+
+// partitionUse returns how much of a size limit is used up for the records from the given append time on, in the partition
+// where they are closest to deletion. That takes both the partition's share and the topic's limit. Older segments count
+// towards the limit if their partition's share protects them.
+func partitionUse(info *catalog.Topic, appended ident.Timestamp, limit uint64, size func(*catalog.Range) uint64) (fraction float64) {
+	// exposed describes a partition's first sealed segment from that time on: its size, and the size of the later ones.
+	type exposed struct{ bytes, after uint64 }
+	var list []exposed
+	var kept uint64
+	for _, r := range info.Ranges {
+		newer, share := size(r), shareOf(info, r, limit)
+		left := newer
+		for i := range r.Segments {
+			g := &r.Segments[i]
+			if newer -= g.Bytes; g.LastTime >= appended {
+				list = append(list, exposed{g.Bytes, newer})
+				break
+			}
+			if newer >= share {
+				left = newer
+			}
+		}
+		kept += left
+	}
+	share := info.Settings.PerPartition(limit)
+	for _, x := range list {
+		fraction = max(fraction, min(float64(x.after)/float64(share), float64(kept-x.bytes)/float64(limit)))
+	}
+	return fraction
 }

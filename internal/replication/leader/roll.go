@@ -79,12 +79,12 @@ func (r *Leader) roll() {
 const minRollBytes = 64 << 10
 
 // rollBytes returns the size at which the open segment is rolled. It is the topic's segment size, capped at a
-// quarter of the retention limit so that the retained bytes stay close to that limit.
+// quarter of the retention limit, or of a partition's share of it, so that the retained bytes stay close to that limit.
 func (r *Leader) rollBytes() uint64 {
 	s := &r.cfg.Env.Topic().Settings
 	size := r.disk.limitSegment(s.SegmentBytes)
 	if s.RetentionBytes > 0 {
-		size = min(size, max(s.RetentionBytes/4, minRollBytes))
+		size = min(size, max(s.PerPartition(s.RetentionBytes)/4, minRollBytes))
 	}
 	return max(size, r.snapshotAllowance())
 }
