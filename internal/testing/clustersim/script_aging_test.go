@@ -85,7 +85,6 @@ func (w *world) runEra(era, n int) sizes {
 		}
 		for _, m := range w.machines {
 			m.skew += eraTime / time.Duration(n)
-			m.fs.ResetCounts()
 		}
 		time.Sleep(2 * time.Second)
 		for name, log := range w.measureLogs() {

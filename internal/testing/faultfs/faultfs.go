@@ -60,7 +60,7 @@ type FS struct {
 	root    *node
 	pending []change // unsynced directory changes, oldest first
 	locked  map[string]bool
-	counts  map[string]*Counters
+	counts  Counters
 
 	// used is the total of allocated bytes. The limbo field counts the portion held by removed files that a
 	// crash could still bring back.
@@ -85,7 +85,6 @@ func New(cfg Config) *FS {
 		cfg:     cfg,
 		root:    newDir("/"),
 		locked:  map[string]bool{},
-		counts:  map[string]*Counters{},
 		crashAt: -1,
 	}
 	f.root.links, f.root.claims = 1, 1
@@ -169,52 +168,25 @@ func (f *FS) Changes() int64 {
 	return f.changes
 }
 
-// Counters holds the I/O statistics of one path.
+// Counters holds the I/O statistics of a file system.
 type Counters struct {
 	Reads, Writes, Syncs int64
 	// BytesRead and BytesWritten count the bytes actually transferred.
 	BytesRead, BytesWritten int64
 }
 
-// ResetCounts forgets the statistics of all paths. They outlive their files, so a long test must reset them.
+// ResetCounts sets the statistics to zero.
 func (f *FS) ResetCounts() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.counts = map[string]*Counters{}
-}
-
-// Count returns the statistics of the files opened under path.
-func (f *FS) Count(path string) Counters {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if c := f.counts[clean(path)]; c != nil {
-		return *c
-	}
-	return Counters{}
+	f.counts = Counters{}
 }
 
 // TotalCount returns the statistics summed over all files.
 func (f *FS) TotalCount() Counters {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var t Counters
-	for _, c := range f.counts {
-		t.Reads += c.Reads
-		t.Writes += c.Writes
-		t.Syncs += c.Syncs
-		t.BytesRead += c.BytesRead
-		t.BytesWritten += c.BytesWritten
-	}
-	return t
-}
-
-func (f *FS) counters(path string) *Counters {
-	c := f.counts[path]
-	if c == nil {
-		c = &Counters{}
-		f.counts[path] = c
-	}
-	return c
+	return f.counts
 }
 
 // newRand returns a random source for one path, so that operations on one file never affect the random choices

@@ -168,12 +168,9 @@ func TestCountersTrackCompletedIO(t *testing.T) {
 	must(t, h.Sync())
 	must(t, h.SyncData())
 	readFile(t, f, "x")
-	c := f.Count("x")
+	c := f.TotalCount()
 	if c.Writes != 1 || c.BytesWritten != 1000 || c.Syncs != 2 || c.BytesRead != 1000 {
 		t.Fatalf("counted %+v", c)
-	}
-	if f.TotalCount() != c {
-		t.Fatalf("the total is %+v, want %+v", f.TotalCount(), c)
 	}
 }
 

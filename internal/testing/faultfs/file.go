@@ -74,7 +74,7 @@ func (h *file) readAt(p []byte, off int64) (n int, err error) {
 			return wrap(op, fs.ErrInvalid)
 		}
 		n, err = h.n.read(fault.partial(p), off)
-		c := h.fs.counters(h.path)
+		c := &h.fs.counts
 		c.Reads++
 		c.BytesRead += int64(n)
 		if fault.Err != nil {
@@ -94,7 +94,7 @@ func (h *file) writeAt(p []byte, off int64) (n int, err error) {
 		f := h.fs
 		n, err = h.n.write(fault.partial(p), off, func() error { return f.allocateBlock(h.n) }, h.n.rng, f.cfg.WriteBack)
 		h.n.mod = time.Now()
-		c := f.counters(h.path)
+		c := &f.counts
 		c.Writes++
 		c.BytesWritten += int64(n)
 		if err == nil {
@@ -120,7 +120,7 @@ func (h *file) sync(kind Kind) error {
 	op := Op{Kind: kind, Path: h.path}
 	return h.run(op, func(fault Fault) error {
 		f := h.fs
-		f.counters(h.path).Syncs++
+		f.counts.Syncs++
 		ok := fault.Err == nil || fault.Done
 		switch {
 		case !ok && errors.Is(fault.Err, syscall.EINTR):

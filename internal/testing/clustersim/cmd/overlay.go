@@ -49,8 +49,13 @@ var runtimeEdits = []edit{
 	replace("runtime/select.go", "return uintptr(unsafe.Pointer(c))", "return c.simSerial"),
 	{"internal/runtime/maps/*.go", `((it\.)?typ)\.Hasher\(`, "simHash(${1}, "},
 	appendTo("internal/runtime/maps/map.go", mapHash),
-	replace("internal/runtime/maps/table.go", "const maxTableCapacity = 1024", "const maxTableCapacity = 16384"),
 	replace("internal/sync/hashtriemap.go", "= mapType.Hasher", "= func(unsafe.Pointer, uintptr) uintptr { return 0 }"),
+
+	// A full table of a map is split by hash, which cannot separate equal hashes. Such a table keeps growing instead.
+	{"internal/runtime/maps/table*.go", `([uU]int)16`, "${1}32"},
+	replace("internal/runtime/maps/table.go", "if newCapacity <= maxTableCapacity", "${0} || simHasAddress(typ.Key)"),
+	replace("internal/runtime/maps/table.go", "if capacity > maxTableCapacity", "${0} && !simHasAddress(typ.Key)"),
+	replace("internal/runtime/maps/table.go", "if t.tombstones()*10 < t.capacity", "${0} || t.capacity > maxTableCapacity"),
 
 	// Clients send the process ID and the host name to the brokers.
 	replace("os/exec.go", "return syscall.Getpid()", "return 4600"),
