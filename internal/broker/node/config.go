@@ -59,6 +59,8 @@ type Config struct {
 	// WaitingBytes limits the total size of the batches, across all topics, that are queued waiting for an open
 	// segment. Default 64 MiB.
 	WaitingBytes int64
+	// BacklogBytes limits the appended but uncommitted batches of each range. Only tests change it. Default 32 MiB.
+	BacklogBytes int
 	// SnapshotBytes is the number of log bytes between two snapshots of a range's producer state, which limits
 	// how much a new leader must replay. The interval is at least 16 times the size of the snapshot. Default 64
 	// MiB.

@@ -63,6 +63,7 @@ func Open(cfg Config) (*Broker, error) {
 	}
 	b.replicas, err = replica.Open(replica.Config{
 		Store: store, Self: b.owner, Clock: cfg.Clock, Send: b.cluster.SendReplica, Catalog: b.Topics.Catalog(), SingleNode: cfg.Cluster == nil, Log: cfg.Log,
+		BacklogBytes: cfg.BacklogBytes,
 	})
 	if err != nil {
 		b.control.Close()

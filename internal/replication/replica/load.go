@@ -40,7 +40,8 @@ func (h *Host) load(id ident.RangeID, unsealed []storage.Info) *Driver {
 		d.Closed = h.closed(view.Range, unsealed)
 	}
 	var err error
-	if r.core, err = quorum.New(h.now(), quorum.Config{Range: id, Self: h.cfg.Self, Leases: h.leases}, d); err != nil {
+	cfg := quorum.Config{Range: id, Self: h.cfg.Self, Leases: h.leases, MaxUncommittedBytes: h.cfg.BacklogBytes}
+	if r.core, err = quorum.New(h.now(), cfg, d); err != nil {
 		panic(err) // unreachable: the range, store and process IDs are all set
 	}
 	if known {

@@ -37,6 +37,8 @@ type Config struct {
 	Catalog Catalog
 	// SingleNode is set if there are no other stores. The epochs promised to candidates are then not persisted.
 	SingleNode bool
+	// BacklogBytes is the quorum.Config.MaxUncommittedBytes of every range.
+	BacklogBytes int
 	// Log is the logger. By default, output is discarded.
 	Log *slog.Logger
 }
