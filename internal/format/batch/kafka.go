@@ -20,6 +20,10 @@ type KafkaMark struct {
 // KafkaSequences is the number of Kafka's sequence numbers, after which they start again at 0.
 const KafkaSequences = 1 << 31
 
+// BrokerEpoch is the epoch of batches that a broker has numbered for a producer that is not idempotent. Kafka's epochs are
+// signed, so no client can send it.
+const BrokerEpoch = 1<<16 - 1
+
 // kafkaKeyRange distinguishes a mark from the fields of a native producer, whose keys must hash into the key range.
 var kafkaKeyRange = keyspace.KeyRange{First: 0x6b61666b61, Last: 0x6b61666b61}
 

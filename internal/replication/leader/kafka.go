@@ -25,6 +25,13 @@ type kafkaPiece struct {
 	next *kafkaPiece
 }
 
+func (p *kafkaPiece) last() *kafkaPiece {
+	for p.next != nil {
+		p = p.next
+	}
+	return p
+}
+
 // laterBytes returns the size of the pieces after p, which may be nil.
 func (p *kafkaPiece) laterBytes() (n int) {
 	for ; p != nil && p.next != nil; p = p.next {
@@ -104,6 +111,9 @@ func tryKafka(r *Leader, a *Append, at ident.Timestamp) bool {
 	if rest == nil {
 		return tryKafkaPiece(r, a, at)
 	}
+	if r.log.Overloaded(a.AppendedBytes() - len(a.kafka.last().batch)) {
+		return r.handleAppendError(a, quorum.ErrOverloaded) // rather than only the later pieces
+	}
 	both := &kafkaCompletion{records: int64(a.Records), done: a.Done}
 	head, piece := *a, *a.kafka
 	piece.next = nil
@@ -123,7 +133,9 @@ func tryKafkaPiece(r *Leader, a *Append, at ident.Timestamp) bool {
 		if v.Decision == producers.Duplicate {
 			original := &v.Results[0].Place
 			p.res = Result{Duplicate: true, AppendTime: original.AppendTime, KafkaOffset: original.Sum}
-		} else if p.err = v.Err; v.Err.Code == status.LimitReached {
+		} else if p.err = v.Err; v.Err.Code == status.LimitReached && a.kafka.mark.Epoch == batch.BrokerEpoch {
+			r.cfg.Env.Limit("kafka_numbering") // the producer is only slower without it
+		} else if v.Err.Code == status.LimitReached {
 			r.cfg.Env.Limit("producers")
 		} else if v.Err.Code == status.OutOfOrder {
 			// Kafka's producers take this for a loss of data, so it must not come from a deposed leader.

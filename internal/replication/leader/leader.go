@@ -57,6 +57,7 @@ type Log interface {
 	Leased() bool
 	Append(at ident.Timestamp, token uint64, b []byte) error
 	AppendWithPriority(at ident.Timestamp, token uint64, b []byte, p batch.Priority) error
+	Overloaded(ahead int) bool
 	AcquireLeadership(quorum.View) error
 	Roll() error
 	Regrant() error

@@ -85,6 +85,7 @@ func (l fakeLog) Tail() quorum.Tail                      { return l.tail }
 func (l fakeLog) LocalEnd() ident.Offset                 { return l.tail.End }
 func (l fakeLog) Leased() bool                           { return !l.noLease }
 func (l fakeLog) AcquireLeadership(quorum.View) error    { return nil }
+func (l fakeLog) Overloaded(int) bool                    { return false }
 func (l fakeLog) Roll() error                            { return nil }
 func (l fakeLog) Regrant() error                         { return nil }
 func (l fakeLog) TransferLeadership(catalog.Owner) error { return nil }

@@ -181,7 +181,8 @@ func (r *Range) sendFrom(s *stream, p *peer) bool {
 // neither read nor emptied, so the batches that were in flight when the disks filled up may use the reserve. A store that is
 // further behind has been full for a while, and would only exhaust its reserve.
 func (r *Range) repairPriority(s *stream, p *peer) batch.Priority {
-	if s != r.active || r.state != Repairing || s.tail.Bytes > p.durable.Bytes+uint64(r.cfg.MaxUncommittedBytes) {
+	inFlight := uint64(r.cfg.MaxUncommittedBytes + min(r.cfg.MaxUncommittedBytes, batch.MaxSize)) // the last batch may exceed the limit
+	if s != r.active || r.state != Repairing || s.tail.Bytes > p.durable.Bytes+inFlight {
 		return batch.Ordinary
 	}
 	return batch.Freeing

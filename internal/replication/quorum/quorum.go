@@ -83,8 +83,8 @@ type Config struct {
 	// Retry is how long to wait for a response before resending a request. Default 200 ms.
 	Retry time.Duration
 
-	// MaxUncommittedBytes limits the appended but uncommitted batches. Beyond it, Append returns ErrOverloaded.
-	// Default 32 MiB.
+	// MaxUncommittedBytes limits the appended but uncommitted batches. From then on, Append returns ErrOverloaded.
+	// The last batch may exceed it. Default 32 MiB.
 	MaxUncommittedBytes int
 	// MaxInflightBytes limits the unacknowledged bytes sent to one store. The last message may exceed it.
 	// Default 8 MiB.

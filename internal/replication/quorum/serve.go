@@ -43,7 +43,7 @@ func (r *Range) AppendWithPriority(now Instant, at ident.Timestamp, token uint64
 		return ErrNotLeader
 	case r.soleReplicaFull():
 		return ErrDiskFull
-	case r.active.uncommitted()+len(b) > r.cfg.MaxUncommittedBytes+r.active.snapshotCredit() && r.active.uncommitted() > 0:
+	case r.Overloaded(0):
 		return ErrOverloaded
 	}
 	s := r.active
@@ -66,6 +66,13 @@ func (r *Range) AppendWithPriority(now Instant, at ident.Timestamp, token uint64
 		r.next.Results = append(r.next.Results, Result{token, Committed, h.Base})
 	}
 	return nil
+}
+
+// Overloaded reports whether Append would return ErrOverloaded once the given bytes have been appended. Any batch is admitted
+// while the backlog is below its limit, so that small batches cannot starve a large one.
+func (r *Range) Overloaded(ahead int) bool {
+	s := r.active
+	return s != nil && s.uncommitted() > 0 && s.uncommitted()+ahead >= r.cfg.MaxUncommittedBytes+s.snapshotCredit()
 }
 
 // Tail returns the end of the log, including uncommitted batches. It is zero unless this process is the leader

@@ -196,6 +196,9 @@ func (r *Driver) AppendWithPriority(at ident.Timestamp, token uint64, b []byte, 
 	return r.core.AppendWithPriority(r.h.now(), at, token, b, p)
 }
 
+// Overloaded reports whether the backlog has no room; see [quorum.Range.Overloaded].
+func (r *Driver) Overloaded(ahead int) bool { return r.core.Overloaded(ahead) }
+
 // AcquireLeadership starts an election; see [quorum.Range.AcquireLeadership].
 func (r *Driver) AcquireLeadership(v quorum.View) error {
 	return r.core.AcquireLeadership(r.h.now(), v)

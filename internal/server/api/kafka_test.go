@@ -58,7 +58,7 @@ func TestKafkaRequestsFollowPermissionsAndQuotas(t *testing.T) {
 		_, err := k.DeleteRecords(ctx, "open", 0, -1)
 		codes = append(codes, status.CodeOf(fetched[0].Err), status.CodeOf(offsets[1].Err), status.CodeOf(err))
 		want := []status.Code{
-			"", status.TopicNotFound, status.TopicNotFound, status.WrongTopicType, status.Unavailable,
+			"", status.TopicNotFound, status.TopicNotFound, status.WrongTopicType, status.OutOfOrder,
 			status.NotPermitted, status.NotPermitted, status.NotPermitted,
 		}
 		if !slices.Equal(codes, want) || offsets[0].Offset != 1 {

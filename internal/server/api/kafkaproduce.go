@@ -29,12 +29,35 @@ type KafkaBatch struct {
 	ProducerID int64
 	Epoch      int16
 	Sequence   int32
+	// Numbered is set if the server has chosen ProducerID and Sequence for a producer that is not idempotent. The batch
+	// fails with limit_reached if the partition has no memory to spare for that ID.
+	Numbered bool
 	// Pipelined must be set if an earlier batch of the producer for this partition has no outcome yet. If this batch
-	// overtakes it, it fails with unavailable.
+	// overtakes it, it fails with out_of_order.
 	Pipelined bool
 	// Pieces holds the records, in batches that were built with batch.KafkaProducer. A retry must be cut into the same
-	// pieces. They belong to the broker afterwards, even if the request fails.
+	// pieces. Once they have been submitted, they may only be read, and only after the outcome.
 	Pieces [][]byte
+}
+
+// Size returns the number of records in the batch, and their stored size.
+func (b *KafkaBatch) Size() (records, bytes int) {
+	for _, piece := range b.Pieces {
+		h, _ := batch.ParseHeader(piece) // the broker rejects a malformed piece
+		records, bytes = records+int(h.Count), bytes+len(piece)
+	}
+	return records, bytes
+}
+
+func (b *KafkaBatch) check() error {
+	if b.ProducerID >= 0 && (b.Epoch < 0 || b.Sequence < 0) {
+		return invalid("an idempotent producer's epoch and sequence must not be negative, got %d and %d", b.Epoch, b.Sequence)
+	}
+	if _, size := b.Size(); len(b.Pieces) > MaxKafkaPieces || size > MaxKafkaBytes {
+		return status.New(status.BatchTooLarge, "a batch must have at most %d records and %d bytes: lower the producer's batch size",
+			MaxKafkaPieces*batch.MaxRecords, MaxKafkaBytes)
+	}
+	return nil
 }
 
 // KafkaAppended is the outcome of a KafkaBatch.
@@ -46,7 +69,7 @@ type KafkaAppended struct {
 	Err error
 }
 
-// KafkaWriter appends the batches of one request. It checks each topic's permission once, and waits for the quota once. It is
+// KafkaWriter accepts the batches of one request. It checks each topic's permission once, and waits for the quota once. It is
 // not safe for concurrent use.
 type KafkaWriter struct {
 	k        Kafka
@@ -62,54 +85,52 @@ func (k Kafka) NewWriter(ctx context.Context) KafkaWriter {
 // Admit waits for the quota in advance, and returns an error if the client may not write now.
 func (w KafkaWriter) Admit() error { return w.throttle() }
 
-// Append submits a batch. done is called exactly once, from any goroutine, and must return quickly.
-func (w KafkaWriter) Append(b KafkaBatch, done func(KafkaAppended)) {
-	p, err := w.admit(&b)
-	if err != nil {
-		done(KafkaAppended{Offset: -1, Err: err})
-		return
-	}
-	submitKafka(p, &b, done)
-}
-
-// admit checks and charges a batch, and returns its partition.
-func (w KafkaWriter) admit(b *KafkaBatch) (topics.Partition, error) {
+// Accept checks a batch and charges it to the client's quota. It returns the partition to append it to.
+func (w KafkaWriter) Accept(b *KafkaBatch) (KafkaTarget, error) {
 	p, err := w.finder.find(b.Topic, b.Partition)
 	if err == nil {
-		err = cmp.Or(w.k.mark(b), w.throttle())
+		err = cmp.Or(b.check(), w.throttle())
 	}
 	for i := 0; err == nil && i < len(b.Pieces); i++ {
 		w.k.s.chargeBatch(b.Pieces[i])
 	}
-	return p, err
+	return KafkaTarget{w.k, p}, err
 }
 
-func submitKafka(p topics.Partition, b *KafkaBatch, done func(KafkaAppended)) {
-	pipelined := b.Pipelined
-	p.Append(b.Pieces, func(res AppendResult, err error) {
-		if pipelined && status.CodeOf(err) == status.OutOfOrder {
-			err = status.New(status.Unavailable, "the batch arrived before an earlier one, and must be retried: %s", err.Error())
-		}
+// KafkaTarget is the partition of an accepted batch.
+type KafkaTarget struct {
+	k Kafka
+	p topics.Partition
+}
+
+// Append submits the batch, or a copy of it after an attempt has failed. done is called exactly once, from any goroutine, and
+// must return quickly.
+func (t KafkaTarget) Append(b KafkaBatch, done func(KafkaAppended)) {
+	if err := t.k.mark(&b); err != nil {
+		done(KafkaAppended{Offset: -1, Err: err})
+		return
+	}
+	t.p.Append(b.Pieces, func(res AppendResult, err error) {
 		if err != nil {
 			res.KafkaOffset = -1
 		}
-		done(KafkaAppended{Offset: res.KafkaOffset, Start: int64(p.Range().First().UserBefore), Err: err})
+		done(KafkaAppended{Offset: res.KafkaOffset, Start: int64(t.p.Range().First().UserBefore), Err: err})
 	})
 }
 
 // Produce appends the batches of a request in one group commit, and returns their outcomes in the same order.
 func (k Kafka) Produce(ctx context.Context, batches []KafkaBatch) []KafkaAppended {
-	w, results, parts := k.NewWriter(ctx), make([]KafkaAppended, len(batches)), make([]topics.Partition, len(batches))
+	w, results, targets := k.NewWriter(ctx), make([]KafkaAppended, len(batches)), make([]KafkaTarget, len(batches))
 	for i := range batches {
 		results[i].Offset = -1
-		parts[i], results[i].Err = w.admit(&batches[i])
+		targets[i], results[i].Err = w.Accept(&batches[i])
 	}
 	var appending sync.WaitGroup // an append ends within leader.AppendTimeout
 	k.s.backend.Writer.BatchWrites(func() {
 		for i := range batches {
 			if results[i].Err == nil {
 				appending.Add(1)
-				submitKafka(parts[i], &batches[i], func(res KafkaAppended) {
+				targets[i].Append(batches[i], func(res KafkaAppended) {
 					results[i] = res
 					appending.Done()
 				})
@@ -124,12 +145,11 @@ func (k Kafka) Produce(ctx context.Context, batches []KafkaBatch) []KafkaAppende
 func (k Kafka) mark(b *KafkaBatch) error {
 	var mark batch.KafkaMark
 	if b.ProducerID >= 0 {
-		if b.Epoch < 0 || b.Sequence < 0 {
-			return invalid("an idempotent producer's epoch and sequence must not be negative, got %d and %d", b.Epoch, b.Sequence)
-		}
 		mark = batch.KafkaMark{ID: k.producerID(b.ProducerID), Epoch: uint16(b.Epoch), Sequence: uint32(b.Sequence), Continues: b.Pipelined}
 	}
-	size := 0
+	if b.Numbered {
+		mark.Epoch = batch.BrokerEpoch
+	}
 	for _, piece := range b.Pieces {
 		h, err := batch.ParseHeader(piece)
 		if err == nil {
@@ -139,11 +159,6 @@ func (k Kafka) mark(b *KafkaBatch) error {
 			return leader.InvalidBatch(err)
 		}
 		mark.Sequence, mark.Continues = (mark.Sequence+h.Count)%batch.KafkaSequences, true
-		size += len(piece)
-	}
-	if len(b.Pieces) > MaxKafkaPieces || size > MaxKafkaBytes {
-		return status.New(status.BatchTooLarge, "a batch must have at most %d records and %d bytes: lower the producer's batch size",
-			MaxKafkaPieces*batch.MaxRecords, MaxKafkaBytes)
 	}
 	return nil
 }

@@ -35,8 +35,8 @@ type conn struct {
 	in     *frameReader
 	client *api.Connection
 	// login belongs to the reader, and to the responder while a request runs alone.
-	login  *login
-	window window
+	login *login
+	lanes *lanes
 	// commits is the stamp of the last offset commit. Only the responder uses it.
 	commits api.KafkaStamp
 
@@ -56,6 +56,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	c.commits.Connected = s.cfg.Service.Now()
 	c.open, c.kill = context.WithCancel(s.running)
 	c.reading, c.drain = context.WithCancel(s.serving)
+	c.lanes = newLanes(c.open, s.memory)
 	c.client = s.cfg.Service.Connect(api.ConnectionInfo{Protocol: api.KafkaProtocol, Address: nc.RemoteAddr().String(), Close: c.kill})
 	return c
 }
@@ -89,6 +90,7 @@ func (c *conn) serve() {
 	c.drain()
 	close(c.calls)
 	responder.Wait()
+	c.lanes.close()
 	if eventloop.CloseWrite(c.nc) == nil && c.nc.SetReadDeadline(time.Now().Add(lingerTimeout)) == nil {
 		_, _ = io.Copy(io.Discard, c.nc)
 	}

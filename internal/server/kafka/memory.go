@@ -33,15 +33,20 @@ type memory struct {
 	batches *membudget.Semaphore
 	// responses counts fetched records and metadata until they are sent.
 	responses *membudget.Semaphore
+	// numberings counts the lanes that number their batches, until their connections close. No goroutine waits for it.
+	numberings *membudget.Semaphore
 }
 
 func newMemory(total int64) *memory {
 	part := func(per36 int64) *membudget.Semaphore { return membudget.NewSemaphore(total / 36 * per36) }
-	return &memory{frames: part(1), requests: part(4), outcomes: part(2), input: part(6), batches: part(15), responses: part(8)}
+	return &memory{
+		frames: part(1), requests: part(3), outcomes: part(2), input: part(6), batches: part(15), responses: part(8), numberings: part(1),
+	}
 }
 
 func (m *memory) inUse() int64 {
-	return m.requests.InUse() + m.outcomes.InUse() + m.input.InUse() + m.frames.InUse() + m.batches.InUse() + m.responses.InUse()
+	return m.requests.InUse() + m.outcomes.InUse() + m.input.InUse() + m.frames.InUse() + m.batches.InUse() + m.responses.InUse() +
+		m.numberings.InUse()
 }
 
 // reservation is a number of bytes held in a semaphore. It is not safe for concurrent use.

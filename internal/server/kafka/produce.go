@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,11 +23,15 @@ func initProducerID(_ *call, req *kmsg.InitProducerIDRequest, resp *kmsg.InitPro
 	if req.TransactionalID != nil && *req.TransactionalID != "" {
 		return errTransactions
 	}
+	resp.ProducerID, resp.ProducerEpoch = randomProducerID(), 0
+	return nil
+}
+
+// randomProducerID has 53 bits, which survive clients that keep the ID in a float.
+func randomProducerID() int64 {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
-	// 53 bits survive clients that keep the ID in a float.
-	resp.ProducerID, resp.ProducerEpoch = int64(binary.BigEndian.Uint64(id[:])>>11), 0
-	return nil
+	return int64(binary.BigEndian.Uint64(id[:]) >> 11)
 }
 
 // production is a Produce request. Clients fill one with up to 100 MiB, so it is not decoded as a whole: each batch is read,
@@ -37,6 +42,9 @@ type production struct {
 	writer api.KafkaWriter
 	// rejection, if not nil, is the outcome of every batch.
 	rejection error
+	// silent is set for acks=0. timeout is how long the client is willing to wait.
+	silent    bool
+	timeout   time.Duration
 	elements  int
 	topics    []producedTopic
 	appending sync.WaitGroup
@@ -50,8 +58,6 @@ type producedTopic struct {
 type producedPartition struct {
 	api.KafkaAppended
 	index int32
-	// blocked is set if the partition accepts no more batches on this connection.
-	blocked bool
 }
 
 func readProduce(k *call, in *frameReader) error {
@@ -66,7 +72,7 @@ func readProduce(k *call, in *frameReader) error {
 	if acks < -1 || acks > 1 {
 		p.rejection = kerr.InvalidRequiredAcks
 	}
-	in.int32() // the broker has its own timeout
+	p.silent, p.timeout = acks == 0, time.Duration(in.int32())*time.Millisecond
 	p.topics = make([]producedTopic, p.readCount())
 	for i := 0; i < len(p.topics) && in.err == nil; i++ {
 		p.readTopic(&p.topics[i])
@@ -78,7 +84,7 @@ func readProduce(k *call, in *frameReader) error {
 	}
 	k.pipelined = true
 	k.run = func() kmsg.Response {
-		if resp := p.finish(); acks != 0 {
+		if resp := p.finish(); !p.silent {
 			return resp
 		}
 		return nil
@@ -123,7 +129,9 @@ func (p *production) readTopic(t *producedTopic) {
 			p.in.skip(size)
 		}
 		if err != nil {
-			part.Err = err
+			if part.Err = err; isTransient(err) {
+				p.k.conn.lanes.block(t.name, part.index)
+			}
 		}
 		p.in.skipTags()
 	}
@@ -136,20 +144,33 @@ func (p *production) readBatch(topic *api.TopicInfo, part *producedPartition, si
 	b, err := p.convert(size, int(topic.Settings.MaxValueBytes), held)
 	if err == nil {
 		b.Topic, b.Partition = topic.Name, part.index
-		err = p.k.conn.window.enter(&b)
+		err = p.submit(b, func(res api.KafkaAppended) {
+			part.KafkaAppended = res
+			held.shrink(0)
+		})
 	}
 	if err != nil {
 		held.shrink(0)
+	}
+	return err
+}
+
+// submit passes a batch to its lane. Unless it returns an error, done receives the batch's final outcome.
+func (p *production) submit(b api.KafkaBatch, done func(api.KafkaAppended)) error {
+	target, err := p.writer.Accept(&b)
+	if err != nil {
 		return err
 	}
-	p.appending.Add(1)
-	window, entry := &p.k.conn.window, entryOf(&b)
-	p.writer.Append(b, func(res api.KafkaAppended) {
-		part.KafkaAppended, part.blocked = res, window.leave(entry, res.Err)
-		held.shrink(0)
+	queued := &laneBatch{KafkaBatch: b, timeout: p.timeout, silent: p.silent, target: target, done: func(res api.KafkaAppended) {
+		done(res)
 		p.appending.Done()
-	})
-	return nil
+	}}
+	queued.records, queued.bytes = b.Size()
+	p.appending.Add(1)
+	if err = p.k.conn.lanes.submit(queued); err != nil {
+		p.appending.Done()
+	}
+	return err
 }
 
 // convert reads a batch of the given size. On success, held covers the pieces of the result.
@@ -191,10 +212,7 @@ func (p *production) convert(size, maxValueBytes int, held *reservation) (b api.
 	if err != nil {
 		return b, conversionError(err)
 	}
-	stored := 0
-	for _, piece := range b.Pieces {
-		stored += len(piece)
-	}
+	_, stored := b.Size()
 	return b, held.resize(p.k.ctx, stored)
 }
 
@@ -234,13 +252,25 @@ func (p *production) finish() *kmsg.ProduceResponse {
 			if part.Err != nil {
 				out.BaseOffset, out.LogStartOffset = -1, -1
 				out.ErrorCode, out.ErrorMessage = k.describeError(part.Err)
+				p.closeAfter(t.name, &part)
 			}
 			if culprit, ok := errors.AsType[*kafkabatch.RecordError](part.Err); ok {
 				out.ErrorRecords = []kmsg.ProduceResponseTopicPartitionErrorRecord{{RelativeOffset: int32(culprit.Index), ErrorMessage: out.ErrorMessage}}
 			}
-			k.last = k.last || part.blocked
 		}
 		resp.Topics[i] = kmsg.ProduceResponseTopic{Topic: t.name, Partitions: partitions}
 	}
 	return resp
+}
+
+// closeAfter closes the connection after this request, if a batch that has failed requires it: the client will retry the
+// batch, and must not find later ones stored before it. With acks=0, closing is the only way to report an error, as in Kafka.
+func (p *production) closeAfter(topic string, part *producedPartition) {
+	if !p.silent && !isTransient(part.Err) || p.k.last {
+		return
+	}
+	if p.k.last = true; !errors.Is(part.Err, errBlocked) {
+		p.k.srv.warn("closing a kafka connection because a batch was not stored",
+			"client", p.k.clientAddress(), "topic", topic, "partition", part.index, "client_gets_error", !p.silent, "error", part.Err)
+	}
 }

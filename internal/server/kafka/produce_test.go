@@ -6,9 +6,11 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"math/rand/v2"
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -234,5 +236,57 @@ func TestTransactionalProducerIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		resp := roundTrip[*kmsg.InitProducerIDResponse](startBroker(t).dial(), &kmsg.InitProducerIDRequest{Version: 4, TransactionalID: new("id")})
 		wantCode(t, "InitProducerId", resp.ErrorCode, kerr.TransactionalIDAuthorizationFailed)
+	})
+}
+
+// The disk stalls while several connections send more than the partition's replication backlog holds.
+func TestBurstBeyondBacklogIsStoredInOrder(t *testing.T) {
+	const connections, batches, valueBytes = 6, 12, 700 << 10
+	value := make([]byte, valueBytes)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
+	synctest.Test(t, func(t *testing.T) {
+		fs := faultfs.New(faultfs.Config{})
+		b := startBroker(t, func(cfg *node.Config, _ *kafka.Config) { cfg.FS = fs })
+		b.partitioned("t", 1)
+		b.dial().produce(produceRequest("t", encodeBatch(-1, -1, "first")))
+		release := fs.HoldSyncs()
+		var senders sync.WaitGroup
+		for n := range connections {
+			senders.Go(func() {
+				c := b.dial()
+				defer c.Close() // with acks=0, a client need not wait for anything
+				for i := range batches {
+					text := fmt.Sprintf("%d %02d %s", n, i, value)
+					req := produceRequest("t", encodeBatch(-1, -1, text))
+					if n == 0 {
+						req = produceRequest("t", encodeBatch(9, int32(i), text))
+					}
+					req.Acks = 0
+					c.send(req)
+				}
+			})
+		}
+		time.Sleep(3 * time.Second)
+		release()
+		senders.Wait()
+		time.Sleep(time.Second)
+		b.wantEnd("t", 1+connections*batches)
+		next := map[byte]int{}
+		for _, r := range b.readTopic("t", 1+connections*batches)[1:] {
+			if want := fmt.Sprintf("%02d", next[r.Value[0]]); string(r.Value[2:4]) != want {
+				t.Fatalf("connection %c: batch %s is stored in place of %s", r.Value[0], r.Value[2:4], want)
+			}
+			next[r.Value[0]]++
+		}
+	})
+}
+
+func TestFailedBatchWithoutAcksClosesConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, req := startBroker(t).dial(), produceRequest("missing", encodeBatch(-1, -1, "a"))
+		req.Acks = 0
+		if c.send(req); c.awaitClose() > time.Second {
+			t.Error("the client cannot notice that its batch is lost")
+		}
 	})
 }

@@ -3,7 +3,8 @@
 //
 // A connection has two goroutines (conn.go). One reads requests, and the other sends their responses in the same order.
 // Produce requests are pipelined: the reader submits their batches and goes on to the next request, so that several
-// requests share a sync. Any other request runs alone, after the earlier ones have been answered.
+// requests share a sync. Lanes (lane.go) keep those batches in order, and resend them when a partition is overloaded.
+// Any other request runs alone, after the earlier ones have been answered.
 //
 // Each request is a row of the table in requests.go. Package kmsg decodes it once its shape has been checked
 // (shape.go) and its memory is reserved (memory.go).
