@@ -92,12 +92,12 @@ func (a *Admin) create(ctx context.Context, cmd catalog.CreateTopic, settings ma
 }
 
 // pinPartitions locks older nodes out of the cluster before a topic is partitioned. They could not replay the batches of
-// Kafka producers.
+// Kafka producers, or read the settings that only partitioned topics have.
 func (a *Admin) pinPartitions(ctx context.Context, s catalog.Settings) error {
 	if s.Partitions == 0 {
 		return nil
 	}
-	return a.b.pinFeature(ctx, feature.Partitions, "partitions")
+	return a.b.pinFeature(ctx, s.Needs(), "partitions")
 }
 
 // validateSettings rejects settings that the cluster cannot provide or that are invalid for the topic's type.
@@ -105,7 +105,7 @@ func (a *Admin) validateSettings(typ catalog.TopicType, s catalog.Settings) erro
 	if err := a.validateTiering(s); err != nil {
 		return err
 	}
-	if err := a.b.RequireFeature(s.Needs(), "setting duplicate-window, split-rate, split-bytes, compact-after, when-full or partitions"); err != nil {
+	if err := a.b.RequireFeature(s.Needs(), "setting duplicate-window, split-rate, split-bytes, compact-after, when-full, partitions, partitioner or kafka-configs"); err != nil {
 		return err
 	}
 	return s.CheckFor(typ)

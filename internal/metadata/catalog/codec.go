@@ -12,7 +12,7 @@ import (
 )
 
 // CommandVersion is the newest command format version that this build can read.
-const CommandVersion = 10
+const CommandVersion = 11
 
 // releasedVersion is the format version that all nodes can read, whatever their feature level. Anything that it
 // can represent is encoded in it, so that mixed-version clusters interoperate.
@@ -93,7 +93,7 @@ func minCommandVersion(c Command) uint32 {
 	switch c := c.(type) {
 	case CreateTopic:
 		if c.SkippedEpochs > 0 || len(c.Layout.Placements)+len(c.Layout.Of)+len(c.Starts.Positions)+len(c.Starts.Offsets) > 0 {
-			return 10
+			return max(10, minSettingsVersion(c.Settings))
 		}
 		if c.AnyNamespace {
 			return max(7, minSettingsVersion(c.Settings))

@@ -70,6 +70,7 @@ func commands() []Command {
 		ForgetObjects{Vnode: 3, Objects: []ObjectID{attempt(3, 0xa0)}},
 		ForgetNode{Store: store1},
 		createEvictingCache(),
+		createKafkaTopic(),
 	}
 }
 

@@ -12,6 +12,32 @@ import (
 // MaxPartitions is the upper limit of the partitions setting.
 const MaxPartitions = 4_096
 
+// Partitioner is the function that maps a key to a partition.
+type Partitioner uint8
+
+// The partitioners. The numeric values are persisted.
+const (
+	// PartitionerHash selects the partition whose key range contains the key's hash. It is the default.
+	PartitionerHash Partitioner = 0
+	// PartitionerMurmur2 is the default of Kafka's Java client.
+	PartitionerMurmur2 Partitioner = 1
+	// PartitionerCRC32 is the default of librdkafka.
+	PartitionerCRC32 Partitioner = 2
+)
+
+func (p Partitioner) String() string {
+	switch p {
+	case PartitionerHash:
+		return "hash"
+	case PartitionerMurmur2:
+		return "murmur2"
+	case PartitionerCRC32:
+		return "crc32"
+	default:
+		return "unknown"
+	}
+}
+
 // Partitioned reports whether the topic has a fixed number of ranges, which Kafka clients see as partitions.
 func (t *Topic) Partitioned() bool { return t.Settings.Partitions > 0 }
 
@@ -66,9 +92,17 @@ func (r *Range) endedWithRecords() bool {
 	return last.UserBefore+last.Users > r.First().UserBefore
 }
 
-// checkPartitions returns an error if the partitions setting conflicts with the topic's type or another setting.
+// checkPartitions returns an error if the settings of partitions conflict with the topic's type or another setting.
 func (s Settings) checkPartitions(t TopicType) error {
 	switch {
+	case s.Partitioner > PartitionerCRC32:
+		return status.New(status.InvalidArgument, "unknown partitioner %d", uint8(s.Partitioner))
+	case !s.KafkaConfigs.isCanonical():
+		return status.New(status.InvalidArgument, "kafka-configs must be sorted NAME=VALUE pairs, got %s", quote(string(s.KafkaConfigs)))
+	case s.Partitions == 0 && s.Partitioner != PartitionerHash:
+		return status.New(status.InvalidArgument, "partitioner=%v applies only to topics with partitions", s.Partitioner)
+	case s.Partitions == 0 && s.KafkaConfigs != "":
+		return status.New(status.InvalidArgument, "kafka-configs applies only to topics with partitions")
 	case s.Partitions == 0:
 		return nil
 	case t != Log:

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -10,6 +11,7 @@ import (
 func TestLargestPartitionedTopicFitsInOneCommand(t *testing.T) {
 	create := createNumbered(1, 0)
 	create.Settings.Partitions = MaxPartitions
+	create.Settings.KafkaConfigs = KafkaConfigs("a=" + strings.Repeat("1", MaxKafkaConfigsBytes-2))
 	const nodes = 50
 	for i := range MaxPartitions {
 		p := Placement{Owner: Owner{numbered(i % nodes), numbered(0)}}
@@ -31,7 +33,7 @@ func TestLargestPartitionedTopicFitsInOneCommand(t *testing.T) {
 	if err == nil {
 		s, err = load(snapshot(s))
 	}
-	if err != nil || s.minVersion() != 10 {
+	if err != nil || s.minVersion() != 11 {
 		t.Fatalf("error %v, or a snapshot that older nodes would load", err)
 	}
 	topic, _ := s.Topic(create.ID)

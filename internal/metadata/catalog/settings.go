@@ -48,6 +48,10 @@ type Settings struct {
 	MaxRanges uint32
 	// Partitions, if not 0, is the fixed number of active ranges of a log that Kafka clients can use. It is permanent.
 	Partitions uint32
+	// Partitioner selects the partition of a record with a key. Only a partitioned topic may have another than the default.
+	Partitioner Partitioner
+	// KafkaConfigs holds the configs that Kafka clients have set on a partitioned topic.
+	KafkaConfigs KafkaConfigs
 	// SplitRate is the write rate, in bytes per second, at which a range is split; 0 means never.
 	SplitRate uint64
 	// SplitBytes is the total size of sealed segments at which a range is split; 0 means never.

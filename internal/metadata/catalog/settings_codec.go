@@ -16,6 +16,7 @@ func settingsToPB(s Settings) *pb.Settings {
 		RetentionBytes: s.RetentionBytes, RetentionAgeMs: s.RetentionAge.Milliseconds(), KeyIndex: s.KeyIndex,
 		RetentionHoldBytes: s.RetentionHoldBytes, LocalAgeMs: s.LocalAge.Milliseconds(), LocalBytes: s.LocalBytes,
 		CompactAfterMs: s.CompactAfter.Milliseconds(), Evict: s.Evict, Partitions: s.Partitions,
+		Partitioner: pb.Partitioner(s.Partitioner), KafkaConfigs: string(s.KafkaConfigs),
 	}
 	if s.MaxRanges != defaultMaxRanges {
 		m.MaxRanges = s.MaxRanges
@@ -50,6 +51,7 @@ func settingsFromPB(m *pb.Settings) Settings {
 		RetentionBytes: m.GetRetentionBytes(), RetentionAge: millis(m.GetRetentionAgeMs()), KeyIndex: m.GetKeyIndex(),
 		RetentionHoldBytes: m.GetRetentionHoldBytes(), LocalAge: millis(m.GetLocalAgeMs()), LocalBytes: m.GetLocalBytes(),
 		CompactAfter: millis(m.GetCompactAfterMs()), Evict: m.GetEvict(), Partitions: m.GetPartitions(),
+		Partitioner: Partitioner(m.GetPartitioner()), KafkaConfigs: KafkaConfigs(m.GetKafkaConfigs()),
 	}
 	if s.MaxRanges = m.GetMaxRanges(); s.MaxRanges == 0 {
 		s.MaxRanges = defaultMaxRanges
@@ -77,6 +79,9 @@ func settingsFromPB(m *pb.Settings) Settings {
 
 // minSettingsVersion returns the oldest format version that can represent s.
 func minSettingsVersion(s Settings) uint32 {
+	if s.Partitioner != PartitionerHash || s.KafkaConfigs != "" {
+		return 11
+	}
 	if s.CompactAfter != 0 || s.Evict || s.Partitions > 0 {
 		return 10
 	}
@@ -98,6 +103,10 @@ func minSettingsVersion(s Settings) uint32 {
 // Needs returns the newest feature that these settings use.
 func (s Settings) Needs() feature.Feature {
 	switch version := minSettingsVersion(s); {
+	case s.KafkaConfigs != "":
+		return feature.KafkaConfigs
+	case s.Partitioner != PartitionerHash:
+		return feature.Partitioners
 	case s.Partitions > 0:
 		return feature.Partitions
 	case version == 10:

@@ -127,6 +127,12 @@ var settingsTable = []Setting{
 			"0 lets the broker manage the ranges; only for logs without key-index, with ack=quorum and fsync=always",
 		get: func(s *Settings) string { return strconv.FormatUint(uint64(s.Partitions), 10) }, set: setPartitions,
 	},
+	{
+		Name: "kafka-configs", Default: noKafkaConfigs,
+		Allowed: "none, or up to " + FormatSize(MaxKafkaConfigsBytes) + " of NAME=VALUE pairs, separated by semicolons",
+		Meaning: "the topic configs that Kafka clients have set; only with partitions",
+		get:     func(s *Settings) string { return s.KafkaConfigs.String() }, set: setKafkaConfigs,
+	},
 	sizeSetting("split-rate", "32MiB", 64<<10, 1<<40, true,
 		"the write rate per second at which a range is split; ranges merge again when the rate is low; 0 disables "+
 			"automatic splits and merges",

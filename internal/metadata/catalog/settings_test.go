@@ -24,7 +24,7 @@ func TestDefaultsAreDurable(t *testing.T) {
 	}
 	values := map[string]string{
 		"ack": "quorum", "fsync": "always", "replicas": "auto", "spread": "zone", "spread-min": "0", "spread-mode": "hard", "segment-bytes": "1073741824", "segment-age": "1h",
-		"retention-bytes": "0", "retention-hold-bytes": "0", "compact-after": "0", "when-full": "reject", "local-age": "0", "local-bytes": "0", "retention-age": "0", "max-value-bytes": "1048576", "max-ranges": "512", "partitions": "0", "split-rate": "33554432", "split-bytes": "68719476736",
+		"retention-bytes": "0", "retention-hold-bytes": "0", "compact-after": "0", "when-full": "reject", "local-age": "0", "local-bytes": "0", "retention-age": "0", "max-value-bytes": "1048576", "max-ranges": "512", "partitions": "0", "kafka-configs": "none", "split-rate": "33554432", "split-bytes": "68719476736",
 		"duplicate-window": "2m", "key-index": "false",
 	}
 	if got := DefaultSettings().Values(); !maps.Equal(got, values) {
@@ -128,6 +128,13 @@ var settingValues = []struct{ name, in, out string }{
 	{"partitions", "4096", "4096"},
 	{"partitions", "4097", ""},
 	{"partitions", "-1", ""},
+	{"kafka-configs", "none", "none"},
+	{"kafka-configs", "flush.ms=5;cleanup.policy=compact,delete", "cleanup.policy=compact,delete;flush.ms=5"},
+	{"kafka-configs", "", ""},
+	{"kafka-configs", "flush.ms", ""},
+	{"kafka-configs", "flush.ms=5;", ""},
+	{"kafka-configs", "flush.ms= 5", ""},
+	{"kafka-configs", "flush.ms=5;flush.ms=6", ""},
 	{"split-bytes", "0", "0"},
 	{"split-bytes", "1KiB", ""},
 	{"split-rate", "0", "0"},
@@ -181,7 +188,7 @@ func TestSettingErrorMessages(t *testing.T) {
 		{
 			"color", "red",
 			`unknown setting "color", valid settings are ack, fsync, replicas, spread, spread-min, spread-mode, ` +
-				`segment-bytes, segment-age, retention-bytes, retention-age, retention-hold-bytes, compact-after, when-full, local-bytes, local-age, max-value-bytes, max-ranges, partitions, split-rate, split-bytes, duplicate-window, key-index`,
+				`segment-bytes, segment-age, retention-bytes, retention-age, retention-hold-bytes, compact-after, when-full, local-bytes, local-age, max-value-bytes, max-ranges, partitions, kafka-configs, split-rate, split-bytes, duplicate-window, key-index`,
 		},
 	} {
 		_, err := DefaultSettings().With(map[string]string{tc.name: tc.value})

@@ -10,7 +10,7 @@ import (
 )
 
 // SnapshotVersion is the newest snapshot format version that this build can read.
-const SnapshotVersion = 10
+const SnapshotVersion = 11
 
 // MaxChunk is the maximum size of a snapshot chunk in bytes.
 const MaxChunk = 256 << 10
@@ -22,15 +22,15 @@ func (s *State) Snapshot() iter.Seq[[]byte] { return s.snapshot(s.minVersion()) 
 
 // minVersion returns the oldest format version that can represent the state, but at least releasedVersion.
 func (s *State) minVersion() uint32 {
-	if s.hasExpiredTombstones() || s.bucket.minVersion() == 10 {
-		return 10
-	}
 	version := uint32(releasedVersion)
 	if s.sharded() {
 		version = 7
 	}
 	if s.usesBucket() || s.hasForgottenNodes() || s.pinnedLevel != 0 {
 		version = 9
+	}
+	if s.hasExpiredTombstones() || s.bucket.minVersion() == 10 {
+		version = 10
 	}
 	for _, t := range s.ordered {
 		if slices.ContainsFunc(t.Ranges, (*Range).hasSkippedEpochs) {

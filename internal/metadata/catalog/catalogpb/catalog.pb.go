@@ -179,6 +179,56 @@ func (Fsync) EnumDescriptor() ([]byte, []int) {
 	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{2}
 }
 
+type Partitioner int32
+
+const (
+	// Quire's own hash.
+	Partitioner_PARTITIONER_UNSPECIFIED Partitioner = 0
+	Partitioner_PARTITIONER_MURMUR2     Partitioner = 1
+	Partitioner_PARTITIONER_CRC32       Partitioner = 2
+)
+
+// Enum value maps for Partitioner.
+var (
+	Partitioner_name = map[int32]string{
+		0: "PARTITIONER_UNSPECIFIED",
+		1: "PARTITIONER_MURMUR2",
+		2: "PARTITIONER_CRC32",
+	}
+	Partitioner_value = map[string]int32{
+		"PARTITIONER_UNSPECIFIED": 0,
+		"PARTITIONER_MURMUR2":     1,
+		"PARTITIONER_CRC32":       2,
+	}
+)
+
+func (x Partitioner) Enum() *Partitioner {
+	p := new(Partitioner)
+	*p = x
+	return p
+}
+
+func (x Partitioner) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Partitioner) Descriptor() protoreflect.EnumDescriptor {
+	return file_quire_catalog_v1_catalog_proto_enumTypes[3].Descriptor()
+}
+
+func (Partitioner) Type() protoreflect.EnumType {
+	return &file_quire_catalog_v1_catalog_proto_enumTypes[3]
+}
+
+func (x Partitioner) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Partitioner.Descriptor instead.
+func (Partitioner) EnumDescriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{3}
+}
+
 // Command is one change to the catalog.
 type Command struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -3542,8 +3592,12 @@ type Settings struct {
 	CompactAfterMs int64  `protobuf:"varint,21,opt,name=compact_after_ms,json=compactAfterMs,proto3" json:"compact_after_ms,omitempty"`
 	Evict          bool   `protobuf:"varint,22,opt,name=evict,proto3" json:"evict,omitempty"`
 	Partitions     uint32 `protobuf:"varint,23,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Since version 11.
+	Partitioner Partitioner `protobuf:"varint,24,opt,name=partitioner,proto3,enum=quire.catalog.v1.Partitioner" json:"partitioner,omitempty"`
+	// Lines of the form NAME=VALUE, sorted by name.
+	KafkaConfigs  string `protobuf:"bytes,25,opt,name=kafka_configs,json=kafkaConfigs,proto3" json:"kafka_configs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -3735,6 +3789,20 @@ func (x *Settings) GetPartitions() uint32 {
 		return x.Partitions
 	}
 	return 0
+}
+
+func (x *Settings) GetPartitioner() Partitioner {
+	if x != nil {
+		return x.Partitioner
+	}
+	return Partitioner_PARTITIONER_UNSPECIFIED
+}
+
+func (x *Settings) GetKafkaConfigs() string {
+	if x != nil {
+		return x.KafkaConfigs
+	}
+	return ""
 }
 
 type Owner struct {
@@ -5365,7 +5433,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x04Name\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x14\n" +
-	"\x05topic\x18\x03 \x01(\tR\x05topic\"\xc9\x06\n" +
+	"\x05topic\x18\x03 \x01(\tR\x05topic\"\xaf\a\n" +
 	"\bSettings\x12'\n" +
 	"\x03ack\x18\x01 \x01(\x0e2\x15.quire.catalog.v1.AckR\x03ack\x12-\n" +
 	"\x05fsync\x18\x02 \x01(\x0e2\x17.quire.catalog.v1.FsyncR\x05fsync\x12*\n" +
@@ -5399,7 +5467,9 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x05evict\x18\x16 \x01(\bR\x05evict\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x17 \x01(\rR\n" +
-	"partitions\"7\n" +
+	"partitions\x12?\n" +
+	"\vpartitioner\x18\x18 \x01(\x0e2\x1d.quire.catalog.v1.PartitionerR\vpartitioner\x12#\n" +
+	"\rkafka_configs\x18\x19 \x01(\tR\fkafkaConfigs\"7\n" +
 	"\x05Owner\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\fR\aprocess\"\x97\x02\n" +
@@ -5534,7 +5604,11 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x11FSYNC_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fFSYNC_ALWAYS\x10\x01\x12\x0f\n" +
 	"\vFSYNC_NEVER\x10\x02\x12\x12\n" +
-	"\x0eFSYNC_INTERVAL\x10\x03BIZGgithub.com/quirelog/quire/internal/metadata/catalog/catalogpb;catalogpbb\x06proto3"
+	"\x0eFSYNC_INTERVAL\x10\x03*Z\n" +
+	"\vPartitioner\x12\x1b\n" +
+	"\x17PARTITIONER_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13PARTITIONER_MURMUR2\x10\x01\x12\x15\n" +
+	"\x11PARTITIONER_CRC32\x10\x02BIZGgithub.com/quirelog/quire/internal/metadata/catalog/catalogpb;catalogpbb\x06proto3"
 
 var (
 	file_quire_catalog_v1_catalog_proto_rawDescOnce sync.Once
@@ -5548,164 +5622,166 @@ func file_quire_catalog_v1_catalog_proto_rawDescGZIP() []byte {
 	return file_quire_catalog_v1_catalog_proto_rawDescData
 }
 
-var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
 var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(TopicType)(0),          // 0: quire.catalog.v1.TopicType
 	(Ack)(0),                // 1: quire.catalog.v1.Ack
 	(Fsync)(0),              // 2: quire.catalog.v1.Fsync
-	(*Command)(nil),         // 3: quire.catalog.v1.Command
-	(*SnapshotChunk)(nil),   // 4: quire.catalog.v1.SnapshotChunk
-	(*SnapshotItem)(nil),    // 5: quire.catalog.v1.SnapshotItem
-	(*SnapshotHeader)(nil),  // 6: quire.catalog.v1.SnapshotHeader
-	(*SnapshotFooter)(nil),  // 7: quire.catalog.v1.SnapshotFooter
-	(*CreateTopic)(nil),     // 8: quire.catalog.v1.CreateTopic
-	(*Placement)(nil),       // 9: quire.catalog.v1.Placement
-	(*AlterTopic)(nil),      // 10: quire.catalog.v1.AlterTopic
-	(*DeleteTopic)(nil),     // 11: quire.catalog.v1.DeleteTopic
-	(*Grant)(nil),           // 12: quire.catalog.v1.Grant
-	(*Roll)(nil),            // 13: quire.catalog.v1.Roll
-	(*Ending)(nil),          // 14: quire.catalog.v1.Ending
-	(*Split)(nil),           // 15: quire.catalog.v1.Split
-	(*Merge)(nil),           // 16: quire.catalog.v1.Merge
-	(*OpenSession)(nil),     // 17: quire.catalog.v1.OpenSession
-	(*FoundCluster)(nil),    // 18: quire.catalog.v1.FoundCluster
-	(*PutNode)(nil),         // 19: quire.catalog.v1.PutNode
-	(*RemoveNode)(nil),      // 20: quire.catalog.v1.RemoveNode
-	(*DrainNode)(nil),       // 21: quire.catalog.v1.DrainNode
-	(*Rebalance)(nil),       // 22: quire.catalog.v1.Rebalance
-	(*NoteWritten)(nil),     // 23: quire.catalog.v1.NoteWritten
-	(*Written)(nil),         // 24: quire.catalog.v1.Written
-	(*PutAccess)(nil),       // 25: quire.catalog.v1.PutAccess
-	(*Access)(nil),          // 26: quire.catalog.v1.Access
-	(*AddVnodes)(nil),       // 27: quire.catalog.v1.AddVnodes
-	(*SplitVnode)(nil),      // 28: quire.catalog.v1.SplitVnode
-	(*NoteLoss)(nil),        // 29: quire.catalog.v1.NoteLoss
-	(*ForgetNode)(nil),      // 30: quire.catalog.v1.ForgetNode
-	(*PinLevel)(nil),        // 31: quire.catalog.v1.PinLevel
-	(*SkipEpochs)(nil),      // 32: quire.catalog.v1.SkipEpochs
-	(*Loss)(nil),            // 33: quire.catalog.v1.Loss
-	(*AssignReplicas)(nil),  // 34: quire.catalog.v1.AssignReplicas
-	(*Trim)(nil),            // 35: quire.catalog.v1.Trim
-	(*RaiseFloors)(nil),     // 36: quire.catalog.v1.RaiseFloors
-	(*RangeFloor)(nil),      // 37: quire.catalog.v1.RangeFloor
-	(*ConfirmRetired)(nil),  // 38: quire.catalog.v1.ConfirmRetired
-	(*Namespace)(nil),       // 39: quire.catalog.v1.Namespace
-	(*Node)(nil),            // 40: quire.catalog.v1.Node
-	(*Attribute)(nil),       // 41: quire.catalog.v1.Attribute
-	(*Name)(nil),            // 42: quire.catalog.v1.Name
-	(*Settings)(nil),        // 43: quire.catalog.v1.Settings
-	(*Owner)(nil),           // 44: quire.catalog.v1.Owner
-	(*Topic)(nil),           // 45: quire.catalog.v1.Topic
-	(*Range)(nil),           // 46: quire.catalog.v1.Range
-	(*OpenSegment)(nil),     // 47: quire.catalog.v1.OpenSegment
-	(*SealedSegment)(nil),   // 48: quire.catalog.v1.SealedSegment
-	(*Seal)(nil),            // 49: quire.catalog.v1.Seal
-	(*Retired)(nil),         // 50: quire.catalog.v1.Retired
-	(*Tombstone)(nil),       // 51: quire.catalog.v1.Tombstone
-	(*Bucket)(nil),          // 52: quire.catalog.v1.Bucket
-	(*PutBucket)(nil),       // 53: quire.catalog.v1.PutBucket
-	(*ObjectId)(nil),        // 54: quire.catalog.v1.ObjectId
-	(*Object)(nil),          // 55: quire.catalog.v1.Object
-	(*RetiredObject)(nil),   // 56: quire.catalog.v1.RetiredObject
-	(*BeginUpload)(nil),     // 57: quire.catalog.v1.BeginUpload
-	(*CommitUpload)(nil),    // 58: quire.catalog.v1.CommitUpload
-	(*ReleaseReplicas)(nil), // 59: quire.catalog.v1.ReleaseReplicas
-	(*DateObjects)(nil),     // 60: quire.catalog.v1.DateObjects
-	(*ForgetObjects)(nil),   // 61: quire.catalog.v1.ForgetObjects
+	(Partitioner)(0),        // 3: quire.catalog.v1.Partitioner
+	(*Command)(nil),         // 4: quire.catalog.v1.Command
+	(*SnapshotChunk)(nil),   // 5: quire.catalog.v1.SnapshotChunk
+	(*SnapshotItem)(nil),    // 6: quire.catalog.v1.SnapshotItem
+	(*SnapshotHeader)(nil),  // 7: quire.catalog.v1.SnapshotHeader
+	(*SnapshotFooter)(nil),  // 8: quire.catalog.v1.SnapshotFooter
+	(*CreateTopic)(nil),     // 9: quire.catalog.v1.CreateTopic
+	(*Placement)(nil),       // 10: quire.catalog.v1.Placement
+	(*AlterTopic)(nil),      // 11: quire.catalog.v1.AlterTopic
+	(*DeleteTopic)(nil),     // 12: quire.catalog.v1.DeleteTopic
+	(*Grant)(nil),           // 13: quire.catalog.v1.Grant
+	(*Roll)(nil),            // 14: quire.catalog.v1.Roll
+	(*Ending)(nil),          // 15: quire.catalog.v1.Ending
+	(*Split)(nil),           // 16: quire.catalog.v1.Split
+	(*Merge)(nil),           // 17: quire.catalog.v1.Merge
+	(*OpenSession)(nil),     // 18: quire.catalog.v1.OpenSession
+	(*FoundCluster)(nil),    // 19: quire.catalog.v1.FoundCluster
+	(*PutNode)(nil),         // 20: quire.catalog.v1.PutNode
+	(*RemoveNode)(nil),      // 21: quire.catalog.v1.RemoveNode
+	(*DrainNode)(nil),       // 22: quire.catalog.v1.DrainNode
+	(*Rebalance)(nil),       // 23: quire.catalog.v1.Rebalance
+	(*NoteWritten)(nil),     // 24: quire.catalog.v1.NoteWritten
+	(*Written)(nil),         // 25: quire.catalog.v1.Written
+	(*PutAccess)(nil),       // 26: quire.catalog.v1.PutAccess
+	(*Access)(nil),          // 27: quire.catalog.v1.Access
+	(*AddVnodes)(nil),       // 28: quire.catalog.v1.AddVnodes
+	(*SplitVnode)(nil),      // 29: quire.catalog.v1.SplitVnode
+	(*NoteLoss)(nil),        // 30: quire.catalog.v1.NoteLoss
+	(*ForgetNode)(nil),      // 31: quire.catalog.v1.ForgetNode
+	(*PinLevel)(nil),        // 32: quire.catalog.v1.PinLevel
+	(*SkipEpochs)(nil),      // 33: quire.catalog.v1.SkipEpochs
+	(*Loss)(nil),            // 34: quire.catalog.v1.Loss
+	(*AssignReplicas)(nil),  // 35: quire.catalog.v1.AssignReplicas
+	(*Trim)(nil),            // 36: quire.catalog.v1.Trim
+	(*RaiseFloors)(nil),     // 37: quire.catalog.v1.RaiseFloors
+	(*RangeFloor)(nil),      // 38: quire.catalog.v1.RangeFloor
+	(*ConfirmRetired)(nil),  // 39: quire.catalog.v1.ConfirmRetired
+	(*Namespace)(nil),       // 40: quire.catalog.v1.Namespace
+	(*Node)(nil),            // 41: quire.catalog.v1.Node
+	(*Attribute)(nil),       // 42: quire.catalog.v1.Attribute
+	(*Name)(nil),            // 43: quire.catalog.v1.Name
+	(*Settings)(nil),        // 44: quire.catalog.v1.Settings
+	(*Owner)(nil),           // 45: quire.catalog.v1.Owner
+	(*Topic)(nil),           // 46: quire.catalog.v1.Topic
+	(*Range)(nil),           // 47: quire.catalog.v1.Range
+	(*OpenSegment)(nil),     // 48: quire.catalog.v1.OpenSegment
+	(*SealedSegment)(nil),   // 49: quire.catalog.v1.SealedSegment
+	(*Seal)(nil),            // 50: quire.catalog.v1.Seal
+	(*Retired)(nil),         // 51: quire.catalog.v1.Retired
+	(*Tombstone)(nil),       // 52: quire.catalog.v1.Tombstone
+	(*Bucket)(nil),          // 53: quire.catalog.v1.Bucket
+	(*PutBucket)(nil),       // 54: quire.catalog.v1.PutBucket
+	(*ObjectId)(nil),        // 55: quire.catalog.v1.ObjectId
+	(*Object)(nil),          // 56: quire.catalog.v1.Object
+	(*RetiredObject)(nil),   // 57: quire.catalog.v1.RetiredObject
+	(*BeginUpload)(nil),     // 58: quire.catalog.v1.BeginUpload
+	(*CommitUpload)(nil),    // 59: quire.catalog.v1.CommitUpload
+	(*ReleaseReplicas)(nil), // 60: quire.catalog.v1.ReleaseReplicas
+	(*DateObjects)(nil),     // 61: quire.catalog.v1.DateObjects
+	(*ForgetObjects)(nil),   // 62: quire.catalog.v1.ForgetObjects
 }
 var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
-	8,  // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
-	10, // 1: quire.catalog.v1.Command.alter_topic:type_name -> quire.catalog.v1.AlterTopic
-	11, // 2: quire.catalog.v1.Command.delete_topic:type_name -> quire.catalog.v1.DeleteTopic
-	12, // 3: quire.catalog.v1.Command.grant:type_name -> quire.catalog.v1.Grant
-	13, // 4: quire.catalog.v1.Command.roll:type_name -> quire.catalog.v1.Roll
-	35, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
-	38, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
-	15, // 7: quire.catalog.v1.Command.split:type_name -> quire.catalog.v1.Split
-	16, // 8: quire.catalog.v1.Command.merge:type_name -> quire.catalog.v1.Merge
-	17, // 9: quire.catalog.v1.Command.open_session:type_name -> quire.catalog.v1.OpenSession
-	18, // 10: quire.catalog.v1.Command.found_cluster:type_name -> quire.catalog.v1.FoundCluster
-	19, // 11: quire.catalog.v1.Command.put_node:type_name -> quire.catalog.v1.PutNode
-	34, // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
-	20, // 13: quire.catalog.v1.Command.remove_node:type_name -> quire.catalog.v1.RemoveNode
-	21, // 14: quire.catalog.v1.Command.drain_node:type_name -> quire.catalog.v1.DrainNode
-	22, // 15: quire.catalog.v1.Command.rebalance:type_name -> quire.catalog.v1.Rebalance
-	23, // 16: quire.catalog.v1.Command.note_written:type_name -> quire.catalog.v1.NoteWritten
-	25, // 17: quire.catalog.v1.Command.put_access:type_name -> quire.catalog.v1.PutAccess
-	27, // 18: quire.catalog.v1.Command.add_vnodes:type_name -> quire.catalog.v1.AddVnodes
-	28, // 19: quire.catalog.v1.Command.split_vnode:type_name -> quire.catalog.v1.SplitVnode
-	29, // 20: quire.catalog.v1.Command.note_loss:type_name -> quire.catalog.v1.NoteLoss
-	36, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
-	53, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
-	57, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
-	58, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
-	59, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
-	60, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
-	61, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
-	30, // 28: quire.catalog.v1.Command.forget_node:type_name -> quire.catalog.v1.ForgetNode
-	31, // 29: quire.catalog.v1.Command.pin_level:type_name -> quire.catalog.v1.PinLevel
-	32, // 30: quire.catalog.v1.Command.skip_epochs:type_name -> quire.catalog.v1.SkipEpochs
-	5,  // 31: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
-	6,  // 32: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
-	39, // 33: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
-	45, // 34: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
-	46, // 35: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
-	48, // 36: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
-	50, // 37: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
-	51, // 38: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
-	7,  // 39: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
-	40, // 40: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
-	26, // 41: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
-	56, // 42: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
-	33, // 43: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
-	33, // 44: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
-	52, // 45: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
-	42, // 46: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
+	9,  // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
+	11, // 1: quire.catalog.v1.Command.alter_topic:type_name -> quire.catalog.v1.AlterTopic
+	12, // 2: quire.catalog.v1.Command.delete_topic:type_name -> quire.catalog.v1.DeleteTopic
+	13, // 3: quire.catalog.v1.Command.grant:type_name -> quire.catalog.v1.Grant
+	14, // 4: quire.catalog.v1.Command.roll:type_name -> quire.catalog.v1.Roll
+	36, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
+	39, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
+	16, // 7: quire.catalog.v1.Command.split:type_name -> quire.catalog.v1.Split
+	17, // 8: quire.catalog.v1.Command.merge:type_name -> quire.catalog.v1.Merge
+	18, // 9: quire.catalog.v1.Command.open_session:type_name -> quire.catalog.v1.OpenSession
+	19, // 10: quire.catalog.v1.Command.found_cluster:type_name -> quire.catalog.v1.FoundCluster
+	20, // 11: quire.catalog.v1.Command.put_node:type_name -> quire.catalog.v1.PutNode
+	35, // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
+	21, // 13: quire.catalog.v1.Command.remove_node:type_name -> quire.catalog.v1.RemoveNode
+	22, // 14: quire.catalog.v1.Command.drain_node:type_name -> quire.catalog.v1.DrainNode
+	23, // 15: quire.catalog.v1.Command.rebalance:type_name -> quire.catalog.v1.Rebalance
+	24, // 16: quire.catalog.v1.Command.note_written:type_name -> quire.catalog.v1.NoteWritten
+	26, // 17: quire.catalog.v1.Command.put_access:type_name -> quire.catalog.v1.PutAccess
+	28, // 18: quire.catalog.v1.Command.add_vnodes:type_name -> quire.catalog.v1.AddVnodes
+	29, // 19: quire.catalog.v1.Command.split_vnode:type_name -> quire.catalog.v1.SplitVnode
+	30, // 20: quire.catalog.v1.Command.note_loss:type_name -> quire.catalog.v1.NoteLoss
+	37, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
+	54, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
+	58, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
+	59, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
+	60, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
+	61, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
+	62, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
+	31, // 28: quire.catalog.v1.Command.forget_node:type_name -> quire.catalog.v1.ForgetNode
+	32, // 29: quire.catalog.v1.Command.pin_level:type_name -> quire.catalog.v1.PinLevel
+	33, // 30: quire.catalog.v1.Command.skip_epochs:type_name -> quire.catalog.v1.SkipEpochs
+	6,  // 31: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
+	7,  // 32: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
+	40, // 33: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
+	46, // 34: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
+	47, // 35: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
+	49, // 36: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
+	51, // 37: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
+	52, // 38: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
+	8,  // 39: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
+	41, // 40: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
+	27, // 41: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
+	57, // 42: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
+	34, // 43: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
+	34, // 44: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
+	53, // 45: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
+	43, // 46: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
 	0,  // 47: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
-	43, // 48: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
-	44, // 49: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
-	9,  // 50: quire.catalog.v1.CreateTopic.placements:type_name -> quire.catalog.v1.Placement
-	44, // 51: quire.catalog.v1.Placement.owner:type_name -> quire.catalog.v1.Owner
-	43, // 52: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
-	49, // 53: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
-	44, // 54: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
-	49, // 55: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
-	49, // 56: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
-	14, // 57: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
-	14, // 58: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
-	14, // 59: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
-	40, // 60: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
-	24, // 61: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
-	26, // 62: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
-	33, // 63: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
-	37, // 64: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
-	50, // 65: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
-	41, // 66: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
+	44, // 48: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
+	45, // 49: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
+	10, // 50: quire.catalog.v1.CreateTopic.placements:type_name -> quire.catalog.v1.Placement
+	45, // 51: quire.catalog.v1.Placement.owner:type_name -> quire.catalog.v1.Owner
+	44, // 52: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
+	50, // 53: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
+	45, // 54: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
+	50, // 55: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
+	50, // 56: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
+	15, // 57: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
+	15, // 58: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
+	15, // 59: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
+	41, // 60: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
+	25, // 61: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
+	27, // 62: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
+	34, // 63: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
+	38, // 64: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
+	51, // 65: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
+	42, // 66: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
 	1,  // 67: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
 	2,  // 68: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
-	42, // 69: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
-	0,  // 70: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
-	43, // 71: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
-	44, // 72: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
-	47, // 73: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
-	47, // 74: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
-	49, // 75: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
-	55, // 76: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
-	42, // 77: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
-	52, // 78: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
-	54, // 79: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
-	54, // 80: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
-	54, // 81: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
-	55, // 82: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
-	54, // 83: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
-	54, // 84: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	54, // 85: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	86, // [86:86] is the sub-list for method output_type
-	86, // [86:86] is the sub-list for method input_type
-	86, // [86:86] is the sub-list for extension type_name
-	86, // [86:86] is the sub-list for extension extendee
-	0,  // [0:86] is the sub-list for field type_name
+	3,  // 69: quire.catalog.v1.Settings.partitioner:type_name -> quire.catalog.v1.Partitioner
+	43, // 70: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
+	0,  // 71: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
+	44, // 72: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
+	45, // 73: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
+	48, // 74: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
+	48, // 75: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
+	50, // 76: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
+	56, // 77: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
+	43, // 78: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
+	53, // 79: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
+	55, // 80: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
+	55, // 81: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
+	55, // 82: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
+	56, // 83: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
+	55, // 84: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
+	55, // 85: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	55, // 86: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	87, // [87:87] is the sub-list for method output_type
+	87, // [87:87] is the sub-list for method input_type
+	87, // [87:87] is the sub-list for extension type_name
+	87, // [87:87] is the sub-list for extension extendee
+	0,  // [0:87] is the sub-list for field type_name
 }
 
 func init() { file_quire_catalog_v1_catalog_proto_init() }
@@ -5765,7 +5841,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_catalog_v1_catalog_proto_rawDesc), len(file_quire_catalog_v1_catalog_proto_rawDesc)),
-			NumEnums:      3,
+			NumEnums:      4,
 			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   0,

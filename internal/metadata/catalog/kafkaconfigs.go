@@ -1,0 +1,89 @@
+package catalog
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// MaxKafkaConfigsBytes limits the size of a topic's [KafkaConfigs]. Setting every config of Kafka takes less than half of it.
+const MaxKafkaConfigsBytes = 4 << 10
+
+// noKafkaConfigs is the text of empty KafkaConfigs, because no setting has an empty text.
+const noKafkaConfigs = "none"
+
+// KafkaConfigs holds the configs that Kafka clients have set on a topic, as NAME=VALUE pairs that are sorted by name and separated
+// by semicolons. It is a string and not a map, so that Settings stays comparable. The zero value is empty.
+type KafkaConfigs string
+
+// NewKafkaConfigs encodes configs. Names and values must be printable ASCII without spaces or semicolons.
+func NewKafkaConfigs(configs map[string]string) (KafkaConfigs, error) {
+	reserved := func(r rune) bool { return r <= ' ' || r > '~' || r == ';' }
+	pairs := make([]string, 0, len(configs))
+	for _, name := range slices.Sorted(maps.Keys(configs)) {
+		pair := name + "=" + configs[name]
+		if name == "" || strings.Contains(name, "=") || strings.ContainsFunc(pair, reserved) {
+			return "", fmt.Errorf("%s is not NAME=VALUE in printable ASCII without spaces", quote(pair))
+		}
+		pairs = append(pairs, pair)
+	}
+	text := strings.Join(pairs, ";")
+	if len(text) > MaxKafkaConfigsBytes {
+		return "", fmt.Errorf("the configs take %d bytes, and the limit is %d", len(text), MaxKafkaConfigsBytes)
+	}
+	return KafkaConfigs(text), nil
+}
+
+// All iterates over the names and values in the order of the names.
+func (c KafkaConfigs) All() iter.Seq2[string, string] {
+	return func(yield func(name, value string) bool) {
+		for rest := string(c); rest != ""; {
+			var pair string
+			pair, rest, _ = strings.Cut(rest, ";")
+			if name, value, _ := strings.Cut(pair, "="); !yield(name, value) {
+				return
+			}
+		}
+	}
+}
+
+// String returns the text of the setting kafka-configs.
+func (c KafkaConfigs) String() string {
+	if c == "" {
+		return noKafkaConfigs
+	}
+	return string(c)
+}
+
+// isCanonical reports whether c is a result of NewKafkaConfigs.
+func (c KafkaConfigs) isCanonical() bool {
+	if c == "" {
+		return true
+	}
+	again, err := NewKafkaConfigs(maps.Collect(c.All()))
+	return err == nil && again == c
+}
+
+// setKafkaConfigs accepts the pairs in any order.
+func setKafkaConfigs(s *Settings, text string) (err error) {
+	if text == noKafkaConfigs {
+		s.KafkaConfigs = ""
+		return nil
+	}
+	configs := map[string]string{}
+	for pair := range strings.SplitSeq(text, ";") {
+		name, value, found := strings.Cut(pair, "=")
+		if !found {
+			return errors.New("expected NAME=VALUE")
+		}
+		if _, repeated := configs[name]; repeated {
+			return fmt.Errorf("%s occurs twice", quote(name))
+		}
+		configs[name] = value
+	}
+	s.KafkaConfigs, err = NewKafkaConfigs(configs)
+	return err
+}
