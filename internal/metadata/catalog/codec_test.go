@@ -141,7 +141,7 @@ func TestUnmarshalRejectsInvalidCommands(t *testing.T) {
 		code status.Code
 	}{
 		{"nothing", nil, "has no version", status.DataCorrupt},
-		{"newer", bytesOf(newer), "catalog command has version 11, but this program supports up to version 10", status.DataNewer},
+		{"newer", bytesOf(newer), "catalog command has version 12, but this program supports up to version 11", status.DataNewer},
 		{"no version", bytesOf(noVersion), "has no version", status.DataCorrupt},
 		{"no kind", bytesOf(noKind), "unknown command kind", status.DataCorrupt},
 		{"unknown kind", withField99(bytesOf(noKind)), "unknown command kind", status.DataCorrupt},

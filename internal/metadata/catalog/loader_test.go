@@ -72,7 +72,7 @@ func TestLoaderRejectsInvalidSnapshots(t *testing.T) {
 		{"a footer in company", [][]byte{marshalChunk(t, 0, append(items, footer(xxh3.Hash(nil)))...)}, "must be the only item"},
 		{"a wrong count", [][]byte{good[0], marshalChunk(t, 1, footerItem(1, xxh3.Hash(good[0])))}, "declares 1 items"},
 		{"a wrong digest", [][]byte{good[0], marshalChunk(t, 1, footer(1))}, "the footer declares"},
-		{"a newer version", forge(t, newer), "catalog snapshot has version 11, but this program supports up to version 10"},
+		{"a newer version", forge(t, newer), "catalog snapshot has version 12, but this program supports up to version 11"},
 		{"no version", forge(t, versionless), "has no version"},
 		{"no header", forge(t, without(0)...), "out of order"},
 		{"two headers", forge(t, append([]*pb.SnapshotItem{items[0]}, items...)...), "out of order"},
