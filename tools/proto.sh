@@ -7,7 +7,8 @@
 #   tools/proto.sh generate  write the Go code
 #   tools/proto.sh fresh     fail if the committed Go code is out of date
 #   tools/proto.sh check     run lint, breaking and fresh
-#   tools/proto.sh baseline  save the current definitions as the baseline, for a release
+#   tools/proto.sh baseline [COMMIT]
+#                            save the definitions of a released commit, by default HEAD, as the baseline
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -42,9 +43,9 @@ check)
 	buf breaking --against proto/baseline.binpb
 	fresh
 	;;
-baseline) buf build --exclude-source-info -o proto/baseline.binpb ;;
+baseline) git archive "${2:-HEAD}" buf.yaml proto | buf build --exclude-source-info -o proto/baseline.binpb -- '-#format=tar' ;;
 *)
-	sed -n '2,11s/^# \{0,1\}//p' "$0" >&2
+	sed -n '2,12s/^# \{0,1\}//p' "$0" >&2
 	exit 2
 	;;
 esac

@@ -7,7 +7,10 @@
 # A release with a Redis server also gets Redis data, Durable Streams, tenants, identities and idempotent writes, and
 # writes a backup to internal/cli/backup/testdata/released/COMMIT. No token is kept. A build that can use a bucket gets
 # a tiered topic, and the bucket is saved beside the data with its recovery manifests and a backup. A build with
-# transactions gets some, and delayed jobs.
+# transactions gets some, and delayed jobs. A release with a Kafka port gets Kafka records and groups, two imports, waiting
+# retries and dead letters.
+#
+# QUIRE_RELEASED may name a binary of the commit, which is then not built.
 #
 # The broker is killed after it has acknowledged every write, so the directory needs crash recovery.
 set -euo pipefail
@@ -22,17 +25,27 @@ finish() {
 	rm -rf "$dir"
 }
 trap finish EXIT
-mkdir "$dir/source"
-git archive "$commit" | tar -x -C "$dir/source"
-go -C "$dir/source" build -o "$dir/quire" ./cmd/quire
+if [[ -n ${QUIRE_RELEASED:-} ]]; then
+	cp "$QUIRE_RELEASED" "$dir/quire"
+else
+	mkdir "$dir/source"
+	git archive "$commit" | tar -x -C "$dir/source"
+	go -C "$dir/source" build -o "$dir/quire" ./cmd/quire
+fi
 
-port=$((42000 + RANDOM % 300 * 3))
+port=$((42000 + RANDOM % 300 * 4))
+kafka=''
 export QUIRE_ADDR=127.0.0.1:$port
 servers=(--http off)
 files=(data kept)
 if [[ $out == internal/testing/compat/testdata/released && $("$dir/quire" serve --help) == *--redis* ]]; then
 	servers=(--http "127.0.0.1:$((port + 1))" --redis "127.0.0.1:$((port + 2))")
 	files+=(servers)
+	if [[ $("$dir/quire" serve --help) == *--kafka* ]]; then
+		go build -o "$dir/kafkawriter" ./internal/testing/compat/kafkawriter
+		kafka=127.0.0.1:$((port + 3))
+		servers+=(--kafka "$kafka")
+	fi
 fi
 if [[ $("$dir/quire" serve --help) == *--bucket* ]]; then
 	go build -o "$dir/s3" ./internal/testing/faults3/cmd
@@ -96,6 +109,33 @@ write_readings() {
 	} >>"$dir/answers"
 	touch "$dir/readings"
 	files=(readings "${files[@]}")
+}
+
+# write_kafka fills a partitioned topic through the Kafka port, and imports it twice. The broker is its own source, so that a test
+# can resume the imports: their checkpoints name the source's cluster and topic ID.
+write_kafka() {
+	q topic create clicks --partitions 3
+	"$dir/kafkawriter" "$kafka" >"$dir/kafka"
+	q import kafka --from "$kafka" --topic clicks --into clicks-copy
+	q import kafka --from "$kafka" --topic clicks --into clicks-elastic --elastic
+	files=(kafka "${files[@]}")
+}
+
+# write_retries leaves three retries that wait on disk, and two dead letters.
+write_retries() {
+	local value receipt
+	q topic create invoices
+	for value in 50s 2h 5h torn blank; do
+		q produce invoices --value $value
+		receipt=$(q queue claim invoices printer --json | grep -o '"receipt":"[^"]*"' | cut -d'"' -f4)
+		if [[ $value == [0-9]* ]]; then
+			q queue nack invoices printer "$receipt" --delay $value
+		else
+			q queue reject invoices printer "$receipt" --reason "is $value"
+		fi
+	done
+	until q queue dead list invoices printer | grep -q blank; do sleep 0.1; done
+	sleep 3 # no command shows when the retries have moved from the queue's state to a run
 }
 
 # write_servers writes through HTTP and Redis. It prints the time, the cluster's pin and an offset in the stream chat.
@@ -208,6 +248,10 @@ if [[ -n $store ]]; then
 fi
 if [[ $(q queue --help) == *commit* ]]; then write_transactions >>"$dir/answers"; fi
 if [[ $(q topic create --help) == *--when-full* ]]; then write_readings; fi
+if [[ -n $kafka ]]; then
+	write_kafka >>"$dir/answers"
+	write_retries >>"$dir/answers"
+fi
 if [[ ${files[*]} == *servers ]]; then
 	write_servers >"$dir/servers"
 	backup=internal/cli/backup/testdata/released/$commit

@@ -14,7 +14,9 @@ import (
 
 // The backups in testdata/released were written by tools/released.sh.
 func TestReleasedBackupRestores(t *testing.T) {
-	for commit, access := range map[string]archive.Coverage{"7867cce": archive.NoAccess, "dae24d8e": archive.AccessWithoutSecrets} {
+	for commit, access := range map[string]archive.Coverage{
+		"7867cce": archive.NoAccess, "dae24d8e": archive.AccessWithoutSecrets, "8033b700": archive.AccessWithoutSecrets,
+	} {
 		t.Run(commit, func(t *testing.T) { restoreReleased(t, commit, access) })
 	}
 }
@@ -28,7 +30,7 @@ func restoreReleased(t *testing.T, commit string, access archive.Coverage) {
 	}
 	t.Run("new cluster", func(t *testing.T) {
 		s := serve(t, restoreDisk(t, dir, &acl.BackupKey{1}, access), false, 0)
-		checkReleasedData(s)
+		checkReleasedData(s, commit)
 		group, err := dial(t, s.nativeAddr).Group("orders", "billing").Describe(t.Context())
 		if err != nil || group.Lag.Records != 50 {
 			t.Errorf("the group lags by %d records, want 50: %v", group.Lag.Records, err)
@@ -43,14 +45,18 @@ func restoreReleased(t *testing.T, commit string, access archive.Coverage) {
 		must(t, c.Admin().DeleteTopic(t.Context(), "redis.streams"))
 		_, err = dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c, Scratch: t.TempDir()})
 		must(t, err)
-		checkReleasedData(s)
+		checkReleasedData(s, commit)
 	})
 }
 
-func checkReleasedData(s *server) {
+func checkReleasedData(s *server, commit string) {
 	t, c := s.t, dial(s.t, s.nativeAddr)
 	t.Helper()
-	for topic, want := range map[string]int{"orders": 80, "acme/default/orders": 1} {
+	records := map[string]int{"orders": 80, "acme/default/orders": 1}
+	if commit == "8033b700" {
+		records["clicks"], records["clicks-copy"] = 61, 61 // partitioned topics
+	}
+	for topic, want := range records {
 		reading, err := c.Read(t.Context(), topic, client.FromStart())
 		must(t, err)
 		got := 0

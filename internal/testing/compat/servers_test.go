@@ -11,11 +11,11 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/server/daemon"
 	"github.com/quirelog/quire/record"
 )
@@ -23,19 +23,21 @@ import (
 // releasedBroker is the current broker with all servers, running on a directory that tools/released.sh wrote.
 type releasedBroker struct {
 	*client.Client
-	t                   *testing.T
-	httpAddr, redisAddr string
+	t *testing.T
+	// ctx limits the requests of a test.
+	ctx                            context.Context
+	httpAddr, redisAddr, kafkaAddr string
 	// pin is the cluster's pin, and offset follows the first append to the stream chat.
 	pin, offset string
 }
 
-// openReleased starts the broker with its clock one minute after the directory was written, so that TTLs and duplicate
-// windows are still open.
-func openReleased(t *testing.T, commit string) *releasedBroker {
+// serveReleased starts the broker, which runs until the test ends.
+func serveReleased(t *testing.T, f fixture) *releasedBroker {
 	t.Helper()
-	dir, b := t.TempDir(), &releasedBroker{t: t}
-	clock := unpack(t, "testdata/released/"+commit+".tar.gz", dir)
-	kept, err := os.ReadFile(filepath.Join(dir, "servers"))
+	limited, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	t.Cleanup(cancel)
+	b := &releasedBroker{t: t, ctx: limited}
+	kept, err := os.ReadFile(filepath.Join(f.dir, "servers"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,9 +49,9 @@ func openReleased(t *testing.T, commit string) *releasedBroker {
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
 		ended <- daemon.Run(ctx, daemon.Config{
-			Node: node.Config{Dir: filepath.Join(dir, "data"), Clock: clock}, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0", Redis: "127.0.0.1:0",
+			Node: f.cfg, Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0", Redis: "127.0.0.1:0", Kafka: daemon.KafkaConfig{Listen: "127.0.0.1:0"},
 			Ready: func(at daemon.Addresses) {
-				b.httpAddr, b.redisAddr = at.HTTP.String(), at.Redis.String()
+				b.httpAddr, b.redisAddr, b.kafkaAddr = at.HTTP.String(), at.Redis.String(), at.Kafka.String()
 				ready <- at.Native.String()
 			},
 		})
@@ -74,8 +76,8 @@ func openReleased(t *testing.T, commit string) *releasedBroker {
 
 // forEachRelease runs a subtest on the directory of each release that has the HTTP and Redis servers.
 func forEachRelease(t *testing.T, test func(*testing.T, *releasedBroker)) {
-	for _, commit := range []string{"7867cce", "dae24d8e"} {
-		t.Run(commit, func(t *testing.T) { test(t, openReleased(t, commit)) })
+	for _, commit := range []string{"7867cce", "dae24d8e", "8033b700"} {
+		t.Run(commit, func(t *testing.T) { test(t, serveReleased(t, unpackRelease(t, commit))) })
 	}
 }
 
@@ -121,6 +123,13 @@ func (b *releasedBroker) redis(command string) string {
 		return b.redis(command)
 	}
 	return strings.Join(strings.Fields(redisLengths.ReplaceAllString(strings.TrimSuffix(string(reply), "+OK\r\n"), "")), " ")
+}
+
+func (b *releasedBroker) must(err error) {
+	b.t.Helper()
+	if err != nil {
+		b.t.Fatal(err)
+	}
 }
 
 func (b *releasedBroker) expect(what string, got, want any) {

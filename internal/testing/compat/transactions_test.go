@@ -2,53 +2,25 @@ package compat
 
 import (
 	"context"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/broker/archive"
-	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/record"
 )
 
 // Transactions, delayed jobs, and trimmed and tiered topics survive in every form in which a release stores them.
 func TestReleasedTransactionsAndDelayedJobsSurvive(t *testing.T) {
-	for _, source := range []string{"data directory", "recovery manifest", "backup in a bucket", "backup in a directory"} {
-		t.Run(source, func(t *testing.T) {
-			dir := t.TempDir()
-			clock := unpack(t, "testdata/released/dae24d8e.tar.gz", dir)
-			cfg := node.Config{Dir: filepath.Join(dir, "restored"), Clock: clock, Bucket: loadBucket(t, dir)}
-			target := archive.Target{FS: vfs.Default, Path: cfg.Dir, Clock: clock}
-			clusters, err := archive.ListRecoverable(t.Context(), cfg.Bucket)
-			if err != nil || len(clusters) != 1 {
-				t.Fatalf("recoverable clusters: %+v, %v", clusters, err)
-			}
-			switch source {
-			case "data directory":
-				cfg.Dir = filepath.Join(dir, "data")
-			case "recovery manifest":
-				_, err = archive.RecoveryOf(cfg.Bucket, clusters[0].Owner).Restore(t.Context(), target)
-			case "backup in a bucket":
-				_, err = archive.InBucket(cfg.Bucket).Restore(t.Context(), target)
-			case "backup in a directory":
-				_, err = archive.InDirectory(vfs.Default, "../../cli/backup/testdata/released/dae24d8e").Restore(t.Context(), target)
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-			visit(t, cfg, func(ctx context.Context, c *client.Client) {
-				checkFixture(ctx, t, c, dir)
-				b := &releasedBroker{Client: c, t: t}
-				b.expect("tiered records", len(b.values("history")), 6)
-				b.checkTransactions(ctx)
-				b.checkDelayedJobs(ctx)
-			})
+	forEachSource(t, []string{"dae24d8e", "8033b700"}, func(t *testing.T, f fixture) {
+		visit(t, f.cfg, func(ctx context.Context, c *client.Client) {
+			checkFixture(ctx, t, c, f.dir)
+			b := &releasedBroker{Client: c, t: t}
+			b.expect("tiered records", len(b.values("history")), 6)
+			b.checkTransactions(ctx)
+			b.checkDelayedJobs(ctx)
 		})
-	}
+	})
 }
 
 // checkTransactions retries a transaction with a message ID, and commits the job after the one that the release did.

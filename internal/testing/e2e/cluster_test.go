@@ -48,7 +48,7 @@ type machine struct {
 	t                           testing.TB
 	name, data, log             string
 	listen, http, peer, control string
-	redis                       string // unused unless passed in extra
+	redis, kafka                string // unused unless passed in extra
 	// join and extra are the flags for the next start.
 	join  string
 	extra []string
@@ -99,7 +99,7 @@ func (c *cluster) prepare(name string) *machine {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	for i, addr := range []*string{&m.listen, &m.http, &m.peer, &m.control, &m.redis} {
+	for i, addr := range []*string{&m.listen, &m.http, &m.peer, &m.control, &m.redis, &m.kafka} {
 		*addr = fmt.Sprint("127.0.0.1:", port+i)
 	}
 	if len(c.nodes) > 0 {

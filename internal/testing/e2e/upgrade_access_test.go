@@ -17,8 +17,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// releasedLevel returns the feature level of the program that QUIRE_RELEASED names. Only the first release lacks tenants,
-// and only the first two cannot trim.
+// releasedLevel returns the feature level of the program that QUIRE_RELEASED names, up to 7. Only the first release lacks
+// tenants, and only the first two cannot trim.
 func releasedLevel(t *testing.T, cl *client.Client) int {
 	t.Helper()
 	_, err := client.Collect(cl.Admin().Tenants(t.Context()))

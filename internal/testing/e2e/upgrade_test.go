@@ -27,9 +27,16 @@ func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := &cluster{t: t, dir: t.TempDir()}
+	hasKafka := servesKafka(t, released)
+	withPorts := func(m *machine, flags ...string) []string {
+		if hasKafka {
+			return append(flags, "--kafka", m.kafka)
+		}
+		return flags
+	}
 	for i := range 3 {
 		m := c.prepare(fmt.Sprint("n", i+1))
-		m.released, m.extra = released, []string{"--secret-file", file}
+		m.released, m.extra = released, withPorts(m, "--secret-file", file)
 		c.start(m)
 	}
 	c.status("three released nodes", allAlive(3))
@@ -48,12 +55,17 @@ func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 		}
 	}
 	l := write(t, cl, "t", "k")
+	var kafka *kafkaLoad
+	if hasKafka {
+		kafka = startKafkaLoad(c, t)
+	}
 	rounds := 0
 	// everybody exercises, through each node, the features that the released build also supports.
 	everybody := func() {
 		t.Helper()
 		rounds++
 		l.awaitProgress()
+		kafka.awaitProgress()
 		for _, m := range c.nodes {
 			one := c.dial(m)
 			_, err := one.Cache("values").Put(ctx, []byte("key"), fmt.Append(nil, rounds))
@@ -85,7 +97,7 @@ func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 		if err := m.Stop(waitTimeout); err != nil {
 			t.Fatal(err)
 		}
-		m.released, m.extra = "", []string{"--secret", secret}
+		m.released, m.extra = "", withPorts(m, "--secret", secret)
 		c.restart(m)
 		everybody()
 		if i == len(c.nodes)-1 || level > 1 { // later releases support the setting and vnodes
@@ -116,6 +128,7 @@ func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 		c.restart(m)
 		everybody()
 	}
+	kafka.check()
 	l.end()
 	l.check(c.dial(c.nodes[0]), c.dial(c.nodes[1]), c.dial(c.nodes[2]))
 }
