@@ -98,6 +98,8 @@ func (g *SealedSegment) checkEnd() error {
 		return fmt.Errorf("segment %v has an invalid offset range %d to %d", g.ID, g.Base, g.End)
 	case g.Users > uint64(g.End-g.Base):
 		return fmt.Errorf("segment %v has %d user records, but only %d records in total", g.ID, g.Users, g.End-g.Base)
+	case g.Times != nil:
+		return g.checkTimes(g.Times)
 	}
 	return nil
 }

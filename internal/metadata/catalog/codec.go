@@ -125,6 +125,8 @@ func minCommandVersion(c Command) uint32 {
 		return c.Bucket.minVersion()
 	case BeginUpload, CommitUpload, ReleaseReplicas, DateObjects, ForgetObjects:
 		return 9
+	case NoteTimes:
+		return 11
 	case RaiseFloors:
 		return 8
 	case ForgetNode, PinLevel, SkipEpochs:
@@ -239,6 +241,8 @@ func commandToPB(c Command) (*pb.Command, error) {
 		m.Command = &pb.Command_SplitVnode{SplitVnode: &pb.SplitVnode{Child: uint32(c.Child)}}
 	case SkipEpochs:
 		m.Command = &pb.Command_SkipEpochs{SkipEpochs: &pb.SkipEpochs{Topic: idBytes(c.Topic), Token: idBytes(c.Token)}}
+	case NoteTimes:
+		m.Command = &pb.Command_NoteTimes{NoteTimes: noteTimesToPB(c)}
 	case PinLevel:
 		m.Command = &pb.Command_PinLevel{PinLevel: &pb.PinLevel{Level: uint32(c.Level)}}
 	case ForgetNode:
@@ -362,6 +366,8 @@ func commandFromPB(m *pb.Command) (Command, error) {
 		c = AddVnodes{Vnodes: numbers[Vnode](m.AddVnodes.Vnodes)}
 	case *pb.Command_SplitVnode:
 		c = SplitVnode{Child: Vnode(m.SplitVnode.Child)}
+	case *pb.Command_NoteTimes:
+		c = d.noteTimes(m.NoteTimes)
 	case *pb.Command_SkipEpochs:
 		c = SkipEpochs{Topic: d.id(m.SkipEpochs.Topic), Token: d.id(m.SkipEpochs.Token)}
 	case *pb.Command_PinLevel:

@@ -71,6 +71,7 @@ func commands() []Command {
 		ForgetNode{Store: store1},
 		createEvictingCache(),
 		createKafkaTopic(),
+		NoteTimes{identity(1), []SegmentTimes{{2, 3, []TimeBlock{{150, NoTime}, {200, -1000}, {300, 1_700_000_000_000_000}}}, {4, 5, []TimeBlock{{7, UnknownTime}}}}},
 	}
 }
 

@@ -211,11 +211,11 @@ func endingFromPB(m *pb.Ending) Ending {
 }
 
 func sealedToPB(s SealedSegment) *pb.SealedSegment {
-	return &pb.SealedSegment{Opened: openToPB(s.OpenSegment), Seal: sealToPB(s.Seal), Object: objectToPB(s.Object)}
+	return &pb.SealedSegment{Opened: openToPB(s.OpenSegment), Seal: sealToPB(s.Seal), Object: objectToPB(s.Object), Times: timeBlocksToPB(s.Times)}
 }
 
 func (d *decoder) sealed(m *pb.SealedSegment) SealedSegment {
-	g := SealedSegment{OpenSegment: d.open(m.Opened), Seal: sealFromPB(m.Seal)}
+	g := SealedSegment{OpenSegment: d.open(m.Opened), Seal: sealFromPB(m.Seal), Times: timeBlocksFromPB(m.Times)}
 	if m.Object != nil {
 		g.Object = new(d.object(m.Object))
 	}

@@ -29,7 +29,8 @@ func (c *Catalog) Excerpt(topics []*Topic) *State {
 // IDs that they use.
 //
 // The copy omits retired segments, retired objects and access entries. Excerpts leave the cluster, and the access
-// entries contain the private key of its certificate authority.
+// entries contain the private key of its certificate authority. It also omits time summaries, which a restored
+// cluster computes again. They can be ten times as large as the rest, and an older `quire backup` could not read them.
 func (s *State) Excerpt(topics []*Topic) *State {
 	e := *s
 	e.byID, e.byName, e.rangeTopics = map[ident.TopicID]*Topic{}, map[Name]*Topic{}, map[ident.RangeID]ident.TopicID{}
@@ -42,7 +43,7 @@ func (s *State) Excerpt(topics []*Topic) *State {
 		if _, gone := e.tombstonesByID[t.ID]; gone {
 			continue
 		}
-		e.put(t)
+		e.put(t.withoutTimes())
 		for _, r := range t.Ranges {
 			e.rangeTopics[r.ID] = t.ID
 			e.nextRange = max(e.nextRange, r.ID+1)

@@ -40,6 +40,7 @@ func TestGoldenSnapshot(t *testing.T) {
 	addObjects(t, want)
 	apply(t, want, createEvictingCache())
 	apply(t, want, createKafkaTopic())
+	apply(t, want, addSealedPartition(t, want))
 	var lines []string
 	for i, b := range snapshot(want) {
 		lines = append(lines, fmt.Sprintf("chunk-%d %x", i, b))
@@ -75,7 +76,7 @@ func golden(t *testing.T, name string, lines []string) [][]byte {
 // All earlier format versions must stay readable. Version 1 had no splits or merges, version 2 no sessions,
 // version 3 no replica slots or nodes, version 4 no zone settings, version 5 no duplicate window or per-topic
 // epochs, version 6 only the default namespace, version 7 no floors, version 8 no bucket, version 9 no eviction,
-// and version 10 no partitioner or Kafka configs.
+// and version 10 no partitioner, Kafka configs or time summaries.
 func TestEarlierCommandsAreRead(t *testing.T) {
 	for version := uint32(1); version < CommandVersion; version++ {
 		var then []Command

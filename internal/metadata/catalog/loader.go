@@ -293,7 +293,7 @@ func (l *Loader) addSegment(g SealedSegment) error {
 	if l.stage != atTopics || l.rng == nil {
 		return errOrder
 	}
-	if l.version < 9 && g.Object != nil {
+	if l.version < 9 && g.Object != nil || g.Times != nil && (l.version < 11 || !l.topic.Partitioned()) {
 		return errUnknownFields
 	}
 	if n := len(l.rng.Segments); n > 0 {

@@ -39,6 +39,9 @@ func (s *State) minVersion() uint32 {
 		if slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.Floor != Floor{} }) {
 			version = max(version, 8)
 		}
+		if t.hasTimes() {
+			version = max(version, 11)
+		}
 		if _, listed := s.namespace(t.Name); !listed {
 			version = max(version, 7)
 		}

@@ -251,6 +251,8 @@ type SealedSegment struct {
 	Seal
 	// Object is the segment's copy in the bucket, or nil if no upload has begun.
 	Object *Object
+	// Times is the summary of the producers' times, or nil if there is none yet; see NoteTimes.
+	Times []TimeBlock
 }
 
 // Seal describes the final contents of a segment.

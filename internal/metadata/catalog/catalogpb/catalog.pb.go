@@ -266,6 +266,7 @@ type Command struct {
 	//	*Command_ForgetNode
 	//	*Command_PinLevel
 	//	*Command_SkipEpochs
+	//	*Command_NoteTimes
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -594,6 +595,15 @@ func (x *Command) GetSkipEpochs() *SkipEpochs {
 	return nil
 }
 
+func (x *Command) GetNoteTimes() *NoteTimes {
+	if x != nil {
+		if x, ok := x.Command.(*Command_NoteTimes); ok {
+			return x.NoteTimes
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -729,6 +739,10 @@ type Command_SkipEpochs struct {
 	SkipEpochs *SkipEpochs `protobuf:"bytes,32,opt,name=skip_epochs,json=skipEpochs,proto3,oneof"`
 }
 
+type Command_NoteTimes struct {
+	NoteTimes *NoteTimes `protobuf:"bytes,33,opt,name=note_times,json=noteTimes,proto3,oneof"`
+}
+
 func (*Command_CreateTopic) isCommand_Command() {}
 
 func (*Command_AlterTopic) isCommand_Command() {}
@@ -790,6 +804,8 @@ func (*Command_ForgetNode) isCommand_Command() {}
 func (*Command_PinLevel) isCommand_Command() {}
 
 func (*Command_SkipEpochs) isCommand_Command() {}
+
+func (*Command_NoteTimes) isCommand_Command() {}
 
 // SnapshotChunk is one part of a snapshot: its zero-based index and a run of consecutive items.
 type SnapshotChunk struct {
@@ -3109,6 +3125,119 @@ func (x *Trim) GetThrough() uint64 {
 	return 0
 }
 
+// NoteTimes stores the time summaries of sealed segments. Since version 11.
+type NoteTimes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Segments      []*SegmentTimes        `protobuf:"bytes,2,rep,name=segments,proto3" json:"segments,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteTimes) Reset() {
+	*x = NoteTimes{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteTimes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteTimes) ProtoMessage() {}
+
+func (x *NoteTimes) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteTimes.ProtoReflect.Descriptor instead.
+func (*NoteTimes) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *NoteTimes) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *NoteTimes) GetSegments() []*SegmentTimes {
+	if x != nil {
+		return x.Segments
+	}
+	return nil
+}
+
+type SegmentTimes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Range         uint64                 `protobuf:"varint,1,opt,name=range,proto3" json:"range,omitempty"`
+	Segment       uint64                 `protobuf:"varint,2,opt,name=segment,proto3" json:"segment,omitempty"`
+	Blocks        []*TimeBlock           `protobuf:"bytes,3,rep,name=blocks,proto3" json:"blocks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SegmentTimes) Reset() {
+	*x = SegmentTimes{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SegmentTimes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SegmentTimes) ProtoMessage() {}
+
+func (x *SegmentTimes) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SegmentTimes.ProtoReflect.Descriptor instead.
+func (*SegmentTimes) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *SegmentTimes) GetRange() uint64 {
+	if x != nil {
+		return x.Range
+	}
+	return 0
+}
+
+func (x *SegmentTimes) GetSegment() uint64 {
+	if x != nil {
+		return x.Segment
+	}
+	return 0
+}
+
+func (x *SegmentTimes) GetBlocks() []*TimeBlock {
+	if x != nil {
+		return x.Blocks
+	}
+	return nil
+}
+
 // RaiseFloors hides the oldest records of some ranges from readers.
 type RaiseFloors struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3120,7 +3249,7 @@ type RaiseFloors struct {
 
 func (x *RaiseFloors) Reset() {
 	*x = RaiseFloors{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3132,7 +3261,7 @@ func (x *RaiseFloors) String() string {
 func (*RaiseFloors) ProtoMessage() {}
 
 func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[33]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3145,7 +3274,7 @@ func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFloors.ProtoReflect.Descriptor instead.
 func (*RaiseFloors) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{33}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RaiseFloors) GetTopic() []byte {
@@ -3173,7 +3302,7 @@ type RangeFloor struct {
 
 func (x *RangeFloor) Reset() {
 	*x = RangeFloor{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3185,7 +3314,7 @@ func (x *RangeFloor) String() string {
 func (*RangeFloor) ProtoMessage() {}
 
 func (x *RangeFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[34]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3198,7 +3327,7 @@ func (x *RangeFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeFloor.ProtoReflect.Descriptor instead.
 func (*RangeFloor) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{34}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RangeFloor) GetRange() uint64 {
@@ -3231,7 +3360,7 @@ type ConfirmRetired struct {
 
 func (x *ConfirmRetired) Reset() {
 	*x = ConfirmRetired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3243,7 +3372,7 @@ func (x *ConfirmRetired) String() string {
 func (*ConfirmRetired) ProtoMessage() {}
 
 func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[35]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3256,7 +3385,7 @@ func (x *ConfirmRetired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRetired.ProtoReflect.Descriptor instead.
 func (*ConfirmRetired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{35}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ConfirmRetired) GetRetired() []*Retired {
@@ -3277,7 +3406,7 @@ type Namespace struct {
 
 func (x *Namespace) Reset() {
 	*x = Namespace{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3289,7 +3418,7 @@ func (x *Namespace) String() string {
 func (*Namespace) ProtoMessage() {}
 
 func (x *Namespace) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[36]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3302,7 +3431,7 @@ func (x *Namespace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Namespace.ProtoReflect.Descriptor instead.
 func (*Namespace) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{36}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Namespace) GetTenant() string {
@@ -3342,7 +3471,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3354,7 +3483,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[37]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3367,7 +3496,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{37}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Node) GetStore() []byte {
@@ -3457,7 +3586,7 @@ type Attribute struct {
 
 func (x *Attribute) Reset() {
 	*x = Attribute{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3469,7 +3598,7 @@ func (x *Attribute) String() string {
 func (*Attribute) ProtoMessage() {}
 
 func (x *Attribute) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[38]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3482,7 +3611,7 @@ func (x *Attribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attribute.ProtoReflect.Descriptor instead.
 func (*Attribute) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{38}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Attribute) GetName() string {
@@ -3510,7 +3639,7 @@ type Name struct {
 
 func (x *Name) Reset() {
 	*x = Name{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3522,7 +3651,7 @@ func (x *Name) String() string {
 func (*Name) ProtoMessage() {}
 
 func (x *Name) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[39]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3535,7 +3664,7 @@ func (x *Name) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Name.ProtoReflect.Descriptor instead.
 func (*Name) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{39}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Name) GetTenant() string {
@@ -3602,7 +3731,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3614,7 +3743,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[40]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3627,7 +3756,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{40}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Settings) GetAck() Ack {
@@ -3815,7 +3944,7 @@ type Owner struct {
 
 func (x *Owner) Reset() {
 	*x = Owner{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3827,7 +3956,7 @@ func (x *Owner) String() string {
 func (*Owner) ProtoMessage() {}
 
 func (x *Owner) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[41]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3840,7 +3969,7 @@ func (x *Owner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owner.ProtoReflect.Descriptor instead.
 func (*Owner) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{41}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Owner) GetStore() []byte {
@@ -3875,7 +4004,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3887,7 +4016,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[42]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3900,7 +4029,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{42}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Topic) GetId() []byte {
@@ -3988,7 +4117,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4000,7 +4129,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[43]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4013,7 +4142,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{43}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Range) GetId() uint64 {
@@ -4138,7 +4267,7 @@ type OpenSegment struct {
 
 func (x *OpenSegment) Reset() {
 	*x = OpenSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4150,7 +4279,7 @@ func (x *OpenSegment) String() string {
 func (*OpenSegment) ProtoMessage() {}
 
 func (x *OpenSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[44]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4163,7 +4292,7 @@ func (x *OpenSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSegment.ProtoReflect.Descriptor instead.
 func (*OpenSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{44}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *OpenSegment) GetId() uint64 {
@@ -4220,14 +4349,16 @@ type SealedSegment struct {
 	Opened *OpenSegment           `protobuf:"bytes,1,opt,name=opened,proto3" json:"opened,omitempty"`
 	Seal   *Seal                  `protobuf:"bytes,2,opt,name=seal,proto3" json:"seal,omitempty"`
 	// Since version 9: the current upload attempt. If it is committed, the segment may have no replicas.
-	Object        *Object `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
+	Object *Object `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
+	// Since version 11: the time summary, which only a partition's segment may have.
+	Times         []*TimeBlock `protobuf:"bytes,4,rep,name=times,proto3" json:"times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SealedSegment) Reset() {
 	*x = SealedSegment{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4239,7 +4370,7 @@ func (x *SealedSegment) String() string {
 func (*SealedSegment) ProtoMessage() {}
 
 func (x *SealedSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[45]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4252,7 +4383,7 @@ func (x *SealedSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSegment.ProtoReflect.Descriptor instead.
 func (*SealedSegment) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{45}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SealedSegment) GetOpened() *OpenSegment {
@@ -4276,6 +4407,66 @@ func (x *SealedSegment) GetObject() *Object {
 	return nil
 }
 
+func (x *SealedSegment) GetTimes() []*TimeBlock {
+	if x != nil {
+		return x.Times
+	}
+	return nil
+}
+
+// TimeBlock bounds the producers' times of the records from the previous block's end, or the segment's base, up to end.
+type TimeBlock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	End           uint64                 `protobuf:"varint,1,opt,name=end,proto3" json:"end,omitempty"`
+	HighestUs     int64                  `protobuf:"zigzag64,2,opt,name=highest_us,json=highestUs,proto3" json:"highest_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimeBlock) Reset() {
+	*x = TimeBlock{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimeBlock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimeBlock) ProtoMessage() {}
+
+func (x *TimeBlock) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimeBlock.ProtoReflect.Descriptor instead.
+func (*TimeBlock) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *TimeBlock) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *TimeBlock) GetHighestUs() int64 {
+	if x != nil {
+		return x.HighestUs
+	}
+	return 0
+}
+
 type Seal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	End           uint64                 `protobuf:"varint,1,opt,name=end,proto3" json:"end,omitempty"`
@@ -4289,7 +4480,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4301,7 +4492,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[46]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4314,7 +4505,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{46}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Seal) GetEnd() uint64 {
@@ -4364,7 +4555,7 @@ type Retired struct {
 
 func (x *Retired) Reset() {
 	*x = Retired{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4376,7 +4567,7 @@ func (x *Retired) String() string {
 func (*Retired) ProtoMessage() {}
 
 func (x *Retired) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[47]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4389,7 +4580,7 @@ func (x *Retired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retired.ProtoReflect.Descriptor instead.
 func (*Retired) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{47}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Retired) GetSegment() uint64 {
@@ -4425,7 +4616,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4437,7 +4628,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[48]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4450,7 +4641,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{48}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Tombstone) GetId() []byte {
@@ -4498,7 +4689,7 @@ type Bucket struct {
 
 func (x *Bucket) Reset() {
 	*x = Bucket{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4510,7 +4701,7 @@ func (x *Bucket) String() string {
 func (*Bucket) ProtoMessage() {}
 
 func (x *Bucket) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[49]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4523,7 +4714,7 @@ func (x *Bucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bucket.ProtoReflect.Descriptor instead.
 func (*Bucket) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{49}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Bucket) GetLocation() string {
@@ -4613,7 +4804,7 @@ type PutBucket struct {
 
 func (x *PutBucket) Reset() {
 	*x = PutBucket{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4625,7 +4816,7 @@ func (x *PutBucket) String() string {
 func (*PutBucket) ProtoMessage() {}
 
 func (x *PutBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[50]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4638,7 +4829,7 @@ func (x *PutBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBucket.ProtoReflect.Descriptor instead.
 func (*PutBucket) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{50}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PutBucket) GetBucket() *Bucket {
@@ -4667,7 +4858,7 @@ type ObjectId struct {
 
 func (x *ObjectId) Reset() {
 	*x = ObjectId{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4679,7 +4870,7 @@ func (x *ObjectId) String() string {
 func (*ObjectId) ProtoMessage() {}
 
 func (x *ObjectId) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[51]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4692,7 +4883,7 @@ func (x *ObjectId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectId.ProtoReflect.Descriptor instead.
 func (*ObjectId) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{51}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ObjectId) GetOwner() []byte {
@@ -4733,7 +4924,7 @@ type Object struct {
 
 func (x *Object) Reset() {
 	*x = Object{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4745,7 +4936,7 @@ func (x *Object) String() string {
 func (*Object) ProtoMessage() {}
 
 func (x *Object) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[52]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4758,7 +4949,7 @@ func (x *Object) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Object.ProtoReflect.Descriptor instead.
 func (*Object) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{52}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Object) GetId() *ObjectId {
@@ -4816,7 +5007,7 @@ type RetiredObject struct {
 
 func (x *RetiredObject) Reset() {
 	*x = RetiredObject{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4828,7 +5019,7 @@ func (x *RetiredObject) String() string {
 func (*RetiredObject) ProtoMessage() {}
 
 func (x *RetiredObject) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[53]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4841,7 +5032,7 @@ func (x *RetiredObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetiredObject.ProtoReflect.Descriptor instead.
 func (*RetiredObject) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{53}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RetiredObject) GetId() *ObjectId {
@@ -4878,7 +5069,7 @@ type BeginUpload struct {
 
 func (x *BeginUpload) Reset() {
 	*x = BeginUpload{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4890,7 +5081,7 @@ func (x *BeginUpload) String() string {
 func (*BeginUpload) ProtoMessage() {}
 
 func (x *BeginUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[54]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4903,7 +5094,7 @@ func (x *BeginUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginUpload.ProtoReflect.Descriptor instead.
 func (*BeginUpload) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{54}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *BeginUpload) GetTopic() []byte {
@@ -4945,7 +5136,7 @@ type CommitUpload struct {
 
 func (x *CommitUpload) Reset() {
 	*x = CommitUpload{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4957,7 +5148,7 @@ func (x *CommitUpload) String() string {
 func (*CommitUpload) ProtoMessage() {}
 
 func (x *CommitUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[55]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4970,7 +5161,7 @@ func (x *CommitUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitUpload.ProtoReflect.Descriptor instead.
 func (*CommitUpload) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{55}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CommitUpload) GetTopic() []byte {
@@ -5006,7 +5197,7 @@ type ReleaseReplicas struct {
 
 func (x *ReleaseReplicas) Reset() {
 	*x = ReleaseReplicas{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5018,7 +5209,7 @@ func (x *ReleaseReplicas) String() string {
 func (*ReleaseReplicas) ProtoMessage() {}
 
 func (x *ReleaseReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[56]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5031,7 +5222,7 @@ func (x *ReleaseReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseReplicas.ProtoReflect.Descriptor instead.
 func (*ReleaseReplicas) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{56}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ReleaseReplicas) GetTopic() []byte {
@@ -5074,7 +5265,7 @@ type DateObjects struct {
 
 func (x *DateObjects) Reset() {
 	*x = DateObjects{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[57]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5086,7 +5277,7 @@ func (x *DateObjects) String() string {
 func (*DateObjects) ProtoMessage() {}
 
 func (x *DateObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[57]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5099,7 +5290,7 @@ func (x *DateObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DateObjects.ProtoReflect.Descriptor instead.
 func (*DateObjects) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{57}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *DateObjects) GetVnode() uint32 {
@@ -5134,7 +5325,7 @@ type ForgetObjects struct {
 
 func (x *ForgetObjects) Reset() {
 	*x = ForgetObjects{}
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[58]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5146,7 +5337,7 @@ func (x *ForgetObjects) String() string {
 func (*ForgetObjects) ProtoMessage() {}
 
 func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[58]
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5159,7 +5350,7 @@ func (x *ForgetObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetObjects.ProtoReflect.Descriptor instead.
 func (*ForgetObjects) Descriptor() ([]byte, []int) {
-	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{58}
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ForgetObjects) GetVnode() uint32 {
@@ -5180,7 +5371,7 @@ var File_quire_catalog_v1_catalog_proto protoreflect.FileDescriptor
 
 const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
-	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xe3\x0f\n" +
+	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xa1\x10\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12B\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1d.quire.catalog.v1.CreateTopicH\x00R\vcreateTopic\x12?\n" +
@@ -5223,7 +5414,9 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"forgetNode\x129\n" +
 	"\tpin_level\x18\x1f \x01(\v2\x1a.quire.catalog.v1.PinLevelH\x00R\bpinLevel\x12?\n" +
 	"\vskip_epochs\x18  \x01(\v2\x1c.quire.catalog.v1.SkipEpochsH\x00R\n" +
-	"skipEpochsB\t\n" +
+	"skipEpochs\x12<\n" +
+	"\n" +
+	"note_times\x18! \x01(\v2\x1b.quire.catalog.v1.NoteTimesH\x00R\tnoteTimesB\t\n" +
 	"\acommand\"[\n" +
 	"\rSnapshotChunk\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
@@ -5397,7 +5590,14 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12#\n" +
 	"\rtopic_version\x18\x02 \x01(\x04R\ftopicVersion\x12\x14\n" +
 	"\x05range\x18\x03 \x01(\x04R\x05range\x12\x18\n" +
-	"\athrough\x18\x04 \x01(\x04R\athrough\"Y\n" +
+	"\athrough\x18\x04 \x01(\x04R\athrough\"]\n" +
+	"\tNoteTimes\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12:\n" +
+	"\bsegments\x18\x02 \x03(\v2\x1e.quire.catalog.v1.SegmentTimesR\bsegments\"s\n" +
+	"\fSegmentTimes\x12\x14\n" +
+	"\x05range\x18\x01 \x01(\x04R\x05range\x12\x18\n" +
+	"\asegment\x18\x02 \x01(\x04R\asegment\x123\n" +
+	"\x06blocks\x18\x03 \x03(\v2\x1b.quire.catalog.v1.TimeBlockR\x06blocks\"Y\n" +
 	"\vRaiseFloors\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x124\n" +
 	"\x06floors\x18\x02 \x03(\v2\x1c.quire.catalog.v1.RangeFloorR\x06floors\"[\n" +
@@ -5510,11 +5710,16 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"userBefore\x12\x14\n" +
 	"\x05chain\x18\x05 \x01(\x06R\x05chain\x12\x14\n" +
 	"\x05store\x18\x06 \x01(\fR\x05store\x12\x1a\n" +
-	"\breplicas\x18\a \x03(\fR\breplicas\"\xa4\x01\n" +
+	"\breplicas\x18\a \x03(\fR\breplicas\"\xd7\x01\n" +
 	"\rSealedSegment\x125\n" +
 	"\x06opened\x18\x01 \x01(\v2\x1d.quire.catalog.v1.OpenSegmentR\x06opened\x12*\n" +
 	"\x04seal\x18\x02 \x01(\v2\x16.quire.catalog.v1.SealR\x04seal\x120\n" +
-	"\x06object\x18\x03 \x01(\v2\x18.quire.catalog.v1.ObjectR\x06object\"~\n" +
+	"\x06object\x18\x03 \x01(\v2\x18.quire.catalog.v1.ObjectR\x06object\x121\n" +
+	"\x05times\x18\x04 \x03(\v2\x1b.quire.catalog.v1.TimeBlockR\x05times\"<\n" +
+	"\tTimeBlock\x12\x10\n" +
+	"\x03end\x18\x01 \x01(\x04R\x03end\x12\x1d\n" +
+	"\n" +
+	"highest_us\x18\x02 \x01(\x12R\thighestUs\"~\n" +
 	"\x04Seal\x12\x10\n" +
 	"\x03end\x18\x01 \x01(\x04R\x03end\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\x12\x14\n" +
@@ -5623,7 +5828,7 @@ func file_quire_catalog_v1_catalog_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(TopicType)(0),          // 0: quire.catalog.v1.TopicType
 	(Ack)(0),                // 1: quire.catalog.v1.Ack
@@ -5662,32 +5867,35 @@ var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(*Loss)(nil),            // 34: quire.catalog.v1.Loss
 	(*AssignReplicas)(nil),  // 35: quire.catalog.v1.AssignReplicas
 	(*Trim)(nil),            // 36: quire.catalog.v1.Trim
-	(*RaiseFloors)(nil),     // 37: quire.catalog.v1.RaiseFloors
-	(*RangeFloor)(nil),      // 38: quire.catalog.v1.RangeFloor
-	(*ConfirmRetired)(nil),  // 39: quire.catalog.v1.ConfirmRetired
-	(*Namespace)(nil),       // 40: quire.catalog.v1.Namespace
-	(*Node)(nil),            // 41: quire.catalog.v1.Node
-	(*Attribute)(nil),       // 42: quire.catalog.v1.Attribute
-	(*Name)(nil),            // 43: quire.catalog.v1.Name
-	(*Settings)(nil),        // 44: quire.catalog.v1.Settings
-	(*Owner)(nil),           // 45: quire.catalog.v1.Owner
-	(*Topic)(nil),           // 46: quire.catalog.v1.Topic
-	(*Range)(nil),           // 47: quire.catalog.v1.Range
-	(*OpenSegment)(nil),     // 48: quire.catalog.v1.OpenSegment
-	(*SealedSegment)(nil),   // 49: quire.catalog.v1.SealedSegment
-	(*Seal)(nil),            // 50: quire.catalog.v1.Seal
-	(*Retired)(nil),         // 51: quire.catalog.v1.Retired
-	(*Tombstone)(nil),       // 52: quire.catalog.v1.Tombstone
-	(*Bucket)(nil),          // 53: quire.catalog.v1.Bucket
-	(*PutBucket)(nil),       // 54: quire.catalog.v1.PutBucket
-	(*ObjectId)(nil),        // 55: quire.catalog.v1.ObjectId
-	(*Object)(nil),          // 56: quire.catalog.v1.Object
-	(*RetiredObject)(nil),   // 57: quire.catalog.v1.RetiredObject
-	(*BeginUpload)(nil),     // 58: quire.catalog.v1.BeginUpload
-	(*CommitUpload)(nil),    // 59: quire.catalog.v1.CommitUpload
-	(*ReleaseReplicas)(nil), // 60: quire.catalog.v1.ReleaseReplicas
-	(*DateObjects)(nil),     // 61: quire.catalog.v1.DateObjects
-	(*ForgetObjects)(nil),   // 62: quire.catalog.v1.ForgetObjects
+	(*NoteTimes)(nil),       // 37: quire.catalog.v1.NoteTimes
+	(*SegmentTimes)(nil),    // 38: quire.catalog.v1.SegmentTimes
+	(*RaiseFloors)(nil),     // 39: quire.catalog.v1.RaiseFloors
+	(*RangeFloor)(nil),      // 40: quire.catalog.v1.RangeFloor
+	(*ConfirmRetired)(nil),  // 41: quire.catalog.v1.ConfirmRetired
+	(*Namespace)(nil),       // 42: quire.catalog.v1.Namespace
+	(*Node)(nil),            // 43: quire.catalog.v1.Node
+	(*Attribute)(nil),       // 44: quire.catalog.v1.Attribute
+	(*Name)(nil),            // 45: quire.catalog.v1.Name
+	(*Settings)(nil),        // 46: quire.catalog.v1.Settings
+	(*Owner)(nil),           // 47: quire.catalog.v1.Owner
+	(*Topic)(nil),           // 48: quire.catalog.v1.Topic
+	(*Range)(nil),           // 49: quire.catalog.v1.Range
+	(*OpenSegment)(nil),     // 50: quire.catalog.v1.OpenSegment
+	(*SealedSegment)(nil),   // 51: quire.catalog.v1.SealedSegment
+	(*TimeBlock)(nil),       // 52: quire.catalog.v1.TimeBlock
+	(*Seal)(nil),            // 53: quire.catalog.v1.Seal
+	(*Retired)(nil),         // 54: quire.catalog.v1.Retired
+	(*Tombstone)(nil),       // 55: quire.catalog.v1.Tombstone
+	(*Bucket)(nil),          // 56: quire.catalog.v1.Bucket
+	(*PutBucket)(nil),       // 57: quire.catalog.v1.PutBucket
+	(*ObjectId)(nil),        // 58: quire.catalog.v1.ObjectId
+	(*Object)(nil),          // 59: quire.catalog.v1.Object
+	(*RetiredObject)(nil),   // 60: quire.catalog.v1.RetiredObject
+	(*BeginUpload)(nil),     // 61: quire.catalog.v1.BeginUpload
+	(*CommitUpload)(nil),    // 62: quire.catalog.v1.CommitUpload
+	(*ReleaseReplicas)(nil), // 63: quire.catalog.v1.ReleaseReplicas
+	(*DateObjects)(nil),     // 64: quire.catalog.v1.DateObjects
+	(*ForgetObjects)(nil),   // 65: quire.catalog.v1.ForgetObjects
 }
 var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	9,  // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
@@ -5696,7 +5904,7 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	13, // 3: quire.catalog.v1.Command.grant:type_name -> quire.catalog.v1.Grant
 	14, // 4: quire.catalog.v1.Command.roll:type_name -> quire.catalog.v1.Roll
 	36, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
-	39, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
+	41, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
 	16, // 7: quire.catalog.v1.Command.split:type_name -> quire.catalog.v1.Split
 	17, // 8: quire.catalog.v1.Command.merge:type_name -> quire.catalog.v1.Merge
 	18, // 9: quire.catalog.v1.Command.open_session:type_name -> quire.catalog.v1.OpenSession
@@ -5711,77 +5919,81 @@ var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
 	28, // 18: quire.catalog.v1.Command.add_vnodes:type_name -> quire.catalog.v1.AddVnodes
 	29, // 19: quire.catalog.v1.Command.split_vnode:type_name -> quire.catalog.v1.SplitVnode
 	30, // 20: quire.catalog.v1.Command.note_loss:type_name -> quire.catalog.v1.NoteLoss
-	37, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
-	54, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
-	58, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
-	59, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
-	60, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
-	61, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
-	62, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
+	39, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
+	57, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
+	61, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
+	62, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
+	63, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
+	64, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
+	65, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
 	31, // 28: quire.catalog.v1.Command.forget_node:type_name -> quire.catalog.v1.ForgetNode
 	32, // 29: quire.catalog.v1.Command.pin_level:type_name -> quire.catalog.v1.PinLevel
 	33, // 30: quire.catalog.v1.Command.skip_epochs:type_name -> quire.catalog.v1.SkipEpochs
-	6,  // 31: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
-	7,  // 32: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
-	40, // 33: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
-	46, // 34: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
-	47, // 35: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
-	49, // 36: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
-	51, // 37: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
-	52, // 38: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
-	8,  // 39: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
-	41, // 40: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
-	27, // 41: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
-	57, // 42: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
-	34, // 43: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
-	34, // 44: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
-	53, // 45: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
-	43, // 46: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
-	0,  // 47: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
-	44, // 48: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
-	45, // 49: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
-	10, // 50: quire.catalog.v1.CreateTopic.placements:type_name -> quire.catalog.v1.Placement
-	45, // 51: quire.catalog.v1.Placement.owner:type_name -> quire.catalog.v1.Owner
-	44, // 52: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
-	50, // 53: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
-	45, // 54: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
-	50, // 55: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
-	50, // 56: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
-	15, // 57: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
-	15, // 58: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
-	15, // 59: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
-	41, // 60: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
-	25, // 61: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
-	27, // 62: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
-	34, // 63: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
-	38, // 64: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
-	51, // 65: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
-	42, // 66: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
-	1,  // 67: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
-	2,  // 68: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
-	3,  // 69: quire.catalog.v1.Settings.partitioner:type_name -> quire.catalog.v1.Partitioner
-	43, // 70: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
-	0,  // 71: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
-	44, // 72: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
-	45, // 73: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
-	48, // 74: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
-	48, // 75: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
-	50, // 76: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
-	56, // 77: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
-	43, // 78: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
-	53, // 79: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
-	55, // 80: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
-	55, // 81: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
-	55, // 82: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
-	56, // 83: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
-	55, // 84: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
-	55, // 85: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	55, // 86: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	87, // [87:87] is the sub-list for method output_type
-	87, // [87:87] is the sub-list for method input_type
-	87, // [87:87] is the sub-list for extension type_name
-	87, // [87:87] is the sub-list for extension extendee
-	0,  // [0:87] is the sub-list for field type_name
+	37, // 31: quire.catalog.v1.Command.note_times:type_name -> quire.catalog.v1.NoteTimes
+	6,  // 32: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
+	7,  // 33: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
+	42, // 34: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
+	48, // 35: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
+	49, // 36: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
+	51, // 37: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
+	54, // 38: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
+	55, // 39: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
+	8,  // 40: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
+	43, // 41: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
+	27, // 42: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
+	60, // 43: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
+	34, // 44: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
+	34, // 45: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
+	56, // 46: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
+	45, // 47: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
+	0,  // 48: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
+	46, // 49: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
+	47, // 50: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
+	10, // 51: quire.catalog.v1.CreateTopic.placements:type_name -> quire.catalog.v1.Placement
+	47, // 52: quire.catalog.v1.Placement.owner:type_name -> quire.catalog.v1.Owner
+	46, // 53: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
+	53, // 54: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
+	47, // 55: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
+	53, // 56: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
+	53, // 57: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
+	15, // 58: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
+	15, // 59: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
+	15, // 60: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
+	43, // 61: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
+	25, // 62: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
+	27, // 63: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
+	34, // 64: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
+	38, // 65: quire.catalog.v1.NoteTimes.segments:type_name -> quire.catalog.v1.SegmentTimes
+	52, // 66: quire.catalog.v1.SegmentTimes.blocks:type_name -> quire.catalog.v1.TimeBlock
+	40, // 67: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
+	54, // 68: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
+	44, // 69: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
+	1,  // 70: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
+	2,  // 71: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
+	3,  // 72: quire.catalog.v1.Settings.partitioner:type_name -> quire.catalog.v1.Partitioner
+	45, // 73: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
+	0,  // 74: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
+	46, // 75: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
+	47, // 76: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
+	50, // 77: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
+	50, // 78: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
+	53, // 79: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
+	59, // 80: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
+	52, // 81: quire.catalog.v1.SealedSegment.times:type_name -> quire.catalog.v1.TimeBlock
+	45, // 82: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
+	56, // 83: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
+	58, // 84: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
+	58, // 85: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
+	58, // 86: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
+	59, // 87: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
+	58, // 88: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
+	58, // 89: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	58, // 90: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	91, // [91:91] is the sub-list for method output_type
+	91, // [91:91] is the sub-list for method input_type
+	91, // [91:91] is the sub-list for extension type_name
+	91, // [91:91] is the sub-list for extension extendee
+	0,  // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_quire_catalog_v1_catalog_proto_init() }
@@ -5821,6 +6033,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		(*Command_ForgetNode)(nil),
 		(*Command_PinLevel)(nil),
 		(*Command_SkipEpochs)(nil),
+		(*Command_NoteTimes)(nil),
 	}
 	file_quire_catalog_v1_catalog_proto_msgTypes[2].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
@@ -5842,7 +6055,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_catalog_v1_catalog_proto_rawDesc), len(file_quire_catalog_v1_catalog_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   59,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
