@@ -19,6 +19,9 @@ const (
 	MaxHeaders = 64
 	// MaxHeaderBytes is the maximum total size of a record's header keys and values.
 	MaxHeaderBytes = 16 << 10
+	// MaxKafkaHeaderBytes replaces MaxHeaderBytes for a record that a Kafka client writes, so that a stack trace fits. Any
+	// reader may receive such a record.
+	MaxKafkaHeaderBytes = 1 << 20
 )
 
 // Record is a single entry in a topic.

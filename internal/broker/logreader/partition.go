@@ -12,6 +12,7 @@ import (
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/format/kafkabatch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/status"
@@ -149,26 +150,23 @@ type Bookmark struct {
 	next  int64
 	at    ident.Offset
 	valid bool
-	// stored and raw are the sizes of the last batch, from which the size of the next read is estimated.
-	stored, raw uint32
+	// stored and sent are the sizes of the last batch, from which the size of the next read is estimated.
+	stored, sent int
 	// refused is set if that batch is still to be delivered, because it did not fit.
 	refused bool
 }
 
-// PartitionSlice is a stored data batch, of which a reader gets the records from index Skip on. The others may have been
-// trimmed, and must not leave the broker. Offset is the Kafka offset of the record at Skip.
-type PartitionSlice struct {
-	Batch  []byte
-	Skip   int
-	Offset int64
-}
+// PartitionSlice is the part of a stored data batch that a reader wants.
+type PartitionSlice = kafkabatch.Slice
 
 // PartitionRead accumulates the records that one fetch reads from a partition.
 type PartitionRead struct {
 	Slices []PartitionSlice
 	// Next is the offset to read from. Read advances it.
 	Next int64
-	// Bytes is the uncompressed size of the slices, and Held is the size of the buffers that they point into.
+	// NoZstd is set by the caller if the consumer is too old for that codec.
+	NoZstd bool
+	// Bytes is the size of the slices as they are sent, and Held is the size of the buffers that they point into.
 	Bytes, Held int
 	// Full is set if a read has stopped because the next batch does not fit, or probably would not.
 	Full bool
@@ -183,7 +181,7 @@ func (r *PartitionRead) Release() {
 	}
 }
 
-// Read adds whole batches to r, up to the known high watermark and to about maxBytes more uncompressed bytes. If first is set, the
+// Read adds whole batches to r, up to the known high watermark and to about maxBytes more of r.Bytes. If first is set, the
 // fetch has no records yet. Read then adds a batch of any size, and waits for the bucket if necessary. Records that are
 // permanently lost are skipped. The error is cursor_invalid if r.Next has been trimmed.
 func (p Partition) Read(r *PartitionRead, mark *Bookmark, maxBytes int, first bool) error {
@@ -237,15 +235,15 @@ func (p Partition) readOnce(cr *catalog.Range, r *PartitionRead, mark *Bookmark,
 		return true, nil
 	}
 	// Do not read a batch only to drop it.
-	if r.Full = !first && (mark.refused || len(r.Slices) > 0) && r.Bytes+int(mark.raw) > limit; r.Full {
+	if r.Full = !first && (mark.refused || len(r.Slices) > 0) && r.Bytes+mark.sent > limit; r.Full {
 		return false, nil
 	}
 	if !first && s.wouldWait(cr, mark.at) {
 		return false, nil
 	}
 	size := max(limit-r.Bytes, 1)
-	if mark.stored < mark.raw {
-		size = max(int(int64(size)*int64(mark.stored)/int64(mark.raw)), 1)
+	if mark.stored < mark.sent {
+		size = max(int(int64(size)*int64(mark.stored)/int64(mark.sent)), 1)
 	}
 	batches, err := s.ReadRange(cr, mark.at, storage.Limit{Bytes: size, Records: math.MaxInt32})
 	if errors.Is(err, errLost) && s.markLost(cr, mark.at) && s.lostAt(cr, mark.at) != nil {
@@ -255,7 +253,7 @@ func (p Partition) readOnce(cr *catalog.Range, r *PartitionRead, mark *Bookmark,
 		return false, err
 	}
 	had := len(r.Slices)
-	more, err = r.add(batches.List, mark, limit, first)
+	more, err = r.add(batches.List, int64(cr.First().UserBefore), mark, limit, first)
 	if len(r.Slices) == had {
 		batches.Release()
 		return more, err
@@ -267,22 +265,23 @@ func (p Partition) readOnce(cr *catalog.Range, r *PartitionRead, mark *Bookmark,
 	return more, err
 }
 
-// add appends the data batches that fit within limit, and reports whether all did.
-func (r *PartitionRead) add(batches [][]byte, mark *Bookmark, limit int, first bool) (all bool, err error) {
+// add appends the data batches that fit within limit, and reports whether all did. start is the partition's first offset.
+func (r *PartitionRead) add(batches [][]byte, start int64, mark *Bookmark, limit int, first bool) (all bool, err error) {
 	for _, b := range batches {
 		h, err := batch.ParseHeader(b)
 		if err != nil {
 			return false, err
 		}
 		if base, end := int64(h.UserBefore), int64(h.UserBefore+h.UserRecords()); end > max(base, r.Next) {
-			mark.stored, mark.raw = h.Size, h.RawSize
-			if mark.refused = !first && r.Bytes+int(h.RawSize) > limit; mark.refused {
+			from := max(base, r.Next)
+			slice := PartitionSlice{Batch: b, Skip: int(from - base), Offset: from, Trimmed: base < start, NoZstd: r.NoZstd}
+			mark.stored, mark.sent = len(b), slice.Size(&h)
+			if mark.refused = !first && r.Bytes+mark.sent > limit; mark.refused {
 				r.Full = true
 				return false, nil
 			}
-			from := max(base, r.Next)
-			r.Slices = append(r.Slices, PartitionSlice{Batch: b, Skip: int(from - base), Offset: from})
-			r.Next, r.Bytes, first = end, r.Bytes+int(h.RawSize), false
+			r.Slices = append(r.Slices, slice)
+			r.Next, r.Bytes, first = end, r.Bytes+mark.sent, false
 		}
 		mark.next, mark.at = r.Next, h.End()
 	}

@@ -45,7 +45,7 @@ type position struct {
 // PartitionFetch is the request and the result for one partition.
 type PartitionFetch struct {
 	Partition topics.Partition
-	// MaxBytes limits the uncompressed size of the records. The fetch reads from Next on.
+	// MaxBytes limits the size of the records as they are sent. The fetch reads from Next on.
 	MaxBytes int
 	logreader.PartitionRead
 	// Err is the partition's error. If the caller sets it, the other fields are ignored.
@@ -54,7 +54,7 @@ type PartitionFetch struct {
 	position *position
 }
 
-// Fetch reads until it has minBytes, a partition fails, or wait has passed. The limits apply to the uncompressed size, and the
+// Fetch reads until it has minBytes, a partition fails, or wait has passed. The limits apply to the bytes that are sent, and the
 // first batch may exceed them. The caller must release each element of parts.
 func (f *PartitionFetcher) Fetch(ctx context.Context, parts []PartitionFetch, minBytes, maxBytes int, wait time.Duration) {
 	expired := time.NewTimer(min(wait, logreader.MaxWait))

@@ -51,6 +51,8 @@ const (
 	None Compression = iota
 	S2
 	Zstd
+	// KafkaForm holds the records as a Kafka producer has compressed them; see KafkaSection. Only brokers read it.
+	KafkaForm
 )
 
 // Kind distinguishes user batches from those that the broker writes.

@@ -15,6 +15,8 @@ type Options struct {
 	Compression Compression
 	// MaxValue is the maximum size of a value. It defaults to, and is capped at, record.MaxValueBound.
 	MaxValue int
+	// LargeHeaders raises the limit of a record's headers to MaxStoredHeaderBytes.
+	LargeHeaders bool
 	// Producer, if not nil, supplies the deduplication fields of an idempotent producer, and is read when
 	// Finish is called. The Builder sets Producer.First in the batch to the first record's sequence number,
 	// which must exceed Producer.Prev.
@@ -99,7 +101,7 @@ func (b *Builder) payloadAt() int {
 	return HeaderSize
 }
 
-// AddView is like Add, for a record read from another batch.
+// AddView is like Add, for a record read from another batch, which may have large headers.
 func (b *Builder) AddView(v *View) error {
 	b.rec = Record{
 		Kind: v.Kind, Key: v.Key, Value: v.Value, Time: v.Time, Expiry: v.Expiry, NotBefore: v.NotBefore,
@@ -108,18 +110,20 @@ func (b *Builder) AddView(v *View) error {
 	if v.NumHeaders() > 0 {
 		b.rec.Headers = v.Shared().Headers
 	}
-	err := b.Add(&b.rec)
+	err := b.add(&b.rec, true)
 	b.rec = Record{}
 	return err
 }
 
 // Add copies a record into the batch. On error the batch is unchanged. After ErrFull the record can be added
 // following a Finish; ErrRecordTooLarge and ErrMalformed are permanent.
-func (b *Builder) Add(r *Record) error {
+func (b *Builder) Add(r *Record) error { return b.add(r, b.opts.LargeHeaders) }
+
+func (b *Builder) add(r *Record, largeHeaders bool) error {
 	if err := r.checkEncodable(b.opts.Kind); err != nil {
 		return err
 	}
-	if err := r.checkLimits(b.opts.MaxValue); err != nil {
+	if err := r.checkLimits(b.opts.MaxValue, largeHeaders); err != nil {
 		return err
 	}
 	if err := b.prepareDeltas(r); err != nil {

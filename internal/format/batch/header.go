@@ -8,10 +8,11 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// FORMAT.md describes the layout of version 1. Integers are little-endian.
+// FORMAT.md describes the layout. Integers are little-endian.
 const (
-	// Version is the batch version that this code writes.
-	Version = 1
+	// Version is the version of all batches but those in the Kafka form, which have KafkaFormVersion.
+	Version          = 1
+	KafkaFormVersion = 2
 	// HeaderSize is the size of the fixed header.
 	HeaderSize = 80
 )
@@ -132,8 +133,8 @@ func ParseHeader(b []byte) (Header, error) {
 	if m := le.Uint32(b[atMagic:]); m != magic {
 		return Header{}, fmt.Errorf("%w: invalid magic number %08x", ErrCorrupt, m)
 	}
-	if v := b[atVersion]; v != Version {
-		return Header{}, fmt.Errorf("%w: got version %d, supported version is %d", ErrVersion, v, Version)
+	if v := b[atVersion]; v != Version && v != KafkaFormVersion {
+		return Header{}, fmt.Errorf("%w: got version %d, supported versions are %d and %d", ErrVersion, v, Version, KafkaFormVersion)
 	}
 	if got, want := headerCRC(b), le.Uint32(b[atHeaderCRC:]); got != want {
 		return Header{}, fmt.Errorf("%w: header checksum mismatch: stored %08x, computed %08x", ErrCorrupt, want, got)
@@ -171,7 +172,7 @@ func (h *Header) encode(b []byte) {
 	}
 	le := binary.LittleEndian
 	le.PutUint32(b[atMagic:], magic)
-	le.PutUint32(b[atVersion:], Version)
+	le.PutUint32(b[atVersion:], uint32(h.version()))
 	le.PutUint32(b[atSize:], h.Size)
 	le.PutUint32(b[atAttributes:], uint32(attr))
 	le.PutUint32(b[atCount:], h.Count)
@@ -182,13 +183,22 @@ func (h *Header) encode(b []byte) {
 	Stamp{h.Epoch, h.Base, h.UserBefore, h.Chain, h.AppendTime}.Apply(b)
 }
 
+func (h *Header) version() byte {
+	if h.Compression == KafkaForm {
+		return KafkaFormVersion
+	}
+	return Version
+}
+
 func (h *Header) check(attr uint16, b []byte) error {
 	switch {
 	case attr&^attrKnown != 0 || b[atVersion+1] != 0 || b[atVersion+2] != 0 || b[atVersion+3] != 0 ||
 		b[atAttributes+2] != 0 || b[atAttributes+3] != 0:
 		return fmt.Errorf("%w: unknown attribute bits", ErrCorrupt)
-	case h.Compression > Zstd:
-		return fmt.Errorf("%w: unknown compression %d", ErrCorrupt, h.Compression)
+	case b[atVersion] != h.version():
+		return fmt.Errorf("%w: version %d has no compression %d", ErrCorrupt, b[atVersion], h.Compression)
+	case h.Compression == KafkaForm && (h.Kind != Data || h.Sparse || !h.HasProducer):
+		return fmt.Errorf("%w: only a Kafka producer's whole batch can have the Kafka form", ErrCorrupt)
 	case h.Kind > Restated:
 		return fmt.Errorf("%w: unknown kind %d", ErrCorrupt, h.Kind)
 	case h.Count == 0:

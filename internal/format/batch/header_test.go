@@ -23,7 +23,8 @@ func TestInvalidHeadersAreRejected(t *testing.T) {
 		want   error
 	}{
 		"magic":                  {func(b []byte) { b[0] = 'q' }, ErrCorrupt},
-		"version":                {func(b []byte) { b[atVersion] = 2 }, ErrVersion},
+		"version":                {func(b []byte) { b[atVersion] = 3 }, ErrVersion},
+		"version of Kafka form":  {func(b []byte) { b[atVersion] = KafkaFormVersion }, ErrCorrupt},
 		"bytes behind version":   {func(b []byte) { b[atVersion+2] = 1 }, ErrCorrupt},
 		"attribute":              {func(b []byte) { b[atAttributes] |= 0x40 }, ErrCorrupt},
 		"upper attribute":        {func(b []byte) { b[atAttributes+1] = 1 }, ErrCorrupt},

@@ -15,8 +15,8 @@ import (
 //	}
 //	if err := r.Err(); err != nil { … }
 //
-// It allocates only a decompression buffer of at most MaxSize, which it reuses for later batches. It is not
-// safe for concurrent use.
+// It allocates only a decompression buffer of at most MaxSize, which it reuses for later batches. A batch in the Kafka form is
+// decompressed only once a record is needed. A Reader is not safe for concurrent use.
 type Reader struct {
 	header   Header
 	producer Producer
@@ -28,6 +28,8 @@ type Reader struct {
 	next ident.Offset // lowest possible offset of the next record
 	seq  uint64       // lowest possible sequence number of the next record
 	raw  []byte       // decompression buffer
+	// kafkaForm is the whole batch if it is in the Kafka form and has not been decompressed yet. left is 0 until then.
+	kafkaForm []byte
 
 	// These fields keep the current record in encoded form, so that Pick can copy it: its flags byte, and the
 	// bytes that follow its flags, sequence number and offset.
@@ -74,6 +76,11 @@ func (r *Reader) open(h Header, b []byte) error {
 			return r.err
 		}
 	}
+	r.next, r.seq = h.Base, r.producer.First
+	if h.Compression == KafkaForm {
+		r.kafkaForm = b
+		return nil
+	}
 	r.data = b[h.PayloadAt():]
 	if h.Compression != None {
 		if cap(r.raw) < int(h.RawSize) {
@@ -86,10 +93,30 @@ func (r *Reader) open(h Header, b []byte) error {
 		r.data = r.raw
 	}
 	r.left = int(h.Count)
-	r.next = h.Base
-	r.seq = r.producer.First
 	return nil
 }
+
+// expand decompresses r.kafkaForm, if there is one, and reports whether that has made records available. strict is passed to
+// translator.translate.
+func (r *Reader) expand(strict bool) bool {
+	b := r.kafkaForm
+	if b == nil {
+		return false
+	}
+	t := acquireTranslator()
+	defer t.release()
+	if r.kafkaForm = nil; cap(r.raw) < int(r.header.RawSize) {
+		r.raw = make([]byte, r.header.RawSize)
+	}
+	if r.data, r.err = t.translate(r.raw[:0], b, &r.header, strict); r.err != nil {
+		return false
+	}
+	r.raw, r.left = r.data, int(r.header.Count)
+	return true
+}
+
+// Unread returns the current batch if it is in the Kafka form and no record has been read or skipped, and otherwise nil.
+func (r *Reader) Unread() []byte { return r.kafkaForm }
 
 // clear drops the reference to the batch but keeps the decompression buffer.
 func (r *Reader) clear() { *r = Reader{raw: r.raw} }
@@ -108,7 +135,7 @@ func (r *Reader) Err() error { return r.err }
 
 // Next advances to the next record. It returns false at the end of the batch or on error.
 func (r *Reader) Next() bool {
-	if r.left == 0 {
+	if r.left == 0 && !r.expand(false) {
 		return false
 	}
 	body, ok := r.body()
@@ -123,6 +150,9 @@ func (r *Reader) Next() bool {
 
 // Skip skips up to n records. Where possible it decodes only their lengths.
 func (r *Reader) Skip(n int) {
+	if n > 0 {
+		r.expand(false)
+	}
 	for ; n > 0 && r.left > 0; n-- {
 		body, ok := r.body()
 		if ok && !r.header.Sparse && !r.header.HasProducer {

@@ -69,8 +69,18 @@ func (r *Record) checkEncodable(k Kind) error {
 	return nil
 }
 
+// MaxStoredHeaderBytes limits the headers of a Kafka producer's record together with those that Quire adds, as a redrive does.
+const MaxStoredHeaderBytes = record.MaxKafkaHeaderBytes + record.MaxHeaderBytes
+
+func maxHeaderBytes(large bool) int {
+	if large {
+		return MaxStoredHeaderBytes
+	}
+	return record.MaxHeaderBytes
+}
+
 // checkLimits checks the sizes of the record's key, value and headers.
-func (r *Record) checkLimits(maxValue int) error {
+func (r *Record) checkLimits(maxValue int, largeHeaders bool) error {
 	switch {
 	case len(r.Key) > record.MaxKey:
 		return fmt.Errorf("%w: key has %d bytes, maximum is %d", ErrRecordTooLarge, len(r.Key), record.MaxKey)
@@ -83,8 +93,8 @@ func (r *Record) checkLimits(maxValue int) error {
 	for i := range r.Headers {
 		n += len(r.Headers[i].Key) + len(r.Headers[i].Value)
 	}
-	if n > record.MaxHeaderBytes {
-		return fmt.Errorf("%w: headers have %d bytes, maximum is %d", ErrRecordTooLarge, n, record.MaxHeaderBytes)
+	if n > maxHeaderBytes(largeHeaders) {
+		return fmt.Errorf("%w: headers have %d bytes, maximum is %d", ErrRecordTooLarge, n, maxHeaderBytes(largeHeaders))
 	}
 	return nil
 }

@@ -29,6 +29,7 @@ func Unpack(b []byte, position func(*View) ident.Position) (*Unpacked, error) {
 	if err := r.Reset(b); err != nil {
 		return nil, err
 	}
+	r.expand(false) // a failure ends the loop below
 	u := &Unpacked{Header: r.header, payload: r.data, records: make([]unpackedRecord, 0, r.header.Count)}
 	if r.header.Compression == None {
 		u.payload = bytes.Clone(r.data)

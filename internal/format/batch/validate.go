@@ -17,6 +17,8 @@ type Limits struct {
 	Kind Kind
 	// MaxValue is the maximum size of a value. Zero means record.MaxValue.
 	MaxValue int
+	// LargeHeaders raises the limit of a record's headers to MaxStoredHeaderBytes, and KafkaForm permits that form.
+	LargeHeaders, KafkaForm bool
 	// Keyed requires every record to have a key.
 	Keyed bool
 	// Span, if not nil, is extended to cover the positions of all keys. It should start as an invalid (empty)
@@ -41,6 +43,9 @@ func Validate(b []byte, lim Limits) (Header, error) {
 	if h.Kind != lim.Kind || h.Sparse {
 		return Header{}, fmt.Errorf("%w: producers may write only non-sparse data batches", ErrKind)
 	}
+	if h.Compression == KafkaForm && !lim.KafkaForm {
+		return Header{}, fmt.Errorf("%w: producers may write only version %d", ErrVersion, Version)
+	}
 	if lim.MaxValue <= 0 {
 		lim.MaxValue = record.MaxValue
 	}
@@ -52,6 +57,7 @@ func Validate(b []byte, lim Limits) (Header, error) {
 	if err := r.open(h, b); err != nil {
 		return Header{}, err
 	}
+	r.expand(true) // a failure ends the loop
 	for r.Next() {
 		v := &r.view
 		if err := v.checkLimits(&lim); err != nil {
@@ -94,9 +100,9 @@ func (v *View) checkLimits(lim *Limits) error {
 		return fmt.Errorf("%w: value has %d bytes, maximum is %d", ErrRecordTooLarge, len(v.Value), lim.MaxValue)
 	case v.numHeaders > record.MaxHeaders:
 		return fmt.Errorf("%w: record has %d headers, maximum is %d", ErrRecordTooLarge, v.numHeaders, record.MaxHeaders)
-	case v.headerBytes > record.MaxHeaderBytes:
+	case v.headerBytes > maxHeaderBytes(lim.LargeHeaders):
 		return fmt.Errorf("%w: headers have %d bytes, maximum is %d",
-			ErrRecordTooLarge, v.headerBytes, record.MaxHeaderBytes)
+			ErrRecordTooLarge, v.headerBytes, maxHeaderBytes(lim.LargeHeaders))
 	}
 	if v.numHeaders > 0 {
 		return v.checkNames()

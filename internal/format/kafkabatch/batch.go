@@ -1,8 +1,9 @@
 // Package kafkabatch converts between Kafka's record batches (magic 2) and the batches of package batch. It does no I/O,
 // and allocates nothing for each record.
 //
-// The conversion loses nothing that a Kafka consumer can see, except for the producer's ID and the compression. A null
-// value with a key becomes a tombstone. Other nulls have no counterpart, and are listed in a header (see [NullsHeader]).
+// The conversion loses nothing that a Kafka consumer can see, except for the producer's ID. A compressed batch keeps its
+// bytes, in [batch.KafkaForm]. For native readers, a null value with a key becomes a tombstone. Other nulls have no
+// counterpart, and are listed in a header (see [NullsHeader]).
 package kafkabatch
 
 import (
@@ -10,11 +11,15 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+
+	"github.com/quirelog/quire/internal/format/kafkarecords"
 )
 
 const (
-	// MaxBytes limits a batch, both as it arrives and uncompressed.
+	// MaxBytes limits a batch as it arrives, and the buffer of Convert.
 	MaxBytes = 12 << 20
+	// MaxUncompressedBytes limits the records of a compressed batch, and so the time that a small request can take.
+	MaxUncompressedBytes = 48 << 20
 	// MaxRecords limits the records of a batch.
 	MaxRecords = 192 << 10
 )
@@ -35,7 +40,7 @@ var (
 	// headers, is ErrInvalid: Java's producer takes a size error to mean that smaller batches help, and would retry for ever.
 	ErrTooLarge = errors.New("too large")
 	// ErrShortBuffer means that Convert needs a larger buffer.
-	ErrShortBuffer = errors.New("the uncompressed records do not fit in the buffer")
+	ErrShortBuffer = kafkarecords.ErrShortBuffer
 )
 
 // RecordError names the record for which a batch was rejected.
@@ -85,8 +90,11 @@ type Batch struct {
 	ProducerID int64
 	Epoch      int16
 	Sequence   int32
+	// KeepForm lets Convert return batch.KafkaForm, and LargeHeaders lets it accept up to record.MaxKafkaHeaderBytes. Parse
+	// leaves both unset, because older brokers would reject the result.
+	KeepForm, LargeHeaders bool
 
-	codec    codec
+	codec    kafkarecords.Codec
 	count    int
 	baseTime int64
 	payload  []byte
@@ -108,7 +116,7 @@ func Parse(b []byte) (Batch, error) {
 	switch {
 	case attributes&(attributeTransactional|attributeControl) != 0:
 		return Batch{}, ErrTransactional
-	case codec(attributes&attributeCodec) > zstdCodec:
+	case kafkarecords.Codec(attributes&attributeCodec) > kafkarecords.Zstd:
 		return Batch{}, fmt.Errorf("%w: unknown compression %d", ErrInvalid, attributes&attributeCodec)
 	case count == 0 || count-1 != bigEndian.Uint32(b[atLastOffsetDelta:]):
 		return Batch{}, fmt.Errorf("%w: its offsets do not match its %d records", ErrInvalid, count)
@@ -121,7 +129,7 @@ func Parse(b []byte) (Batch, error) {
 	return Batch{
 		ProducerID: int64(bigEndian.Uint64(b[atProducerID:])), Epoch: int16(bigEndian.Uint16(b[atProducerEpoch:])),
 		Sequence: int32(bigEndian.Uint32(b[atSequence:])),
-		codec:    codec(attributes & attributeCodec), count: int(count), baseTime: int64(bigEndian.Uint64(b[atBaseTime:])),
+		codec:    kafkarecords.Codec(attributes & attributeCodec), count: int(count), baseTime: int64(bigEndian.Uint64(b[atBaseTime:])),
 		payload: b[headerBytes:],
 	}, nil
 }
@@ -129,9 +137,7 @@ func Parse(b []byte) (Batch, error) {
 // CheckSize returns an error if a batch of n bytes is too large.
 func CheckSize(n int) error {
 	if n > MaxBytes {
-		return errTooManyBytes
+		return fmt.Errorf("the batch is %w: it must have at most %d bytes, got %d", ErrTooLarge, MaxBytes, n)
 	}
 	return nil
 }
-
-var errTooManyBytes = fmt.Errorf("the batch is %w: it must have at most %d bytes, uncompressed", ErrTooLarge, MaxBytes)

@@ -1,189 +1,177 @@
 package kafkabatch
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
-	"unicode/utf8"
 
-	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/kafkarecords"
 	"github.com/quirelog/quire/record"
 )
 
-// The first and last millisecond of the years 0 to 9999.
-const minTime, maxTime = -62_167_219_200_000, 253_402_300_799_999
+// maxResultBytes limits the pieces of one batch while they are built. The broker's own limit is slightly lower.
+const maxResultBytes = 16 << 20
+
+// BufferHint returns the size of the buffer with which to call Convert first. It is at most MaxBytes, and is only a guess for
+// most codecs.
+func (b *Batch) BufferHint() int {
+	if b.codec == kafkarecords.None {
+		return 0
+	}
+	return b.codec.SizeHint(b.payload, MaxBytes)
+}
 
 // ConvertBytes estimates the memory that Convert needs with a buffer of the given size, including the buffer and the result.
 func (b *Batch) ConvertBytes(buffer int) int {
 	raw := buffer
-	if b.codec == noCodec {
+	if b.codec == kafkarecords.None {
 		raw = len(b.payload)
 	}
 	return buffer + raw + min(raw, batch.MaxSize)
 }
 
 // Convert returns the records as batches with the fields of batch.KafkaProducer. There are several if one cannot hold them
-// all, and the same input is always cut in the same places. They are compressed if b was.
+// all. The same input is always cut in the same places, whatever the form of the pieces is, so that a retry is recognized.
+//
+// The pieces are compressed if b was. With KeepForm they have its codec, and otherwise S2. A single piece then has the
+// producer's own bytes, unless those have an oddity that not every consumer could read.
 //
 // Convert decompresses into buffer, which must not exceed MaxBytes. If it is too small, Convert fails with
-// ErrShortBuffer, or with ErrTooLarge if no buffer would do. The result refers to neither b nor buffer.
+// ErrShortBuffer, which never happens with MaxBytes. The result refers to neither b nor buffer.
 func (b *Batch) Convert(buffer []byte, maxValueBytes int) (pieces [][]byte, err error) {
-	raw, err := b.codec.decompress(b.payload, buffer)
-	switch {
-	case errors.Is(err, ErrShortBuffer) && len(buffer) >= MaxBytes:
-		return nil, errTooManyBytes
-	case errors.Is(err, ErrShortBuffer):
+	in, err := b.open(buffer)
+	if err != nil {
 		return nil, err
-	case err != nil:
-		return nil, fmt.Errorf("%w: decompress: %w", ErrInvalid, err)
 	}
+	defer in.close()
 	c := converters.Get().(*converter)
-	defer c.release(len(raw))
-	options := batch.Options{MaxValue: maxValueBytes, Producer: batch.KafkaProducer()}
-	if b.codec != noCodec {
-		options.Compression = batch.S2
-	}
-	c.builder.Reset(options)
-	in := scanner{rest: raw}
+	defer c.release(&in)
+	c.reset(b, maxValueBytes, in.portable)
 	for i := range b.count {
-		if err = c.decode(in.bytes(), b.baseTime); err == nil {
-			pieces, err = c.add(pieces, maxValueBytes)
+		if err := in.fill(); err != nil {
+			return nil, err
 		}
-		if err != nil {
+		if in.rest, err = c.convertRecord(in.rest, i); err != nil {
 			return nil, &RecordError{i, err}
 		}
+		if c.resultBytes > maxResultBytes {
+			return nil, fmt.Errorf("the batch is %w: it would take more than %d bytes to store", ErrTooLarge, maxResultBytes)
+		}
+	}
+	if err := in.fill(); err != nil {
+		return nil, err
 	}
 	if len(in.rest) > 0 {
 		return nil, fmt.Errorf("%w: %d bytes follow its last record", ErrInvalid, len(in.rest))
 	}
-	return append(pieces, c.builder.Finish()), nil
+	if c.keepsForm() && c.verbatim && len(c.pieces) == 0 {
+		return [][]byte{c.builder.FinishKafka(&batch.KafkaSection{
+			Codec: b.codec, Size: in.total, BaseMillis: b.baseTime, HighestMillis: c.highest, Data: b.payload,
+		})}, nil
+	}
+	if err := c.finishPiece(); err != nil {
+		return nil, err
+	}
+	return c.pieces, nil
 }
 
-// converter holds the buffers of a conversion.
+// converter holds the state and the buffers of a conversion. Even if the producer's bytes are kept, it builds the native
+// encoding, whose size decides where a batch is cut.
 type converter struct {
 	builder batch.Builder
-	record  batch.Record
-	// headers keeps the names of the previous record's headers, which the next one usually repeats.
-	headers [record.MaxHeaders + 1]record.Header
-	nulls   []byte
+	decoder kafkarecords.Decoder
+
+	from          Batch
+	maxValueBytes int
+	// verbatim is set as long as the producer's bytes could be kept.
+	verbatim    bool
+	highest     int64
+	pieces      [][]byte
+	resultBytes int
 }
 
 var converters = sync.Pool{New: func() any { return new(converter) }}
 
+func (c *converter) reset(b *Batch, maxValueBytes int, portable bool) {
+	c.from, c.maxValueBytes, c.highest, c.resultBytes = *b, maxValueBytes, math.MinInt64, 0
+	c.verbatim = portable && len(b.payload) <= batch.MaxKafkaData
+	options := batch.Options{MaxValue: maxValueBytes, LargeHeaders: b.LargeHeaders, Producer: batch.KafkaProducer()}
+	if b.codec != kafkarecords.None && !b.KeepForm {
+		options.Compression = batch.S2
+	}
+	c.builder.Reset(options)
+}
+
 // release returns c to the pool, unless it has grown beyond the batches that clients send by default.
-func (c *converter) release(rawBytes int) {
-	if rawBytes <= 2<<20 {
-		c.record = batch.Record{}
-		for i := range c.headers {
-			c.headers[i].Value = nil
-		}
+func (c *converter) release(in *source) {
+	if in.total <= 2<<20 {
+		c.from, c.pieces = Batch{}, nil
+		c.decoder.Clear()
 		converters.Put(c)
 	}
 }
 
-var errMalformedRecord = fmt.Errorf("%w: the fields of the record do not match its length", ErrInvalid)
+func (c *converter) keepsForm() bool { return c.from.KeepForm && c.from.codec != kafkarecords.None }
 
-// decode parses a record into c.record.
-func (c *converter) decode(encoded []byte, baseTime int64) error {
-	if len(encoded) == 0 {
-		return errMalformedRecord
-	}
-	in, r := scanner{rest: encoded[1:]}, &c.record // the attributes are unused
-	millis := baseTime + in.varint()
-	in.varint() // the offset follows from the position
-	r.Kind, r.Time, r.Key, r.Value = batch.Value, ident.Timestamp(millis*1000), in.bytes(), in.bytes()
-	if r.Value == nil && r.Key != nil {
-		r.Kind = batch.Tombstone
-	}
-	if err := c.decodeHeaders(&in); err != nil {
-		return err
-	}
-	if in.failed || len(in.rest) > 0 {
-		return errMalformedRecord
-	}
-	if millis < minTime || millis > maxTime {
-		return fmt.Errorf("%w: %d is not a number of milliseconds in the years 0 to 9999", ErrTimestamp, millis)
-	}
-	return nil
-}
-
-func (c *converter) decodeHeaders(in *scanner) error {
-	r, count := &c.record, in.varint()
-	switch {
-	case count < 0:
-		return errMalformedRecord
-	case count > record.MaxHeaders:
-		return fmt.Errorf("%w: a record must have at most %d headers, got %d", ErrInvalid, record.MaxHeaders, count)
-	}
-	r.Headers = c.headers[:count]
-	missing := nulls{value: r.Value == nil && r.Key == nil}
-	for i := range r.Headers {
-		h, name := &r.Headers[i], in.bytes()
-		switch {
-		case name == nil:
-			return errMalformedRecord
-		case string(name) == h.Key:
-		case len(name) > record.MaxHeaderBytes:
-			return fmt.Errorf("%w: the headers of a record must have at most %d bytes", ErrInvalid, record.MaxHeaderBytes)
-		case !utf8.Valid(name):
-			return fmt.Errorf("%w: the name of a header must be UTF-8", ErrInvalid)
-		default:
-			h.Key = string(name)
-		}
-		if h.Value = in.bytes(); h.Value == nil {
-			missing.headers |= 1 << i
-		}
-	}
-	if missing != (nulls{}) || count > 0 && r.Headers[count-1].Key == NullsHeader {
-		c.nulls = missing.appendText(c.nulls[:0])
-		r.Headers = append(r.Headers, record.Header{Key: NullsHeader, Value: c.nulls})
-	}
-	return nil
-}
-
-// add adds c.record to the current piece. If that is full, it appends it to pieces and starts the next.
-func (c *converter) add(pieces [][]byte, maxValueBytes int) ([][]byte, error) {
-	c.record.Sequence = uint64(c.builder.Count() + 1)
-	switch err := c.builder.Add(&c.record); {
-	case err == nil:
-		return pieces, nil
-	case errors.Is(err, batch.ErrFull):
-		return c.add(append(pieces, c.builder.Finish()), maxValueBytes)
-	case len(c.record.Value) > maxValueBytes:
-		return nil, fmt.Errorf("%w: %w", ErrTooLarge, err)
-	default:
+// convertRecord adds the first record of section, which has the index i in its batch, and returns the rest.
+func (c *converter) convertRecord(section []byte, i int) (rest []byte, err error) {
+	d := &c.decoder
+	if rest, err = d.Next(section); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-}
-
-// scanner reads the fields of records. After a failure it returns zero values.
-type scanner struct {
-	rest   []byte
-	failed bool
-}
-
-func (s *scanner) varint() int64 {
-	v, n := binary.Varint(s.rest)
-	if n <= 0 {
-		*s = scanner{failed: true}
-		return 0
+	millis := c.from.baseTime + d.TimeDelta
+	if !batch.IsKafkaTime(millis) {
+		return nil, fmt.Errorf("%w: %d is not a number of milliseconds in the years 0 to 9999", ErrTimestamp, millis)
 	}
-	s.rest = s.rest[n:]
-	return v
+	if c.from.LargeHeaders {
+		if err := CheckHeaderBytes(d.HeaderBytes, len(d.Value)); err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+		}
+	}
+	c.highest, c.verbatim = max(c.highest, millis), c.verbatim && d.OffsetDelta == int64(i) && !d.Overlong
+	var r batch.Record
+	r.SetKafka(d, millis)
+	return rest, c.add(&r)
 }
 
-// bytes reads a length and that many bytes. It returns nil for null.
-func (s *scanner) bytes() []byte {
-	n := s.varint()
-	if n < -1 || n > int64(len(s.rest)) {
-		*s = scanner{failed: true}
+// CheckHeaderBytes returns an error if the headers of a Kafka record are too large, given the size of its value. Large headers
+// take their room from the largest value, because queues rely on the size of the largest record.
+func CheckHeaderBytes(headers, value int) error {
+	switch {
+	case headers > record.MaxKafkaHeaderBytes:
+		return fmt.Errorf("the headers of a record must have at most %d bytes, got %d", record.MaxKafkaHeaderBytes, headers)
+	case headers > record.MaxHeaderBytes && value <= record.MaxValueBound && headers+value > record.MaxValueBound+record.MaxHeaderBytes:
+		return fmt.Errorf("the headers and the value of a record must have at most %d bytes together, got %d",
+			record.MaxValueBound+record.MaxHeaderBytes, headers+value)
 	}
-	if n == -1 || s.failed {
+	return nil
+}
+
+// add adds r to the current piece. If that is full, it starts the next.
+func (c *converter) add(r *batch.Record) error {
+	r.Sequence = uint64(c.builder.Count() + 1)
+	switch err := c.builder.Add(r); {
+	case err == nil:
 		return nil
+	case errors.Is(err, batch.ErrFull):
+		if err := c.finishPiece(); err != nil {
+			return err
+		}
+		return c.add(r)
+	case len(r.Value) > c.maxValueBytes:
+		return fmt.Errorf("%w: %w", ErrTooLarge, err)
+	default:
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	b := s.rest[:n:n]
-	s.rest = s.rest[n:]
-	return b
+}
+
+func (c *converter) finishPiece() (err error) {
+	piece := c.builder.Finish()
+	if c.keepsForm() {
+		piece, err = toKafkaForm(piece, c.from.codec)
+	}
+	c.pieces, c.resultBytes = append(c.pieces, piece), c.resultBytes+len(piece)
+	return err
 }

@@ -2,6 +2,7 @@ package kafkabatch
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"hash/crc32"
 	"math"
@@ -16,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/kafkarecords"
 	"github.com/quirelog/quire/record"
 )
 
@@ -30,7 +32,7 @@ func encodeRecords(records []kmsg.Record) (raw []byte) {
 	return raw
 }
 
-func encodeBatch(c codec, count int, payload []byte) []byte {
+func encodeBatch(c kafkarecords.Codec, count int, payload []byte) []byte {
 	b := (&kmsg.RecordBatch{
 		Length: int32(headerBytes - atLeaderEpoch + len(payload)), Magic: magic, Attributes: int16(c), LastOffsetDelta: int32(count - 1),
 		FirstTimestamp: testTime, NumRecords: int32(count), Records: payload,
@@ -42,12 +44,13 @@ func encodeBatch(c codec, count int, payload []byte) []byte {
 // decodeRecords decodes uncompressed records with another implementation. It keeps only what a consumer sees, and returns
 // nil if that implementation rejects them.
 func decodeRecords(raw []byte, baseTime int64) (records []kmsg.Record) {
-	for in := (scanner{rest: raw}); len(in.rest) > 0; {
+	for len(raw) > 0 {
 		var r kmsg.Record
-		if r.ReadFrom(in.rest) != nil {
+		if r.ReadFrom(raw) != nil {
 			return nil
 		}
-		in.bytes()
+		size, n := binary.Varint(raw)
+		raw = raw[n+int(size):]
 		records = append(records, kmsg.Record{TimestampDelta64: baseTime + r.TimestampDelta64, Key: r.Key, Value: r.Value, Headers: append([]kmsg.Header{}, r.Headers...)})
 	}
 	return records
@@ -57,18 +60,24 @@ func decodeRecords(raw []byte, baseTime int64) (records []kmsg.Record) {
 func fetchAll(t *testing.T, pieces [][]byte, skip int) (records []kmsg.Record) {
 	t.Helper()
 	for _, piece := range pieces {
-		if _, err := batch.Validate(piece, batch.Limits{MaxValue: record.MaxValueBound}); err != nil {
+		if _, err := batch.Validate(piece, batch.Limits{MaxValue: record.MaxValueBound, LargeHeaders: true, KafkaForm: true}); err != nil {
 			t.Fatal(err)
 		}
-		out, err := Append(nil, piece, skip, 40, math.MaxInt)
-		if err != nil || len(out) > MaxEncodedBytes(piece) {
-			t.Fatalf("%d bytes, at most %d expected: %v", len(out), MaxEncodedBytes(piece), err)
+		s := Slice{Batch: piece, Skip: skip, Offset: 40, Trimmed: skip > 0}
+		out, err := s.Append(nil, math.MaxInt)
+		h, _ := batch.ParseHeader(piece)
+		if exact := h.Compression == batch.None || h.Compression == batch.KafkaForm && skip == 0; err != nil || exact && len(out) != s.Size(&h) {
+			t.Fatalf("%d bytes, want %d: %v", len(out), s.Size(&h), err)
 		}
 		b, err := Parse(out)
 		if err != nil || bigEndian.Uint64(out) != 40 {
 			t.Fatalf("header %x: %v", out[:headerBytes], err)
 		}
-		records = append(records, decodeRecords(b.payload, b.baseTime)...)
+		raw, portable, err := b.codec.DecompressPortable(b.payload, make([]byte, maxSectionBytes(&h)))
+		if err != nil || !portable {
+			t.Fatalf("the fetched batch is not portable: %v", err)
+		}
+		records = append(records, decodeRecords(raw, b.baseTime)...)
 	}
 	return records
 }
@@ -83,34 +92,34 @@ func convert(encoded []byte, buffer []byte) ([][]byte, error) {
 
 var compressors = []struct {
 	name     string
-	codec    codec
+	codec    kafkarecords.Codec
 	compress func([]byte) []byte
 }{
-	{"none", noCodec, slices.Clone[[]byte]},
-	{"gzip", gzipCodec, func(raw []byte) []byte {
+	{"none", kafkarecords.None, slices.Clone[[]byte]},
+	{"gzip", kafkarecords.Gzip, func(raw []byte) []byte {
 		var b bytes.Buffer
 		w, _ := gzip.NewWriterLevel(&b, gzip.BestSpeed)
 		_, _ = w.Write(raw)
 		_ = w.Close()
 		return b.Bytes()
 	}},
-	{"snappy", snappyCodec, func(raw []byte) []byte { return s2.EncodeSnappy(nil, raw) }},
-	{"xerial", snappyCodec, func(raw []byte) []byte {
-		b := []byte(xerialMagic + "\x00\x00\x00\x01\x00\x00\x00\x01")
+	{"snappy", kafkarecords.Snappy, func(raw []byte) []byte { return s2.EncodeSnappy(nil, raw) }},
+	{"xerial", kafkarecords.Snappy, func(raw []byte) []byte {
+		b := []byte("\x82SNAPPY\x00\x00\x00\x00\x01\x00\x00\x00\x01")
 		for chunk := range slices.Chunk(raw, 32<<10) {
 			block := s2.EncodeSnappy(nil, chunk)
 			b = append(bigEndian.AppendUint32(b, uint32(len(block))), block...)
 		}
 		return b
 	}},
-	{"lz4", lz4Codec, func(raw []byte) []byte {
+	{"lz4", kafkarecords.LZ4, func(raw []byte) []byte {
 		var b bytes.Buffer
 		w := lz4.NewWriter(&b)
 		_, _ = w.Write(raw)
 		_ = w.Close()
 		return b.Bytes()
 	}},
-	{"zstd", zstdCodec, func(raw []byte) []byte {
+	{"zstd", kafkarecords.Zstd, func(raw []byte) []byte {
 		var b bytes.Buffer
 		w, _ := zstd.NewWriter(&b, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest))
 		_, _ = w.Write(raw) // as a stream, without the content's size
@@ -143,10 +152,10 @@ func TestEveryCodecKeepsRecordsAndNeedsOnlyTheirSize(t *testing.T) {
 		if got := fetchAll(t, pieces, 2); !reflect.DeepEqual(got, want[2:]) {
 			t.Errorf("%s: skipping two records left %d", c.name, len(got))
 		}
-		if compressed := len(pieces[0]) < len(raw)/2; compressed != (c.codec != noCodec) {
+		if compressed := len(pieces[0]) < len(raw)/2; compressed != (c.codec != kafkarecords.None) {
 			t.Errorf("%s: %d bytes are stored as %d", c.name, len(raw), len(pieces[0]))
 		}
-		if _, err := convert(encoded, make([]byte, len(raw)-1)); c.codec != noCodec && !errors.Is(err, ErrShortBuffer) {
+		if _, err := convert(encoded, make([]byte, len(raw)-1)); c.codec != kafkarecords.None && !errors.Is(err, ErrShortBuffer) {
 			t.Errorf("%s with a short buffer: %v", c.name, err)
 		}
 	}
@@ -165,7 +174,7 @@ func TestShortBufferIsNotMistakenForCorruption(t *testing.T) {
 }
 
 func TestBatchThatExpandsBeyondLimitIsRejected(t *testing.T) {
-	raw, buffer := make([]byte, MaxBytes+1), make([]byte, MaxBytes)
+	raw, buffer := encodeRecords([]kmsg.Record{{Value: make([]byte, MaxBytes)}}), make([]byte, MaxBytes)
 	for _, c := range compressors {
 		if _, err := convert(encodeBatch(c.codec, 1, c.compress(raw)), buffer); !errors.Is(err, ErrTooLarge) {
 			t.Errorf("%s: %v", c.name, err)
@@ -174,7 +183,7 @@ func TestBatchThatExpandsBeyondLimitIsRejected(t *testing.T) {
 }
 
 func TestNativeReaderSeesTombstonesAndListOfNulls(t *testing.T) {
-	pieces, err := convert(encodeBatch(noCodec, len(oddRecords), encodeRecords(oddRecords)), nil)
+	pieces, err := convert(encodeBatch(kafkarecords.None, len(oddRecords), encodeRecords(oddRecords)), nil)
 	var r batch.Reader
 	if err := errors.Join(err, r.Reset(pieces[0])); err != nil {
 		t.Fatal(err)
@@ -201,7 +210,9 @@ func FuzzConvert(f *testing.F) {
 	buffer := make([]byte, 1<<20)
 	f.Fuzz(func(t *testing.T, c uint8, count uint16, payload []byte) {
 		_, _ = Parse(payload)
-		pieces, err := convert(encodeBatch(codec(c&attributeCodec), int(count), payload), buffer)
+		codec := kafkarecords.Codec(c & attributeCodec)
+		encoded := encodeBatch(codec, int(count), payload)
+		pieces, err := convert(encoded, buffer)
 		if err != nil {
 			return
 		}
@@ -209,7 +220,11 @@ func FuzzConvert(f *testing.F) {
 		if len(got) != int(count) {
 			t.Fatalf("got %d records, want %d", len(got), count)
 		}
-		raw, _ := codec(c&attributeCodec).decompress(payload, buffer)
+		kept := convertKept(t, encoded, buffer)
+		if same := fetchAll(t, kept, 0); !reflect.DeepEqual(same, got) || !reflect.DeepEqual(readAll(t, kept), readAll(t, pieces)) {
+			t.Errorf("the Kafka form has %+v, want %+v", same, got)
+		}
+		raw, _ := codec.Decompress(payload, buffer)
 		// Convert also accepts varints that are longer than necessary.
 		if want := decodeRecords(raw, testTime); want != nil && !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
@@ -219,7 +234,7 @@ func FuzzConvert(f *testing.F) {
 
 func BenchmarkConversion(b *testing.B) {
 	records := slices.Repeat([]kmsg.Record{{Key: []byte("key"), Value: make([]byte, 256), Headers: []kmsg.Header{{Key: "trace", Value: []byte("id")}}}}, 3000)
-	encoded := encodeBatch(noCodec, len(records), encodeRecords(records))
+	encoded := encodeBatch(kafkarecords.None, len(records), encodeRecords(records))
 	pieces, err := convert(encoded, nil)
 	if err != nil {
 		b.Fatal(err)
@@ -233,7 +248,7 @@ func BenchmarkConversion(b *testing.B) {
 	b.Run("Append", func(b *testing.B) {
 		b.SetBytes(int64(len(encoded)))
 		for out := []byte(nil); b.Loop(); {
-			out, _ = Append(out[:0], pieces[0], 0, 0, math.MaxInt)
+			out, _ = (&Slice{Batch: pieces[0]}).Append(out[:0], math.MaxInt)
 		}
 	})
 }

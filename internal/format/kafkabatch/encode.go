@@ -1,81 +1,91 @@
 package kafkabatch
 
 import (
+	"bytes"
 	"encoding/binary"
-	"hash/crc32"
-	"math"
 	"math/bits"
 	"sync"
 
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/kafkarecords"
 )
-
-// MaxEncodedBytes returns a limit on the bytes that Append adds for a stored batch. It is 0 if the header is corrupt.
-func MaxEncodedBytes(stored []byte) int {
-	h, err := batch.ParseHeader(stored)
-	if err != nil {
-		return 0
-	}
-	// Kafka's records have more fields, and a signed length is one byte longer for some sizes from 64 on.
-	const recordOverhead = 20
-	return headerBytes + int(h.RawSize) + int(h.RawSize)/64 + int(h.Count)*recordOverhead
-}
 
 var readers = sync.Pool{New: func() any { return new(batch.Reader) }}
 
-// Append appends the records of a stored batch, except for the first skip, to dst as one Kafka batch that starts at the
-// given offset. If the stored batch is corrupt, it returns dst unchanged, with an error.
-//
-// The result is uncompressed, with one exception. Kafka's size limits apply to compressed batches, so a consumer may be
-// unable to read the uncompressed form of a Kafka producer's batch. Such a batch is compressed again if it then fits
-// in the consumer's limit, with gzip because every client has that codec.
-func Append(dst, stored []byte, skip int, offset int64, limit int) ([]byte, error) {
+// acquireReader returns a reader at the record with the index skip. Its Err reports a corrupt batch.
+func acquireReader(stored []byte, skip int) *batch.Reader {
 	r := readers.Get().(*batch.Reader)
-	defer readers.Put(r)
-	defer r.Reset(nil) // drops the reference to stored
-	if err := r.Reset(stored); err != nil {
-		return dst, err
-	}
+	_ = r.Reset(stored)
 	r.Skip(skip)
-	out := append(dst, make([]byte, headerBytes)...)
-	var count, baseTime, latest int64
-	for ; r.Next(); count++ {
-		millis := floorMillis(int64(r.Record().Time))
-		if count == 0 {
-			baseTime, latest = millis, millis
-		}
-		latest = max(latest, millis)
-		out = appendRecord(out, r.Record(), millis-baseTime, count)
-	}
-	if r.Err() != nil || count == 0 {
-		return dst, r.Err()
-	}
-	if len(out)-len(dst) > limit && compressedByKafkaProducer(r) {
-		if n, ok := gzipInPlace(out[len(dst)+headerBytes:], limit-headerBytes); ok {
-			out = out[:len(dst)+headerBytes+n]
-			bigEndian.PutUint16(out[len(dst)+atAttributes:], uint16(gzipCodec))
-		}
-	}
-	b := out[len(dst):]
-	bigEndian.PutUint64(b[atBaseOffset:], uint64(offset))
-	bigEndian.PutUint32(b[atLength:], uint32(len(b)-atLeaderEpoch))
-	bigEndian.PutUint32(b[atLeaderEpoch:], math.MaxUint32) // -1 stands for none, here and in the producer's fields
-	b[atMagic] = magic
-	bigEndian.PutUint32(b[atLastOffsetDelta:], uint32(count-1))
-	bigEndian.PutUint64(b[atBaseTime:], uint64(baseTime))
-	bigEndian.PutUint64(b[atMaxTime:], uint64(latest))
-	bigEndian.PutUint64(b[atProducerID:], math.MaxUint64)
-	bigEndian.PutUint16(b[atProducerEpoch:], math.MaxUint16)
-	bigEndian.PutUint32(b[atSequence:], math.MaxUint32)
-	bigEndian.PutUint32(b[atCount:], uint32(count))
-	bigEndian.PutUint32(b[atChecksum:], crc32.Checksum(b[atAttributes:], castagnoli))
-	return out, nil
+	return r
 }
 
-func compressedByKafkaProducer(r *batch.Reader) bool {
-	p, _ := r.Producer()
-	_, marked := batch.KafkaMarkOf(&p)
-	return marked && r.Header().Compression != batch.None
+func releaseReader(r *batch.Reader) {
+	_ = r.Reset(nil) // drops the reference to the batch
+	readers.Put(r)
+}
+
+// maxSectionBytes returns a limit on the size of a stored batch's records in Kafka's encoding, uncompressed.
+func maxSectionBytes(h *batch.Header) int {
+	// Kafka's records have more fields, and a signed length is one byte longer for some sizes from 64 on.
+	const recordOverhead = 20
+	return int(h.RawSize) + int(h.RawSize)/64 + int(h.Count)*recordOverhead
+}
+
+// appendSection appends the remaining records of r to dst in Kafka's encoding. The section's Data is the appended part of out,
+// and is not compressed.
+func appendSection(dst []byte, r *batch.Reader) (out []byte, s batch.KafkaSection, count int64) {
+	for out = dst; r.Next(); count++ {
+		millis := floorMillis(int64(r.Record().Time))
+		if count == 0 {
+			s.BaseMillis, s.HighestMillis = millis, millis
+		}
+		s.HighestMillis = max(s.HighestMillis, millis)
+		out = appendRecord(out, r.Record(), millis-s.BaseMillis, count)
+	}
+	s.Data, s.Size = out[len(dst):], len(out)-len(dst)
+	return out, s, count
+}
+
+// measureSection returns the number of bytes that appendSection would append.
+func measureSection(r *batch.Reader) (total int) {
+	for count, base := int64(0), int64(0); r.Next(); count++ {
+		millis := floorMillis(int64(r.Record().Time))
+		if count == 0 {
+			base = millis
+		}
+		size, _, _ := measureRecord(r.Record(), millis-base, count)
+		total += varintLen(int64(size)) + size
+	}
+	return total
+}
+
+// toKafkaForm compresses an uncompressed piece whose records came from Kafka. It returns the piece itself if the result would
+// not fit in a batch.
+func toKafkaForm(piece []byte, codec kafkarecords.Codec) ([]byte, error) {
+	r := acquireReader(piece, 0)
+	defer releaseReader(r)
+	_, s, _ := appendSection(make([]byte, 0, maxSectionBytes(r.Header())), r)
+	if r.Err() != nil {
+		return nil, r.Err()
+	}
+	var err error
+	s.Codec = codec
+	if s.Data, err = codec.Compress(s.Data); err != nil || len(s.Data) > batch.MaxKafkaData {
+		return piece, err
+	}
+	return batch.InKafkaForm(piece, r.Header(), &s), nil
+}
+
+// Compress returns an uncompressed batch with a batch.KafkaMark in the Kafka form. It reports false if that form cannot
+// represent the records exactly, as with a time that is not a whole millisecond.
+func Compress(piece []byte, codec kafkarecords.Codec) (compressed []byte, ok bool) {
+	compressed, err := toKafkaForm(piece, codec)
+	if err != nil {
+		return nil, false
+	}
+	back, err := batch.ToNative(nil, compressed, batch.None)
+	return compressed, err == nil && bytes.Equal(back, piece)
 }
 
 func floorMillis(micros int64) int64 {
@@ -85,24 +95,28 @@ func floorMillis(micros int64) int64 {
 	return micros / 1000
 }
 
-func appendRecord(b []byte, v *batch.View, timeDelta, offsetDelta int64) []byte {
-	var missing nulls
-	headers, headerSize := 0, 0
+// measureRecord returns the size of a record after its length, and the results of measureHeaders.
+func measureRecord(v *batch.View, timeDelta, offsetDelta int64) (size, headers int, missing kafkarecords.Nulls) {
 	if v.NumHeaders() > 0 {
-		headers, headerSize, missing = measureHeaders(v)
+		headers, size, missing = measureHeaders(v)
 	}
-	size := 1 + varintLen(timeDelta) + varintLen(offsetDelta) + fieldLen(v.Key) + fieldLen(v.Value) + varintLen(int64(headers)) + headerSize
+	size += 1 + varintLen(timeDelta) + varintLen(offsetDelta) + fieldLen(v.Key) + fieldLen(v.Value) + varintLen(int64(headers))
+	return size, headers, missing
+}
+
+func appendRecord(b []byte, v *batch.View, timeDelta, offsetDelta int64) []byte {
+	size, headers, missing := measureRecord(v, timeDelta, offsetDelta)
 	b = append(binary.AppendVarint(b, int64(size)), 0)
 	b = binary.AppendVarint(binary.AppendVarint(b, timeDelta), offsetDelta)
 	b = appendField(b, v.Key, v.Key == nil)
-	b = appendField(b, v.Value, v.Kind == batch.Tombstone || missing.value)
+	b = appendField(b, v.Value, v.Kind == batch.Tombstone || missing.Value)
 	if b = binary.AppendVarint(b, int64(headers)); headers == 0 {
 		return b
 	}
 	i := 0
 	for name, value := range v.Headers() {
 		if i < headers {
-			b = appendField(appendField(b, name, false), value, missing.headers>>i&1 != 0)
+			b = appendField(appendField(b, name, false), value, missing.Headers>>i&1 != 0)
 		}
 		i++
 	}
@@ -110,10 +124,10 @@ func appendRecord(b []byte, v *batch.View, timeDelta, offsetDelta int64) []byte 
 }
 
 // measureHeaders returns the number and encoded size of the headers that a consumer sees, and the content of the NullsHeader.
-func measureHeaders(v *batch.View) (count, size int, missing nulls) {
+func measureHeaders(v *batch.View) (count, size int, missing kafkarecords.Nulls) {
 	for name, value := range v.Headers() {
 		if count == v.NumHeaders()-1 && string(name) == NullsHeader {
-			return count, size, parseNulls(value)
+			return count, size, kafkarecords.ParseNulls(value)
 		}
 		count, size = count+1, size+fieldLen(name)+fieldLen(value)
 	}

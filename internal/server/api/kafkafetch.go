@@ -17,9 +17,11 @@ import (
 // KafkaFetch is a request for the records of several partitions.
 type KafkaFetch struct {
 	Partitions []KafkaRead
-	// The fetch waits up to Wait until it has MinBytes. MaxBytes is capped at MaxFetchBytes. All sizes are uncompressed.
+	// The fetch waits up to Wait until it has MinBytes. MaxBytes is capped at MaxFetchBytes. All sizes are those that are sent.
 	MinBytes, MaxBytes int
 	Wait               time.Duration
+	// NoZstd is set if the consumer is too old for that codec.
+	NoZstd bool
 }
 
 // KafkaRead is the part of a fetch for one partition.
@@ -38,7 +40,9 @@ type KafkaFetched struct {
 	Start, End int64
 	// Slices holds whole batches, which are shared and must not be modified. The first of a fetch may exceed the limits.
 	Slices []KafkaSlice
-	Err    error
+	// Bytes is the sum of their sizes; see KafkaSlice.Size.
+	Bytes int
+	Err   error
 }
 
 // KafkaFetcher serves the fetches of one connection. It is not safe for concurrent use, and needs no closing.
@@ -61,7 +65,7 @@ func (f *KafkaFetcher) Fetch(ctx context.Context, req KafkaFetch) (results []Kaf
 			continue
 		}
 		if p.Partition, p.Err = finder.find(q.Topic, q.Partition); p.Err == nil {
-			p.Next, p.MaxBytes, p.Err = q.Offset, q.MaxBytes, throttle()
+			p.Next, p.MaxBytes, p.NoZstd, p.Err = q.Offset, q.MaxBytes, req.NoZstd, throttle()
 		}
 	}
 	maxBytes := s.meter.ReadSize(min(max(req.MaxBytes, 1), MaxFetchBytes))
@@ -70,7 +74,7 @@ func (f *KafkaFetcher) Fetch(ctx context.Context, req KafkaFetch) (results []Kaf
 	stored := 0
 	for i := range parts {
 		p, res := &parts[i], &results[i]
-		if res.Slices, res.Err = p.Slices, p.Err; p.Partition != (topics.Partition{}) {
+		if res.Slices, res.Bytes, res.Err = p.Slices, p.Bytes, p.Err; p.Partition != (topics.Partition{}) {
 			res.Start, res.End = p.Partition.Bounds()
 		}
 		for _, slice := range p.Slices {

@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/quirelog/quire/internal/base/tasks"
-	"github.com/quirelog/quire/internal/format/kafkabatch"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/status"
 )
@@ -21,6 +20,8 @@ const (
 	pollBytes, maxPollBytes = 256 << 10, 1 << 20
 	// fetchCopies is how often a fetched record is in memory: as stored, converted, and in the response's frame.
 	fetchCopies = 3
+	// firstFetchWithZstd is the first version of Fetch whose clients can read zstd.
+	firstFetchWithZstd = 10
 	// firstFetchByID is the first version of Fetch that has the IDs of topics in place of their names.
 	firstFetchByID = 13
 )
@@ -39,7 +40,7 @@ func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
 		return nil
 	}
 	q := api.KafkaFetch{
-		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes),
+		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes), NoZstd: req.Version < firstFetchWithZstd,
 		Wait: min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxFetchWait),
 	}
 	if k.requestMemory.bytes > 0 {
@@ -110,9 +111,7 @@ func (f *fetcher) read(k *call, q api.KafkaFetch) (results []api.KafkaFetched, r
 
 func encodedBytes(results []api.KafkaFetched) (n int) {
 	for i := range results {
-		for _, s := range results[i].Slices {
-			n += kafkabatch.MaxEncodedBytes(s.Batch)
-		}
+		n += results[i].Bytes
 	}
 	return n
 }
@@ -122,7 +121,7 @@ func fillFetched(k *call, out *kmsg.FetchResponseTopicPartition, partition int32
 	out.Default()
 	start, err := len(*k.buffer), res.Err
 	for _, s := range res.Slices {
-		if *k.buffer, err = kafkabatch.Append(*k.buffer, s.Batch, s.Skip, s.Offset, maxBytes); err != nil {
+		if *k.buffer, err = s.Append(*k.buffer, maxBytes); err != nil {
 			err = status.New(status.DataCorrupt, "partition %d at offset %d: %w", partition, s.Offset, err)
 			break
 		}

@@ -1,4 +1,4 @@
-package kafkabatch
+package kafkarecords
 
 import (
 	"bytes"
@@ -15,32 +15,33 @@ const NullsHeader = "quire-kafka-nulls"
 
 const nullValueItem = "value"
 
-// nulls is the content of a NullsHeader.
-type nulls struct {
-	value bool
-	// headers has a bit for each index below record.MaxHeaders.
-	headers uint64
+// Nulls is the content of a NullsHeader.
+type Nulls struct {
+	Value bool
+	// Headers has a bit for each index below record.MaxHeaders.
+	Headers uint64
 }
 
-func (n nulls) appendText(b []byte) []byte {
-	if n.value {
+// AppendText appends the value of the header.
+func (n Nulls) AppendText(b []byte) []byte {
+	if n.Value {
 		b = append(b, nullValueItem+","...)
 	}
 	for i := range int64(record.MaxHeaders) {
-		if n.headers>>i&1 != 0 {
+		if n.Headers>>i&1 != 0 {
 			b = append(strconv.AppendInt(b, i, 10), ',')
 		}
 	}
 	return bytes.TrimSuffix(b, []byte(","))
 }
 
-// parseNulls ignores items that it does not understand, since any producer can write the header.
-func parseNulls(text []byte) (n nulls) {
+// ParseNulls parses the value of the header. It ignores items that it does not understand, since any producer can write the header.
+func ParseNulls(text []byte) (n Nulls) {
 	for item := range bytes.SplitSeq(text, []byte(",")) {
 		if string(item) == nullValueItem {
-			n.value = true
+			n.Value = true
 		} else if i, err := strconv.ParseUint(string(item), 10, 8); err == nil {
-			n.headers |= 1 << i
+			n.Headers |= 1 << i
 		}
 	}
 	return n

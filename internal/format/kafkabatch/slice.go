@@ -1,0 +1,111 @@
+package kafkabatch
+
+import (
+	"fmt"
+	"hash/crc32"
+	"math"
+
+	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/kafkarecords"
+)
+
+// Slice is a stored data batch, of which a Kafka consumer wants the records from the index Skip on.
+type Slice struct {
+	Batch []byte
+	Skip  int
+	// Offset is the Kafka offset of the record at Skip.
+	Offset int64
+	// Trimmed is set if the first record has been trimmed. The records before Skip must then not leave the broker.
+	Trimmed bool
+	// NoZstd is set if the consumer is too old for that codec.
+	NoZstd bool
+}
+
+// stored returns the section that is sent as it is stored, if there is one. As with Kafka, the consumer itself then drops the
+// records before Skip.
+func (s *Slice) stored(h *batch.Header) (section batch.KafkaSection, ok bool) {
+	section, ok = batch.KafkaSectionOf(s.Batch, h)
+	return section, ok && !s.Trimmed && s.canRead(section.Codec)
+}
+
+func (s *Slice) canRead(c kafkarecords.Codec) bool { return c != kafkarecords.Zstd || !s.NoZstd }
+
+// Size returns the number of bytes that Append adds for the slice, whose batch has the header h. It is exact unless the records
+// must be decompressed to be sent. It is then an estimate of their uncompressed size, which is also the memory that they take.
+func (s *Slice) Size(h *batch.Header) int {
+	if section, ok := s.stored(h); ok {
+		return headerBytes + len(section.Data)
+	}
+	if h.Compression != batch.None {
+		const typicalOverhead = 6
+		return headerBytes + int(h.RawSize) + int(h.Count)*typicalOverhead
+	}
+	r := acquireReader(s.Batch, s.Skip)
+	defer releaseReader(r)
+	return headerBytes + measureSection(r) // Append reports a corrupt batch
+}
+
+// Append appends the slice to dst as one Kafka batch. If the stored batch is corrupt, it returns dst unchanged, with an error.
+//
+// A batch in the Kafka form keeps its codec, and the records of any other are sent uncompressed, with one exception. Kafka's
+// size limits apply to compressed batches, so a consumer may be unable to read the uncompressed form of a batch that a Kafka
+// producer had compressed. Such a batch is compressed again if it then fits in the consumer's limit, with gzip because every
+// client has that codec.
+func (s *Slice) Append(dst []byte, limit int) ([]byte, error) {
+	r := acquireReader(s.Batch, 0)
+	defer releaseReader(r)
+	if r.Err() != nil {
+		return dst, r.Err()
+	}
+	out, h := append(dst, make([]byte, headerBytes)...), r.Header()
+	if section, ok := s.stored(h); ok {
+		out = append(out, section.Data...)
+		putHeader(out[len(dst):], &section, s.Offset-int64(s.Skip), int64(h.Count))
+		return out, nil
+	}
+	r.Skip(s.Skip)
+	out, section, count := appendSection(out, r)
+	if r.Err() != nil || count == 0 {
+		return dst, r.Err()
+	}
+	if codec, most := s.codecFor(r, section.Size, limit-headerBytes); codec != kafkarecords.None {
+		data, err := codec.Compress(section.Data)
+		if err != nil {
+			return dst, fmt.Errorf("compress records: %w", err)
+		}
+		if len(data) <= most {
+			out, section.Codec = append(out[:len(dst)+headerBytes], data...), codec
+		}
+	}
+	putHeader(out[len(dst):], &section, s.Offset, count)
+	return out, nil
+}
+
+// codecFor returns the codec for records that had to be encoded again, and the size up to which its result is worth sending.
+func (s *Slice) codecFor(r *batch.Reader, size, limit int) (codec kafkarecords.Codec, most int) {
+	if section, ok := batch.KafkaSectionOf(s.Batch, r.Header()); ok && s.canRead(section.Codec) {
+		return section.Codec, size
+	}
+	p, _ := r.Producer()
+	if _, marked := batch.KafkaMarkOf(&p); marked && r.Header().Compression != batch.None && size > limit {
+		return kafkarecords.Gzip, limit
+	}
+	return kafkarecords.None, 0
+}
+
+// putHeader fills in the header of b, which is a whole batch with the given section.
+func putHeader(b []byte, s *batch.KafkaSection, offset, count int64) {
+	bigEndian.PutUint64(b[atBaseOffset:], uint64(offset))
+	bigEndian.PutUint32(b[atLength:], uint32(len(b)-atLeaderEpoch))
+	bigEndian.PutUint32(b[atLeaderEpoch:], math.MaxUint32) // -1 stands for none, here and in the producer's fields
+	b[atMagic] = magic
+	bigEndian.PutUint16(b[atAttributes:], uint16(s.Codec))
+	bigEndian.PutUint32(b[atLastOffsetDelta:], uint32(count-1))
+	bigEndian.PutUint64(b[atBaseTime:], uint64(s.BaseMillis))
+	bigEndian.PutUint64(b[atMaxTime:], uint64(s.HighestMillis))
+	bigEndian.PutUint64(b[atProducerID:], math.MaxUint64)
+	bigEndian.PutUint16(b[atProducerEpoch:], math.MaxUint16)
+	bigEndian.PutUint32(b[atSequence:], math.MaxUint32)
+	bigEndian.PutUint32(b[atCount:], uint32(count))
+	bigEndian.PutUint32(b[atChecksum:], crc32.Checksum(b[atAttributes:], castagnoli))
+}
