@@ -303,6 +303,12 @@ groups:
         annotations:
           summary: "A range on {{ $labels.instance }} receives more message IDs than it can keep, so late retries are applied twice"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quiredropsmessageids
+      - alert: QuireRejectsProducers
+        expr: increase(quire_limit_hits_total{limit="producers"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no room for more idempotent producers"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quirerejectsproducers
       - alert: QuireMetricsAreIncomplete
         expr: (quire_measurement_complete == 0 or quire_readers_unmeasured > 0) unless on (job) quire_ranges_leaderless > 0
         for: 15m

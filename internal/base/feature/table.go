@@ -91,6 +91,7 @@ const (
 	Partitioners
 	TimeSummaries
 	KafkaConfigs
+	LimitsReached
 
 	count
 )
@@ -187,6 +188,7 @@ var table = [count]Row{
 	Partitioners:   {10, "`partitioner`"},
 	TimeSummaries:  {10, "the index for seeking by a Kafka record's time"},
 	KafkaConfigs:   {10, "storing the Kafka configs that have no setting"},
+	LimitsReached:  {10, "showing in the status that a node rejects clients at a limit"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

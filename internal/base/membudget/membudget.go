@@ -127,9 +127,9 @@ func divide(total int64, servers Servers) Shares {
 		s.Kafka = share(16, 72*mib, gib)
 	}
 	// Where the budget allows it, a quarter is left. Deduplication gets a part of that, and the rest stays free for
-	// the catalog, the runtime and garbage.
-	s.KeyIndex = max(total/4*3-sum, total/4)
-	s.Deduplication = min(total/16, total-sum-s.KeyIndex)
+	// the catalog, the runtime and garbage. In the smallest budgets, deduplication takes its share from the key indexes.
+	s.Deduplication = total / 16
+	s.KeyIndex = min(max(total/4*3-sum, total/4), total-sum-s.Deduplication)
 	return s
 }
 

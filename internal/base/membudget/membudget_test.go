@@ -24,6 +24,9 @@ func TestSharesFitBudget(t *testing.T) {
 		if sum > total {
 			t.Errorf("the shares add up to %d, more than the budget of %d: %+v", sum, total, s)
 		}
+		if s.Deduplication < total/16 || s.KeyIndex < total/8 {
+			t.Errorf("of %d bytes, deduplication gets only %d and the key indexes %d", total, s.Deduplication, s.KeyIndex)
+		}
 		if (s.HTTP > 0) != servers.HTTP || (s.Redis > 0) != servers.Redis || (s.Kafka > 0) != servers.Kafka {
 			t.Errorf("shares %+v do not match the servers %+v", s, servers)
 		}

@@ -12,18 +12,22 @@ import (
 // evictRetryInterval is the pause after an account could not evict anything.
 const evictRetryInterval = time.Second
 
+// dropIdleInterval is the least time between two requests to all accounts to drop their idle bytes.
+const dropIdleInterval = 5 * time.Second
+
 // Pool divides one share of the budget fairly among tenants, their topics, and the accounts of each topic. It is safe for
 // concurrent use.
 //
 // An account has evictable and fixed bytes. Any account may use memory that is free. In a full pool, an account grows only
 // at the expense of a tenant, topic or account that remains at least as large, and Run then makes the largest account evict.
 // Fixed bytes cannot be taken back, so they are limited to three quarters of the pool, and beyond that to an equal part of
-// another quarter.
+// another quarter. From half of the pool on it is crowded: whenever an account wants more, Run then asks all accounts to drop
+// the fixed bytes that they have not used for a while.
 type Pool struct {
 	limit int64
 	// onLimit is called when a request is denied or Run has made an account evict. It must not use the pool.
-	onLimit  func()
-	overfull chan struct{}
+	onLimit           func()
+	overfull, crowded chan struct{}
 
 	mu    sync.Mutex
 	root  node
@@ -32,7 +36,7 @@ type Pool struct {
 
 // NewPool returns a pool of the given size. It calls onLimit each time that an account gets less than it needs.
 func NewPool(limit int64, onLimit func()) *Pool {
-	return &Pool{limit: limit, onLimit: onLimit, overfull: make(chan struct{}, 1)}
+	return &Pool{limit: limit, onLimit: onLimit, overfull: make(chan struct{}, 1), crowded: make(chan struct{}, 1)}
 }
 
 // Used returns the bytes of all accounts.
@@ -57,8 +61,11 @@ func (p *Pool) victim() *Account {
 	return n.account
 }
 
-// Run makes the largest accounts evict whenever the pool is overfull, until ctx is done.
+// Run takes memory back from the accounts whenever the pool is overfull or crowded, until ctx is done.
 func (p *Pool) Run(ctx context.Context) {
+	var dropping sync.WaitGroup
+	defer dropping.Wait()
+	dropping.Go(func() { p.dropIdleLoop(ctx) })
 	for ctx.Err() == nil {
 		p.mu.Lock()
 		a := p.victim()
@@ -69,7 +76,7 @@ func (p *Pool) Run(ctx context.Context) {
 			case <-ctx.Done():
 			case <-p.overfull:
 			}
-		case a.evict():
+		case a.user.Evict():
 			p.onLimit()
 		default:
 			tasks.Pause(ctx, evictRetryInterval)
@@ -77,20 +84,44 @@ func (p *Pool) Run(ctx context.Context) {
 	}
 }
 
+func (p *Pool) dropIdleLoop(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-p.crowded:
+		}
+		p.mu.Lock()
+		accounts := p.root.appendFixed(nil)
+		p.mu.Unlock()
+		for _, a := range accounts {
+			a.user.DropIdle()
+		}
+		tasks.Pause(ctx, dropIdleInterval)
+	}
+}
+
+// User is the owner of an Account. Run calls its methods without any lock.
+type User interface {
+	// Evict must free some of the account's evictable bytes and call Set, or return false.
+	Evict() bool
+	// DropIdle frees the fixed bytes that are probably no longer needed, and calls Set if there were any.
+	DropIdle()
+}
+
 // Account is one user's part of a Pool. An account without bytes is not registered, and needs no cleanup.
 type Account struct {
 	pool          *Pool
 	tenant, topic string
-	evict         func() bool
+	user          User
 
 	leaf  *node // nil while the account has no bytes
 	fixed int64
 }
 
-// Open returns an empty account. Run calls evict without any lock. It must free some of the account's evictable bytes and
-// call Set, or return false.
-func (p *Pool) Open(tenant, topic string, evict func() bool) *Account {
-	return &Account{pool: p, tenant: tenant, topic: topic, evict: evict}
+// Open returns an empty account.
+func (p *Pool) Open(tenant, topic string, user User) *Account {
+	return &Account{pool: p, tenant: tenant, topic: topic, user: user}
 }
 
 // Set records the account's size, and reports whether it is the account that must evict.
@@ -111,10 +142,14 @@ func (a *Account) set(evictable, fixed int64) {
 		a.leaf = nil
 	}
 	if p.root.bytes > p.evictableLimit() {
-		select {
-		case p.overfull <- struct{}{}:
-		default:
-		}
+		signal(p.overfull)
+	}
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }
 
@@ -150,6 +185,18 @@ func (a *Account) MayAddFixed() bool {
 	return p.fixed < p.limit/4*3 || a.leaf == nil || a.fixed < a.leaf.equalPart(p.limit/4)
 }
 
+// Crowded reports whether fixed bytes take half of the pool, and if so asks Run to drop the idle ones. Call it before adding any.
+func (a *Account) Crowded() bool {
+	p := a.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	crowded := p.fixed >= p.limit/2
+	if crowded {
+		signal(p.crowded)
+	}
+	return crowded
+}
+
 // node is the pool, a tenant, a topic or an account, with the evictable bytes of all accounts below it.
 type node struct {
 	bytes    int64
@@ -181,6 +228,17 @@ func (n *node) add(bytes int64) {
 			heap.Fix(&n.parent.children, n.index)
 		}
 	}
+}
+
+// appendFixed appends the accounts below n that have fixed bytes.
+func (n *node) appendFixed(accounts []*Account) []*Account {
+	if n.account != nil && n.account.fixed > 0 {
+		return append(accounts, n.account)
+	}
+	for _, c := range n.children {
+		accounts = c.appendFixed(accounts)
+	}
+	return accounts
 }
 
 // remove deletes an empty node, and the ancestors that it leaves without children.

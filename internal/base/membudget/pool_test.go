@@ -16,14 +16,18 @@ type table struct {
 
 func openTable(p *Pool, tenant, topic string) *table {
 	t := &table{bytes: 64}
-	t.Account = p.Open(tenant, topic, func() bool {
-		t.bytes /= 2
-		t.Set(t.bytes, 0)
-		return true
-	})
+	t.Account = p.Open(tenant, topic, t)
 	t.Set(t.bytes, 0)
 	return t
 }
+
+func (t *table) Evict() bool {
+	t.bytes /= 2
+	t.Set(t.bytes, 0)
+	return true
+}
+
+func (t *table) DropIdle() { t.Set(t.bytes, 0) }
 
 func (t *table) growTo(bytes int64) {
 	for t.bytes < bytes && t.Grow(t.bytes) {

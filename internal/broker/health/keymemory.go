@@ -14,10 +14,7 @@ func (s *ClusterStatus) keyMemoryProblems() (all []*problem) {
 		if percent < keyMemoryWarning {
 			continue
 		}
-		subject := "the broker"
-		if u.Node != "" {
-			subject = "node " + u.Node
-		}
+		subject := subjectOf(u)
 		p := &problem{
 			Kind: "key_memory_low", Node: u.Node, Summary: subject + " is running out of memory for keys",
 			Cause: fmt.Sprintf("its key indexes use %d%% of their %d MiB", percent, u.KeyIndexLimitBytes>>20),

@@ -19,8 +19,8 @@ type problem = quirev1.Problem
 // Problems lists what is wrong in s, the critical problems first. The command line and the console both show this list.
 func (s *ClusterStatus) Problems() []*quirev1.Problem {
 	all := slices.Concat(s.faultProblems(), s.controlPlaneProblems(), s.topicProblems(), s.transactionProblems(), s.nodeProblems(),
-		s.stalledMoveProblems(), s.keyMemoryProblems(), s.QuotaProblems, s.erasureProblems(), s.clockProblems, s.bucketProblems,
-		s.rotationProblems, s.warningProblems())
+		s.stalledMoveProblems(), s.keyMemoryProblems(), s.limitProblems(), s.QuotaProblems, s.erasureProblems(), s.clockProblems,
+		s.bucketProblems, s.rotationProblems, s.warningProblems())
 	slices.SortStableFunc(all, func(a, b *problem) int { return severity(b) - severity(a) })
 	return all[:min(len(all), maxProblems)]
 }
@@ -40,6 +40,14 @@ func (s *ClusterStatus) nodesWhere(match func(*NodeStatus) bool) (names []string
 		}
 	}
 	return names
+}
+
+// subjectOf names the node of a usage as the subject of a sentence.
+func subjectOf(u *quirev1.NodeUsage) string {
+	if u.Node == "" {
+		return "the broker"
+	}
+	return "node " + u.Node
 }
 
 func isDead(n *NodeStatus) bool  { return !n.Alive }
@@ -195,12 +203,8 @@ func (s *ClusterStatus) erasureProblems() (all []*problem) {
 		if u.ErasureDelay == "" {
 			continue
 		}
-		subject := "the broker"
-		if u.Node != "" {
-			subject = "node " + u.Node
-		}
 		all = append(all, &problem{
-			Kind: "erasure_delayed", Node: u.Node, Summary: subject + " may keep deleted data on disk for more than a day", Cause: u.ErasureDelay,
+			Kind: "erasure_delayed", Node: u.Node, Summary: subjectOf(u) + " may keep deleted data on disk for more than a day", Cause: u.ErasureDelay,
 			Remedy: "fix that cause, and free disk space if it is low; `quire cluster erase` then shows the progress",
 		})
 	}

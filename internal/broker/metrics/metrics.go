@@ -46,9 +46,9 @@ type Metrics struct {
 	CutHold            prometheus.Histogram
 
 	log *slog.Logger
-	// lastDiskFullLog is the Unix time at which a full disk was last logged.
-	lastDiskFullLog atomic.Int64
-	rounds          atomic.Uint64
+	// limitHistory has an entry for each limit that is logged. The map itself never changes.
+	limitHistory map[string]*limitHistory
+	rounds       atomic.Uint64
 	// keysFull is true while the key indexes are at their limit.
 	keysFull atomic.Bool
 }
@@ -115,6 +115,7 @@ func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
 		KeyMemory:   prometheus.NewGauge(prometheus.GaugeOpts{Name: "quire_key_index_bytes", Help: "Approximate memory used by key indexes, in bytes."}),
 	}
 	m.Stream.Delivered = m.Traffic.Fetched
+	m.initLimits()
 	r.MustRegister(m.KeyMemory, m.keyMemoryFill, m.EvictedKeys, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "quire_build_info", Help: "Always 1. The labels identify the build of this broker.",
 		ConstLabels: prometheus.Labels{"version": buildinfo.Version(), "commit": buildinfo.Commit(), "goversion": runtime.Version()},
@@ -212,15 +213,6 @@ func (m *Metrics) Synced(k storage.SyncKind, took time.Duration) { m.syncs[k].Ob
 
 // Damaged counts one corruption found by a scrub.
 func (m *Metrics) Damaged() { m.damage.Inc() }
-
-// Limit counts a hit of the named limit. A full disk is also logged, at most once a minute.
-func (m *Metrics) Limit(name string) {
-	m.limits.WithLabelValues(name).Inc()
-	now, last := time.Now().Unix(), m.lastDiskFullLog.Load()
-	if name == "disk_full" && now-last >= 60 && m.lastDiskFullLog.CompareAndSwap(last, now) {
-		m.log.Error("disk is full, rejecting appends until space is freed")
-	}
-}
 
 // KeyIndexes records the size of the key indexes and the part of their share that eviction cannot free. It logs a warning
 // each time that the share becomes full.

@@ -91,6 +91,13 @@ func (r *Leader) Shrink() (again ident.Timestamp) {
 	return r.cfg.Env.Now().Add(max(next.Sub(at), idleExpiryInterval))
 }
 
+// DropIdleProducers frees the memory of the unnamed producers that have been idle for producers.CrowdedLifetime.
+func (r *Leader) DropIdleProducers() {
+	if r.open && r.producers != nil {
+		r.producers.DropIdle(r.LogTime())
+	}
+}
+
 // DropEndedState frees the state that a range kept for its children after a split or merge.
 func (r *Leader) DropEndedState() {
 	r.endedKeys = nil

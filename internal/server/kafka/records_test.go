@@ -179,10 +179,12 @@ func TestFetchWaitsForNativeWriterWithoutHoldingMemory(t *testing.T) {
 		b.partitioned("t", 1)
 		c := b.dial()
 		c.produce(produceRequest("t", encodeBatch(-1, -1, string(make([]byte, 500<<10)))))
+		synctest.Wait()
+		idle := b.server.MemoryInUse()
 		roundTrip[*kmsg.FetchResponse](c, fetchRequest("t", 0, 0)) // the consumer now counts as behind
 		c.send(fetchRequest("t", 1, 20*time.Second))
 		time.Sleep(time.Second)
-		if n := b.server.MemoryInUse(); n != 0 {
+		if n := b.server.MemoryInUse() - idle; n != 0 {
 			t.Errorf("a waiting fetch holds %d bytes", n)
 		}
 		start := time.Now()

@@ -72,7 +72,7 @@ func (s *State) Evaluate(h *batch.Producer, records []Record, now ident.Timestam
 		return reject(status.InvalidArgument, "%w", err)
 	}
 	p := s.live(h.ID, now)
-	if err := s.checkSession(p, h.Session, now); err != nil {
+	if err := s.checkSession(p, h.Session, false, now); err != nil {
 		return Evaluation{Err: err}
 	}
 	if p.continuedBy(h, records) {

@@ -16,8 +16,8 @@ const (
 	// RandomLifetime applies to producers with a random ID, which is used for a single run.
 	RandomLifetime = 2 * time.Hour
 	// CrowdedLifetime is the shorter lifetime of an idle unnamed producer in a range that tracks more than
-	// ManyProducers producers, or has no memory for another. A producer that retries an unacknowledged batch
-	// after this long may write it twice. The alternative is worse: a range that rejects new producers for
+	// ManyProducers producers, or on a broker whose memory for them is crowded. A producer that retries an unacknowledged
+	// batch after this long may write it twice. The alternative is worse: a range that rejects new producers for
 	// hours because thousands exited without closing.
 	CrowdedLifetime = 5 * time.Minute
 )
@@ -80,10 +80,14 @@ func (s *State) evictableAt(id batch.ProducerID, p *producer) ident.Timestamp {
 	return crowdedExpiry(id, p.last)
 }
 
-// hasCapacity reports whether the range can track one more producer.
-func (s *State) hasCapacity(now ident.Timestamp) bool {
-	count := len(s.producers) - s.uploads
-	if count < MaxProducers && s.hasMemoryForProducer() {
+// hasCapacity reports whether the range can track one more producer. A producer is optional if its client can do without
+// it, and must then leave room for the others.
+func (s *State) hasCapacity(optional bool, now ident.Timestamp) bool {
+	count, limit := len(s.producers)-s.uploads, MaxProducers
+	if optional {
+		limit /= 2
+	}
+	if s.hasMemoryForProducer(optional) && count < limit {
 		return true
 	}
 	if now < s.nextEviction {
@@ -95,14 +99,27 @@ func (s *State) hasCapacity(now ident.Timestamp) bool {
 			live++
 		}
 	}
-	return live < min(count, MaxProducers)
+	return live < min(count, limit)
 }
 
-// evict removes idle producers if the range has at least ManyProducers, or no memory for another.
+// evict removes idle producers if the range has at least ManyProducers, or the memory is crowded.
 func (s *State) evict(now ident.Timestamp) {
-	if now < s.nextEviction || len(s.producers)-s.uploads < ManyProducers && s.hasMemoryForProducer() {
-		return
+	if now >= s.nextEviction && (len(s.producers)-s.uploads >= ManyProducers || s.isCrowded()) {
+		s.removeIdle(now)
 	}
+}
+
+// DropIdle removes the unnamed producers that have been idle for CrowdedLifetime, to make room in other ranges. If such a
+// producer returns, it is treated as a new one, which may start at any sequence number.
+func (s *State) DropIdle(now ident.Timestamp) {
+	if now >= s.nextEviction {
+		s.removeIdle(now)
+		s.shrinkMap()
+		s.updateCharge()
+	}
+}
+
+func (s *State) removeIdle(now ident.Timestamp) {
 	s.nextEviction = forever
 	for id, p := range s.producers {
 		if at := s.evictableAt(id, p); now >= at {
@@ -145,6 +162,10 @@ func (s *State) expireProducers(now ident.Timestamp) {
 			}
 		}
 	}
+	s.shrinkMap()
+}
+
+func (s *State) shrinkMap() {
 	if len(s.producers) < s.peak/4 {
 		s.producers, s.peak = maps.Collect(maps.All(s.producers)), len(s.producers)
 	}

@@ -22,16 +22,16 @@ const FenceKey = "producer-fence"
 // CheckSession returns an error if a session of a producer must not write: producer_fenced if a later
 // session has started, and limit_reached if the producer is new and the range has too many.
 func (s *State) CheckSession(id batch.ProducerID, session uint64, now ident.Timestamp) *status.Error {
-	return s.checkSession(s.live(id, now), session, now)
+	return s.checkSession(s.live(id, now), session, false, now)
 }
 
-func (s *State) checkSession(p *producer, session uint64, now ident.Timestamp) *status.Error {
+func (s *State) checkSession(p *producer, session uint64, optional bool, now ident.Timestamp) *status.Error {
 	switch {
 	case session == keyWriteSession, session == outbox.Session:
 		return status.New(status.InvalidArgument, "producer session number %d is reserved for the broker's internal use", session)
 	case p != nil && session < p.session:
 		return status.New(status.ProducerFenced, "the producer was fenced by a later session or epoch of the same name")
-	case p == nil && session != UploadSession && !s.hasCapacity(now):
+	case p == nil && session != UploadSession && !s.hasCapacity(optional, now):
 		return s.tooManyProducers()
 	}
 	return nil

@@ -21,14 +21,15 @@ const (
 
 // EvaluateKafka is like Evaluate for a batch of count records from a Kafka producer. The Results of a duplicate have one
 // element, for the first record. A rejection is producer_fenced for an old epoch, limit_reached for too many producers,
-// and otherwise out_of_order. Unlike a native retry, one that is too old to be recognized is rejected.
+// and otherwise out_of_order. Unlike a native retry, one that is too old to be recognized is rejected. The IDs under which
+// brokers number batches meet the limit long before those of clients do.
 func (s *State) EvaluateKafka(m *batch.KafkaMark, count int, now ident.Timestamp) Evaluation {
 	s.mustBeComplete()
 	if !m.Idempotent() {
 		return Evaluation{Decision: Append}
 	}
 	p := s.live(m.ID, now)
-	if err := s.checkSession(p, uint64(m.Epoch), now); err != nil {
+	if err := s.checkSession(p, uint64(m.Epoch), m.Epoch == batch.BrokerEpoch, now); err != nil {
 		return Evaluation{Err: err}
 	}
 	if p == nil || p.session < uint64(m.Epoch) {

@@ -4,7 +4,8 @@ import "math/bits"
 
 // The states of all ranges share one part of the broker's memory. Message IDs and uploads are evictable: dropping the oldest
 // shortens the duplicate window, which writers are told. Producers are fixed, because a producer cannot be told that its
-// sequence numbers were forgotten, so a range rejects new ones instead. Effects are never limited.
+// sequence numbers were forgotten. Only those that are unnamed and idle are dropped, and otherwise a range rejects new ones.
+// Effects are never limited.
 
 // Account is a State's part of the memory that the states of all ranges share.
 type Account interface {
@@ -14,6 +15,8 @@ type Account interface {
 	Grow(bytes int64) bool
 	// MayAddFixed reports whether there is memory for another producer.
 	MayAddFixed() bool
+	// Crowded reports whether producers take so much of the memory that idle ones must go.
+	Crowded() bool
 }
 
 const (
@@ -126,7 +129,17 @@ func (s *State) reserve(t *idTable, n int) (limit int) {
 	return limit
 }
 
-// hasMemoryForProducer reports whether the account allows one more producer.
-func (s *State) hasMemoryForProducer() bool {
-	return s.charge.account == nil || len(s.producers)-s.uploads < MinProducers || s.charge.account.MayAddFixed()
+// isCrowded reports whether the producers of all ranges leave little memory.
+func (s *State) isCrowded() bool { return s.charge.account != nil && s.charge.account.Crowded() }
+
+// hasMemoryForProducer reports whether the account allows one more producer. An optional one gets only memory that is spare.
+func (s *State) hasMemoryForProducer(optional bool) bool {
+	switch count := len(s.producers) - s.uploads; {
+	case !s.isCrowded():
+		return true
+	case optional:
+		return count < MinProducers/2
+	default:
+		return count < MinProducers || s.charge.account.MayAddFixed()
+	}
 }

@@ -26,6 +26,8 @@ func (a *limited) Grow(n int64) bool {
 
 func (a *limited) MayAddFixed() bool { return a.fixed < a.limit }
 
+func (a *limited) Crowded() bool { return a.fixed >= a.limit/2 }
+
 func newLimited(limit int64) (*State, *limited) {
 	s, a := newWindowed(), &limited{limit: limit}
 	s.SetAccount(a)

@@ -2,6 +2,7 @@ package repolint
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,7 +12,7 @@ import (
 func TestSizingPageListsMemoryShares(t *testing.T) {
 	descriptions := map[string]string{
 		"key_index":        "key indexes of leaders and followers | new keys get `limit_reached`",
-		"deduplication":    "[message IDs, uploads and producers](idempotency.md#capacity) | the largest topics drop their oldest IDs",
+		"deduplication":    "[message IDs, uploads and producers](../use/idempotency.md#capacity) | the largest topics drop their oldest IDs",
 		"values":           "cached values of cache topics | the oldest are evicted",
 		"tail":             "the batches of the last 2 to 4 s | the oldest are evicted",
 		"positions":        "position index of logs with `key-index`, 2 bytes per record | the least recently used are evicted",
@@ -34,12 +35,13 @@ func TestSizingPageListsMemoryShares(t *testing.T) {
 	}
 	var b strings.Builder
 	b.WriteString("| share | holds | when it is full | 256 MiB | 1 GiB | 4 GiB | 16 GiB |\n|---|---|---|---|---|---|---|\n")
-	for i, share := range columns[0] {
+	for _, share := range columns[0] {
 		if descriptions[share.Name] == "" {
 			t.Errorf("the share %s has no description", share.Name)
 		}
 		fmt.Fprintf(&b, "| `%s` | %s |", share.Name, descriptions[share.Name])
 		for _, column := range columns {
+			i := slices.IndexFunc(column, func(s membudget.Share) bool { return s.Name == share.Name })
 			fmt.Fprintf(&b, " %d |", column[i].Bytes>>20)
 		}
 		b.WriteString("\n")

@@ -214,6 +214,8 @@ type NodeUsage struct {
 	Recovery *RecoveryStatus `protobuf:"bytes,24,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	// Level 9: why the node may miss the deadline for erasing deleted data, if it may.
 	ErasureDelay string `protobuf:"bytes,25,opt,name=erasure_delay,json=erasureDelay,proto3" json:"erasure_delay,omitempty"`
+	// Level 10: the limits at which the node has turned clients away in the last minute.
+	LimitsReached []string `protobuf:"bytes,26,rep,name=limits_reached,json=limitsReached,proto3" json:"limits_reached,omitempty"`
 	// Level 9, and only between brokers.
 	Credentials   *NodeCredentials `protobuf:"bytes,40,opt,name=credentials,proto3" json:"credentials,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -381,6 +383,13 @@ func (x *NodeUsage) GetErasureDelay() string {
 		return x.ErasureDelay
 	}
 	return ""
+}
+
+func (x *NodeUsage) GetLimitsReached() []string {
+	if x != nil {
+		return x.LimitsReached
+	}
+	return nil
 }
 
 func (x *NodeUsage) GetCredentials() *NodeCredentials {
@@ -1794,7 +1803,7 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06remedy\x18\x05 \x01(\tR\x06remedy\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x14\n" +
-	"\x05topic\x18\a \x01(\tR\x05topic\"\xb8\x06\n" +
+	"\x05topic\x18\a \x01(\tR\x05topic\"\xdf\x06\n" +
 	"\tNodeUsage\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1d\n" +
 	"\n" +
@@ -1817,7 +1826,8 @@ const file_quire_v1_admin_proto_rawDesc = "" +
 	"\x15key_index_limit_bytes\x18\x10 \x01(\x04R\x12keyIndexLimitBytes\x12(\n" +
 	"\x10key_index_tenant\x18\x11 \x01(\tR\x0ekeyIndexTenant\x124\n" +
 	"\brecovery\x18\x18 \x01(\v2\x18.quire.v1.RecoveryStatusR\brecovery\x12#\n" +
-	"\rerasure_delay\x18\x19 \x01(\tR\ferasureDelay\x12;\n" +
+	"\rerasure_delay\x18\x19 \x01(\tR\ferasureDelay\x12%\n" +
+	"\x0elimits_reached\x18\x1a \x03(\tR\rlimitsReached\x12;\n" +
 	"\vcredentials\x18( \x01(\v2\x19.quire.v1.NodeCredentialsR\vcredentials\"\xaa\x02\n" +
 	"\x0fNodeCredentials\x12\x1a\n" +
 	"\baccepted\x18\x01 \x03(\tR\baccepted\x12\x1f\n" +

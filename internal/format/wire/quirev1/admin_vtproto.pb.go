@@ -145,6 +145,17 @@ func (m *NodeUsage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xc2
 	}
+	if len(m.LimitsReached) > 0 {
+		for iNdEx := len(m.LimitsReached) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.LimitsReached[iNdEx])
+			copy(dAtA[i:], m.LimitsReached[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.LimitsReached[iNdEx])))
+			i--
+			dAtA[i] = 0x1
+			i--
+			dAtA[i] = 0xd2
+		}
+	}
 	if len(m.ErasureDelay) > 0 {
 		i -= len(m.ErasureDelay)
 		copy(dAtA[i:], m.ErasureDelay)
@@ -1618,6 +1629,12 @@ func (m *NodeUsage) SizeVT() (n int) {
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if len(m.LimitsReached) > 0 {
+		for _, s := range m.LimitsReached {
+			l = len(s)
+			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
 	if m.Credentials != nil {
 		l = m.Credentials.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
@@ -2940,6 +2957,38 @@ func (m *NodeUsage) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			m.ErasureDelay = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
+		case 26:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LimitsReached", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.LimitsReached = append(m.LimitsReached, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		case 40:
 			if wireType != 2 {
