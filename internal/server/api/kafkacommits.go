@@ -97,7 +97,10 @@ func (g KafkaGroup) DeleteOffsets(ctx context.Context, topics []KafkaCommitted) 
 		}
 	}
 	if len(sent) == 0 {
-		return nil
+		if _, err := g.Describe(ctx); status.CodeOf(err) == status.ReaderNotFound {
+			return err
+		}
+		return nil // the topics have their errors
 	}
 	res, err := g.send(ctx, m)
 	rejections := rejectionsOf(res)

@@ -54,7 +54,10 @@ func describeGroup(k *call, out *kmsg.DescribeGroupsResponseGroup, withOperation
 			out.AuthorizedOperations |= 1 << operation
 		}
 	}
-	out.State, out.ProtocolType, out.Protocol = res.State, res.ProtocolType, res.Protocol
+	out.State, out.ProtocolType = res.State, res.ProtocolType
+	if res.State == "Stable" { // like the members' metadata, which tools decode according to it
+		out.Protocol = res.Protocol
+	}
 	for _, m := range res.Members {
 		out.Members = append(out.Members, kmsg.DescribeGroupsResponseGroupMember{
 			MemberID: m.Id, InstanceID: orNull(m.Instance), ClientID: m.ClientId, ClientHost: "/" + m.Host,

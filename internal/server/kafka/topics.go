@@ -21,10 +21,13 @@ func createTopics(k *call, req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopic
 	if err := k.reserveResponse(len(req.Topics) * describedTopicBytes); err != nil {
 		return err
 	}
-	for i := range req.Topics {
+	for topic, err := range distinct(req.Topics, func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
 		out := kmsg.NewCreateTopicsResponseTopic()
-		out.Topic = req.Topics[i].Topic
-		t, err := createTopic(k, &req.Topics[i], req.ValidateOnly)
+		out.Topic = topic.Topic
+		var t api.TopicInfo
+		if err = cmp.Or(err, resolveAssignment(topic, k.brokers().Nodes)); err == nil {
+			t, err = createTopic(k, topic, req.ValidateOnly)
+		}
 		if out.ErrorCode, out.ErrorMessage = k.describeError(err); err == nil {
 			out.TopicID, out.NumPartitions = t.ID, int32(t.Settings.Partitions)
 			out.ReplicationFactor = int16(cmp.Or(int(t.Settings.Replicas), min(len(k.brokers().Nodes), defaultReplicas)))
@@ -58,8 +61,6 @@ func creationSettings(req *kmsg.CreateTopicsRequestTopic, defaultPartitions, nod
 		partitions = defaultPartitions
 	}
 	switch {
-	case len(req.ReplicaAssignment) > 0:
-		return nil, newError(kerr.InvalidReplicaAssignment, "Quire places replicas itself: give a number of partitions instead of an assignment")
 	case partitions < 1 || partitions > api.MaxPartitions:
 		return nil, newError(kerr.InvalidPartitions, "the number of partitions must be between 1 and %d, got %d", api.MaxPartitions, partitions)
 	case req.ReplicationFactor == 0 || req.ReplicationFactor < -1 || req.ReplicationFactor > api.MaxReplicas:
@@ -99,13 +100,14 @@ func deleteTopics(k *call, req *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopic
 	for _, name := range req.TopicNames {
 		topics = append(topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
-	for _, t := range topics {
+	for t, err := range distinct(topics, func(t *kmsg.DeleteTopicsRequestTopic) [2]any { return [2]any{orEmpty(t.Topic), t.TopicID} }) {
 		out := kmsg.DeleteTopicsResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
 		if name, ok := k.session.Kafka().TopicName(t.TopicID); t.Topic == nil && ok {
 			out.Topic = &name
 		}
-		err := error(kerr.UnknownTopicID)
-		if out.Topic != nil {
+		if err == nil && out.Topic == nil {
+			err = kerr.UnknownTopicID
+		} else if err == nil {
 			err = deleteTopic(k, *out.Topic)
 		}
 		out.ErrorCode, out.ErrorMessage = k.describeError(err)

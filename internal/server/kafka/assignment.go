@@ -1,0 +1,33 @@
+package kafka
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/server/api"
+)
+
+// resolveAssignment replaces a request's manual assignment with its number of partitions. Quire places replicas itself, so it
+// accepts only the assignment that it is certain to follow: every partition on the only node.
+func resolveAssignment(req *kmsg.CreateTopicsRequestTopic, nodes []api.KafkaNode) error {
+	if len(req.ReplicaAssignment) == 0 {
+		return nil
+	}
+	if req.NumPartitions != -1 || req.ReplicationFactor != -1 {
+		return newError(kerr.InvalidRequest, "with an assignment, the number of partitions and the replication factor must be -1")
+	}
+	assigned := make([]bool, len(req.ReplicaAssignment))
+	for _, a := range req.ReplicaAssignment {
+		if len(nodes) != 1 || !slices.Equal(a.Replicas, []int32{nodes[0].ID}) {
+			return newError(kerr.InvalidReplicaAssignment, "Quire places replicas itself: give a number of partitions instead of an assignment")
+		}
+		if a.Partition < 0 || int(a.Partition) >= len(assigned) || assigned[a.Partition] {
+			return newError(kerr.InvalidReplicaAssignment, "the partitions must be numbered from 0 to %d, got %d", len(assigned)-1, a.Partition)
+		}
+		assigned[a.Partition] = true
+	}
+	req.NumPartitions = int32(len(assigned))
+	return nil
+}
