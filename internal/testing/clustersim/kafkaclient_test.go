@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
 
@@ -78,6 +79,39 @@ func kafkaStatus(err error) error {
 		return status.New(status.Internal, "%v", err)
 	}
 	return status.New(status.Timeout, "%v", err)
+}
+
+func toKafka(r record.Record, partition int32) *kgo.Record {
+	converted := &kgo.Record{Key: r.Key, Value: r.Value, Timestamp: r.Time, Partition: partition}
+	for _, h := range r.Headers {
+		converted.Headers = append(converted.Headers, kgo.RecordHeader(h))
+	}
+	return converted
+}
+
+func fromKafka(r *kgo.Record) record.Record {
+	converted := record.Record{Key: r.Key, Value: r.Value, Time: r.Timestamp}
+	for _, h := range r.Headers {
+		converted.Headers = append(converted.Headers, record.Header(h))
+	}
+	return converted
+}
+
+// latestOffset is the timestamp with which ListOffsets asks for the end of a partition.
+const latestOffset = -1
+
+// offsetAt returns the offset of a partition's first record whose time is at least the timestamp, or -1 if there is none.
+func (c kafkaClient) offsetAt(ctx context.Context, topic string, partition int32, timestamp int64) (int64, error) {
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{
+		Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: partition, Timestamp: timestamp, CurrentLeaderEpoch: -1}},
+	}}
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return 0, err
+	}
+	result := resp.Topics[0].Partitions[0]
+	return result.Offset, kerr.ErrorForCode(result.ErrorCode)
 }
 
 // committed returns a group's offset in each partition of a topic that has one.

@@ -5,6 +5,8 @@ package clustersim
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
+	"time"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/record"
@@ -19,10 +21,57 @@ type logModel struct {
 	rejected map[int]error
 	// shortened is set if retention or trims remove records, so that readers may get gaps.
 	shortened bool
+	// writes describes the records of logs whose writers share keys. In other logs, each key has one writer and one session.
+	writes map[int]write
+}
+
+// unknownPartition stands for the partition that Quire's own hash chooses for a key.
+const unknownPartition = -1
+
+// line is a key in one partition. A record that was acknowledged precedes those of its line that were sent afterwards.
+type line struct {
+	key       string
+	partition int32
+}
+
+// sequence is the part of a line that one producer, connection or request has sent. It keeps its order in any case.
+type sequence struct {
+	session string
+	line
+}
+
+// write describes a record that was sent.
+type write struct {
+	sequence
+	time     time.Time // zero if the broker chooses it
+	checksum uint32
+	// ackedAt is the number of records that had been sent when this one was acknowledged, or zero.
+	ackedAt int
+	// follows is the number of a record without which this one must not be stored, or zero.
+	follows int
+}
+
+// traceHeader is the only header that the workloads send.
+const traceHeader = "trace"
+
+func checksum(r record.Record) uint32 {
+	sum := crc32.Update(crc32.ChecksumIEEE(r.Key), crc32.IEEETable, r.Value)
+	for _, h := range r.Headers {
+		if h.Key == traceHeader {
+			sum = crc32.Update(sum, crc32.IEEETable, h.Value)
+		}
+	}
+	return sum
+}
+
+// precedes reports whether every reader must get record a before record b.
+func (l *logModel) precedes(a, b int) bool {
+	x, y := l.writes[a], l.writes[b]
+	return x.sequence == y.sequence && a < b || x.line == y.line && x.ackedAt > 0 && x.ackedAt < b
 }
 
 func (w *world) modelOf(topic string) *logModel {
-	return &logModel{w: w, topic: topic, rejected: map[int]error{}}
+	return &logModel{w: w, topic: topic, rejected: map[int]error{}, writes: map[int]write{}}
 }
 
 // emptyLog creates a log without writers.
@@ -39,10 +88,14 @@ func (l *logModel) next() record.Record {
 
 // written records the outcome of a's write, and reports whether it succeeded.
 func (l *logModel) written(a *actor, r record.Record, err error) bool {
-	if a.note(err) {
-		l.acked = append(l.acked, number(r.Value))
+	if n := number(r.Value); a.note(err) {
+		l.acked = append(l.acked, n)
+		if entry, ok := l.writes[n]; ok {
+			entry.ackedAt = l.sent
+			l.writes[n] = entry
+		}
 	} else if noEffect(err) {
-		l.rejected[number(r.Value)] = err
+		l.rejected[n] = err
 	}
 	return err == nil
 }
@@ -58,26 +111,44 @@ type view struct {
 	*logModel
 	name      string
 	unordered bool
-	seen      map[int]bool
-	last      map[string]int
-	missed    uint64
+	// wholePartitions is set if the reader gets all records of each partition in their order.
+	wholePartitions bool
+	seen            map[int]bool
+	// last and highest hold the highest number that the reader got in each sequence and line.
+	last    map[sequence]int
+	highest map[line]int
+	missed  uint64
 }
 
 func (l *logModel) view(name string) *view {
-	return &view{logModel: l, name: name, seen: map[int]bool{}, last: map[string]int{}}
+	return &view{logModel: l, name: name, seen: map[int]bool{}, last: map[sequence]int{}, highest: map[line]int{}}
 }
 
 func (v *view) add(r record.Record) {
 	n := number(r.Value)
-	switch last := v.last[string(r.Key)]; {
+	sent, described := v.writes[n]
+	if !described {
+		sent.key = string(r.Key)
+	} else if r.OriginalID() != "" {
+		return // the copy that a redrive appends
+	}
+	switch last, highest := v.last[sent.sequence], v.highest[sent.line]; {
 	case v.seen[n]:
 		v.w.failf("duplicate", "%s got record %d of key %s twice", v.name, n, r.Key)
 	case n < last && !v.unordered:
 		v.w.failf("order", "%s got record %d of key %s after %d", v.name, n, r.Key, last)
+	case v.precedes(n, highest) && described && !v.unordered:
+		v.w.failf("order", "%s got record %d of key %s after %d, which was sent after its acknowledgement", v.name, n, r.Key, highest)
 	case v.rejected[n] != nil:
 		v.w.failf("false-rejection", "%s got record %d, which failed with %v", v.name, n, v.rejected[n])
+	case v.wholePartitions && sent.follows != 0 && !v.seen[sent.follows]:
+		v.w.failf("hole", "%s got record %d without record %d, which was sent before it on the same connection", v.name, n, sent.follows)
+	case described && checksum(r) != sent.checksum:
+		v.w.failf("content", "%s got record %d with key %s, %d bytes and %d headers, which is not what was sent", v.name, n, r.Key, len(r.Value), len(r.Headers))
+	case !r.Time.IsZero() && !sent.time.IsZero() && r.Time.UnixMilli() != sent.time.UnixMilli():
+		v.w.failf("content", "%s got record %d with the time %v, want %v", v.name, n, r.Time, sent.time)
 	}
-	v.seen[n], v.last[string(r.Key)] = true, n
+	v.seen[n], v.last[sent.sequence], v.highest[sent.line] = true, n, max(n, v.highest[sent.line])
 }
 
 func (v *view) gap(g client.Gap) {

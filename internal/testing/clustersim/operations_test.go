@@ -56,7 +56,10 @@ func (w *world) operate(until context.Context) {
 		ctx, cancel := context.WithTimeout(w.ctx, 10*time.Second)
 		w.logf("OPERATION %s %s", name, topic)
 		end := w.disturb()
-		w.logf("operation %s %s: %v", name, topic, operations[name](ctx, w, a, topic))
+		err := operations[name](ctx, w, a, topic)
+		if w.logf("operation %s %s: %v", name, topic, err); err == nil {
+			w.exercised["operation:"+name] = true
+		}
 		end()
 		cancel()
 	}

@@ -27,8 +27,10 @@ var (
 	onlyFaults     = flag.String("faults", "", "replaces the seed's faults: a list with commas, or none")
 	onlyOperations = flag.String("operations", "", "replaces the seed's operations")
 	onlyWorkloads  = flag.String("workloads", "", "replaces the seed's workloads")
+	onlyTraits     = flag.String("mix", "", "replaces the traits of the workload mix, and adds that workload")
 	onlySequel     = flag.String("sequel", "", "replaces the lasting fault or the maintenance that follows the storm")
-	without        = flag.String("without", "", "faults, operations, workloads and sequels to leave out")
+	without        = flag.String("without", "", "faults, operations, workloads, traits and sequels to leave out")
+	samplePlans    = flag.Uint64("sample-plans", 0, "print the features of this many plans, and run nothing")
 )
 
 func TestMain(m *testing.M) {
@@ -36,6 +38,12 @@ func TestMain(m *testing.M) {
 	if err := checkFlags(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(2)
+	}
+	if *samplePlans > 0 {
+		for seed := range *samplePlans {
+			printFeatures(newPlan(seed).features())
+		}
+		return
 	}
 	os.Exit(m.Run())
 }
@@ -55,8 +63,9 @@ func checkFlags() error {
 		checkList("faults", *onlyFaults, namesOf(faults)),
 		checkList("operations", *onlyOperations, namesOf(operations)),
 		checkList("workloads", *onlyWorkloads, namesOf(workloads)),
+		checkTraits(*onlyTraits),
 		checkList("sequel", *onlySequel, sequelNames()),
-		checkList("without", *without, slices.Concat(namesOf(faults), namesOf(operations), namesOf(workloads), namesOf(maintenance))))
+		checkList("without", *without, slices.Concat(namesOf(faults), namesOf(operations), namesOf(workloads), traitNames(), namesOf(maintenance))))
 }
 
 func checkList(option, list string, known []string) error {
@@ -81,16 +90,17 @@ func namesOf[T any](table map[string]T) []string { return slices.Sorted(maps.Key
 type plan struct {
 	nodes                         int
 	faults, operations, workloads []string
+	traits                        traits // of the workload "mix"
 	sequel                        string
 	// These are the mean pauses between two faults, two operations, and two requests of a client.
 	faultGap, operationGap, pace  time.Duration
 	latency, syncTime, segmentAge time.Duration
 	// These are broker settings. Zero selects the default.
-	snapshotBytes, cacheBytes int64
-	catalogLogBytes           int64
-	deduplicationBytes        int64
-	busyQueueRate             int
-	recoveryInterval          time.Duration
+	snapshotBytes, cacheBytes   int64
+	catalogLogBytes             int64
+	deduplicationBytes          int64
+	busyQueueRate, backlogBytes int
+	recoveryInterval            time.Duration
 	// preempt lets the brokers' goroutines overtake each other at locks.
 	preempt bool
 	// allServers adds the HTTP, Redis and Kafka servers to the native one.
@@ -100,9 +110,13 @@ type plan struct {
 }
 
 func (p plan) String() string {
-	return fmt.Sprintf("nodes=%d faults=%s operations=%s workloads=%s sequel=%s latency=%v sync=%v segment-age=%v preempt=%t", p.nodes,
-		strings.Join(p.faults, ","), strings.Join(p.operations, ","), strings.Join(p.workloads, ","), p.sequel, p.latency, p.syncTime, p.segmentAge, p.preempt)
+	return fmt.Sprintf("nodes=%d faults=%s operations=%s workloads=%s mix=%s sequel=%s latency=%v sync=%v segment-age=%v preempt=%t", p.nodes,
+		strings.Join(p.faults, ","), strings.Join(p.operations, ","), strings.Join(p.workloads, ","), strings.Join(p.traits, ","),
+		p.sequel, p.latency, p.syncTime, p.segmentAge, p.preempt)
 }
+
+// mixWeight makes about half of the seeds run the workload "mix", which has the most variants.
+const mixWeight = 13
 
 // newPlan draws a seed's plan. Most seeds enable only a few features, because one client's traffic can hide another's
 // stall, and one fault can mask another. Some run all workloads together.
@@ -117,7 +131,7 @@ func newPlan(seed uint64) plan {
 		nodes:            cmp.Or(*onlyNodes, oneOf(r, 3, 3, 3, 3, 3, 3, 4, 5)),
 		faults:           subset(r, namesOf(faults), r.IntN(10), *onlyFaults),
 		operations:       subset(r, append(namesOf(operations), "split", "split", "merge"), r.IntN(9), *onlyOperations),
-		workloads:        slices.Compact(subset(r, append(namesOf(workloads), "quiet"), workloadCount, *onlyWorkloads)),
+		workloads:        slices.Compact(subset(r, slices.Concat(namesOf(workloads), []string{"quiet"}, slices.Repeat([]string{"mix"}, mixWeight)), workloadCount, *onlyWorkloads)),
 		sequel:           strings.Join(subset(r, sequelNames(), 1, *onlySequel), ""),
 		faultGap:         of(time.Second, 1, 2, 4),
 		operationGap:     of(time.Millisecond, 300, 1000, 4000),
@@ -133,8 +147,30 @@ func newPlan(seed uint64) plan {
 		allServers:       true,
 		spreadLeaders:    true,
 	}
+	p.drawMix(r)
 	p.pace = min(p.pace*time.Duration(max(1, len(p.workloads))), maxPause/2)
 	return p
+}
+
+// drawMix draws the traits of the workload "mix", if the plan has it, and the broker settings that they imply.
+func (p *plan) drawMix(r *rand.Rand) {
+	if p.traits = drawTraits(r); *onlyTraits != "" {
+		p.traits = splitList(*onlyTraits)
+		p.workloads = slices.Compact(slices.Sorted(slices.Values(append(p.workloads, "mix"))))
+	}
+	if !slices.Contains(p.workloads, "mix") {
+		p.traits = nil
+		return
+	}
+	if p.traits.has("jobs") {
+		p.busyQueueRate = 0
+	}
+	if p.traits.has("sharded-jobs") {
+		p.busyQueueRate = 2
+	}
+	if p.traits.has("small-backlog") {
+		p.backlogBytes = 4 << 10
+	}
 }
 
 func oneOf[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }

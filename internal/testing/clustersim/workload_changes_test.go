@@ -47,19 +47,24 @@ func (w *world) followChanges(topic, kind string) {
 	})
 	l.write()
 	l.work()
-	compactor := w.client(topic + "-compactor").Admin()
-	w.writers.Go(func() {
-		for sleep(w.writing, between(time.Second, 10*time.Second)) {
-			ctx, cancel := context.WithTimeout(w.writing, 10*time.Second)
-			_ = compactor.CompactTopic(ctx, topic) // fails while a range has no leader
-			cancel()
-		}
-	})
+	l.compactOften()
 	w.finally("changes-missing", func(ctx context.Context) error {
 		if _, err := w.admin.Queue(topic, "q").RedriveAll(ctx); err != nil {
 			return err
 		}
 		return errors.Join(l.checkCopy(ctx, topic+"-queue", l.ordered), l.checkCopy(ctx, topic+"-group", true))
+	})
+}
+
+func (l *changeLog) compactOften() {
+	w := l.w
+	compactor := w.client(l.topic + "-compactor").Admin()
+	w.writers.Go(func() {
+		for sleep(w.writing, between(time.Second, 10*time.Second)) {
+			ctx, cancel := context.WithTimeout(w.writing, 10*time.Second)
+			_ = compactor.CompactTopic(ctx, l.topic) // fails while a range has no leader
+			cancel()
+		}
 	})
 }
 

@@ -45,9 +45,7 @@ func httpWorkload(w *world) {
 		_, _, err := writer.do(ctx, "POST", l.topic+"/records?key="+string(r.Key), r.Value, nil)
 		l.written(writer.actor, r, err)
 	})
-	v := l.view("http-reader")
-	pick(v.followEvents, v.pollHTTP)()
-	w.finally("http-incomplete", v.complete)
+	l.followWith("http-reader", pick((*view).followEvents, (*view).pollHTTP))
 }
 
 type httpClient struct{ *textClient }
@@ -91,6 +89,7 @@ type httpObject struct {
 	Type, Key, Value, Cursor, Detail string
 	Code                             status.Code
 	AtEnd                            bool `json:"at_end"`
+	Headers                          map[string]string
 }
 
 func (c httpClient) decode(text []byte) (o httpObject) {
@@ -103,7 +102,11 @@ func (c httpClient) decode(text []byte) (o httpObject) {
 func (o httpObject) err() error { return status.New(o.Code, "%s", o.Detail) }
 
 func (o httpObject) record() record.Record {
-	return record.Record{Key: []byte(o.Key), Value: []byte(o.Value)}
+	r := record.Record{Key: []byte(o.Key), Value: []byte(o.Value)}
+	for _, name := range namesOf(o.Headers) {
+		r.Headers = append(r.Headers, record.Header{Key: name, Value: []byte(o.Headers[name])})
+	}
+	return r
 }
 
 func (c httpClient) load(ctx context.Context, key string) ([]byte, string, error) {
@@ -177,6 +180,7 @@ func (v *view) followEvents() {
 // readEvents passes the fields of each complete event to handle, until the stream ends.
 func (c httpClient) readEvents(body io.Reader, handle func(map[string]string)) error {
 	lines, event := bufio.NewScanner(body), map[string]string{}
+	lines.Buffer(nil, record.MaxValueBound)
 	for c.conn.SetDeadline(time.Now().Add(eventSilence)) == nil && lines.Scan() {
 		if name, text, _ := strings.Cut(lines.Text(), ": "); lines.Text() != "" {
 			event[name] = text

@@ -7,19 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/quirelog/quire/record"
+	"github.com/quirelog/quire/client"
 )
 
-const (
-	kafkaPartitions = 3
-	// kafkaSession is the session and rebalance timeout of the group's members.
-	kafkaSession = 6 * time.Second
-)
+// kafkaSession is the session and rebalance timeout of a group's members.
+const kafkaSession = 6 * time.Second
 
 // kafkaPlace is where a record is for Kafka clients.
 type kafkaPlace struct {
@@ -30,78 +26,91 @@ type kafkaPlace struct {
 // partitionedLog knows which record each response has reported at each offset.
 type partitionedLog struct {
 	*logModel
-	records map[kafkaPlace]int
-	places  map[int]kafkaPlace
+	partitions int // zero for an elastic topic
+	records    map[kafkaPlace]int
+	places     map[int]kafkaPlace
 }
 
-// kafkaWorkload runs franz-go's idempotent producers, a consumer and a group, beside a native writer and reader.
-func kafkaWorkload(w *world) {
-	settings := []string{fmt.Sprint("partitions=", kafkaPartitions)}
-	if chance(3) {
-		settings = append(settings, "local-bytes=1", "segment-age=5s")
-	}
-	l := &partitionedLog{w.emptyLog("kafka", settings...), map[kafkaPlace]int{}, map[int]kafkaPlace{}}
-	for i := range 2 {
-		l.produce(w.slowActor(fmt.Sprint("kafka-producer", i)))
-	}
-	native := w.actor("kafka-native")
-	w.repeat(func(ctx context.Context) { l.write(ctx, native, l.next()) })
-	l.follow(w.slowActor("kafka-consumer"))
-	(&kafkaGroup{partitionedLog: l, name: "g", consumed: map[kafkaPlace]bool{}, floor: map[int32]int64{}}).run()
-	dashboard := w.kafkaClient("kafka-dashboard")
-	w.finally("kafka-sizes", func(ctx context.Context) error { return dashboard.expectSizes(ctx, l.topic) })
-	w.finalChecks = append(w.finalChecks, func() { l.replay(l.topic, false) })
+func newPartitionedLog(l *logModel, partitions int) *partitionedLog {
+	return &partitionedLog{l, partitions, map[kafkaPlace]int{}, map[int]kafkaPlace{}}
 }
 
-// place checks that a record has only one place, and a place only one record.
-func (l *partitionedLog) place(who string, r *kgo.Record) {
-	at, n := kafkaPlace{r.Partition, r.Offset}, number(r.Value)
+// place checks that a record has only one place, in the partition of its key, and a place only one record.
+func (l *partitionedLog) place(who string, n int, at kafkaPlace) {
 	if other, ok := l.records[at]; ok && other != n {
 		l.w.failf("kafka-offsets", "%s has record %d at %v, where others had record %d", who, n, at, other)
 	}
 	if other, ok := l.places[n]; ok && other != at {
 		l.w.failf("kafka-offsets", "%s has record %d at %v, which others had at %v", who, n, at, other)
 	}
+	if sent, ok := l.writes[n]; ok && sent.partition != unknownPartition && sent.partition != at.partition {
+		l.w.failf("kafka-partition", "%s has record %d at %v, want partition %d", who, n, at, sent.partition)
+	}
 	l.records[at], l.places[n] = n, at
 }
 
-// produce sends records without waiting for the earlier ones, so that several batches are in flight. franz-go retries them
-// for as long as it takes.
-func (l *partitionedLog) produce(a *actor) {
-	codec := pick(kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression())
-	c := l.w.kafkaClient(a.name, kgo.DefaultProduceTopic(l.topic), kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(0),
-		kgo.UnknownTopicRetries(-1), kgo.StopProducerOnDataLossDetected())
-	l.w.repeat(func(ctx context.Context) {
-		for range 1 + rand.N(4) {
-			r := record.Record{Key: fmt.Append(nil, a.name, "-", rand.N(8)), Value: l.next().Value}
-			c.Produce(l.w.ctx, &kgo.Record{Key: r.Key, Value: r.Value}, func(sent *kgo.Record, err error) {
-				if l.written(a, r, kafkaStatus(err)) {
-					l.place(a.name, sent)
-				}
-			})
-			time.Sleep(rand.N(2 * l.w.latency))
+// kafkaTrimWorkload trims a partitioned topic under idempotent producers. Each record must have been stored once.
+func kafkaTrimWorkload(w *world) {
+	t := traits{"partitions", pick(namesOf(kafkaCodecs)...)}
+	m := w.newMix("ktrim", t, pick(nil, []string{"local-bytes=1", "segment-age=5s"}, []string{"retention-age=3s"})...)
+	for i := range 2 {
+		m.runKafkaProducer(fmt.Sprint("ktrim-producer", i))
+	}
+	admin := w.client("ktrim-trimmer").Admin()
+	w.writers.Go(func() {
+		for sleep(w.writing, between(200*time.Millisecond, 4*time.Second)) {
+			ctx, cancel := context.WithTimeout(w.writing, 10*time.Second)
+			_, _ = admin.TrimTopic(ctx, m.topic, client.FromEnd()) // it may fail during a fault
+			cancel()
 		}
-		_ = c.Flush(ctx) // the callbacks have the outcomes
 	})
-	l.w.finally("kafka-flush", c.Flush)
+	c := w.kafkaClient("ktrim-ends")
+	w.finally("kafka-count", func(ctx context.Context) error {
+		var sum int64
+		for partition := range int32(m.partitions) {
+			end, err := c.offsetAt(ctx, m.topic, partition, latestOffset)
+			if sum += end; err != nil {
+				return err
+			}
+		}
+		if int(sum) != len(m.acked) || int(sum) != m.sent {
+			return fmt.Errorf("the ends add up to %d; %d records were sent and %d acknowledged", sum, m.sent, len(m.acked))
+		}
+		return nil
+	})
 }
 
-// follow reads all partitions from their start. Their offsets must have no gaps.
-func (l *partitionedLog) follow(a *actor) {
-	c := l.w.kafkaClient(a.name, kgo.ConsumeTopics(l.topic), kgo.ConsumeStartOffset(kgo.NewOffset().At(0)), kgo.ConsumeResetOffset(kgo.NoResetOffset()))
-	v, next := l.view(a.name), map[int32]int64{}
-	l.w.poll(func(ctx context.Context) {
-		for _, r := range pollKafka(ctx, a, c) {
-			if r.Offset != next[r.Partition] {
-				l.w.failf("kafka-offsets", "%s got offset %d of partition %d, want %d", a.name, r.Offset, r.Partition, next[r.Partition])
-			}
-			next[r.Partition] = r.Offset + 1
-			l.place(a.name, r)
-			v.add(record.Record{Key: r.Key, Value: r.Value})
-			a.note(nil)
+// kafkaConsumer reads all partitions from their start. Their offsets must have no gaps.
+type kafkaConsumer struct {
+	kafkaClient
+	log  *partitionedLog
+	view *view
+	next map[int32]int64
+}
+
+// newKafkaConsumer returns a consumer that the caller must close.
+func (l *partitionedLog) newKafkaConsumer(s source, name string) *kafkaConsumer {
+	opts := []kgo.Opt{kgo.ConsumeTopics(s.topic), kgo.ConsumeStartOffset(kgo.NewOffset().At(0)), kgo.ConsumeResetOffset(kgo.NoResetOffset())}
+	if s.kafkaSeeds != nil {
+		opts = append(opts, kgo.SeedBrokers(s.kafkaSeeds...))
+	}
+	c := &kafkaConsumer{l.w.dialKafka(name, opts...), l, l.view(name + " of " + s.topic), map[int32]int64{}}
+	c.view.wholePartitions = true
+	return c
+}
+
+func (c *kafkaConsumer) poll(ctx context.Context, a *actor) []*kgo.Record {
+	records := pollKafka(ctx, a, c.kafkaClient)
+	for _, r := range records {
+		if r.Offset != c.next[r.Partition] {
+			a.w.failf("kafka-offsets", "%s got offset %d of partition %d, want %d", c.view.name, r.Offset, r.Partition, c.next[r.Partition])
 		}
-	})
-	l.w.finally("kafka-incomplete", v.complete)
+		c.next[r.Partition] = r.Offset + 1
+		c.log.place(c.view.name, number(r.Value), kafkaPlace{r.Partition, r.Offset})
+		c.view.add(fromKafka(r))
+		a.note(nil)
+	}
+	return records
 }
 
 // pollKafka waits for records, and checks the errors that come with them.
@@ -120,8 +129,9 @@ type kafkaGroup struct {
 	floor map[int32]int64
 }
 
-func (g *kafkaGroup) run() {
-	w, a := g.w, g.w.slowActor("kafka-members")
+func (l *partitionedLog) runKafkaGroup(name string) {
+	g := &kafkaGroup{partitionedLog: l, name: "g", consumed: map[kafkaPlace]bool{}, floor: map[int32]int64{}}
+	w, a := g.w, g.w.slowActor(name)
 	a.timeout += 2 * kafkaSession // a rebalance may have to wait for a member, and then for the next that it has cut off
 	balancer, static := pick(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()), chance(3)
 	for i := range 3 {
@@ -145,7 +155,7 @@ func (g *kafkaGroup) run() {
 	monitor := w.kafkaClient("kafka-monitor")
 	w.poll(func(ctx context.Context) { _, _ = g.fetchOffsets(ctx, monitor) }) // a failure only costs a sample
 	w.finally("kafka-group", func(ctx context.Context) error {
-		return errors.Join(g.expectFinished(ctx, monitor), monitor.expectStable(ctx, g.name, kafkaPartitions))
+		return errors.Join(g.expectFinished(ctx, monitor), monitor.expectStable(ctx, g.name, g.partitions))
 	})
 }
 
@@ -155,7 +165,7 @@ func (g *kafkaGroup) work(ctx context.Context, a *actor, c kafkaClient) {
 	records := pollKafka(polling, a, c)
 	cancel()
 	for _, r := range records {
-		g.place(a.name, r)
+		g.place(a.name, number(r.Value), kafkaPlace{r.Partition, r.Offset})
 		g.consumed[kafkaPlace{r.Partition, r.Offset}] = true
 	}
 	if a.failed(kafkaStatus(c.CommitUncommittedOffsets(ctx))) {
@@ -173,7 +183,7 @@ func (g *kafkaGroup) work(ctx context.Context, a *actor, c kafkaClient) {
 func (g *kafkaGroup) fetchOffsets(ctx context.Context, c kafkaClient) (map[int32]int64, error) {
 	before := maps.Clone(g.floor)
 	offsets, err := c.committed(ctx, g.name, g.topic)
-	for partition := int32(0); err == nil && partition < kafkaPartitions; partition++ {
+	for partition := int32(0); err == nil && int(partition) < g.partitions; partition++ {
 		now := offsets[partition]
 		if now < before[partition] {
 			g.w.failf("kafka-commit-lost", "the offset of partition %d went from %d to %d", partition, before[partition], now)
@@ -188,9 +198,14 @@ func (g *kafkaGroup) fetchOffsets(ctx context.Context, c kafkaClient) (map[int32
 	return offsets, err
 }
 
-// expectFinished returns an error unless the group has committed every record that any client has seen.
+// expectFinished returns an error unless the group has committed every record that was acknowledged, or that any client has seen.
 func (g *kafkaGroup) expectFinished(ctx context.Context, c kafkaClient) error {
 	offsets, err := g.fetchOffsets(ctx, c)
+	for _, n := range g.acked {
+		if _, placed := g.places[n]; err == nil && !placed {
+			err = fmt.Errorf("no member got record %d", n)
+		}
+	}
 	for at := range g.records {
 		if err == nil && at.offset >= offsets[at.partition] {
 			err = fmt.Errorf("the group has committed %v, but there is a record at %v", offsets, at)

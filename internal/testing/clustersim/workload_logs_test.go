@@ -10,12 +10,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/quirelog/quire/client"
-	"github.com/quirelog/quire/internal/broker/archive"
-	"github.com/quirelog/quire/internal/cli/backup"
 )
+
+// maxPendingRecords is the number of records without an outcome at which a producer sends no more.
+const maxPendingRecords = 50
 
 // newLog creates a log with two idempotent producers, each with its own keys, and one without sequence numbers.
 func (w *world) newLog(topic string, settings ...string) *logModel {
@@ -33,11 +32,10 @@ func (w *world) newLog(topic string, settings ...string) *logModel {
 }
 
 func (l *logModel) startProducer(id int) {
-	const maxPending = 50
 	w, a := l.w, l.w.actor(fmt.Sprint(l.topic, "-producer", id))
 	p, pending := a.NewProducer(l.topic), 0
 	w.repeat(func(ctx context.Context) {
-		for range min(pick(1, 1, 1, 4), maxPending-pending) {
+		for range min(pick(1, 1, 1, 4), maxPendingRecords-pending) {
 			r, finish := l.next(), raise(&pending)
 			r.Key = fmt.Append(nil, "p", id, "k", rand.N(8))
 			done := func(err error) { finish(); l.written(a, r, err) }
@@ -49,31 +47,30 @@ func (l *logModel) startProducer(id int) {
 	w.writers.Go(func() { <-w.writing.Done(); _ = p.Flush(w.ctx) })
 }
 
-// followLog reads a log with a subscription, and with fetches that take their cursor from one broker to another.
-func (w *world) followLog(l *logModel) {
-	start := l.firstPosition()
-	subscriber := w.actor(l.topic + "-subscriber")
-	pushed := l.view(subscriber.name)
-	pushed.subscribe(subscriber, start)
-	w.finally("subscriber-incomplete", pushed.complete)
+// followWith starts a reader, which must get all records in the end.
+func (l *logModel) followWith(name string, start func(*view)) {
+	v := l.view(name)
+	start(v)
+	l.w.finally("reader-incomplete", v.complete)
+}
 
-	fetcher := w.slowActor(l.topic + "-fetcher") // its two clients may meet a faulty broker one after the other
-	pulled, second := l.view(fetcher.name), w.client(fetcher.name)
+func (v *view) subscribeFromStart() { v.subscribe(v.w.actor(v.name), v.firstPosition()) }
+
+// fetchPages fills the view with fetches that take their cursor from one broker to another.
+func (v *view) fetchPages() {
+	w, from := v.w, v.firstPosition()
+	a, second := w.slowActor(v.name), w.client(v.name) // the two clients may meet a faulty broker one after the other
 	w.poll(func(ctx context.Context) {
-		before := l.acked
-		page, err := pick(fetcher.Client, second).Fetch(ctx, l.topic, start, client.FetchMaxRecords(pick(3, 1000, 1000)))
-		if fetcher.note(err) {
-			pulled.addPage(page, before)
-			start = client.FromCursor(page.Cursor)
+		before := v.acked
+		page, err := pick(a.Client, second).Fetch(ctx, v.topic, from, client.FetchMaxRecords(pick(3, 1000, 1000)))
+		if a.note(err) {
+			v.addPage(page, before)
+			from = client.FromCursor(page.Cursor)
 		}
 		if !w.steady {
 			sleep(ctx, between(time.Millisecond, 5*time.Second))
 		}
 	})
-	w.finally("fetcher-incomplete", pulled.complete)
-	if !l.shortened {
-		w.finalChecks = append(w.finalChecks, func() { l.replay(l.topic, false) })
-	}
 }
 
 // firstPosition returns the start of the log, if possible as a cursor, from which a reader is notified of removed records.
@@ -115,7 +112,8 @@ func (v *view) subscribe(a *actor, from client.From) {
 func retentionWorkload(w *world) {
 	l := w.newLog("short", "segment-age=2s", "retention-age=6s")
 	l.shortened = true
-	w.followLog(l)
+	l.followWith("short-subscriber", (*view).subscribeFromStart)
+	l.followWith("short-fetcher", (*view).fetchPages)
 	g, q := w.slowActor("short-member"), w.slowActor("short-worker")
 	w.consume(g.name, true, func(ctx context.Context) error {
 		return g.Group("short", "g").Process(ctx, func(context.Context, client.GroupRecord) error { g.note(nil); return nil }, client.OnGap(func(client.Gap) {}))
@@ -159,38 +157,5 @@ func trimWorkload(w *world) {
 		if i := slices.IndexFunc(gone, func(n int) bool { return v.seen[n] }); i >= 0 {
 			w.failf("trimmed-record", "record %d was read after a trim that all nodes had confirmed", gone[i])
 		}
-	})
-}
-
-// backupWorkload takes incremental backups during the faults. The last one that succeeded must restore all records that
-// were acknowledged before it began.
-func backupWorkload(w *world) {
-	l, source, repository := w.newLog("saved"), w.client("backup").Admin(), backup.NewDir(vfs.NewMem(), "backups")
-	restored := w.modelOf("restored")
-	create := func(ctx context.Context) error {
-		before := l.acked
-		done, err := repository.Create(ctx, source, archive.Config{Keep: 2})
-		if w.logf("backup: stale %v, error %v", done.Stale, err); err == nil && done.Partial() {
-			restored.acked = nil
-			return fmt.Errorf("the backup is partial: %+v", done.Stale)
-		} else if err == nil {
-			restored.acked = before
-		}
-		return err
-	}
-	w.writers.Go(func() {
-		for sleep(w.writing, rand.N(30*time.Second)) {
-			_ = create(w.writing) // it may fail during a fault
-		}
-	})
-	w.finalChecks = append(w.finalChecks, func() {
-		if restored.acked == nil {
-			w.eventually("backup", create)
-		}
-		w.eventually("restore", func(ctx context.Context) error {
-			_, err := repository.RestoreTopics(ctx, backup.TopicTarget{Client: w.admin, Topic: l.topic, As: restored.topic})
-			return err
-		})
-		restored.replay(restored.topic, false)
 	})
 }

@@ -147,10 +147,12 @@ func (s *shop) checkRecovery() {
 	}
 }
 
+const restoredHost = "restored"
+
 // withRestored starts a single broker from a backup, and calls f with a client of it. The context ends when f returns.
 func (w *world) withRestored(from *archive.Repository, name string, f func(context.Context, *client.Client)) {
 	w.logf("restoring %s from %v", name, from)
-	m := &machine{w: w, name: "restored", fs: newDisk(), alone: true}
+	m := &machine{w: w, name: restoredHost, fs: newDisk(), alone: true}
 	takeTime := func(_, _ uint64) { time.Sleep(time.Microsecond) } // or a large restore looks like a busy loop
 	_, err := from.Restore(w.ctx, archive.Target{FS: m.fs, Path: "d", Backup: name, Download: true, Progress: takeTime})
 	w.must(err)

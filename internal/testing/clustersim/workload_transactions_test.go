@@ -67,7 +67,8 @@ func (a *actor) billOrder(_ context.Context, job client.Job) error {
 // checkRevenue checks that each order was counted once and, in an ordered queue, that each key has its last state.
 func (w *world) checkRevenue(ctx context.Context, orders *view, ordered bool) error {
 	total := 0
-	for key, last := range orders.last {
+	for at, last := range orders.last {
+		key := at.key
 		state, sum, err := w.valueAndSum(ctx, "state", "revenue", key)
 		if err != nil || ordered && state != last {
 			return fmt.Errorf("key %s has state %d, want %d, error %v", key, state, last, err)

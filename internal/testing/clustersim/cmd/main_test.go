@@ -19,6 +19,10 @@ func TestMain(m *testing.M) {
 	switch {
 	case has("-test.list=^Test"):
 		fmt.Println("TestSeed\nTestFirst\nTestSecond")
+	case has(fmt.Sprint("-sample-plans=", sampledPlans)):
+		fmt.Println("FEATURES a b c\nFEATURES c d")
+	case has("-seed=2"):
+		fmt.Println("FEATURES b a\nRESULT failed=0 digest=a")
 	case has("-seed=3"):
 		fmt.Println("VIOLATION seed=3 duplicate")
 		os.Exit(1)
@@ -38,6 +42,7 @@ func TestRunnerReportsOutcomes(t *testing.T) {
 		err        error
 	}{
 		{"--seeds 2 --replay", "2 passed, 0 failed\n", nil},
+		{"--seeds 2 --pairs", "3 of 4 possible pairs of features were never combined\n    c with a, b, d\n2 passed", nil},
 		{"--scripts --seeds 2", "4 passed, 0 failed\n", nil},
 		{"--seeds 4 --faults kill", "replay: tools/simulate --from 3 --seeds 1 --faults kill --trace\n3 passed, 1 failed\n", errRunsFailed},
 		{"--from 3 --scripts Sec", "--scripts '^TestSecond$' --trace\n0 passed, 1 failed\n", errRunsFailed},
@@ -64,6 +69,7 @@ func TestBadOptionsAreRejected(t *testing.T) {
 		"--scripts (":                           "missing closing )",
 		"--scripts Third":                       `no script matches "Third"`,
 		"--scripts --nodes 5":                   "--nodes applies only to random faults",
+		"--scripts --pairs":                     "--pairs applies only to random faults",
 		"--overlay mutant.json":                 "cannot be combined",
 		"7":                                     `unexpected argument "7"`,
 	} {

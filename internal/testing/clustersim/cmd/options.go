@@ -25,6 +25,7 @@ The exit status is 0 if all runs pass, 1 after a violation, panic or hang, and 2
   --replay            run everything twice, and fail if the two runs differ
   --trace             print faults, client errors and the brokers' logs
   --verbose           print the plan and the statistics of each run
+  --pairs             list the pairs of features that no seed has combined
   --fail-fast         stop at the first failure
   --jobs N            the number of simultaneous runs (default: one for each core)
   --timeout DURATION  the real time after which a run counts as hung (default 5m)
@@ -38,21 +39,23 @@ Reducing a failure (a LIST has commas, or is "none"):
   --faults LIST       replace the seed's faults
   --operations LIST   replace the seed's operations
   --workloads LIST    replace the seed's workloads
+  --mix LIST          replace the traits of the workload mix, and add that workload
   --sequel NAME       replace the lasting fault or the maintenance that follows the storm
-  --without LIST      leave out these faults, operations, workloads and sequels
+  --without LIST      leave out these faults, operations, workloads, traits and sequels
   --nodes N           replace the seed's number of nodes
   --storm DURATION    how long faults overlap
   --skew DURATION     the largest step of a clock
 `
 
 // reductionFlags are passed on to the simulation, which validates them.
-var reductionFlags = []string{"faults", "operations", "workloads", "sequel", "without", "nodes", "storm", "skew"}
+var reductionFlags = []string{"faults", "operations", "workloads", "mix", "sequel", "without", "nodes", "storm", "skew"}
 
 // options is the parsed command line; see usage.
 type options struct {
 	from, seeds                      uint64
 	scripts                          *regexp.Regexp // nil for random faults
 	replay, trace, verbose, failFast bool
+	pairs                            bool
 	jobs                             int
 	timeout                          time.Duration
 	build, binary, overlay           string
@@ -94,6 +97,7 @@ func (o *options) flagSet() *flag.FlagSet {
 	flags.BoolVar(&o.replay, "replay", false, "")
 	flags.BoolVar(&o.trace, "trace", false, "")
 	flags.BoolVar(&o.verbose, "verbose", false, "")
+	flags.BoolVar(&o.pairs, "pairs", false, "")
 	flags.BoolVar(&o.failFast, "fail-fast", false, "")
 	flags.IntVar(&o.jobs, "jobs", runtime.GOMAXPROCS(0), "")
 	flags.IntVar(&o.generations, "generations", 0, "")
@@ -132,6 +136,8 @@ func (o *options) validate() error {
 		return fmt.Errorf("--timeout must be positive, got %v", o.timeout)
 	case o.binary != "" && (o.build != "" || o.overlay != ""):
 		return errors.New("--binary skips the build, so it cannot be combined with --build or --overlay")
+	case o.scripts != nil && o.pairs:
+		return errors.New("--pairs applies only to random faults, not to --scripts")
 	case o.scripts != nil && len(o.reduction) > 0:
 		return fmt.Errorf("%s applies only to random faults, not to --scripts", o.reduction[0])
 	}

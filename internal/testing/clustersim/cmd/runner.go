@@ -56,6 +56,7 @@ type runner struct {
 	mu             sync.Mutex // guards the fields below
 	out            io.Writer
 	passed, failed int
+	combined       pairSet
 }
 
 // runAll runs the selected tests under all seeds. It returns errRunsFailed if any of them fails.
@@ -64,6 +65,7 @@ func (r *runner) runAll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.combined = pairSet{}
 	group, running := errgroup.WithContext(ctx)
 	group.SetLimit(r.jobs)
 	for i := uint64(0); i < r.seeds && running.Err() == nil; i++ {
@@ -73,6 +75,13 @@ func (r *runner) runAll(ctx context.Context) error {
 	}
 	if group.Wait() != nil {
 		fmt.Fprintf(r.out, "stopped at the first failure, after %d of %d runs\n", r.passed+r.failed, r.seeds*uint64(len(tests)))
+	}
+	if r.pairs && ctx.Err() == nil {
+		possible, err := r.possiblePairs(ctx)
+		if err != nil {
+			return err
+		}
+		r.combined.reportMissing(r.out, possible)
 	}
 	fmt.Fprintf(r.out, "%d passed, %d failed\n", r.passed, r.failed)
 	if r.failed > 0 {
@@ -159,6 +168,7 @@ func (r *runner) report(j job, res result) {
 	if r.trace || r.verbose {
 		fmt.Fprint(r.out, res.output)
 	}
+	r.combined.addRuns(res.output)
 	if res.failure == "" {
 		r.passed++
 		return

@@ -1,0 +1,119 @@
+//go:build simruntime
+
+package clustersim
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/broker/archive"
+	"github.com/quirelog/quire/internal/cli/backup"
+)
+
+// mixBackup is a complete backup of a mix.
+type mixBackup struct {
+	name string
+	// acked has the records that were acknowledged before the backup began, and unfinished those of them that no worker
+	// had finished by its end.
+	acked, unfinished []int
+}
+
+// backUpAndRestore takes incremental backups during the faults. In the end it restores the last, and reads the copy.
+func (m *mix) backUpAndRestore() {
+	w := m.w
+	dir, admin := backup.NewDir(vfs.NewMem(), "backups"), w.client("mix-backup").Admin()
+	var last mixBackup
+	create := func(ctx context.Context) error {
+		acked := m.acked
+		done, err := dir.Create(ctx, admin, archive.Config{Keep: 2})
+		if w.logf("backup %s: stale %v, error %v", done.Name, done.Stale, err); err != nil {
+			return err
+		}
+		if last = (mixBackup{}); done.Partial() || !done.Cut {
+			return fmt.Errorf("backup %s is not a complete cut: %+v", done.Name, done.Stale)
+		}
+		last = mixBackup{done.Name, acked, slices.DeleteFunc(slices.Clone(acked), func(n int) bool { return m.queue == nil || m.queue.finished[n] })}
+		return nil
+	}
+	w.writers.Go(func() {
+		// A backup from the storm is the more likely to have a queue with a backlog.
+		for toTheEnd := chance(2); sleep(w.writing, rand.N(30*time.Second)) && (toTheEnd || !w.steady); {
+			_ = create(w.writing) // it may fail during a fault
+		}
+	})
+	w.finalChecks = append(w.finalChecks, func() {
+		if last.name == "" {
+			w.eventually("backup", create)
+		}
+		if m.has("restore-topic") {
+			m.restoreTopic(dir, last)
+		} else {
+			m.restoreCluster(dir, last)
+		}
+	})
+}
+
+func (m *mix) restoreTopic(dir *backup.Dir, b mixBackup) {
+	s := source{Client: m.w.admin, topic: "mix-restored", acked: b.acked}
+	m.w.eventually("restore", func(ctx context.Context) error {
+		_, err := dir.RestoreTopics(ctx, backup.TopicTarget{Client: s.Client, Backup: b.name, Topic: m.topic, As: s.topic})
+		return err
+	})
+	m.scanCopy(s)
+}
+
+func (m *mix) restoreCluster(dir *backup.Dir, b mixBackup) {
+	m.w.withRestored(dir.Repository, b.name, func(_ context.Context, c *client.Client) {
+		m.scanCopy(source{c, m.topic, b.acked, []string{restoredHost + kafkaPort}})
+		if m.queue != nil {
+			m.drainCopy(c.Queue(m.topic, "q"), b.unfinished)
+		}
+	})
+}
+
+// scanCopy reads a restored topic in every way that suits its kind. Its records must have kept their partitions and offsets.
+func (m *mix) scanCopy(s source) {
+	m.w.eventually("restored-replay", func(ctx context.Context) error { return m.scanAll(ctx, s) })
+	for _, name := range namesOf(mixScans) {
+		if m.allows(name) {
+			m.w.eventually("restored-"+name, func(ctx context.Context) error { return mixScans[name](m, ctx, s) })
+		}
+	}
+}
+
+// drainCopy finishes the jobs of a restored queue, which must include the unfinished ones.
+func (m *mix) drainCopy(worker *client.Queue, unfinished []int) {
+	q := m.newQueue("the restored queue")
+	m.w.eventually("restored-queue", func(ctx context.Context) error {
+		if err := worker.Resume(ctx); err != nil {
+			return err
+		}
+		for {
+			jobs, err := worker.Claim(ctx, 50, client.ClaimLease(jobLease), client.ClaimMaxWait(2*time.Second))
+			if err != nil {
+				return err
+			}
+			if len(jobs) == 0 {
+				return q.started.has(unfinished)
+			}
+			var receipts []string
+			for _, job := range jobs {
+				if receipts = append(receipts, job.Receipt); !job.Redriven {
+					q.checkOrder(job)
+				}
+			}
+			for _, job := range jobs {
+				q.finished[number(job.Value)] = true
+			}
+			if err := worker.Ack(ctx, receipts...); err != nil {
+				return err
+			}
+		}
+	})
+}

@@ -1,0 +1,166 @@
+//go:build simruntime
+
+package clustersim
+
+import (
+	"encoding/base64"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/record"
+)
+
+const (
+	// A run has at most this many bursts, and large values or headers, which limits its CPU time.
+	maxBursts, maxLargeRecords = 2, 10
+	// burstRecords is more than the 100 waiting jobs of one key that an ordered queue keeps in memory.
+	burstRecords = 110
+	// sumsTopic has a counter for each reader that processes records in transactions.
+	sumsTopic = "mix-sums"
+)
+
+// mix is one topic whose kind, writers, sizes and readings are the plan's traits. They all share one logModel.
+type mix struct {
+	*partitionedLog
+	traits
+	queue           *mixQueue // nil without the trait "jobs"
+	bursts, large   int       // how many have been sent
+	sessionsStarted int
+}
+
+// mixWorkload tests features in combination.
+func mixWorkload(w *world) {
+	m := w.newMix("mix", w.traits)
+	if m.has("members", "committed-jobs") {
+		w.createTopic(sumsTopic, client.TopicCounter)
+	}
+	if m.has("jobs") {
+		m.queue = m.startQueue()
+	}
+	m.startWriters()
+	for _, name := range m.traits {
+		if start, ok := mixReaders[name]; ok {
+			start(m, "mix-"+name)
+		}
+		if scan, ok := mixScans[name]; ok {
+			m.repeatScan(name, scan)
+		}
+	}
+	m.finalScan("replay", (*mix).scanAll)
+	if m.has("restore-topic", "restore-cluster") {
+		m.backUpAndRestore()
+	}
+}
+
+// newMix creates a topic with the given traits, and more settings.
+func (w *world) newMix(topic string, t traits, settings ...string) *mix {
+	kind, partitions := client.TopicLog, 0
+	switch {
+	case t.has("indexed-log"):
+		settings = append(settings, "key-index=true")
+	case t.has("cache-topic"):
+		kind, settings = client.TopicCache, append(settings, "compact-after=1d")
+	case t.has("one-partition"):
+		partitions = 1
+	case t.has("partitions"):
+		partitions = pick(2, 3, 5)
+	}
+	if partitions > 0 {
+		settings = append(settings, fmt.Sprint("partitions=", partitions))
+	}
+	if t.has("tiering") {
+		settings = append(settings, "local-bytes=1", "segment-age=5s")
+	}
+	if t.has("large-segments") {
+		settings = append(settings, "segment-bytes=64MiB")
+	}
+	if t.has("large-values") {
+		settings = append(settings, "max-value-bytes=2MiB")
+	}
+	w.logf("topic %s: %v", topic, settings)
+	w.createTopic(topic, kind, settings...)
+	return &mix{partitionedLog: newPartitionedLog(w.modelOf(topic), partitions), traits: t}
+}
+
+// newSession returns a name for records whose writer promises to store them in the order in which they are sent.
+func (m *mix) newSession() string {
+	m.sessionsStarted++
+	return fmt.Sprint("session", m.sessionsStarted)
+}
+
+func (m *mix) randomKey() []byte {
+	if m.has("many-keys") {
+		return fmt.Append(nil, "key", rand.N(200))
+	}
+	return fmt.Append(nil, "key", rand.N(6))
+}
+
+// nextKeys returns the keys of a writer's next few records, or those of a burst for one key.
+func (m *mix) nextKeys() (keys [][]byte) {
+	if m.has("bursts") && m.bursts < maxBursts && !m.w.steady && chance(10) {
+		m.bursts++
+		return slices.Repeat([][]byte{m.randomKey()}, burstRecords+rand.N(30))
+	}
+	for range pick(1, 1, 2, 4) {
+		keys = append(keys, m.randomKey())
+	}
+	return keys
+}
+
+// newRecord returns a record for a partition, and enters it in the model. Unless whole is set, it has only the key and
+// the value, as a put does.
+func (m *mix) newRecord(session string, key []byte, partition int32, whole bool) record.Record {
+	r := m.next()
+	r.Key, r.Time = key, time.Now()
+	if m.has("scattered-times") {
+		r.Time = r.Time.Add(pick[time.Duration](-1, 1) * between(time.Millisecond, time.Hour))
+	}
+	// The sizes are on both sides of a small segment, of a write that bypasses the journal, and of a replication message.
+	if m.mayBeLarge("large-values") {
+		r.Value = append(r.Value, filler(pick(20<<10, 20<<10, 70<<10, 70<<10, 150<<10, 150<<10, 300<<10, 1100<<10))...)
+	}
+	if whole && m.mayBeLarge("large-headers") {
+		r.Headers = []record.Header{{Key: traceHeader, Value: filler(pick(1<<10, 12<<10))}}
+	}
+	if !whole {
+		r.Time = time.Time{}
+	}
+	m.writes[m.sent] = write{sequence: sequence{session, line{string(key), partition}}, time: r.Time, checksum: checksum(r)}
+	return r
+}
+
+// brokerRecords returns records whose partitions the broker chooses.
+func (m *mix) brokerRecords(session string, keys [][]byte) (list []record.Record) {
+	for _, key := range keys {
+		list = append(list, m.newRecord(session, key, m.brokerPartition(key), true))
+	}
+	return list
+}
+
+// brokerPartition returns the partition of a key for all writers except Kafka producers.
+func (m *mix) brokerPartition([]byte) int32 {
+	if m.partitions > 1 {
+		return unknownPartition
+	}
+	return 0
+}
+
+func (m *mix) mayBeLarge(trait string) bool {
+	if !m.has(trait) || m.large == maxLargeRecords || m.w.steady || !chance(12) {
+		return false
+	}
+	m.large++
+	return true
+}
+
+// filler returns n bytes of text, which compress either very well or hardly at all.
+func filler(n int) []byte {
+	noise := make([]byte, n/4*3)
+	if chance(2) {
+		_, _ = rand.NewChaCha8([32]byte{byte(rand.N(256))}).Read(noise)
+	}
+	return base64.StdEncoding.AppendEncode(nil, noise)
+}
