@@ -92,6 +92,7 @@ const (
 	TimeSummaries
 	KafkaConfigs
 	LimitsReached
+	StopNotices
 
 	count
 )
@@ -189,6 +190,7 @@ var table = [count]Row{
 	TimeSummaries:  {10, "the index for seeking by a Kafka record's time"},
 	KafkaConfigs:   {10, "storing the Kafka configs that have no setting"},
 	LimitsReached:  {10, "showing in the status that a node rejects clients at a limit"},
+	StopNotices:    {10, "giving no leadership to a node that is stopping"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

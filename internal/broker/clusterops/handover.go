@@ -50,6 +50,9 @@ func (h *Handover) transferAll(ctx context.Context) {
 			others = append(others, r)
 		}
 	}
+	if len(own)+len(others) == 0 {
+		return
+	}
 	moved := h.transferRanges(ctx, own) + h.transferRanges(ctx, others)
 	h.cfg.Log.Info("transferred range leadership to other nodes", "ranges", moved, "left", len(own)+len(others)-moved)
 }
@@ -78,14 +81,17 @@ func (h *Handover) transferRanges(ctx context.Context, ranges []*topics.Range) i
 	return int(moved.Load())
 }
 
-// transferTarget chooses a live node with free disk space to take over a range. It returns false if there is
+// transferTarget chooses a live node that has free disk space and is not stopping to take over a range. It returns false if there is
 // none. A side store goes where its state store has gone, or will go.
 func (h *Handover) transferTarget(nodes []*catalog.Node, r *topics.Range) (heir catalog.Owner, any bool) {
 	cr, ok := r.Topic().Info().Range(r.ID())
 	if !ok {
 		return heir, false
 	}
-	usable := func(s ident.StoreID) bool { return s != h.cfg.Self && h.cfg.Members.Alive(s) && !h.cfg.Members.Full(s) }
+	members := h.cfg.Members
+	usable := func(s ident.StoreID) bool {
+		return s != h.cfg.Self && members.Alive(s) && !members.Full(s) && !members.Stopping(s)
+	}
 	name := r.Topic().Info().Name
 	h.cfg.Control.View(func(c *catalog.Catalog) {
 		if state, ok := statestore.StateStoreOf(c, name); ok {

@@ -180,6 +180,9 @@ func (c *Coordinator) HandOver(ctx context.Context, move func(context.Context)) 
 	c.sessions.HandOver(ctx, func(int) bool { return true }, move)
 }
 
+// StopLoading makes this broker coordinate no further group or queue; see session.Table.StopLoading.
+func (c *Coordinator) StopLoading() { c.sessions.StopLoading() }
+
 // ReadAheadBytes returns the memory that is counted against Config.ReadAheadBytes.
 func (c *Coordinator) ReadAheadBytes() int64 { return c.queues.ReadAheadBytes() }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // overloadChecks is the number of consecutive checks that must find this broker overloaded before a state store is
-// moved. The delay keeps state stores from moving back to a node that has just handed them over in order to stop.
+// moved. Each move pauses the store's groups and queues, so the imbalance during a failover or handover should not cause one.
 const overloadChecks = 3
 
 // placementLoop balances the state stores across brokers. It hands stores over to other brokers while this one

@@ -111,6 +111,8 @@ type Cluster struct {
 	id atomic.Pointer[ident.Incarnation]
 	// nodes wakes the membership maintenance loop when the catalog's node list changes.
 	nodes chan struct{}
+	// renewNow makes the next lease renewal go out at once.
+	renewNow chan struct{}
 	// followed is the catalog's node list at the last call of Follow.
 	followed atomic.Pointer[[]*catalog.Node]
 	// changed is called when the catalog's node list or the result of Members.Degraded changes.
@@ -141,7 +143,7 @@ type Cluster struct {
 func New(b Broker, cfg Config, changed func()) (*Cluster, error) {
 	c := &Cluster{
 		Broker: b, cfg: cfg, changed: changed, nodes: make(chan struct{}, 1), joined: make(chan struct{}), rejected: make(chan error, 1),
-		began: time.Now(), progress: writeProgress{stores: map[ident.StoreID]*storeProgress{}},
+		renewNow: make(chan struct{}, 1), began: time.Now(), progress: writeProgress{stores: map[ident.StoreID]*storeProgress{}},
 	}
 	c.id.Store(&ident.Incarnation{})
 	c.secrets.keyring, c.secrets.files.Secret = peer.NewKeyring(cfg.Secret), cfg.Secret

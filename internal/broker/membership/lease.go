@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/liveness"
@@ -17,32 +16,45 @@ import (
 const renewEvery = 300 * time.Millisecond
 
 // renew periodically asks every other store to renew this process's read leases, for all ranges in one message
-// (R9). The message also carries this node's clock, health report, write progress and load.
+// (R9). The message also carries this node's clock, health report, write progress and load, and whether it is stopping.
 func (c *Cluster) renew() {
 	c.tickClock()
-	for range tasks.Every(c.Context, renewEvery) {
-		c.tickClock()
-		clock, clusterTime := c.Clock.report(c.Members.Level())
-		leases, full, reserve := c.replicas.Leases(), c.Store.Full(), int64(0)
-		if full {
-			reserve = c.Store.Reserve()
+	ticker := time.NewTicker(renewEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-c.Context.Done():
+			return
+		case <-ticker.C:
+		case <-c.renewNow:
 		}
-		c.Members.full.set(c.Owner.Store, full, reserve)
-		nodes, verdict := c.Nodes(), c.monitor.verdictToRelay()
-		report := c.monitor.examine(nodes)
-		c.monitor.record(c.Owner.Store, report, nil)
-		outbound, inbound := storesToPB(report.Failed.Outbound), storesToPB(report.Failed.Inbound)
-		for _, n := range nodes {
-			if n.Store == c.Owner.Store || n.Lost {
-				continue
-			}
-			r := leases.Renewal(c.replicas.Now(), n.Store)
-			c.notify(n.Store, rpc.TypeRenewal, &peerpb.Renewal{
-				Sent: int64(r.Sent), Dropped: exceptionsToPB(r.Dropped), ClockUs: int64(clock), ClusterTimeUs: int64(clusterTime), DiskFull: full,
-				ReserveBytes: reserve, Written: c.Store.Written(), Load: c.Members.Load(c.Owner.Store), KeyMemoryLow: c.Members.reportsKeyMemoryLow(),
-				DiskStalled: report.DiskStalled, FailedOutbound: outbound, FailedInbound: inbound, Excluded: faultToPB(verdict.Exclusion(n.Store)),
-			})
+		c.sendRenewals()
+	}
+}
+
+func (c *Cluster) sendRenewals() {
+	c.tickClock()
+	clock, clusterTime := c.Clock.report(c.Members.Level())
+	leases, full, reserve := c.replicas.Leases(), c.Store.Full(), int64(0)
+	if full {
+		reserve = c.Store.Reserve()
+	}
+	c.Members.full.set(c.Owner.Store, full, reserve)
+	nodes, verdict := c.Nodes(), c.monitor.verdictToRelay()
+	report := c.monitor.examine(nodes)
+	c.monitor.record(c.Owner.Store, report, nil)
+	outbound, inbound := storesToPB(report.Failed.Outbound), storesToPB(report.Failed.Inbound)
+	for _, n := range nodes {
+		if n.Store == c.Owner.Store || n.Lost {
+			continue
 		}
+		r := leases.Renewal(c.replicas.Now(), n.Store)
+		c.notify(n.Store, rpc.TypeRenewal, &peerpb.Renewal{
+			Sent: int64(r.Sent), Dropped: exceptionsToPB(r.Dropped), ClockUs: int64(clock), ClusterTimeUs: int64(clusterTime), DiskFull: full,
+			ReserveBytes: reserve, Written: c.Store.Written(), Load: c.Members.Load(c.Owner.Store), KeyMemoryLow: c.Members.reportsKeyMemoryLow(),
+			DiskStalled: report.DiskStalled, FailedOutbound: outbound, FailedInbound: inbound, Excluded: faultToPB(verdict.Exclusion(n.Store)),
+			Stopping: c.Members.reportsStopping(),
+		})
 	}
 }
 
@@ -68,6 +80,7 @@ func (c *Cluster) lease(from peer.Remote, m *peer.Message) error {
 	report := liveness.Report{DiskStalled: r.DiskStalled, Failed: linksFromPB(r.FailedOutbound, r.FailedInbound)}
 	c.monitor.record(from.Store, report, faultFromPB(r.Excluded))
 	c.Members.keyMemory.set(from.Store, r.KeyMemoryLow)
+	c.Members.stopping.set(from.Store, r.Stopping)
 	c.Members.loads.set(from.Store, storeLoad{r.Load, time.Now()})
 	c.progress.observe(from.Store, from.Process, r.Written)
 	if r.ClockUs != 0 {

@@ -37,6 +37,7 @@ type Members struct {
 	full        fullDisks
 	keyMemory   lowKeyMemory
 	loads       loads
+	stopping    stoppingStores
 	// level is the cluster's feature level, or 0 until it is read from the catalog.
 	level atomic.Int32
 }

@@ -182,6 +182,16 @@ func (b *Broker) RequireFeature(f feature.Feature, what string) error {
 // HandOver transfers this node's ranges, groups and queues to other nodes before a shutdown; see clusterops.Handover.HandOver.
 func (b *Broker) HandOver(ctx context.Context) { b.handover.HandOver(ctx) }
 
+// AnnounceStop asks the other nodes to give this one no more ranges to lead; see membership.Cluster.AnnounceStop.
+func (b *Broker) AnnounceStop() { b.cluster.AnnounceStop() }
+
+// HandOverLast is like HandOver, but the broker never coordinates a group or queue again. It must be the last step before
+// Close. Whatever the broker has kept or been given since an earlier HandOver, no lease then ends with its process.
+func (b *Broker) HandOverLast(ctx context.Context) {
+	b.Coordinator.StopLoading()
+	b.HandOver(ctx)
+}
+
 // Abort stops the background work, and fails the appends that are being replicated with an unknown outcome. It releases the
 // requests that would otherwise wait for a quorum until Close, which must still be called.
 func (b *Broker) Abort() {

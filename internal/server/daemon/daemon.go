@@ -34,6 +34,9 @@ const DrainTimeout = 10 * time.Second
 // HandOverTimeout is the part of DrainTimeout that may be spent transferring leadership to other nodes.
 const HandOverTimeout = 5 * time.Second
 
+// lastHandOverTimeout limits the handover that follows the last request, which usually finds nothing to do.
+const lastHandOverTimeout = 2 * time.Second
+
 // Config configures a daemon. Node.Dir and Listen must be set.
 type Config struct {
 	// Node configures the broker. The servers share its Log and Registry. By default, logs are discarded and a

@@ -184,6 +184,10 @@ func (d *daemon) wait(ctx context.Context) error {
 // stop shuts the daemon down gracefully, giving in-flight requests up to DrainTimeout. The HTTP server reports
 // that it is draining from the start, so that no new clients are sent here, but serves requests until
 // the end.
+//
+// The broker hands its work over twice. The first time spares the clients of other nodes the wait for this one's requests.
+// Those requests, a failover or a node that missed the announcement can make it a coordinator again, so only the second
+// time ensures that every lease is saved.
 func (d *daemon) stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), DrainTimeout)
 	defer cancel()
@@ -193,11 +197,8 @@ func (d *daemon) stop() {
 	if d.http != nil {
 		d.http.PrepareShutdown()
 	}
-	if d.broker.Err() == nil {
-		moving, stop := context.WithTimeout(ctx, HandOverTimeout)
-		d.broker.HandOver(moving)
-		stop()
-	}
+	d.broker.AnnounceStop()
+	d.handOver(d.broker.HandOver, HandOverTimeout)
 	if d.redis != nil {
 		if err := d.redis.Shutdown(ctx); err != nil {
 			d.cfg.Node.Log.Warn("aborted in-flight redis commands at shutdown", "err", err)
@@ -216,8 +217,19 @@ func (d *daemon) stop() {
 			d.cfg.Node.Log.Warn("aborted in-flight http requests at shutdown", "err", err)
 		}
 	}
+	d.handOver(d.broker.HandOverLast, lastHandOverTimeout)
 	d.guard.Close()
 	d.broker.Coordinator.Close() // here, so that the timer can abort its last writes
 	d.cancel()
 	d.workers.Wait()
+}
+
+// handOver calls transfer with a timeout, unless the store has failed.
+func (d *daemon) handOver(transfer func(context.Context), timeout time.Duration) {
+	if d.broker.Err() != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	transfer(ctx)
 }

@@ -33,13 +33,21 @@ func (t *Table) HandOver(ctx context.Context, stores func(number int) bool, move
 	move(ctx)
 }
 
+// StopLoading makes the table load no more states. It precedes the last HandOver of a broker, whose leases then stay in the
+// stored states for the next coordinator, wherever their stores go afterwards.
+func (t *Table) StopLoading() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.stopped = true
+}
+
 func (t *Table) setMoving(moving func(int) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.moving = moving
 }
 
-// setStore records which store has the state of s. It fails while this broker is handing that store over.
+// setStore records which store has the state of s. It fails while this broker is handing that store over, and after StopLoading.
 func (t *Table) setStore(ctx context.Context, s *Session, number int) error {
 	store, err := t.dir.Store(ctx, number)
 	if err != nil {
@@ -47,7 +55,7 @@ func (t *Table) setStore(ctx context.Context, s *Session, number int) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.moving != nil && t.moving(number) {
+	if t.stopped || t.moving != nil && t.moving(number) {
 		return coord.ErrNotCoordinator
 	}
 	s.Store, s.StoreNumber = store, number

@@ -62,6 +62,8 @@ type Table struct {
 	// the handover includes the state store with a given number. No state is loaded from such a store in the
 	// meantime.
 	moving func(store int) bool
+	// stopped is set by StopLoading.
+	stopped bool
 }
 
 // NewTable returns an empty table. The caller must register a Service for each kind, and then call Run.

@@ -2269,6 +2269,16 @@ func (m *Renewal) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Stopping {
+		i--
+		if m.Stopping {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x70
+	}
 	if m.KeyMemoryLow {
 		i--
 		if m.KeyMemoryLow {
@@ -3838,6 +3848,9 @@ func (m *Renewal) SizeVT() (n int) {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.ReserveBytes))
 	}
 	if m.KeyMemoryLow {
+		n += 2
+	}
+	if m.Stopping {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -10492,6 +10505,26 @@ func (m *Renewal) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.KeyMemoryLow = bool(v != 0)
+		case 14:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Stopping", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Stopping = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
