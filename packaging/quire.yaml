@@ -22,6 +22,10 @@ http: 127.0.0.1:4680
 # kafka: 127.0.0.1:9092
 # kafka-advertise: quire-1.example.com:9092
 
+# A second port for Kafka clients that reach the nodes under other addresses, as through a port forward.
+# kafka-external: 127.0.0.1:9093
+# kafka-external-advertise: localhost:19092
+
 # Number of partitions of a topic that is created when a Kafka client first uses it. "off" creates none.
 # kafka-auto-create: "off"
 

@@ -56,6 +56,10 @@ func serveSettings() []setting {
 		{"kafka", "off", "listen address (HOST:PORT) for Kafka clients, such as 127.0.0.1:9092; off disables it"},
 		{"kafka-advertise", "", "HOST or HOST:PORT at which Kafka clients reach this node; by default the host of advertise " +
 			"or kafka, and the port of kafka"},
+		{"kafka-external", "off", "second listen address (HOST:PORT) for Kafka clients that reach the nodes under other addresses, " +
+			"as from outside a container network; off disables it"},
+		{"kafka-external-advertise", "", "HOST or HOST:PORT at which the clients of kafka-external reach this node; by default the host of " +
+			"advertise or kafka-external, and the port of kafka-external"},
 		{"kafka-auto-create", "off", "number of partitions of a topic that is created when a Kafka client first uses it; " +
 			"off creates none"},
 		{"http-host", "", "additional host names accepted in HTTP requests, separated by commas; .example.com " +
@@ -340,6 +344,7 @@ func parseMemory(text string, servers membudget.Servers) (membudget.Shares, erro
 
 func parseKafka(text func(string) string) (cfg daemon.KafkaConfig, err error) {
 	cfg.Listen, cfg.Advertise = optionalAddress(text("kafka")), text("kafka-advertise")
+	cfg.ExternalListen, cfg.ExternalAdvertise = optionalAddress(text("kafka-external")), text("kafka-external-advertise")
 	if partitions := text("kafka-auto-create"); optionalAddress(partitions) != "" {
 		if cfg.AutoCreatePartitions, err = strconv.Atoi(partitions); err != nil {
 			return cfg, usage("kafka-auto-create must be off or a number of partitions, got %q", partitions)

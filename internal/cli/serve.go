@@ -73,7 +73,7 @@ func (a *app) serveWith(ctx context.Context, flags *pflag.FlagSet, adjust func(*
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)
 	if cfg.insecure {
-		log.warnExposed(cfg.listen, cfg.http, cfg.redis, cfg.kafka.Listen)
+		log.warnExposed(cfg.listen, cfg.http, cfg.redis, cfg.kafka.Listen, cfg.kafka.ExternalListen)
 	}
 	if m, least := cfg.memory.Total, cfg.servers().Minimum(); m > 0 && m < least {
 		log.log.Warn("less memory is available than the smallest budget; heavy load can exhaust it", "budget_mib", m>>20, "minimum_mib", least>>20)
@@ -129,7 +129,7 @@ func (c *serveConfig) daemonConfig() daemon.Config {
 func explainServe(err error) error {
 	var sys *net.OpError
 	if status.CodeOf(err) == status.Unavailable && errors.As(err, &sys) {
-		return withHint(err, "stop the process that uses the address, or choose another with --listen, --http, --redis or --kafka")
+		return withHint(err, "stop the process that uses the address, or choose another with --listen, --http, --redis, --kafka or --kafka-external")
 	}
 	return explainPermission(err)
 }

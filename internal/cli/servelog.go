@@ -86,7 +86,7 @@ func (l *serveLog) ready(at daemon.Addresses) {
 	for _, on := range []struct {
 		name string
 		addr net.Addr
-	}{{"listen", at.Native}, {"http", at.HTTP}, {"redis", at.Redis}, {"kafka", at.Kafka}} {
+	}{{"listen", at.Native}, {"http", at.HTTP}, {"redis", at.Redis}, {"kafka", at.Kafka}, {"kafka-external", at.KafkaExternal}} {
 		if on.addr != nil {
 			line, attrs = line+" "+on.name+"="+on.addr.String(), append(attrs, on.name, on.addr.String())
 		}

@@ -66,7 +66,9 @@ kafka:
   # For clients outside Kubernetes: each broker advertises POD.DOMAIN:9092 instead of its internal name, and gets a
   # Service POD-kafka, at which you must point that name.
   externalDomain: ""
-  # The type and annotations of those Services. In an annotation, {host} stands for POD.DOMAIN.
+  # Serves those names on a second listener, so that clients inside Kubernetes keep using the internal ones.
+  externalListener: false
+  # The type and annotations of the Services POD-kafka. In an annotation, {host} stands for POD.DOMAIN.
   service:
     type: LoadBalancer
     annotations: {}

@@ -315,7 +315,7 @@ func TestFullFetchesServeEveryPartitionInTurn(t *testing.T) {
 // startKafkaNodes starts three nodes that advertise a Kafka port. It must be called in a synctest bubble.
 func startKafkaNodes(t *testing.T, maintenance time.Duration) *testCluster {
 	c := &testCluster{t: t, pipes: pipenet.New(), spread: true, maintenance: maintenance, configure: func(cfg *node.Config) {
-		cfg.Cluster.Attributes, _ = catalog.WithKafka(nil, cfg.Cluster.Name+":9092")
+		cfg.Cluster.Attributes, _ = catalog.KafkaMain.Register(nil, cfg.Cluster.Name+":9092")
 	}}
 	c.grow(3)
 	time.Sleep(2 * time.Second)
@@ -328,7 +328,7 @@ func TestPartitionsAreSpreadAndNamedAlikeOnAllNodes(t *testing.T) {
 		c := startKafkaNodes(t, time.Second)
 		create(t, c.nodes[0].Broker, "t", map[string]string{"partitions": "1000"})
 		leaders := func(m *member) map[int32]int {
-			cluster, led := m.Roster.KafkaCluster(), map[int32]int{}
+			cluster, led := m.Roster.KafkaCluster(catalog.KafkaMain), map[int32]int{}
 			for _, r := range partitionOf(t, m.Broker, "t", 0).Topic().Info().Partitions() {
 				led[cluster.Partition(r).Leader]++
 			}
@@ -338,10 +338,10 @@ func TestPartitionsAreSpreadAndNamedAlikeOnAllNodes(t *testing.T) {
 		if counts := slices.Sorted(maps.Values(led)); len(counts) != 3 || counts[0] < 330 || !maps.Equal(led, leaders(c.nodes[2])) {
 			t.Errorf("the nodes lead %v partitions, or %v according to another node", led, leaders(c.nodes[2]))
 		}
-		before := c.nodes[1].Roster.KafkaCluster()
+		before := c.nodes[1].Roster.KafkaCluster(catalog.KafkaMain)
 		_ = c.nodes[1].Close()
 		c.start(1)
-		if after := c.nodes[1].Roster.KafkaCluster(); after.Self != before.Self || !slices.Equal(after.Nodes, before.Nodes) {
+		if after := c.nodes[1].Roster.KafkaCluster(catalog.KafkaMain); after.Self != before.Self || !slices.Equal(after.Nodes, before.Nodes) {
 			t.Errorf("a restart changed the nodes from %v to %v", before.Nodes, after.Nodes)
 		}
 	})
@@ -354,9 +354,9 @@ func TestDisconnectedNodeIsNotNamedAsPartitionLeader(t *testing.T) {
 		create(t, c.nodes[0].Broker, "t", map[string]string{"partitions": "6"})
 		time.Sleep(time.Second)
 		other, isolated := c.nodes[0], c.nodes[2]
-		id := isolated.Roster.KafkaCluster().Self
+		id := isolated.Roster.KafkaCluster(catalog.KafkaMain).Self
 		ledByIsolated := func(asked *member) (n int) {
-			cluster := asked.Roster.KafkaCluster()
+			cluster := asked.Roster.KafkaCluster(catalog.KafkaMain)
 			for _, r := range partitionOf(t, asked.Broker, "t", 0).Topic().Info().Partitions() {
 				if cluster.Partition(r).Leader == id {
 					n++
@@ -382,10 +382,10 @@ func TestDisconnectedNodeIsNotNamedAsGroupCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startKafkaNodes(t, 0)
 		other, isolated := c.nodes[0], c.nodes[2]
-		before, id := other.Roster.KafkaCluster(), isolated.Roster.KafkaCluster().Self
+		before, id := other.Roster.KafkaCluster(catalog.KafkaMain), isolated.Roster.KafkaCluster(catalog.KafkaMain).Self
 		c.partition(isolated)
 		synctest.Wait() // no time passes, so the node still counts as alive
-		after, moved := other.Roster.KafkaCluster(), 0
+		after, moved := other.Roster.KafkaCluster(catalog.KafkaMain), 0
 		for i := range 30 {
 			group := fmt.Sprint("group", i)
 			was, is := before.Coordinator(group).ID, after.Coordinator(group).ID

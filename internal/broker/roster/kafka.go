@@ -33,7 +33,7 @@ type KafkaCluster struct {
 	// Cluster is the cluster ID. It is empty on a single-node broker.
 	Cluster string
 	Self    int32
-	// Nodes holds this node and the live ones that have a Kafka address, sorted by ID.
+	// Nodes holds this node and the live ones that have the listener, sorted by ID.
 	Nodes []KafkaNode
 
 	ro *Roster
@@ -43,8 +43,9 @@ type KafkaCluster struct {
 	leaders []ident.StoreID
 }
 
-// KafkaCluster returns the nodes in this broker's copy of the catalog.
-func (ro *Roster) KafkaCluster() *KafkaCluster {
+// KafkaCluster returns the nodes in this broker's copy of the catalog, as the clients of one listener see them. A node has the
+// same ID on both listeners.
+func (ro *Roster) KafkaCluster(l catalog.KafkaListener) *KafkaCluster {
 	self := ro.cfg.Self
 	c := &KafkaCluster{ro: ro, Self: 1, ids: map[ident.StoreID]int32{self: 1}, leaders: []ident.StoreID{self}}
 	var nodes []*catalog.Node
@@ -59,8 +60,8 @@ func (ro *Roster) KafkaCluster() *KafkaCluster {
 	c.ids = kafkaIDs(nodes)
 	c.Self, c.leaders = c.ids[self], nil
 	for _, n := range nodes {
-		if n.Store == self || !n.Lost && n.Kafka() != "" && ro.cfg.Members.Alive(n.Store) {
-			c.Nodes = append(c.Nodes, KafkaNode{c.ids[n.Store], n.Kafka(), n.Attrs["zone"]})
+		if n.Store == self || !n.Lost && n.Kafka(l) != "" && ro.cfg.Members.Alive(n.Store) {
+			c.Nodes = append(c.Nodes, KafkaNode{c.ids[n.Store], n.Kafka(l), n.Attrs["zone"]})
 			c.leaders = append(c.leaders, n.Store)
 		}
 	}
@@ -100,7 +101,7 @@ func kafkaIDs(nodes []*catalog.Node) map[ident.StoreID]int32 {
 }
 
 // Partition returns the nodes of a range. It always names a leader, because a failover starts only when a request arrives. Any
-// node can serve any partition, so a replica or another node stands in for a leader that is disconnected or has no Kafka address.
+// node can serve any partition, so a replica or another node stands in for a leader that is disconnected or lacks the listener.
 func (c *KafkaCluster) Partition(r *catalog.Range) (p KafkaPartition) {
 	members := c.ro.cfg.Members
 	p.Leader = c.ids[c.leaders[uint64(r.ID)%uint64(len(c.leaders))]]

@@ -45,25 +45,35 @@ func WithExposed(attrs map[string]string) map[string]string {
 // Exposed reports whether the node is reachable over the network without TLS or authentication.
 func (n *Node) Exposed() bool { return n.Attrs[exposedAttribute] != "" }
 
-// kafkaAttribute holds the address at which Kafka clients reach a node. It is an attribute and not a field of Node, because
-// a node registers before it knows whether the other nodes could read a newer catalog format.
-const kafkaAttribute = reserved + ".kafka"
+// KafkaListener is one of the two listeners for Kafka clients that a node may have.
+type KafkaListener uint8
 
-// WithKafka returns a copy of attrs that holds the node's address for Kafka clients.
-func WithKafka(attrs map[string]string, address string) (map[string]string, error) {
+const (
+	// KafkaMain is the listener of the setting kafka.
+	KafkaMain KafkaListener = iota
+	// KafkaExternal is for clients that reach the nodes under other addresses.
+	KafkaExternal
+)
+
+// kafkaAttributes hold the addresses at which Kafka clients reach a node. They are attributes and not fields of Node, because
+// a node registers before it knows whether the other nodes could read a newer catalog format.
+var kafkaAttributes = [...]string{KafkaMain: reserved + ".kafka", KafkaExternal: reserved + ".kafka-external"}
+
+// Register returns a copy of attrs that holds the listener's address.
+func (l KafkaListener) Register(attrs map[string]string, address string) (map[string]string, error) {
 	if !isAddress(address) {
 		return nil, status.New(status.InvalidArgument, "the Kafka address %s is not HOST:PORT", quote(address))
 	}
 	if len(attrs) >= MaxAttributes-1 { // keep one slot for the feature level
 		return nil, status.New(status.InvalidArgument, "the node has too many attributes to register a Kafka address: remove one")
 	}
-	all := map[string]string{kafkaAttribute: address}
+	all := map[string]string{kafkaAttributes[l]: address}
 	maps.Copy(all, attrs)
 	return all, nil
 }
 
-// Kafka returns the node's address for Kafka clients, or "" if it serves none.
-func (n *Node) Kafka() string { return n.Attrs[kafkaAttribute] }
+// Kafka returns the address of one of the node's Kafka listeners, or "" if the node does not have it.
+func (n *Node) Kafka(l KafkaListener) string { return n.Attrs[kafkaAttributes[l]] }
 
 // Level returns the feature level that the node's latest process advertised, or 1 if it advertised none.
 func (n *Node) Level() feature.Level {
@@ -79,7 +89,9 @@ func (n *Node) UserAttrs() map[string]string {
 	attrs := maps.Clone(n.Attrs)
 	delete(attrs, levelAttribute)
 	delete(attrs, exposedAttribute)
-	delete(attrs, kafkaAttribute)
+	for _, name := range kafkaAttributes {
+		delete(attrs, name)
+	}
 	return attrs
 }
 

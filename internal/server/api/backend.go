@@ -65,7 +65,7 @@ type RouteBackend interface {
 
 // KafkaBackend describes the nodes as Kafka clients see them.
 type KafkaBackend interface {
-	KafkaCluster() *roster.KafkaCluster
+	KafkaCluster(KafkaListener) *roster.KafkaCluster
 }
 
 // ReadBackend finds and reads topics.

@@ -39,6 +39,8 @@ var ErrClosedByAdmin = status.New(status.Unavailable, "an administrator has clos
 // ConnectionInfo is what a server knows about a new connection.
 type ConnectionInfo struct {
 	Protocol, Address string
+	// KafkaListener is the listener on which a Kafka client has arrived.
+	KafkaListener KafkaListener
 	// Close starts closing the connection. It must not block, and may be called repeatedly from any goroutine.
 	Close func()
 }

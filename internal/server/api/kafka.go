@@ -27,12 +27,20 @@ func (s *Session) Kafka() Kafka { return Kafka{s} }
 type (
 	// KafkaBrokers lists the nodes that Kafka clients can use.
 	KafkaBrokers = roster.KafkaCluster
+	// KafkaListener is one of a node's two listeners.
+	KafkaListener = catalog.KafkaListener
 	// KafkaNode is the ID and address of a node.
 	KafkaNode = roster.KafkaNode
 	// KafkaPartition lists the nodes of a partition.
 	KafkaPartition = roster.KafkaPartition
 	// KafkaSlice is the part of a stored batch that a fetch delivers.
 	KafkaSlice = logreader.PartitionSlice
+)
+
+// The listeners for Kafka clients.
+const (
+	KafkaMain     = catalog.KafkaMain
+	KafkaExternal = catalog.KafkaExternal
 )
 
 // MaxPartitions is the most partitions that a topic can have.
@@ -72,7 +80,16 @@ func (k Kafka) RefreshSizes(ctx context.Context, list []KafkaTopic) {
 }
 
 // Brokers returns the nodes that Kafka clients can use.
-func (k Kafka) Brokers() KafkaBrokers { return *k.s.backend.Kafka.KafkaCluster() }
+func (k Kafka) Brokers() KafkaBrokers { return *k.cluster() }
+
+// cluster returns the nodes that have the listener on which the client has arrived.
+func (k Kafka) cluster() *roster.KafkaCluster {
+	listener := KafkaMain
+	if k.s.conn != nil {
+		listener = k.s.conn.info.KafkaListener
+	}
+	return k.s.backend.Kafka.KafkaCluster(listener)
+}
 
 // open checks a permission and returns a partitioned topic.
 func (k Kafka) open(p Permission, name string) (*topics.Topic, error) {
@@ -117,7 +134,7 @@ func (k Kafka) Topic(name string) (KafkaTopic, error) {
 	if err != nil {
 		return KafkaTopic{}, err
 	}
-	return kafkaTopic(name, t, k.s.backend.Kafka.KafkaCluster()), nil
+	return kafkaTopic(name, t, k.cluster()), nil
 }
 
 func kafkaTopic(name string, t *topics.Topic, cluster *roster.KafkaCluster) KafkaTopic {
@@ -133,7 +150,7 @@ func kafkaTopic(name string, t *topics.Topic, cluster *roster.KafkaCluster) Kafk
 // Topics returns the partitioned topics that the client can see in the default namespace of its tenant, in name order. The
 // names of other topics have slashes, which Kafka does not allow.
 func (k Kafka) Topics(ctx context.Context) (list []KafkaTopic, err error) {
-	s, cluster := k.s, k.s.backend.Kafka.KafkaCluster()
+	s, cluster := k.s, k.cluster()
 	namespace := catalog.Name{Tenant: s.who.Tenant, Namespace: catalog.DefaultNamespace}
 	for from, more := namespace, true; more; {
 		var page []TopicInfo

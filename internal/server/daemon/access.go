@@ -26,7 +26,8 @@ func (d *daemon) clock() func() time.Time {
 func (d *daemon) initTLS(ctx context.Context) error {
 	advertised, _ := d.cfg.advertised()
 	forKafka, _ := splitAdvertised(d.cfg.Kafka.Advertise)
-	d.certs = tlsconf.NewCertificates(d.clock(), advertised, forKafka)
+	forExternal, _ := splitAdvertised(d.cfg.Kafka.ExternalAdvertise)
+	d.certs = tlsconf.NewCertificates(d.clock(), advertised, forKafka, forExternal)
 	d.certs.SetStale(true) // until bootstrapAccess has read the current catalog
 	if cfg := d.cfg.Provider; d.cfg.usesProvider() {
 		cfg.Clock, cfg.Log = d.clock(), d.cfg.Node.Log

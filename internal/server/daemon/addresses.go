@@ -18,7 +18,7 @@ import (
 // checkAddresses returns an error if an address in cfg is malformed.
 func checkAddresses(cfg Config) error {
 	addrs := []string{cfg.Listen}
-	for _, optional := range []string{cfg.HTTP, cfg.Redis, cfg.Kafka.Listen} {
+	for _, optional := range []string{cfg.HTTP, cfg.Redis, cfg.Kafka.Listen, cfg.Kafka.ExternalListen} {
 		if optional != "" {
 			addrs = append(addrs, optional)
 		}
@@ -47,7 +47,7 @@ func needsTLS(cfg *Config, addr string) (bool, error) {
 // needs TLS.
 func requiresAuth(cfg *Config) (bool, error) {
 	asked, err := needsTLS(cfg, cfg.Listen)
-	for _, addr := range []string{cfg.HTTP, cfg.Redis, cfg.Kafka.Listen} {
+	for _, addr := range []string{cfg.HTTP, cfg.Redis, cfg.Kafka.Listen, cfg.Kafka.ExternalListen} {
 		if err == nil && addr != "" {
 			var more bool
 			more, err = needsTLS(cfg, addr)
@@ -61,7 +61,7 @@ func requiresAuth(cfg *Config) (bool, error) {
 // reports that to operators through the quire_insecure metric and the node's attributes.
 func reportExposure(cfg *Config) error {
 	open := false
-	for _, addr := range []string{cfg.Listen, cfg.HTTP, cfg.Redis, cfg.Kafka.Listen} {
+	for _, addr := range []string{cfg.Listen, cfg.HTTP, cfg.Redis, cfg.Kafka.Listen, cfg.Kafka.ExternalListen} {
 		if addr == "" {
 			continue
 		}

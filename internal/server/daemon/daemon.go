@@ -18,7 +18,6 @@ import (
 	"github.com/quirelog/quire/internal/auth/rotation"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/node"
-	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/server/authz"
@@ -98,7 +97,7 @@ type Config struct {
 }
 
 // Addresses holds the address that each server listens on, which is nil if the server is disabled.
-type Addresses struct{ Native, HTTP, Redis, Kafka net.Addr }
+type Addresses struct{ Native, HTTP, Redis, Kafka, KafkaExternal net.Addr }
 
 // ClusterConfig configures a broker's membership in a cluster; see node.ClusterConfig.
 type ClusterConfig struct {
@@ -133,7 +132,7 @@ func runUntilStopped(ctx context.Context, cfg Config, stopping func()) error {
 	if err := reportExposure(&cfg); err != nil {
 		return err
 	}
-	d := &daemon{cfg: cfg, failed: make(chan error, 4)}
+	d := &daemon{cfg: cfg, failed: make(chan error, 6)}
 	// Open the listeners before the node, which advertises their addresses to its peers.
 	var err error
 	if d.authRequired, err = requiresAuth(&cfg); err != nil {
@@ -178,7 +177,10 @@ func runUntilStopped(ctx context.Context, cfg Config, stopping func()) error {
 		err = d.redisStartup.wait(ctx)
 	}
 	if err == nil && cfg.Ready != nil {
-		cfg.Ready(Addresses{addrOf(d.nativeListener), addrOf(d.httpListener), addrOf(d.redisListener), addrOf(d.kafkaListener)})
+		cfg.Ready(Addresses{
+			Native: addrOf(d.nativeListener), HTTP: addrOf(d.httpListener), Redis: addrOf(d.redisListener),
+			Kafka: addrOf(d.kafkaListeners[api.KafkaMain]), KafkaExternal: addrOf(d.kafkaListeners[api.KafkaExternal]),
+		})
 	}
 	if err == nil || ctx.Err() != nil {
 		err = d.wait(ctx)
@@ -213,7 +215,9 @@ type daemon struct {
 	// cancel stops the daemon's background goroutines.
 	cancel context.CancelFunc
 
-	nativeListener, httpListener, redisListener, kafkaListener, peerListener net.Listener
+	nativeListener, httpListener, redisListener, peerListener net.Listener
+	// kafkaListeners is indexed by api.KafkaListener.
+	kafkaListeners [2]net.Listener
 
 	clients *api.Clients
 	service *api.Service
@@ -246,10 +250,8 @@ func (d *daemon) listen() (err error) {
 			return err
 		}
 	}
-	if d.cfg.Kafka.Listen != "" {
-		if d.kafkaListener, err = d.cfg.OpenListener(d.cfg.Kafka.Listen); err != nil {
-			return err
-		}
+	if err := d.listenKafka(); err != nil {
+		return err
 	}
 	if c := d.cfg.Cluster; c != nil {
 		secure, err := needsTLS(&d.cfg, c.Peer)
@@ -260,21 +262,19 @@ func (d *daemon) listen() (err error) {
 			return err
 		}
 		d.cfg.Node.Cluster = &node.ClusterConfig{
-			Name: c.Name, Listener: d.peerListener, Join: c.Join, Secret: c.Secret, Secure: secure || c.Secure, Attributes: c.Attributes, Dial: c.Dial,
+			Name: c.Name, Listener: d.peerListener, Join: c.Join, Secret: c.Secret, Secure: secure || c.Secure, Dial: c.Dial,
 			FoundWith: c.FoundWith, FoundAfter: membership.DefaultFoundAfter, ReadSecrets: c.ReadSecrets,
 			Peer: d.advertisedAddr(d.peerListener, c.Peer), Client: d.advertisedAddr(d.nativeListener, d.cfg.Listen), HTTP: d.advertisedAddr(d.httpListener, d.cfg.HTTP),
 		}
-		if d.kafkaListener != nil {
-			d.cfg.Node.Cluster.Attributes, err = catalog.WithKafka(c.Attributes, d.kafkaAddress())
-			return err
-		}
+		d.cfg.Node.Cluster.Attributes, err = d.withKafkaAddresses(c.Attributes)
+		return err
 	}
 	return nil
 }
 
 func (d *daemon) closeListeners() error {
 	var all []error
-	for _, l := range []net.Listener{d.nativeListener, d.httpListener, d.redisListener, d.kafkaListener, d.peerListener} {
+	for _, l := range append([]net.Listener{d.nativeListener, d.httpListener, d.redisListener, d.peerListener}, d.kafkaListeners[:]...) {
 		if l != nil {
 			all = append(all, l.Close())
 		}

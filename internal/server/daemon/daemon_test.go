@@ -24,6 +24,7 @@ const testTimeout = time.Minute
 // running is a daemon on an in-memory file system.
 type running struct {
 	native, http, redis, kafka string
+	kafkaExternal              string
 	stop                       context.CancelFunc
 	ended                      chan error
 }
@@ -45,6 +46,9 @@ func run(t *testing.T, cfg Config) *running {
 		}
 		if at.Kafka != nil {
 			r.kafka = at.Kafka.String()
+		}
+		if at.KafkaExternal != nil {
+			r.kafkaExternal = at.KafkaExternal.String()
 		}
 		r.native, r.http = at.Native.String(), at.HTTP.String()
 		close(ready)

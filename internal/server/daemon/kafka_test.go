@@ -29,7 +29,7 @@ func kafkaAdministrator(t *testing.T, clientCA string) *user {
 	var first string
 	cfg := config(faultfs.New(faultfs.Config{}))
 	cfg.Secure, cfg.FirstAdmin = true, func(url string) (func(), error) { first = url; return func() {}, nil }
-	cfg.Kafka, cfg.Certificates.ClientCA = KafkaConfig{Listen: "127.0.0.1:0", AutoCreatePartitions: 1}, clientCA
+	cfg.Kafka, cfg.Certificates.ClientCA = KafkaConfig{Listen: "127.0.0.1:0", ExternalListen: "127.0.0.1:0", AutoCreatePartitions: 1}, clientCA
 	r := run(t, cfg)
 	return newUser(t, r, first)
 }
@@ -62,6 +62,13 @@ func TestKafkaClientsMustUseTLSAndLogIn(t *testing.T) {
 	admin := kafkaAdministrator(t, ca)
 	_, err := admin.Admin().Grant(t.Context(), client.Access{Name: "shop", Allow: []string{"read:other"}, External: true}, 0)
 	must(t, err)
+	for listener, address := range map[string]string{"kafka": admin.at.kafka, "kafka-external": admin.at.kafkaExternal} {
+		admin.at.kafka = address
+		t.Run(listener, func(t *testing.T) { checkKafkaLogins(t, admin, certificate) })
+	}
+}
+
+func checkKafkaLogins(t *testing.T, admin *user, certificate *tls.Certificate) {
 	secure := kgo.DialTLSConfig(admin.trust)
 	for name, tc := range map[string]struct {
 		client *kgo.Client

@@ -50,7 +50,7 @@ func connectionLimit(files int, memory membudget.Shares) int {
 // limitConnections applies one connection limit to all client listeners, and returns it.
 func (d *daemon) limitConnections() int {
 	limit := eventloop.NewConnLimit(connectionLimit(storage.ProcessFiles(), d.cfg.Node.Memory))
-	for _, ln := range []*net.Listener{&d.nativeListener, &d.httpListener, &d.redisListener, &d.kafkaListener} {
+	for _, ln := range []*net.Listener{&d.nativeListener, &d.httpListener, &d.redisListener, &d.kafkaListeners[0], &d.kafkaListeners[1]} {
 		if *ln != nil {
 			*ln = limit.Listen(*ln)
 		}

@@ -72,9 +72,7 @@ func (d *daemon) serve() error {
 	if d.redis != nil {
 		d.run("redis", func() error { return d.redis.Serve(d.redisListener) })
 	}
-	if d.kafka != nil {
-		d.run("kafka", func() error { return d.kafka.Serve(d.kafkaListener) })
-	}
+	d.serveKafka()
 	return nil
 }
 

@@ -34,6 +34,8 @@ type conn struct {
 	nc     net.Conn
 	in     *frameReader
 	client *api.Connection
+	// listener is the one that accepted the connection.
+	listener api.KafkaListener
 	// login belongs to the reader, and to the responder while a request runs alone.
 	login *login
 	lanes *lanes
@@ -51,13 +53,13 @@ type conn struct {
 	idle       *time.Timer
 }
 
-func newConn(s *Server, nc net.Conn) *conn {
-	c := &conn{srv: s, nc: nc, in: newFrameReader(nc), calls: make(chan *call, maxPipelined)}
+func newConn(s *Server, nc net.Conn, l api.KafkaListener) *conn {
+	c := &conn{srv: s, nc: nc, listener: l, in: newFrameReader(nc), calls: make(chan *call, maxPipelined)}
 	c.commits.Connected = s.cfg.Service.Now()
 	c.open, c.kill = context.WithCancel(s.running)
 	c.reading, c.drain = context.WithCancel(s.serving)
 	c.lanes = newLanes(c.open, s.memory)
-	c.client = s.cfg.Service.Connect(api.ConnectionInfo{Protocol: api.KafkaProtocol, Address: nc.RemoteAddr().String(), Close: c.kill})
+	c.client = s.cfg.Service.Connect(api.ConnectionInfo{Protocol: api.KafkaProtocol, Address: nc.RemoteAddr().String(), KafkaListener: l, Close: c.kill})
 	return c
 }
 

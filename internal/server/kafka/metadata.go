@@ -22,13 +22,13 @@ const (
 	firstMetadataByID = 12
 )
 
-// brokers returns the nodes that clients can use, each with its address.
+// brokers returns the nodes that clients can use, each with its address on the client's listener.
 func (k *call) brokers() api.KafkaBrokers {
 	b := k.session.Kafka().Brokers()
 	b.Nodes = slices.Clone(b.Nodes)
 	for i := range b.Nodes {
 		if b.Nodes[i].ID == b.Self {
-			b.Nodes[i].Address = k.srv.cfg.Address
+			b.Nodes[i].Address = k.srv.address(k.conn.listener)
 		}
 	}
 	return b

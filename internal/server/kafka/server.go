@@ -30,6 +30,8 @@ type Config struct {
 	Service *api.Service
 	// Address is the HOST:PORT at which clients reach this server.
 	Address string
+	// ExternalAddress is the same for the clients of ServeExternal.
+	ExternalAddress string
 	// AutoCreatePartitions is the number of partitions of a topic that is created because a client asks for its
 	// metadata. If it is 0, topics are not created automatically.
 	AutoCreatePartitions int
@@ -43,7 +45,7 @@ type Config struct {
 	MemoryBytes int64
 }
 
-// Server serves Kafka clients on one listener.
+// Server serves Kafka clients. Its two listeners share all limits.
 type Server struct {
 	cfg      Config
 	requests requestTable
@@ -81,16 +83,29 @@ func New(cfg Config) (*Server, error) {
 
 // Serve accepts connections on ln until Shutdown is called, in which case it returns nil, or until ln fails
 // permanently. It closes ln.
-func (s *Server) Serve(ln net.Listener) error {
+func (s *Server) Serve(ln net.Listener) error { return s.serve(ln, api.KafkaMain) }
+
+// ServeExternal is like Serve for the second listener, whose clients are given the external addresses of the nodes.
+func (s *Server) ServeExternal(ln net.Listener) error { return s.serve(ln, api.KafkaExternal) }
+
+// address returns the address at which the clients of a listener reach this server.
+func (s *Server) address(l api.KafkaListener) string {
+	if l == api.KafkaExternal {
+		return s.cfg.ExternalAddress
+	}
+	return s.cfg.Address
+}
+
+func (s *Server) serve(ln net.Listener, l api.KafkaListener) error {
 	closeListener := sync.OnceFunc(func() { _ = ln.Close() })
 	defer closeListener()
 	defer context.AfterFunc(s.serving, closeListener)()
-	return eventloop.Accept(s.serving, ln, s.cfg.Log, s.admit)
+	return eventloop.Accept(s.serving, ln, s.cfg.Log, func(nc net.Conn) { s.admit(nc, l) })
 }
 
 // admit starts serving a connection, unless the server is shutting down or at its connection limit. The protocol has no
 // message for either, so clients see a closed connection and try another node.
-func (s *Server) admit(nc net.Conn) {
+func (s *Server) admit(nc net.Conn, l api.KafkaListener) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.serving.Err() != nil {
@@ -106,7 +121,7 @@ func (s *Server) admit(nc net.Conn) {
 	s.connections++
 	s.metrics.connections.Inc()
 	s.tasks.Go(func() {
-		newConn(s, nc).serve()
+		newConn(s, nc, l).serve()
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.connections--

@@ -52,3 +52,31 @@ func TestKafkaPortHasAnAddressPerPod(t *testing.T) {
 		t.Errorf("the certificate is only for %q", names)
 	}
 }
+
+func TestExternalKafkaListenerLeavesInternalNames(t *testing.T) {
+	t.Parallel()
+	objects, env := render(t, "kafka.enabled=true,kafka.externalDomain=example.com,kafka.externalListener=true"), map[string]string{}
+	type container struct {
+		Env []struct{ Name, Value string }
+	}
+	for _, v := range field[[]container](t, objects, "StatefulSet/quire", "spec", "template", "spec", "containers")[0].Env {
+		env[v.Name] = v.Value
+	}
+	for name, want := range map[string]string{
+		"QUIRE_KAFKA": ":9092", "QUIRE_KAFKA_ADVERTISE": "$(QUIRE_NODE).quire-headless.shop.svc.cluster.local",
+		"QUIRE_KAFKA_EXTERNAL": ":9093", "QUIRE_KAFKA_EXTERNAL_ADVERTISE": "$(QUIRE_NODE).example.com:9092",
+	} {
+		if env[name] != want {
+			t.Errorf("%s is %q, want %q", name, env[name], want)
+		}
+	}
+	type port struct {
+		Port       int
+		TargetPort string `json:"targetPort" yaml:"targetPort"`
+	}
+	for service, target := range map[string]string{"quire": "kafka", "quire-0-kafka": "kafka-external"} {
+		if ports := field[[]port](t, objects, "Service/"+service, "spec", "ports"); !slices.Contains(ports, port{9092, target}) {
+			t.Errorf("the service %s has the ports %v, want 9092 for %s", service, ports, target)
+		}
+	}
+}

@@ -162,6 +162,7 @@ func TestInvalidValuesAreRejected(t *testing.T) {
 
 		"kafka.externalDomain=example.com":     "needs kafka.enabled",
 		"kafka.externalDomain=example.com:1":   "externalDomain",
+		"kafka.externalListener=true":          "needs kafka.externalDomain",
 		"settings.kafka=:9092":                 "settings.kafka is set by the chart",
 		"settings.loglevel=debug":              "loglevel",
 		"settings.memory=1GB":                  "memory",

@@ -136,6 +136,6 @@ resources:
 
 {{- /* The values under kafka, as YAML. An upgrade with --reuse-values from an older chart has none. */ -}}
 {{- define "quire.kafka" -}}
-{{- $defaults := dict "enabled" false "externalDomain" "" "service" (dict "type" "LoadBalancer") -}}
+{{- $defaults := dict "enabled" false "externalDomain" "" "externalListener" false "service" (dict "type" "LoadBalancer") -}}
 {{- toYaml (mergeOverwrite $defaults (.Values.kafka | default dict)) -}}
 {{- end -}}

@@ -57,6 +57,6 @@ spec:
   selector: {{- include "quire.brokerLabels" $ | nindent 4 }}
     statefulset.kubernetes.io/pod-name: {{ $pod }}
   ports:
-    - {name: kafka, port: 9092, targetPort: kafka}
+    - {name: kafka, port: 9092, targetPort: {{ $kafka.externalListener | ternary "kafka-external" "kafka" }}}
 {{- end }}
 {{- end }}

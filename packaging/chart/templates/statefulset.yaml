@@ -72,7 +72,7 @@ spec:
               "http" ":4680"
               "redis" (.Values.redis.enabled | ternary ":6379" "off")
               "kafka" ($kafka.enabled | ternary ":9092" "off")
-              "kafka-advertise" (printf "$(QUIRE_NODE).%s" ($kafka.externalDomain | default (include "quire.podDomain" .)))
+              "kafka-advertise" (printf "$(QUIRE_NODE).%s" ($kafka.externalListener | ternary "" $kafka.externalDomain | default (include "quire.podDomain" .)))
               "advertise" (printf "$(QUIRE_NODE).%s" (include "quire.podDomain" .))
               "join" (include "quire.join" .)
               "attr" "zone=$(POD_ZONE)"
@@ -85,6 +85,9 @@ spec:
             }}
             {{- if .Values.certManager.enabled }}
             {{- $managed = merge $managed (dict "tls-cert" "/etc/quire/tls/tls.crt" "tls-key" "/etc/quire/tls/tls.key") }}
+            {{- end }}
+            {{- if $kafka.externalListener }}
+            {{- $managed = merge $managed (dict "kafka-external" ":9093" "kafka-external-advertise" (printf "$(QUIRE_NODE).%s:9092" $kafka.externalDomain)) }}
             {{- end }}
             {{- range $key, $_ := .Values.settings }}
             {{- if or (hasKey $managed $key) (eq $key "node") }}
@@ -111,6 +114,9 @@ spec:
             {{- end }}
             {{- if $kafka.enabled }}
             - {name: kafka, containerPort: 9092}
+            {{- end }}
+            {{- if $kafka.externalListener }}
+            - {name: kafka-external, containerPort: 9093}
             {{- end }}
           # Waiting for its own replicas is a startup probe, because it must hold up a rollout once but never take a
           # serving broker out of the service. Recovering or copying a large volume may take up to a week.

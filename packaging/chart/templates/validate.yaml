@@ -23,3 +23,7 @@
 {{- if and (.Values.kafka).externalDomain (not (.Values.kafka).enabled) -}}
 {{- fail "kafka.externalDomain needs kafka.enabled" -}}
 {{- end -}}
+
+{{- if and (.Values.kafka).externalListener (not (.Values.kafka).externalDomain) -}}
+{{- fail "kafka.externalListener needs kafka.externalDomain" -}}
+{{- end -}}
