@@ -45,7 +45,8 @@ func (a *app) importKafkaCommand() *cobra.Command {
 		Long: "Copy the committed records of Kafka topics, partition by partition, with their keys, headers\n" +
 			"and times. Offsets change; the header " + kafkaimport.OriginHeader + " has the old ones. The same\n" +
 			"command resumes an interrupted import without duplicates. Its progress is in the cache\n" +
-			kafkaimport.StateTopic + ". The source is only read.\n\n" +
+			kafkaimport.StateTopic + ". The source is only read. A new copy has no retention, and\n" +
+			"the import fails if records are deleted from it.\n\n" +
 			"To cut over, run it with --follow, stop the producers and consumers, and run it once more\n" +
 			"with --groups. The source's password comes from --sasl-password-file or " + passwordVariable + ".",
 		Example: "  quire import kafka --from kafka-1:9092 --topic orders --follow\n" +
@@ -71,6 +72,7 @@ func (a *app) importKafkaCommand() *cobra.Command {
 	flags.StringVar(&f.rejects, "rejects", "", "append records that exceed Quire's limits to this `FILE` and continue")
 	flags.BoolVar(&f.options.SkipDeleted, "skip-deleted", false, "continue if the source has deleted records before they were copied")
 	flags.BoolVar(&f.options.AllowOtherWriters, "allow-other-writers", false, "continue if another writer has appended to the copy")
+	flags.BoolVar(&f.options.AcceptLoss, "accept-loss", false, "continue if the copy's retention or a trim deletes imported records")
 	return cmd
 }
 
@@ -159,7 +161,7 @@ func (r *importRun) do(ctx context.Context) error {
 		cfg := r.flags.options
 		cfg.Source, cfg.Client, cfg.Topic, cfg.Into = r.source, r.client, topic, cmp.Or(r.flags.into, topic)
 		cfg.Warn, cfg.Progress = r.warn, func(s kafkaimport.Status) { r.progress.update(i, s) }
-		cfg.GroupProgress = r.progress.report
+		cfg.GroupProgress, cfg.Groups = r.progress.report, r.flags.groups
 		im, err := kafkaimport.Open(ctx, cfg)
 		if err != nil {
 			return err
@@ -168,7 +170,7 @@ func (r *importRun) do(ctx context.Context) error {
 	}
 	err := r.copy(ctx)
 	r.progress.end()
-	if r.flags.follow && ctx.Err() != nil {
+	if r.flags.follow && ctx.Err() != nil && !errors.Is(err, kafkaimport.ErrLoss) {
 		err = nil
 	}
 	if err := errors.Join(err, r.printTopics(err == nil)); err != nil || len(groups) == 0 {
@@ -198,7 +200,7 @@ func (r *importRun) copy(ctx context.Context) error {
 			}
 		}
 		if !r.flags.follow {
-			return nil
+			return r.verify(ctx)
 		}
 		if first {
 			r.progress.end()
@@ -212,6 +214,14 @@ func (r *importRun) copy(ctx context.Context) error {
 	}
 }
 
+// verify checks all topics again, since the first may have lost records while the others were copied.
+func (r *importRun) verify(ctx context.Context) (err error) {
+	for _, im := range r.imports {
+		err = errors.Join(err, im.Verify(ctx))
+	}
+	return err
+}
+
 func (r *importRun) printTopics(complete bool) (err error) {
 	for _, im := range r.imports {
 		s := im.Status()
@@ -221,8 +231,15 @@ func (r *importRun) printTopics(complete bool) (err error) {
 		if complete && !r.flags.follow && s.Remaining > 0 {
 			r.warn("topic %s: open transactions or new records remain at the source; run the import again", s.Topic)
 		}
-		err = errors.Join(err, r.print(s, "topic %s into %s: copied=%d total=%d rejected=%d deleted=%d remaining=%d",
-			s.Topic, s.Into, s.Copied, s.Total, s.Rejected, s.Deleted, s.Remaining))
+		if advice := im.RetentionAdvice(); complete && advice != "" {
+			fmt.Fprintln(r.a.stderr, "quire: note:", oneLine(advice))
+		}
+		lost := ""
+		if s.Lost > 0 {
+			lost = fmt.Sprint(" lost=", s.Lost)
+		}
+		err = errors.Join(err, r.print(s, "topic %s into %s: copied=%d total=%d rejected=%d deleted=%d remaining=%d%s",
+			s.Topic, s.Into, s.Copied, s.Total, s.Rejected, s.Deleted, s.Remaining, lost))
 	}
 	return err
 }
@@ -254,7 +271,7 @@ func (r *importRun) importGroups(ctx context.Context, groups []kafkaimport.Group
 	for _, g := range groups {
 		for _, im := range r.imports {
 			// A failed condition concerns only this group, so the others are still imported.
-			if err := r.importGroup(ctx, im, g, into); status.CodeOf(err) == status.ConditionFailed {
+			if err := r.importGroup(ctx, im, g, into); status.CodeOf(err) == status.ConditionFailed && !errors.Is(err, kafkaimport.ErrLoss) {
 				r.warn("%v", err)
 				failed = append(failed, g.Name)
 			} else if err != nil {

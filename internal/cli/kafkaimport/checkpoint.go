@@ -24,6 +24,8 @@ type checkpoint struct {
 	Partitions []progress `json:"partitions"`
 	// Foreign counts the destination's records that the import did not write, or that were deleted before it read them.
 	Foreign uint64 `json:"foreign,omitempty"`
+	// Lost counts the records that retention, a trim or a crash has removed from the destination since the import began.
+	Lost uint64 `json:"lost,omitempty"`
 	// Bytes is the approximate size of the copied records, and Marks the number of marks that have been saved.
 	Bytes uint64 `json:"bytes"`
 	Marks int    `json:"marks"`

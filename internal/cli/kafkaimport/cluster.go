@@ -66,7 +66,10 @@ func (c *cluster) OnBrokerConnect(kgo.BrokerMetadata, time.Duration, net.Conn, e
 }
 
 func connect(name string, e Endpoint) (*cluster, error) {
-	opts := []kgo.Opt{kgo.SeedBrokers(e.Addresses...), kgo.ClientID(producerName), kgo.RequestRetries(0), kgo.DisableClientMetrics()}
+	opts := []kgo.Opt{
+		kgo.SeedBrokers(e.Addresses...), kgo.ClientID(producerName), kgo.RequestRetries(0), kgo.DisableClientMetrics(),
+		kgo.ConnIdleTimeout(maxThrottledTime), // a connection must outlast a quota's delay, since a new one is an interruption
+	}
 	if e.Dial != nil {
 		opts = append(opts, kgo.Dialer(e.Dial))
 	} else if e.TLS != nil {

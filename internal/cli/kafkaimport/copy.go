@@ -44,6 +44,9 @@ func (im *Import) catchUp(ctx context.Context) error {
 	if behind {
 		im.checkTombstones()
 	}
+	if err := im.verify(ctx, 0); err != nil {
+		return err
+	}
 	return im.noteCaughtUp(ctx, began)
 }
 
@@ -214,6 +217,9 @@ func (im *Import) storeRound(ctx context.Context, round []incoming) error {
 		if err := im.store.confirm(ctx); err != nil {
 			return err
 		}
+		if err := im.verify(ctx, sizeOfAll(round)); err != nil {
+			return err
+		}
 		if err := im.checkSoleWriter(); err != nil {
 			return err
 		}
@@ -221,6 +227,9 @@ func (im *Import) storeRound(ctx context.Context, round []incoming) error {
 			return err
 		}
 		if err := im.readBack(ctx); err != nil {
+			return err
+		}
+		if err := im.checkLoss(ctx); err != nil {
 			return err
 		}
 		if round = im.state.missing(round); len(round) > 0 && im.state.copied() == before {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -48,7 +47,7 @@ type decoder struct {
 	used     int
 }
 
-// decodeFetch returns a prefix of at least one of the spans, which are indexed by partition.
+// decodeFetch returns the non-empty prefixes of the spans, which are indexed by partition.
 func decodeFetch(resp *kmsg.FetchResponse, spans map[int32]offsetSpan, codecs kgo.Decompressor) (list []fetched, err error) {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return nil, err
@@ -69,9 +68,6 @@ func decodeFetch(resp *kmsg.FetchResponse, spans map[int32]offsetSpan, codecs kg
 				delete(spans, p.Partition)
 			}
 		}
-	}
-	if len(list) == 0 {
-		return nil, fmt.Errorf("partitions %v returned no records, although they have more", slices.Sorted(maps.Keys(spans)))
 	}
 	return list, nil
 }

@@ -11,9 +11,11 @@
 //     sequence number, so only one of them is stored. In an elastic topic, the new run fences its predecessor before it reads.
 //  4. The checkpoint has a checksum of each partition's last record. After any interruption the import fetches from that
 //     record, and stops if the source has given its offset to another.
+//  5. Before each round and each result, the import checks that the destination still has its first records, and that its
+//     retention leaves room for all of them (loss.go).
 //
 // A run that follows the source resumes in the same way after an outage of Quire (outage.go).
 //
 // Records are written with the native protocol. Only [KafkaGroups] uses Quire's Kafka port. The rules are in checkpoint.go,
-// continuity.go and record.go, which do no I/O.
+// continuity.go, record.go and retention.go, which do no I/O.
 package kafkaimport

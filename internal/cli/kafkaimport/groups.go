@@ -72,6 +72,9 @@ func (im *Import) importGroup(ctx context.Context, s *GroupStatus, committed com
 		err = im.countAfter(ctx, position, committed, s)
 	}
 	if err == nil {
+		err = im.verify(ctx, 0) // the search and the count pass over gaps
+	}
+	if err == nil {
 		err = into.move(ctx, im, s.Group, position, committed)
 	}
 	if err != nil {
@@ -126,6 +129,8 @@ func (im *Import) skipConsumed(ctx context.Context, from cursors.Cursor, committ
 		switch first := slices.IndexFunc(page.Records, func(r record.Record) bool { return !committed.consumed(&r) }); {
 		case first > 0:
 			limit = first // the next page ends just before it
+		case first == 0 && page.Gap != nil:
+			return im.skipGap(ctx, at)
 		case first == 0:
 			return cursors.Decode(at)
 		case page.AtEnd:
@@ -136,26 +141,36 @@ func (im *Import) skipConsumed(ctx context.Context, from cursors.Cursor, committ
 	}
 }
 
+// skipGap advances a cursor over the removed records that follow it. A Kafka consumer that starts among them would be reset, by
+// default to the end of its partition.
+func (im *Import) skipGap(ctx context.Context, at string) (cursors.Cursor, error) {
+	reader, err := im.cfg.Client.Read(ctx, im.cfg.Into, client.FromCursor(at))
+	if err != nil {
+		return cursors.Cursor{}, err
+	}
+	for _, err := range reader.All() {
+		if err == nil {
+			break
+		}
+		if _, gap := errors.AsType[*client.GapError](err); !gap {
+			return cursors.Cursor{}, err
+		}
+		at = reader.Cursor()
+	}
+	return cursors.Decode(at)
+}
+
 // countAfter counts the imported records after a position.
 func (im *Import) countAfter(ctx context.Context, position cursors.Cursor, committed commits, s *GroupStatus) error {
-	reader, err := im.cfg.Client.Read(ctx, im.cfg.Into, client.FromCursor(position.Encode()), client.ReadReuseMemory())
-	if err != nil {
-		return err
-	}
-	for r, err := range reader.All() {
-		if _, gap := errors.AsType[*client.GapError](err); err != nil && !gap {
-			return err
+	activity := fmt.Sprintf("group %s of %s: counting its lag", s.Group, s.Into)
+	return im.scan(ctx, client.FromCursor(position.Encode()), activity, func(r *record.Record) {
+		if _, imported := originOf(r); imported {
+			s.Lag++
 		}
-		if _, imported := originOf(&r); imported {
-			if s.Lag++; s.Lag%1024 == 0 {
-				im.cfg.GroupProgress(fmt.Sprintf("group %s of %s: counting its lag, %d so far", s.Group, s.Into, s.Lag))
-			}
-		}
-		if committed.consumed(&r) {
+		if committed.consumed(r) {
 			s.Repeats++
 		}
-	}
-	return nil
+	})
 }
 
 // NativeGroups imports into Quire's own consumer groups. A partition without a committed offset is read from its start.

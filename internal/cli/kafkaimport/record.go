@@ -110,6 +110,13 @@ func sizeOf(r *record.Record) int {
 	return recordOverhead + len(r.Key) + len(r.Value) + headerBytes(r) + headerOverhead*len(r.Headers)
 }
 
+func sizeOfAll(records []incoming) (n uint64) {
+	for i := range records {
+		n += uint64(sizeOf(&records[i].Record))
+	}
+	return n
+}
+
 // roundBytes is the size of a round, unless its only record is larger.
 const roundBytes = 4 << 20
 

@@ -5,9 +5,11 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -169,9 +171,29 @@ func (s *Source) configs(ctx context.Context, topic string) (map[string]*string,
 // errOutOfRange means that the bounds of a partition have changed so that an offset is no longer in them.
 var errOutOfRange = sentinel.New(status.CursorInvalid, "the offset is out of range")
 
-// fetch reads from the start of some of the spans, and makes progress in at least one. It asks the leader of a span that
+// maxThrottledTime is how long a source's quota may hold back every record before that counts as a failure. Kafka measures its
+// quotas over 11 seconds by default.
+const maxThrottledTime = 5 * time.Minute
+
+// fetch reads from the start of some of the spans, and makes progress in at least one.
+//
+// A broker answers a fetch beyond the client's quota with a delay and no records. That is no interruption, after which the next
+// response would be discarded. The delay passes outside any attempt, because it may exceed their timeout.
+func (s *Source) fetch(ctx context.Context, t *sourceTopic, spans []offsetSpan, turn int) ([]fetched, error) {
+	for began := time.Now(); ; {
+		list, delay, err := s.fetchOnce(ctx, t, spans, turn, time.Since(began) < maxThrottledTime)
+		if err == nil {
+			err = sleep(ctx, delay)
+		}
+		if err != nil || len(list) > 0 {
+			return list, err
+		}
+	}
+}
+
+// fetchOnce returns the first response that has records or, if mayThrottle is set, a delay. It asks the leader of a span that
 // depends on turn, so that the partitions advance together and the copy has roughly the source's order.
-func (s *Source) fetch(ctx context.Context, t *sourceTopic, spans []offsetSpan, turn int) (list []fetched, err error) {
+func (s *Source) fetchOnce(ctx context.Context, t *sourceTopic, spans []offsetSpan, turn int, mayThrottle bool) (list []fetched, delay time.Duration, err error) {
 	stale := false
 	err = s.retry(ctx, fmt.Sprintf("read topic %q", t.Topic), func(ctx context.Context) error {
 		if stale {
@@ -197,10 +219,19 @@ func (s *Source) fetch(ctx context.Context, t *sourceTopic, spans []offsetSpan, 
 		if err != nil {
 			return fmt.Errorf("broker %d, which leads partition %d: %w", leader, spans[first].partition, err)
 		}
-		list, err = decodeFetch(resp, asked, s.codecs)
-		return err
+		millis, afterResponse := resp.Throttle()
+		if delay = 0; afterResponse { // older brokers delay the response themselves
+			delay = time.Duration(millis) * time.Millisecond
+		}
+		switch list, err = decodeFetch(resp, asked, s.codecs); {
+		case err != nil || len(list) > 0 || delay > 0 && mayThrottle:
+			return err
+		case delay > 0:
+			return fmt.Errorf("its quota for the client %s has let no record through for %v", producerName, maxThrottledTime)
+		}
+		return fmt.Errorf("partitions %v returned no records, although they have more", slices.Sorted(maps.Keys(asked)))
 	})
-	return list, err
+	return list, delay, err
 }
 
 // partitionFetchBytes is how much a fetch reads from one partition. A broker returns a larger first batch whole.
@@ -232,6 +263,36 @@ func (s *Source) Group(ctx context.Context, name string, topics []string) (g Gro
 		err = status.New(status.ReaderNotFound, "group %q of the source has no committed offsets in %q", name, topics)
 	}
 	return g, err
+}
+
+// groupsOf returns the offsets in a topic of the named groups, and of all others that the source lists.
+func (s *Source) groupsOf(ctx context.Context, topic string, named []string) (map[string]commits, error) {
+	names := slices.Clone(named)
+	err := s.retry(ctx, "list the groups", func(ctx context.Context) error {
+		resp, err := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, s.client)
+		if err != nil {
+			return err
+		}
+		for _, g := range resp.Groups {
+			names = append(names, g.Group)
+		}
+		return kerr.ErrorForCode(resp.ErrorCode)
+	})
+	if err != nil && len(named) == 0 {
+		return nil, err
+	}
+	groups := map[string]commits{}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		g := Group{name, map[string]commits{}}
+		err := s.retry(ctx, fmt.Sprintf("read group %q", name), func(ctx context.Context) error { return s.readCommits(ctx, g) })
+		if err != nil && status.CodeOf(err) != status.NotPermitted {
+			return nil, err
+		}
+		if committed := g.byTopic[topic]; committed != nil {
+			groups[name] = committed
+		}
+	}
+	return groups, nil
 }
 
 // checkIdle returns an error if a group has members, which could still commit.

@@ -98,16 +98,22 @@ func (s *store) addMark(ctx context.Context, c *checkpoint) error {
 	return err
 }
 
+// mark returns the i-th mark.
+func (s *store) mark(ctx context.Context, i int) (*checkpoint, error) {
+	c, _, err := s.get(ctx, s.markKey(i))
+	if err == nil && c == nil {
+		err = status.New(status.KeyNotFound, "key %s has been deleted from %s", s.markKey(i), StateTopic)
+	}
+	return c, err
+}
+
 // lastPassed returns the latest of c and its marks that a group has passed. The first mark is that of the empty topic, which
 // every group has passed.
 func (s *store) lastPassed(ctx context.Context, c *checkpoint, group commits) (*checkpoint, error) {
 	for i := c.Marks - 1; !group.passed(c); i-- {
 		var err error
-		if c, _, err = s.get(ctx, s.markKey(i)); err != nil {
+		if c, err = s.mark(ctx, i); err != nil {
 			return nil, err
-		}
-		if c == nil {
-			return nil, status.New(status.KeyNotFound, "key %s has been deleted from %s", s.markKey(i), StateTopic)
 		}
 	}
 	return c, nil

@@ -27,6 +27,10 @@ type Config struct {
 	SkipDeleted bool
 	// AllowOtherWriters continues although the destination has records from elsewhere.
 	AllowOtherWriters bool
+	// AcceptLoss continues although the destination has lost records, or has a retention that will delete some.
+	AcceptLoss bool
+	// Groups names the groups that will be imported. A report of lost records also covers all others that the source lists.
+	Groups []string
 	// Rejects receives the records that Quire cannot store. If it is nil, the first one stops the import.
 	Rejects *RejectFile
 	// Warn reports something that the user should know, and Progress reports the status after each fetch.
@@ -49,6 +53,8 @@ type Status struct {
 	// Rejected counts the records that this run has put in the reject file, and Deleted the offsets that it has skipped.
 	Rejected uint64 `json:"rejected"`
 	Deleted  int64  `json:"deleted"`
+	// Lost counts the records that retention, a trim or a crash has removed from the copy, during any run or between runs.
+	Lost uint64 `json:"lost"`
 	// Remaining counts the offsets up to the source's end, as last seen. It includes those that open transactions hold back.
 	Remaining int64 `json:"remaining"`
 }
@@ -63,6 +69,11 @@ type Import struct {
 	writer        writer
 	maxValueBytes int
 	tombstones    tombstoneRetention
+	// sourceRetention is nil if the source's configs are unknown.
+	sourceRetention *retention
+	// described is the destination as it was last verified.
+	described    client.TopicDescription
+	lossReported bool
 	// offsets is nil before the first catch-up. It was last rewound when the source had had that many interruptions.
 	offsets       fetchOffsets
 	interruptions uint64
@@ -167,6 +178,12 @@ func (im *Import) openTopic(ctx context.Context) (client.Topic, error) {
 		return client.Topic{}, unknown
 	}
 	im.tombstones = tombstoneRetentionOf(configs)
+	settings, limits, err := kafka.ImportedSettings(configs, len(im.source.bounds))
+	if err != nil {
+		unknown = status.New(status.NotSupported, "create the topic yourself, because its configs cannot be translated: %w", err)
+	} else if unknown == nil {
+		im.sourceRetention = new(retentionOf(limits))
+	}
 	described, err := im.cfg.Client.Admin().DescribeTopic(ctx, im.cfg.Into)
 	topic := described.Topic
 	if status.CodeOf(err) == status.TopicNotFound {
@@ -175,7 +192,7 @@ func (im *Import) openTopic(ctx context.Context) (client.Topic, error) {
 		} else if unknown != nil {
 			return topic, unknown
 		}
-		topic, err = im.createTopic(ctx, configs)
+		topic, err = im.createTopic(ctx, configs, settings)
 	}
 	if err != nil {
 		return topic, err
@@ -197,13 +214,9 @@ func (im *Import) openTopic(ctx context.Context) (client.Topic, error) {
 	return topic, err
 }
 
-func (im *Import) createTopic(ctx context.Context, configs map[string]*string) (client.Topic, error) {
+func (im *Import) createTopic(ctx context.Context, configs map[string]*string, settings map[string]string) (client.Topic, error) {
 	if policy := configs["cleanup.policy"]; policy != nil && *policy == "compact" {
 		im.cfg.Warn("topic %s is compacted at the source, but Quire keeps every record: it grows, and tombstones erase nothing", im.cfg.Into)
-	}
-	settings, err := kafka.ImportedSettings(configs, len(im.source.bounds))
-	if err != nil {
-		return client.Topic{}, status.New(status.NotSupported, "create the topic yourself, because its configs cannot be translated: %w", err)
 	}
 	if !im.cfg.Elastic {
 		settings["partitions"] = strconv.Itoa(len(im.source.bounds))
@@ -240,6 +253,7 @@ func (im *Import) readBack(ctx context.Context) error {
 		}
 		if page.Gap != nil {
 			im.state.Foreign += max(page.Gap.Records, 1)
+			im.state.Lost += max(page.Gap.Records, 1)
 		}
 		for i := range page.Records {
 			im.state.observe(&page.Records[i])
@@ -254,7 +268,7 @@ func (im *Import) readBack(ctx context.Context) error {
 func (im *Import) Status() Status {
 	s := Status{
 		Topic: im.cfg.Topic, Into: im.cfg.Into, Partitions: len(im.state.Partitions), Total: im.state.copied(),
-		Rejected: im.rejected, Deleted: im.deleted,
+		Rejected: im.rejected, Deleted: im.deleted, Lost: im.state.Lost,
 	}
 	s.Copied = s.Total - im.before
 	for i := range min(len(im.source.bounds), s.Partitions) {

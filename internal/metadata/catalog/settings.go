@@ -104,7 +104,7 @@ func (f Fsync) String() string {
 	case FsyncNever:
 		return "never"
 	default:
-		return formatDuration(time.Duration(f))
+		return FormatDuration(time.Duration(f))
 	}
 }
 

@@ -204,8 +204,8 @@ func durationSetting(name, def string, low, high time.Duration, orZero bool, mea
 	}
 	return Setting{
 		Name: name, Default: def, Meaning: meaning, Unit: "duration",
-		Allowed: fmt.Sprintf("%s%s to %s", zero, formatDuration(low), formatDuration(high)),
-		get:     func(s *Settings) string { return formatDuration(*field(s)) },
+		Allowed: fmt.Sprintf("%s%s to %s", zero, FormatDuration(low), FormatDuration(high)),
+		get:     func(s *Settings) string { return FormatDuration(*field(s)) },
 		set: func(s *Settings, text string) error {
 			d, err := ParseDuration(text)
 			if err != nil {

@@ -81,9 +81,9 @@ func ParseDuration(text string) (time.Duration, error) {
 	return days + d, nil
 }
 
-// formatDuration returns the canonical text of d: a number of days if it is a whole number of days, and
+// FormatDuration returns the canonical text of d: a number of days if it is a whole number of days, and
 // otherwise Go's format without trailing zero units.
-func formatDuration(d time.Duration) string {
+func FormatDuration(d time.Duration) string {
 	if d == 0 {
 		return "0"
 	}
