@@ -12,14 +12,15 @@ import (
 	"github.com/quirelog/quire/internal/storage"
 )
 
-// Cache holds the broker-wide read caches: the key maps of segments, the unpacked batches that several readers
-// share, and the reader of the bucket. It is safe for concurrent use.
+// Cache holds the broker-wide read caches: the key maps of segments, the bounds of their record times, the unpacked
+// batches that several readers share, and the reader of the bucket. It is safe for concurrent use.
 //
 // A key map lets a read of one key skip most of a segment, in topics with a key index. A leader builds the maps
 // while it appends or recovers, and other brokers build them when they first read a segment. At the size limit
 // the least recently used map is evicted, to be rebuilt by a later read.
 type Cache struct {
 	limit  int64
+	times  *timeCache
 	shared sharedBatchCache
 	bucket Bucket // nil if the broker has none
 
@@ -31,7 +32,8 @@ type Cache struct {
 
 // CacheConfig configures a Cache.
 type CacheConfig struct {
-	// HistoryBytes limits the key maps, the per-segment indexes of where each key may occur.
+	// HistoryBytes limits the key maps, the per-segment indexes of where each key may occur, together with the
+	// bounds of record times, which may take a quarter of it.
 	HistoryBytes int64
 	// SharedBytes limits the batches that readers share. 0 selects the default.
 	SharedBytes int64
@@ -41,16 +43,16 @@ type CacheConfig struct {
 
 // NewCache returns an empty Cache.
 func NewCache(cfg CacheConfig) *Cache {
-	h := &Cache{limit: cfg.HistoryBytes, bucket: cfg.Bucket}
+	h := &Cache{limit: cfg.HistoryBytes, times: newTimeCache(cfg.HistoryBytes / 4), bucket: cfg.Bucket}
 	h.shared.limit = int(cfg.SharedBytes)
 	return h
 }
 
-// PositionBytes returns the memory used by the cached indexes of where each key may occur in a segment.
+// PositionBytes returns the memory used by the cached indexes of where each key or time may occur in a segment.
 func (h *Cache) PositionBytes() int64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.bytes
+	return h.bytes + h.times.size()
 }
 
 // SharedBytes returns the size of the cached batches.
@@ -117,7 +119,7 @@ func (h *Cache) add(id ident.SegmentID, m *segmentMap, batches ...[]byte) error 
 	}
 	h.bytes += size - m.size
 	m.size = size
-	for h.bytes > h.limit && len(h.maps) > 1 {
+	for limit := h.limit - h.times.size(); h.bytes > limit && len(h.maps) > 1; {
 		h.evictOldest()
 	}
 	return err

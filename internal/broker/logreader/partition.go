@@ -314,62 +314,6 @@ func (p Partition) outOfRange(offset int64) error {
 		offset, p.index, p.l.name.Short(), start, end)
 }
 
-// exactSeekBytes is the stored size up to which SeekTime scans a partition from its start.
-const exactSeekBytes = 8 << 20
-
-// SeekTime returns the offset and time of the first record whose producer's time is at or after t, or -1 if there is none.
-// Call Sync first.
-//
-// Only append times are indexed, so in a large partition the scan starts at the first record that was appended at or after t. It
-// misses earlier records that are dated after their append. After maxScanBytes it returns the record that it has reached.
-func (p Partition) SeekTime(ctx context.Context, t ident.Timestamp) (offset int64, at ident.Timestamp, err error) {
-	cr := p.Range()
-	from, size := firstPlace(cr), p.l.topic.HighWatermark(cr).Bytes
-	for i := range cr.Segments {
-		size += cr.Segments[i].Bytes
-	}
-	if size > exactSeekBytes {
-		if from, err = p.l.segments.seekRange(cr, t); err != nil {
-			return 0, 0, err
-		}
-	}
-	mark := Bookmark{next: int64(from.Users()), at: from.Offset, valid: true}
-	for scanned := 0; ctx.Err() == nil; {
-		start, _ := p.Bounds()
-		r := PartitionRead{Next: max(mark.next, start)}
-		if err = p.read(&r, &mark, filterReadBytes, true); err == nil {
-			if scanned >= maxScanBytes {
-				t = math.MinInt64
-			}
-			offset, at, err = firstAtOrAfter(r.Slices, t)
-		}
-		r.Release()
-		if scanned += r.Bytes; status.CodeOf(err) != status.CursorInvalid && (err != nil || offset >= 0 || len(r.Slices) == 0) {
-			return offset, at, err
-		}
-	}
-	return 0, 0, status.New(status.Canceled, "the search was canceled: %w", ctx.Err())
-}
-
-func firstAtOrAfter(slices []PartitionSlice, t ident.Timestamp) (offset int64, at ident.Timestamp, err error) {
-	var r batch.Reader
-	for _, s := range slices {
-		if err = r.Reset(s.Batch); err == nil {
-			r.Skip(s.Skip)
-			for offset = s.Offset; r.Next(); offset++ {
-				if at = r.Record().Time; at >= t {
-					return offset, at, nil
-				}
-			}
-			err = r.Err()
-		}
-		if err != nil {
-			return 0, 0, status.New(status.DataCorrupt, "corrupt batch: %w", err)
-		}
-	}
-	return -1, 0, nil
-}
-
 // CursorBefore returns the cursor that is before an offset in this partition, and before any record that the others ever had.
 func (p Partition) CursorBefore(offset int64) (c cursors.Cursor, err error) {
 	c.Topic = p.l.id

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/metrics"
+	"github.com/quirelog/quire/internal/broker/repair"
 	"github.com/quirelog/quire/internal/storage"
 )
 
@@ -18,7 +19,7 @@ func (b *Broker) start() {
 		case <-b.store.Done():
 			b.Topics.FailRanges(b.store.Err())
 		}
-	}}
+	}, func(ctx context.Context) { b.Topics.SummarizeTimes(ctx, repair.Pacer(b.store)) }}
 	if b.cluster != nil {
 		loops = append(loops, b.repairer.Run, b.handover.Run)
 	}

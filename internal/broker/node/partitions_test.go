@@ -161,8 +161,8 @@ func TestOffsetsStayDenseThroughRollsRestartsTrimsAndTiering(t *testing.T) {
 		time.Sleep(10 * tierSettle)
 		expectEveryOffset(t, p, 7, 24)
 		for micros, want := range map[ident.Timestamp]int64{0: 7, 12: 12, 15: 17, 24: -1} { // native records have the time 1
-			if got, _, err := p.SeekTime(t.Context(), micros); err != nil || got != want {
-				t.Errorf("time %d has offset %d, want %d; error %v", micros, got, want, err)
+			if got, err := p.SeekRecordTime(t.Context(), micros); err != nil || got.Offset != want {
+				t.Errorf("time %d has offset %d, want %d; error %v", micros, got.Offset, want, err)
 			}
 		}
 	})

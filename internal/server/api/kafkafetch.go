@@ -2,16 +2,11 @@ package api
 
 import (
 	"context"
-	"math"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logs"
 	"github.com/quirelog/quire/internal/broker/topics"
-	"github.com/quirelog/quire/internal/replication/leader"
 )
 
 // KafkaFetch is a request for the records of several partitions.
@@ -87,80 +82,6 @@ func (f *KafkaFetcher) Fetch(ctx context.Context, req KafkaFetch) (results []Kaf
 			parts[i].Release()
 		}
 	}
-}
-
-// The values of KafkaOffsetQuery.Time that ask for a partition's bounds.
-const (
-	KafkaLatest   = -1
-	KafkaEarliest = -2
-)
-
-// maxOffsetQueries limits the queries of one request that wait for their leaders at a time.
-const maxOffsetQueries = 256
-
-// KafkaOffsetQuery asks for the first offset whose record has a time at or after Time, in milliseconds since the Unix epoch.
-type KafkaOffsetQuery struct {
-	Topic     string
-	Partition int32
-	Time      int64
-}
-
-// KafkaOffset is the result of a KafkaOffsetQuery.
-type KafkaOffset struct {
-	// Offset and Time belong to the record, and are -1 if there is none. For a bound, Time is -1.
-	Offset, Time int64
-	Err          error
-}
-
-// ListOffsets returns one result for each query. It takes into account all records that were acknowledged before the call.
-// A search by time reads records, and so needs the permission to read.
-func (k Kafka) ListOffsets(ctx context.Context, queries []KafkaOffsetQuery) []KafkaOffset {
-	results, parts := make([]KafkaOffset, len(queries)), make([]topics.Partition, len(queries))
-	describer, reader := k.finder(MayDescribe), k.finder(MayRead)
-	syncing, cancel := context.WithTimeoutCause(ctx, topics.LeaderReadTimeout, leader.ErrNoLeader)
-	defer cancel()
-	var asked errgroup.Group
-	asked.SetLimit(maxOffsetQueries)
-	for i, q := range queries {
-		finder, res := reader, &results[i]
-		if q.Time < 0 {
-			finder = describer
-		}
-		res.Offset, res.Time = -1, -1
-		if parts[i], res.Err = finder.find(q.Topic, q.Partition); res.Err == nil && q.Time != KafkaEarliest {
-			asked.Go(func() error {
-				res.Err = parts[i].Sync(syncing)
-				return nil
-			})
-		}
-	}
-	_ = asked.Wait() // the goroutines always return nil
-	for i, q := range queries {
-		if results[i].Err == nil {
-			results[i] = k.offsetAt(ctx, parts[i], q.Time) // one search at a time, which limits their memory
-		}
-	}
-	return results
-}
-
-func (k Kafka) offsetAt(ctx context.Context, p topics.Partition, millis int64) KafkaOffset {
-	p.Topic().Refresh()
-	switch start, end := p.Bounds(); {
-	case millis == KafkaLatest:
-		return KafkaOffset{Offset: end, Time: -1}
-	case millis == KafkaEarliest:
-		return KafkaOffset{Offset: start, Time: -1}
-	case millis < 0:
-		return KafkaOffset{-1, -1, invalid("the time must be -1, -2 or at least 0, got %d", millis)}
-	}
-	if err := k.throttle(ctx, Read); err != nil {
-		return KafkaOffset{-1, -1, err}
-	}
-	offset, at, err := p.SeekTime(ctx, ident.Timestamp(min(millis, math.MaxInt64/1000)*1000))
-	if err != nil || offset < 0 {
-		return KafkaOffset{-1, -1, err}
-	}
-	return KafkaOffset{Offset: offset, Time: at.Time().UnixMilli()}
 }
 
 // DeleteRecords trims a partition before an offset, or before its end if that is -1, and returns its new first offset.

@@ -132,26 +132,3 @@ func fillFetched(k *call, out *kmsg.FetchResponseTopicPartition, partition int32
 		out.ErrorCode = k.errorCode(err)
 	}
 }
-
-func listOffsets(k *call, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse) error {
-	var queries []api.KafkaOffsetQuery
-	for _, t := range req.Topics {
-		for _, p := range t.Partitions {
-			queries = append(queries, api.KafkaOffsetQuery{Topic: t.Topic, Partition: p.Partition, Time: p.Timestamp})
-		}
-	}
-	results := k.session.Kafka().ListOffsets(k.ctx, queries)
-	for _, t := range req.Topics {
-		topic := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
-		for i, p := range t.Partitions {
-			out, res := kmsg.NewListOffsetsResponseTopicPartition(), results[i]
-			out.Partition, out.Offset, out.Timestamp, out.ErrorCode = p.Partition, res.Offset, res.Time, k.errorCode(res.Err)
-			if req.Version == 0 && res.Offset >= 0 {
-				out.OldStyleOffsets = []int64{res.Offset}
-			}
-			topic.Partitions = append(topic.Partitions, out)
-		}
-		resp.Topics, results = append(resp.Topics, topic), results[len(t.Partitions):]
-	}
-	return nil
-}

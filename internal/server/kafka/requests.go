@@ -48,7 +48,7 @@ func newRequestTable() requestTable {
 		{key: kmsg.Produce, maxVersion: 9, stream: readProduce, codes: produceCodes},
 		{key: kmsg.InitProducerID, maxVersion: 4, handle: bind(initProducerID), codes: groupCodes},
 		{key: kmsg.Fetch, minVersion: 4, maxVersion: 13, handle: bind(fetch), longPoll: true},
-		{key: kmsg.ListOffsets, maxVersion: 6, handle: bind(listOffsets)},
+		{key: kmsg.ListOffsets, maxVersion: 7, handle: bind(listOffsets)},
 		{key: kmsg.Metadata, maxVersion: 12, handle: bind(metadata), codes: metadataCodes},
 		{key: kmsg.DescribeCluster, handle: bind(describeCluster), codes: adminCodes},
 		{key: kmsg.DescribeLogDirs, maxVersion: 2, handle: bind(describeLogDirs), codes: adminCodes},
