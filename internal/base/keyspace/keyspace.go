@@ -19,6 +19,16 @@ func PositionOf(key []byte) ident.Position {
 	return ident.Position(xxh3.Hash(key))
 }
 
+// Place returns the position of a key within the range that stores its record, given the key's hash (PositionOf). That is
+// the hash itself, unless a Kafka producer or a topic's partitioner has chosen a range that does not contain it. Such keys are
+// spread evenly over the range. Stored cursors depend on this mapping, so it must never change.
+func Place(in KeyRange, hash ident.Position) ident.Position {
+	if in.Contains(hash) {
+		return hash
+	}
+	return in.First + hash%(in.Last-in.First+1)
+}
+
 // KeyRange is the closed interval of positions [First, Last]. Both ends are inclusive so that the whole
 // keyspace can be represented. In a valid range, First <= Last.
 type KeyRange struct {

@@ -47,6 +47,14 @@ func TestClaimReportsWhyTopicIsUnreadable(t *testing.T) {
 		if status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "the bucket is down") {
 			t.Errorf("the claim returned %v, want the error of the fetch", err)
 		}
+		if got := d.describe().Holds.GetClaimError(); got != "the bucket is down" {
+			t.Errorf("the description has the claim error %q", got)
+		}
+		b.down.Store(false)
+		if d.claim(1, 0); d.describe().Holds != nil {
+			t.Error("the description has a claim error after a successful claim")
+		}
+		b.down.Store(true)
 		b.hangs.Store(true)
 		_, err = d.Handle(t.Context(), wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: "q"})
 		if status.CodeOf(err) != status.Unavailable || !strings.Contains(err.Error(), "no response") {

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
@@ -54,14 +53,10 @@ func (rd *Reader) Ranges(topic string) (int, error) {
 	return len(t.ActiveRanges()), nil
 }
 
-// KeyRangeOf returns the key range of one of a topic's ranges, or false if the catalog does not list that range.
-func (rd *Reader) KeyRangeOf(topic string, id ident.RangeID) (keyspace.KeyRange, bool) {
-	if t, err := rd.cfg.Topics.Lookup(topic); err == nil {
-		if r, ok := t.Info().Range(id); ok {
-			return r.KeyRange, true
-		}
-	}
-	return keyspace.KeyRange{}, false
+// TopicInfo returns a snapshot of a topic in the local catalog, or nil. It does not open the topic.
+func (rd *Reader) TopicInfo(id ident.TopicID) (info *catalog.Topic) {
+	rd.cfg.Control.View(func(s *catalog.Catalog) { info, _ = s.Topic(id) })
+	return info
 }
 
 // DuplicateWindow returns the ID of a topic, and the time for which it remembers message IDs.

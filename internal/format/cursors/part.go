@@ -82,12 +82,7 @@ func (g *Graph) Readable(e *Entry) bool {
 // never change.
 func Position(keyRange keyspace.KeyRange, key []byte, offset ident.Offset) ident.Position {
 	if key != nil {
-		at := keyspace.PositionOf(key)
-		if keyRange.Contains(at) {
-			return at
-		}
-		// A Kafka producer has chosen the range by a hash of its own. Spread such keys evenly too.
-		return keyRange.First + at%(keyRange.Last-keyRange.First+1)
+		return keyspace.Place(keyRange, keyspace.PositionOf(key))
 	}
 	var b [8]byte
 	binary.LittleEndian.PutUint64(b[:], uint64(offset))

@@ -54,6 +54,14 @@ func (t *Topic) MayHoldKey(r *Range, key []byte) bool {
 	return t.Partitioned() || r.KeyRange.Contains(keyspace.PositionOf(key))
 }
 
+// KeyRangeOf returns the key range of one of the topic's ranges, or false if the catalog does not list that range.
+func (t *Topic) KeyRangeOf(id ident.RangeID) (keyspace.KeyRange, bool) {
+	if r, ok := t.Range(id); ok {
+		return r.KeyRange, true
+	}
+	return keyspace.KeyRange{}, false
+}
+
 // CheckElastic returns an error if the topic's ranges must not be split or merged.
 func (t *Topic) CheckElastic() error {
 	if !t.Partitioned() {

@@ -12,6 +12,8 @@ const (
 	SuspectJobs        = "suspect_jobs"
 	UnreadableJobs     = "unreadable_jobs"
 	ConflictingJobs    = "conflicting_jobs"
+	ClaimsFailing      = "claims_failing"
+	KeysRewound        = "keys_rewound"
 )
 
 // manyConflicts is the number of failed conditions of one job that ordinary contention is unlikely to cause.
@@ -86,5 +88,28 @@ func conflictFinding(q QueueState) *Finding {
 		Cause: ConflictingJobs, Severity: Warning,
 		What: fmt.Sprintf("the transaction of one job has failed its condition %d times", n),
 		Do:   "check that the handler reads the key again on each delivery, and use order=key if many jobs write the same key",
+	}
+}
+
+// claimsFailingResult returns the diagnosis of a queue whose last claim has failed.
+func claimsFailingResult(q QueueState) Result {
+	return Result{
+		Cause: ClaimsFailing, Severity: Critical,
+		What: "the last claim failed, because the queue cannot read its topic: " + q.Holds.ClaimError,
+		Do:   "fix the problem that `quire cluster status` or the broker's log reports, and restart any worker that has stopped",
+	}
+}
+
+// rewoundFinding reports the keys that a repair has moved back to the start of the topic.
+func rewoundFinding(q QueueState) *Finding {
+	n := q.Holds.GetRewoundKeys()
+	if n == 0 {
+		return nil
+	}
+	return &Finding{
+		Cause: KeysRewound, Severity: Warning,
+		What: fmt.Sprintf("an earlier version lost the queue's place in the backlog of %s, whose jobs are delivered again from the start "+
+			"of the topic, including finished and purged ones", plural(uint64(n), "key")),
+		Do: "let the workers catch up, and check that they tolerate repeated jobs",
 	}
 }

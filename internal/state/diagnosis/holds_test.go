@@ -27,6 +27,8 @@ func TestQueueNamesWhatHoldsJobsBack(t *testing.T) {
 		{&quirev1.QueueHolds{Unreadable: 1, UnreadableError: "bad checksum"}, 9, UnreadableJobs, "bad checksum"},
 		{&quirev1.QueueHolds{Unreadable: 1, InBucket: true}, 9, BucketUnavailable, "bucket"},
 		{&quirev1.QueueHolds{Conflicts: manyConflicts}, 9, ConflictingJobs, "20 times"},
+		{&quirev1.QueueHolds{ClaimError: "invalid cursor"}, 9, ClaimsFailing, "invalid cursor"},
+		{&quirev1.QueueHolds{RewoundKeys: 3}, 9, KeysRewound, "3 keys"},
 		{&quirev1.QueueHolds{Conflicts: 2}, 9, NothingWrong, ""},
 	} {
 		r, err := Queue(t.Context(), "t", "q", healthyTopic{}, func() (QueueState, error) {

@@ -114,7 +114,8 @@ func Queue(ctx context.Context, topic, queue string, src Source, describe func()
 		if r.Cause == BucketUnavailable && q.Holds.GetInBucket() {
 			unreadable = nil // it has the same cause and remedy
 		}
-		return withFindings(r, missed, unreadable, retentionFinding(reader, q.Retention), hung, suspectFinding(reader, q), conflictFinding(q)), nil
+		return withFindings(r, missed, unreadable, retentionFinding(reader, q.Retention), hung, suspectFinding(reader, q), conflictFinding(q),
+			rewoundFinding(q)), nil
 	})
 }
 
@@ -127,6 +128,8 @@ func queueResult(reader readerName, q QueueState) (r Result) {
 	case q.Paused:
 		r.Cause, r.What = Paused, fmt.Sprintf("the queue is paused, with %s", plural(q.Depth, "pending record"))
 		r.Do = "resume it with " + reader.command("resume")
+	case q.Holds.GetClaimError() != "":
+		return claimsFailingResult(q)
 	case q.OverQuota > 0:
 		r.Cause = StorageQuota
 		r.What = fmt.Sprintf("%d of %d pending records stay in the queue, because there is no space for their dead letters "+

@@ -189,10 +189,10 @@ func (c *Census) findHeldKeys(s *State) {
 		c.HeldKeys[key] = chain.n > 0
 	}
 	allHeld := true
-	for p := range s.lagging {
+	for _, key := range s.lagging {
 		// A key with a backlog and no open record either waits for a parked job, or is about to be read again.
-		held := c.HeldKeys[uint64(p)] || c.Parked.HoldsKeys()
-		c.HeldKeys[uint64(p)], allHeld = held, allHeld && held
+		held := c.HeldKeys[key] || c.Parked.HoldsKeys()
+		c.HeldKeys[key], allHeld = held, allHeld && held
 	}
 	if allHeld {
 		c.Blocked += c.Unread.Skipped

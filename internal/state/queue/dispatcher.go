@@ -33,6 +33,8 @@ type Dispatcher struct {
 	offer offer
 	// slowReadUntil is when claims stop waiting for a slow read of payloads.
 	slowReadUntil time.Duration
+
+	lastFailure claimFailure
 }
 
 // NewDispatcher returns the dispatcher for the claims of s.

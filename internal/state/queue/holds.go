@@ -14,11 +14,13 @@ type Holds struct {
 	Limit Limit
 	// Conflicts is the highest number of failed transaction conditions of any open record.
 	Conflicts uint32
+	// RewoundKeys is the number of keys that are being read again; see RewindMisplacedKeys.
+	RewoundKeys int
 }
 
 // Holds returns the reasons for which records are held back now.
 func (s *State) Holds(now time.Duration) Holds {
-	h := Holds{Suspects: len(s.suspects.waiting) + s.suspects.running}
+	h := Holds{Suspects: len(s.suspects.waiting) + s.suspects.running, RewoundKeys: s.rewoundKeys}
 	// An idle shard may have no share.
 	if n, by := s.limiter.room(s, now); n == 0 && (!s.IsSharded() || s.Usage(now).Waiting) {
 		h.Limit = by

@@ -72,7 +72,7 @@ func (w *Schedule) closeKey(head *record) {
 	for r := head.nextInKey; r != nil; r = r.nextInKey {
 		r.gate = gateClosed
 	}
-	if w.s.lagging[ident.Position(head.key)] {
+	if w.s.lags(w.s.position(head.place, head.key)) {
 		w.leaveInLog(head.key)
 	}
 }
@@ -144,7 +144,7 @@ func (w *Schedule) FinishCheck(c KeyCheck, holds []schedule.Hold, day ident.Time
 		switch {
 		case h.Count > 0 && h.First.Seq < r.turn:
 			w.closeGate(r, h.First.Due)
-			if s.lagging[ident.Position(r.key)] || h.Count >= c.Limit && len(w.parkedKeys) < maxLaggingKeys {
+			if s.lags(s.position(r.place, r.key)) || h.Count >= c.Limit && len(w.parkedKeys) < maxLaggingKeys {
 				w.leaveInLog(r.key)
 			}
 		case h.Err != nil:

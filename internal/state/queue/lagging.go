@@ -12,7 +12,7 @@ import (
 // In an ordered queue, one key can have a long backlog behind a record that is being processed. Loading that
 // backlog would use up the queue's limit of records in memory and starve all other keys. The queue therefore
 // loads only a limited number of records per key. At the limit the key becomes a lagging key: the cursor gets a
-// separate entry for the key's hash, which stays before the first skipped record while the rest of the cursor
+// separate entry for the key's position, which stays before the first skipped record while the rest of the cursor
 // advances. When the key is running out of records in memory, more are loaded by a read of that key alone.
 
 // maxLaggingKeys limits the number of keys whose backlog is left in the log for a later read, because each one
@@ -32,36 +32,59 @@ type keyChain struct {
 // as the queue fills up.
 func (s *State) keyLimit() int { return max(min(s.FreeSlots()/10, s.MaxPerKey), 1) }
 
+// firstDeferred is the first record at one position that a read has left in the log.
+type firstDeferred struct {
+	key   uint64
+	place cursors.Place
+}
+
+// lags reports whether the key at a position has a backlog in the log.
+func (s *State) lags(p ident.Position) bool {
+	_, ok := s.lagging[p]
+	return ok
+}
+
+// identifyLagging sets the hash of the key at a position, if that key lags. A stored cursor has only the position.
+func (s *State) identifyLagging(p ident.Position, key uint64) {
+	if s.lags(p) {
+		s.lagging[p] = key
+	}
+}
+
 // deferRecord reports whether a record must be left in the log for a later read, because its key already has
 // too many unacknowledged records in memory. If it is the first such record of its key, its location is added
 // to the given map.
-func (s *State) deferRecord(t *FetchedRecord, at map[uint64]cursors.Place) bool {
-	if _, lags := at[t.Key]; lags {
-		return true
-	}
-	full := len(s.lagging)+len(at) >= maxLaggingKeys && !s.lagging[ident.Position(t.Key)]
-	if s.MaxPerKey == 0 || !s.Ordered || full || s.Schedule.keyLoad(t.Key) < s.keyLimit() {
+func (s *State) deferRecord(t *FetchedRecord, at map[ident.Position]firstDeferred) bool {
+	if !s.Ordered {
 		return false
 	}
-	at[t.Key] = cursors.Place{Range: t.Place.Range, Epoch: t.Epoch, Offset: t.Place.Offset, Hidden: t.Hidden}
+	p := s.position(t.Place, t.Key)
+	if _, lags := at[p]; lags {
+		return true
+	}
+	s.identifyLagging(p, t.Key)
+	full := len(s.lagging)+len(at) >= maxLaggingKeys && !s.lags(p)
+	if s.MaxPerKey == 0 || full || s.Schedule.keyLoad(t.Key) < s.keyLimit() {
+		return false
+	}
+	at[p] = firstDeferred{t.Key, cursors.Place{Range: t.Place.Range, Epoch: t.Epoch, Offset: t.Place.Offset, Hidden: t.Hidden}}
 	return true
 }
 
 // markLagging marks the given keys as having a backlog in the log, and moves their cursor entries back to their
 // first deferred records.
-func (s *State) markLagging(at map[uint64]cursors.Place) {
+func (s *State) markLagging(at map[ident.Position]firstDeferred) {
 	if len(at) == 0 {
 		return
 	}
 	stay, next := cursors.Cursor{Topic: s.cursor.Topic}, ident.Position(0)
-	for _, key := range slices.Sorted(maps.Keys(at)) {
-		p := ident.Position(key)
+	for _, p := range slices.Sorted(maps.Keys(at)) {
 		if next < p {
 			stay.Entries = append(stay.Entries, cursors.Entry{KeyRange: keyspace.KeyRange{First: next, Last: p - 1}})
 		}
-		stay.Entries = append(stay.Entries, cursors.Entry{KeyRange: singlePosition(p), Place: at[key]})
+		stay.Entries = append(stay.Entries, cursors.Entry{KeyRange: singlePosition(p), Place: at[p].place})
 		next = p + 1
-		s.lagging[p] = true
+		s.lagging[p] = at[p].key
 	}
 	if next > 0 {
 		stay.Entries = append(stay.Entries, cursors.Entry{KeyRange: keyspace.KeyRange{First: next, Last: keyspace.Full().Last}})
@@ -78,7 +101,7 @@ func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
 	taken := uint64(len(read.Records) - left)
 	switch {
 	case len(s.lagging) == 0:
-		s.deferred, s.deferredInexact = 0, false
+		s.deferred, s.deferredInexact, s.rewoundKeys = 0, false, 0
 	case share && s.readingLagging:
 		s.deferred -= min(s.deferred, s.countCaughtUp(read.Records))
 	case share:
@@ -175,14 +198,22 @@ func (s *State) Unread() Unread {
 // singlePosition returns the key range that contains only p.
 func singlePosition(p ident.Position) keyspace.KeyRange { return keyspace.KeyRange{First: p, Last: p} }
 
+// singlePositions returns a key range for each position in the map, in order.
+func singlePositions(keys map[ident.Position]uint64) (keyRanges []keyspace.KeyRange) {
+	for _, p := range slices.Sorted(maps.Keys(keys)) {
+		keyRanges = append(keyRanges, singlePosition(p))
+	}
+	return keyRanges
+}
+
 // HasLaggingKeys reports whether any key has records that were left in the log for later.
 func (s *State) HasLaggingKeys() bool { return len(s.lagging) > 0 }
 
 // NeedsRefill reports whether a key with a backlog in the log should be read again, because its unacknowledged
 // records in memory are down to half of the per-key limit.
 func (s *State) NeedsRefill() bool {
-	for p := range s.lagging {
-		if s.Schedule.keyLoad(uint64(p)) <= s.keyLimit()/2 {
+	for _, key := range s.lagging {
+		if s.Schedule.keyLoad(key) <= s.keyLimit()/2 {
 			return true
 		}
 	}
@@ -196,8 +227,8 @@ func (s *State) OthersDue(n int) bool {
 	if !s.readingLagging {
 		return false
 	}
-	for p := range s.lagging {
-		n += s.keyChains[uint64(p)].n
+	for _, key := range slices.Compact(slices.Sorted(maps.Values(s.lagging))) { // a key can lag in several partitions
+		n += s.keyChains[key].n
 	}
 	return s.Open() < n
 }
@@ -207,7 +238,7 @@ func (s *State) OthersDue(n int) bool {
 func (s *State) refillRanges() (keyRanges []keyspace.KeyRange) {
 	few := s.keyLimit() / 2
 	for _, p := range slices.Sorted(maps.Keys(s.lagging)) {
-		if s.Schedule.keyLoad(uint64(p)) <= few {
+		if s.Schedule.keyLoad(s.lagging[p]) <= few {
 			keyRanges = append(keyRanges, singlePosition(p))
 		}
 	}
@@ -250,15 +281,16 @@ func (s *State) ReadFrom(others bool) (at cursors.Cursor, lagging, ok bool) {
 // the end of the topic.
 func (s *State) clearLagging(read cursors.Cursor) {
 	for _, b := range read.KeyRanges() {
-		maps.DeleteFunc(s.lagging, func(p ident.Position, _ bool) bool { return b.Contains(p) })
+		maps.DeleteFunc(s.lagging, func(p ident.Position, _ uint64) bool { return b.Contains(p) })
 	}
 }
 
-// findLagging rebuilds the set of keys that have a backlog in the log from the cursor of a loaded state.
+// findLagging rebuilds the set of keys that have a backlog in the log from the cursor of a loaded state. It assumes that
+// each hash equals its position. If that is wrong and the key has no open record, the key seems to need a refill, which corrects it.
 func (s *State) findLagging() {
 	for i := range s.cursor.Entries {
 		if b := s.cursor.Entries[i].KeyRange; s.Ordered && b.First == b.Last {
-			s.lagging[b.First] = true
+			s.lagging[b.First] = uint64(b.First)
 		}
 	}
 }

@@ -26,8 +26,8 @@ func (m *Meter) Count(n int) (sampling bool) {
 	return m.sample != nil
 }
 
-// Sample records the key hash of a delivered record.
-func (m *Meter) Sample(key uint64) { m.sample[SlotOf(key)]++ }
+// Sample records the slot of a delivered record.
+func (m *Meter) Sample(slot Slot) { m.sample[slot]++ }
 
 // Busy reports whether the queue has delivered at least the given number of records per second for the given
 // duration. It must be called periodically, and the rate must be reached in every interval between calls.

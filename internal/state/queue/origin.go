@@ -48,12 +48,12 @@ func RedrivenDue(died ident.Timestamp) ident.Timestamp { return 1 + died%(redriv
 // IsRedriven reports whether a due time is a result of RedrivenDue.
 func IsRedriven(due ident.Timestamp) bool { return due > 0 && due < redrivenBefore }
 
-// TagOfKey returns the ScheduleTag of the shard that reads the key with the given hash.
-func (l *Layout) TagOfKey(key uint64) uint32 {
-	if !l.IsSharded() {
+// TagOfJob returns the ScheduleTag of the shard that SlotOfJob selects.
+func (s *State) TagOfJob(p keyindex.Place, key uint64) uint32 {
+	if !s.IsSharded() {
 		return 0
 	}
-	return uint32(SlotOf(key).Part(l.Of)) + 1
+	return uint32(s.SlotOfJob(p, key).Part(s.Of)) + 1
 }
 
 // DeadRedriven records that a dead letter has become a redriven record with the given ScheduleTag.

@@ -169,6 +169,8 @@ type State struct {
 	// hasOrigins is true once a record has had an Origin.
 	hasOrigins bool
 
+	// topic may be nil, in which case each key's position is its hash.
+	topic   Topic
 	cursor  cursors.Cursor
 	records map[keyindex.Place]*record
 	// first and last are the ends of the linked list of unacknowledged records, in the order in which they were
@@ -181,11 +183,13 @@ type State struct {
 	// it.
 	keyChains map[uint64]keyChain
 	// MaxPerKey limits the unacknowledged records of one key that are held in memory; 0 means no limit. lagging
-	// holds the hashes of the keys that reached the limit and so have a backlog in the log. readingLagging is
-	// true if the last read covered only such keys.
+	// maps the position of each key that reached the limit, and so has a backlog in the log, to its hash.
+	// readingLagging is true if the last read covered only such keys.
 	MaxPerKey      int
-	lagging        map[ident.Position]bool
+	lagging        map[ident.Position]uint64
 	readingLagging bool
+	// rewoundKeys is the result of RewindMisplacedKeys, until no key lags.
+	rewoundKeys int
 	// deferred estimates how many records were skipped and left in the log because their keys had too many
 	// unacknowledged records in memory.
 	deferred uint64
@@ -227,7 +231,7 @@ type State struct {
 func New(s Settings, at cursors.Cursor) *State {
 	state := &State{
 		Settings: s, cursor: at, records: map[keyindex.Place]*record{}, keyChains: map[uint64]keyChain{}, reasons: map[keyindex.Place]string{},
-		lagging: map[ident.Position]bool{},
+		lagging: map[ident.Position]uint64{},
 	}
 	state.Schedule.s = state
 	return state
@@ -310,7 +314,7 @@ func (s *State) Ingest(now time.Duration, read FetchResult) {
 	case !share && len(read.Records) > 0:
 		s.checkpointRead(read.From)
 	}
-	lag, left := map[uint64]cursors.Place{}, 0
+	lag, left := map[ident.Position]firstDeferred{}, 0
 	for i := range read.Records {
 		t := &read.Records[i]
 		if s.Has(t.Place) {
@@ -338,6 +342,9 @@ func (s *State) Ingest(now time.Duration, read FetchResult) {
 	s.cursor = next
 	if s.markLagging(lag); len(s.lagging) > 0 {
 		s.Pin()
+	}
+	if read.AtEnd {
+		s.returnBorrowed(read.Next)
 	}
 	s.updateDeferredCount(&read, share, left)
 }

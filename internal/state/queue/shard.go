@@ -5,6 +5,7 @@ import (
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
 // A busy queue is divided into shards, which the code calls parts, at most once in its life. Each part is an
@@ -15,16 +16,16 @@ import (
 // MaxParts is the maximum number of shards of a queue.
 const MaxParts = 8
 
-// Slot is the most significant byte of a key's hash. Each shard of a queue owns a contiguous interval of these
+// Slot is the most significant byte of a key's position. Each shard of a queue owns a contiguous interval of these
 // values, and a receipt carries one so that an ack can be routed to the right shard.
 type Slot uint8
 
 const slots, slotShift = 256, 56
 
-// SlotOf returns the most significant byte of a key hash, which determines the key's shard.
+// SlotOf returns the most significant byte of a position, which determines its shard.
 func SlotOf(key uint64) Slot { return Slot(key >> slotShift) }
 
-// Part returns the index of the shard that owns the keys whose hash starts with the byte s, given the queue's
+// Part returns the index of the shard that owns the keys whose position starts with the byte s, given the queue's
 // number of shards.
 func (s Slot) Part(of int) int { return int(s) * of / slots }
 
@@ -64,6 +65,8 @@ type Layout struct {
 	// ByKey is true if the records that were unacknowledged or delayed when the queue was sharded were
 	// distributed to the shards by key. Otherwise they all stayed in the first shard.
 	ByKey bool
+	// ByPosition is true if that distribution went by the keys' positions in their partitions, and not by their hashes.
+	ByPosition bool
 	// Revision counts the changes, such as new settings or a pause, that the first shard must propagate to all
 	// others.
 	Revision uint64
@@ -101,24 +104,27 @@ func (l *Layout) ScheduleTag() uint32 {
 }
 
 // OwnsScheduled reports whether this shard is responsible for delivering a stored delayed record, given the
-// record's owner tag (see ScheduleTag) and key hash.
-func (l *Layout) OwnsScheduled(mark uint32, key uint64) bool {
+// record's owner tag (see ScheduleTag), location and key hash.
+func (s *State) OwnsScheduled(mark uint32, p keyindex.Place, key uint64) bool {
 	switch {
-	case !l.IsSharded():
+	case !s.IsSharded():
 		return true
 	case mark > 0:
-		return (mark-1)%uint32(l.Of) == uint32(l.Number) // a restored queue may have fewer shards than the original
+		return (mark-1)%uint32(s.Of) == uint32(s.Number) // a restored queue may have fewer shards than the original
 	}
-	return l.inherits(key)
+	return s.inherits(p, key)
 }
 
-// inherits reports whether this shard is responsible for a record with the given key hash that was read before
-// the queue was sharded.
-func (l *Layout) inherits(key uint64) bool {
-	if l.ByKey {
-		return SlotOf(key).Part(l.Of) == l.Number
+// inherits reports whether this shard is responsible for the record at p, which has the given key hash and was
+// read before the queue was sharded.
+func (s *State) inherits(p keyindex.Place, key uint64) bool {
+	switch {
+	case s.ByPosition:
+		return s.SlotOfJob(p, key).Part(s.Of) == s.Number
+	case s.ByKey:
+		return SlotOf(key).Part(s.Of) == s.Number
 	}
-	return l.Number == 0
+	return s.Number == 0
 }
 
 // slot returns the routing byte to put in r's receipt, so that an ack reaches the shard that holds r even if
@@ -128,7 +134,7 @@ func (s *State) slot(r *record) Slot {
 	case s.IsSharded():
 		return s.firstSlot()
 	case s.Ordered && s.NameSlots:
-		return SlotOf(r.key)
+		return s.SlotOfJob(r.place, r.key)
 	}
 	return 0
 }
@@ -146,7 +152,7 @@ func (s *State) CanShard() bool {
 
 // Shard splits the queue into the given number of shards and appends the first shard's state to b, in the
 // format of HandOver. The initial states of the other shards are embedded in it, so a single write shards the
-// queue atomically. s must not be used afterwards.
+// queue atomically. s must not be used afterwards. An ordered queue on a partitioned topic needs feature.ShardPositions.
 func (s *State) Shard(b []byte, now time.Duration, day ident.Timestamp, seal [8]byte, id uint64, parts int) ([]byte, error) {
 	whole := s.HandOver(nil, now, day, seal)
 	var first *State
@@ -155,7 +161,8 @@ func (s *State) Shard(b []byte, now time.Duration, day ident.Timestamp, seal [8]
 		if err != nil {
 			return nil, err
 		}
-		part.narrow(Layout{Part: Part{number, parts}, LayoutID: id, ByKey: s.Ordered})
+		part.UpdateTopic(s.topic)
+		part.narrow(Layout{Part: Part{number, parts}, LayoutID: id, ByKey: s.Ordered, ByPosition: s.Ordered && s.Partitioned()})
 		if number == 0 {
 			first = part
 		} else {
@@ -171,7 +178,7 @@ func (s *State) Shard(b []byte, now time.Duration, day ident.Timestamp, seal [8]
 func (s *State) narrow(l Layout) {
 	s.Layout, s.cursor = l, s.cursor.Share(l.keyRanges())
 	for r := s.last; r != nil; r = r.prev {
-		if !l.inherits(r.key) {
+		if !s.inherits(r.place, r.key) {
 			s.Forget(r.place)
 		}
 	}

@@ -115,7 +115,7 @@ func TestShardingRequiresSustainedLoadOnManyKeys(t *testing.T) {
 		for second := range 60 {
 			for i := range c.rates[second%len(c.rates)] {
 				if m.Count(1) {
-					m.Sample(uint64(i) * c.keyspacing)
+					m.Sample(SlotOf(uint64(i) * c.keyspacing))
 				}
 			}
 			if m.Busy(time.Duration(second+1)*time.Second, 200, 10*time.Second) {

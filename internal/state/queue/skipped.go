@@ -1,11 +1,9 @@
 package queue
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
@@ -36,11 +34,8 @@ func (s *State) Skipped() Skipped {
 	if !s.HasLaggingKeys() {
 		return Skipped{}
 	}
-	var keys []keyspace.KeyRange
-	for _, p := range slices.Sorted(maps.Keys(s.lagging)) {
-		keys = append(keys, singlePosition(p))
-	}
-	return Skipped{From: s.cursor.Share(keys), others: s.othersFrontier(), records: s.deferred, inexact: s.deferredInexact || s.IsSharded()}
+	from := s.cursor.Share(singlePositions(s.lagging))
+	return Skipped{From: from, others: s.othersFrontier(), records: s.deferred, inexact: s.deferredInexact || s.IsSharded()}
 }
 
 // OthersCursor returns the queue's cursor without its lagging keys.
@@ -115,7 +110,7 @@ func (s *State) othersFrontier() frontier {
 	f := frontier{offsets: map[ident.RangeID]ident.Offset{}}
 	for i := range s.cursor.Entries {
 		e := &s.cursor.Entries[i]
-		if e.KeyRange.First == e.KeyRange.Last && s.lagging[e.KeyRange.First] {
+		if e.KeyRange.First == e.KeyRange.Last && s.lags(e.KeyRange.First) {
 			continue
 		}
 		if at, ok := f.offsets[e.Place.Range]; !ok || e.Place.Offset < at {

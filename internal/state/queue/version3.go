@@ -11,6 +11,7 @@ const (
 	isByKey = 1 << iota
 	isPending
 	isDeleting
+	isByPosition
 )
 
 // appendTo appends the sharding header (format version 3) that precedes the encoded state of a shard. It
@@ -22,6 +23,9 @@ func (l *Layout) appendTo(b []byte) []byte {
 	flags := byte(0)
 	if l.ByKey {
 		flags |= isByKey
+	}
+	if l.ByPosition {
+		flags |= isByPosition
 	}
 	if l.Pending {
 		flags |= isPending
@@ -52,10 +56,11 @@ func loadLayout(b []byte) (l Layout, state []byte, ok bool) {
 	flags, seeds := head[0], int(head[3])
 	l.Part = Part{int(head[1]), int(head[2])}
 	l.ByKey, l.Pending, l.Deleting = flags&isByKey != 0, flags&isPending != 0, flags&isDeleting != 0
+	l.ByPosition = flags&isByPosition != 0
 	for range seeds {
 		l.Seeds = append(l.Seeds, in.Take(in.Uvarint()))
 	}
-	known := flags&^(isByKey|isPending|isDeleting) == 0
+	known := flags&^(isByKey|isPending|isDeleting|isByPosition) == 0 && (l.ByKey || !l.ByPosition)
 	return l, in.Rest, !in.Bad && known && l.IsSharded() && l.Valid() && (seeds == 0 || seeds == l.Of-1)
 }
 

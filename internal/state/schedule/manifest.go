@@ -67,6 +67,16 @@ func (m Manifest) Narrow(s Share) Manifest {
 	return newManifest(runs)
 }
 
+// SharedBy returns a schedule whose inherited runs select their entries by the given function of an entry's place and key,
+// instead of by the key. It must be called again after decoding.
+func (m Manifest) SharedBy(position func(keyindex.Place, uint64) ident.Position) Manifest {
+	m.runs = slices.Clone(m.runs)
+	for i := range m.runs {
+		m.runs[i].position = position
+	}
+	return m
+}
+
 // Runs returns the number of runs.
 func (m Manifest) Runs() int { return len(m.runs) }
 

@@ -38,8 +38,9 @@ type Run struct {
 	removed []removal
 	// lows holds the lowest place in each range of the log, in order, among the entries that a trim can remove.
 	lows []keyindex.Place
-	// share is set in a run that several shards have inherited.
-	share Share
+	// share is set in a run that several shards have inherited. position is not stored; see Manifest.SharedBy.
+	share    Share
+	position func(keyindex.Place, uint64) ident.Position
 
 	// err is why the page at the cursor could not be read, and retryAt is when to try again. They are not stored.
 	err     error
@@ -51,7 +52,8 @@ type removal struct {
 	kind Kind
 }
 
-// Share selects the keys of one shard of a queue, by the most significant byte of their hashes. The zero value selects all.
+// Share selects the keys of one shard of a queue, by the most significant byte of their hashes or positions. The zero value
+// selects all.
 type Share struct {
 	// First is the lowest byte, and Width is the number of bytes.
 	First, Width uint8
@@ -84,11 +86,18 @@ func (r *Run) findRemoval(at Position) (i int, found bool) {
 
 // has reports whether e, an entry of the run, is still in this part of it.
 func (r *Run) has(e *Entry) bool {
-	if e.before(r.next) || !e.before(r.end) || !r.share.contains(e.Key) {
+	if e.before(r.next) || !e.before(r.end) || !r.inShare(e) {
 		return false
 	}
 	_, removed := r.findRemoval(e.Position)
 	return !removed
+}
+
+func (r *Run) inShare(e *Entry) bool {
+	if r.position != nil {
+		return r.share.contains(uint64(r.position(e.Place, e.Key)))
+	}
+	return r.share.contains(e.Key)
 }
 
 // Remove takes e, an entry that the run was written with, out of it. Copies of r are not affected.

@@ -169,6 +169,7 @@ func (c *claims) await(ctx context.Context, claim *rq.Claim) (rq.Step, time.Dura
 		}
 		step, now := c.decide(claim)
 		if step.Action != rq.Wait {
+			c.q.dispatcher.NoteClaimResult(now, step.Err)
 			return step, now, readFailure(step.Err)
 		}
 		if err := c.q.awaitChange(ctx, step.WakeAt-now); err != nil {

@@ -23,6 +23,12 @@ func (q *instance) wantedLetterStore() rq.LetterStore {
 	return rq.SideLetterStore(q.own.StoreNumber)
 }
 
+// canShardInOrder reports whether all nodes would divide the queue's jobs as its cursor is divided. Older ones go by the keys'
+// hashes, also in a partitioned topic. The caller must hold q.mu.
+func (q *instance) canShardInOrder() bool {
+	return !q.state.Ordered || !q.state.Partitioned() || q.b.Level().Has(feature.ShardPositions)
+}
+
 // enableMarks makes the queue track suspects and conflicts if all nodes can read them. The caller must hold q.mu.
 func (q *instance) enableMarks() { q.state.UsesMarks = q.b.Level().Has(feature.JobMarks) }
 

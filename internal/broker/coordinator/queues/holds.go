@@ -3,6 +3,7 @@ package queues
 import (
 	"cmp"
 
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/queuesettings"
 	rq "github.com/quirelog/quire/internal/state/queue"
@@ -14,7 +15,10 @@ func (ds *describer) describeHolds() *quirev1.QueueHolds {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	h := q.state.Holds(q.now())
-	out := &quirev1.QueueHolds{Suspects: uint64(h.Suspects), Conflicts: h.Conflicts}
+	out := &quirev1.QueueHolds{Suspects: uint64(h.Suspects), Conflicts: h.Conflicts, RewoundKeys: uint32(h.RewoundKeys)}
+	if err := q.dispatcher.ClaimFailure(q.now()); err != nil {
+		out.ClaimError = coord.MessageOf(err)
+	}
 	switch h.Limit {
 	case rq.ConcurrencyLimit:
 		out.Limit = queuesettings.MaxConcurrency
@@ -37,5 +41,6 @@ func addHolds(a, b *quirev1.QueueHolds) *quirev1.QueueHolds {
 	}
 	a.Suspects, a.Unreadable = a.Suspects+b.Suspects, a.Unreadable+b.Unreadable
 	a.Limit, a.Conflicts = cmp.Or(a.Limit, b.Limit), max(a.Conflicts, b.Conflicts)
+	a.ClaimError, a.RewoundKeys = cmp.Or(a.ClaimError, b.ClaimError), a.RewoundKeys+b.RewoundKeys
 	return a
 }

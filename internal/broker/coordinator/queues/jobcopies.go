@@ -77,7 +77,7 @@ func (ss *scheduleStore) findCopies(ctx context.Context, p keyindex.Place, notBe
 		if err != nil {
 			return nil, err
 		}
-		if r == nil || due != c.open && !q.state.OwnsScheduled(r.Attempt, hashOf(r.Key, p)) {
+		if r == nil || due != c.open && !q.state.OwnsScheduled(r.Attempt, p, hashOf(r.Key, p)) {
 			continue
 		}
 		if c.stored, records = append(c.stored, due), append(records, r); due != c.open && due != c.leaving {

@@ -87,7 +87,7 @@ func (js *jobs) readRecord(ctx context.Context, m *quirev1.JobRequest) (*jobRequ
 		return nil, err
 	}
 	r.missing = q.b.RecordByID(ctx, q.topic, m.Id, func(h *batch.Header, v *batch.View) {
-		keyRange, _ := q.b.KeyRangeOf(q.topic, r.Place.Range)
+		keyRange, _ := q.keyRangeOf(r.Place.Range)
 		r.Epoch, r.Position, r.isCopy = h.Epoch, cursors.Position(keyRange, v.Key, r.Place.Offset), h.Kind == batch.Restated
 		if r.keyHash, r.notBefore = hashOf(v.Key, r.Place), v.NotBefore; q.compacted {
 			r.Origin = originOf(h, v)
@@ -125,10 +125,13 @@ func (js *jobs) search(ctx context.Context, r *jobRequest) (found *quirev1.JobRe
 }
 
 // shardsOf returns the shards that may have a job: the one that reads its record, the one that gets it after a redrive,
-// and the first, which keeps the jobs from before the queue was sharded.
+// and those that can have inherited it when the queue was sharded.
 func (js *jobs) shardsOf(r *jobRequest) (numbers []int) {
 	of := js.q.state.Of
-	candidates := []int{rq.SlotOf(uint64(r.Position)).Part(of), rq.SlotOf(r.keyHash).Part(of), 0}
+	js.q.mu.Lock()
+	redriven := js.q.state.SlotOfJob(r.Place, r.keyHash)
+	js.q.mu.Unlock()
+	candidates := []int{rq.SlotOf(uint64(r.Position)).Part(of), redriven.Part(of), rq.SlotOf(r.keyHash).Part(of), 0}
 	for n := 1; n < of && r.missing != nil; n++ {
 		candidates = append(candidates, n)
 	}

@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -33,7 +34,7 @@ func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Resto
 		q.adopt(rq.New(rq.Settings{MaxAttempts: rq.DefaultAttempts}, at))
 		q.state.Schedule.Migrated = q.state.Schedule.Enabled
 		q.state.Letters.Current = q.wantedLetterStore()
-		return found, err
+		return found, cmp.Or(err, q.svc.attachTopic(q.key, q.state))
 	}
 	var state *rq.State
 	if state, found.Repaired, err = q.decodeState(stored); err != nil {
@@ -43,7 +44,11 @@ func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Resto
 		first = state
 		first.AbortReset()
 	}
-	err = state.ApplyReset(first)
+	if err = cmp.Or(state.ApplyReset(first), q.svc.attachTopic(q.key, state)); err == nil {
+		var rewound bool
+		rewound, err = q.rewindMisplacedKeys(ctx, state)
+		found.Repaired = found.Repaired || rewound
+	}
 	if q.adopt(state); first == state {
 		state.SetLetterStore(q.wantedLetterStore())
 	} else {

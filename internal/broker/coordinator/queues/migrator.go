@@ -112,7 +112,7 @@ func (mi *migrator) entriesOf(ctx context.Context, store *statestore.Store, item
 			continue
 		}
 		q.mu.Lock()
-		own := q.state.OwnsScheduled(r.Attempt, hashOf(r.Key, e.Place)) && mi.isMovable(&e, q.b.Now())
+		own := q.state.OwnsScheduled(r.Attempt, e.Place, hashOf(r.Key, e.Place)) && mi.isMovable(&e, q.b.Now())
 		e.Seq = q.state.Schedule.NextSeq()
 		q.mu.Unlock()
 		if !own {

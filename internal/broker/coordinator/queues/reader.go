@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
@@ -169,7 +170,14 @@ func (lr *logReader) fetch(wait time.Duration) (found bool, err error) {
 		defer q.svc.ahead.endFetch(request.MaxBytes)
 	}
 	var d logreader.Delivery
-	q.unlocked(func() { d, err = q.b.Fetch(ctx, request) })
+	var topic *catalog.Topic
+	q.unlocked(func() {
+		d, err = q.b.Fetch(ctx, request)
+		topic = q.svc.topicOf(q.key) // after the fetch, so that it lists the ranges that were read
+	})
+	if topic != nil {
+		q.state.UpdateTopic(topic)
+	}
 	if lr.interrupt = nil; err == nil {
 		defer d.Release()
 		err = q.own.Err()

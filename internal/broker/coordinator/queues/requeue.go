@@ -38,7 +38,9 @@ func (rd *redriver) requeue(ctx context.Context, letters []*storedLetter) error 
 	firstOp := make([]int, len(letters))
 	for i, l := range letters {
 		r, place := l.letter.Record, placeOf(l.key)
-		r.Id, r.Redriven, r.Attempt = "", true, q.state.TagOfKey(hashOf(r.Key, place))
+		q.mu.Lock()
+		r.Id, r.Redriven, r.Attempt = "", true, q.state.TagOfJob(place, hashOf(r.Key, place))
+		q.mu.Unlock()
 		var entry []kv.Change
 		if _, err := q.svc.encodeStored(q.keys.due(rq.RedrivenDue(ident.Timestamp(l.letter.DiedUs)), place), r, r, &values, &entry); err != nil {
 			return err

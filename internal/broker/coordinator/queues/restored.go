@@ -216,7 +216,7 @@ func (r *reconciliation) scheduledIsRedundant(ctx context.Context, v *kv.KeyValu
 		r.q.state.Forget(p)
 		return true, nil
 	case r.died[p]:
-		return decodeStored(v.Value, record) == nil && r.q.state.OwnsScheduled(record.Attempt, hashOf(record.Key, p)), nil
+		return decodeStored(v.Value, record) == nil && r.q.state.OwnsScheduled(record.Attempt, p, hashOf(record.Key, p)), nil
 	case r.q.state.Has(p):
 		// The queue may hold the record as an ordinary one, whose ack would leave the copy in the schedule.
 		return (r.q.state.Due(p) == 0 || rq.IsRedriven(r.q.state.Due(p))) && r.q.state.ParksUntil(p) == 0, nil
@@ -233,7 +233,7 @@ func (r *reconciliation) isUnread(ctx context.Context, p keyindex.Place) (unread
 	for i := range at.Entries {
 		anyPrecedes = anyPrecedes || precedes(&at.Entries[i])
 	}
-	keyRange, known := r.q.b.KeyRangeOf(r.q.topic, p.Range)
+	keyRange, known := r.q.keyRangeOf(p.Range)
 	if !anyPrecedes || !known {
 		return false, nil
 	}

@@ -140,7 +140,7 @@ func (sc *scheduler) ingestDue(items []kv.KeyValue, seen *scheduleScan) {
 			// other records.
 			record.Key = nil
 		}
-		own := q.state.OwnsScheduled(record.Attempt, hashOf(record.Key, t.Place))
+		own := q.state.OwnsScheduled(record.Attempt, t.Place, hashOf(record.Key, t.Place))
 		switch {
 		case t.Due > now || len(due) == room:
 			q.dispatcher.Scans.Add(t.Due)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
@@ -20,6 +19,7 @@ import (
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
@@ -54,7 +54,8 @@ type Stores interface {
 type Topics interface {
 	TopicName(id ident.TopicID) (name string, ok bool)
 	KeyedTopic(name string) (keyed, compacted bool, err error)
-	KeyRangeOf(topic string, id ident.RangeID) (keyspace.KeyRange, bool)
+	// TopicInfo returns nil if the local catalog does not have the topic.
+	TopicInfo(id ident.TopicID) *catalog.Topic
 	Removals(topic string) logreader.Removals
 	// TrimFilter returns nil, or a function that reports whether an operator has removed a record.
 	TrimFilter(topic string) func(keyindex.Place) bool

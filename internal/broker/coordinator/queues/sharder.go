@@ -29,7 +29,7 @@ func (sd *sharder) measure(leases []rq.Lease, out []*quirev1.QueueRecord) {
 		return
 	}
 	for i, r := range out {
-		sd.meter.Sample(hashOf(r.GetKey(), leases[i].Place))
+		sd.meter.Sample(sd.q.state.SlotOfJob(leases[i].Place, hashOf(r.GetKey(), leases[i].Place)))
 	}
 }
 
@@ -45,7 +45,7 @@ func (sd *sharder) shardIfBusy() {
 		return
 	}
 	parts := min(b.NodeCount(), rq.MaxParts)
-	if !sd.meter.Spreads(parts) || !q.state.CanShard() {
+	if !sd.meter.Spreads(parts) || !q.state.CanShard() || !q.canShardInOrder() {
 		return
 	}
 	sd.running = true

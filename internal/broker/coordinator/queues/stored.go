@@ -14,7 +14,10 @@ import (
 // inspectQueue decodes the stored state of a queue or shard for a caller that does not coordinate it.
 func (svc *Service) inspectQueue(key, stored []byte) (*rq.State, error) {
 	s, _, err := rq.LoadOrRepair(stored, 0, 0)
-	return s, svc.dir.ExplainCorrupt(key, err)
+	if err != nil {
+		return nil, svc.dir.ExplainCorrupt(key, err)
+	}
+	return s, svc.attachTopic(key, s)
 }
 
 // readStored returns the stored state of the queue's first shard.

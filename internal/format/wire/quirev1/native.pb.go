@@ -4423,9 +4423,13 @@ type ProduceRequest struct {
 	// Level 9: return the IDs of the records.
 	WantIds bool `protobuf:"varint,5,opt,name=want_ids,json=wantIds,proto3" json:"want_ids,omitempty"`
 	// Level 9: set only by a restore.
-	Target        *RestoreTarget `protobuf:"bytes,6,opt,name=target,proto3" json:"target,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Target *RestoreTarget `protobuf:"bytes,6,opt,name=target,proto3" json:"target,omitempty"`
+	// Set when a batch whose outcome is unknown is sent again: the topic's partitioner at the time of
+	// that attempt, if the client knew it. If the topic now has another one, the request fails with
+	// unknown_outcome, because the new partitions could not recognize a duplicate.
+	EarlierPartitioner string `protobuf:"bytes,7,opt,name=earlier_partitioner,json=earlierPartitioner,proto3" json:"earlier_partitioner,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ProduceRequest) Reset() {
@@ -4500,6 +4504,13 @@ func (x *ProduceRequest) GetTarget() *RestoreTarget {
 	return nil
 }
 
+func (x *ProduceRequest) GetEarlierPartitioner() string {
+	if x != nil {
+		return x.EarlierPartitioner
+	}
+	return ""
+}
+
 // RestoreTarget sends a batch that has a Kafka mark to a partition, whatever its keys are.
 type RestoreTarget struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4565,7 +4576,9 @@ type ProduceResponse struct {
 	ShortWindowUs uint64 `protobuf:"varint,6,opt,name=short_window_us,json=shortWindowUs,proto3" json:"short_window_us,omitempty"`
 	// With want_ids: the ID of each record, in order. A duplicate has the ID of its original, which is
 	// empty if that is no longer known.
-	Ids           []string `protobuf:"bytes,7,rep,name=ids,proto3" json:"ids,omitempty"`
+	Ids []string `protobuf:"bytes,7,rep,name=ids,proto3" json:"ids,omitempty"`
+	// The partitioner of a topic with partitions.
+	Partitioner   string `protobuf:"bytes,8,opt,name=partitioner,proto3" json:"partitioner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4647,6 +4660,13 @@ func (x *ProduceResponse) GetIds() []string {
 		return x.Ids
 	}
 	return nil
+}
+
+func (x *ProduceResponse) GetPartitioner() string {
+	if x != nil {
+		return x.Partitioner
+	}
+	return ""
 }
 
 // OpenProducerRequest starts a session for a named producer.
@@ -7106,7 +7126,11 @@ type QueueHolds struct {
 	// The setting that keeps claims waiting: "max-rate", "max-concurrency" or empty.
 	Limit string `protobuf:"bytes,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The highest number of failed transaction conditions of any open record.
-	Conflicts     uint32 `protobuf:"varint,6,opt,name=conflicts,proto3" json:"conflicts,omitempty"`
+	Conflicts uint32 `protobuf:"varint,6,opt,name=conflicts,proto3" json:"conflicts,omitempty"`
+	// The error of the last claim, if that failed because the queue could not read its topic.
+	ClaimError string `protobuf:"bytes,7,opt,name=claim_error,json=claimError,proto3" json:"claim_error,omitempty"`
+	// Keys whose jobs are being delivered again from the start of the topic, after a repair of the queue.
+	RewoundKeys   uint32 `protobuf:"varint,8,opt,name=rewound_keys,json=rewoundKeys,proto3" json:"rewound_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7179,6 +7203,20 @@ func (x *QueueHolds) GetLimit() string {
 func (x *QueueHolds) GetConflicts() uint32 {
 	if x != nil {
 		return x.Conflicts
+	}
+	return 0
+}
+
+func (x *QueueHolds) GetClaimError() string {
+	if x != nil {
+		return x.ClaimError
+	}
+	return ""
+}
+
+func (x *QueueHolds) GetRewoundKeys() uint32 {
+	if x != nil {
+		return x.RewoundKeys
 	}
 	return 0
 }
@@ -9175,7 +9213,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\rnarrow_ranges\x18\t \x01(\rR\fnarrowRanges\x12\x14\n" +
 	"\x05zones\x18\n" +
 	" \x01(\rR\x05zones\x12!\n" +
-	"\fzones_wanted\x18\v \x01(\rR\vzonesWanted\"\xc4\x01\n" +
+	"\fzones_wanted\x18\v \x01(\rR\vzonesWanted\"\xf5\x01\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05bands\x18\x02 \x01(\rR\x05bands\x12\x1b\n" +
@@ -9183,9 +9221,10 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\n" +
 	"if_version\x18\x04 \x01(\tR\tifVersion\x12\x19\n" +
 	"\bwant_ids\x18\x05 \x01(\bR\awantIds\x12/\n" +
-	"\x06target\x18\x06 \x01(\v2\x17.quire.v1.RestoreTargetR\x06target\"-\n" +
+	"\x06target\x18\x06 \x01(\v2\x17.quire.v1.RestoreTargetR\x06target\x12/\n" +
+	"\x13earlier_partitioner\x18\a \x01(\tR\x12earlierPartitioner\"-\n" +
 	"\rRestoreTarget\x12\x1c\n" +
-	"\tpartition\x18\x01 \x01(\rR\tpartition\"\xdc\x01\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\"\xfe\x01\n" +
 	"\x0fProduceResponse\x12$\n" +
 	"\x0eappend_time_us\x18\x01 \x01(\x03R\fappendTimeUs\x12\x12\n" +
 	"\x04cuts\x18\x02 \x03(\x06R\x04cuts\x12\x1a\n" +
@@ -9194,7 +9233,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\vbatch_bytes\x18\x05 \x01(\rR\n" +
 	"batchBytes\x12&\n" +
 	"\x0fshort_window_us\x18\x06 \x01(\x04R\rshortWindowUs\x12\x10\n" +
-	"\x03ids\x18\a \x03(\tR\x03ids\"?\n" +
+	"\x03ids\x18\a \x03(\tR\x03ids\x12 \n" +
+	"\vpartitioner\x18\b \x01(\tR\vpartitioner\"?\n" +
 	"\x13OpenProducerRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"L\n" +
@@ -9410,7 +9450,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x05stuck\x18\x0e \x01(\v2\x1b.quire.v1.StuckTransactionsR\x05stuck\x125\n" +
 	"\tretention\x18\x14 \x01(\v2\x17.quire.v1.RetentionRiskR\tretention\x12<\n" +
 	"\rlongest_lease\x18\x15 \x01(\v2\x17.quire.v1.ExtendedLeaseR\flongestLease\x12*\n" +
-	"\x05holds\x18< \x01(\v2\x14.quire.v1.QueueHoldsR\x05holds\"\xc4\x01\n" +
+	"\x05holds\x18< \x01(\v2\x14.quire.v1.QueueHoldsR\x05holds\"\x88\x02\n" +
 	"\n" +
 	"QueueHolds\x12\x1a\n" +
 	"\bsuspects\x18\x01 \x01(\x04R\bsuspects\x12\x1e\n" +
@@ -9420,7 +9460,10 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x10unreadable_error\x18\x03 \x01(\tR\x0funreadableError\x12\x1b\n" +
 	"\tin_bucket\x18\x04 \x01(\bR\binBucket\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\tR\x05limit\x12\x1c\n" +
-	"\tconflicts\x18\x06 \x01(\rR\tconflicts\"\xa9\x01\n" +
+	"\tconflicts\x18\x06 \x01(\rR\tconflicts\x12\x1f\n" +
+	"\vclaim_error\x18\a \x01(\tR\n" +
+	"claimError\x12!\n" +
+	"\frewound_keys\x18\b \x01(\rR\vrewoundKeys\"\xa9\x01\n" +
 	"\vQueueCounts\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\x04R\x05ready\x12\x16\n" +
 	"\x06leased\x18\x02 \x01(\x04R\x06leased\x12\x18\n" +
