@@ -48,6 +48,9 @@ type producerBatch struct {
 	routingEpoch int
 	// keyRanges is the number of key ranges that the producer knew of when it last sent the batch.
 	keyRanges int
+	// partitioner is the topic's partitioner, as far as the producer knew it at the first attempt with an unknown outcome, or
+	// else at the last attempt. earlierPartitioner is the same, but empty without such an attempt. The sender reads it unlocked.
+	partitioner, earlierPartitioner string
 
 	state batchState
 	// conn is the connection of the last attempt.
@@ -84,8 +87,9 @@ func (k *producerBatch) handleFrame(f wire.Frame) (bool, error) {
 		k.storeIDs(resp.Ids)
 	}
 	k.p.completeBatch(k, nil)
-	if len(resp.Cuts) > 0 || resp.BatchBytes > 0 {
+	if len(resp.Cuts) > 0 || resp.BatchBytes > 0 || resp.Partitioner != "" {
 		k.p.mu.Lock()
+		k.p.partitioner = resp.Partitioner
 		k.p.setBoundaries(resp.Cuts)
 		k.p.shrink(int(resp.BatchBytes))
 		k.p.mu.Unlock()

@@ -200,6 +200,7 @@ func (p *Producer) send(main *conn) {
 		return
 	}
 	p.topic.Bands, p.topic.WantIds = uint32(k.keyRanges), len(k.ids) > 0
+	p.topic.EarlierPartitioner = k.earlierPartitioner
 	_, err = cn.start(p.ctx, wire.TypeProduceRequest, p.topic, k.payload, k)
 	if err == nil {
 		return
@@ -301,7 +302,11 @@ func (p *Producer) launch() *producerBatch {
 	}
 	p.setProducerFields(k)
 	k.state, k.rejection, k.keyRanges = batchInFlight, nil, len(p.lanes)
-	k.tried = time.Now()
+	if k.tried = time.Now(); k.ambiguousSince.IsZero() {
+		k.partitioner = p.partitioner
+	} else {
+		k.earlierPartitioner = k.partitioner
+	}
 	p.inFlight++
 	return k
 }

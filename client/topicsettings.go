@@ -135,6 +135,10 @@ func (s TopicSettings) MaxRanges(n int) TopicSettings { return s.with("max-range
 // Partitions gives a log a fixed number of ranges, which Kafka clients see as partitions. The setting is permanent.
 func (s TopicSettings) Partitions(n int) TopicSettings { return s.with("partitions", strconv.Itoa(n)) }
 
+// Partitioner sets how a topic with partitions maps keys to them: "hash", "murmur2" like Kafka's Java client, or "crc32" like
+// librdkafka. Kafka producers choose for themselves, so use the one that they use.
+func (s TopicSettings) Partitioner(name string) TopicSettings { return s.with("partitioner", name) }
+
 // SplitRate sets the write rate, in bytes per second, at which a range is split. Zero means never.
 func (s TopicSettings) SplitRate(n int64) TopicSettings {
 	return s.with("split-rate", strconv.FormatInt(n, 10))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -171,6 +172,7 @@ func TestLongUploadIsRememberedByRangesThatItLeft(t *testing.T) {
 		const lines = 40
 		for range 2 {
 			u := topics.Upload{Request: topics.ProduceRequest{Topic: "t", UploadKey: "u"}, Produce: b.Topics.Produce, Window: 2 * time.Minute}
+			u.Position = func(h *batch.Producer, v *batch.View) ident.Position { return producers.RecordOf(h, v).Position }
 			for line := uint64(1); line <= lines; line++ {
 				h := batch.Producer{ID: producers.UploadID("u"), Session: producers.UploadSession, Floor: line - 1, Prev: line - 1, KeyRange: keyspace.Full()}
 				if err := u.Append(sequences(h, line, line, fmt.Sprint("key", min(line, 10)))); err != nil {

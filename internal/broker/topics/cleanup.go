@@ -60,6 +60,7 @@ func (b *Manager) releaseRange(cr *catalog.Range) {
 func (b *Manager) releaseLoop(segments *deleter.Deleter) {
 	for tasks.Pause(b.ctx, releaseInterval); b.ctx.Err() == nil; tasks.Pause(b.ctx, releaseInterval) {
 		b.sessions.fenced.expire(b.clock.Timestamp())
+		b.sessions.predecessors.expire(b.clock.Timestamp())
 		if err := segments.DropDeletedRanges(b.ctx); err != nil {
 			b.log.Debug("postponed the release of deleted ranges", "err", err)
 		}

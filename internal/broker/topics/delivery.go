@@ -33,18 +33,19 @@ func (x *Effects) Bind(effects []outbox.Effect) error {
 		return err
 	}
 	// Look up each topic name once, so that all its effects get the same topic ID even if the topic is being recreated.
-	bound, needs := make(map[string]*catalog.Topic, 4), feature.Transactions
+	bound, needs := make(map[string]*topicState, 4), feature.Transactions
 	for i := range effects {
 		e := &effects[i]
-		info := bound[e.Topic.Name]
-		if info == nil {
+		state := bound[e.Topic.Name]
+		if state == nil {
 			t, err := x.b.Lookup(e.Topic.Name)
 			if err != nil {
 				return outbox.EffectError(i, e, err)
 			}
-			info = t.Info()
-			bound[e.Topic.Name] = info
+			state = t.state.Load()
+			bound[e.Topic.Name] = state
 		}
+		info := state.Info
 		err := leader.CheckEffect(info, e)
 		if err == nil && e.Kind != outbox.Append && info.Type == catalog.Log {
 			needs, err = feature.LogKeys, x.b.CheckLogKeyWrites(info)
@@ -53,6 +54,9 @@ func (x *Effects) Bind(effects []outbox.Effect) error {
 			return outbox.EffectError(i, e, err)
 		}
 		e.Topic = outbox.Target{Name: info.Name.Short(), ID: info.ID}
+		if e.Placed = e.Key != nil && state.routes.HasKafkaPartitioner(); e.Placed {
+			e.Position = state.routes.PositionOf(e.Key)
+		}
 	}
 	if len(bound) > 1 && slices.ContainsFunc(effects, func(e outbox.Effect) bool { return e.Conditional() }) {
 		// Two spellings of one topic name may have hidden from the first check that an earlier effect writes the key of

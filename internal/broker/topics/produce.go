@@ -36,7 +36,7 @@ func (b *Manager) Produce(req ProduceRequest, done func(leader.Result, error)) {
 	}
 	a, err := accept(req.Batch, done)
 	if err == nil {
-		err = cmp.Or(a.SetCondition(t.Info(), req.If), a.SetPredecessor(t.Info(), req.After))
+		err = cmp.Or(a.SetCondition(t.Info(), req.If), a.SetPredecessor(t.Info(), req.After), checkResend(t.Info(), req.EarlierPartitioner))
 	}
 	if a.WantIDs = req.WantIDs; err == nil && req.WantIDs {
 		err = b.RequireFeature(feature.AppendIDs, "returning record IDs")
@@ -45,10 +45,10 @@ func (b *Manager) Produce(req ProduceRequest, done func(leader.Result, error)) {
 		b.RejectAppend(&a, err)
 		return
 	}
-	routes := &t.state.Load().routes
-	if cuts, size := routes.Hint(req.KeyRanges, a.Span), routes.BatchBytes(len(req.Batch)); cuts != nil || size > 0 {
+	routes, partitioner := &t.state.Load().routes, partitionerOf(t.Info())
+	if cuts, size := routes.Hint(req.KeyRanges, a.Span), routes.BatchBytes(len(req.Batch)); cuts != nil || size > 0 || partitioner != "" {
 		a.Done = func(res leader.Result, err error) {
-			res.Cuts, res.BatchBytes = cuts, size
+			res.Cuts, res.BatchBytes, res.Partitioner = cuts, size, partitioner
 			done(res, err)
 		}
 	}
@@ -106,6 +106,10 @@ func (t *Topic) Append(a leader.Append) {
 	state := t.state.Load()
 	if len(state.activeRanges) == 1 {
 		t.appendPart(state.activeRanges[0], &a)
+		return
+	}
+	if state.routes.HasKafkaPartitioner() && a.Kind == leader.AppendBatch && a.Producer() != nil {
+		t.appendByPartitioner(state, a)
 		return
 	}
 	turn := uint64(0)

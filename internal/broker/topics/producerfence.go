@@ -60,6 +60,11 @@ func (s *Sessions) fence(t *Topic, id batch.ProducerID, session uint64) error {
 	if !s.needsFence(t, id, session) {
 		return nil
 	}
+	return s.fenceRanges(t, id, session)
+}
+
+// fenceRanges is like fence, even if that has been done recently. It returns producer_fenced if a later session has started.
+func (s *Sessions) fenceRanges(t *Topic, id batch.ProducerID, session uint64) error {
 	began := s.b.replicas.Now()
 	for {
 		ranges := t.state.Load().routes.Ranges()

@@ -21,6 +21,8 @@ type Sessions struct {
 	// earlier sessions.
 	fenced    fenceCache
 	ambiguous ambiguousProducers
+
+	predecessors predecessorCache
 }
 
 // Sessions returns the broker's producer sessions.

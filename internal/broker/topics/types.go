@@ -25,6 +25,8 @@ type ProduceRequest struct {
 	// Fence fences the earlier sessions of the batch's producer in all ranges before the batch is
 	// appended. Producers that called OpenProducer do not need it. Such a batch may be overtaken by later ones.
 	Fence bool
+	// EarlierPartitioner is set if the outcome of an earlier attempt is unknown. It is the Result.Partitioner that the client knew then.
+	EarlierPartitioner string
 	// WantIDs asks for the IDs of the records; see leader.Append.WantIDs.
 	WantIDs bool
 	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.

@@ -26,6 +26,8 @@ type Upload struct {
 	// Cuts are the key positions at which batches are split, so that each piece goes to one range; see
 	// leader.Result. They are updated when a rejection shows that the ranges have changed.
 	Cuts []ident.Position
+	// Position returns the position of a record of a batch with sequence numbers; see leader.Routes.SequencedPosition.
+	Position func(*batch.Producer, *batch.View) ident.Position
 	// Window is the topic's duplicate-window if the upload has an idempotency key, and otherwise zero.
 	Window  time.Duration
 	renewAt time.Time
@@ -183,7 +185,7 @@ func (u *Upload) divide(b []byte, skip []uint64) ([][]byte, error) {
 		if known && !u.Request.WantIDs {
 			continue
 		}
-		i, atCut := slices.BinarySearch(u.Cuts, producers.RecordOf(&fields, v).Position)
+		i, atCut := slices.BinarySearch(u.Cuts, u.Position(&fields, v))
 		if atCut {
 			i++
 		}

@@ -178,6 +178,9 @@ func (p *planner) addTopic(t *Topic, name catalog.Name, existing *Existing) erro
 	if adopts {
 		c.Warnings = append(c.Warnings, "partitions is permanent, and must equal the number of ranges that the topic has")
 	}
+	if existing != nil && old.Partitioner != t.Settings.Partitioner {
+		c.Warnings = append(c.Warnings, "a new partitioner moves keys to other partitions, so their new records can overtake unread ones")
+	}
 	p.Changes = append(p.Changes, c)
 	return nil
 }

@@ -133,6 +133,12 @@ var settingsTable = []Setting{
 		Meaning: "the topic configs that Kafka clients have set; only with partitions",
 		get:     func(s *Settings) string { return s.KafkaConfigs.String() }, set: setKafkaConfigs,
 	},
+	{
+		Name: "partitioner", Default: "hash", Allowed: "hash, murmur2, crc32",
+		Meaning: "how writers other than Kafka clients choose a key's partition: by Quire's hash, as Java's Kafka client does (murmur2), " +
+			"or as librdkafka does (crc32); a change moves keys; only for topics with partitions",
+		get: func(s *Settings) string { return s.Partitioner.String() }, set: setPartitioner,
+	},
 	sizeSetting("split-rate", "32MiB", 64<<10, 1<<40, true,
 		"the write rate per second at which a range is split; ranges merge again when the rate is low; 0 disables "+
 			"automatic splits and merges",
@@ -150,6 +156,16 @@ var settingsTable = []Setting{
 			"a single key; fixed when the topic is created",
 		get: func(s *Settings) string { return strconv.FormatBool(s.KeyIndex) }, set: setKeyIndex,
 	},
+}
+
+func setPartitioner(s *Settings, text string) error {
+	for p := PartitionerHash; p <= PartitionerCRC32; p++ {
+		if text == p.String() {
+			s.Partitioner = p
+			return nil
+		}
+	}
+	return errChoice
 }
 
 // defaultMaxRanges also applies to topics created before the setting existed.

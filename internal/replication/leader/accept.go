@@ -24,17 +24,25 @@ var emptySpan = keyspace.KeyRange{First: 1}
 // it. The split argument must be true if the topic has several ranges. The Append is returned even with an
 // error, and the caller must still complete it.
 func Accept(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done func(Result, error)) (Append, error) {
-	return accept(t, split, b, batch.Data, began, done)
+	a, err := accept(t, split, b, batch.Data, began, done)
+	if err == nil && a.sequenced != nil && a.sequenced.hasForeignKey {
+		err = status.New(status.InvalidArgument, "every key of a producer's batch must hash into the batch's key range %v", a.sequenced.fields.KeyRange)
+	}
+	return a, err
 }
 
 // AcceptTrusted is like Accept for a batch that comes from a broker, never from a client. In a log that is not read by
-// key, it also accepts the copies that a redrive appends, and the Payload of a Kafka producer's append.
+// key, it also accepts the copies that a redrive appends, the Payload of a Kafka producer's append, and the results of
+// Routes.Partition.
 func AcceptTrusted(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done func(Result, error)) (Append, error) {
 	if pieces := kafkaPieces(b); pieces != nil {
 		return AcceptKafka(t, pieces, began, done)
 	}
 	if kindOf(b) == batch.Restated && !t.ReadByKey() {
 		return accept(t, split, b, batch.Restated, began, done)
+	}
+	if t.Partitioned() {
+		return accept(t, split, b, batch.Data, began, done)
 	}
 	return Accept(t, split, b, began, done)
 }

@@ -105,6 +105,8 @@ type Result struct {
 	// It is set if the client assumed the wrong number of ranges, or if this batch spanned several. Each
 	// element is the first key hash of a range; a single 0 means that there is only one range.
 	Cuts []ident.Position
+	// Partitioner names the partitioner of a topic with partitions.
+	Partitioner string
 	// BatchBytes is the topic's preferred maximum batch size, if this batch exceeded it, and otherwise 0.
 	BatchBytes int
 	// ShortWindow is the effective deduplication window, if the write has a message ID and its range had to

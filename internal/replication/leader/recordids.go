@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -73,7 +74,7 @@ func (r *Leader) idOfMessage(original producers.Place, at ident.Position) string
 	if original.Epoch == r.log.Epoch() {
 		return r.idOf(original)
 	}
-	t := r.cfg.Env.Topic()
+	t, at := r.cfg.Env.Topic(), keyspace.Place(r.cfg.KeyRange, at)
 	i := slices.IndexFunc(t.Ranges, func(cr *catalog.Range) bool { return cr.KeyRange.Contains(at) && cr.Epoch >= original.Epoch })
 	if i < 0 || !slices.ContainsFunc(t.Ranges[i].All(), func(g catalog.OpenSegment) bool { return g.Epoch <= original.Epoch }) {
 		return ""

@@ -70,7 +70,7 @@ type Part struct {
 
 // Route assigns an append to the ranges that own its keys. A batch without keys is assigned round-robin, using
 // the given counter. A batch that spans several ranges is split, preserving record order. If such a batch is
-// from an idempotent producer, it is rejected instead, and the producer must split it.
+// from an idempotent producer, it is rejected instead, and the producer must split it; but see Partition.
 func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 	if len(s.ranges) == 1 {
 		return []Part{{0, *a}}, nil
@@ -92,6 +92,9 @@ func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 	if !a.Span.Valid() {
 		return []Part{{int(turn % uint64(len(s.ranges))), *a}}, nil
 	}
+	if s.HasKafkaPartitioner() && a.Kind == AppendBatch && a.sequenced == nil {
+		return s.splitBatch(a)
+	}
 	if i := s.Find(a.Span.First); s.ranges[i].KeyRange.Contains(a.Span.Last) {
 		return []Part{{i, *a}}, nil
 	}
@@ -106,8 +109,10 @@ func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 // ranges gets no hint.
 func (s *Routes) Hint(keyRanges int, span keyspace.KeyRange) []ident.Position {
 	switch {
-	case keyRanges == 0:
+	case keyRanges == 0, keyRanges == 1 && s.HasKafkaPartitioner():
 		return nil
+	case s.HasKafkaPartitioner():
+		return []ident.Position{0}
 	case keyRanges != len(s.ranges):
 		return s.cuts
 	case len(s.ranges) > 1 && span.Valid() && !s.ranges[s.Find(span.First)].KeyRange.Contains(span.Last):
@@ -160,6 +165,9 @@ func (s *Routes) splitBatch(a *Append) ([]Part, error) {
 	for i := 0; r.Next(); i++ {
 		rec := r.Record()
 		if at, some := PositionOf(rec); some {
+			if rec.Key != nil && s.HasKafkaPartitioner() {
+				at = s.PositionOf(rec.Key)
+			}
 			to = find(at)
 			to.a.Span = to.a.Span.With(at)
 		}
@@ -173,10 +181,7 @@ func (s *Routes) splitBatch(a *Append) ([]Part, error) {
 	if err := r.Err(); err != nil {
 		return nil, InvalidBatch(err)
 	}
-	all := &splitCompletion{left: len(targets), done: a.Done}
-	if a.WantIDs {
-		all.ids = make([]string, a.Records)
-	}
+	all := newSplitCompletion(a, len(targets))
 	parts := make([]Part, 0, len(targets))
 	for _, x := range targets {
 		if x.a.Records == 0 {
@@ -196,7 +201,7 @@ func (s *Routes) splitBatch(a *Append) ([]Part, error) {
 type splitCompletion struct {
 	mu    sync.Mutex
 	left  int
-	made  bool // at least one part is in the log
+	made  bool // at least one part is in the log, or may be
 	fresh bool // at least one part was not a duplicate
 	last  ident.Timestamp
 	short time.Duration
@@ -205,13 +210,22 @@ type splitCompletion struct {
 	done  func(Result, error)
 }
 
+func newSplitCompletion(a *Append, parts int) *splitCompletion {
+	j := &splitCompletion{left: parts, done: a.Done}
+	if a.WantIDs {
+		j.ids = make([]string, a.Records)
+	}
+	return j
+}
+
 func (j *splitCompletion) partDone(indexes []int, res Result, err error) {
 	j.mu.Lock()
 	for i := range min(len(indexes), len(res.IDs)) {
 		j.ids[indexes[i]] = res.IDs[i]
 	}
 	j.left--
-	j.made, j.fresh = j.made || err == nil, j.fresh || !res.Duplicate
+	j.made = j.made || err == nil || status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied
+	j.fresh = j.fresh || !res.Duplicate
 	j.last, j.short = max(j.last, res.AppendTime), MinShortWindow(j.short, res.ShortWindow)
 	if err != nil && j.first == nil {
 		j.first = err

@@ -17,6 +17,8 @@ import (
 type sequenced struct {
 	fields  batch.Producer
 	records []producers.Record
+	// hasForeignKey is set if a key hashes outside fields.KeyRange, which only the result of Routes.Partition may do.
+	hasForeignKey bool
 }
 
 var sequencedPool = sync.Pool{New: func() any { return new(sequenced) }}
@@ -43,10 +45,11 @@ func (a *Append) collectSequences(limits *batch.Limits) error {
 		return status.New(status.InvalidArgument, "the key range %v is reserved for the batches of Kafka producers", fields.KeyRange)
 	}
 	n := sequencedPool.Get().(*sequenced)
-	n.fields, n.records = fields, n.records[:0]
+	n.fields, n.records, n.hasForeignKey = fields, n.records[:0], false
 	limits.Span = nil
 	limits.Each = func(v *batch.View) {
-		r := producers.RecordOf(&n.fields, v)
+		r, foreign := producers.CheckedRecordOf(&n.fields, v)
+		n.hasForeignKey = n.hasForeignKey || foreign
 		n.records = append(n.records, r)
 		a.Span = a.Span.With(r.Position)
 		a.noteRecord(v)

@@ -33,6 +33,9 @@ type ProduceRequest struct {
 	If        Condition
 	// WantIDs asks for AppendResult.IDs.
 	WantIDs bool
+	// EarlierPartitioner is set if the outcome of an earlier attempt is unknown. It is the AppendResult.Partitioner that the client
+	// knew then.
+	EarlierPartitioner string
 	// ToPartition sends a batch that has a batch.KafkaMark to Partition, and overrides the options above. A restore uses it.
 	ToPartition bool
 	Partition   int32
@@ -49,7 +52,9 @@ func (l Log) Produce(ctx context.Context, req ProduceRequest, done func(AppendRe
 		l.produceToPartition(&req, done)
 		return
 	}
-	l.s.produce(topics.ProduceRequest{Topic: req.Topic, Batch: req.Batch, KeyRanges: req.KeyRanges, If: req.If, WantIDs: req.WantIDs}, done)
+	l.s.produce(topics.ProduceRequest{
+		Topic: req.Topic, Batch: req.Batch, KeyRanges: req.KeyRanges, If: req.If, WantIDs: req.WantIDs, EarlierPartitioner: req.EarlierPartitioner,
+	}, done)
 }
 
 func (l Log) produceToPartition(req *ProduceRequest, done func(AppendResult, error)) {

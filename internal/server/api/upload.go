@@ -94,7 +94,10 @@ func (l Log) Upload(ctx context.Context, req UploadRequest) (*Upload, error) {
 		return nil, err
 	}
 	u := &Upload{s: s, sent: make(chan error, 1), maxValue: int(topic.Settings.MaxValueBytes), firstSequence: 1, wantIDs: req.WantIDs}
-	u.sender = topics.Upload{Request: topics.ProduceRequest{Topic: req.Topic, WantIDs: req.WantIDs}, Produce: s.produce, Cuts: leader.Cuts(topic)}
+	routes := leader.RoutesOf(topic)
+	u.sender = topics.Upload{
+		Request: topics.ProduceRequest{Topic: req.Topic, WantIDs: req.WantIDs}, Produce: s.produce, Cuts: leader.Cuts(topic), Position: routes.SequencedPosition,
+	}
 	u.chooseProducer(&req, topic.Settings.DuplicateWindow)
 	builder := builders.Get().(*batch.Builder)
 	builder.Reset(batch.Options{Producer: u.producer})

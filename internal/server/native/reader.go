@@ -182,7 +182,7 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 	id := f.ID
 	req := api.ProduceRequest{
 		Topic: m.Topic, Batch: f.Payload, KeyRanges: int(m.Bands), If: api.Condition{IfAbsent: m.IfAbsent, IfVersion: m.IfVersion}, WantIDs: m.WantIds,
-		ToPartition: m.Target != nil, Partition: int32(m.Target.GetPartition()),
+		ToPartition: m.Target != nil, Partition: int32(m.Target.GetPartition()), EarlierPartitioner: m.EarlierPartitioner,
 	}
 	conditional := req.If != api.Condition{}
 	c.beginWrite()
@@ -195,7 +195,7 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 		}
 		m := &quirev1.ProduceResponse{
 			AppendTimeUs: int64(res.AppendTime), Cuts: positions(res.Cuts), Repeated: res.Duplicate, Ids: res.IDs,
-			BatchBytes: uint32(res.BatchBytes), ShortWindowUs: uint64(res.ShortWindow.Microseconds()),
+			BatchBytes: uint32(res.BatchBytes), ShortWindowUs: uint64(res.ShortWindow.Microseconds()), Partitioner: res.Partitioner,
 		}
 		if conditional {
 			m.Version = res.Version.String()

@@ -23,6 +23,7 @@ const (
 	flagTombstone
 	flagIfAbsent
 	flagIfVersion
+	flagPosition
 	flagsEnd
 	kindMask = flagKey - 1
 )
@@ -39,7 +40,8 @@ func appendEffect(b []byte, e *Effect) []byte {
 	flags := uint64(e.Kind) | flagIf(e.Key != nil, flagKey) | flagIf(len(e.Headers) > 0, flagHeaders) |
 		flagIf(e.Time != 0, flagTime) | flagIf(e.Delta != 0, flagDelta) | flagIf(e.Expiry.TTL != 0, flagTTL) |
 		flagIf(e.NotBefore != 0, flagNotBefore) | flagIf(e.Expiry.At != 0, flagExpires) | flagIf(e.Expiry.Keep, flagKeepTTL) |
-		flagIf(e.Tombstone, flagTombstone) | flagIf(e.IfAbsent, flagIfAbsent) | flagIf(e.IfVersion != "", flagIfVersion)
+		flagIf(e.Tombstone, flagTombstone) | flagIf(e.IfAbsent, flagIfAbsent) | flagIf(e.IfVersion != "", flagIfVersion) |
+		flagIf(e.Placed, flagPosition)
 	b = binary.AppendUvarint(b, flags)
 	if e.Key != nil {
 		b = appendBytes(b, e.Key)
@@ -58,6 +60,9 @@ func appendEffect(b []byte, e *Effect) []byte {
 	}
 	if e.IfVersion != "" {
 		b = appendBytes(b, e.IfVersion)
+	}
+	if e.Placed {
+		b = binary.AppendUvarint(b, uint64(e.Position))
 	}
 	return b
 }
@@ -89,6 +94,9 @@ func takeEffect(in *varint.Scanner, topic Target) Effect {
 	e.NotBefore, e.Expiry.At = ident.Timestamp(number(flagNotBefore)), ident.Timestamp(number(flagExpires))
 	if flags&flagIfVersion != 0 {
 		e.IfVersion = string(takeBytes(in))
+	}
+	if e.Placed = flags&flagPosition != 0; e.Placed {
+		e.Position = ident.Position(in.Uvarint())
 	}
 	return e
 }

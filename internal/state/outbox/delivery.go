@@ -50,6 +50,9 @@ type Receipt struct {
 func (d *Delivery) Position(it *Item) ident.Position { return positionOf(d.Store, it) }
 
 func positionOf(store ident.TopicID, it *Item) ident.Position {
+	if it.Placed {
+		return it.Position
+	}
 	if it.Key != nil {
 		return keyspace.PositionOf(it.Key)
 	}

@@ -66,6 +66,10 @@ type Effect struct {
 	Key []byte
 	// Value is the value of an append or a put.
 	Value []byte
+	// Placed is set if the topic's partitioner has chosen Position for the key when the transaction was validated. A later
+	// change of the partitioner must not move the effect, because only its partition knows whether it has been applied.
+	Placed   bool
+	Position ident.Position
 
 	// Headers, Time, NotBefore and Tombstone apply only to appends; see record.Record. A zero Time
 	// means the time at which the effect is applied.

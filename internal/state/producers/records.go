@@ -73,9 +73,15 @@ func readRecords(r *batch.Reader) ([]Record, []Message, error) {
 }
 
 // RecordOf extracts the data that deduplication needs from a record. h holds the producer fields of the
-// record's batch.
+// record's batch. The key of a record can hash outside h.KeyRange only if a broker has built the batch for a partition.
 func RecordOf(h *batch.Producer, v *batch.View) Record {
-	r := Record{Sequence: v.Sequence}
+	r, _ := CheckedRecordOf(h, v)
+	return r
+}
+
+// CheckedRecordOf is like RecordOf, and also reports whether the record's key hashes outside h.KeyRange.
+func CheckedRecordOf(h *batch.Producer, v *batch.View) (r Record, foreign bool) {
+	r.Sequence = v.Sequence
 	if v.Key == nil {
 		// A keyless record is positioned by its message ID, but only if that position is in the batch's key
 		// range. It may not be, because a client at feature level 1 does not route by message ID.
@@ -84,11 +90,12 @@ func RecordOf(h *batch.Producer, v *batch.View) Record {
 		} else {
 			r.Position = KeylessPosition(h.ID, h.Session, v.Sequence)
 		}
-		return r
+		return r, false
 	}
-	r.Position = keyspace.PositionOf(v.Key)
+	hash := keyspace.PositionOf(v.Key)
+	r.Position = keyspace.Place(h.KeyRange, hash)
 	if v.Kind == batch.Delta {
 		r.Sum = sumOf(v)
 	}
-	return r
+	return r, r.Position != hash
 }
