@@ -3,6 +3,8 @@ package client_test
 import (
 	"errors"
 	"fmt"
+	"math"
+	"strconv"
 	"testing"
 	"testing/synctest"
 
@@ -44,26 +46,32 @@ func sendRounds(t *testing.T, p *client.Producer, first, last int) (err error) {
 // wantRounds checks that the topic has the rounds from first to last of each key once, in order, and in the given partition.
 func wantRounds(t *testing.T, c *client.Client, partitionOf func([]byte, int) int, first, last int) {
 	t.Helper()
-	seen := map[string]int{}
-	for {
+	var all []client.Job
+	firstRange := math.MaxInt // the ranges of the partitions have consecutive IDs, and each has records
+	rangeOf := func(job client.Job) int {
+		place, _ := queue.PlaceOfID(job.ID)
+		return int(place.Range)
+	}
+	for more := true; more; {
 		jobs, err := c.Queue("p", "check").Claim(t.Context(), 1000)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(jobs) == 0 {
-			break
-		}
 		for _, job := range jobs {
-			place, _ := queue.PlaceOfID(job.ID)
-			var round int
-			if _, _ = fmt.Sscan(string(job.Value), &round); round < first {
-				continue
-			}
-			if want := partitionOf(job.Key, 6); int(place.Range)-1 != want || round != first+seen[string(job.Key)] {
-				t.Fatalf("round %d of %s is in range %d after %d rounds, want partition %d", round, job.Key, place.Range, seen[string(job.Key)], want)
-			}
-			seen[string(job.Key)]++
+			firstRange = min(firstRange, rangeOf(job))
 		}
+		all, more = append(all, jobs...), len(jobs) > 0
+	}
+	seen := map[string]int{}
+	for _, job := range all {
+		round, _ := strconv.Atoi(string(job.Value))
+		if round < first {
+			continue
+		}
+		if got, want := rangeOf(job)-firstRange, partitionOf(job.Key, 6); got != want || round != first+seen[string(job.Key)] {
+			t.Fatalf("round %d of %s is in partition %d after %d rounds, want partition %d", round, job.Key, got, seen[string(job.Key)], want)
+		}
+		seen[string(job.Key)]++
 	}
 	for _, rec := range roundOf(0) {
 		if n := seen[string(rec.Key)]; n != last-first+1 {

@@ -20,7 +20,7 @@ type Holds struct {
 
 // Holds returns the reasons for which records are held back now.
 func (s *State) Holds(now time.Duration) Holds {
-	h := Holds{Suspects: len(s.suspects.waiting) + s.suspects.running, RewoundKeys: s.rewoundKeys}
+	h := Holds{Suspects: len(s.suspects.waiting) + s.suspects.running, RewoundKeys: s.rewoundKeys()}
 	// An idle shard may have no share.
 	if n, by := s.limiter.room(s, now); n == 0 && (!s.IsSharded() || s.Usage(now).Waiting) {
 		h.Limit = by

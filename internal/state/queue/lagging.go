@@ -101,7 +101,7 @@ func (s *State) updateDeferredCount(read *FetchResult, share bool, left int) {
 	taken := uint64(len(read.Records) - left)
 	switch {
 	case len(s.lagging) == 0:
-		s.deferred, s.deferredInexact, s.rewoundKeys = 0, false, 0
+		s.deferred, s.deferredInexact = 0, false
 	case share && s.readingLagging:
 		s.deferred -= min(s.deferred, s.countCaughtUp(read.Records))
 	case share:

@@ -17,6 +17,14 @@ import (
 // maxRewoundPositions limits the cursor entries that a repair adds for the partitions that no misplaced entry names.
 const maxRewoundPositions = 4096
 
+// rewind tracks a repair, so that it can be reported while it repeats jobs. It is not stored.
+type rewind struct {
+	keys int
+	// read is true once the keys have been read to the end, and lastSeq is the last record at that time.
+	read    bool
+	lastSeq uint64
+}
+
 // misplacedEntries returns the cursor entries of single positions that lie outside their ranges.
 func (s *State) misplacedEntries() (found []cursors.Entry) {
 	for _, e := range s.cursor.Entries {
@@ -59,7 +67,7 @@ func (s *State) RewindMisplacedKeys(start cursors.Cursor) int {
 		s.cursor = s.cursor.Share(s.keyRanges())
 	}
 	s.cursor = s.cursor.With(start.Share(singlePositions(rewound)))
-	s.rewoundKeys = len(misplaced)
+	s.rewind = rewind{keys: len(misplaced)}
 	if !s.Ordered {
 		return len(misplaced)
 	}
@@ -72,6 +80,21 @@ func (s *State) RewindMisplacedKeys(start cursors.Cursor) int {
 		}
 	}
 	return len(misplaced)
+}
+
+// noteRewindRead ends the reading of rewound keys if no key lags. The caller has just read to the end of the topic.
+func (s *State) noteRewindRead() {
+	if s.rewind.keys > 0 && !s.rewind.read && !s.HasLaggingKeys() {
+		s.rewind.read, s.rewind.lastSeq = true, s.lastSeq
+	}
+}
+
+// rewoundKeys returns the result of RewindMisplacedKeys until the repeated jobs are finished, and then 0.
+func (s *State) rewoundKeys() int {
+	if s.rewind.read && (s.first == nil || s.first.seq > s.rewind.lastSeq) {
+		return 0
+	}
+	return s.rewind.keys
 }
 
 // owns reports whether the position belongs to this queue or shard.

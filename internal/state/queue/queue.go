@@ -188,8 +188,7 @@ type State struct {
 	MaxPerKey      int
 	lagging        map[ident.Position]uint64
 	readingLagging bool
-	// rewoundKeys is the result of RewindMisplacedKeys, until no key lags.
-	rewoundKeys int
+	rewind         rewind
 	// deferred estimates how many records were skipped and left in the log because their keys had too many
 	// unacknowledged records in memory.
 	deferred uint64
@@ -345,6 +344,7 @@ func (s *State) Ingest(now time.Duration, read FetchResult) {
 	}
 	if read.AtEnd {
 		s.returnBorrowed(read.Next)
+		s.noteRewindRead()
 	}
 	s.updateDeferredCount(&read, share, left)
 }

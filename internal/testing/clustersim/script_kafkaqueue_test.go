@@ -70,3 +70,39 @@ func orderedQueueIsSharded(t *testing.T, producer func(*world) func(key, value [
 		w.await("stop", &workers)
 	})
 }
+
+// A producer has several batches in flight, each for several partitions, while one node after the other crashes.
+func TestProducerFollowsPartitionerThroughCrashes(t *testing.T) {
+	p := plan{nodes: 3, latency: time.Millisecond, syncTime: time.Millisecond, segmentAge: time.Hour, allServers: true, spreadLeaders: true}
+	simulate(t, p, func(w *world) {
+		const keys, rounds = 12, 30
+		w.enter("script")
+		w.createTopic("t", client.TopicLog, "partitions=4", "partitioner=murmur2")
+		w.configureQueue("t", true)
+		native := w.client("producer").NewProducer("t", client.ProducerBatchRecords(5))
+		for n := 1; n < rounds; n++ {
+			for k := range keys {
+				w.must(native.Send(w.ctx, record.Record{Key: fmt.Append(nil, "customer-", k), Value: fmt.Append(nil, n)}, nil))
+			}
+			if time.Sleep(between(0, 4*time.Millisecond)); n%8 == 0 {
+				w.machines[n/8-1].kill(true)
+				w.eventually("restart", w.healthy)
+			}
+		}
+		w.must(native.Close(w.ctx))
+		kafka := w.kafkaClient("kafka", kgo.DefaultProduceTopic("t"))
+		for k := range keys {
+			w.must(kafka.ProduceSync(w.ctx, &kgo.Record{Key: fmt.Append(nil, "customer-", k), Value: fmt.Append(nil, rounds)}).FirstErr())
+		}
+		q, finished := w.client("worker").Queue("t", "q"), map[string]int{}
+		for range keys * rounds {
+			job := w.claimOne(q)
+			if key := string(job.Key); number(job.Value) != finished[key]+1 {
+				w.failf("order", "job %s of key %s was delivered after job %d", job.Value, key, finished[key])
+			}
+			finished[string(job.Key)]++
+			w.must(q.Ack(w.ctx, job.Receipt))
+		}
+		w.expectEmptyQueue("t")
+	})
+}
