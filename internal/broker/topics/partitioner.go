@@ -38,7 +38,12 @@ func (t *Topic) appendByPartitioner(state *topicState, a leader.Append) {
 		t.appendPartitioned(state, &a)
 		return
 	}
-	// The parts will have another producer ID, so the partitions could not tell that this session has been fenced.
+	// The parts will have another producer ID, so the partitions could not tell that this session has been fenced. Checking that
+	// takes a goroutine, in which the batch could overtake its predecessor.
+	if p.Prev > p.Floor {
+		t.b.RejectAppend(&a, status.New(status.OutOfOrder, "the partitioner has changed: sequence %d must have its outcome before %d is sent", p.Prev, p.First))
+		return
+	}
 	t.b.continueAppend(&a, func() {
 		if err := t.b.sessions.fenceRanges(t, p.ID, p.Session); err != nil {
 			t.b.RejectAppend(&a, err)
