@@ -309,8 +309,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no room for more idempotent producers"
           runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quirerejectsproducers
+      - alert: QuireLimitsKafkaGroups
+        expr: increase(quire_limit_hits_total{limit=~"kafka_group.*"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} rejects requests of Kafka groups at the limit {{ $labels.limit }}"
+          runbook_url: https://github.com/quirelog/quire/blob/main/docs/operate/alerts.md#quirelimitskafkagroups
       - alert: QuireMetricsAreIncomplete
-        expr: (quire_measurement_complete == 0 or quire_readers_unmeasured > 0) unless on (job) quire_ranges_leaderless > 0
+        expr: >-
+          (quire_measurement_complete == 0 or quire_readers_unmeasured > 0 or quire_kafka_groups_unmeasured > 0)
+          unless on (job) quire_ranges_leaderless > 0
         for: 15m
         labels: {severity: warning}
         annotations:

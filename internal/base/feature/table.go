@@ -93,6 +93,7 @@ const (
 	KafkaConfigs
 	LimitsReached
 	StopNotices
+	KafkaConsumers
 
 	count
 )
@@ -191,6 +192,7 @@ var table = [count]Row{
 	KafkaConfigs:   {10, "storing the Kafka configs that have no setting"},
 	LimitsReached:  {10, "showing in the status that a node rejects clients at a limit"},
 	StopNotices:    {10, "giving no leadership to a node that is stopping"},
+	KafkaConsumers: {10, "letting the consumer of a Kafka group in without a permission on the topics that it no longer reads"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

@@ -66,6 +66,8 @@ type Shares struct {
 	// NativeRequests, NativeResponses, HTTP, Redis and Kafka limit the memory that each protocol's server uses for
 	// requests and responses in flight.
 	NativeRequests, NativeResponses, HTTP, Redis, Kafka int64
+	// KafkaGroups limits the Kafka groups that the broker coordinates.
+	KafkaGroups int64
 	// RedisShared is how much of the Redis server's memory limit several connections may use at once for large
 	// commands and replies. The remainder is left for copies of that data, or for a single very large command.
 	RedisShared int64
@@ -125,6 +127,7 @@ func divide(total int64, servers Servers) Shares {
 	}
 	if servers.Kafka {
 		s.Kafka = share(16, 72*mib, gib)
+		s.KafkaGroups = share(4, 0, gib)
 	}
 	// Where the budget allows it, a quarter is left. Deduplication gets a part of that, and the rest stays free for
 	// the catalog, the runtime and garbage. In the smallest budgets, deduplication takes its share from the key indexes.
@@ -197,6 +200,7 @@ func (s Shares) List() (list []Share) {
 		{"redis", s.Redis},
 		{"redis_streams", s.RedisStreams},
 		{"kafka", s.Kafka},
+		{"kafka_groups", s.KafkaGroups},
 	} {
 		if share.Bytes > 0 {
 			list = append(list, share)

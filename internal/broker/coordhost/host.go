@@ -62,6 +62,11 @@ func (h *Host) Now() ident.Timestamp { return h.cfg.Clock.Timestamp() }
 // Level returns the cluster's feature level.
 func (h *Host) Level() feature.Level { return h.cfg.Members.Level() }
 
+// PinKafkaConsumers locks the nodes that lack feature.KafkaConsumers out of the cluster for good.
+func (h *Host) PinKafkaConsumers(ctx context.Context) error {
+	return h.cfg.Topics.PinKafkaConsumers(ctx)
+}
+
 // SyncCatalog blocks until the local catalog includes all changes committed before the call.
 func (h *Host) SyncCatalog(ctx context.Context) error { return h.cfg.Control.Barrier(ctx) }
 

@@ -55,6 +55,8 @@ type Config struct {
 	// ReadAheadBytes limits the memory of the prefetched records of all queues. One queue may use an eighth of
 	// it. At the limit, a queue reads only on demand. Default 64 MiB.
 	ReadAheadBytes int64
+	// KafkaGroupBytes limits the memory of the loaded Kafka groups. Default 64 MiB.
+	KafkaGroupBytes int64
 	// RestAfter is how long a queue must be idle before it releases its prefetched records. Default 10 s.
 	RestAfter time.Duration
 	// MaxLine limits how many unacknowledged records with the same key an ordered queue holds in memory.
@@ -75,6 +77,8 @@ type Config struct {
 	MaxWaiting int
 	// Quotas limits the storage of dead letters and delayed records. Default: no limit.
 	Quotas Quotas
+	// OnLimit, if not nil, is called with the name of a limit of Kafka groups whenever a request is rejected at it.
+	OnLimit func(name string)
 }
 
 func (cfg Config) withDefaults() Config {
@@ -89,6 +93,10 @@ func (cfg Config) withDefaults() Config {
 	cfg.BusyFor = cmp.Or(cfg.BusyFor, 10*time.Second)
 	cfg.MaxReaders = cmp.Or(cfg.MaxReaders, queuesettings.MaxQueues)
 	cfg.MaxWaiting = cmp.Or(cfg.MaxWaiting, 20_000)
+	cfg.KafkaGroupBytes = cmp.Or(cfg.KafkaGroupBytes, 64<<20)
+	if cfg.OnLimit == nil {
+		cfg.OnLimit = func(string) {}
+	}
 	if cfg.Quotas == nil {
 		cfg.Quotas = noQuotas{}
 	}
@@ -149,7 +157,9 @@ func New(b Broker, cfg Config) *Coordinator {
 	for kind, s := range c.services {
 		c.sessions.Register(kind, s)
 	}
-	c.kafka = kafkagroups.NewService(c.env, b, c.dir, c.sessions, c.backlog, kafkagroups.Config{MaintenanceEvery: cfg.MaintenanceEvery})
+	c.kafka = kafkagroups.NewService(c.env, b, c.dir, c.sessions, c.backlog, kafkagroups.Config{
+		MaintenanceEvery: cfg.MaintenanceEvery, MemoryBytes: cfg.KafkaGroupBytes, OnLimit: cfg.OnLimit,
+	})
 	c.sessions.Register(directory.KafkaGroup, c.kafka)
 	c.sweeper = sweeper{
 		env: c.env, b: b, dir: c.dir, relays: c.relays, queues: c.queues, services: c.services, sweepKafka: c.sweepKafkaGroups,
@@ -163,6 +173,7 @@ func New(b Broker, cfg Config) *Coordinator {
 func (c *Coordinator) Start() {
 	c.env.Go(c.relays.Run)
 	c.env.Go(c.sessions.Run)
+	c.env.Go(c.kafka.Run)
 	c.env.Go(c.maintainTopics)
 	c.env.Go(c.placementLoop)
 	c.env.Go(c.sideStoreLoop)

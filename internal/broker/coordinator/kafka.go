@@ -6,6 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/kafkagroups"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 )
 
@@ -21,11 +22,23 @@ func (c *Coordinator) KafkaGroup(ctx context.Context, m *peerpb.KafkaGroupReques
 		return rejection, nil
 	}
 	answer, err := c.Handle(ctx, coord.TypeKafkaGroup, m)
-	if err != nil {
+	res, _ := answer.(*peerpb.KafkaGroupResponse)
+	if c.kafka.NoteOutcome(res, err); err != nil {
 		return nil, err
 	}
-	return answer.(*peerpb.KafkaGroupResponse), nil
+	return res, nil
 }
+
+// DescribeKafkaGroup returns a Kafka group's progress in one topic. It fails with the error of authorize, which receives the
+// names on which a client needs a permission in order to see the group.
+func (c *Coordinator) DescribeKafkaGroup(
+	ctx context.Context, topic, group string, authorize func(scope []string) error,
+) (*quirev1.DescribeGroupResponse, error) {
+	return c.kafka.Describe(ctx, topic, group, authorize)
+}
+
+// KafkaGroupBytes returns the memory that is counted against Config.KafkaGroupBytes.
+func (c *Coordinator) KafkaGroupBytes() int64 { return c.kafka.MemoryInUse() }
 
 // ListKafkaGroups returns a tenant's Kafka groups, filtered by name.
 func (c *Coordinator) ListKafkaGroups(ctx context.Context, tenant string, wanted func(name string) bool) ([]kafkagroups.Summary, error) {

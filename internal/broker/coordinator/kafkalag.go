@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,9 +31,11 @@ func isKafkaEntryKey(b []byte) bool {
 	return len(b) > 0 && b[0] == statestore.KafkaGroupKind && bytes.LastIndexByte(b, 0) > directory.PrefixSize
 }
 
-// findKafkaReaders is like findReaders for the entries of Kafka groups. topic is the only one to list, or empty.
+// findKafkaReaders is like findReaders for the entries of Kafka groups. topic is the only one to list, or empty. It
+// omits a group unless all its topics are visible.
 func (c *Coordinator) findKafkaReaders(
-	ctx context.Context, store *statestore.Store, topic string, after []byte, limit int, match func(topic, name string) bool,
+	ctx context.Context, store *statestore.Store, topic string, after []byte, limit int,
+	visible func(topic string) bool, match func(topic, name string) bool,
 ) (found []listedReader, err error) {
 	prefix, only := []byte{statestore.KafkaGroupKind}, ident.TopicID{}
 	if topic != "" {
@@ -61,9 +64,12 @@ func (c *Coordinator) findKafkaReaders(
 			} else if g == nil {
 				continue
 			}
+			hidden := sync.OnceValue(func() bool {
+				return slices.ContainsFunc(c.kafka.ScopeOf(g), func(name string) bool { return !visible(name) })
+			})
 			for _, t := range c.kafka.TopicsOf(g) {
 				entry := kafkaEntryKey(g, t)
-				if bytes.Compare(entry, after) <= 0 || topic != "" && t.ID != only || !match(t.Name.Short(), g.Name) {
+				if bytes.Compare(entry, after) <= 0 || topic != "" && t.ID != only || !match(t.Name.Short(), g.Name) || hidden() {
 					continue
 				}
 				if found = append(found, c.kafkaReader(g, t, entry)); len(found) == limit {

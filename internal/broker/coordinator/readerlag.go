@@ -67,7 +67,7 @@ func (c *Coordinator) ListReaderLag(
 	}
 	if err == nil && m.KafkaGroups && len(found) <= limit {
 		var kafka []listedReader
-		kafka, err = c.findKafkaReaders(ctx, store, m.Topic, after, limit+1-len(found), match)
+		kafka, err = c.findKafkaReaders(ctx, store, m.Topic, after, limit+1-len(found), visible, match)
 		found = append(found, kafka...)
 	}
 	if err != nil {

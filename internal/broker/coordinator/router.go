@@ -103,9 +103,6 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 	if l, ok := m.(*quirev1.ListReadersRequest); ok {
 		return c.list(ctx, l)
 	}
-	if d, ok := m.(*quirev1.DescribeGroupRequest); ok && d.Kafka {
-		return c.kafka.Describe(ctx, d.Topic, d.Group)
-	}
 	if number, ok := txn.StoreOf(m); ok {
 		return c.relays.Handle(ctx, number, t, m)
 	}

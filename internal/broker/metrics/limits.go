@@ -30,6 +30,21 @@ var explainedLimits = []struct {
 		Remedy: "reuse producers instead of creating one for each write, or restart with a larger --memory; " +
 			"rejected producers get in as others have been idle for 5 minutes",
 	}},
+	{"kafka_group_memory", LimitExplanation{
+		Effect: "rejects new members of Kafka groups",
+		Cause:  "the groups with members that it coordinates fill their share of its memory",
+		Remedy: "restart with a larger --memory, add nodes, or stop the consumers of some groups; rejected consumers keep retrying",
+	}},
+	{"kafka_groups", LimitExplanation{
+		Effect: "rejects new Kafka groups",
+		Cause:  "a tenant has as many Kafka groups as it may, and an unused one expires only after 7 days",
+		Remedy: "delete unused groups with a Kafka admin client, and reuse group.id instead of generating one for each run",
+	}},
+	{"kafka_group_size", LimitExplanation{
+		Effect: "rejects requests of a Kafka group that is too large",
+		Cause:  "the group has too many members, or its subscriptions, assignments or offsets are too large; the log names it",
+		Remedy: "divide its consumers or topics among several groups, or commit less metadata",
+	}},
 }
 
 // ExplainLimit returns the explanation of a limit from LimitsReached, and reports whether this build has one.

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"cmp"
+
 	"github.com/quirelog/quire/internal/broker/access"
 	"github.com/quirelog/quire/internal/broker/backups"
 	"github.com/quirelog/quire/internal/broker/balancer"
@@ -59,6 +61,8 @@ func (b *Broker) assembleCoordinator(servers Servers) {
 		host = b.cfg.CoordinatorHost(b)
 	}
 	cfg := b.cfg.Coordinator
+	// A node without the Kafka port has no share for Kafka groups, but may have to coordinate some.
+	cfg.KafkaGroupBytes, cfg.OnLimit = cmp.Or(cfg.KafkaGroupBytes, b.cfg.Memory.KafkaGroups, b.cfg.Memory.Total/32), b.metrics.Limit
 	if servers.Quotas != nil {
 		cfg.Quotas = servers.Quotas
 	}

@@ -27,6 +27,9 @@ func (g Groups) List(ctx context.Context, topic, after string) (*quirev1.ListRea
 
 // Describe returns the members and the lag of a group.
 func (g Groups) Describe(ctx context.Context, req *quirev1.DescribeGroupRequest) (*quirev1.DescribeGroupResponse, error) {
+	if req.Kafka {
+		return g.describeKafka(ctx, req.Topic, req.Group)
+	}
 	res, err := inspect[*quirev1.DescribeGroupResponse](ctx, g.s, req, &req.Topic)
 	g.s.redactStuck(res.GetStuck())
 	return res, err

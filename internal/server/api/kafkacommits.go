@@ -66,7 +66,7 @@ func (g KafkaGroup) admitOffsets(p Permission, t *KafkaCommitted) *peerpb.KafkaO
 	return valid
 }
 
-// Commit durably stores the valid offsets, all or none of them. It needs share on their topics.
+// Commit durably stores the valid offsets, all or none of them. It needs share on their topics. Resets are audited.
 func (g KafkaGroup) Commit(ctx context.Context, c KafkaCaller, stamp KafkaStamp, topics []KafkaCommitted) error {
 	m := g.request(peerpb.KafkaGroupRequest_OP_COMMIT, c)
 	m.Connected, m.Sequence = int64(stamp.Connected), stamp.Sequence
@@ -82,8 +82,14 @@ func (g KafkaGroup) Commit(ctx context.Context, c KafkaCaller, stamp KafkaStamp,
 		if err := g.authorize(ctx, MayShare); err != nil {
 			return err
 		}
+		if g.s.who.Admin {
+			m.Identity = "" // an administrator needs no exemption, and must not take it from the group's consumer
+		}
 	}
-	_, err := g.sendAsMember(ctx, m)
+	res, err := g.sendAsMember(ctx, m)
+	for _, topic := range res.GetResetTopics() {
+		_ = g.audit("reset kafka offsets", topic, nil)
+	}
 	return err
 }
 

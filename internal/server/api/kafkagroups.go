@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/kafkagroups"
 	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/queuesettings"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/state/kafkagroup"
@@ -20,6 +21,7 @@ import (
 type KafkaGroupBackend interface {
 	KafkaGroup(ctx context.Context, m *peerpb.KafkaGroupRequest) (*peerpb.KafkaGroupResponse, error)
 	ListKafkaGroups(ctx context.Context, tenant string, wanted func(name string) bool) ([]KafkaGroupSummary, error)
+	DescribeKafkaGroup(ctx context.Context, topic, group string, authorize func(scope []string) error) (*quirev1.DescribeGroupResponse, error)
 }
 
 // Aliases for the types that KafkaGroup uses.
@@ -41,8 +43,9 @@ const KafkaConsumerProtocol = kafkagroup.ConsumerProtocol
 // protocol has a rejection for that.
 //
 // A group has no permissions of its own. It inherits them from its scope: the topics that its members subscribe to or that it
-// has offsets in. Entering it needs share on all of them, inspecting it read, and deleting it manage. A member is then bound to
-// its identity, so its further requests skip the check of the scope. No call is delayed by a rate quota.
+// has offsets in. Entering it needs share on all of them, inspecting it read, and deleting it manage. The identity that has last
+// consumed through it needs no share on the topics that no member reads any more. A member is bound to its identity, and stays
+// for as long as it has share on its own subscription. No call is delayed by a rate quota.
 type KafkaGroup struct {
 	s    *Session
 	name string
@@ -105,16 +108,43 @@ func (s *Session) refusedIn(p Permission, scope []string) (name string, refused 
 	return scope[max(i, 0)], i >= 0
 }
 
-// check returns nil if the client has the permission on all of scope, and otherwise audits the refusal. The error names no
-// topic, because the client may not be allowed to know it.
+// KafkaScopeError is the not_permitted error for a group with a topic on which the client lacks a permission.
+type KafkaScopeError struct {
+	// Topic is for the broker's log. The message omits it, because the client may not be allowed to know it.
+	Topic string
+	err   error
+}
+
+func (e *KafkaScopeError) Error() string { return e.err.Error() }
+func (e *KafkaScopeError) Unwrap() error { return e.err }
+
+// check returns nil if the client has the permission on all of scope, and otherwise audits the refusal.
 func (g KafkaGroup) check(p Permission, scope []string) error {
 	topic, refused := g.s.refusedIn(p, scope)
 	if !refused {
 		return nil
 	}
+	return g.refuse(p, g.s.who.Resolve(topic))
+}
+
+// refuse audits that the client lacks a permission on one of the group's topics, and returns the error.
+func (g KafkaGroup) refuse(p Permission, topic string) error {
 	right := topicRights[p].String()
-	return g.s.about(g.name, "").login.Audit(right, g.s.who.Resolve(topic),
-		status.New(status.NotPermitted, "%s needs the permission %s on every topic of Kafka group %q", g.s.who.Name, right, g.name))
+	err := status.New(status.NotPermitted, "%s needs the permission %s on every topic of Kafka group %q", g.s.who.Name, right, g.name)
+	return &KafkaScopeError{topic, g.s.about(g.name, "").login.Audit(right, topic, err)}
+}
+
+// describeKafka is Describe for a Kafka group, which the client must be allowed to view in all its topics.
+func (g Groups) describeKafka(ctx context.Context, topic, group string) (*quirev1.DescribeGroupResponse, error) {
+	if err := g.s.resolveView(&topic); err != nil {
+		return nil, err
+	}
+	return g.s.backend.KafkaGroups.DescribeKafkaGroup(ctx, topic, group, func(scope []string) error {
+		if i := slices.IndexFunc(scope, func(name string) bool { return !g.s.mayViewListed(name) }); i >= 0 {
+			return KafkaGroup{g.s, group}.refuse(g.s.viewPermission(topic), scope[i])
+		}
+		return nil
+	})
 }
 
 // authorize checks a permission on the group's current scope together with the given topics. It does not
@@ -127,7 +157,11 @@ func (g KafkaGroup) authorize(ctx context.Context, p Permission, topics ...strin
 	if err != nil && status.CodeOf(err) != status.ReaderNotFound {
 		return err
 	}
-	return g.check(p, slices.Concat(topics, res.GetScope()))
+	scope := res.GetScope()
+	if p == MayShare {
+		scope = slices.DeleteFunc(scope, func(topic string) bool { return slices.Contains(res.FormerScope, topic) })
+	}
+	return g.check(p, slices.Concat(topics, scope))
 }
 
 // audit logs a change of the group, and returns its outcome err.
@@ -180,13 +214,29 @@ func newKafkaMemberID(req *KafkaJoin) string {
 func (g KafkaGroup) Sync(ctx context.Context, c KafkaCaller, protocolType, protocol string, members []*peerpb.KafkaMember) (*KafkaGroupResult, error) {
 	m := g.request(peerpb.KafkaGroupRequest_OP_SYNC, c)
 	m.ProtocolType, m.Protocol, m.Members = protocolType, protocol, members
-	return g.sendAsMember(ctx, m)
+	return g.extendMembership(ctx, m)
 }
 
 // Heartbeat extends a member's session.
 func (g KafkaGroup) Heartbeat(ctx context.Context, c KafkaCaller) error {
-	_, err := g.sendAsMember(ctx, g.request(peerpb.KafkaGroupRequest_OP_HEARTBEAT, c))
+	_, err := g.extendMembership(ctx, g.request(peerpb.KafkaGroupRequest_OP_HEARTBEAT, c))
 	return err
+}
+
+// extendMembership sends a request that keeps a member in the group. It removes a member that has lost its permission on one of
+// its topics, since it would hold partitions that it cannot commit.
+func (g KafkaGroup) extendMembership(ctx context.Context, m *peerpb.KafkaGroupRequest) (*KafkaGroupResult, error) {
+	res, err := g.sendAsMember(ctx, m)
+	if err != nil || len(res.Scope) == 0 {
+		return res, err
+	}
+	if err := g.check(MayShare, res.Scope); err != nil {
+		leave := g.request(peerpb.KafkaGroupRequest_OP_LEAVE, KafkaCaller{})
+		leave.Members = []*peerpb.KafkaMember{{Id: m.Member}}
+		_, _ = g.send(ctx, leave) // after a failure, its next request or its session timeout removes it
+		return nil, err
+	}
+	return res, nil
 }
 
 // Leave removes members, and returns an error for each. A client may remove the members of other identities if it may enter

@@ -168,3 +168,115 @@ func (b *testBroker) get(login, path string) string {
 	check(b.t, err)
 	return string(body)
 }
+
+// startWithKafkaTopics starts a broker with the partitioned topics orders and old.
+func startWithKafkaTopics(t *testing.T) *testBroker {
+	b := startBroker(t)
+	for _, topic := range []string{"orders", "old"} {
+		_, err := b.admin.Admin().CreateTopic(t.Context(), topic, api.LogTopic, map[string]string{"partitions": "1"})
+		check(t, err)
+	}
+	return b
+}
+
+// consume joins the group, commits in each topic and leaves.
+func (u kafkaUser) consume(topics ...string) error {
+	member, err := u.join("consumer", topics...)
+	if err != nil {
+		return err
+	}
+	for _, topic := range topics {
+		check(u.t, u.commit(member, topic, 1))
+	}
+	_, err = u.Leave(u.t.Context(), []*peerpb.KafkaMember{{Id: member.Member}})
+	return err
+}
+
+func TestFormerTopicKeepsOnlyStrangersOutOfKafkaGroup(t *testing.T) {
+	outside := api.KafkaCaller{Generation: -1}
+	for name, consume := range map[string]func(kafkaUser, ...string) error{
+		"member": kafkaUser.consume,
+		"self-assigned": func(u kafkaUser, topics ...string) (err error) {
+			for _, topic := range topics {
+				err = errors.Join(err, u.commit(outside, topic, 1))
+			}
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := startWithKafkaTopics(t)
+				app, stranger := b.kafkaUser("", "app", "share:orders", "share:old"), b.kafkaUser("", "stranger", "share:orders")
+				check(t, consume(app, "orders", "old"))
+				g, err := b.admin.Kafka().Group("g")
+				check(t, err)
+				check(t, kafkaUser{g, t, b.admin.Kafka()}.commit(outside, "orders", 1))
+				app = b.kafkaUser("", "app", "share:orders")
+				check(t, consume(app, "orders"))
+				if denied, ok := errors.AsType[*api.KafkaScopeError](consume(stranger, "orders")); !ok || !strings.HasSuffix(denied.Topic, "old") {
+					t.Errorf("another identity without the former topic got %v", denied)
+				}
+				if err := consume(app, "old"); err == nil {
+					t.Error("the application can still read its former topic")
+				}
+			})
+		})
+	}
+}
+
+func TestKafkaMemberIsRemovedWhenItLosesPermission(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startWithKafkaTopics(t)
+		app := b.kafkaUser("", "app", "share:orders", "share:old")
+		member, err := app.join("consumer", "orders", "old")
+		check(t, err)
+		check(t, app.Heartbeat(t.Context(), member))
+		app = b.kafkaUser("", "app", "share:orders", "read:old")
+		if err := app.Heartbeat(t.Context(), member); status.CodeOf(err) != status.NotPermitted {
+			t.Errorf("the heartbeat got %v", err)
+		}
+		if got := app.sees(); !strings.HasSuffix(got, " 0 members") {
+			t.Errorf("there are %s", got)
+		}
+	})
+}
+
+func TestResetOfKafkaGroupIsAudited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startWithKafkaTopics(t)
+		app, operator := b.kafkaUser("", "app", "share:orders"), b.kafkaUser("", "operator", "share:orders")
+		b.meter.Store(new(quota.Meter))
+		synctest.Wait()
+		b.outcome("")
+		check(t, app.consume("orders"))
+		check(t, operator.commit(api.KafkaCaller{Generation: -1}, "orders", 9))
+		synctest.Wait()
+		want := []authz.Event{{Who: "operator", Action: "reset kafka offsets", About: "orders", Code: "ok"}}
+		if got := b.outcome("").Audit; !slices.Equal(got, want) {
+			t.Errorf("the audit log has %+v", got)
+		}
+	})
+}
+
+func TestKafkaGroupIsHiddenFromReaderOfOneTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startWithKafkaTopics(t)
+		check(t, b.kafkaUser("", "app", "share:*").consume("orders", "old"))
+		login := b.createIdentity(identity{right: "read"}, "orders")
+		for path, want := range map[string]string{
+			"/v1/readers":                         `"readers":[]`,
+			"/v1/topics/orders/kafka-groups/g":    "not_permitted",
+			"/v1/topics/orders/why?kafka-group=g": "not_permitted",
+		} {
+			if body := b.get(login, path); !strings.Contains(body, want) || strings.Contains(body, `old"`) {
+				t.Errorf("%s returned %s", path, body)
+			}
+		}
+		code, _ := b.sendNative(login, "orders", &operation{
+			frame: wire.TypeDescribeGroupRequest, message: &quirev1.DescribeGroupRequest{Group: "g", Kafka: true},
+		})
+		if code != status.NotPermitted {
+			t.Errorf("describing the group returned %q", code)
+		}
+	})
+}

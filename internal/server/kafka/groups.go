@@ -53,6 +53,9 @@ func (k *call) groupCode(group string, err error) int16 {
 		if err = kerr.TypedErrorForCode(int16(r.Code)); r.Reason != "" {
 			k.srv.warn("rejected a kafka request", "request", k.row.key.Name(), "client", k.clientAddress(), "group", group, "error", r.Reason)
 		}
+	} else if denied, ok := errors.AsType[*api.KafkaScopeError](err); ok {
+		k.srv.warn("rejected a kafka request", "request", k.row.key.Name(), "client", k.clientAddress(), "group", group, "error", err,
+			"topic", denied.Topic, "remedy", "grant that permission, or delete the group's offsets in the topic if it no longer reads it")
 	} else if status.CodeOf(err) == status.ReaderNotFound {
 		err = kerr.GroupIDNotFound
 	}

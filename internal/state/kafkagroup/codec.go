@@ -13,7 +13,11 @@ import (
 	"github.com/quirelog/quire/internal/base/varint"
 )
 
-const formatVersion = 1
+const (
+	firstVersion = 1
+	// consumerVersion adds the identity of the consumer. It is written only if that is known.
+	consumerVersion = 2
+)
 
 // ErrMalformed means that a stored state is invalid.
 var ErrMalformed = errors.New("malformed state of a Kafka group")
@@ -21,8 +25,13 @@ var ErrMalformed = errors.New("malformed state of a Kafka group")
 // Append appends the group's stored form to b; see FORMAT.md. The fields that a commit changes are next to each other
 // where possible, which keeps the difference between two states short.
 func (s *State) Append(b []byte) []byte {
-	b = appendNumbers(append(b, formatVersion), uint64(s.phase), uint64(s.generation), uint64(s.used))
-	b = appendBytes(appendBytes(s.standalone.append(b), s.protocolType), s.protocol)
+	if s.consumer == "" {
+		b = append(b, firstVersion)
+	} else {
+		b = appendBytes(append(b, consumerVersion), s.consumer)
+	}
+	b = appendNumbers(b, uint64(s.phase), uint64(s.generation), uint64(s.used))
+	b = appendBytes(appendBytes(s.standalone.all.append(b), s.protocolType), s.protocol)
 	for _, r := range []*roster{&s.members, &s.invited} {
 		b = appendNumbers(b, uint64(len(r.list)))
 		for _, m := range r.list {
@@ -77,13 +86,20 @@ func appendBytes[T string | []byte](b []byte, v T) []byte {
 // Load decodes a stored state, and starts all its timeouts at now. It keeps no reference to stored.
 func Load(stored []byte, now Time) (*State, error) {
 	d := decoder{varint.Scanner{Rest: stored}}
-	if version := d.Uvarint(); version != formatVersion {
+	var consumer string
+	switch version := d.Uvarint(); version {
+	case firstVersion:
+	case consumerVersion:
+		consumer = d.text()
+		d.require(consumer != "")
+	default:
 		return nil, fmt.Errorf("%w: unknown version %d", ErrMalformed, version)
 	}
 	s := &State{
 		phase: Phase(d.upTo(uint64(Stable))), generation: int32(d.upTo(math.MaxInt32)), used: ident.Timestamp(d.Uvarint()),
-		standalone: d.commitOrder(), protocolType: d.text(), protocol: d.text(),
+		standalone: standaloneOrder{all: d.commitOrder()}, protocolType: d.text(), protocol: d.text(), consumer: consumer,
 	}
+	s.standalone.loaded = s.standalone.all
 	for _, r := range []*roster{&s.members, &s.invited} {
 		for range d.upTo(MaxMembers) {
 			m := d.member()

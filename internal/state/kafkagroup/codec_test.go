@@ -43,12 +43,29 @@ func TestGoldenStateLoads(t *testing.T) {
 	}
 }
 
+func TestGoldenStateWithConsumerLoads(t *testing.T) {
+	golden, err := os.ReadFile("testdata/v2.bin")
+	f := example(t)
+	f.expect(err, nil)
+	f.NoteConsumer(Caller{Identity: "billing"})
+	if got := f.Append(nil); !bytes.Equal(got, golden) {
+		t.Errorf("the encoding has changed:\n got %x\nwant %x", got, golden)
+	}
+	f.State, err = Load(golden, f.now)
+	f.expect(err, nil)
+	f.NoteConsumer(Caller{Identity: "operator", Generation: -1})
+	if f.expectOffset(300); f.Consumer() != "billing" {
+		t.Errorf("after a reset, the consumer is %q", f.Consumer())
+	}
+}
+
 func FuzzLoad(f *testing.F) {
 	golden, err := os.ReadFile(goldenFile)
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Add(golden)
+	f.Add((&State{consumer: "billing"}).Append(nil))
 	f.Add(New(Time{}).Append(nil))
 	f.Fuzz(func(t *testing.T, stored []byte) {
 		s, err := Load(stored, Time{})

@@ -1,6 +1,10 @@
 package kafkagroup
 
-import "github.com/quirelog/quire/internal/base/ident"
+import (
+	"maps"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
 
 // Stamp is a commit's position in the requests of its client.
 type Stamp struct {
@@ -39,4 +43,64 @@ func (o *commitOrder) add(now ident.Timestamp, s Stamp) {
 		s = Stamp{}
 	}
 	o.applied, o.last = now, s
+}
+
+// standaloneOrder orders the commits from outside a group, separately for each partition. Consumers that assign their own
+// partitions share a group and nothing else, so one order for all would let a busy consumer block the rewinds of the others.
+//
+// Only the order of all commits is stored. It is stricter than that of any partition, and so stands in for them after a load.
+type standaloneOrder struct {
+	all, loaded commitOrder
+	// partitions has the partitions with a commit since the load.
+	partitions map[partitionID]partitionOrder
+}
+
+type partitionID struct {
+	topic  ident.TopicID
+	number int32
+}
+
+type partitionOrder struct {
+	commitOrder
+	// writer identifies the connection of the last commit. It is zero if that is not known, or was a member's.
+	writer ident.Timestamp
+}
+
+func (o *standaloneOrder) of(p partitionID) partitionOrder {
+	if order, ok := o.partitions[p]; ok {
+		return order
+	}
+	return partitionOrder{commitOrder: o.loaded}
+}
+
+// add records that a commit from outside the group has been applied.
+func (o *standaloneOrder) add(now ident.Timestamp, s Stamp, commit []TopicOffsets) {
+	if o.partitions == nil {
+		o.partitions = map[partitionID]partitionOrder{}
+	}
+	o.all.add(now, s)
+	for p := range partitionsOf(commit) {
+		order := o.of(p)
+		order.add(now, s)
+		order.writer = s.Connected
+		o.partitions[p] = order
+	}
+}
+
+// addOfMember records that a member's commit has been applied.
+func (o *standaloneOrder) addOfMember(commit []TopicOffsets) {
+	for p := range partitionsOf(commit) {
+		if order, ok := o.partitions[p]; ok {
+			order.writer = 0
+			o.partitions[p] = order
+		}
+	}
+}
+
+// trim forgets the partitions that no longer have an offset.
+func (o *standaloneOrder) trim(offsets offsetTable) {
+	maps.DeleteFunc(o.partitions, func(p partitionID, _ partitionOrder) bool {
+		_, ok := offsets.of(p.topic).Find(p.number)
+		return !ok
+	})
 }

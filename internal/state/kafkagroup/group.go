@@ -88,7 +88,9 @@ type State struct {
 	invited roster
 	offsets offsetTable
 	// standalone orders the commits from outside the group.
-	standalone commitOrder
+	standalone standaloneOrder
+	// consumer is the identity that has last committed as a consumer of the group, or empty if that is not known.
+	consumer string
 	// used is the time of the last commit or removal of a member.
 	used ident.Timestamp
 
@@ -136,6 +138,24 @@ func (s *State) Subscriptions() []string {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// SubscriptionOf returns the sorted names of the topics to which a member subscribes. The caller must not modify them.
+func (s *State) SubscriptionOf(member string) []string {
+	if m := s.members.byID[member]; m != nil {
+		return m.Topics
+	}
+	return nil
+}
+
+// MemoryBytes estimates the memory that the state holds.
+func (s *State) MemoryBytes() int {
+	const perMember, perPartitionOrder = 384, 96
+	n := s.members.bytes + s.invited.bytes + perMember*(len(s.members.list)+len(s.invited.list))
+	for _, m := range s.members.list {
+		n += len(m.Assignment)
+	}
+	return n + s.offsets.size() + perPartitionOrder*len(s.standalone.partitions)
 }
 
 // Caller is the sender of a request, as it describes itself.
@@ -225,7 +245,7 @@ func (s *State) EndSessions(now Time) {
 	s.uninvite(all)
 	s.evict(now, all)
 	s.offsets.touch(now.Cluster, func(string) bool { return true })
-	s.used, s.standalone = now.Cluster, commitOrder{}
+	s.used, s.standalone = now.Cluster, standaloneOrder{}
 	s.revision++
 }
 

@@ -3,6 +3,7 @@ package kafkagroup
 import (
 	"bytes"
 	"cmp"
+	"iter"
 	"slices"
 	"time"
 
@@ -79,8 +80,27 @@ func (t offsetTable) touch(now ident.Timestamp, match func(name string) bool) {
 	}
 }
 
-// compare returns an upper bound of the bytes that a commit would add, and whether it would lower any offset.
-func (t offsetTable) compare(commit []TopicOffsets) (growth int, rewinds bool) {
+// partitionsOf yields the partitions of a commit with their new offsets.
+func partitionsOf(commit []TopicOffsets) iter.Seq2[partitionID, int64] {
+	return func(yield func(partitionID, int64) bool) {
+		for i := range commit {
+			for _, o := range commit[i].Offsets {
+				if !yield(partitionID{commit[i].ID, o.Partition}, o.Offset) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// rewinds reports whether an offset is below the committed one of its partition.
+func (t offsetTable) rewinds(p partitionID, offset int64) bool {
+	old, ok := t.of(p.topic).Find(p.number)
+	return ok && offset < old.Offset
+}
+
+// growth returns an upper bound of the bytes that a commit would add.
+func (t offsetTable) growth(commit []TopicOffsets) (growth int) {
 	for i := range commit {
 		stored := t.of(commit[i].ID)
 		if len(stored.Offsets) == 0 {
@@ -88,13 +108,13 @@ func (t offsetTable) compare(commit []TopicOffsets) (growth int, rewinds bool) {
 		}
 		for _, o := range commit[i].Offsets {
 			if old, ok := stored.Find(o.Partition); ok {
-				growth, rewinds = growth+max(len(o.Metadata)-len(old.Metadata), 0), rewinds || o.Offset < old.Offset
+				growth += max(len(o.Metadata)-len(old.Metadata), 0)
 			} else {
 				growth += offsetOverhead + len(o.Metadata)
 			}
 		}
 	}
-	return growth, rewinds
+	return growth
 }
 
 func (t *offsetTable) put(now ident.Timestamp, commit *TopicOffsets) {
@@ -122,26 +142,28 @@ func (c Caller) IsStandalone() bool { return c.Generation < 0 }
 
 // Commit stores all the offsets or none. It requires a member of the current generation, or an empty group.
 func (s *State) Commit(now Time, c Caller, stamp Stamp, commit []TopicOffsets) error {
-	order := &s.standalone
+	var member *Member
 	if !c.IsStandalone() || s.phase != Empty {
-		m, err := s.current(now, c)
-		if err != nil {
+		var err error
+		if member, err = s.current(now, c); err != nil {
 			return err
 		}
 		if s.phase == CompletingRebalance { // the member does not know its partitions yet
 			return ErrRebalancing
 		}
-		order = &m.commits
 	}
-	growth, rewinds := s.offsets.compare(commit)
-	switch {
+	switch growth := s.offsets.growth(commit); {
 	case growth > 0 && s.offsets.size()+growth > MaxOffsetBytes:
 		return reject(InvalidCommitOffsetSize, "the offsets of a group must be at most %d bytes, at %d bytes plus metadata each: "+
 			"delete those of unused topics, or commit less metadata", MaxOffsetBytes, offsetOverhead)
-	case rewinds && !order.isLatest(stamp):
+	case s.isOvertaken(member, stamp, commit):
 		return ErrOvertaken
+	case member == nil:
+		s.standalone.add(now.Cluster, stamp, commit)
+	default:
+		member.commits.add(now.Cluster, stamp)
+		s.standalone.addOfMember(commit)
 	}
-	order.add(now.Cluster, stamp)
 	for i := range commit {
 		s.offsets.put(now.Cluster, &commit[i])
 	}
@@ -150,11 +172,51 @@ func (s *State) Commit(now Time, c Caller, stamp Stamp, commit []TopicOffsets) e
 	return nil
 }
 
-// Growth returns an upper bound of the bytes that a commit would add to the group.
-func (s *State) Growth(commit []TopicOffsets) int {
-	growth, _ := s.offsets.compare(commit)
-	return growth
+// isOvertaken reports whether a commit would lower an offset that a later one may have set. member is nil for a commit from
+// outside the group.
+func (s *State) isOvertaken(member *Member, stamp Stamp, commit []TopicOffsets) bool {
+	for p, offset := range partitionsOf(commit) {
+		order := s.standalone.of(p).commitOrder
+		if member != nil {
+			order = member.commits
+		}
+		if !order.isLatest(stamp) && s.offsets.rewinds(p, offset) {
+			return true
+		}
+	}
+	return false
 }
+
+// Resets returns the names of the topics in which a commit would be a reset. Administrators send the same request as consumers
+// that assign their own partitions, so that is every commit from outside the group, unless it moves forward from a commit of
+// its own connection.
+func (s *State) Resets(c Caller, stamp Stamp, commit []TopicOffsets) (topics []string) {
+	for i := 0; i < len(commit) && c.IsStandalone(); i++ {
+		for p, offset := range partitionsOf(commit[i : i+1]) {
+			if writer := s.standalone.of(p).writer; writer == 0 || writer != stamp.Connected || s.offsets.rewinds(p, offset) {
+				topics = append(topics, commit[i].Name)
+				break
+			}
+		}
+	}
+	return topics
+}
+
+// Consumer returns the identity that NoteConsumer has last recorded, or "".
+func (s *State) Consumer() string { return s.consumer }
+
+// NoteConsumer records the sender of a successful commit as the group's consumer. It ignores a commit from outside a group that
+// has had members, which is an administrator's. The stored state then has a format that older releases cannot read.
+func (s *State) NoteConsumer(c Caller) {
+	if c.Identity == "" || c.Identity == s.consumer || c.IsStandalone() && s.generation > 0 && s.consumer != "" {
+		return
+	}
+	s.consumer = c.Identity
+	s.revision++
+}
+
+// Growth returns an upper bound of the bytes that a commit would add to the group.
+func (s *State) Growth(commit []TopicOffsets) int { return s.offsets.growth(commit) }
 
 // Offsets returns the committed offsets, which are valid until the next change of the group.
 func (s *State) Offsets() []TopicOffsets { return s.offsets }
@@ -189,6 +251,7 @@ func (s *State) DeleteOffsets(of *TopicOffsets) error {
 	topic := s.offsets.of(of.ID)
 	topic.Offsets = slices.DeleteFunc(topic.Offsets, func(o Offset) bool { return doomed[o.Partition] })
 	s.offsets = slices.DeleteFunc(s.offsets, func(t TopicOffsets) bool { return len(t.Offsets) == 0 })
+	s.standalone.trim(s.offsets)
 	s.revision++
 	return nil
 }
@@ -214,6 +277,7 @@ func (s *State) Prune(now Time, deleted func(ident.TopicID) bool) bool {
 	if len(s.offsets) == before {
 		return false
 	}
+	s.standalone.trim(s.offsets)
 	s.revision++
 	return true
 }

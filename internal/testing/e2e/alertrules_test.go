@@ -100,6 +100,9 @@ var ruleCases = []ruleCase{
 	{"expiring certificate", 1, map[string]string{`quire_certificate_expiry_timestamp_seconds{}`: "86400"}, "QuireCertificateEnds"},
 	{"many keys", 6, map[string]string{`quire_key_index_fill_ratio{}`: "0.81"}, "QuireKeyMemoryFillsUp"},
 	{"many producers", 3, map[string]string{`quire_limit_hits_total{limit="producers"}`: "0+1"}, "QuireRejectsProducers"},
+	{"many Kafka groups", 20, map[string]string{
+		`quire_limit_hits_total{limit="kafka_group_memory"}`: "0+1", `quire_kafka_groups_unmeasured{}`: "1",
+	}, "QuireLimitsKafkaGroups QuireMetricsAreIncomplete"},
 	{"limits", 20, map[string]string{
 		`quire_vnode_snapshot_bytes{}`: "60", `quire_vnode_snapshot_limit_bytes{}`: "100",
 		`quire_limit_hits_total{limit="message_ids"}`: "0+1", `quire_readers_unmeasured{}`: "1",

@@ -22,8 +22,11 @@ const freeBytes = 256 << 10
 // group is the in-memory instance of a Kafka group that this broker coordinates.
 type group struct {
 	session.NoHooks
-	svc *Service
-	own *session.Session
+	svc    *Service
+	tenant string
+	own    *session.Session
+	// charge is guarded by the lock of svc.memory.
+	charge charge
 	// progressed wakes the joins and syncs that wait for the next phase, and written the responses that wait for a write.
 	progressed, written tasks.Notifier
 
@@ -34,8 +37,11 @@ type group struct {
 	used  time.Time
 	// requested, encoded and durable are the latest revisions whose write has been scheduled, has begun and has succeeded.
 	requested, encoded, durable uint64
-	// size is the size of the last encoded state.
-	size int
+	// size is the size of the last encoded state, and bytes the group's memory at that time.
+	size  int
+	bytes int64
+	// requests counts the requests in flight.
+	requests int
 	// announced is the progress of which the waiting requests know.
 	announced progress
 	// deleting is set once the group has been found empty, and must stay so until it is deleted.
@@ -84,7 +90,51 @@ func (g *group) Reconcile(ctx context.Context) error {
 func (g *group) Encode(b []byte) []byte {
 	b = g.state.Append(b)
 	g.encoded, g.size = g.state.Revision(), len(b)
+	g.bytes = int64(sessionBytes + g.state.MemoryBytes() + len(b)) // the session keeps a copy as the base of its deltas
+	g.account()
 	return b
+}
+
+func (g *group) OnClose(error) { g.account() }
+
+// isIdle reports whether the group can be unloaded without a loss. The caller must hold g.mu.
+func (g *group) isIdle() bool {
+	return g.own.IsOpened() && g.requests == 0 && !g.state.HasTimers() && !g.own.Saving() && !g.own.Draining() && !g.deleting
+}
+
+// account charges the group's memory, and reports whether its tenant must unload groups. The caller must hold g.mu.
+func (g *group) account() (overfull bool) {
+	switch {
+	case g.own.Err() != nil:
+		return g.svc.memory.set(g, 0, 0, false)
+	case g.state.HasTimers():
+		return g.svc.memory.set(g, 0, g.bytes, false)
+	}
+	return g.svc.memory.set(g, g.bytes, 0, g.isIdle())
+}
+
+// unloadIfIdle closes the session unless it has become busy. Either way, the group is no longer listed as idle.
+func (g *group) unloadIfIdle() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.isIdle() {
+		g.own.Close(coord.ErrNotCoordinator)
+	}
+	g.account()
+}
+
+// addRequests changes the number of requests in flight. If the tenant has too much loaded, it then unloads idle groups, so that
+// no client can load them faster than they go.
+func (g *group) addRequests(n int) {
+	for {
+		g.mu.Lock()
+		g.requests, n = g.requests+n, 0
+		overfull := g.account()
+		g.mu.Unlock()
+		if !overfull || !g.svc.memory.evict(g.tenant) {
+			return
+		}
+	}
 }
 
 func (g *group) OnDurable() {
@@ -107,9 +157,10 @@ func (g *group) Maintain() {
 	g.clock.Tick()
 	g.state.Expire(g.now())
 	g.publish()
-	if !g.state.HasTimers() && !g.own.Saving() && time.Since(g.used) > coord.IdleTimeout {
+	if g.isIdle() && time.Since(g.used) > coord.IdleTimeout {
 		g.own.Close(coord.ErrNotCoordinator)
 	}
+	g.account()
 }
 
 // publish schedules the write of any change, and wakes the requests that wait for a new phase. Waking them for every change
@@ -127,6 +178,8 @@ func (g *group) publish() {
 
 // Serve applies a request, and responds once the state that the response reflects is durable.
 func (g *group) Serve(ctx context.Context, request wire.Message) (wire.Message, error) {
+	g.addRequests(1)
+	defer g.addRequests(-1)
 	m, ok := request.(*peerpb.KafkaGroupRequest)
 	switch {
 	case !ok:
@@ -136,7 +189,7 @@ func (g *group) Serve(ctx context.Context, request wire.Message) (wire.Message, 
 	case m.Op == peerpb.KafkaGroupRequest_OP_PRUNE:
 		return g.prune(ctx)
 	}
-	if err := g.checkQuota(ctx, m); err != nil {
+	if err := g.checkGrowth(ctx, m); err != nil {
 		return nil, err
 	}
 	res, revision, err := g.poll(ctx, m)
@@ -148,10 +201,11 @@ func (g *group) Serve(ctx context.Context, request wire.Message) (wire.Message, 
 
 // poll applies a request, and repeats it for a limited time while it must wait. It returns the revision of its result.
 func (g *group) poll(ctx context.Context, m *peerpb.KafkaGroupRequest) (*peerpb.KafkaGroupResponse, uint64, error) {
+	notesConsumer := g.svc.mayNoteConsumer(ctx, m)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.used = time.Now()
-	op := operation{svc: g.svc, state: g.state, m: m, arrival: kafkagroup.Arrival(m.Arrival)}
+	op := operation{svc: g.svc, state: g.state, m: m, arrival: kafkagroup.Arrival(m.Arrival), notesConsumer: notesConsumer}
 	for began := time.Now(); ; {
 		if err := g.checkServing(); err != nil {
 			return nil, 0, err
@@ -208,22 +262,27 @@ func (g *group) awaitDurable(ctx context.Context, revision uint64) error {
 	return nil
 }
 
-// checkQuota returns an error if a request would add a member or offsets to a large group, and the storage quota is used up.
-func (g *group) checkQuota(ctx context.Context, m *peerpb.KafkaGroupRequest) error {
-	growth := 0
+// checkGrowth returns an error if a request would add a member or offsets, and there is no memory for them, or the group is
+// large and the storage quota is used up.
+func (g *group) checkGrowth(ctx context.Context, m *peerpb.KafkaGroupRequest) error {
+	growth, newMember := 0, m.Op == peerpb.KafkaGroupRequest_OP_JOIN && Creates(m)
 	g.mu.Lock()
-	switch {
-	case g.size < freeBytes:
-	case m.Op == peerpb.KafkaGroupRequest_OP_JOIN && Creates(m):
+	if newMember {
 		growth = m.Join.SizeVT()
-	case m.Op == peerpb.KafkaGroupRequest_OP_COMMIT:
+	} else if m.Op == peerpb.KafkaGroupRequest_OP_COMMIT {
 		growth = g.state.Growth(offsetsOf(m.Topics))
 	}
+	staysLoaded, large := newMember || g.state.HasTimers(), g.size >= freeBytes
 	g.mu.Unlock()
-	if growth == 0 {
-		return nil
+	switch {
+	case growth == 0:
+	case staysLoaded && !g.svc.memory.admits(g.tenant, newMember):
+		g.svc.cfg.OnLimit(memoryLimit)
+		return status.New(status.Overloaded, "the Kafka groups with members have filled their %d KiB of the memory budget", g.svc.memory.limit>>10)
+	case large:
+		return g.svc.env.Quotas.ReserveStorage(ctx, g.own.Topic, growth, true)
 	}
-	return g.svc.env.Quotas.ReserveStorage(ctx, g.own.Topic, growth, true)
+	return nil
 }
 
 // prune drops the offsets that have expired or whose topics are gone, and deletes the group if it is unused.

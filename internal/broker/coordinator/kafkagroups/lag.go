@@ -39,6 +39,17 @@ func (svc *Service) TopicsOf(g *Stored) (list []Topic) {
 	return list
 }
 
+// ScopeOf returns the names on which a client needs a permission in order to see a group, with their tenant. A corrupt group has none.
+func (svc *Service) ScopeOf(g *Stored) (names []string) {
+	if g.Err != nil {
+		return nil
+	}
+	for _, short := range svc.scopeOf(g.State) {
+		names = append(names, catalog.Name{Tenant: g.Tenant, Namespace: catalog.DefaultNamespace, Topic: short}.Short())
+	}
+	return names
+}
+
 // LookUp reads the stored state of a group. It returns nil if there is none.
 func (svc *Service) LookUp(ctx context.Context, key []byte) (*Stored, error) {
 	l, err := svc.dir.LookUp(ctx, key)
@@ -48,8 +59,8 @@ func (svc *Service) LookUp(ctx context.Context, key []byte) (*Stored, error) {
 	return svc.storedOf(key, l.State()), nil
 }
 
-// Describe returns a group's progress in one topic, with its members.
-func (svc *Service) Describe(ctx context.Context, topic, group string) (*quirev1.DescribeGroupResponse, error) {
+// Describe returns a group's progress in one topic, with its members. It first passes the result of ScopeOf to authorize.
+func (svc *Service) Describe(ctx context.Context, topic, group string, authorize func(scope []string) error) (*quirev1.DescribeGroupResponse, error) {
 	id, err := svc.b.TopicID(topic)
 	if err != nil {
 		return nil, err
@@ -67,6 +78,9 @@ func (svc *Service) Describe(ctx context.Context, topic, group string) (*quirev1
 	case g == nil || !slices.Contains(svc.TopicsOf(g), t):
 		return nil, status.New(status.ReaderNotFound, "topic %q has no Kafka group %q", topic, group)
 	default:
+		if err := authorize(svc.ScopeOf(g)); err != nil {
+			return nil, err
+		}
 		return svc.describe(ctx, g.State, t)
 	}
 }

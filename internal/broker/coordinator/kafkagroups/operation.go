@@ -17,6 +17,8 @@ type operation struct {
 	state   *kafkagroup.State
 	m       *peerpb.KafkaGroupRequest
 	arrival kafkagroup.Arrival
+	// notesConsumer lets a commit record its identity.
+	notesConsumer bool
 }
 
 // apply performs the request once. It reports a rejection in the response.
@@ -27,16 +29,15 @@ func (op *operation) apply(now kafkagroup.Time) (*peerpb.KafkaGroupResponse, err
 	case peerpb.KafkaGroupRequest_OP_JOIN:
 		err = op.join(now, res)
 	case peerpb.KafkaGroupRequest_OP_SYNC:
-		err = op.sync(now, res)
+		err, res.Scope = op.sync(now, res), memberScopeOf(op.state, m.Member)
 	case peerpb.KafkaGroupRequest_OP_HEARTBEAT:
-		err = op.state.Heartbeat(now, callerOf(m))
+		err, res.Scope = op.state.Heartbeat(now, callerOf(m)), memberScopeOf(op.state, m.Member)
 	case peerpb.KafkaGroupRequest_OP_LEAVE:
 		for _, member := range m.Members {
 			res.Codes = append(res.Codes, rejectionOf(op.state.Leave(now, member.Id, member.Instance)).Code)
 		}
 	case peerpb.KafkaGroupRequest_OP_COMMIT:
-		stamp := kafkagroup.Stamp{Connected: ident.Timestamp(m.Connected), Sequence: m.Sequence}
-		err = op.state.Commit(now, callerOf(m), stamp, offsetsOf(m.Topics))
+		err = op.commit(now, res)
 	case peerpb.KafkaGroupRequest_OP_FETCH_OFFSETS:
 		res.Topics = op.fetchOffsets()
 	case peerpb.KafkaGroupRequest_OP_DELETE_OFFSETS:
@@ -83,6 +84,17 @@ func (op *operation) sync(now kafkagroup.Time, res *peerpb.KafkaGroupResponse) e
 	return err
 }
 
+func (op *operation) commit(now kafkagroup.Time, res *peerpb.KafkaGroupResponse) error {
+	caller, offsets := callerOf(op.m), offsetsOf(op.m.Topics)
+	stamp := kafkagroup.Stamp{Connected: ident.Timestamp(op.m.Connected), Sequence: op.m.Sequence}
+	res.ResetTopics = op.state.Resets(caller, stamp, offsets)
+	err := op.state.Commit(now, caller, stamp, offsets)
+	if err == nil && op.notesConsumer {
+		op.state.NoteConsumer(caller)
+	}
+	return err
+}
+
 func (op *operation) fetchOffsets() (list []*peerpb.KafkaOffsets) {
 	wanted := map[string]bool{}
 	for _, t := range op.m.Topics {
@@ -102,7 +114,7 @@ func (op *operation) fetchOffsets() (list []*peerpb.KafkaOffsets) {
 }
 
 func (op *operation) describe(res *peerpb.KafkaGroupResponse) {
-	res.Scope = op.svc.scopeOf(op.state)
+	res.Scope, res.FormerScope = op.svc.scopeOf(op.state), formerScopeOf(op.state, op.m.Identity)
 	if op.m.Op == peerpb.KafkaGroupRequest_OP_SUMMARIZE {
 		return
 	}

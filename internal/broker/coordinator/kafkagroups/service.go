@@ -9,8 +9,10 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
@@ -28,6 +30,9 @@ import (
 // Broker is the part of a broker that Kafka groups need.
 type Broker interface {
 	Now() ident.Timestamp
+	Level() feature.Level
+	// PinKafkaConsumers locks the nodes that lack feature.KafkaConsumers out of the cluster for good.
+	PinKafkaConsumers(ctx context.Context) error
 	KnowsStateStore(name string) bool
 	TopicID(name string) (ident.TopicID, error)
 	Deleted(topic ident.TopicID) bool
@@ -44,6 +49,10 @@ type Broker interface {
 type Config struct {
 	// MaintenanceEvery is how often timeouts are checked.
 	MaintenanceEvery time.Duration
+	// MemoryBytes limits the memory of the loaded groups.
+	MemoryBytes int64
+	// OnLimit is called with the name of a limit whenever a request is rejected at it.
+	OnLimit func(name string)
 }
 
 // Service creates the sessions of Kafka groups, and reads their stored states. It is safe for concurrent use.
@@ -54,6 +63,9 @@ type Service struct {
 	sessions *session.Table
 	backlog  *backlog.Meter
 	cfg      Config
+	memory   *memory
+	// consumersPinned is set once the cluster has pinned feature.KafkaConsumers.
+	consumersPinned atomic.Bool
 }
 
 // NewService returns a Service, which the caller must register with sessions.
@@ -73,12 +85,19 @@ func NewService(env *coord.Env, b Broker, dir *directory.Directory, sessions *se
 				}
 				return 0
 			}))
-	return &Service{env: env, b: b, dir: dir, sessions: sessions, backlog: meter, cfg: cfg}
+	return &Service{env: env, b: b, dir: dir, sessions: sessions, backlog: meter, cfg: cfg, memory: newMemory(cfg.MemoryBytes)}
 }
+
+// Run unloads idle groups whenever their memory is full, until the coordinator closes.
+func (svc *Service) Run() { svc.memory.pool.Run(svc.env.Ctx) }
+
+// MemoryInUse returns the bytes that are counted against Config.MemoryBytes.
+func (svc *Service) MemoryInUse() int64 { return svc.memory.pool.Used() }
 
 // NewSession implements session.Service.
 func (svc *Service) NewSession(own *session.Session) (session.Handler, session.Outbox) {
-	return &group{svc: svc, own: own, mu: own.Mutex(), used: time.Now()}, session.NoOutbox{}
+	tenant, _ := statestore.SplitKafkaGroupKey(own.Key)
+	return &group{svc: svc, tenant: tenant, own: own, mu: own.Mutex(), used: time.Now()}, session.NoOutbox{}
 }
 
 // Remove implements session.Service.
@@ -192,6 +211,28 @@ func (svc *Service) scopeOf(s *kafkagroup.State) []string {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// memberScopeOf returns the names on which a member needs a permission in order to stay in its group.
+func memberScopeOf(s *kafkagroup.State, member string) []string {
+	if protocolType, _ := s.Protocol(); protocolType != kafkagroup.ConsumerProtocol {
+		return []string{statestore.KafkaGroups}
+	}
+	return s.SubscriptionOf(member)
+}
+
+// formerScopeOf returns the topics that a group has offsets in and no member reads, if identity is its consumer.
+func formerScopeOf(s *kafkagroup.State, identity string) (names []string) {
+	if identity == "" || identity != s.Consumer() {
+		return nil
+	}
+	subscribed := s.Subscriptions()
+	for _, t := range s.Offsets() {
+		if _, ok := slices.BinarySearch(subscribed, t.Name); !ok {
+			names = append(names, t.Name)
+		}
+	}
+	return names
 }
 
 // Holds returns the cursors of the groups that have offsets in a topic, from which retention must keep the log.

@@ -677,8 +677,13 @@ type KafkaGroupResponse struct {
 	Members      []*KafkaMember  `protobuf:"bytes,10,rep,name=members,proto3" json:"members,omitempty"`
 	Assignment   []byte          `protobuf:"bytes,11,opt,name=assignment,proto3" json:"assignment,omitempty"`
 	Topics       []*KafkaOffsets `protobuf:"bytes,12,rep,name=topics,proto3" json:"topics,omitempty"`
-	// The names on which a client needs a permission in order to use the whole group.
-	Scope         []string `protobuf:"bytes,13,rep,name=scope,proto3" json:"scope,omitempty"`
+	// The names on which a client needs a permission in order to use the whole group. After a sync or a heartbeat, since
+	// level 10: those on which it needs one in order to remain a member.
+	Scope []string `protobuf:"bytes,13,rep,name=scope,proto3" json:"scope,omitempty"`
+	// Level 10: the part of scope in which the sender's identity has committed the offsets, and which no member reads.
+	FormerScope []string `protobuf:"bytes,14,rep,name=former_scope,json=formerScope,proto3" json:"former_scope,omitempty"`
+	// Level 10: the topics in which a commit from outside the group has reset the offsets.
+	ResetTopics   []string `protobuf:"bytes,15,rep,name=reset_topics,json=resetTopics,proto3" json:"reset_topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -804,6 +809,20 @@ func (x *KafkaGroupResponse) GetScope() []string {
 	return nil
 }
 
+func (x *KafkaGroupResponse) GetFormerScope() []string {
+	if x != nil {
+		return x.FormerScope
+	}
+	return nil
+}
+
+func (x *KafkaGroupResponse) GetResetTopics() []string {
+	if x != nil {
+		return x.ResetTopics
+	}
+	return nil
+}
+
 var File_quire_peer_v1_kafkagroups_proto protoreflect.FileDescriptor
 
 const file_quire_peer_v1_kafkagroups_proto_rawDesc = "" +
@@ -872,7 +891,7 @@ const file_quire_peer_v1_kafkagroups_proto_rawDesc = "" +
 	"\vKafkaOffset\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x1a\n" +
-	"\bmetadata\x18\x03 \x01(\fR\bmetadata\"\xa0\x03\n" +
+	"\bmetadata\x18\x03 \x01(\fR\bmetadata\"\xe6\x03\n" +
 	"\x12KafkaGroupResponse\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
@@ -891,7 +910,9 @@ const file_quire_peer_v1_kafkagroups_proto_rawDesc = "" +
 	"assignment\x18\v \x01(\fR\n" +
 	"assignment\x123\n" +
 	"\x06topics\x18\f \x03(\v2\x1b.quire.peer.v1.KafkaOffsetsR\x06topics\x12\x14\n" +
-	"\x05scope\x18\r \x03(\tR\x05scopeB?Z=github.com/quirelog/quire/internal/network/peer/peerpb;peerpbb\x06proto3"
+	"\x05scope\x18\r \x03(\tR\x05scope\x12!\n" +
+	"\fformer_scope\x18\x0e \x03(\tR\vformerScope\x12!\n" +
+	"\freset_topics\x18\x0f \x03(\tR\vresetTopicsB?Z=github.com/quirelog/quire/internal/network/peer/peerpb;peerpbb\x06proto3"
 
 var (
 	file_quire_peer_v1_kafkagroups_proto_rawDescOnce sync.Once

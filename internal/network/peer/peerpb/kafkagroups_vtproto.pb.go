@@ -498,6 +498,24 @@ func (m *KafkaGroupResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.ResetTopics) > 0 {
+		for iNdEx := len(m.ResetTopics) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.ResetTopics[iNdEx])
+			copy(dAtA[i:], m.ResetTopics[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ResetTopics[iNdEx])))
+			i--
+			dAtA[i] = 0x7a
+		}
+	}
+	if len(m.FormerScope) > 0 {
+		for iNdEx := len(m.FormerScope) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.FormerScope[iNdEx])
+			copy(dAtA[i:], m.FormerScope[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.FormerScope[iNdEx])))
+			i--
+			dAtA[i] = 0x72
+		}
+	}
 	if len(m.Scope) > 0 {
 		for iNdEx := len(m.Scope) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.Scope[iNdEx])
@@ -878,6 +896,18 @@ func (m *KafkaGroupResponse) SizeVT() (n int) {
 	}
 	if len(m.Scope) > 0 {
 		for _, s := range m.Scope {
+			l = len(s)
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
+	if len(m.FormerScope) > 0 {
+		for _, s := range m.FormerScope {
+			l = len(s)
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
+	if len(m.ResetTopics) > 0 {
+		for _, s := range m.ResetTopics {
 			l = len(s)
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
@@ -2673,6 +2703,70 @@ func (m *KafkaGroupResponse) UnmarshalVT(dAtA []byte) error {
 				return io.ErrUnexpectedEOF
 			}
 			m.Scope = append(m.Scope, string(dAtA[iNdEx:postIndex]))
+			iNdEx = postIndex
+		case 14:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FormerScope", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.FormerScope = append(m.FormerScope, string(dAtA[iNdEx:postIndex]))
+			iNdEx = postIndex
+		case 15:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ResetTopics", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ResetTopics = append(m.ResetTopics, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
