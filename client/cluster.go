@@ -71,8 +71,10 @@ type Node struct {
 	// Store is the ID of the node's data directory.
 	Store              string
 	Listen, HTTP, Peer string
-	Attributes         map[string]string
-	Alive              bool
+	// Kafka and KafkaExternal are the addresses that the node advertises on its two Kafka listeners. Either may be empty.
+	Kafka, KafkaExternal string
+	Attributes           map[string]string
+	Alive                bool
 	// Role is "leader", "voter", "learner", or "none" for a node that is not yet a member.
 	Role string
 	// Fault is the reason why a running node cannot do its work: "disk_stalled", "link_failed" or "node_unresponsive".
@@ -171,7 +173,7 @@ func (a *Admin) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	}
 	for _, n := range m.Nodes {
 		s.Nodes = append(s.Nodes, Node{
-			Name: n.Name, Store: n.Store, Listen: n.Listen, HTTP: n.Http, Peer: n.Peer, Attributes: n.Attributes,
+			Name: n.Name, Store: n.Store, Listen: n.Listen, HTTP: n.Http, Peer: n.Peer, Kafka: n.Kafka, KafkaExternal: n.KafkaExternal, Attributes: n.Attributes,
 			Alive: n.Alive, Fault: n.Fault, Role: n.Role, DiskFull: n.DiskFull, Draining: n.Draining, Leads: int(n.Leads),
 			Copies: int(n.Copies), CopyBytes: int64(n.CopyBytes), Missing: int(n.Missing), MissingBytes: int64(n.MissingBytes), Written: n.Written,
 		})

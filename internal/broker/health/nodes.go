@@ -28,9 +28,11 @@ type NodeStatus struct {
 	Name               string
 	Store              ident.StoreID
 	Listen, HTTP, Peer string
-	Attributes         map[string]string
-	Alive              bool
-	Role               Role
+	// Kafka and KafkaExternal are the advertised addresses of the Kafka listeners.
+	Kafka, KafkaExternal string
+	Attributes           map[string]string
+	Alive                bool
+	Role                 Role
 	// Fault is set if the node is running but cannot do its work, and faultCause describes it.
 	Fault      liveness.Kind
 	faultCause string

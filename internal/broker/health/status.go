@@ -97,6 +97,7 @@ func (rp *Reporter) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 		}
 		node := NodeStatus{
 			Name: n.Name, Store: n.Store, Listen: n.Listen, HTTP: n.HTTP, Peer: n.Peer,
+			Kafka: n.Kafka(catalog.KafkaMain), KafkaExternal: n.Kafka(catalog.KafkaExternal),
 			Attributes: n.UserAttrs(), Alive: alive(n.Store), Role: rp.role(n.Store, s.Led),
 			DiskFull: rp.cfg.Members.Full(n.Store), Draining: n.Draining, Written: rp.cfg.Cluster.Written(n.Store),
 		}

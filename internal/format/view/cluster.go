@@ -69,6 +69,9 @@ type Node struct {
 	Missing      uint64 `json:"missing"`
 	MissingBytes uint64 `json:"missing_bytes"`
 	Written      uint64 `json:"written"`
+
+	Kafka         string `json:"kafka,omitempty"`
+	KafkaExternal string `json:"kafka_external,omitempty"`
 }
 
 func nodeOf(m *quirev1.Node) Node {
@@ -76,6 +79,7 @@ func nodeOf(m *quirev1.Node) Node {
 		Node: m.Name, Alive: m.Alive, Role: m.Role, Listen: m.Listen, HTTP: m.Http, Peer: m.Peer, Attributes: m.Attributes,
 		Store: m.Store, Fault: m.Fault, DiskFull: m.DiskFull, Draining: m.Draining, Leads: m.Leads, Copies: m.Copies,
 		CopyBytes: m.CopyBytes, Missing: m.Missing, MissingBytes: m.MissingBytes, Written: m.Written,
+		Kafka: m.Kafka, KafkaExternal: m.KafkaExternal,
 	}
 }
 

@@ -28,7 +28,7 @@ func ClusterMessage(s *ClusterStatus) *quirev1.ClusterStatusResponse {
 	}
 	for _, n := range s.Nodes {
 		m.Nodes = append(m.Nodes, &quirev1.Node{
-			Name: n.Name, Store: n.Store.String(), Listen: n.Listen, Http: n.HTTP, Peer: n.Peer,
+			Name: n.Name, Store: n.Store.String(), Listen: n.Listen, Http: n.HTTP, Peer: n.Peer, Kafka: n.Kafka, KafkaExternal: n.KafkaExternal,
 			Attributes: n.Attributes, Alive: n.Alive, Fault: string(n.Fault), Role: n.Role.String(), DiskFull: n.DiskFull,
 			Draining: n.Draining, Leads: n.Leads, Copies: n.Copies, CopyBytes: n.CopyBytes, Missing: n.Missing, MissingBytes: n.MissingBytes, Written: n.Written,
 		})

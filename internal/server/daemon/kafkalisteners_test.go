@@ -145,6 +145,14 @@ func TestKafkaClientsGetAddressesOfTheirListener(t *testing.T) {
 			}
 			consumer.Close()
 		}
+
+		s, err := native.Admin().ClusterStatus(ctx)
+		c.check(err)
+		for _, n := range s.Nodes {
+			if n.Name == "n2" && (n.Kafka != "inside:23" || n.KafkaExternal != "outside:24" || len(n.Attributes) > 0) {
+				t.Errorf("the status shows %+v", n)
+			}
+		}
 	})
 }
 

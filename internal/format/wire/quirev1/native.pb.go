@@ -4123,7 +4123,10 @@ type Node struct {
 	Written uint64 `protobuf:"varint,16,opt,name=written,proto3" json:"written,omitempty"`
 	// Why the node cannot do its work although it is running: disk_stalled, link_failed or
 	// node_unresponsive. Empty if it is healthy or down.
-	Fault         string `protobuf:"bytes,17,opt,name=fault,proto3" json:"fault,omitempty"`
+	Fault string `protobuf:"bytes,17,opt,name=fault,proto3" json:"fault,omitempty"`
+	// The addresses that it advertises on its two Kafka listeners. Either may be empty.
+	Kafka         string `protobuf:"bytes,18,opt,name=kafka,proto3" json:"kafka,omitempty"`
+	KafkaExternal string `protobuf:"bytes,19,opt,name=kafka_external,json=kafkaExternal,proto3" json:"kafka_external,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4273,6 +4276,20 @@ func (x *Node) GetWritten() uint64 {
 func (x *Node) GetFault() string {
 	if x != nil {
 		return x.Fault
+	}
+	return ""
+}
+
+func (x *Node) GetKafka() string {
+	if x != nil {
+		return x.Kafka
+	}
+	return ""
+}
+
+func (x *Node) GetKafkaExternal() string {
+	if x != nil {
+		return x.KafkaExternal
 	}
 	return ""
 }
@@ -9174,7 +9191,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03led\x18\x05 \x01(\bR\x03led\x12\x1c\n" +
 	"\tsplitting\x18\x06 \x01(\bR\tsplitting\x12\x16\n" +
 	"\x06leader\x18\a \x01(\tR\x06leader\x12\x16\n" +
-	"\x06voters\x18\b \x03(\tR\x06voters\"\x8e\x04\n" +
+	"\x06voters\x18\b \x03(\tR\x06voters\"\xcb\x04\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x16\n" +
@@ -9196,7 +9213,9 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\amissing\x18\x0e \x01(\x04R\amissing\x12#\n" +
 	"\rmissing_bytes\x18\x0f \x01(\x04R\fmissingBytes\x12\x18\n" +
 	"\awritten\x18\x10 \x01(\x04R\awritten\x12\x14\n" +
-	"\x05fault\x18\x11 \x01(\tR\x05fault\x1a=\n" +
+	"\x05fault\x18\x11 \x01(\tR\x05fault\x12\x14\n" +
+	"\x05kafka\x18\x12 \x01(\tR\x05kafka\x12%\n" +
+	"\x0ekafka_external\x18\x13 \x01(\tR\rkafkaExternal\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdf\x02\n" +
