@@ -4,7 +4,9 @@ import (
 	"context"
 
 	"github.com/quirelog/quire/internal/base/feature"
+	batchformat "github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/status"
 )
 
 // RestoreLayout describes where the partitions of a restored topic begin. Each slice has one element for each partition.
@@ -30,9 +32,24 @@ func (a *Admin) CreateRestoredTopicWithLayout(ctx context.Context, name string, 
 // RestoreBatch appends an encoded batch to one partition of a topic. The batch must have the sequence number of an idempotent
 // Kafka producer, because it is retried.
 func (a *Admin) RestoreBatch(ctx context.Context, topic string, partition int, batch []byte) error {
+	if !batchformat.InKafkaForm(batch) {
+		return a.restoreBatch(ctx, topic, partition, batch, feature.Partitions)
+	}
+	err := a.restoreBatch(ctx, topic, partition, batch, feature.KafkaForm)
+	if status.CodeOf(err) != status.NotSupported {
+		return err
+	}
+	// The cluster has older nodes, which can still store the records.
+	if batch, err = batchformat.ToNative(nil, batch, batchformat.S2); err != nil {
+		return status.New(status.BatchCorrupt, "batch rejected: %w", err)
+	}
+	return a.restoreBatch(ctx, topic, partition, batch, feature.Partitions)
+}
+
+func (a *Admin) restoreBatch(ctx context.Context, topic string, partition int, batch []byte, needs feature.Feature) error {
 	req := &quirev1.ProduceRequest{Topic: topic, Target: &quirev1.RestoreTarget{Partition: uint32(partition)}}
 	call := newCall(req, &quirev1.ProduceResponse{}, "restoring records to "+topic)
-	call.payload, call.idempotent, call.traits.Feature = batch, true, feature.Partitions
+	call.payload, call.idempotent, call.traits.Feature = batch, true, needs
 	_, err := a.c.do(ctx, call)
 	return err
 }

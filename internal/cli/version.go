@@ -32,7 +32,7 @@ func buildVersion() build {
 		Version: buildinfo.Version(), Commit: buildinfo.Commit(), Dirty: buildinfo.Modified(),
 		Go: runtime.Version(), System: runtime.GOOS + "/" + runtime.GOARCH,
 		Formats: map[string]int{
-			"batch": batch.Version, "catalog": catalog.SnapshotVersion, "protocol": wire.Version,
+			"batch": batch.KafkaFormVersion, "catalog": catalog.SnapshotVersion, "protocol": wire.Version,
 			"raft": controlplane.RecordVersion,
 		},
 	}

@@ -22,6 +22,12 @@ func (b *Batches) Release() {
 	}
 }
 
+// NewBuffer returns n pooled bytes, which are not zeroed, and the Batches whose Release returns them.
+func NewBuffer(n int) (Batches, []byte) {
+	c, b := newChunk(n)
+	return Batches{chunks: []*chunk{c}}, b
+}
+
 // chunk is a pooled read buffer.
 type chunk struct{ bytes atomic.Pointer[[]byte] }
 

@@ -27,7 +27,7 @@ func (l *Log) Fetch(ctx context.Context, req FetchRequest) (Delivery, error) {
 		}
 		req.Filter.until, req.Wait = boundaryOf(l.info(), end), 0
 	}
-	limit := readLimits{clampLimit(req.MaxRecords, maxFetchRecords), clampLimit(req.MaxBytes, MaxFetchBytes)}
+	limit := readLimits{clampLimit(req.MaxRecords, maxFetchRecords), clampLimit(req.MaxBytes, MaxFetchBytes), req.Compression}
 	var expired <-chan time.Time
 	if wait := min(req.Wait, MaxWait); wait > 0 {
 		timer := time.NewTimer(wait)

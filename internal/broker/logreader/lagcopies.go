@@ -47,7 +47,7 @@ func (l *Log) addUnreadCopies(c cursors.Cursor, lag *Lag) {
 		var s readResult
 		var err error
 		if scanned < maxLagScanBytes {
-			s, err = l.read(c, readLimits{maxFetchRecords, filterReadBytes}, Filter{})
+			s, err = l.read(c, readLimits{records: maxFetchRecords, bytes: filterReadBytes}, Filter{})
 			s.countCopies(lag)
 		}
 		if err == nil && s.atEnd {

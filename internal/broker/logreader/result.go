@@ -23,13 +23,20 @@ func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (b
 				return true, err
 			}
 		case h.Kind == batch.Restated && len(s.next.Gaps) == 0 && !s.redriven:
+		case p.Whole && s.match == nil && s.leavesForNextRead(&h, n, b):
+			s.ended = true
+			return true, nil
 		case h.Kind == batch.Data && p.Whole && s.match == nil && h.Base >= p.cr.Floor.Offset && !shouldCopy(&h, min(n, b.records-s.records)):
-			if s.records > 0 && s.bytes+len(raw) > maxResponseBytes {
+			if s.records > 0 && s.bytes+deliveredSize(&h) > maxResponseBytes {
 				return true, nil
 			}
 			passed = min(n, b.records-s.records)
 			s.addSlice(Slice{Batch: raw, Skip: skip, Take: passed, Entry: p.Entry})
 			s.unpacked += int(h.RawSize)
+			if h.Compression == batch.KafkaForm {
+				s.conversions = append(s.conversions, conversion{slice: len(s.slices) - 1, size: deliveredSize(&h)})
+				s.bytes += deliveredSize(&h) - len(raw)
+			}
 		default:
 			if passed, err = s.copyMatching(raw, &h, skip, n, p, b.records-s.records); err != nil {
 				return true, err
@@ -69,7 +76,7 @@ func (s *readResult) advance(h *batch.Header, p *rangePart, skip, passed, n int,
 // shouldCopy reports whether the wanted records are a small fraction of a large batch. Copying them avoids
 // sending the whole batch repeatedly to a reader that fetches a few records at a time.
 func shouldCopy(h *batch.Header, records int) bool {
-	return h.Size > minPartBytes && records < int(h.Count)/4
+	return deliveredSize(h) > minPartBytes && records < int(h.Count)/4
 }
 
 func (s *readResult) addSlice(slice Slice) {

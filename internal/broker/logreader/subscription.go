@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/status"
 )
@@ -23,11 +24,12 @@ const (
 // buffered in memory: it is simply the part of the log after the cursor. If the backlog exceeds its limit while
 // the reader has no credit, the overflow policy applies.
 type Subscription struct {
-	l          *Log
-	filter     Filter
-	overflow   Overflow
-	maxBacklog uint64
-	memory     Reserver
+	l           *Log
+	filter      Filter
+	overflow    Overflow
+	maxBacklog  uint64
+	memory      Reserver
+	compression batch.Compression
 
 	// The following fields are accessed only by the goroutine that calls Next.
 	at  cursors.Cursor
@@ -72,7 +74,7 @@ func (l *Log) Subscribe(ctx context.Context, req SubscribeRequest) (*Subscriptio
 	}
 	return &Subscription{
 		l: l, filter: req.Filter, overflow: req.Overflow, maxBacklog: uint64(clampLimit(req.QueueRecords, maxQueue)),
-		memory: req.Memory, at: at, gap: gap, granted: make(chan struct{}, 1), closed: make(chan struct{}),
+		memory: req.Memory, compression: req.Compression, at: at, gap: gap, granted: make(chan struct{}, 1), closed: make(chan struct{}),
 	}, nil
 }
 
@@ -96,7 +98,7 @@ func (s *Subscription) credit() readLimits {
 	if s.records <= 0 || s.bytes <= 0 {
 		return readLimits{}
 	}
-	return readLimits{int(min(s.records, maxFetchRecords)), int(min(s.bytes, pushBytes))}
+	return readLimits{int(min(s.records, maxFetchRecords)), int(min(s.bytes, pushBytes)), s.compression}
 }
 
 // spend deducts a delivery from the credit. Batches are delivered whole, so the byte credit may go negative.

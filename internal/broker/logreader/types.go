@@ -69,6 +69,8 @@ type FetchRequest struct {
 	Skipped bool
 	// Unmetered keeps the fetch out of the metrics, because it only measures the topic.
 	Unmetered bool
+	// Compression is applied to the batches that must be converted from the Kafka form.
+	Compression batch.Compression
 }
 
 // MaxWait is the maximum duration of a long poll.
@@ -77,7 +79,7 @@ const MaxWait = 5 * time.Minute
 // Delivery is the result of one fetch, or one push of a subscription.
 type Delivery struct {
 	// Slices are the batches, in reading order. Their bytes are shared and
-	// must not be changed.
+	// must not be changed. None is in the Kafka form.
 	Slices []Slice
 	// Start is the cursor before the first record and after Gap; Cursor is
 	// the one after the last. Start is set when there are slices or a gap.
@@ -198,6 +200,8 @@ type SubscribeRequest struct {
 	QueueRecords int
 	// Memory, if not nil, is charged for large deliveries; see Delivery.Reserved.
 	Memory Reserver
+	// Compression is as in FetchRequest.
+	Compression batch.Compression
 }
 
 // Reserver is a memory budget.

@@ -18,10 +18,15 @@ func (b *Manager) RequireFeature(f feature.Feature, what string) error {
 	return b.Level().Require(f, what)
 }
 
+// hasPinned reports whether the nodes that lack f are locked out of the cluster.
+func (b *Manager) hasPinned(f feature.Feature) (pinned bool) {
+	b.control.View(func(c *catalog.Catalog) { pinned = c.Root().PinnedLevel().Has(f) })
+	return pinned
+}
+
 // pinFeature locks the nodes that lack f out of the cluster for good. what names the feature in an error.
 func (b *Manager) pinFeature(ctx context.Context, f feature.Feature, what string) error {
-	var pinned feature.Level
-	if b.control.View(func(c *catalog.Catalog) { pinned = c.Root().PinnedLevel() }); pinned.Has(f) {
+	if b.hasPinned(f) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout)

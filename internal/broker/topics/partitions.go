@@ -2,8 +2,11 @@ package topics
 
 import (
 	"context"
+	"slices"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
 )
 
@@ -25,8 +28,49 @@ func (t *Topic) Partition(i int32) (Partition, error) {
 // Topic returns the topic that the partition belongs to.
 func (p Partition) Topic() *Topic { return p.r.t }
 
-// Append is like Manager.Produce for the pieces of a Kafka producer's batch; see leader.AcceptKafka.
+// Append is like AppendConverted for pieces that a native client has encoded, as a restore does. It validates them completely. If
+// one is in the Kafka form, a later append may overtake this one.
 func (p Partition) Append(pieces [][]byte, done func(leader.Result, error)) {
+	b := p.r.b
+	limits := batch.Limits{MaxValue: int(p.r.t.Info().Settings.MaxValueBytes), KafkaForm: true, LargeHeaders: b.Level().Has(feature.LargeHeaders)}
+	for _, piece := range pieces {
+		if _, err := batch.Validate(piece, limits); err != nil {
+			b.RejectAppend(&leader.Append{Began: b.replicas.Now(), Done: done}, leader.InvalidBatch(err))
+			return
+		}
+	}
+	if !slices.ContainsFunc(pieces, batch.InKafkaForm) || b.hasPinned(feature.KafkaForm) {
+		p.AppendConverted(pieces, done)
+		return
+	}
+	// The caller may be running the group commit for which the catalog would wait.
+	started := b.Spawn(func() {
+		if err := p.Prepare(pieces); err != nil {
+			done(leader.Result{}, err)
+			return
+		}
+		p.AppendConverted(pieces, done)
+	})
+	if !started {
+		done(leader.Result{}, errClosed)
+	}
+}
+
+// Prepare locks older nodes out of the cluster if they could not read one of the pieces. It blocks only the first time.
+func (p Partition) Prepare(pieces [][]byte) error {
+	if !slices.ContainsFunc(pieces, batch.InKafkaForm) {
+		return nil
+	}
+	const what = "storing a compressed Kafka batch as it was sent"
+	if err := p.r.b.RequireFeature(feature.KafkaForm, what); err != nil {
+		return err
+	}
+	return p.r.b.pinFeature(p.r.b.ctx, feature.KafkaForm, what)
+}
+
+// AppendConverted is like Manager.Produce for the pieces into which this broker has converted a Kafka producer's batch; see
+// leader.AcceptKafka. Prepare must have succeeded for them.
+func (p Partition) AppendConverted(pieces [][]byte, done func(leader.Result, error)) {
 	t := p.r.t
 	a, err := leader.AcceptKafka(t.Info(), pieces, t.b.replicas.Now(), done)
 	if err != nil {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -11,6 +12,8 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/kafkabatch"
+	"github.com/quirelog/quire/internal/format/kafkarecords"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/producers"
 )
@@ -23,6 +26,9 @@ const (
 	partitionCopies = 8
 	// partitionBatchBytes is the size from which a batch is sent.
 	partitionBatchBytes = 1 << 20
+	// wholeBatchBytes is the uncompressed size from which a batch in the Kafka form is sent as it is. Smaller ones are combined and
+	// compressed again with their codec, because each batch takes a round trip.
+	wholeBatchBytes = partitionBatchBytes / 4
 )
 
 // layoutOf returns where the partitions of t begin, if it has any.
@@ -80,6 +86,8 @@ type partitionWriter struct {
 	partition int
 	mark      batch.KafkaMark
 	builder   *batch.Builder
+	// codec is that of the last record in builder that a Kafka producer had compressed, if there is one.
+	codec kafkarecords.Codec
 	// next is the offset that the next record will get. shifted is set once that has differed from a record's original offset.
 	next    uint64
 	shifted bool
@@ -88,13 +96,23 @@ type partitionWriter struct {
 func newPartitionWriter(admin *client.Admin, topic string, partition int, start uint64) *partitionWriter {
 	return &partitionWriter{
 		admin: admin, topic: topic, partition: partition, next: start, mark: batch.KafkaMark{ID: producers.RandomID(ident.NewIncarnation())},
-		builder: batch.NewBuilder(batch.Options{Compression: batch.S2, Producer: batch.KafkaProducer()}),
+		builder: batch.NewBuilder(batch.Options{Producer: batch.KafkaProducer()}),
 	}
 }
 
 // copy adds the remaining records of a stored batch.
 func (w *partitionWriter) copy(ctx context.Context, b *batch.Reader) error {
-	for h := b.Header(); h.Kind == batch.Data && b.Next(); w.next++ {
+	h := b.Header()
+	stored, untouched := b.KafkaForm()
+	section, compressed := batch.KafkaSectionOf(stored, h)
+	if compressed && untouched && h.RawSize >= wholeBatchBytes {
+		if err := w.flush(ctx); err != nil {
+			return err
+		}
+		w.shifted, w.next = w.shifted || h.UserBefore != w.next, w.next+uint64(h.Count)
+		return w.send(ctx, bytes.Clone(stored), h.Count)
+	}
+	for ; h.Kind == batch.Data && b.Next(); w.next++ {
 		v := *b.Record()
 		w.shifted = w.shifted || h.UserBefore+uint64(v.Offset-h.Base) != w.next
 		v.Sequence = uint64(w.builder.Count()) + 1
@@ -110,6 +128,9 @@ func (w *partitionWriter) copy(ctx context.Context, b *batch.Reader) error {
 		if err != nil {
 			return err
 		}
+		if compressed {
+			w.codec = section.Codec
+		}
 	}
 	return b.Err()
 }
@@ -119,7 +140,14 @@ func (w *partitionWriter) flush(ctx context.Context) error {
 	if count == 0 {
 		return nil
 	}
-	b := w.builder.Finish()
+	b, err := kafkabatch.Compress(w.builder.Finish(), w.codec)
+	if w.codec = kafkarecords.None; err != nil {
+		return err
+	}
+	return w.send(ctx, b, count)
+}
+
+func (w *partitionWriter) send(ctx context.Context, b []byte, count uint32) error {
 	if err := new(w.mark.Producer()).Rewrite(b); err != nil {
 		return err
 	}

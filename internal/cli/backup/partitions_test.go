@@ -1,6 +1,7 @@
 package backup_test
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"testing"
@@ -10,8 +11,11 @@ import (
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/logreader"
+	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/cli/backup"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/kafkabatch"
+	"github.com/quirelog/quire/internal/format/kafkarecords"
 	"github.com/quirelog/quire/internal/testing/faultbucket"
 	"github.com/quirelog/quire/internal/testing/faultfs"
 	"github.com/quirelog/quire/record"
@@ -41,6 +45,48 @@ func partitionContents(t *testing.T, c *cluster, topic string) (list []string) {
 		}
 	}
 	return list
+}
+
+func TestRestoredTopicKeepsKafkaCompression(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := newInMemory(t, faultbucket.New(), "partitions", "1"), t.Context()
+		var large []byte
+		for i, size := range []int{100_000, 100, 100_000, 100, 100} { // a trim cuts the first batch
+			b := batch.NewBuilder(batch.Options{Producer: new(batch.KafkaMark{ID: batch.ProducerID{0x80}, Sequence: uint32(3 * i)}.Producer())})
+			for n := range uint64(3) {
+				must(t, b.AddSequenced(&record.Record{Value: fmt.Appendf(nil, "%d.%-*d", i, size, n), Time: time.UnixMilli(1)}, n+1))
+			}
+			stored, err := kafkabatch.Compress(b.Finish(), kafkarecords.Zstd)
+			must(t, err)
+			if i == 2 {
+				large = slices.Clone(stored[batch.HeaderSize+batch.ProducerSize:])
+			}
+			must(t, c.Admin().RestoreBatch(ctx, "orders", 0, stored))
+		}
+		partition := func(topic string) topics.Partition {
+			found, err := c.node.Topics.Lookup(topic)
+			must(t, err)
+			p, err := found.Partition(0)
+			must(t, err)
+			return p
+		}
+		must(t, partition("orders").Trim(ctx, 1))
+		dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
+		create(t, dir, c, archive.Config{})
+		done, err := dir.RestoreTopics(ctx, backup.TopicTarget{Client: c.Client, Topic: "orders", As: "again"})
+		if err != nil || done.Topics[0].Records != 14 || done.Topics[0].Shifted != nil {
+			t.Fatalf("%+v, %v", done, err)
+		}
+		if got, want := partitionContents(t, c, "again"), partitionContents(t, c, "orders"); !slices.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+		read := logreader.PartitionRead{Next: 1}
+		must(t, partition("again").Read(&read, new(logreader.Bookmark), 1<<20, true))
+		native := func(s logreader.PartitionSlice) bool { return !batch.InKafkaForm(s.Batch) }
+		if len(read.Slices) != 3 || slices.ContainsFunc(read.Slices, native) || !bytes.HasSuffix(read.Slices[1].Batch, large) {
+			t.Errorf("the topic has %d batches of %d bytes", len(read.Slices), read.Bytes)
+		}
+	})
 }
 
 func TestEveryRestoreKeepsPartitionsAndOffsets(t *testing.T) {

@@ -2,6 +2,7 @@ package batch
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/klauspost/compress/s2"
@@ -40,6 +41,20 @@ func compress(c Compression, scratch, raw []byte) ([]byte, bool) {
 		return scratch, false
 	}
 	return scratch, len(scratch) < len(raw)
+}
+
+// Compress returns a copy of the uncompressed batch b whose payload is compressed, or b itself if that would not be smaller.
+func Compress(b []byte, c Compression) ([]byte, error) {
+	h, err := Check(b)
+	if err != nil || h.Compression != None {
+		return b, err
+	}
+	payload, smaller := compress(c, nil, b[h.PayloadAt():])
+	if smaller {
+		b, h.Compression = slices.Concat(b[:h.PayloadAt()], payload), c
+		h.encode(b)
+	}
+	return b, nil
 }
 
 // decompress decodes b into scratch, whose length must be the declared uncompressed size. Any other output size

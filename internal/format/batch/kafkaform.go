@@ -37,6 +37,9 @@ const (
 // MaxKafkaData is the largest KafkaSection.Data that fits in a batch.
 const MaxKafkaData = MaxSize - headroom - kafkaPrefix
 
+// InKafkaForm reports whether b claims to be a batch in the Kafka form.
+func InKafkaForm(b []byte) bool { return len(b) > atVersion && b[atVersion] == KafkaFormVersion }
+
 // KafkaSectionOf returns the payload of the batch b, which has the header h, without decompressing it or verifying its
 // checksum. It reports false if the batch is not in the Kafka form, or if the payload's fields are invalid.
 func KafkaSectionOf(b []byte, h *Header) (s KafkaSection, ok bool) {
@@ -72,8 +75,8 @@ func (b *Builder) FinishKafka(s *KafkaSection) []byte {
 	return s.wrap(h, fields[:])
 }
 
-// InKafkaForm returns a copy of a batch with a KafkaMark, in which s replaces the records. The conditions of FinishKafka apply.
-func InKafkaForm(b []byte, h *Header, s *KafkaSection) []byte {
+// ToKafkaForm returns a copy of a batch with a KafkaMark, in which s replaces the records. The conditions of FinishKafka apply.
+func ToKafkaForm(b []byte, h *Header, s *KafkaSection) []byte {
 	return s.wrap(*h, b[HeaderSize:headroom])
 }
 

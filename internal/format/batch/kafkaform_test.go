@@ -62,7 +62,7 @@ func TestGoldenKafkaFormEqualsNativeBatch(t *testing.T) {
 		if got, err := ToNative(nil, b, None); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("codec %d: got %x, want %x: %v", codec, got, want, err)
 		}
-		if s, _ := KafkaSectionOf(b, &h); !bytes.Equal(InKafkaForm(want, &h, &s), b) {
+		if s, _ := KafkaSectionOf(b, &h); !bytes.Equal(ToKafkaForm(want, &h, &s), b) {
 			t.Errorf("codec %d is encoded differently", codec)
 		}
 		if _, err := Validate(b, Limits{}); !errors.Is(err, ErrVersion) {

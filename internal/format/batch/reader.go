@@ -28,8 +28,9 @@ type Reader struct {
 	next ident.Offset // lowest possible offset of the next record
 	seq  uint64       // lowest possible sequence number of the next record
 	raw  []byte       // decompression buffer
-	// kafkaForm is the whole batch if it is in the Kafka form and has not been decompressed yet. left is 0 until then.
+	// kafkaForm is the whole batch if it is in the Kafka form. packed is set until that has been decompressed, and left is 0 until then.
 	kafkaForm []byte
+	packed    bool
 
 	// These fields keep the current record in encoded form, so that Pick can copy it: its flags byte, and the
 	// bytes that follow its flags, sequence number and offset.
@@ -78,7 +79,7 @@ func (r *Reader) open(h Header, b []byte) error {
 	}
 	r.next, r.seq = h.Base, r.producer.First
 	if h.Compression == KafkaForm {
-		r.kafkaForm = b
+		r.kafkaForm, r.packed = b, true
 		return nil
 	}
 	r.data = b[h.PayloadAt():]
@@ -96,27 +97,27 @@ func (r *Reader) open(h Header, b []byte) error {
 	return nil
 }
 
-// expand decompresses r.kafkaForm, if there is one, and reports whether that has made records available. strict is passed to
+// expand decompresses r.kafkaForm if that is still necessary, and reports whether that has made records available. strict is passed to
 // translator.translate.
 func (r *Reader) expand(strict bool) bool {
-	b := r.kafkaForm
-	if b == nil {
+	if !r.packed {
 		return false
 	}
 	t := acquireTranslator()
 	defer t.release()
-	if r.kafkaForm = nil; cap(r.raw) < int(r.header.RawSize) {
+	if r.packed = false; cap(r.raw) < int(r.header.RawSize) {
 		r.raw = make([]byte, r.header.RawSize)
 	}
-	if r.data, r.err = t.translate(r.raw[:0], b, &r.header, strict); r.err != nil {
+	if r.data, r.err = t.translate(r.raw[:0], r.kafkaForm, &r.header, strict); r.err != nil {
 		return false
 	}
 	r.raw, r.left = r.data, int(r.header.Count)
 	return true
 }
 
-// Unread returns the current batch if it is in the Kafka form and no record has been read or skipped, and otherwise nil.
-func (r *Reader) Unread() []byte { return r.kafkaForm }
+// KafkaForm returns the current batch if it is in the Kafka form, and otherwise nil. untouched is set if no record of such a
+// batch has been read or skipped.
+func (r *Reader) KafkaForm() (b []byte, untouched bool) { return r.kafkaForm, r.packed }
 
 // clear drops the reference to the batch but keeps the decompression buffer.
 func (r *Reader) clear() { *r = Reader{raw: r.raw} }

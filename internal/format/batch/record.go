@@ -89,14 +89,18 @@ func (r *Record) checkLimits(maxValue int, largeHeaders bool) error {
 	case len(r.Headers) > record.MaxHeaders:
 		return fmt.Errorf("%w: record has %d headers, maximum is %d", ErrRecordTooLarge, len(r.Headers), record.MaxHeaders)
 	}
-	n := 0
-	for i := range r.Headers {
-		n += len(r.Headers[i].Key) + len(r.Headers[i].Value)
-	}
-	if n > maxHeaderBytes(largeHeaders) {
+	if n := r.HeaderBytes(); n > maxHeaderBytes(largeHeaders) {
 		return fmt.Errorf("%w: headers have %d bytes, maximum is %d", ErrRecordTooLarge, n, maxHeaderBytes(largeHeaders))
 	}
 	return nil
+}
+
+// HeaderBytes returns the size of the headers' names and values.
+func (r *Record) HeaderBytes() (n int) {
+	for i := range r.Headers {
+		n += len(r.Headers[i].Key) + len(r.Headers[i].Value)
+	}
+	return n
 }
 
 func (r *Record) flags() byte {

@@ -99,6 +99,9 @@ func (v *View) parseHeaders(s *scanner) {
 // NumHeaders returns the number of headers.
 func (v *View) NumHeaders() int { return v.numHeaders }
 
+// HeaderBytes returns the size of the headers' names and values.
+func (v *View) HeaderBytes() int { return v.headerBytes }
+
 // Headers iterates over the headers in the order the producer wrote them.
 func (v *View) Headers() iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {

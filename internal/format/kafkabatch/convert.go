@@ -29,6 +29,9 @@ func (b *Batch) ConvertBytes(buffer int) int {
 	if b.codec == kafkarecords.None {
 		raw = len(b.payload)
 	}
+	if buffer >= MaxBytes {
+		raw += kafkarecords.MaxWindowBytes + batch.MaxSize // the decoder's window, and a piece that is compressed again
+	}
 	return buffer + raw + min(raw, batch.MaxSize)
 }
 

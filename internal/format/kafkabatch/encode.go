@@ -74,18 +74,22 @@ func toKafkaForm(piece []byte, codec kafkarecords.Codec) ([]byte, error) {
 	if s.Data, err = codec.Compress(s.Data); err != nil || len(s.Data) > batch.MaxKafkaData {
 		return piece, err
 	}
-	return batch.InKafkaForm(piece, r.Header(), &s), nil
+	return batch.ToKafkaForm(piece, r.Header(), &s), nil
 }
 
-// Compress returns an uncompressed batch with a batch.KafkaMark in the Kafka form. It reports false if that form cannot
-// represent the records exactly, as with a time that is not a whole millisecond.
-func Compress(piece []byte, codec kafkarecords.Codec) (compressed []byte, ok bool) {
-	compressed, err := toKafkaForm(piece, codec)
-	if err != nil {
-		return nil, false
+// Compress compresses an uncompressed batch with a batch.KafkaMark. The result is in the Kafka form, unless the codec is None or
+// that form cannot represent the records exactly, as with a time that is not a whole millisecond. It then has S2.
+func Compress(piece []byte, codec kafkarecords.Codec) ([]byte, error) {
+	if codec != kafkarecords.None {
+		compressed, err := toKafkaForm(piece, codec)
+		if err != nil {
+			return nil, err
+		}
+		if back, err := batch.ToNative(nil, compressed, batch.None); err == nil && bytes.Equal(back, piece) {
+			return compressed, nil
+		}
 	}
-	back, err := batch.ToNative(nil, compressed, batch.None)
-	return compressed, err == nil && bytes.Equal(back, piece)
+	return batch.Compress(piece, batch.S2)
 }
 
 func floorMillis(micros int64) int64 {

@@ -212,7 +212,7 @@ func TestHeaderLimitDependsOnClusterAndValue(t *testing.T) {
 	}
 }
 
-func TestCompressRefusesRecordsThatKafkaCannotRepresent(t *testing.T) {
+func TestCompressUsesKafkaFormOnlyIfExact(t *testing.T) {
 	at := time.UnixMilli(testTime)
 	for name, r := range map[string]record.Record{
 		"":             {Key: []byte("k"), Deleted: true, Time: at},
@@ -223,8 +223,8 @@ func TestCompressRefusesRecordsThatKafkaCannotRepresent(t *testing.T) {
 		if err := b.AddSequenced(&r, 1); err != nil {
 			t.Fatal(err)
 		}
-		if _, ok := Compress(b.Finish(), kafkarecords.LZ4); ok != (name == "") {
-			t.Errorf("%q: got %v", name, ok)
+		if got, err := Compress(b.Finish(), kafkarecords.LZ4); err != nil || batch.InKafkaForm(got) != (name == "") {
+			t.Errorf("%q: got %x, %v", name, got, err)
 		}
 	}
 }

@@ -24,7 +24,7 @@ var emptySpan = keyspace.KeyRange{First: 1}
 // it. The split argument must be true if the topic has several ranges. The Append is returned even with an
 // error, and the caller must still complete it.
 func Accept(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done func(Result, error)) (Append, error) {
-	a, err := accept(t, split, b, batch.Data, began, done)
+	a, err := accept(t, split, b, batch.Limits{}, began, done)
 	if err == nil && a.sequenced != nil && a.sequenced.hasForeignKey {
 		err = status.New(status.InvalidArgument, "every key of a producer's batch must hash into the batch's key range %v", a.sequenced.fields.KeyRange)
 	}
@@ -39,10 +39,10 @@ func AcceptTrusted(t *catalog.Topic, split bool, b []byte, began quorum.Instant,
 		return AcceptKafka(t, pieces, began, done)
 	}
 	if kindOf(b) == batch.Restated && !t.ReadByKey() {
-		return accept(t, split, b, batch.Restated, began, done)
+		return accept(t, split, b, batch.Limits{Kind: batch.Restated, LargeHeaders: true}, began, done)
 	}
 	if t.Partitioned() {
-		return accept(t, split, b, batch.Data, began, done)
+		return accept(t, split, b, batch.Limits{LargeHeaders: true}, began, done)
 	}
 	return Accept(t, split, b, began, done)
 }
@@ -53,9 +53,9 @@ func kindOf(b []byte) batch.Kind {
 	return h.Kind
 }
 
-func accept(t *catalog.Topic, split bool, b []byte, kind batch.Kind, began quorum.Instant, done func(Result, error)) (Append, error) {
+func accept(t *catalog.Topic, split bool, b []byte, limits batch.Limits, began quorum.Instant, done func(Result, error)) (Append, error) {
 	a := Append{Batch: b, Began: began, Done: done, Span: emptySpan, Located: split}
-	limits := batch.Limits{Kind: kind, MaxValue: int(t.Settings.MaxValueBytes), Keyed: t.Type == catalog.Cache, Each: a.noteRecord}
+	limits.MaxValue, limits.Keyed, limits.Each = int(t.Settings.MaxValueBytes), t.Type == catalog.Cache, a.noteRecord
 	if split {
 		limits.Span = &a.Span
 	}

@@ -50,10 +50,12 @@ func (p *kafkaPiece) laterRecords() (n int) {
 
 // AcceptKafka is like Accept for the pieces of a Kafka producer's batch, each of which has a batch.KafkaMark. The append must
 // not be routed. Its message IDs are ignored, because dropping a record would shift the offsets of the others.
+//
+// The pieces must come from a broker, which has checked their headers' size and has validated any that is in the Kafka form.
 func AcceptKafka(t *catalog.Topic, pieces [][]byte, began quorum.Instant, done func(Result, error)) (Append, error) {
 	var first *kafkaPiece
 	for _, b := range slices.Backward(pieces) {
-		h, err := batch.Validate(b, batch.Limits{MaxValue: int(t.Settings.MaxValueBytes)})
+		h, err := checkKafkaPiece(t, b)
 		if err != nil {
 			return Append{Began: began, Done: done}, InvalidBatch(err)
 		}
@@ -67,6 +69,13 @@ func AcceptKafka(t *catalog.Topic, pieces [][]byte, began quorum.Instant, done f
 		return Append{Began: began, Done: done}, status.New(status.BatchCorrupt, "the batch has no records")
 	}
 	return Append{Kind: AppendKafka, Batch: first.batch, Records: first.records, Began: began, Done: done, kafka: first}, nil
+}
+
+func checkKafkaPiece(t *catalog.Topic, b []byte) (batch.Header, error) {
+	if batch.InKafkaForm(b) {
+		return batch.Check(b) // decompressing it again would cost as much as the rest of the append
+	}
+	return batch.Validate(b, batch.Limits{MaxValue: int(t.Settings.MaxValueBytes), LargeHeaders: true})
 }
 
 func kafkaMarkOf(h *batch.Header, b []byte) (batch.KafkaMark, bool) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -35,7 +36,7 @@ type KafkaBatch struct {
 	// Pipelined must be set if an earlier batch of the producer for this partition has no outcome yet. If this batch
 	// overtakes it, it fails with out_of_order.
 	Pipelined bool
-	// Pieces holds the records, in batches that were built with batch.KafkaProducer. A retry must be cut into the same
+	// Pieces holds the records, in batches that this broker has built with batch.KafkaProducer. A retry must be cut into the same
 	// pieces. Once they have been submitted, they may only be read, and only after the outcome.
 	Pieces [][]byte
 }
@@ -58,6 +59,11 @@ func (b *KafkaBatch) check() error {
 			MaxKafkaPieces*batch.MaxRecords, MaxKafkaBytes)
 	}
 	return nil
+}
+
+// Supports reports whether the cluster can store what a feature adds to a converted batch.
+func (k Kafka) Supports(f feature.Feature) bool {
+	return k.s.backend.State.RequireFeature(f, "") == nil
 }
 
 // KafkaAppended is the outcome of a KafkaBatch.
@@ -91,6 +97,12 @@ func (w KafkaWriter) Accept(b *KafkaBatch) (KafkaTarget, error) {
 	if err == nil {
 		err = cmp.Or(b.check(), w.throttle())
 	}
+	if err == nil {
+		if err = p.Prepare(b.Pieces); err != nil {
+			// If an older node has just joined, the retry is converted to a form that it can read.
+			err = status.New(status.Unavailable, "%s", err.Error())
+		}
+	}
 	for i := 0; err == nil && i < len(b.Pieces); i++ {
 		w.k.s.chargeBatch(b.Pieces[i])
 	}
@@ -110,7 +122,7 @@ func (t KafkaTarget) Append(b KafkaBatch, done func(KafkaAppended)) {
 		done(KafkaAppended{Offset: -1, Err: err})
 		return
 	}
-	t.p.Append(b.Pieces, func(res AppendResult, err error) {
+	t.p.AppendConverted(b.Pieces, func(res AppendResult, err error) {
 		if err != nil {
 			res.KafkaOffset = -1
 		}

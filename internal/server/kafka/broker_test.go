@@ -17,6 +17,7 @@ import (
 	"github.com/quirelog/quire/internal/server/kafka"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
+	"github.com/quirelog/quire/internal/testing/kafkatest"
 	"github.com/quirelog/quire/internal/testing/pipenet"
 )
 
@@ -68,7 +69,7 @@ func startBroker(t *testing.T, configure ...func(*node.Config, *kafka.Config)) *
 
 // client returns a franz-go client with default settings, apart from opts.
 func (b *testBroker) client(opts ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(address), kgo.Dialer(b.network.Dial)}, opts...)...)
+	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(address), kgo.Dialer(b.network.Dial), kafkatest.WithDecompressor()}, opts...)...)
 	check(b.t, err)
 	b.t.Cleanup(c.Close)
 	return c

@@ -113,7 +113,7 @@ func TestLimitThatKafkaLacksNamesItsRecord(t *testing.T) {
 	records := map[string]kmsg.Record{
 		"key":          {Key: make([]byte, record.MaxKey+1)},
 		"headers":      {Headers: make([]kmsg.Header, record.MaxHeaders+1)},
-		"header bytes": {Headers: []kmsg.Header{{Key: "h", Value: make([]byte, record.MaxHeaderBytes)}}},
+		"header bytes": {Headers: []kmsg.Header{{Key: "h", Value: make([]byte, record.MaxKafkaHeaderBytes)}}},
 	}
 	synctest.Test(t, func(t *testing.T) {
 		b := startBroker(t)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/record"
@@ -118,7 +119,9 @@ func TestBatchThatFitsOnlyCompressedIsFetchedCompressed(t *testing.T) {
 		}
 		// The first batch fits anyway, and the last cannot fit.
 		wantCodecs := []uint8{0, uint8(kgo.CodecGzip), 0}
-		for i, r := range b.readTopic("t", len(values), kgo.FetchMaxPartitionBytes(limit)) {
+		withoutZstd := kversion.Stable()
+		withoutZstd.SetMaxKeyVersion(kmsg.Fetch.Int16(), 9)
+		for i, r := range b.readTopic("t", len(values), kgo.FetchMaxPartitionBytes(limit), kgo.MaxVersions(withoutZstd)) {
 			if !bytes.Equal(r.Value, values[i]) || r.Attrs.CompressionType() != wantCodecs[i] {
 				t.Errorf("record %d has %d bytes and codec %d, want %d and %d", i, len(r.Value), r.Attrs.CompressionType(), len(values[i]), wantCodecs[i])
 			}

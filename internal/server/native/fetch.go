@@ -2,8 +2,10 @@ package native
 
 import (
 	"context"
+	"net"
 	"time"
 
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/api"
@@ -28,7 +30,9 @@ func (c *conn) fetch(f wire.Frame) error {
 	m.ForGroup = c.members.isForGroup(&m)
 	c.tasks.Go(func() {
 		defer cancel(nil)
-		d, held, err := c.read(ctx, cancel, fetchRequest(&m))
+		req := fetchRequest(&m)
+		req.Compression = compressionFor(c.nc.RemoteAddr())
+		d, held, err := c.read(ctx, cancel, req)
 		if err != nil {
 			c.fail(wire.TypeFetchRequest, id, err)
 			return
@@ -37,6 +41,15 @@ func (c *conn) fetch(f wire.Frame) error {
 		c.respond(wire.TypeFetchRequest, id, wire.TypeDelivery, message, payload, held, d.Release)
 	})
 	return nil
+}
+
+// compressionFor returns the compression of the batches that the broker converts for a client. On the same machine, compressing
+// them would cost more than copying them.
+func compressionFor(client net.Addr) batch.Compression {
+	if tcp, ok := client.(*net.TCPAddr); ok && !tcp.IP.IsLoopback() {
+		return batch.S2
+	}
+	return batch.None
 }
 
 // read performs a fetch and returns the delivery and the response budget reserved for it.

@@ -35,7 +35,7 @@ func (c *conn) push(ctx context.Context, id uint64, w *window, m *quirev1.Subscr
 	if err != nil {
 		return err
 	}
-	req.Memory = responseMemory{c}
+	req.Memory, req.Compression = responseMemory{c}, compressionFor(c.nc.RemoteAddr())
 	sub, err := c.session.Log().Subscribe(ctx, req)
 	if err != nil {
 		return err

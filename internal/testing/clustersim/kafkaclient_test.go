@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/quirelog/quire/internal/testing/kafkatest"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
 )
@@ -40,7 +41,7 @@ func (w *world) dialKafka(host string, opts ...kgo.Opt) kafkaClient {
 		return (&endpoint{net: w.net, host: host}).dial(ctx, network, addr)
 	}
 	defaults := []kgo.Opt{
-		kgo.SeedBrokers(seeds...), kgo.Dialer(dial), kgo.WithLogger(kafkaLog{w, host}), kgo.DisableClientMetrics(),
+		kgo.SeedBrokers(seeds...), kgo.Dialer(dial), kgo.WithLogger(kafkaLog{w, host}), kgo.DisableClientMetrics(), kafkatest.WithDecompressor(),
 		kgo.RequestTimeoutOverhead(kafkaTimeout), kgo.ProduceRequestTimeout(kafkaTimeout), kgo.FetchMaxWait(kafkaTimeout),
 		kgo.MetadataMinAge(500 * time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 250 * time.Millisecond }),
 	}

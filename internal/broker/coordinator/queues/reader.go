@@ -264,7 +264,7 @@ func (lr *logReader) prefetch(d *logreader.Delivery, start cursors.Cursor) (read
 			}
 			lr.scheduler.delay(&t, v.NotBefore, day)
 			read = append(read, t)
-			q.prefetch.recentSize = len(v.Key) + len(v.Value) + responseOverhead
+			q.prefetch.recentSize = len(v.Key) + len(v.Value) + v.HeaderBytes() + responseOverhead
 			if (!q.prefetch.full() || q.state.Claimable(&t)) && q.svc.ahead.admits(q.prefetch.recentSize) {
 				q.prefetch.put(t.Place, v)
 			}

@@ -90,8 +90,9 @@ func (rd *redriver) redrive(ctx context.Context, letters []*storedLetter, allRea
 // message IDs are in appended.
 func (rd *redriver) appendAgain(ctx context.Context, letters []*storedLetter, kind batch.Kind, appended map[string]bool) error {
 	q := rd.q
-	b := batch.NewBuilder(batch.Options{Kind: kind})
+	b := batch.NewBuilder(batch.Options{Kind: kind, LargeHeaders: true})
 	var pending []*storedLetter
+	largeHeaders := false
 	for _, l := range letters {
 		id := rd.redriveID(l.letter, kind)
 		if appended[id] {
@@ -109,7 +110,7 @@ func (rd *redriver) appendAgain(ctx context.Context, letters []*storedLetter, ki
 		if err := b.Add(&again); err != nil {
 			return err
 		}
-		pending = append(pending, l)
+		pending, largeHeaders = append(pending, l), largeHeaders || again.HeaderBytes() > record.MaxHeaderBytes
 	}
 	if len(pending) == 0 {
 		return nil
@@ -121,7 +122,7 @@ func (rd *redriver) appendAgain(ctx context.Context, letters []*storedLetter, ki
 		return err
 	}
 	done := make(chan error, 1)
-	req := topics.ProduceRequest{Topic: q.topic, Batch: b.Finish(), Redriven: kind == batch.Restated}
+	req := topics.ProduceRequest{Topic: q.topic, Batch: b.Finish(), Redriven: kind == batch.Restated || largeHeaders}
 	q.b.Produce(req, func(_ leader.Result, err error) { done <- err })
 	select {
 	case err := <-done:
@@ -291,8 +292,12 @@ func redriveHeaders(r *quirev1.QueueRecord, messageID string) (headers []record.
 			added = append(added, record.Header{Key: record.OriginalMessageIDHeader, Value: h.Value})
 		}
 	}
+	limit := record.MaxHeaderBytes
+	if size > limit { // a Kafka client has written the record, so all nodes accept large headers
+		limit = batch.MaxStoredHeaderBytes
+	}
 	for _, h := range added {
-		if size += len(h.Key) + len(h.Value); size > record.MaxHeaderBytes || len(headers) == record.MaxHeaders {
+		if size += len(h.Key) + len(h.Value); size > limit || len(headers) == record.MaxHeaders {
 			return headers, false
 		}
 		headers = append(headers, h)
