@@ -141,3 +141,44 @@ func TestQueueThatWasShardedWhileStuckIsRepaired(t *testing.T) {
 		}
 	}
 }
+
+// Without a topic, a state places keys as release 8033b700 did.
+func TestShardsOfEarlierReleaseLoseNoJob(t *testing.T) {
+	l := kafkaLog()
+	s := New(Settings{Ordered: true, MaxAttempts: 1}, l.start())
+	read, _ := l.read(l.start())
+	s.Ingest(1, FetchResult{Records: read.Records, Next: read.Next})
+	stored, err := s.Shard(nil, 1, day, [8]byte{7}, 1, 3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	done := map[keyindex.Place]bool{}
+	for _, stored := range append([][]byte{stored}, l.load(t, stored).Seeds...) {
+		old, _ := Load(stored, 1, day)
+		for range 50 {
+			finished, _ := l.work(old) // its reads begin to fail
+			for _, p := range finished {
+				done[p] = true
+			}
+		}
+		shard := l.load(t, old.Store(nil, 1, day, feature.Latest))
+		if shard.RewindMisplacedKeys(l.start()); shard.ByPosition || !shard.ByKey {
+			t.Fatalf("layout = %+v", shard.Layout)
+		}
+		for _, p := range l.drain(t, shard) {
+			done[p] = true
+		}
+	}
+	if len(done) != 4*2*40 {
+		t.Errorf("%d jobs were delivered, want %d", len(done), 4*2*40)
+	}
+}
+
+func TestLayoutByPositionEncodingIsStable(t *testing.T) {
+	const golden = "03090103006300"
+	l := Layout{Part: Part{1, 3}, LayoutID: 99, ByKey: true, ByPosition: true}
+	stored := l.appendTo(nil)
+	if got := hex.EncodeToString(stored); got != golden || !LayoutOf(stored).ByPosition {
+		t.Errorf("encoded as %s, want %s; decoded as %+v", got, golden, LayoutOf(stored))
+	}
+}
