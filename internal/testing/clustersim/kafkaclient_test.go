@@ -98,8 +98,8 @@ func fromKafka(r *kgo.Record) record.Record {
 	return converted
 }
 
-// latestOffset is the timestamp with which ListOffsets asks for the end of a partition.
-const latestOffset = -1
+// With these timestamps, ListOffsets asks for the end of a partition, and for its first record with the highest time.
+const latestOffset, highestTime = -1, -3
 
 // offsetAt returns the offset of a partition's first record whose time is at least the timestamp, or -1 if there is none.
 func (c kafkaClient) offsetAt(ctx context.Context, topic string, partition int32, timestamp int64) (int64, error) {

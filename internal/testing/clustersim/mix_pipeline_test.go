@@ -90,7 +90,7 @@ func (p *pipeline) send(acks int16) error {
 
 func (p *pipeline) newRecord(key []byte, partition int32) record.Record {
 	m := p.m
-	r := m.newRecord(p.session, key, partition, true)
+	r := m.newRecord(p.session, key, partition, kafkaForm)
 	entry := m.writes[m.sent]
 	entry.follows = p.last[partition]
 	m.writes[m.sent], p.last[partition] = entry, m.sent

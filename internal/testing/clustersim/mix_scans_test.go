@@ -195,17 +195,20 @@ func (m *mix) scanKafkaTimes(ctx context.Context, s source) error {
 	records, err := m.scanKafka(ctx, s, c)
 	for i := 0; i < 4 && len(records) > 0; i++ {
 		target := pick(records...)
+		partition := slices.DeleteFunc(slices.Clone(records), func(r *kgo.Record) bool { return r.Partition != target.Partition })
 		at := target.Timestamp.Add(pick(0, time.Millisecond, -time.Second))
-		got, err := c.offsetAt(ctx, s.topic, target.Partition, at.UnixMilli())
+		timestamp := pick(at.UnixMilli(), at.UnixMilli(), highestTime)
+		if timestamp == highestTime {
+			at = slices.MaxFunc(partition, func(a, b *kgo.Record) int { return a.Timestamp.Compare(b.Timestamp) }).Timestamp
+		}
+		got, err := c.offsetAt(ctx, s.topic, target.Partition, timestamp)
 		if err != nil {
 			return kafkaStatus(err)
 		}
-		first := slices.IndexFunc(records, func(r *kgo.Record) bool { return r.Partition == target.Partition && !r.Timestamp.Before(at) })
-		if first >= 0 && got != records[first].Offset {
-			m.w.failf("kafka-seek", "a seek to %v in partition %d of %s returned offset %d, want %d", at, target.Partition, s.topic, got, records[first].Offset)
-		}
-		if end := c.next[target.Partition]; first < 0 && got >= 0 && got < end {
-			m.w.failf("kafka-seek", "a seek to %v in partition %d of %s returned offset %d, but all below %d are older", at, target.Partition, s.topic, got, end)
+		// Offsets are indexes of the scan. A record that was appended after it may match as well.
+		want := slices.IndexFunc(partition, func(r *kgo.Record) bool { return !r.Timestamp.Before(at) })
+		if newer := int(got) >= len(partition) && (want < 0 || timestamp == highestTime); int(got) != want && !newer {
+			m.w.failf("kafka-seek", "a seek to %d in partition %d of %s returned offset %d, want %d", timestamp, target.Partition, s.topic, got, want)
 		}
 	}
 	return err

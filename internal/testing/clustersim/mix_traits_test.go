@@ -20,6 +20,7 @@ type dimension struct {
 // dimensions is in the order of drawing, so a trait can need only those of earlier rows.
 var dimensions = []dimension{
 	{[]int{1}, []string{"plain-log", "indexed-log", "cache-topic", "partitions", "partitions", "partitions", "partitions", "one-partition"}},
+	{[]int{0, 1, 1}, namesOf(topicPartitioners)},
 	{[]int{0, 0, 1}, []string{"tiering"}},
 	{[]int{0, 0, 1}, []string{"large-segments"}},
 	{[]int{0, 0, 1}, []string{"small-backlog"}},
@@ -50,6 +51,8 @@ var (
 // prerequisites returns the traits of which a trait needs at least one, or nil if it needs none.
 func prerequisites(trait string) []string {
 	switch trait {
+	case "topic-murmur2", "topic-crc32":
+		return []string{"partitions"}
 	case "tiering":
 		return append([]string{"plain-log"}, partitionedTopics...)
 	case "restore-topic": // restoring a cache into a running cluster needs a real directory

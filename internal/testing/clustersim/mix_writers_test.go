@@ -99,7 +99,7 @@ func (m *mix) putValues(name string) {
 	m.w.repeat(func(ctx context.Context) {
 		var puts sync.WaitGroup
 		for _, key := range m.nextKeys() {
-			r := m.newRecord(m.newSession(), key, 0, false)
+			r := m.newRecord(m.newSession(), key, 0, putForm)
 			puts.Go(func() {
 				_, err := a.Cache(m.topic).Put(ctx, r.Key, r.Value)
 				m.written(a, r, err)
@@ -136,9 +136,12 @@ func (m *mix) commitRecords(name string) {
 	m.w.repeat(func(ctx context.Context) {
 		var tx client.Tx
 		var list []record.Record
-		session, cache := m.newSession(), m.has("cache-topic")
+		session, cache, form := m.newSession(), m.has("cache-topic"), appendForm
+		if cache {
+			form = putForm
+		}
 		for _, key := range m.nextKeys() {
-			r := m.newRecord(session, key, m.brokerPartition(key), !cache)
+			r := m.newRecord(session, key, m.brokerPartition(key), form)
 			if list = append(list, r); cache {
 				tx.Put(m.topic, r.Key, r.Value)
 			} else {
@@ -168,7 +171,7 @@ func (m *mix) runKafkaProducer(name string) {
 	w.repeat(func(ctx context.Context) {
 		for _, key := range m.nextKeys() {
 			partition := m.kafkaPartition(key)
-			r := m.newRecord(session, key, partition, true)
+			r := m.newRecord(session, key, partition, kafkaForm)
 			c.Produce(w.ctx, toKafka(r, partition), func(sent *kgo.Record, err error) {
 				if m.written(a, r, kafkaStatus(err)) {
 					m.place(a.name, number(r.Value), kafkaPlace{sent.Partition, sent.Offset})

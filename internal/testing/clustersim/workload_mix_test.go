@@ -22,6 +22,9 @@ const (
 	sumsTopic = "mix-sums"
 )
 
+// topicPartitioners maps a trait to a value of the topic's setting "partitioner".
+var topicPartitioners = map[string]string{"topic-murmur2": "murmur2", "topic-crc32": "crc32"}
+
 // mix is one topic whose kind, writers, sizes and readings are the plan's traits. They all share one logModel.
 type mix struct {
 	*partitionedLog
@@ -71,6 +74,9 @@ func (w *world) newMix(topic string, t traits, settings ...string) *mix {
 	if partitions > 0 {
 		settings = append(settings, fmt.Sprint("partitions=", partitions))
 	}
+	if name := chosen(t, topicPartitioners); name != "" {
+		settings = append(settings, "partitioner="+name)
+	}
 	if t.has("tiering") {
 		settings = append(settings, "local-bytes=1", "segment-age=5s")
 	}
@@ -110,9 +116,22 @@ func (m *mix) nextKeys() (keys [][]byte) {
 	return keys
 }
 
-// newRecord returns a record for a partition, and enters it in the model. Unless whole is set, it has only the key and
-// the value, as a put does.
-func (m *mix) newRecord(session string, key []byte, partition int32, whole bool) record.Record {
+// recordForm says which records a kind of request can carry.
+type recordForm struct {
+	// timed is set if the writer chooses the time.
+	timed bool
+	// headerSizes has the sizes of large headers. It is empty if the request has no headers.
+	headerSizes []int
+}
+
+var (
+	putForm    = recordForm{}
+	appendForm = recordForm{true, []int{1 << 10, 12 << 10}}
+	kafkaForm  = recordForm{true, []int{12 << 10, 21 << 10, 100 << 10}}
+)
+
+// newRecord returns a record for a partition, and enters it in the model.
+func (m *mix) newRecord(session string, key []byte, partition int32, form recordForm) record.Record {
 	r := m.next()
 	r.Key, r.Time = key, time.Now()
 	if m.has("scattered-times") {
@@ -122,10 +141,10 @@ func (m *mix) newRecord(session string, key []byte, partition int32, whole bool)
 	if m.mayBeLarge("large-values") {
 		r.Value = append(r.Value, filler(pick(20<<10, 20<<10, 70<<10, 70<<10, 150<<10, 150<<10, 300<<10, 1100<<10))...)
 	}
-	if whole && m.mayBeLarge("large-headers") {
-		r.Headers = []record.Header{{Key: traceHeader, Value: filler(pick(1<<10, 12<<10))}}
+	if len(form.headerSizes) > 0 && m.mayBeLarge("large-headers") {
+		r.Headers = []record.Header{{Key: traceHeader, Value: filler(pick(form.headerSizes...))}}
 	}
-	if !whole {
+	if !form.timed {
 		r.Time = time.Time{}
 	}
 	m.writes[m.sent] = write{sequence: sequence{session, line{string(key), partition}}, time: r.Time, checksum: checksum(r)}
@@ -135,13 +154,16 @@ func (m *mix) newRecord(session string, key []byte, partition int32, whole bool)
 // brokerRecords returns records whose partitions the broker chooses.
 func (m *mix) brokerRecords(session string, keys [][]byte) (list []record.Record) {
 	for _, key := range keys {
-		list = append(list, m.newRecord(session, key, m.brokerPartition(key), true))
+		list = append(list, m.newRecord(session, key, m.brokerPartition(key), appendForm))
 	}
 	return list
 }
 
 // brokerPartition returns the partition of a key for all writers except Kafka producers.
-func (m *mix) brokerPartition([]byte) int32 {
+func (m *mix) brokerPartition(key []byte) int32 {
+	if name := chosen(m.traits, topicPartitioners); name != "" {
+		return int32(partitioners[name](key, m.partitions))
+	}
 	if m.partitions > 1 {
 		return unknownPartition
 	}
