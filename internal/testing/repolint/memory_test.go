@@ -15,7 +15,7 @@ func TestSizingPageListsMemoryShares(t *testing.T) {
 		"deduplication":    "[message IDs, uploads and producers](../use/idempotency.md#capacity) | the largest topics drop their oldest IDs",
 		"values":           "cached values of cache topics | the oldest are evicted",
 		"tail":             "the batches of the last 2 to 4 s | the oldest are evicted",
-		"positions":        "position index of logs with `key-index`, 2 bytes per record | the least recently used are evicted",
+		"positions":        "position index of logs with `key-index`, 2 bytes per record; in up to a quarter, the record times that Kafka seeks have read, 16 bytes per MiB | the least recently used are evicted",
 		"shared_reads":     "batches that the members of a group share | the oldest are evicted",
 		"read_ahead":       "prefetched records of queues | queues read on demand",
 		"connections":      fmt.Sprintf("%d KiB for each connection to any port | new connections are rejected", membudget.ConnectionBytes>>10),
