@@ -149,6 +149,31 @@ func (a *Admin) AlterTopic(ctx context.Context, name string, changes map[string]
 	if len(changes) == 0 {
 		return TopicInfo{}, status.New(status.InvalidArgument, "no settings to change were specified")
 	}
+	return a.alter(ctx, name, func(s catalog.Settings) (catalog.Settings, error) { return s.With(changes) })
+}
+
+// UpdateTopic is like AlterTopic for changes that depend on the current settings. It may call changes several times.
+func (a *Admin) UpdateTopic(ctx context.Context, name string, changes func(catalog.Settings) (map[string]string, error)) (TopicInfo, error) {
+	t, err := a.b.Lookup(name)
+	if err == nil {
+		// Stale settings could make a change look unnecessary, and then no command would detect the conflict.
+		err = a.b.control.BarrierOf(ctx, t.name)
+	}
+	if err != nil {
+		return TopicInfo{}, err
+	}
+	t.Refresh()
+	return a.alter(ctx, name, func(s catalog.Settings) (catalog.Settings, error) {
+		values, err := changes(s)
+		if err != nil {
+			return s, err
+		}
+		return s.With(values)
+	})
+}
+
+// alter replaces a topic's settings with the result of change.
+func (a *Admin) alter(ctx context.Context, name string, change func(catalog.Settings) (catalog.Settings, error)) (TopicInfo, error) {
 	// The command conflicts if the topic changes after it was read. Read it again and retry.
 	const attempts = 10
 	var err error
@@ -159,7 +184,7 @@ func (a *Admin) AlterTopic(ctx context.Context, name string, changes map[string]
 		}
 		info := t.Info()
 		var settings catalog.Settings
-		if settings, err = info.Settings.With(changes); err != nil {
+		if settings, err = change(info.Settings); err != nil {
 			return TopicInfo{}, err
 		}
 		if err = a.validateSettings(info.Type, settings); err == nil && settings.Replicas != info.Settings.Replicas {

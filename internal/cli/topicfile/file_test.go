@@ -75,11 +75,14 @@ topics:
 func TestExportKeepsEverySetting(t *testing.T) {
 	for _, s := range catalog.SettingsTable() {
 		changed := false
-		for _, value := range []string{"primary", "never", "soft", "evict", "true", "3", "65537", "90s"} {
+		for _, value := range []string{"primary", "never", "soft", "evict", "true", "3", "65537", "90s", "crc32", "flush.ms=1"} {
 			want := Topic{Name: "t", Type: catalog.Log}
 			var err error
 			if want.Settings, err = catalog.ParseSettings(map[string]string{s.Name: value}); err != nil {
 				continue
+			}
+			if want.Settings.Partitioner != catalog.PartitionerHash || want.Settings.KafkaConfigs != "" {
+				want.Settings.Partitions = 1
 			}
 			if want.Settings.CheckFor(catalog.Log) != nil {
 				want.Type = catalog.Cache

@@ -141,6 +141,12 @@ func (p *planner) add(t *Topic, name catalog.Name) error {
 // addTopic plans the creation of a topic if existing is nil, and otherwise its update.
 func (p *planner) addTopic(t *Topic, name catalog.Name, existing *Existing) error {
 	c, old := Change{Target: Target{Topic: t.Name}, Line: t.Line, Stage: Topics}, catalog.DefaultSettings()
+	if _, listed := t.keyLines["kafka-configs"]; !listed && existing != nil {
+		// Kafka clients maintain this setting, so a file that omits it leaves it alone.
+		kept := *t
+		kept.Settings.KafkaConfigs = existing.Settings.KafkaConfigs
+		t = &kept
+	}
 	const fixed = "cannot be changed after a topic is created: correct the file, or use another name for a new topic"
 	switch {
 	case existing == nil:

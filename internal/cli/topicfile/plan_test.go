@@ -142,3 +142,29 @@ func TestPlanAdoptsPartitionsButNeverChangesThem(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanKeepsKafkaConfigsUnlessFileListsThem(t *testing.T) {
+	const existing = "topics: {t: {partitions: 2, kafka-configs: 'cleanup.policy=compact,delete;flush.ms=5'}}"
+	exported, err := Format(parse(t, existing))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for file, want := range map[string]string{
+		string(exported):                                      "",
+		"topics: {t: {partitions: 2}}":                        "",
+		"topics: {t: {partitions: 2, retention-age: 1d}}":     "map[retention-age:1d]",
+		"topics: {t: {partitions: 2, kafka-configs: 'none'}}": "map[kafka-configs:none]",
+	} {
+		plan, err := NewPlan(parse(t, file), clusterWith(t, existing))
+		got := ""
+		for _, c := range plan.Changes {
+			got += fmt.Sprint(c.Values())
+		}
+		if err != nil || got != want {
+			t.Errorf("%s: got %s, %v; want %s", file, got, err, want)
+		}
+	}
+	if got := parse(t, string(exported))[0].Settings; got != parse(t, existing)[0].Settings {
+		t.Errorf("%s reads as %+v", exported, got)
+	}
+}

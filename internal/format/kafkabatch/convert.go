@@ -128,6 +128,9 @@ func (c *converter) convertRecord(section []byte, i int) (rest []byte, err error
 	if !batch.IsKafkaTime(millis) {
 		return nil, fmt.Errorf("%w: %d is not a number of milliseconds in the years 0 to 9999", ErrTimestamp, millis)
 	}
+	if err := c.from.Rules.check(d.Key, millis); err != nil {
+		return nil, err
+	}
 	if c.from.LargeHeaders {
 		if err := CheckHeaderBytes(d.HeaderBytes, len(d.Value)); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)

@@ -1,6 +1,11 @@
 package catalog
 
-import "github.com/quirelog/quire/status"
+import (
+	"maps"
+
+	"github.com/quirelog/quire/internal/format/kafkaconfig"
+	"github.com/quirelog/quire/status"
+)
 
 // This file has the checks that a broker makes before it proposes a topic's settings. `quire apply` makes the same
 // checks for a whole file before it changes anything.
@@ -10,6 +15,9 @@ func (s Settings) CheckFor(t TopicType) error {
 	if t == Counter && (s.RetentionAge > 0 || s.RetentionBytes > 0) {
 		return status.New(status.InvalidArgument,
 			"counter topics do not support retention, which would drop old increments; compaction reclaims their space")
+	}
+	if err := kafkaconfig.Values(maps.Collect(s.KafkaConfigs.All())).CheckStored(); err != nil {
+		return status.New(status.InvalidArgument, "setting kafka-configs: %w", err)
 	}
 	return checkSettings(t, s)
 }

@@ -130,8 +130,9 @@ var settingsTable = []Setting{
 	{
 		Name: "kafka-configs", Default: noKafkaConfigs,
 		Allowed: "none, or up to " + FormatSize(MaxKafkaConfigsBytes) + " of NAME=VALUE pairs, separated by semicolons",
-		Meaning: "the topic configs that Kafka clients have set; only with partitions",
-		get:     func(s *Settings) string { return s.KafkaConfigs.String() }, set: setKafkaConfigs,
+		Meaning: "the topic configs that Kafka clients have set; one that has a setting of its own counts only while " +
+			"the two agree; only with partitions",
+		get: func(s *Settings) string { return s.KafkaConfigs.String() }, set: setKafkaConfigs,
 	},
 	{
 		Name: "partitioner", Default: "hash", Allowed: "hash, murmur2, crc32",

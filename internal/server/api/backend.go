@@ -125,6 +125,7 @@ type TenantBackend interface {
 // TopicBackend changes existing topics.
 type TopicBackend interface {
 	AlterTopic(ctx context.Context, name string, changes map[string]string) (TopicInfo, error)
+	UpdateTopic(ctx context.Context, name string, changes func(Settings) (map[string]string, error)) (TopicInfo, error)
 	DeleteTopic(ctx context.Context, name string) error
 	SplitTopic(ctx context.Context, name string, key []byte) error
 	MergeTopic(ctx context.Context, name string) error

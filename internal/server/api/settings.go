@@ -13,6 +13,17 @@ func SettingsTables() (topic, queue []SettingInfo) {
 	return catalog.SettingsTable(), queuesettings.Table()
 }
 
+// Settings is the configuration of a topic.
+type Settings = catalog.Settings
+
+// MaxKafkaConfigsBytes limits the setting kafka-configs.
+const MaxKafkaConfigsBytes = catalog.MaxKafkaConfigsBytes
+
+// NewKafkaConfigs returns the setting kafka-configs with the given configs.
+func NewKafkaConfigs(configs map[string]string) (catalog.KafkaConfigs, error) {
+	return catalog.NewKafkaConfigs(configs)
+}
+
 // MaxReplicas is the highest value of the setting replicas.
 const MaxReplicas = catalog.MaxReplicas
 

@@ -1,25 +1,24 @@
 package kafka
 
-import (
-	"maps"
-	"strconv"
-
-	"github.com/quirelog/quire/record"
-)
+import "github.com/quirelog/quire/internal/format/kafkaconfig"
 
 // ImportedSettings returns the settings for a copy of a Kafka topic with the given configs, and separately those that give it the
 // source's retention. The copy keeps every record until the latter are applied. Values get the highest limit, because Kafka's
 // max.message.bytes applies to compressed batches, and so does not limit a value.
 func ImportedSettings(configs map[string]*string, partitions int) (initial, retention map[string]string, err error) {
-	kept := map[string]*string{"retention.ms": new("-1")}
-	maps.Copy(kept, configs)
-	maps.DeleteFunc(kept, func(name string, _ *string) bool {
-		return name != cleanupPolicy && name != "retention.ms" && name != "retention.bytes"
-	})
-	retention, err = settingsFor(kept, partitions, false)
-	initial = map[string]string{"max-value-bytes": strconv.Itoa(record.MaxValueBound)}
-	if retention["retention-age"] == compactedAge.String() {
-		initial["retention-age"] = retention["retention-age"]
+	change := newTopicConfigs()
+	change.after.own[kafkaconfig.RetentionMillis] = "-1" // if it is unknown
+	for _, name := range []string{kafkaconfig.CleanupPolicy, kafkaconfig.RetentionMillis, kafkaconfig.RetentionBytes} {
+		if value := configs[name]; value != nil {
+			if err := change.set(name, *value); err != nil {
+				return nil, nil, err
+			}
+		}
 	}
-	return initial, retention, err
+	all, err := change.settings(uint32(partitions), 0)
+	initial = map[string]string{"max-value-bytes": all["max-value-bytes"]}
+	if !deletes(change.after.own) {
+		initial["retention-age"] = all["retention-age"]
+	}
+	return initial, map[string]string{"retention-age": all["retention-age"], "retention-bytes": all["retention-bytes"]}, err
 }

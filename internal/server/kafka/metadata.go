@@ -148,7 +148,7 @@ func requestedTopics(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResp
 }
 
 func autoCreate(k *call, name string) (api.KafkaTopic, error) {
-	_, err := k.session.Admin().CreateTopic(k.ctx, name, api.LogTopic, defaultSettings(k.srv.cfg.AutoCreatePartitions))
+	_, err := createTopic(k, &kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1}, false)
 	if err != nil && status.CodeOf(err) != status.TopicExists {
 		return api.KafkaTopic{}, err
 	}

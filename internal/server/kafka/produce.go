@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
@@ -43,8 +44,9 @@ type production struct {
 	writer api.KafkaWriter
 	// rejection, if not nil, is the outcome of every batch.
 	rejection error
-	// silent is set for acks=0. timeout is how long the client is willing to wait.
+	// silent is set for acks=0, and acksAll for acks=-1. timeout is how long the client is willing to wait.
 	silent    bool
+	acksAll   bool
 	timeout   time.Duration
 	elements  int
 	topics    []producedTopic
@@ -73,7 +75,7 @@ func readProduce(k *call, in *frameReader) error {
 	if acks < -1 || acks > 1 {
 		p.rejection = kerr.InvalidRequiredAcks
 	}
-	p.silent, p.timeout = acks == 0, time.Duration(in.int32())*time.Millisecond
+	p.silent, p.acksAll, p.timeout = acks == 0, acks == -1, time.Duration(in.int32())*time.Millisecond
 	p.topics = make([]producedTopic, p.readCount())
 	for i := 0; i < len(p.topics) && in.err == nil; i++ {
 		p.readTopic(&p.topics[i])
@@ -117,15 +119,16 @@ func (p *production) readTopic(t *producedTopic) {
 	if rejection == nil && len(t.partitions) > 0 {
 		info, rejection = p.k.session.Kafka().Lookup(api.MayWrite, t.name)
 	}
+	rules := rulesOf(&info.Settings, p.k.srv.cfg.Service.Now().Time().UnixMilli())
 	for i := 0; i < len(t.partitions) && p.in.err == nil; i++ {
 		part := &t.partitions[i]
 		part.index = p.in.int32()
 		size, err := p.in.length(), rejection
 		if err == nil {
-			err = conversionError(kafkabatch.CheckSize(size))
+			err = cmp.Or(rules.checkBatch(size, p.acksAll), conversionError(kafkabatch.CheckSize(size)))
 		}
 		if err == nil {
-			err = p.readBatch(&info, part, size)
+			err = p.readBatch(t.name, &rules, part, size)
 		} else {
 			p.in.skip(size)
 		}
@@ -140,11 +143,11 @@ func (p *production) readTopic(t *producedTopic) {
 }
 
 // readBatch reads a batch and submits it, unless it returns an error.
-func (p *production) readBatch(topic *api.TopicInfo, part *producedPartition, size int) error {
+func (p *production) readBatch(topic string, rules *topicRules, part *producedPartition, size int) error {
 	held := &reservation{of: p.k.srv.memory.batches}
-	b, err := p.convert(size, int(topic.Settings.MaxValueBytes), held)
+	b, err := p.convert(size, rules, held)
 	if err == nil {
-		b.Topic, b.Partition = topic.Name, part.index
+		b.Topic, b.Partition = topic, part.index
 		err = p.submit(b, func(res api.KafkaAppended) {
 			part.KafkaAppended = res
 			held.shrink(0)
@@ -175,7 +178,7 @@ func (p *production) submit(b api.KafkaBatch, done func(api.KafkaAppended)) erro
 }
 
 // convert reads a batch of the given size. On success, held covers the pieces of the result.
-func (p *production) convert(size, maxValueBytes int, held *reservation) (b api.KafkaBatch, err error) {
+func (p *production) convert(size int, rules *topicRules, held *reservation) (b api.KafkaBatch, err error) {
 	var encoded []byte
 	if size <= readBufferBytes {
 		encoded = p.in.view(size)
@@ -202,12 +205,13 @@ func (p *production) convert(size, maxValueBytes int, held *reservation) (b api.
 	b.ProducerID, b.Epoch, b.Sequence = parsed.ProducerID, parsed.Epoch, parsed.Sequence
 	cluster := p.k.session.Kafka()
 	parsed.KeepForm, parsed.LargeHeaders = cluster.Supports(feature.KafkaForm), cluster.Supports(feature.LargeHeaders)
+	parsed.Rules = rules.records
 	for n := parsed.BufferHint(); ; n = min(max(4*n, 64<<10), kafkabatch.MaxBytes) {
 		if err := held.resize(p.k.ctx, parsed.ConvertBytes(n)); err != nil {
 			return b, err
 		}
 		buffer := getBuffer(n)
-		b.Pieces, err = parsed.Convert((*buffer)[:n], maxValueBytes)
+		b.Pieces, err = parsed.Convert((*buffer)[:n], rules.maxValueBytes)
 		if putBuffer(buffer); !errors.Is(err, kafkabatch.ErrShortBuffer) {
 			break
 		}

@@ -2,27 +2,32 @@ package kafka
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/quirelog/quire/internal/format/kafkaconfig"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/record"
 )
 
 // This file translates between Kafka's topic configs and Quire's settings.
+//
+// The configs that clients set are stored as they are, in the setting kafka-configs. A few of them also determine other settings,
+// which native clients change without touching the stored configs, so a stored config counts only
+// while it agrees with its setting. Otherwise the config is derived from the setting.
 
 const (
 	day = 24 * time.Hour
-	// compactedAge is the retention-age of a topic with cleanup.policy=compact, and is how the policy is stored. It is the
-	// longest that the setting allows, so the topic keeps every record. Quire's own compaction would change offsets.
+	// compactedAge is the retention-age of a topic whose cleanup.policy lacks delete. It is the longest that the setting
+	// allows, so the topic keeps every record. Quire's own compaction would change offsets.
 	compactedAge = 36_500 * day
 
-	cleanupPolicy = "cleanup.policy"
+	storedSetting = "kafka-configs"
 )
 
 // mappedConfig is a numeric config that has a setting.
@@ -30,173 +35,247 @@ type mappedConfig struct {
 	name, setting string
 	// unit follows the number in the setting's value.
 	unit string
-	// byDefault is the value of a topic that a Kafka client creates. Others are clamped to the limits of the setting.
+	// byDefault is the setting if the config is not set. Other values are clamped to the limits of the setting.
 	byDefault, least, most int64
-	// retention marks a config that compacted topics ignore, and for which -1 means no limit.
+	// retention marks a config that applies only with cleanup.policy=delete, and for which a negative value means no limit.
 	retention bool
 	// perPartition marks a config that applies to each partition, whereas its setting applies to the topic.
 	perPartition bool
-	get          func(*api.TopicInfo) int64
+	get          func(*api.Settings) int64
 }
 
 var mappedConfigs = []mappedConfig{
 	{
-		name: "retention.ms", setting: "retention-age", unit: "ms", retention: true,
+		name: kafkaconfig.RetentionMillis, setting: "retention-age", unit: "ms", retention: true,
 		byDefault: (7 * day).Milliseconds(), least: 1000, most: (compactedAge - day).Milliseconds(),
-		get: func(t *api.TopicInfo) int64 { return t.Settings.RetentionAge.Milliseconds() },
+		get: func(s *api.Settings) int64 { return s.RetentionAge.Milliseconds() },
 	},
 	{
-		name: "retention.bytes", setting: "retention-bytes", retention: true, perPartition: true, byDefault: -1, least: 1, most: 1 << 50,
-		get: func(t *api.TopicInfo) int64 { return int64(t.Settings.RetentionBytes) },
+		name: kafkaconfig.RetentionBytes, setting: "retention-bytes", retention: true, perPartition: true, least: 1, most: 1 << 50,
+		get: func(s *api.Settings) int64 { return int64(s.RetentionBytes) },
 	},
 	{
-		name: "segment.ms", setting: "segment-age", unit: "ms", byDefault: time.Hour.Milliseconds(), least: 1000, most: (30 * day).Milliseconds(),
-		get: func(t *api.TopicInfo) int64 { return t.Settings.SegmentAge.Milliseconds() },
+		// Kafka's default of seven days only limits a segment's age, so Quire's shorter one satisfies it.
+		name: kafkaconfig.SegmentMillis, setting: "segment-age", unit: "ms",
+		byDefault: time.Hour.Milliseconds(), least: 1000, most: (30 * day).Milliseconds(),
+		get: func(s *api.Settings) int64 { return s.SegmentAge.Milliseconds() },
 	},
 	{
-		name: "segment.bytes", setting: "segment-bytes", byDefault: 1 << 30, least: 64 << 10, most: 1<<31 - 1,
-		get: func(t *api.TopicInfo) int64 { return int64(t.Settings.SegmentBytes) },
+		name: kafkaconfig.SegmentBytes, setting: "segment-bytes", byDefault: 1 << 30, least: 64 << 10, most: 1<<31 - 1,
+		get: func(s *api.Settings) int64 { return int64(s.SegmentBytes) },
 	},
 	{
-		name: "max.message.bytes", setting: "max-value-bytes", byDefault: record.MaxValue, least: 1, most: record.MaxValueBound,
-		get: func(t *api.TopicInfo) int64 { return int64(t.Settings.MaxValueBytes) },
+		// The config limits a batch after its compression, which sets no limit for a value.
+		name: kafkaconfig.MaxMessageBytes, setting: "max-value-bytes",
+		byDefault: record.MaxValueBound, least: record.MaxValueBound, most: record.MaxValueBound,
+		get: func(s *api.Settings) int64 { return int64(s.MaxValueBytes) },
 	},
 }
 
-// fixedConfigs can be set only to the value that they have.
-var fixedConfigs = map[string]string{"message.timestamp.type": "CreateTime", "remote.storage.enable": "false"}
-
-// ignoredConfigs tune Kafka's implementation, or ask for no more than Quire always does.
-var ignoredConfigs = []string{
-	"compression.gzip.level", "compression.lz4.level", "compression.type", "compression.zstd.level", "delete.retention.ms",
-	"file.delete.delay.ms", "flush.messages", "flush.ms", "follower.replication.throttled.replicas", "index.interval.bytes",
-	"leader.replication.throttled.replicas", "max.compaction.lag.ms", "message.downconversion.enable", "message.format.version",
-	"message.timestamp.after.max.ms", "message.timestamp.before.max.ms", "message.timestamp.difference.max.ms",
-	"min.cleanable.dirty.ratio", "min.compaction.lag.ms", "min.insync.replicas", "preallocate", "segment.index.bytes",
-	"segment.jitter.ms", "unclean.leader.election.enable",
-}
-
-// settingValue returns the setting's value for the config's, which is nil for the default.
-func (c *mappedConfig) settingValue(text *string, partitions int) (string, error) {
-	n := c.byDefault
-	if text != nil {
-		var err error
-		if n, err = strconv.ParseInt(strings.TrimSpace(*text), 10, 64); err != nil || n < 0 && !c.retention {
-			return "", newError(kerr.InvalidConfig, "%s must be a number that is not negative, got %q", c.name, *text)
-		}
+// settingFor returns the value that the setting has in a topic with the given configs.
+func (c *mappedConfig) settingFor(configs kafkaconfig.Values, partitions uint32) int64 {
+	if _, set := configs[c.name]; !set {
+		return c.byDefault
 	}
-	scale := int64(1)
+	n, scale := configs.Int(c.name), int64(1)
 	if c.perPartition {
 		scale = int64(partitions)
 	}
 	if c.retention && (n < 0 || n > c.most/scale) {
-		return "0", nil
+		return 0
 	}
-	return strconv.FormatInt(min(max(n, c.least), c.most)*scale, 10) + c.unit, nil
+	return min(max(n, c.least), c.most) * scale
 }
 
-// value returns the config of a topic.
-func (c *mappedConfig) value(t *api.TopicInfo) int64 {
-	n := c.get(t)
+// derive returns the config that describes the setting.
+func (c *mappedConfig) derive(s *api.Settings) string {
+	n := c.get(s)
 	switch {
 	case c.retention && (n == 0 || n > c.most):
-		return -1
+		n = -1
 	case c.perPartition:
-		return max(n/int64(t.Settings.Partitions), 1)
+		n = max(n/int64(s.Partitions), 1)
+	default:
+		n = min(n, c.most)
 	}
-	return min(n, c.most)
+	return strconv.FormatInt(n, 10)
 }
 
-// defaultSettings returns the settings of a topic that a Kafka client creates without configs.
-func defaultSettings(partitions int) map[string]string {
-	settings := map[string]string{"partitions": strconv.Itoa(partitions)}
-	for _, c := range mappedConfigs {
-		settings[c.setting], _ = c.settingValue(nil, partitions) // the default is valid
-	}
-	return settings
+func hasPolicy(list, policy string) bool { return strings.Contains(list, policy) }
+
+func deletes(configs kafkaconfig.Values) bool {
+	return hasPolicy(configs.Get(kafkaconfig.CleanupPolicy), "delete")
 }
 
-func isCompacted(t *api.TopicInfo) bool { return t.Settings.RetentionAge == compactedAge }
+// topicConfigs is the configs of a topic.
+type topicConfigs struct {
+	// own holds the configs that are set. All others have their defaults.
+	own kafkaconfig.Values
+	// stored holds the names of those that Kafka clients have set. The others are derived from settings.
+	stored map[string]bool
+	// limitsBatches is false if max.message.bytes stands for a limit on values.
+	limitsBatches bool
+}
 
-// settingsFor returns the settings that change a topic's configs to the given values. A nil value stands for the default.
-func settingsFor(configs map[string]*string, partitions int, wasCompacted bool) (map[string]string, error) {
-	settings, compacted := map[string]string{}, wasCompacted
-	for _, name := range slices.Sorted(maps.Keys(configs)) {
-		var err error
-		value, fixed := configs[name], fixedConfigs[name]
-		switch i := slices.IndexFunc(mappedConfigs, func(c mappedConfig) bool { return c.name == name }); {
-		case i >= 0:
-			settings[mappedConfigs[i].setting], err = mappedConfigs[i].settingValue(value, partitions)
-		case name == cleanupPolicy:
-			compacted, err = onlyCompacts(value)
-		case fixed != "" && value != nil && *value != fixed:
-			err = newError(kerr.InvalidConfig, "%s must be %s, got %q", name, fixed, *value)
-		case fixed == "" && !slices.Contains(ignoredConfigs, name):
-			err = newError(kerr.InvalidConfig, "Quire does not support the topic config %q", name)
+// configsOf returns the configs of a partitioned topic.
+func configsOf(s *api.Settings) topicConfigs {
+	t := topicConfigs{own: maps.Collect(s.KafkaConfigs.All()), stored: map[string]bool{}}
+	_, t.limitsBatches = batchLimit(s)
+	if t.own[kafkaconfig.MaxMessageBytes] == kafkaconfig.StoredDefault {
+		delete(t.own, kafkaconfig.MaxMessageBytes)
+	}
+	for name := range t.own {
+		t.stored[name] = true
+	}
+	const policy = kafkaconfig.CleanupPolicy
+	switch keepsAll := s.RetentionAge == compactedAge && s.RetentionBytes == 0; {
+	case keepsAll && !t.stored[policy]:
+		t.own[policy] = "compact"
+	case !keepsAll && !deletes(t.own):
+		t.own[policy] = strings.Join(append(kafkaconfig.Items(t.own[policy]), "delete"), ",")
+	}
+	for i := range mappedConfigs {
+		c := &mappedConfigs[i]
+		agrees := c.settingFor(t.own, s.Partitions) == c.get(s)
+		switch {
+		case c.name == kafkaconfig.MaxMessageBytes:
+			agrees = t.limitsBatches
+		case c.retention && !deletes(t.own):
+			// The config has no effect. Without a stored policy it is unknown, and must not default to a limit.
+			agrees = agrees || t.stored[c.name] || t.stored[policy]
 		}
-		if err != nil {
-			return nil, err
+		if !agrees {
+			t.own[c.name] = c.derive(s)
+			delete(t.stored, c.name)
 		}
 	}
-	switch {
-	case compacted:
+	return t
+}
+
+// batchLimit returns a topic's max.message.bytes, unless it has none or a native client has overridden it.
+func batchLimit(s *api.Settings) (bytes int, ok bool) {
+	for name, value := range s.KafkaConfigs.All() {
+		if name == kafkaconfig.MaxMessageBytes && s.MaxValueBytes == record.MaxValueBound {
+			if value == kafkaconfig.StoredDefault {
+				return kafkaconfig.DefaultMaxMessageBytes, true
+			}
+			return int(storedNumber(value)), true
+		}
+	}
+	return math.MaxInt, false
+}
+
+// storedNumber parses a value that was validated before it was stored.
+func storedNumber(value string) int64 {
+	n, _ := strconv.ParseInt(value, 10, 64)
+	return n
+}
+
+// configChange is a change to the configs of a topic.
+type configChange struct {
+	// before is the zero value for a new topic.
+	before, after topicConfigs
+	// touched holds the names of the configs that have been set or unset.
+	touched map[string]bool
+}
+
+func changeOf(s *api.Settings) *configChange {
+	return &configChange{configsOf(s), configsOf(s), map[string]bool{}}
+}
+
+// newTopicConfigs returns the change that gives a new topic the defaults.
+func newTopicConfigs() *configChange {
+	c := &configChange{after: topicConfigs{kafkaconfig.Values{}, map[string]bool{}, true}, touched: map[string]bool{}}
+	for i := range mappedConfigs {
+		c.touched[mappedConfigs[i].name] = true
+	}
+	return c
+}
+
+func (c *configChange) set(name, value string) error {
+	value, err := kafkaconfig.Parse(name, value)
+	if err != nil {
+		return &kafkaError{kerr.InvalidConfig, err}
+	}
+	c.after.own[name], c.after.stored[name], c.touched[name] = value, true, true
+	return nil
+}
+
+// unset restores a default. Like Kafka, it accepts any name.
+func (c *configChange) unset(name string) {
+	if _, set := c.after.own[name]; set {
+		delete(c.after.own, name)
+		delete(c.after.stored, name)
+		c.touched[name] = true
+	}
+}
+
+// edit appends items to a list, or subtracts them from it.
+func (c *configChange) edit(name, items string, subtract bool) error {
+	if config := kafkaconfig.Lookup(name); config == nil || config.Type != kafkaconfig.List {
+		return newError(kerr.InvalidConfig, "cannot append to or subtract from %q, which is not a list", name)
+	}
+	list := kafkaconfig.Items(c.after.own.Get(name))
+	for _, item := range kafkaconfig.Items(items) {
+		if len(list) > api.MaxKafkaConfigsBytes {
+			break // it is too long to store already, and the search takes quadratic time
+		}
+		if i := slices.Index(list, item); subtract && i >= 0 {
+			list = slices.Delete(list, i, i+1)
+		} else if !subtract && i < 0 {
+			list = append(list, item)
+		}
+	}
+	return c.set(name, strings.Join(list, ","))
+}
+
+// settings returns the settings that apply the change to a topic with the given partitions and replicas. It leaves the
+// settings of other configs alone, because not all of their values can be derived exactly.
+func (c *configChange) settings(partitions uint32, replicas uint8) (map[string]string, error) {
+	after := c.after.own
+	if err := after.Check(); err != nil {
+		return nil, &kafkaError{kerr.InvalidConfig, err}
+	}
+	if c.touched[kafkaconfig.MinInSyncReplicas] {
+		if err := checkInSyncReplicas(after.Int(kafkaconfig.MinInSyncReplicas), replicas); err != nil {
+			return nil, &kafkaError{kerr.InvalidConfig, err}
+		}
+	}
+	settings := map[string]string{}
+	for i := range mappedConfigs {
+		if m := &mappedConfigs[i]; c.touched[m.name] || m.retention && !deletes(c.before.own) {
+			settings[m.setting] = strconv.FormatInt(m.settingFor(after, partitions), 10) + m.unit
+		}
+	}
+	if !deletes(after) {
 		settings["retention-age"], settings["retention-bytes"] = compactedAge.String(), "0"
-	case wasCompacted && settings["retention-age"] == "":
-		settings["retention-age"] = "0" // any earlier retention.ms is unknown, so nothing is deleted
 	}
+	stored, err := api.NewKafkaConfigs(c.toStore())
+	if err != nil {
+		return nil, &kafkaError{kerr.InvalidConfig, err}
+	}
+	settings[storedSetting] = stored.String()
 	return settings, nil
 }
 
-// onlyCompacts reports whether a cleanup.policy leaves out deletion by retention.
-func onlyCompacts(policy *string) (bool, error) {
-	if policy == nil {
-		return false, nil
+// toStore returns the content of the setting kafka-configs.
+func (c *configChange) toStore() map[string]string {
+	after, stored := &c.after, map[string]string{}
+	if after.limitsBatches || c.touched[kafkaconfig.MaxMessageBytes] {
+		stored[kafkaconfig.MaxMessageBytes] = kafkaconfig.StoredDefault
 	}
-	only := true
-	for item := range strings.SplitSeq(*policy, ",") {
-		switch strings.TrimSpace(item) {
-		case "delete":
-			only = false
-		case "compact":
-		default:
-			return false, newError(kerr.InvalidConfig, "%s must be delete, compact or both, got %q", cleanupPolicy, *policy)
+	// A policy without delete overwrites the retention settings, so what was derived from them must be stored.
+	keepRetention := after.stored[kafkaconfig.CleanupPolicy] && !deletes(after.own)
+	for name, value := range after.own {
+		if after.stored[name] || keepRetention && (name == kafkaconfig.RetentionMillis || name == kafkaconfig.RetentionBytes) {
+			stored[name] = value
 		}
 	}
-	return only, nil
+	return stored
 }
 
-func warnIfCompacted(k *call, topic string, settings map[string]string) {
-	if settings["retention-age"] == compactedAge.String() {
-		k.srv.warn("a topic with cleanup.policy=compact keeps every record: it grows without limit, and tombstones erase nothing", "topic", topic)
+func warnIfCompacted(k *call, t *api.TopicInfo) {
+	if t.Settings.RetentionAge == compactedAge {
+		k.srv.warn("a topic with cleanup.policy=compact keeps every record: it grows without limit, and tombstones erase nothing", "topic", t.Name)
 	}
-}
-
-// config is an entry of a description.
-type config struct {
-	name, value string
-	kind        kmsg.ConfigType
-	source      kmsg.ConfigSource
-}
-
-func newConfig(name, value string, kind kmsg.ConfigType, isDefault bool) config {
-	if isDefault {
-		return config{name, value, kind, kmsg.ConfigSourceDefaultConfig}
-	}
-	return config{name, value, kind, kmsg.ConfigSourceDynamicTopicConfig}
-}
-
-// configsOf describes a partitioned topic.
-func configsOf(t *api.TopicInfo) []config {
-	list := []config{newConfig(cleanupPolicy, "delete", kmsg.ConfigTypeList, true)}
-	if isCompacted(t) {
-		list[0] = newConfig(cleanupPolicy, "compact", kmsg.ConfigTypeList, false)
-	}
-	for _, c := range mappedConfigs {
-		n := c.value(t)
-		list = append(list, newConfig(c.name, strconv.FormatInt(n, 10), kmsg.ConfigTypeLong, n == c.byDefault))
-	}
-	for _, name := range slices.Sorted(maps.Keys(fixedConfigs)) {
-		list = append(list, newConfig(name, fixedConfigs[name], kmsg.ConfigTypeString, true))
-	}
-	return list
 }

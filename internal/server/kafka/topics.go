@@ -2,8 +2,8 @@ package kafka
 
 import (
 	"cmp"
-	"maps"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -16,6 +16,9 @@ import (
 // defaultReplicas is the most replicas that a topic has with replicas=auto. A smaller replication factor gets them too:
 // tools send 1 by default, and that must not weaken what an acknowledgement means.
 const defaultReplicas = 3
+
+// metadataTopic is the log of Kafka's controllers, which its tools treat specially.
+const metadataTopic = "__cluster_metadata"
 
 func createTopics(k *call, req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse) error {
 	if err := k.reserveResponse(len(req.Topics) * describedTopicBytes); err != nil {
@@ -31,7 +34,7 @@ func createTopics(k *call, req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopic
 		if out.ErrorCode, out.ErrorMessage = k.describeError(err); err == nil {
 			out.TopicID, out.NumPartitions = t.ID, int32(t.Settings.Partitions)
 			out.ReplicationFactor = int16(cmp.Or(int(t.Settings.Replicas), min(len(k.brokers().Nodes), defaultReplicas)))
-			for _, c := range configsOf(&t) {
+			for _, c := range describeTopic(&t.Settings) {
 				out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: c.name, Value: &c.value, Source: int8(c.source)})
 			}
 		}
@@ -41,7 +44,7 @@ func createTopics(k *call, req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopic
 }
 
 func createTopic(k *call, req *kmsg.CreateTopicsRequestTopic, validateOnly bool) (t api.TopicInfo, err error) {
-	settings, err := creationSettings(req, cmp.Or(k.srv.cfg.AutoCreatePartitions, 1), len(k.brokers().Nodes))
+	settings, err := creationSettings(k, req)
 	if err != nil {
 		return t, err
 	}
@@ -49,18 +52,22 @@ func createTopic(k *call, req *kmsg.CreateTopicsRequestTopic, validateOnly bool)
 		return validateCreation(k, req.Topic, settings)
 	}
 	if t, err = k.session.Admin().CreateTopic(k.ctx, req.Topic, api.LogTopic, settings); err == nil {
-		warnIfCompacted(k, req.Topic, settings)
+		warnIfCompacted(k, &t)
 	}
 	return t, err
 }
 
 // creationSettings returns the settings of a new topic.
-func creationSettings(req *kmsg.CreateTopicsRequestTopic, defaultPartitions, nodes int) (map[string]string, error) {
-	partitions := int(req.NumPartitions)
+func creationSettings(k *call, req *kmsg.CreateTopicsRequestTopic) (map[string]string, error) {
+	partitions, nodes := int(req.NumPartitions), len(k.brokers().Nodes)
 	if partitions == -1 {
-		partitions = defaultPartitions
+		partitions = cmp.Or(k.srv.cfg.AutoCreatePartitions, 1)
 	}
 	switch {
+	case strings.Contains(req.Topic, "/"): // Quire's other rules for names are Kafka's
+		return nil, newError(kerr.InvalidTopicException, "topic name %q must not contain a slash: use only a-z A-Z 0-9 . _ -", req.Topic)
+	case req.Topic == metadataTopic:
+		return nil, newError(kerr.InvalidRequest, "Kafka reserves the topic name %s", metadataTopic)
 	case partitions < 1 || partitions > api.MaxPartitions:
 		return nil, newError(kerr.InvalidPartitions, "the number of partitions must be between 1 and %d, got %d", api.MaxPartitions, partitions)
 	case req.ReplicationFactor == 0 || req.ReplicationFactor < -1 || req.ReplicationFactor > api.MaxReplicas:
@@ -68,16 +75,27 @@ func creationSettings(req *kmsg.CreateTopicsRequestTopic, defaultPartitions, nod
 	case int(req.ReplicationFactor) > max(nodes, defaultReplicas):
 		return nil, newError(kerr.InvalidReplicationFactor, "the replication factor is %d, but only %d nodes are available", req.ReplicationFactor, nodes)
 	}
-	configs := map[string]*string{}
+	change := newTopicConfigs()
 	for _, c := range req.Configs {
-		configs[c.Name] = c.Value
+		if c.Value == nil {
+			return nil, newError(kerr.InvalidConfig, "the value of %q must not be null", c.Name)
+		}
+		if err := change.set(c.Name, *c.Value); err != nil {
+			return nil, err
+		}
 	}
-	changes, err := settingsFor(configs, partitions, false)
-	settings := defaultSettings(partitions)
-	if maps.Copy(settings, changes); req.ReplicationFactor > defaultReplicas {
-		settings["replicas"] = strconv.Itoa(int(req.ReplicationFactor))
+	var replicas uint8
+	if req.ReplicationFactor > defaultReplicas {
+		replicas = uint8(req.ReplicationFactor)
 	}
-	return settings, err
+	settings, err := k.settingsOf(change, uint32(partitions), replicas)
+	if err != nil {
+		return nil, err
+	}
+	if settings["partitions"] = strconv.Itoa(partitions); replicas > 0 {
+		settings["replicas"] = strconv.Itoa(int(replicas))
+	}
+	return settings, nil
 }
 
 // validateCreation returns the topic that the settings would create.

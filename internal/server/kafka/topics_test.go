@@ -3,7 +3,6 @@ package kafka_test
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -32,30 +31,6 @@ func (c rawConn) create(req *kmsg.CreateTopicsRequest) kmsg.CreateTopicsResponse
 	return roundTrip[*kmsg.CreateTopicsResponse](c, req).Topics[0]
 }
 
-func (c rawConn) setConfig(topic, name, value string) {
-	c.t.Helper()
-	resp := roundTrip[*kmsg.IncrementalAlterConfigsResponse](c, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}},
-	}}})
-	wantCode(c.t, name, resp.Resources[0].ErrorCode, nil)
-}
-
-func (c rawConn) wantConfigs(topic string, want ...string) {
-	c.t.Helper()
-	resp := roundTrip[*kmsg.DescribeConfigsResponse](c, &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{
-		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic},
-	}})
-	var got []string
-	for _, config := range resp.Resources[0].Configs {
-		got = append(got, config.Name+"="+*config.Value)
-	}
-	for _, config := range want {
-		if !slices.Contains(got, config) {
-			c.t.Errorf("%s lacks %s: %q", topic, config, got)
-		}
-	}
-}
-
 func (c rawConn) describe(topic string, mayCreate bool) kmsg.MetadataResponseTopic {
 	return roundTrip[*kmsg.MetadataResponse](c, &kmsg.MetadataRequest{Version: 11, Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}, AllowAutoTopicCreation: mayCreate}).Topics[0]
 }
@@ -64,29 +39,18 @@ func TestConfigsBecomeSettings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startBroker(t)
 		c := b.dial()
-		created := c.create(creation("t", 4, "retention.bytes=1000", "segment.bytes=1", "max.message.bytes=10485760", "min.insync.replicas=2"))
+		created := c.create(creation("t", 4, "retention.bytes=1000", "segment.bytes=14", "max.message.bytes=10485760", "min.insync.replicas=2"))
 		wantCode(t, "create", created.ErrorCode, nil)
 		info, err := b.admin.Lookup(t.Context(), api.MayDescribe, "t")
 		if s := info.Settings; err != nil || s.Partitions != 4 || s.RetentionBytes != 4000 || s.RetentionAge != 7*24*time.Hour || s.SegmentBytes != 64<<10 {
 			t.Errorf("got %+v, %v", s, err)
 		}
-		c.wantConfigs("t", "cleanup.policy=delete", "retention.bytes=1000", "retention.ms=604800000", "max.message.bytes=8323072")
+		c.wantConfigs("t", "cleanup.policy=delete", "retention.bytes=1000", "retention.ms=604800000", "max.message.bytes=10485760", "segment.bytes=14")
 		c.setConfig("t", "retention.ms", "9223372036854775807")
-		c.wantConfigs("t", "retention.ms=-1", "retention.bytes=1000")
+		c.wantConfigs("t", "retention.ms=9223372036854775807", "retention.bytes=1000")
 		deleted := roundTrip[*kmsg.DeleteTopicsResponse](c, &kmsg.DeleteTopicsRequest{Version: 6, Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: created.TopicID}}})
 		wantCode(t, "delete", deleted.Topics[0].ErrorCode, nil)
 		wantCode(t, "after the deletion", c.describe("t", true).ErrorCode, kerr.UnknownTopicOrPartition)
-	})
-}
-
-func TestCompactedTopicIgnoresRetention(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := startBroker(t).dial()
-		c.create(creation("t", 1, "cleanup.policy=compact", "retention.bytes=1"))
-		c.setConfig("t", "retention.ms", "1000")
-		c.wantConfigs("t", "cleanup.policy=compact", "retention.ms=-1", "retention.bytes=-1")
-		c.setConfig("t", "cleanup.policy", "delete")
-		c.wantConfigs("t", "cleanup.policy=delete", "retention.ms=-1")
 	})
 }
 
@@ -102,6 +66,9 @@ func TestInvalidTopicIsNotCreated(t *testing.T) {
 				creation("existing", 1):               kerr.TopicAlreadyExists,
 				fiveCopies:                            kerr.InvalidReplicationFactor,
 				creation("a b", 1):                    kerr.InvalidTopicException,
+				creation("a/b", 1):                    kerr.InvalidTopicException,
+				creation("default/other/t", 1):        kerr.InvalidTopicException,
+				creation("nobody/default/t", 1):       kerr.InvalidTopicException,
 				creation("t", 0):                      kerr.InvalidPartitions,
 				creation("t", 5000):                   kerr.InvalidPartitions,
 				creation("t", 1, "retension.ms=1"):    kerr.InvalidConfig,
@@ -161,6 +128,7 @@ func TestTopicIsCreatedAutomaticallyIfBothSidesAllow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startBroker(t, func(_ *node.Config, cfg *kafka.Config) { cfg.AutoCreatePartitions = 3 }).dial()
 		wantCode(t, "without the client's consent", c.describe("t", false).ErrorCode, kerr.UnknownTopicOrPartition)
+		wantCode(t, "with slashes", c.describe("default/other/t", true).ErrorCode, kerr.InvalidTopicException)
 		if got := c.describe("t", true); len(got.Partitions) != 3 {
 			t.Errorf("got %+v", got)
 		}

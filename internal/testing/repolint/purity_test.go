@@ -18,7 +18,7 @@ var pureCores = []string{
 	"internal/metadata/liveness", "internal/metadata/planner", "internal/replication/leader", "internal/state/keyindex", "internal/state/cache",
 	"internal/state/counter", "internal/state/history", "internal/state/group", "internal/state/queue",
 	"internal/state/durablestream", "internal/state/redisstream", "internal/auth/acl", "internal/auth/readtoken",
-	"internal/state/ownership", "internal/state/schedule", "internal/state/outbox", "internal/format/segobject", "internal/format/kafkarecords", "internal/base/timeofday", "internal/metadata/tiering",
+	"internal/state/ownership", "internal/state/schedule", "internal/state/outbox", "internal/format/segobject", "internal/format/kafkarecords", "internal/format/kafkaconfig", "internal/base/timeofday", "internal/metadata/tiering",
 }
 
 // impureImports lists the packages that a core must not import. An entry that ends in a slash matches all

@@ -1,0 +1,74 @@
+package kafka
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/quirelog/quire/internal/format/kafkabatch"
+	"github.com/quirelog/quire/internal/format/kafkaconfig"
+	"github.com/quirelog/quire/internal/server/api"
+)
+
+// topicRules is what a topic's configs require of the batches of Kafka producers. Native writers are not subject to them.
+type topicRules struct {
+	maxBatchBytes, maxValueBytes int
+	// durability, if not nil, rejects every batch with acks=all.
+	durability error
+	records    kafkabatch.Rules
+}
+
+// rulesOf returns the rules at the given time. It runs for each topic of each request, so it reads the stored configs in place.
+func rulesOf(s *api.Settings, nowMillis int64) topicRules {
+	r := topicRules{maxValueBytes: int(s.MaxValueBytes)}
+	r.maxBatchBytes, _ = batchLimit(s)
+	before, after, either := int64(math.MaxInt64), int64(math.MaxInt64), int64(math.MaxInt64)
+	for name, value := range s.KafkaConfigs.All() {
+		switch name {
+		case kafkaconfig.MinInSyncReplicas:
+			r.durability = checkInSyncReplicas(storedNumber(value), s.Replicas)
+		case kafkaconfig.CleanupPolicy:
+			r.records.RequireKeys = hasPolicy(value, "compact")
+		case kafkaconfig.TimestampBefore:
+			before = storedNumber(value)
+		case kafkaconfig.TimestampAfter:
+			after = storedNumber(value)
+		case kafkaconfig.TimestampDifference:
+			either = storedNumber(value)
+		}
+	}
+	// The deprecated limit applies on each side that has none of its own.
+	if before == math.MaxInt64 {
+		before = either
+	}
+	if after == math.MaxInt64 {
+		after = either
+	}
+	r.records.LimitTimes = min(before, after) < math.MaxInt64
+	r.records.MinMillis, r.records.MaxMillis = nowMillis-before, nowMillis+min(after, math.MaxInt64-nowMillis)
+	return r
+}
+
+// checkBatch returns an error if a batch of the given size, as it was sent, must be rejected without being read.
+func (r *topicRules) checkBatch(size int, acksAll bool) error {
+	switch {
+	case r.durability != nil && acksAll:
+		return &kafkaError{kerr.NotEnoughReplicas, r.durability}
+	case size > r.maxBatchBytes:
+		return newError(kerr.MessageTooLarge, "the batch has %d bytes, and the topic has %s=%d", size, kafkaconfig.MaxMessageBytes, r.maxBatchBytes)
+	}
+	return nil
+}
+
+// checkInSyncReplicas returns an error if a write that a majority has stored does not satisfy min.insync.replicas. As in
+// Kafka, the config never asks for more replicas than the topic has.
+func checkInSyncReplicas(least int64, setting uint8) error {
+	replicas := int64(cmp.Or(setting, defaultReplicas))
+	if majority := replicas/2 + 1; min(least, replicas) > majority {
+		return fmt.Errorf("%s must be at most %d, got %d: Quire acknowledges a write once %[2]d of the topic's %[4]d replicas have it",
+			kafkaconfig.MinInSyncReplicas, majority, least, replicas)
+	}
+	return nil
+}
