@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,8 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/api"
+	"github.com/quirelog/quire/internal/server/kafka"
 	"github.com/quirelog/quire/status"
 )
 
@@ -264,5 +267,33 @@ func TestConcurrentAlterationsAreAllStored(t *testing.T) {
 		}
 		clients.Wait()
 		b.dial().wantOwnConfigs("t", configs...)
+	})
+}
+
+func TestConfigsAreStoredOnlyAfterUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		backend := api.NodeBackend(b.node)
+		backend.State = &levelBackend{backend.State, feature.Partitions.Level()}
+		server, err := kafka.New(kafka.Config{Address: address, Service: api.New(api.Config{Backend: backend})})
+		check(t, err)
+		ln := b.network.Listen("other:9092")
+		go func() { _ = server.Serve(ln) }()
+		defer func() { check(t, server.Shutdown(context.Background())) }()
+		nc, err := b.network.Dial(t.Context(), "tcp", "other:9092")
+		check(t, err)
+		defer nc.Close()
+
+		before, after := rawConn{t, nc}, b.dial()
+		before.create(creation("t", 1, "flush.ms=1", "retention.ms=5000"))
+		before.wantOwnConfigs("t", "retention.ms=5000")
+		before.alter("t", "max.message.bytes=2000", "cleanup.policy=compact")
+		after.wantOwnConfigs("t", "cleanup.policy=compact", "max.message.bytes=2000", "retention.ms=-1")
+		if info, err := b.admin.Kafka().Lookup(api.MayDescribe, "t"); err != nil || info.Settings.Needs() != feature.Partitions {
+			t.Errorf("before the upgrade, the topic has %+v (%v)", info.Settings, err)
+		}
+		if after.alter("t", "flush.ms=1"); !hasPinned(t, b.node, feature.KafkaConfigs) {
+			t.Error("older nodes could still join")
+		}
 	})
 }
