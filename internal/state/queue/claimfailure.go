@@ -12,7 +12,9 @@ type claimFailure struct {
 }
 
 // NoteClaimResult records how a claim has ended. err is its Step.Err.
-func (d *Dispatcher) NoteClaimResult(now time.Duration, err error) { d.lastFailure = claimFailure{err, now} }
+func (d *Dispatcher) NoteClaimResult(now time.Duration, err error) {
+	d.lastFailure = claimFailure{err, now}
+}
 
 // ClaimFailure returns the error of the last claim, unless that is transient and old. A permanent one stays, because workers
 // stop when they receive it.
