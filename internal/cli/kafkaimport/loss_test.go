@@ -155,7 +155,7 @@ func TestRetentionStopsFollowingImport(t *testing.T) {
 		w.produce(6)
 		w.commit("billing", 2, 2, 1)
 		im := w.run(config{})
-		time.Sleep(20 * time.Minute)
+		<-time.After(20 * time.Minute) // virtual time
 		w.wantLoss(im.CatchUpThroughOutages(w.Context()), "removed 6 records from the copy; these groups have not processed them at the source: billing (up to 1)")
 	})
 }
