@@ -33,7 +33,7 @@ type ProduceRequest struct {
 	UploadKey string
 	// Priority lets a batch that the broker has built use the reserve of a full disk. Never take it from a client.
 	Priority batch.Priority
-	// Redriven lets the batch hold the copies of a redrive, which groups and queues skip. Never take it from a client.
+	// Redriven lets the batch hold the copies of a redrive, which groups and queues skip, and large headers. Never take it from a client.
 	Redriven bool
 	// Accepted, if not nil, points to a flag that is set when this broker appends the batch as the leader of
 	// the topic's only range. Batches submitted after that are ordered after this one, unless the leader fails

@@ -190,7 +190,7 @@ func (im *Import) admit(list []fetched) (records []incoming, rejects []reject, e
 	for _, f := range list {
 		for _, r := range f.records {
 			in := convert(r, im.cfg.Elastic)
-			switch err := checkLimits(&in.Record, im.maxValueBytes); {
+			switch err := checkLimits(&in.Record, im.maxValueBytes, im.cfg.Elastic); {
 			case im.state.has(in.origin):
 			case err == nil:
 				records = append(records, in)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/kafkabatch"
+	"github.com/quirelog/quire/internal/format/kafkarecords"
 	"github.com/quirelog/quire/record"
 )
 
@@ -47,12 +48,14 @@ func originOf(r *record.Record) (origin, bool) {
 type incoming struct {
 	origin
 	record.Record
+	// codec is that of the source's batch.
+	codec kafkarecords.Codec
 }
 
 // convert returns the record to store for r. An elastic topic would drop records whose message IDs repeat, so there that
 // header gets another name.
 func convert(r *kgo.Record, elastic bool) incoming {
-	in := incoming{origin{r.Partition, r.Offset}, record.Record{Key: r.Key, Value: r.Value, Time: r.Timestamp}}
+	in := incoming{origin{r.Partition, r.Offset}, record.Record{Key: r.Key, Value: r.Value, Time: r.Timestamp}, kafkarecords.Codec(r.Attrs.CompressionType())}
 	if in.Time.IsZero() {
 		in.Time = in.Time.Add(time.Microsecond) // the start of the year 1 would be taken for a record without a time
 	}
@@ -68,8 +71,8 @@ func convert(r *kgo.Record, elastic bool) incoming {
 	return in
 }
 
-// checkLimits returns an error if a topic with the given max-value-bytes cannot store r.
-func checkLimits(r *record.Record, maxValueBytes int) error {
+// checkLimits returns an error if a topic with the given max-value-bytes cannot store r. Only partitions take large headers.
+func checkLimits(r *record.Record, maxValueBytes int, elastic bool) error {
 	switch year := r.Time.UTC().Year(); {
 	case len(r.Key) > record.MaxKey:
 		return fmt.Errorf("its key has %d bytes, and the limit is %d", len(r.Key), record.MaxKey)
@@ -79,14 +82,15 @@ func checkLimits(r *record.Record, maxValueBytes int) error {
 		return fmt.Errorf("its value has %d bytes, and the topic has max-value-bytes=%d, which `quire topic set` raises", len(r.Value), maxValueBytes)
 	case len(r.Headers) > record.MaxHeaders:
 		return fmt.Errorf("it has %d headers, including the added %s, and the limit is %d", len(r.Headers), addedHeaders(r), record.MaxHeaders)
-	case headerBytes(r) > record.MaxHeaderBytes:
-		return fmt.Errorf("its headers have %d bytes, including the added %s, and the limit is %d", headerBytes(r), addedHeaders(r), record.MaxHeaderBytes)
+	case elastic && headerBytes(r) > record.MaxHeaderBytes:
+		return fmt.Errorf("its headers have %d bytes, including the added %s, and the limit without partitions is %d",
+			headerBytes(r), addedHeaders(r), record.MaxHeaderBytes)
 	case slices.ContainsFunc(r.Headers, func(h record.Header) bool { return !utf8.ValidString(h.Key) }):
 		return fmt.Errorf("the name of one of its headers is not UTF-8")
 	case year < 0 || year > 9999:
 		return fmt.Errorf("its timestamp %d is not in the years 0 to 9999", r.Time.UnixMilli())
 	}
-	return nil
+	return kafkabatch.CheckHeaderBytes(headerBytes(r), len(r.Value))
 }
 
 // addedHeaders names the headers that convert has added to r.

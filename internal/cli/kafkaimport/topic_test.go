@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -47,6 +48,19 @@ func TestKafkaConsumerSeesTheSourceRecords(t *testing.T) {
 			if diff := cmp.Diff([]any{want.Partition, want.Key, want.Value, headers, at}, []any{got.Partition, got.Key, got.Value, got.Headers, got.Timestamp}); diff != "" {
 				w.Errorf("record %d (-want +got):\n%s", i, diff)
 			}
+		}
+	})
+}
+
+func TestCopyKeepsCodecAndLargeHeaders(t *testing.T) {
+	inWorld(t, func(w *world) {
+		trace := kgo.RecordHeader{Key: "trace", Value: []byte(strings.Repeat("\tat A.b\n", record.MaxHeaderBytes))}
+		producer := w.kafka(sourceAddress, kgo.ProducerBatchCompression(kgo.Lz4Compression()))
+		w.check(producer.ProduceSync(w.Context(), &kgo.Record{Topic: "orders", Headers: []kgo.RecordHeader{trace}}).FirstErr())
+		w.run(config{})
+		got := w.poll(w.kafka(kafkaAddress, kgo.ConsumeTopics("orders")), 1)[0]
+		if got.Attrs.CompressionType() != uint8(kgo.CodecLz4) || !cmp.Equal(got.Headers[0], trace) {
+			w.Errorf("the copy has codec %d and a header of %d bytes", got.Attrs.CompressionType(), len(got.Headers[0].Value))
 		}
 	})
 }

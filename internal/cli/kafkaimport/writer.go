@@ -1,6 +1,7 @@
 package kafkaimport
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/zeebo/xxh3"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/format/kafkabatch"
+	"github.com/quirelog/quire/internal/format/kafkarecords"
 	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/status"
 )
@@ -50,14 +53,20 @@ func (w *partitionWriter) write(ctx context.Context, round []incoming, c *checkp
 
 func (w *partitionWriter) append(ctx context.Context, partition int32, records []incoming, sequence uint64) error {
 	mark := batch.KafkaMark{ID: w.id, Sequence: uint32(sequence % batch.KafkaSequences)}
-	builder := batch.Acquire(batch.Options{Compression: batch.S2, Producer: new(mark.Producer())})
+	builder := batch.Acquire(batch.Options{LargeHeaders: true, Producer: new(mark.Producer())})
 	defer builder.Release()
+	var codec kafkarecords.Codec
 	for i := range records {
 		if err := builder.AddSequenced(&records[i].Record, uint64(i+1)); err != nil {
 			return err
 		}
+		codec = cmp.Or(codec, records[i].codec)
 	}
-	err := w.admin.RestoreBatch(ctx, w.topic, int(partition), builder.Finish())
+	// The source's bytes cannot be kept, because each record has gained its origin.
+	stored, err := kafkabatch.Compress(builder.Finish(), codec)
+	if err == nil {
+		err = w.admin.RestoreBatch(ctx, w.topic, int(partition), stored)
+	}
 	if status.CodeOf(err) == status.OutOfOrder {
 		return nil // a batch of an earlier run came first, and the read-back will find it
 	}
