@@ -180,7 +180,7 @@ func (t *translator) decompress(s *KafkaSection, strict bool) (section []byte, e
 	if strict {
 		section, portable, err = s.Codec.DecompressPortable(s.Data, t.scratch)
 	} else {
-		section, err = s.Codec.Decompress(s.Data, t.scratch)
+		section, err = s.Codec.DecompressStored(s.Data, t.scratch, s.Size)
 	}
 	if err == nil && (!portable || len(section) != s.Size) {
 		err = fmt.Errorf("not one standard stream of %d bytes", s.Size)

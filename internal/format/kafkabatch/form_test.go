@@ -228,3 +228,21 @@ func TestCompressUsesKafkaFormOnlyIfExact(t *testing.T) {
 		}
 	}
 }
+
+// BenchmarkNativeRead measures the broker's work for a native reader of a compressed batch.
+func BenchmarkNativeRead(b *testing.B) {
+	raw := encodeRecords(events(10_000))
+	for _, c := range compressors[1:] {
+		kept := convertKept(b, encodeBatch(c.codec, 10_000, c.compress(raw)), make([]byte, len(raw)))
+		for name, compression := range map[string]batch.Compression{"local": batch.None, "remote": batch.S2} {
+			b.Run(c.name+"/"+name, func(b *testing.B) {
+				b.SetBytes(int64(len(raw)))
+				for buffer := make([]byte, 2*len(raw)); b.Loop(); {
+					if _, err := batch.ToNative(buffer, kept[0], compression); err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+		}
+	}
+}

@@ -111,10 +111,13 @@ type scanner struct {
 }
 
 func (s *scanner) varint() int64 {
-	if s.at < len(s.b) && s.b[s.at] < 0x80 {
-		v := int64(s.b[s.at])
+	switch b := s.b[s.at:]; {
+	case len(b) > 0 && b[0] < 0x80:
 		s.at++
-		return v>>1 ^ -(v & 1)
+		return unzigzag(int64(b[0]))
+	case len(b) > 1 && b[1]-1 < 0x7f: // two bytes, of which the second is not zero
+		s.at += 2
+		return unzigzag(int64(b[0]&0x7f) | int64(b[1])<<7)
 	}
 	v, n := binary.Varint(s.b[s.at:])
 	if n <= 0 {
@@ -125,6 +128,8 @@ func (s *scanner) varint() int64 {
 	s.overlong = s.overlong || s.b[s.at-1] == 0
 	return v
 }
+
+func unzigzag(v int64) int64 { return v>>1 ^ -(v & 1) }
 
 // bytes reads a length and that many bytes. It returns nil for null.
 func (s *scanner) bytes() []byte {

@@ -28,12 +28,26 @@ func (c Codec) DecompressPortable(payload, buffer []byte) (section []byte, porta
 	case Snappy:
 		portable = isPlainSnappy(payload)
 	case LZ4:
-		portable = isOneLZ4Frame(payload, len(section))
+		portable = eachLZ4Block(payload, len(section), func([]byte, bool) bool { return true })
 	case Zstd:
 		portable = isOneZstdFrame(payload)
 	}
 	return section, portable, nil
 }
+
+// DecompressStored is like Decompress for a payload that DecompressPortable has found portable, with the given uncompressed size.
+// It skips the checksums of LZ4 and zstd, because a stored batch has its own.
+func (c Codec) DecompressStored(payload, buffer []byte, size int) (section []byte, err error) {
+	switch c {
+	case LZ4:
+		return decodeLZ4Blocks(payload, buffer, size)
+	case Zstd:
+		return storedZstdDecoder.DecodeAll(payload, buffer[:0:len(buffer)])
+	}
+	return c.Decompress(payload, buffer)
+}
+
+var storedZstdDecoder, _ = zstd.NewReader(nil, zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderConcurrency(0), zstd.IgnoreChecksum(true))
 
 // decodeGzipMember decodes the first member of a gzip file, and reports whether that is the whole payload.
 func decodeGzipMember(payload, buffer []byte) (section []byte, whole bool, err error) {
@@ -71,38 +85,6 @@ func isPlainSnappy(payload []byte) bool {
 		}
 		return nil
 	}) == nil
-}
-
-// isOneLZ4Frame reports whether a payload is one frame of independent blocks without a dictionary, as Java's client requires.
-func isOneLZ4Frame(b []byte, size int) bool {
-	const (
-		magic                                        = "\x04\x22\x4d\x18"
-		version1, independent                        = 0x40, 0x20
-		blockChecksums, contentSize, contentChecksum = 0x10, 0x08, 0x04
-		shortest                                     = 15 // a header with the content's size, or one without it and a block
-	)
-	if len(b) < shortest || string(b[:4]) != magic || b[4]&^(blockChecksums|contentSize|contentChecksum) != version1|independent || b[5]&0x8f != 0 {
-		return false
-	}
-	flags, at := b[4], int64(7)
-	if flags&contentSize != 0 {
-		if at += 8; binary.LittleEndian.Uint64(b[6:]) != uint64(size) {
-			return false
-		}
-	}
-	for at+4 <= int64(len(b)) {
-		block := binary.LittleEndian.Uint32(b[at:])
-		if at += 4; block == 0 {
-			return at+int64(flags&contentChecksum) == int64(len(b)) // the bit's value is also the checksum's size
-		}
-		if block &= 1<<31 - 1; block == 0 {
-			return false // some decoders take an empty uncompressed block for the end
-		}
-		if at += int64(block); flags&blockChecksums != 0 {
-			at += 4
-		}
-	}
-	return false
 }
 
 // isOneZstdFrame reports whether a payload is one frame whose window the reference decoder accepts by default.
