@@ -1,0 +1,88 @@
+package kafkaoracle
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// difference is an intended difference from Kafka.
+type difference struct {
+	// behaviour and reason are the cells of its row in the manual.
+	behaviour, reason string
+	// patterns match the text "OPERATION @ PATH: KAFKA'S VALUE => QUIRE'S VALUE". Each must occur under every seed.
+	patterns []*regexp.Regexp
+}
+
+func differs(behaviour, reason string, patterns ...string) difference {
+	d := difference{behaviour: behaviour, reason: reason}
+	for _, p := range patterns {
+		d.patterns = append(d.patterns, regexp.MustCompile(p+"$"))
+	}
+	return d
+}
+
+var differences = []difference{
+	differs("There are no leader epochs and no fetch sessions", "acknowledged records are never truncated, and any node serves any fetch",
+		`LeaderEpoch: \d+ => -1`, `^Fetch .*SessionID: -?\d+ => 0`),
+	differs("A record or batch beyond [Quire's limits](limits.md#kafka-requests) is rejected", "queues and native readers hold whole records in memory",
+		`above the limit of (a key|the number of headers|all headers) @ .*: NONE => INVALID_RECORD`,
+		`above the limit of (any value|a batch (as it is sent|when it is decompressed)|the records of a batch) @ .*: NONE => MESSAGE_TOO_LARGE`,
+		`not UTF-8 @ .*: NONE => INVALID_RECORD`, `at time \d{19} @ .*: NONE => INVALID_TIMESTAMP`),
+	differs("A batch above 16,384 records or 8 MiB is fetched in pieces", "it is stored in pieces",
+		`^Fetch .*(above the limit of the \w+ of a piece|at the limit of a batch [a-z ]+) @ batch \d+: .*`),
+	differs("A malformed batch may get another error. One whose offsets are merely misnumbered is stored with consecutive ones",
+		"the error must not make a client retry, and offsets are dense",
+		`(format version \d|unknown codec|bytes of no codec|control batch) @ .*: [A-Z_]{5,} => (INVALID_RECORD|UNSUPPORTED_FOR_MESSAGE_FORMAT|TRANSACTIONAL_ID_AUTHORIZATION_FAILED)`,
+		`(first offset not 0|gaps in its offsets) @ .*: [A-Z_]+ => NONE`, `none, gaps in its offsets @ record \d: .*`),
+	differs("Retries of a producer's last 64 batches are recognized, not 5, and their response has no time", "a batch may be stored in several pieces",
+		`again after (6|64) batches @ .*: OUT_OF_ORDER_SEQUENCE_NUMBER => NONE`, `^Produce .*LogAppendTime: \d+ => -1`),
+	differs("A replication factor up to 3 is accepted with fewer nodes", "it means `replicas=auto`",
+		`replication factor 3 @ .*: INVALID_REPLICATION_FACTOR => NONE`),
+	differs("A topic has at most 4,096 partitions, and none can be added", "each is a fixed range of the topic's keys",
+		`4097 partitions.*: NONE => INVALID_PARTITIONS`, `^CreatePartitions .*from 2 to 3 @ .*: NONE => INVALID_PARTITIONS`),
+	differs("Topic names may differ only in `.` and `_`, and must not start with `_quire`", "Quire's metrics do not collide, and its own topics have that prefix",
+		`only in a dot @ .*: INVALID_TOPIC_EXCEPTION => NONE`, `^CreateTopics v\d: "_quire.*: NONE => INVALID_TOPIC_EXCEPTION`),
+	differs("A manual assignment of replicas is rejected, unless the cluster has one node", "Quire places and moves replicas itself",
+		`assigned replicas @ .*: NONE => INVALID_REPLICA_ASSIGNMENT`),
+	differs("`message.timestamp.type=LogAppendTime`, and a `min.insync.replicas` above a majority, are rejected", "Quire would not follow them",
+		`SET \[message.timestamp.type=LogAppendTime\].*: NONE => INVALID_CONFIG`, `SET \[min.insync.replicas=5\].*: NONE => INVALID_CONFIG`),
+	differs("A batch that is compressed for `compression.type` has another size", "Quire uses other compression libraries",
+		`with compression.type=gzip @ batch \d: attributes 1, .* => attributes 1, .*`),
+	differs("An empty transactional ID counts as none, and zstd is accepted in every version of Produce", "released versions accept both",
+		`an empty transactional ID @ .*: INVALID_REQUEST => NONE`, `too old a version for its codec @ .*: UNSUPPORTED_COMPRESSION_TYPE => NONE`),
+	differs("A group's name must have 1 to 255 bytes", "the same rule applies to all groups and queues",
+		`^OffsetCommit .*: NONE => INVALID_GROUP_ID`),
+	differs("A session timeout may be between 1 s and 1 hour, not 6 s and 30 minutes", "Kafka's range is a broker setting, which Quire lacks",
+		`session timeout of (3 s|45 min) @ ErrorCode: INVALID_SESSION_TIMEOUT => UNKNOWN_MEMBER_ID`),
+}
+
+// findDifference returns the pattern that allows a field to differ, or nil.
+func findDifference(operation, path, kafka, quire string) *regexp.Regexp {
+	text := fmt.Sprintf("%s @ %s: %s => %s", operation, path, kafka, quire)
+	for _, d := range differences {
+		for _, p := range d.patterns {
+			if p.MatchString(text) {
+				return p
+			}
+		}
+	}
+	return nil
+}
+
+func TestManualListsIntendedDifferences(t *testing.T) {
+	const page = "../../../docs/reference/kafka-compatibility.md"
+	table := "| in Quire | reason |\n|---|---|\n"
+	for _, d := range differences {
+		table += fmt.Sprintf("| %s | %s |\n", d.behaviour, d.reason)
+	}
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(string(text), table+"\n") {
+		t.Errorf("%s must have this table:\n%s", page, table)
+	}
+}
