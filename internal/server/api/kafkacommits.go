@@ -86,7 +86,10 @@ func (g KafkaGroup) Commit(ctx context.Context, c KafkaCaller, stamp KafkaStamp,
 			m.Identity = "" // an administrator needs no exemption, and must not take it from the group's consumer
 		}
 	}
-	res, err := g.sendAsMember(ctx, m)
+	res, err := g.send(ctx, m)
+	if status.CodeOf(err) == status.ReaderNotFound {
+		return kafkagroup.ErrIllegalGeneration
+	}
 	for _, topic := range res.GetResetTopics() {
 		_ = g.audit("reset kafka offsets", topic, nil)
 	}

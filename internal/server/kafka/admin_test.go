@@ -76,3 +76,13 @@ func TestOffsetDeleteReportsMissingGroupBeforeMissingTopic(t *testing.T) {
 		expectCode(t, roundTrip[*kmsg.OffsetDeleteResponse](c, req).Topics[0].Partitions[0].ErrorCode, kerr.UnknownTopicOrPartition)
 	})
 }
+
+func TestMemberCommitToMissingGroupHasIllegalGeneration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startBroker(t)
+		b.groupTopic("orders", 1)
+		req := commitRequest("g", "orders", 0, 1)
+		req.Generation, req.MemberID = 3, "former"
+		expectCode(t, b.dial().commit(req), kerr.IllegalGeneration)
+	})
+}
