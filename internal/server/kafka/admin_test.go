@@ -86,3 +86,9 @@ func TestMemberCommitToMissingGroupHasIllegalGeneration(t *testing.T) {
 		expectCode(t, b.dial().commit(req), kerr.IllegalGeneration)
 	})
 }
+
+func TestMissingTopicWithSlashesIsInvalid(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		wantCode(t, "metadata", startBroker(t).dial().describe("a/b/c", false).ErrorCode, kerr.InvalidTopicException)
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -131,6 +132,9 @@ func requestedTopics(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResp
 		}
 		seen[name] = true
 		t, err := k.session.Kafka().Topic(name)
+		if status.CodeOf(err) == status.TopicNotFound && strings.Contains(name, "/") {
+			err = kerr.InvalidTopicException // no Kafka client can create it, so a producer must not wait for it
+		}
 		if mayCreate && status.CodeOf(err) == status.TopicNotFound {
 			if creations++; creations <= maxAutoCreations {
 				t, err = autoCreate(k, name)
