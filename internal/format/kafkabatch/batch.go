@@ -93,7 +93,7 @@ type Batch struct {
 	// KeepForm lets Convert return batch.KafkaForm, and LargeHeaders lets it accept up to record.MaxKafkaHeaderBytes. Parse
 	// leaves both unset, because older brokers would reject the result.
 	KeepForm, LargeHeaders bool
-	// Rules is what Convert requires of each record.
+	// Rules is what Convert requires of the batch.
 	Rules Rules
 
 	codec    kafkarecords.Codec

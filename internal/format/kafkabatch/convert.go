@@ -32,14 +32,25 @@ func (b *Batch) ConvertBytes(buffer int) int {
 	if buffer >= MaxBytes {
 		raw += kafkarecords.MaxWindowBytes + batch.MaxSize // the decoder's window, and a piece that is compressed again
 	}
+	if b.storedCodec() != b.codec {
+		raw += 2 * min(raw, batch.MaxSize) // a piece's section, before and after its compression
+	}
 	return buffer + raw + min(raw, batch.MaxSize)
+}
+
+// storedCodec returns the codec that consumers receive.
+func (b *Batch) storedCodec() kafkarecords.Codec {
+	if b.Rules.Recompress {
+		return b.Rules.Codec
+	}
+	return b.codec
 }
 
 // Convert returns the records as batches with the fields of batch.KafkaProducer. There are several if one cannot hold them
 // all. The same input is always cut in the same places, whatever the form of the pieces is, so that a retry is recognized.
 //
 // The pieces are compressed if b was. With KeepForm they have its codec, and otherwise S2. A single piece then has the
-// producer's own bytes, unless those have an oddity that not every consumer could read.
+// producer's own bytes, unless those have an oddity that not every consumer could read. The Rules can select another codec.
 //
 // Convert decompresses into buffer, which must not exceed MaxBytes. If it is too small, Convert fails with
 // ErrShortBuffer, which never happens with MaxBytes. The result refers to neither b nor buffer.
@@ -99,9 +110,9 @@ var converters = sync.Pool{New: func() any { return new(converter) }}
 
 func (c *converter) reset(b *Batch, maxValueBytes int, portable bool) {
 	c.from, c.maxValueBytes, c.highest, c.resultBytes = *b, maxValueBytes, math.MinInt64, 0
-	c.verbatim = portable && len(b.payload) <= batch.MaxKafkaData
+	c.verbatim = portable && b.storedCodec() == b.codec && len(b.payload) <= batch.MaxKafkaData
 	options := batch.Options{MaxValue: maxValueBytes, LargeHeaders: b.LargeHeaders, Producer: batch.KafkaProducer()}
-	if b.codec != kafkarecords.None && !b.KeepForm {
+	if b.storedCodec() != kafkarecords.None && !b.KeepForm {
 		options.Compression = batch.S2
 	}
 	c.builder.Reset(options)
@@ -116,7 +127,9 @@ func (c *converter) release(in *source) {
 	}
 }
 
-func (c *converter) keepsForm() bool { return c.from.KeepForm && c.from.codec != kafkarecords.None }
+func (c *converter) keepsForm() bool {
+	return c.from.KeepForm && c.from.storedCodec() != kafkarecords.None
+}
 
 // convertRecord adds the first record of section, which has the index i in its batch, and returns the rest.
 func (c *converter) convertRecord(section []byte, i int) (rest []byte, err error) {
@@ -176,7 +189,7 @@ func (c *converter) add(r *batch.Record) error {
 func (c *converter) finishPiece() (err error) {
 	piece := c.builder.Finish()
 	if c.keepsForm() {
-		piece, err = toKafkaForm(piece, c.from.codec)
+		piece, err = toKafkaForm(piece, c.from.storedCodec())
 	}
 	c.pieces, c.resultBytes = append(c.pieces, piece), c.resultBytes+len(piece)
 	return err

@@ -1,14 +1,21 @@
 package kafkabatch
 
-import "fmt"
+import (
+	"fmt"
 
-// Rules is what a topic requires of each record. The zero value requires nothing.
+	"github.com/quirelog/quire/internal/format/kafkarecords"
+)
+
+// Rules is what a topic requires of a batch and its records. The zero value requires nothing.
 type Rules struct {
 	// RequireKeys rejects a null key, but not an empty one.
 	RequireKeys bool
 	// LimitTimes rejects a time that is not between MinMillis and MaxMillis.
 	LimitTimes           bool
 	MinMillis, MaxMillis int64
+	// Recompress replaces the producer's codec with Codec.
+	Recompress bool
+	Codec      kafkarecords.Codec
 }
 
 // noTimestamp is the time of a record that has none.

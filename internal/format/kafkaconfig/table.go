@@ -5,6 +5,7 @@ import "math"
 // The names of the configs that have an effect in Quire.
 const (
 	CleanupPolicy       = "cleanup.policy"
+	CompressionType     = "compression.type"
 	MaxMessageBytes     = "max.message.bytes"
 	MinInSyncReplicas   = "min.insync.replicas"
 	RetentionBytes      = "retention.bytes"
@@ -40,7 +41,7 @@ var Table = []Config{
 	{CleanupPolicy, List, "delete", "log.cleanup.policy", matching(List, `|(compact|delete)(,(compact|delete))*`, "delete, compact or both")},
 	integer("compression.gzip.level", Int, -1, 1, 9, "compression.gzip.level"),
 	integer("compression.lz4.level", Int, 9, 1, 17, "compression.lz4.level"),
-	{"compression.type", String, "producer", "compression.type", oneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd")},
+	{CompressionType, String, "producer", "compression.type", oneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd")},
 	integer("compression.zstd.level", Int, 3, -131_072, 22, "compression.zstd.level"),
 	int64Config("delete.retention.ms", dayMillis, 0, "log.cleaner.delete.retention.ms"),
 	int64Config("file.delete.delay.ms", 60_000, 0, "log.segment.delete.delay.ms"),

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quirelog/quire/internal/format/kafkabatch"
 	"github.com/quirelog/quire/internal/format/kafkaconfig"
+	"github.com/quirelog/quire/internal/format/kafkarecords"
 	"github.com/quirelog/quire/internal/server/api"
 )
 
@@ -18,6 +19,11 @@ type topicRules struct {
 	// durability, if not nil, rejects every batch with acks=all.
 	durability error
 	records    kafkabatch.Rules
+}
+
+// topicCodecs has the values of compression.type, except for the default, which keeps each producer's codec.
+var topicCodecs = map[string]kafkarecords.Codec{
+	"uncompressed": kafkarecords.None, "gzip": kafkarecords.Gzip, "snappy": kafkarecords.Snappy, "lz4": kafkarecords.LZ4, "zstd": kafkarecords.Zstd,
 }
 
 // rulesOf returns the rules at the given time. It runs for each topic of each request, so it reads the stored configs in place.
@@ -31,6 +37,8 @@ func rulesOf(s *api.Settings, nowMillis int64) topicRules {
 			r.durability = checkInSyncReplicas(storedNumber(value), s.Replicas)
 		case kafkaconfig.CleanupPolicy:
 			r.records.RequireKeys = hasPolicy(value, "compact")
+		case kafkaconfig.CompressionType:
+			r.records.Codec, r.records.Recompress = topicCodecs[value]
 		case kafkaconfig.TimestampBefore:
 			before = storedNumber(value)
 		case kafkaconfig.TimestampAfter:

@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/format/kafkarecords"
 )
 
 // batchOfSize returns an uncompressed batch of one record that has exactly the given size.
@@ -102,5 +104,26 @@ func TestMinInSyncReplicasAboveMajorityRejectsAcksAll(t *testing.T) {
 		leaderOnly := produceRequest("t", encodeBatch(-1, -1, "v"))
 		leaderOnly.Acks = 1
 		wantCode(t, "acks=1", c.produce(leaderOnly).ErrorCode, nil)
+	})
+}
+
+func TestCompressionTypeReplacesProducersCodec(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startBroker(t).dial()
+		c.create(creation("t", 1))
+		offset := 0
+		for i, name := range []string{"uncompressed", "gzip", "snappy", "lz4", "zstd"} {
+			c.setConfig("t", "compression.type", name)
+			want := kafkarecords.Codec(i)
+			for from := kafkarecords.None; from <= kafkarecords.Zstd; from++ {
+				c.mustProduce(compressed(t, from, offset, offset+20))
+				got := c.fetchBatches(fetchRequest("t", int64(offset), 0))[0]
+				records, err := want.Decompress(got.Records, make([]byte, 64<<10))
+				if err != nil || got.Attributes != int16(want) || !bytes.Equal(records, compressed(t, kafkarecords.None, offset, offset+20).Records) {
+					t.Errorf("codec %d under %s: got codec %d, %q, %v", from, name, got.Attributes, records, err)
+				}
+				offset += 20
+			}
+		}
 	})
 }
