@@ -92,3 +92,12 @@ func TestMissingTopicWithSlashesIsInvalid(t *testing.T) {
 		wantCode(t, "metadata", startBroker(t).dial().describe("a/b/c", false).ErrorCode, kerr.InvalidTopicException)
 	})
 }
+
+func TestUnknownTopicIDIsReportedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		req := &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{TopicID: [16]byte{1}}, {TopicID: [16]byte{1}}}}
+		if topics := roundTrip[*kmsg.MetadataResponse](startBroker(t).dial(), req).Topics; len(topics) != 1 {
+			t.Errorf("got %+v", topics)
+		}
+	})
+}

@@ -113,7 +113,7 @@ func requestedTopics(k *call, req *kmsg.MetadataRequest, resp *kmsg.MetadataResp
 	}
 	mayCreate := k.srv.cfg.AutoCreatePartitions > 0 && (req.Version < 4 || req.AllowAutoTopicCreation)
 	seen, creations := map[string]bool{}, 0
-	for _, asked := range req.Topics {
+	for asked := range distinct(req.Topics, func(t *kmsg.MetadataRequestTopic) topicKey { return topicKey{orEmpty(t.Topic), t.TopicID} }) {
 		if req.Version >= firstMetadataByID && asked.TopicID != [16]byte{} {
 			name, ok := k.session.Kafka().TopicName(asked.TopicID)
 			if asked.Topic = &name; !ok {

@@ -8,6 +8,12 @@ import (
 
 var errRepeated = newError(kerr.InvalidRequest, "the request names this topic more than once")
 
+// topicKey is a topic as a request names it: by its name, its ID or both.
+type topicKey struct {
+	name string
+	id   [16]byte
+}
+
 // distinct yields one element of a request for each key, and errRepeated with it if there are several. Clients match the
 // elements of a response by name, so a second result would replace the first, and hide that it has taken effect.
 func distinct[T any, K comparable](elements []T, key func(*T) K) iter.Seq2[*T, error] {

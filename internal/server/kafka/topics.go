@@ -118,7 +118,7 @@ func deleteTopics(k *call, req *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopic
 	for _, name := range req.TopicNames {
 		topics = append(topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
-	for t, err := range distinct(topics, func(t *kmsg.DeleteTopicsRequestTopic) [2]any { return [2]any{orEmpty(t.Topic), t.TopicID} }) {
+	for t, err := range distinct(topics, func(t *kmsg.DeleteTopicsRequestTopic) topicKey { return topicKey{orEmpty(t.Topic), t.TopicID} }) {
 		out := kmsg.DeleteTopicsResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
 		if name, ok := k.session.Kafka().TopicName(t.TopicID); t.Topic == nil && ok {
 			out.Topic = &name
