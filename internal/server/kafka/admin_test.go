@@ -101,3 +101,14 @@ func TestUnknownTopicIDIsReportedOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestDeletionByNameReturnsTopicID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startBroker(t).dial()
+		created := c.create(creation("t", 1))
+		req := &kmsg.DeleteTopicsRequest{Version: 6, Topics: []kmsg.DeleteTopicsRequestTopic{{Topic: new("t")}}}
+		if deleted := roundTrip[*kmsg.DeleteTopicsResponse](c, req).Topics[0]; deleted.ErrorCode != 0 || deleted.TopicID != created.TopicID {
+			t.Errorf("deleted %+v, want the ID %x", deleted, created.TopicID)
+		}
+	})
+}

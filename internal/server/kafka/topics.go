@@ -126,7 +126,7 @@ func deleteTopics(k *call, req *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopic
 		if err == nil && out.Topic == nil {
 			err = kerr.UnknownTopicID
 		} else if err == nil {
-			err = deleteTopic(k, *out.Topic)
+			err = deleteTopic(k, &out)
 		}
 		out.ErrorCode, out.ErrorMessage = k.describeError(err)
 		resp.Topics = append(resp.Topics, out)
@@ -134,12 +134,14 @@ func deleteTopics(k *call, req *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopic
 	return nil
 }
 
-// deleteTopic deletes a topic only if Kafka clients can see it.
-func deleteTopic(k *call, name string) error {
-	if _, err := k.session.Kafka().Lookup(api.MayManage, name); err != nil {
+// deleteTopic deletes a topic only if Kafka clients can see it, and adds its ID to the response.
+func deleteTopic(k *call, out *kmsg.DeleteTopicsResponseTopic) error {
+	t, err := k.session.Kafka().Lookup(api.MayManage, *out.Topic)
+	if err != nil {
 		return err
 	}
-	_, err := api.DeleteTopic.Do(k.ctx, k.session, &quirev1.DeleteTopicRequest{Name: name})
+	out.TopicID = t.ID
+	_, err = api.DeleteTopic.Do(k.ctx, k.session, &quirev1.DeleteTopicRequest{Name: *out.Topic})
 	return err
 }
 
