@@ -23,7 +23,7 @@ func TestTopicSettingsCoverEverySetting(t *testing.T) {
 	if got, err := catalog.ParseSettings(s); err != nil || got != want {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
-	s = s.Partitions(4) // it excludes several of the settings above
+	s = s.Partitions(4).Partitioner("murmur2").KafkaConfigs("retention.ms=1000") // partitions exclude several of the settings above
 	for name := range want.Values() {
 		if s[name] == "" {
 			t.Errorf("TopicSettings has no method for %s", name)

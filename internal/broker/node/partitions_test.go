@@ -40,6 +40,12 @@ func kafkaPiece(mark batch.KafkaMark, values ...string) []byte {
 	return b.Finish()
 }
 
+// fetchedSize returns the bytes that a Kafka consumer receives for a piece.
+func fetchedSize(piece []byte) int {
+	h, _ := batch.ParseHeader(piece)
+	return (&logreader.PartitionSlice{Batch: piece}).Size(&h)
+}
+
 // sequence returns the mark of the one idempotent producer of these tests.
 func sequence(n int) batch.KafkaMark {
 	return batch.KafkaMark{ID: batch.ProducerID{0x80}, Sequence: uint32(n)}
@@ -274,10 +280,10 @@ func TestFetchWaitsOnSeveralTopics(t *testing.T) {
 			parts = append(parts, fetchOf(partitionOf(t, c.nodes[1].Broker, topic, 0), 0), fetchOf(partitionOf(t, c.nodes[1].Broker, topic, 1), 0))
 		}
 		first := kafkaPiece(sequence(0), "v0")
-		h, _ := batch.ParseHeader(first)
+		minBytes := fetchedSize(first) + 1
 		var fetching sync.WaitGroup
 		began := time.Now()
-		fetching.Go(func() { new(logs.PartitionFetcher).Fetch(t.Context(), parts, int(h.RawSize)+1, 1<<20, time.Minute) })
+		fetching.Go(func() { new(logs.PartitionFetcher).Fetch(t.Context(), parts, minBytes, 1<<20, time.Minute) })
 		<-time.After(time.Second)
 		expectOffset(t, 0, partitionOf(t, c.nodes[0].Broker, "b", 1), first)
 		<-time.After(time.Second)
@@ -452,7 +458,7 @@ func TestFullFetchReadsNoFurtherPartitions(t *testing.T) {
 			expectOffset(t, 0, partitionOf(t, b, "t", i), piece())
 			parts = append(parts, fetchOf(partitionOf(t, b, "t", i), 0))
 		}
-		new(logs.PartitionFetcher).Fetch(t.Context(), parts, 1<<20, len(piece())+1, time.Minute)
+		new(logs.PartitionFetcher).Fetch(t.Context(), parts, 1<<20, fetchedSize(piece())+1, time.Minute)
 		served, refused := 0, 0
 		for i := range parts {
 			if served += len(fetchedValues(t, &parts[i], 0)); parts[i].Full {

@@ -46,12 +46,12 @@ type Prober interface {
 	AtTime(t time.Time) Read
 }
 
-// unlessBucketFails returns r, the diagnosis of a group or queue, unless r only blames the consumers and the next records
+// unlessBucketFails returns r, the diagnosis of a group or queue, unless r names no deeper cause and the next records
 // cannot be read from the bucket. Consumers that exit on such errors are missing because of the bucket too.
 func unlessBucketFails(ctx context.Context, src Source, h *Health, r Result, next func(Prober) Read) Result {
 	p, ok := src.(Prober)
-	blamesConsumers := r.Cause == NothingWrong || r.Cause == NoMembers || r.Cause == TooManyMembers || r.Cause == NoWorkers
-	if !ok || !blamesConsumers || !hasReleasedRecords(ctx, src) {
+	symptom := r.Cause == NothingWrong || r.Cause == NoMembers || r.Cause == TooManyMembers || r.Cause == NoWorkers || r.Cause == ClaimsFailing
+	if !ok || !symptom || !hasReleasedRecords(ctx, src) {
 		return r
 	}
 	if _, failed, _ := readBriefly(ctx, next(p)); failed {
