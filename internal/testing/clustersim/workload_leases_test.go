@@ -11,8 +11,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// gentleSequels hand a node's queues over instead of losing them, so they end no lease.
-var gentleSequels = []string{"", "restart", "fulldisk", "busyfiles", "evacuate", "newnode", "shrink"}
+// gentleSequels hand a node's queues over instead of losing them, so they end no lease. A full disk causes a failover.
+var gentleSequels = []string{"", "restart", "busyfiles", "evacuate", "newnode", "shrink"}
 
 // leasesWorkload holds long leases in several queues. Operations and gentle sequels must not end any.
 func leasesWorkload(w *world) {
