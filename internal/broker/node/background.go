@@ -19,7 +19,9 @@ func (b *Broker) start() {
 		case <-b.store.Done():
 			b.Topics.FailRanges(b.store.Err())
 		}
-	}, func(ctx context.Context) { b.Topics.SummarizeTimes(ctx, repair.Pacer(b.store)) }}
+	}, func(ctx context.Context) {
+		b.Topics.SummarizeTimes(ctx, func() func(context.Context) { return repair.Pacer(b.store) })
+	}}
 	if b.cluster != nil {
 		loops = append(loops, b.repairer.Run, b.handover.Run)
 	}

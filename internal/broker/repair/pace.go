@@ -34,7 +34,7 @@ func newPace(store *storage.Store) *pace {
 }
 
 // Pacer returns a function that throttles other background work, such as uploads, in the same way as a repair. Call it
-// before copying each chunk.
+// before copying each chunk. All time since its creation counts as work, so it must not outlive one piece of work.
 func Pacer(store *storage.Store) func(context.Context) { return newPace(store).throttle }
 
 // throttle blocks until repair may copy the next chunk of a segment.

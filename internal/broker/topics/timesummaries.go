@@ -23,10 +23,13 @@ const (
 	maxSummaryBackoffTicks = 64
 )
 
-// SummarizeTimes stores a time summary in the catalog for each sealed segment of the partitioned topics, until ctx is done. It calls
-// pace before each read. Seeks by time are exact without the summaries, but have to read the segments that lack one.
-func (b *Manager) SummarizeTimes(ctx context.Context, pace func(context.Context)) {
-	s := summarizer{b: b, pace: pace, pending: map[ident.TopicID]*summaryRetry{}}
+// SummarizeTimes stores a time summary in the catalog for each sealed segment of the partitioned topics, until ctx is done. Seeks by
+// time are exact without the summaries, but have to read the segments that lack one.
+//
+// newPacer returns a function to call before each read. A pacer pauses in proportion to the time since its last call, so each
+// turn of a topic needs a new one, or the idle time between two turns would count as work.
+func (b *Manager) SummarizeTimes(ctx context.Context, newPacer func() func(context.Context)) {
+	s := summarizer{b: b, newPacer: newPacer, pending: map[ident.TopicID]*summaryRetry{}}
 	for range tasks.Every(ctx, b.cfg.MaintenanceInterval) {
 		for b.Level().Has(feature.TimeSummaries) && s.visitTopics(ctx) {
 		}
@@ -35,9 +38,9 @@ func (b *Manager) SummarizeTimes(ctx context.Context, pace func(context.Context)
 
 // summarizer is the state of SummarizeTimes.
 type summarizer struct {
-	b       *Manager
-	pace    func(context.Context)
-	version controlplane.Version
+	b        *Manager
+	newPacer func() func(context.Context)
+	version  controlplane.Version
 	// pending holds the topics that may have segments without a summary, including those that another node should summarize.
 	pending map[ident.TopicID]*summaryRetry
 }
@@ -144,13 +147,13 @@ func (s *summarizer) summarize(ctx context.Context, topic ident.TopicID, list []
 			cmp.Compare(min(len(b.Replicas), 1), min(len(a.Replicas), 1)), cmp.Compare(b.ID, a.ID))
 	})
 	cmd := catalog.NoteTimes{Topic: topic}
-	blocks, bytes := 0, uint64(0)
+	blocks, bytes, pace := 0, uint64(0), s.newPacer()
 	for _, g := range list {
 		if blocks+catalog.MaxSegmentTimeBlocks > catalog.MaxNotedTimeBlocks || bytes >= maxSummarizedBytes {
 			break
 		}
 		var summary []catalog.TimeBlock
-		if summary, err = log.Segments().SummarizeTimes(ctx, g.in, g.SealedSegment, s.pace); err != nil {
+		if summary, err = log.Segments().SummarizeTimes(ctx, g.in, g.SealedSegment, pace); err != nil {
 			failures[g.ID]++
 			break
 		}
