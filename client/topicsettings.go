@@ -139,9 +139,11 @@ func (s TopicSettings) Partitions(n int) TopicSettings { return s.with("partitio
 // librdkafka. Kafka producers choose for themselves, so use the one that they use.
 func (s TopicSettings) Partitioner(name string) TopicSettings { return s.with("partitioner", name) }
 
-// KafkaConfigs sets the configs that Kafka clients see on a topic with partitions, in the form that [TopicInfo] reports. It is
+// KafkaConfigs sets the configs that Kafka clients see on a topic with partitions, in the form that [Topic] reports. It is
 // meant for copying a topic's settings; Kafka's admin clients change single configs.
-func (s TopicSettings) KafkaConfigs(configs string) TopicSettings { return s.with("kafka-configs", configs) }
+func (s TopicSettings) KafkaConfigs(configs string) TopicSettings {
+	return s.with("kafka-configs", configs)
+}
 
 // SplitRate sets the write rate, in bytes per second, at which a range is split. Zero means never.
 func (s TopicSettings) SplitRate(n int64) TopicSettings {
