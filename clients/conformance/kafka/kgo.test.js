@@ -18,7 +18,6 @@ const TESTS = `
 /** The tests that may fail, and why. All others must pass. */
 const EXCEPTIONS = {
 	TestConsumeRegex: 'it needs the topic __consumer_offsets',
-	TestPooling: 'it expects a small batch to be compressed in a fetch response',
 };
 
 const exec = promisify(execFile);
