@@ -7,8 +7,8 @@
 # A release with a Redis server also gets Redis data, Durable Streams, tenants, identities and idempotent writes, and
 # writes a backup to internal/cli/backup/testdata/released/COMMIT. No token is kept. A build that can use a bucket gets
 # a tiered topic, and the bucket is saved beside the data with its recovery manifests and a backup. A build with
-# transactions gets some, and delayed jobs. A release with a Kafka port gets Kafka records and groups, two imports, waiting
-# retries and dead letters.
+# transactions gets some, and delayed jobs. A build with a Kafka port gets the data of all servers, Kafka records and groups,
+# two imports, waiting retries and dead letters.
 #
 # QUIRE_RELEASED may name a binary of the commit, which is then not built.
 #
@@ -38,16 +38,17 @@ kafka=''
 export QUIRE_ADDR=127.0.0.1:$port
 servers=(--http off)
 files=(data kept)
-if [[ $out == internal/testing/compat/testdata/released && $("$dir/quire" serve --help) == *--redis* ]]; then
+options=$("$dir/quire" serve --help)
+if [[ $out == */released && $options == *--redis* || $options == *--kafka* ]]; then
 	servers=(--http "127.0.0.1:$((port + 1))" --redis "127.0.0.1:$((port + 2))")
 	files+=(servers)
-	if [[ $("$dir/quire" serve --help) == *--kafka* ]]; then
+	if [[ $options == *--kafka* ]]; then
 		go build -o "$dir/kafkawriter" ./internal/testing/compat/kafkawriter
 		kafka=127.0.0.1:$((port + 3))
 		servers+=(--kafka "$kafka")
 	fi
 fi
-if [[ $("$dir/quire" serve --help) == *--bucket* ]]; then
+if [[ $options == *--bucket* ]]; then
 	go build -o "$dir/s3" ./internal/testing/faults3/cmd
 	"$dir/s3" >"$dir/endpoint" &
 	store=$!
@@ -119,6 +120,10 @@ write_kafka() {
 	q import kafka --from "$kafka" --topic clicks --into clicks-copy
 	q import kafka --from "$kafka" --topic clicks --into clicks-elastic --elastic
 	files=(kafka "${files[@]}")
+	[[ $(q topic create --help) == *--partitioner* ]] || return 0
+	q topic create routed --partitions 2 --segment-bytes 64KiB --partitioner murmur2 --kafka-configs flush.ms=5
+	for n in 1 2 3 4; do q produce routed --key k --value "$n $(printf '%040000d' 0)"; done
+	sleep 3 # no command shows when the sealed segment has its time summary
 }
 
 # write_retries leaves three retries that wait on disk, and two dead letters.
@@ -254,6 +259,8 @@ if [[ -n $kafka ]]; then
 fi
 if [[ ${files[*]} == *servers ]]; then
 	write_servers >"$dir/servers"
+fi
+if [[ $out == */released && -d $dir/backup ]]; then
 	backup=internal/cli/backup/testdata/released/$commit
 	rm -rf "$backup"
 	mkdir -p "$backup"

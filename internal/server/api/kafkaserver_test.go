@@ -38,7 +38,7 @@ var kafkaOperations = map[string]func(call kafkaCall, topic string) int16{
 	},
 	"alter topic": func(call kafkaCall, topic string) int16 {
 		req := &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{
-			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "retention.ms"}},
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "retention.ms", Value: new("60000")}},
 		}}}
 		return call(1, req).(*kmsg.AlterConfigsResponse).Resources[0].ErrorCode
 	},

@@ -26,23 +26,39 @@ type kafkaData struct {
 
 // What Kafka clients and an import wrote survives in every form in which a release stores it.
 func TestReleasedKafkaDataSurvives(t *testing.T) {
-	forEachSource(t, []string{"8033b700"}, func(t *testing.T, f fixture) {
-		b := serveReleased(t, f)
-		text, err := os.ReadFile(filepath.Join(f.dir, "kafka"))
-		b.must(err)
-		var data kafkaData
-		b.must(json.Unmarshal(text, &data))
+	forEachSource(t, []string{"8033b700"}, func(t *testing.T, f fixture) { serveReleased(t, f).checkKafkaData(f) })
+}
 
-		b.expect("records", describe(b.fetch("clicks", len(data.Records))), describe(data.Records))
-		b.expect("records for a native reader", len(b.values("clicks")), len(data.Records))
-		b.checkSeekByTime(data.Records)
-		b.checkOffsets(data.Offsets)
+// This build has stored batch format 2 and catalog format 11.
+func TestKafkaFormAndPartitionerSurvive(t *testing.T) {
+	for _, source := range []string{"data directory", "recovery manifest", "backup in a bucket"} {
+		t.Run(source, func(t *testing.T) {
+			f := restore(t, "96ca0261", source)
+			b := serveReleased(t, f)
+			b.checkKafkaData(f)
+			topic, err := b.Admin().DescribeTopic(b.ctx, "routed")
+			b.must(err)
+			b.expect("settings", []string{topic.Settings["partitioner"], topic.Settings["kafka-configs"]}, []string{"murmur2", "flush.ms=5"})
+			b.expect("routed records", len(b.fetch("routed", 4)), 4)
+		})
+	}
+}
 
-		last := data.Records[len(data.Records)-1].Offset
-		b.expect("offset of a retried batch", b.produceBatch(data.Stored), last)
-		b.expect("offset of the producer's next batch", b.produceBatch(data.Next), last+1)
-		b.checkImportResumes(len(data.Records))
-	})
+func (b *releasedBroker) checkKafkaData(f fixture) {
+	text, err := os.ReadFile(filepath.Join(f.dir, "kafka"))
+	b.must(err)
+	var data kafkaData
+	b.must(json.Unmarshal(text, &data))
+
+	b.expect("records", describe(b.fetch("clicks", len(data.Records))), describe(data.Records))
+	b.expect("records for a native reader", len(b.values("clicks")), len(data.Records))
+	b.checkSeekByTime(data.Records)
+	b.checkOffsets(data.Offsets)
+
+	last := data.Records[len(data.Records)-1].Offset
+	b.expect("offset of a retried batch", b.produceBatch(data.Stored), last)
+	b.expect("offset of the producer's next batch", b.produceBatch(data.Next), last+1)
+	b.checkImportResumes(len(data.Records))
 }
 
 func (b *releasedBroker) kafka(opts ...kgo.Opt) *kgo.Client {

@@ -21,7 +21,11 @@ type fixture struct {
 func unpackRelease(t *testing.T, commit string) fixture {
 	t.Helper()
 	dir := t.TempDir()
-	clock := unpack(t, "testdata/released/"+commit+".tar.gz", dir)
+	archives, err := filepath.Glob("testdata/*/" + commit + ".tar.gz")
+	if err != nil || len(archives) != 1 {
+		t.Fatalf("the archives of %s are %v, %v", commit, archives, err)
+	}
+	clock := unpack(t, archives[0], dir)
 	return fixture{dir, node.Config{Dir: filepath.Join(dir, "data"), Clock: clock, Bucket: loadBucket(t, dir)}}
 }
 
