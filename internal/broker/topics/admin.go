@@ -100,12 +100,19 @@ func (a *Admin) pinPartitions(ctx context.Context, s catalog.Settings) error {
 	return a.b.pinFeature(ctx, s.Needs(), "partitions")
 }
 
+// settingsOfFeature names the settings for which catalog.Settings.Needs returns each feature.
+var settingsOfFeature = map[feature.Feature]string{
+	feature.LoadSettings: "duplicate-window or split-rate", feature.SplitBytes: "split-bytes", feature.ScopedMessageIDs: "a duplicate-window above 1h",
+	feature.Tiering: "local-age or local-bytes", feature.CacheSettings: "compact-after or when-full", feature.Partitions: "partitions",
+	feature.Partitioners: "partitioner", feature.KafkaConfigs: "kafka-configs",
+}
+
 // validateSettings rejects settings that the cluster cannot provide or that are invalid for the topic's type.
 func (a *Admin) validateSettings(typ catalog.TopicType, s catalog.Settings) error {
 	if err := a.validateTiering(s); err != nil {
 		return err
 	}
-	if err := a.b.RequireFeature(s.Needs(), "setting duplicate-window, split-rate, split-bytes, compact-after, when-full, partitions, partitioner or kafka-configs"); err != nil {
+	if err := a.b.RequireFeature(s.Needs(), "setting "+settingsOfFeature[s.Needs()]); err != nil {
 		return err
 	}
 	return s.CheckFor(typ)

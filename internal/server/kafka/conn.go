@@ -51,13 +51,18 @@ type conn struct {
 	calls      chan *call
 	unanswered atomic.Int32
 	idle       *time.Timer
+
+	// requests counts the requests that have begun. silent is set once a Produce request has had acks=0, and acknowledging
+	// once one has had another value. See shutDown for halfClosed.
+	requests                          atomic.Int64
+	silent, acknowledging, halfClosed atomic.Bool
 }
 
 func newConn(s *Server, nc net.Conn, l api.KafkaListener) *conn {
 	c := &conn{srv: s, nc: nc, listener: l, in: newFrameReader(nc), calls: make(chan *call, maxPipelined)}
 	c.commits.Connected = s.cfg.Service.Now()
 	c.open, c.kill = context.WithCancel(s.running)
-	c.reading, c.drain = context.WithCancel(s.serving)
+	c.reading, c.drain = context.WithCancel(s.running)
 	c.lanes = newLanes(c.open, s.memory)
 	c.client = s.cfg.Service.Connect(api.ConnectionInfo{Protocol: api.KafkaProtocol, Address: nc.RemoteAddr().String(), KafkaListener: l, Close: c.kill})
 	return c
@@ -71,6 +76,7 @@ func (c *conn) serve() {
 	})
 	context.AfterFunc(c.open, closeSocket)
 	context.AfterFunc(c.reading, c.in.stop)
+	defer context.AfterFunc(c.srv.serving, c.shutDown)()
 	defer closeSocket()
 	defer c.kill()
 	defer c.client.Disconnect()
@@ -112,6 +118,7 @@ func (c *conn) readRequests() error {
 		if c.reading.Err() != nil {
 			return nil
 		}
+		c.requests.Add(1)
 		c.unanswered.Add(1)
 		k := newCall(c)
 		if err := c.readRequest(k); err != nil {
@@ -199,7 +206,7 @@ func malformed(k *call, err error) error {
 // respond completes the requests and sends their responses, in order.
 func (c *conn) respond() {
 	for k := range c.calls {
-		if resp := k.run(); resp != nil {
+		if resp := k.run(); resp != nil && !c.halfClosed.Load() {
 			c.send(k, resp)
 		}
 		if k.last {

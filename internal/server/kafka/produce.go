@@ -76,6 +76,7 @@ func readProduce(k *call, in *frameReader) error {
 		p.rejection = kerr.InvalidRequiredAcks
 	}
 	p.silent, p.acksAll, p.timeout = acks == 0, acks == -1, time.Duration(in.int32())*time.Millisecond
+	p.rejection = cmp.Or(k.conn.noteProduce(p.silent), p.rejection)
 	p.topics = make([]producedTopic, p.readCount())
 	for i := 0; i < len(p.topics) && in.err == nil; i++ {
 		p.readTopic(&p.topics[i])

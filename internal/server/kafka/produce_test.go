@@ -281,6 +281,26 @@ func TestBurstBeyondBacklogIsStoredInOrder(t *testing.T) {
 	})
 }
 
+func TestShutdownStoresBatchesThatWereSentWithoutAcks(t *testing.T) {
+	const batches = 5 * 128 // several times the requests that a connection has in flight
+	synctest.Test(t, func(t *testing.T) {
+		fs := faultfs.New(faultfs.Config{})
+		b := startBroker(t, func(cfg *node.Config, _ *kafka.Config) { cfg.FS = fs })
+		b.partitioned("t", 1)
+		c, req := b.dial(), produceRequest("t", encodeBatch(-1, -1, "a"))
+		req.Acks = 0
+		release := fs.HoldSyncs()
+		go func() { _, _ = c.Write(slices.Repeat(frameOf(req), batches)) }()
+		time.AfterFunc(2*time.Second, release)
+		time.Sleep(time.Second)
+		start := time.Now()
+		check(t, b.server.Shutdown(t.Context()))
+		if b.wantEnd("t", batches); time.Since(start) > 3*time.Second {
+			t.Errorf("a client that sends nothing more has delayed the shutdown to %v", time.Since(start))
+		}
+	})
+}
+
 func TestFailedBatchWithoutAcksClosesConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, req := startBroker(t).dial(), produceRequest("missing", encodeBatch(-1, -1, "a"))
