@@ -10,6 +10,8 @@ import * as rsyslog from './rsyslog.js';
 const PARTITIONS = 6;
 const RESUME_TARGET_SECONDS = 5;
 const clients = [...libraries, kcat];
+// As with Kafka, a consumer needs the codecs of the producers.
+const withAllCodecs = clients.filter((client) => client.codecs.length === CODECS.length);
 const cluster = new Cluster();
 
 before(() => cluster.start());
@@ -42,9 +44,9 @@ async function writeWithAll(t, topic, round, codecsOf) {
 }
 
 /** Checks that each client's group reads exactly these records, in order per key, from the offsets in `start`. */
-async function readWithAll(t, topic, expected, start) {
+async function readWithAll(t, topic, expected, start, readers = clients) {
 	let first;
-	for (const client of clients) {
+	for (const client of readers) {
 		await t.test(`${client.name} consumes ${expected.length} records`, async () => {
 			const consumed = await client.consume(cluster.brokers, topic, client.name, expected.length);
 			assert.deepEqual(grouped(consumed.map(content)), grouped(expected));
@@ -64,12 +66,29 @@ test('every client reads what every client writes, and resumes at its committed 
 	const topic = 'shared';
 	await cluster.createTopic(topic, PARTITIONS);
 	const first = await writeWithAll(t, topic, 'first', (codecs) => codecs);
-	const committed = await readWithAll(t, topic, first, Array(PARTITIONS).fill(0));
+	const committed = await readWithAll(t, topic, first, Array(PARTITIONS).fill(0), withAllCodecs);
 	const second = await writeWithAll(t, topic, 'second', () => ['none']);
-	await readWithAll(t, topic, second, committed);
+	await readWithAll(t, topic, second, committed, withAllCodecs);
 	await t.test('quire consume reads the same records', async () => {
 		assert.deepEqual(grouped(await cluster.records(topic)), grouped([...first, ...second]));
 	});
+});
+
+test('a client that has only gzip reads every codec from a topic with compression.type=gzip', async (t) => {
+	const topic = 'recompressed';
+	await cluster.createTopic(topic, PARTITIONS);
+	await cluster.quire(['topic', 'set', topic, 'kafka-configs=compression.type=gzip']);
+	const readers = clients.filter((client) => !withAllCodecs.includes(client));
+	let start = Array(PARTITIONS).fill(0);
+	for (const codecs of [CODECS, ['none']]) {
+		const written = [];
+		for (const codec of codecs) {
+			const batch = records(`${codecs.length}-${codec}`);
+			await kcat.produce(cluster.brokers, topic, codec, batch);
+			written.push(...batch.map((line) => `${line}|codec=${codec}`));
+		}
+		start = await readWithAll(t, topic, written, start, readers);
+	}
 });
 
 test('producers resume after a leader is killed, and no acknowledged record is lost', async (t) => {
