@@ -21,6 +21,10 @@ type Level uint32
 // Latest is the level of this build.
 const Latest Level = 10
 
+// Floor is the lowest level of a node beside which this build runs. A broker may therefore use every feature up to it without a
+// check. Clients still check them all, because they also connect to older brokers.
+const Floor Level = 9
+
 // Feature names a format or request that older builds do not support. The zero value is [Initial], which every build has.
 type Feature uint8
 

@@ -20,7 +20,6 @@ import (
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/status"
 )
 
 // Config holds the dependencies of a Host.
@@ -95,19 +94,6 @@ func (h *Host) NodeName() string {
 // CancelIfDegraded bounds work on a degraded node; see membership.Members.CancelIfDegraded.
 func (h *Host) CancelIfDegraded(ctx context.Context) (context.Context, context.CancelFunc) {
 	return h.cfg.Members.CancelIfDegraded(ctx)
-}
-
-// QueueTopic returns the ID of a topic, with not_supported if some nodes are too old to read it as a queue.
-func (h *Host) QueueTopic(name string) (ident.TopicID, error) {
-	t, err := h.cfg.Topics.Lookup(name)
-	if err != nil {
-		return ident.TopicID{}, err
-	}
-	if typ := t.Info().Type; typ.Compacts() && !h.cfg.Members.Level().Has(feature.CompactedQueues) {
-		return t.ID(), status.New(status.NotSupported, "topic %q is a %v topic, and queues on it need feature level %d: upgrade all nodes",
-			name, typ, feature.CompactedQueues.Level())
-	}
-	return t.ID(), nil
 }
 
 // Produce appends a batch; see topics.Manager.Produce.

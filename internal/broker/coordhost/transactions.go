@@ -3,7 +3,6 @@ package coordhost
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -55,7 +54,7 @@ func (h *Host) BatchWrites(f func()) { h.cfg.Topics.BatchWrites(f) }
 // It contacts the leaders only while the key memory of some node is nearly full. Effects that pass the check just before it
 // is full use the margin of membudget.KeyShare.AdmitsEffects.
 func (h *Host) CheckNewKeys(ctx context.Context, effects []outbox.Effect) error {
-	if !h.cfg.Members.SomeKeyMemoryLow() || !h.cfg.Members.Level().Has(feature.KeyDryRuns) {
+	if !h.cfg.Members.SomeKeyMemoryLow() {
 		return nil
 	}
 	batches := h.dryRuns(effects)

@@ -30,8 +30,6 @@ type Broker interface {
 	kafkagroups.Broker
 	health
 	placer
-	// QueueTopic is like TopicID, but fails if the topic cannot have queues.
-	QueueTopic(name string) (ident.TopicID, error)
 	// Deletions returns how many topics have been deleted.
 	Deletions() uint64
 }

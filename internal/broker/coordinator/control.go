@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/queues"
 	"github.com/quirelog/quire/internal/broker/coordinator/session"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -39,10 +38,6 @@ func (c *Coordinator) validate(ctx context.Context, m wire.Message) error {
 
 // prepare validates a client's request, and completes it before it is sent to the coordinator.
 func (c *Coordinator) prepare(ctx context.Context, s *session.Target, m wire.Message) error {
-	if level := c.b.Level(); wire.TraitsOf(m).Feature == feature.ReaderControl && !level.Has(feature.ReaderControl) {
-		return status.New(status.NotSupported, "this operation requires feature level %d, but the cluster has level %d: "+
-			"finish the upgrade, see `quire cluster nodes`", feature.ReaderControl.Level(), level)
-	}
 	if err := c.validate(ctx, m); err != nil {
 		return err
 	}

@@ -158,10 +158,9 @@ func TestMemberCommitsOnlyOwnedKeys(t *testing.T) {
 	}
 }
 
-// Member 1 commits everything, and member 2 nothing. The group runs below the level of its compact encoding.
+// Member 1 commits everything, and member 2 nothing.
 func TestLaggingMemberLosesKeys(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
-		c.level.Store(2)
 		c.produce("t", "a")
 		turns := map[uint64]uint64{1: c.joins(1).Turn, 2: c.joins(2).Turn}
 		share := func(member uint64) (at cursors.Cursor) {

@@ -3,7 +3,6 @@ package coordinator
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/kafkagroups"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -15,9 +14,6 @@ const kafkaSweeps = 10
 
 // KafkaGroup serves a request for a Kafka group, like Handle. The error for a group that does not exist is reader_not_found.
 func (c *Coordinator) KafkaGroup(ctx context.Context, m *peerpb.KafkaGroupRequest) (*peerpb.KafkaGroupResponse, error) {
-	if err := c.b.Level().Require(feature.Partitions, "a Kafka group"); err != nil {
-		return nil, err
-	}
 	if rejection := kafkagroups.Precheck(m); rejection != nil {
 		return rejection, nil
 	}

@@ -178,20 +178,3 @@ func TestManyLargeRecordsAreRejectedAtOnce(t *testing.T) {
 		}
 	})
 }
-
-// Nodes below level 2 cannot read a record whose value is stored under a separate key.
-func TestLargeCopiesWaitForLevel2(t *testing.T) {
-	withConfiguredCluster(t, coordinator.Config{MaxStored: 1}, func(t *testing.T, c *cluster) {
-		c.level.Store(1)
-		c.produceDelayed(11*time.Second, "delayed")
-		c.settle(reject, c.lease("rejected"))
-		pass(2 * time.Second)
-		if n := len(c.contents(statestore.Schedule)) + len(c.contents(statestore.Dead)); n > 0 {
-			t.Fatalf("%d keys were written at level 1", n)
-		}
-		c.level.Store(2)
-		c.want(c.await(10), "delayed/1")
-		c.redrive(c.redriveOfAll())
-		c.wantAll("rejected")
-	})
-}

@@ -10,7 +10,6 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
-	"github.com/quirelog/quire/status"
 )
 
 var clearMissed = &quirev1.AlterQueueRequest{Topic: "t", Queue: "q", ClearMissed: true}
@@ -71,14 +70,6 @@ func TestMissedJobsOfShardedQueueAreCleared(t *testing.T) {
 		ask[*quirev1.AlterQueueResponse](d, wire.TypeAlterQueueRequest, clearMissed)
 		d.wantAll()
 		d.wantMissed(0, 0)
-	})
-}
-
-func TestClearMissedWaitsForLevel9(t *testing.T) {
-	withCluster(t, func(_ *testing.T, c *cluster) {
-		c.level.Store(8)
-		c.set("order", "none")
-		c.wantError(wire.TypeAlterQueueRequest, clearMissed, status.NotSupported)
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -193,26 +192,6 @@ func TestLateArrivalDoesNotReviveDeletedQueue(t *testing.T) {
 		records := c.wantAll("acked", "leased")
 		if c.mustMove(1); !c.confirms(ack, records[0]) {
 			t.Error("the new queue lost its lease by moving to the store of the deleted one")
-		}
-	})
-}
-
-func TestNothingMovesBeforeLevel7(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		stores := func() (used []int) {
-			pass(5 * time.Second)
-			return []int{c.storeOf("q"), c.storeOf("r")}
-		}
-		c.level.Store(6)
-		for _, name := range []string{"q", "r"} {
-			ask[*quirev1.ClaimResponse](c.session, wire.TypeClaimRequest, &quirev1.ClaimRequest{Topic: "t", Queue: name})
-		}
-		if err := c.move(1); err == nil || !slices.Equal(stores(), []int{0, 0}) {
-			t.Errorf("before the upgrade: move = %v, stores %v", err, stores())
-		}
-		c.level.Store(7)
-		if used := stores(); used[0] == used[1] {
-			t.Errorf("after the upgrade both queues are in store %d", used[0])
 		}
 	})
 }

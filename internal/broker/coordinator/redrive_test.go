@@ -149,19 +149,6 @@ func TestRedriveRetryForOtherReadersDeliversOnce(t *testing.T) {
 	}
 }
 
-// An older node would hide the copy from stream readers, and would not find the job.
-func TestRedriveReachesAllReadersBeforeLevel9(t *testing.T) {
-	withCluster(t, func(_ *testing.T, c *cluster) {
-		c.level.Store(8)
-		c.redrive(c.reject(c.lease("a")))
-		c.wantOtherQueue(2)
-		c.level.Store(9)
-		c.redrive(c.reject(c.wantAll("a")...))
-		c.wantOtherQueue(0)
-		c.wantAll("a")
-	})
-}
-
 func TestRedriveKeepsOriginalIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, key := range [][]byte{nil, []byte("ann")} {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/coordinator/kafkagroups"
@@ -78,11 +77,7 @@ func (c *Coordinator) locate(ctx context.Context, s *session.Target) (err error)
 		return err
 	}
 	if s.Kind != directory.KafkaGroup { // whose key depends on no topic
-		topic := c.b.TopicID
-		if s.Kind == directory.Queue {
-			topic = c.b.QueueTopic
-		}
-		id, err := topic(s.Topic)
+		id, err := c.b.TopicID(s.Topic)
 		if err != nil {
 			return err
 		}
@@ -249,7 +244,7 @@ func (c *Coordinator) HandleForwarded(ctx context.Context, part rq.Part, m wire.
 // needsLookup reports whether a located request would go to the directory's leader only for lack of a hint. Unless
 // this broker is that leader, the group or queue is looked up first, because a lookup can do without the directory.
 func (c *Coordinator) needsLookup(s *session.Target) bool {
-	return !s.Hinted && s.Store.LeaderEpoch(s.Key) == 0 && c.b.Level().Has(feature.SpreadReaders) && c.b.NodeCount() > 1
+	return !s.Hinted && s.Store.LeaderEpoch(s.Key) == 0 && c.b.NodeCount() > 1
 }
 
 // reroute looks up which state store holds a group or queue. It returns the route to the shards of a sharded queue.

@@ -284,24 +284,3 @@ func TestWaitingClaimWakesForAnyPart(t *testing.T) {
 		}
 	})
 }
-
-func TestQueueFeaturesWaitForTheirLevel(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		c.level.Store(1)
-		c.busy.Store(true)
-		c.wantError(wire.TypeAlterQueueRequest, alterRequest("backoff", "1s"), status.NotSupported)
-		held := c.lease("held")
-		c.level.Store(2)
-		w := newWorker(c)
-		for range 20 {
-			w.keepBusy()
-		}
-		if brokers := c.describe().Brokers; len(brokers) > 1 {
-			t.Errorf("at level 2 the queue is sharded over %v", brokers)
-		}
-		c.level.Store(3)
-		if w.shardQueue(); !c.confirms(ack, held) {
-			t.Error("a receipt from before the upgrade was rejected")
-		}
-	})
-}

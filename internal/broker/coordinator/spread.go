@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/base/backoff"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
@@ -93,11 +92,10 @@ func (s *spreader) tick() {
 	}
 }
 
-// active reports whether this broker leads the directory, and the cluster's feature level allows groups and queues to
-// move to other state stores.
+// active reports whether this broker leads the directory.
 func (s *spreader) active() bool {
 	c := s.c
-	if !c.b.Level().Has(feature.SpreadReaders) || !c.b.KnowsStateStore(statestore.Readers) {
+	if !c.b.KnowsStateStore(statestore.Readers) {
 		return false
 	}
 	main, err := c.dir.Main(c.env.Ctx)

@@ -60,7 +60,7 @@ func (m *Members) Level() feature.Level {
 	if m.alone {
 		return feature.Latest
 	}
-	return max(feature.Level(m.level.Load()), 1)
+	return max(feature.Level(m.level.Load()), feature.Floor)
 }
 
 // Alive reports whether a store's node is running and in service.

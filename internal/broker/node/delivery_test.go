@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -187,20 +186,4 @@ func TestBindEffectsChecksTopicsAndPinsLevel(t *testing.T) {
 	if res, err := b.Topics.Propose(t.Context(), catalog.PinLevel{Level: feature.Transactions.Level()}); err != nil || !res.Repeated {
 		t.Errorf("the first transaction did not pin the feature level: %+v, %v", res, err)
 	}
-}
-
-func TestTransactionsRequireUpgradedCluster(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		full := map[string]string{} // no attribute is left for the feature level, so the nodes appear to be at level 1
-		for i := range catalog.MaxAttributes {
-			full[fmt.Sprint("a", i)] = "b"
-		}
-		b := openWithAttributes(t, full)[0]
-		create(t, b, "events", nil)
-		err := b.Topics.Effects().Bind([]outbox.Effect{{Kind: outbox.Append, Topic: outbox.Target{Name: "events"}}})
-		if status.CodeOf(err) != status.NotSupported {
-			t.Errorf("BindEffects = %v, want not_supported", err)
-		}
-	})
 }

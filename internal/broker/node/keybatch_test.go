@@ -7,7 +7,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -41,60 +40,46 @@ func readBatch(b *node.Broker, keys ...string) (values []string) {
 	return values
 }
 
-// openWithAttributes starts a cluster of three nodes that have the given attributes.
-func openWithAttributes(t *testing.T, attributes map[string]string) (nodes []*node.Broker) {
-	c := &testCluster{t: t, pipes: pipenet.New(), configure: func(cfg *node.Config) { cfg.Cluster.Attributes = attributes }}
-	c.grow(3)
-	for _, m := range c.nodes {
-		nodes = append(nodes, m.Broker)
-	}
-	return nodes
-}
-
-// Below feature level 5, operations for a remote leader are emulated with a read and a compare-and-set.
 func TestKeyBatchesWorkThroughEveryNode(t *testing.T) {
-	full := map[string]string{} // no attribute is left for the feature level, so the node appears to be at level 1
-	for i := range catalog.MaxAttributes {
-		full[fmt.Sprint("a", i)] = "b"
-	}
-	for level, attributes := range map[feature.Level]map[string]string{1: full, feature.Latest: nil} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				nodes := openWithAttributes(t, attributes)
-				createKeyed(t, nodes[0], "c", catalog.Cache)
-				for _, m := range nodes {
-					eventually(t, "the topic and the feature level", func() bool {
-						_, err := m.Topics.Lookup("c")
-						return err == nil && m.Topics.Level() == level
-					})
-				}
-				const rounds, step = 10, 100_000_000
-				var clients sync.WaitGroup
-				for i := range 2 * len(nodes) {
-					clients.Go(func() {
-						own := []byte(fmt.Sprint("own", i))
-						for round := range rounds {
-							out := writeBatch(nodes[i/2],
-								leader.KeyWrite{Key: []byte("shared"), Change: leader.KeyIncrement, Delta: step},
-								leader.KeyWrite{Key: own, Change: leader.KeyAppend, Value: []byte("x")},
-								leader.KeyWrite{Key: own, Condition: keyindex.Condition{IfAbsent: true}},
-								leader.KeyWrite{Key: own, Change: leader.KeyGet})
-							if out[0].Err != nil || out[1].Sum != int64(round+1) || status.CodeOf(out[2].Err) != status.ConditionFailed || len(out[3].Bytes) != round+1 {
-								t.Errorf("client %d, round %d: got %+v", i, round, out)
-							}
-						}
-					})
-				}
-				clients.Wait()
-				want := fmt.Sprint([]string{strconv.Itoa(6*rounds*step) + " <nil>", " <nil>", "xxxxxxxxxx <nil>"})
-				for i, m := range nodes {
-					if got := fmt.Sprint(readBatch(m, "shared", "missing", "own0")); got != want {
-						t.Errorf("node %d: got %s, want %s", i, got, want)
+	synctest.Test(t, func(t *testing.T) {
+		c := &testCluster{t: t, pipes: pipenet.New()}
+		c.grow(3)
+		var nodes []*node.Broker
+		for _, m := range c.nodes {
+			nodes = append(nodes, m.Broker)
+		}
+		createKeyed(t, nodes[0], "c", catalog.Cache)
+		for _, m := range nodes {
+			eventually(t, "the topic", func() bool {
+				_, err := m.Topics.Lookup("c")
+				return err == nil
+			})
+		}
+		const rounds, step = 10, 100_000_000
+		var clients sync.WaitGroup
+		for i := range 2 * len(nodes) {
+			clients.Go(func() {
+				own := []byte(fmt.Sprint("own", i))
+				for round := range rounds {
+					out := writeBatch(nodes[i/2],
+						leader.KeyWrite{Key: []byte("shared"), Change: leader.KeyIncrement, Delta: step},
+						leader.KeyWrite{Key: own, Change: leader.KeyAppend, Value: []byte("x")},
+						leader.KeyWrite{Key: own, Condition: keyindex.Condition{IfAbsent: true}},
+						leader.KeyWrite{Key: own, Change: leader.KeyGet})
+					if out[0].Err != nil || out[1].Sum != int64(round+1) || status.CodeOf(out[2].Err) != status.ConditionFailed || len(out[3].Bytes) != round+1 {
+						t.Errorf("client %d, round %d: got %+v", i, round, out)
 					}
 				}
 			})
-		})
-	}
+		}
+		clients.Wait()
+		want := fmt.Sprint([]string{strconv.Itoa(6*rounds*step) + " <nil>", " <nil>", "xxxxxxxxxx <nil>"})
+		for i, m := range nodes {
+			if got := fmt.Sprint(readBatch(m, "shared", "missing", "own0")); got != want {
+				t.Errorf("node %d: got %s, want %s", i, got, want)
+			}
+		}
+	})
 }
 
 func TestKeyBatchLoadsValuesAndKeepsOrderAcrossRanges(t *testing.T) {

@@ -2,7 +2,6 @@ package node_test
 
 import (
 	"fmt"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -198,46 +197,5 @@ func TestCountersAreListedDeletedAndExpire(t *testing.T) {
 	b.do(leader.KeyWrite{Topic: "n", Key: []byte("a"), Change: leader.KeyTouch}, status.KeyNotFound)
 	if err := produce(b.Broker, "n", "a record"); status.CodeOf(err) != status.WrongTopicType {
 		t.Errorf("produce to a counter topic = %v, want wrong_topic_type", err)
-	}
-}
-
-// Writes that a broker of the first release would ignore are rejected until all nodes support them.
-func TestKeyWritesRequireFeature(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	full := map[string]string{} // no attribute slot is left for the feature level, so the node appears to be at level 1
-	for i := range catalog.MaxAttributes {
-		full[fmt.Sprint("a", i)] = "b"
-	}
-	b := open(t, vfs.NewMem(), func(c *node.Config) {
-		c.Cluster = &node.ClusterConfig{
-			Name: "n", Listener: ln, Peer: ln.Addr().String(), Client: "127.0.0.1:1", Secret: []byte("a secret of the tests"), Attributes: full,
-		}
-	})
-	eventually(t, "the node in its cluster", func() bool {
-		s, err := b.Health.ClusterStatus(t.Context())
-		return err == nil && len(s.Nodes) == 1 && b.Topics.Level() == 1
-	})
-	createKeyed(t, b, "c", catalog.Cache)
-	createKeyed(t, b, "n", catalog.Counter)
-	put(t, b, "c", "k", "v")
-	for name, w := range map[string]leader.KeyWrite{
-		"a put that keeps the expiry": {Topic: "c", Expiry: keyindex.Expiry{Keep: true}},
-		"a counter that expires":      {Topic: "n", Change: leader.KeyAdd, Delta: 1, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Minute)}},
-		"a deleted counter":           {Topic: "n", Change: leader.KeyDelete},
-		"a touched counter":           {Topic: "n", Change: leader.KeyTouch},
-	} {
-		w.Key = []byte("k")
-		if _, err := write(b, w); status.CodeOf(err) != status.NotSupported {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-	if _, err := b.Keys.ScanKeys(t.Context(), kv.KeyScan{Topic: "n", Sums: true}); status.CodeOf(err) != status.NotSupported {
-		t.Errorf("scan of counters = %v, want not_supported", err)
-	}
-	if _, err := write(b, leader.KeyWrite{Topic: "c", Key: []byte("k"), Change: leader.KeyTouch, Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Minute)}}); err != nil {
-		t.Errorf("touch of a cache key must work at every feature level: %v", err)
 	}
 }

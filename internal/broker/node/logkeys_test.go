@@ -190,30 +190,6 @@ func TestConditionalPutSeesAppendOfItsDelivery(t *testing.T) {
 	})
 }
 
-func TestNewReadingsRequireUpgradedCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		full := map[string]string{} // no attribute is left for the feature level, so the nodes appear to be at level 1
-		for i := range catalog.MaxAttributes {
-			full[fmt.Sprint("a", i)] = "b"
-		}
-		b := openWithAttributes(t, full)[0]
-		createIndexed(t, b)
-		writeLogKey(t, b, "k", leader.KeyWrite{}, status.NotSupported)
-		if _, err := appendIf(b, "t", keyindex.Condition{IfAbsent: true}, keyed("k", "v")); err != nil || value(t, b, "t", "k") != "v" {
-			t.Errorf("appends and gets must work at every level: %v", err)
-		}
-		createKeyed(t, b, "c", catalog.Cache)
-		if _, err := b.Host.QueueTopic("c"); status.CodeOf(err) != status.NotSupported {
-			t.Errorf("a queue on a cache: %v, want not_supported", err)
-		}
-		for name, value := range map[string]string{"when-full": "evict", "compact-after": "1h"} {
-			if _, err := b.Topics.Admin().AlterTopic(t.Context(), "c", map[string]string{name: value}); status.CodeOf(err) != status.NotSupported {
-				t.Errorf("setting %s: %v, want not_supported", name, err)
-			}
-		}
-	})
-}
-
 func TestKeyWritesSpareTopicsOfStreams(t *testing.T) {
 	b := open(t, vfs.NewMem())
 	create(t, b, catalog.RedisStreamTopic, map[string]string{"key-index": "true"})

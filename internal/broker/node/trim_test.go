@@ -1,9 +1,7 @@
 package node_test
 
 import (
-	"fmt"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -138,28 +136,5 @@ func TestTrimRejectsTopicsWithDerivedState(t *testing.T) {
 		if _, err := topic.Trim(t.Context(), atCursor(end.Encode())); status.CodeOf(err) != status.WrongTopicType {
 			t.Errorf("trimming %s returned %v", tc.name, err)
 		}
-	}
-}
-
-func TestTrimRequiresFeatureLevel(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	full := map[string]string{} // no attribute is left for the feature level, so the node appears to be at level 1
-	for i := range catalog.MaxAttributes {
-		full[fmt.Sprint("a", i)] = "b"
-	}
-	b := open(t, vfs.NewMem(), func(c *node.Config) {
-		c.Cluster = &node.ClusterConfig{
-			Name: "n", Listener: ln, Peer: ln.Addr().String(), Client: "127.0.0.1:1", Secret: []byte("a secret of the tests"), Attributes: full,
-		}
-	})
-	eventually(t, "the feature level", func() bool { return b.Ready() == nil && b.Topics.Level() == 1 })
-	create(t, b, "t", nil)
-	expectProduce(t, b, "t", encode("a"), "appended")
-	_, end := readAll(t, b, "t", logreader.Start{}, 0)
-	if _, err := topicT(t, b).Trim(t.Context(), atCursor(end)); status.CodeOf(err) != status.NotSupported {
-		t.Errorf("a trim at level 1 returned %v", err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 const levelAttribute = reserved + ".level"
 
 // WithLevel returns attrs plus this build's feature level, without modifying attrs. If attrs is already at
-// MaxAttributes, the level is omitted and the cluster stays at level 1.
+// MaxAttributes, the level is omitted and the cluster stays at feature.Floor.
 func WithLevel(attrs map[string]string) map[string]string {
 	if len(attrs) >= MaxAttributes {
 		return attrs
@@ -96,6 +96,9 @@ func (n *Node) UserAttrs() map[string]string {
 }
 
 // Level returns the cluster's feature level: the minimum over this build and all nodes that are not lost.
+//
+// It is never below feature.Floor. The catalog lists a lower level for a node that has not run since an older release stopped, but
+// that node can only return with a newer program.
 func (s *State) Level() feature.Level {
 	level := feature.Latest
 	for _, n := range s.nodes {
@@ -103,5 +106,5 @@ func (s *State) Level() feature.Level {
 			level = min(level, n.Level())
 		}
 	}
-	return level
+	return max(level, feature.Floor)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
-// A node of the first release advertises no level, and keeps the cluster at level 1 until it is upgraded or
+// A node of the first release advertises no level, and keeps the cluster at the floor until it is upgraded or
 // replaced.
 func TestClusterLevelIsMinimumOfNodes(t *testing.T) {
 	s := New()
@@ -24,7 +24,7 @@ func TestClusterLevelIsMinimumOfNodes(t *testing.T) {
 	equal(t, s.Level(), feature.Latest)
 	released := PutNode{Node: Node{Store: store2, Process: identity(2), Name: "n2", Attrs: attrs}}
 	apply(t, s, released)
-	equal(t, s.Level(), 1)
+	equal(t, s.Level(), feature.Floor)
 
 	again := released
 	again.Before, again.Node.Process, again.Node.Attrs = identity(2), identity(3), WithLevel(attrs)
@@ -32,7 +32,7 @@ func TestClusterLevelIsMinimumOfNodes(t *testing.T) {
 	equal(t, s.Level(), feature.Latest)
 
 	apply(t, s, PutNode{Node: Node{Store: ident.StoreID{9}, Process: identity(4), Name: "n3"}})
-	equal(t, s.Level(), 1)
+	equal(t, s.Level(), feature.Floor)
 	apply(t, s, PutNode{Node: Node{Store: ident.StoreID{10}, Process: identity(5), Name: "n3", Attrs: WithLevel(nil)}, Replaces: ident.StoreID{9}})
 	equal(t, s.Level(), feature.Latest)
 }

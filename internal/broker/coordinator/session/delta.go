@@ -1,7 +1,6 @@
 package session
 
 import (
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -41,7 +40,7 @@ type deltaWriter struct {
 // the full state. The caller must not hold s.mu.
 func (s *Session) shrink(v *ownership.Value, version string, last bool) {
 	d, state := &s.delta, v.State
-	if d.skip--; d.skip >= 0 || last || len(state) < s.table.cfg.MinBaseBytes || !s.table.b.Level().Has(feature.SpreadReaders) {
+	if d.skip--; d.skip >= 0 || last || len(state) < s.table.cfg.MinBaseBytes {
 		d.base = nil
 		return
 	}

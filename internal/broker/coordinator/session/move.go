@@ -3,7 +3,6 @@ package session
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -19,7 +18,7 @@ var ErrMoveRefused = status.New(status.Overloaded, "the group or queue is too bu
 // that store, or if the queue is sharded and so cannot move. After a move it returns coord.ErrNotCoordinator, so that the
 // request is retried at the destination, which then loads the state.
 func (s *Session) moveTo(ctx context.Context, number int) error {
-	if number >= statestore.MaxStores || !s.table.b.Level().Has(feature.SpreadReaders) {
+	if number >= statestore.MaxStores {
 		return coord.ErrUnexpectedRequest
 	}
 	if s.handler.Pinned() || number == s.StoreNumber {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
@@ -30,7 +29,6 @@ const closeTimeout = 2 * time.Second
 type Broker interface {
 	coord.Forwarder
 	Now() ident.Timestamp
-	Level() feature.Level
 	TopicName(id ident.TopicID) (name string, ok bool)
 }
 
