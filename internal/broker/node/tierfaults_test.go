@@ -165,12 +165,15 @@ func TestCrashAtEachStepOfUploadLosesNothing(t *testing.T) {
 					return faultbucket.Fault{}
 				}
 				if n == step/2 {
+					// The broker keeps running. If it wrote a heartbeat that the disk's copy lacks, the bucket would be contested.
+					b.bucket.Fail(objstore.ErrUnavailable)
 					crashed <- b.fs.CrashClone(vfs.CrashCloneCfg{})
 				}
 				return faultbucket.Fault{Kind: objstore.ErrUnavailable, Applied: n == step/2 && step%2 == 1}
 			})
 			alterT(t, b.Broker, "local-bytes", "1")
 			disk := <-crashed
+			time.Sleep(tierSettle) // nothing that it tries after the crash may matter
 			_ = b.Close()
 			b.bucket.Inject(nil)
 			b.fs = disk
