@@ -102,6 +102,7 @@ func (x *changes) claim(n int, want ...string) []client.Job {
 	if !slices.Equal(got, want) {
 		x.t.Fatalf("claimed %q, want %q", got, want)
 	}
+	synctest.Wait() // the queue reads ahead after a claim, and would otherwise race with the next writes
 	return jobs
 }
 
@@ -118,6 +119,7 @@ func (x *changes) process(want ...string) []client.Job {
 	jobs := x.claim(100, want...)
 	if len(jobs) > 0 {
 		x.check(x.q.Ack(x.t.Context(), receiptsOf(jobs)...))
+		synctest.Wait()
 	}
 	return jobs
 }
