@@ -24,6 +24,9 @@ func TestTopicSettingsCoverEverySetting(t *testing.T) {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
 	s = s.Partitions(4).Partitioner("murmur2").KafkaConfigs("retention.ms=1000") // partitions exclude several of the settings above
+	if s["partitions"] != "4" || s["partitioner"] != "murmur2" || s["kafka-configs"] != "retention.ms=1000" {
+		t.Errorf("the settings of a topic with partitions are %v", s)
+	}
 	for name := range want.Values() {
 		if s[name] == "" {
 			t.Errorf("TopicSettings has no method for %s", name)
