@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -297,6 +298,27 @@ func TestShutdownStoresBatchesThatWereSentWithoutAcks(t *testing.T) {
 		check(t, b.server.Shutdown(t.Context()))
 		if b.wantEnd("t", batches); time.Since(start) > 3*time.Second {
 			t.Errorf("a client that sends nothing more has delayed the shutdown to %v", time.Since(start))
+		}
+	})
+}
+
+func TestShutdownLogsProducerWithoutAcksThatKeepsSending(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		b := startBroker(t, func(_ *node.Config, cfg *kafka.Config) { cfg.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+		b.partitioned("t", 1)
+		c, req := b.dial(), produceRequest("t", encodeBatch(-1, -1, "a"))
+		req.Acks = 0
+		var producer sync.WaitGroup
+		producer.Go(func() {
+			for err := error(nil); err == nil; time.Sleep(100 * time.Millisecond) {
+				_, err = c.Write(frameOf(req))
+			}
+		})
+		time.Sleep(time.Second)
+		check(t, b.server.Shutdown(t.Context()))
+		if producer.Wait(); !strings.Contains(log.String(), "its unread records are lost") {
+			t.Errorf("the log does not report the loss: %s", &log)
 		}
 	})
 }

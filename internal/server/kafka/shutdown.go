@@ -25,7 +25,11 @@ func (c *conn) shutDown() {
 	}
 	c.halfClosed.Store(true)
 	_ = eventloop.CloseWrite(c.nc) // if the client has gone, its requests can still be read
-	for start := time.Now(); time.Since(start) < silentDrainTimeout && c.reading.Err() == nil; {
+	for start := time.Now(); c.reading.Err() == nil; {
+		if time.Since(start) >= silentDrainTimeout {
+			c.srv.warn("stopping while a kafka producer with acks=0 is still sending; its unread records are lost", "client", c.nc.RemoteAddr())
+			return
+		}
 		before := c.requests.Load()
 		if tasks.Pause(c.reading, lingerTimeout); c.requests.Load() == before && c.unanswered.Load() == 0 {
 			return

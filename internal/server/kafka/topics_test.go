@@ -63,16 +63,17 @@ func TestInvalidTopicIsNotCreated(t *testing.T) {
 		fiveCopies.Topics[0].ReplicationFactor = 5
 		for _, validateOnly := range []bool{true, false} {
 			for req, want := range map[*kmsg.CreateTopicsRequest]error{
-				creation("existing", 1):                                  kerr.TopicAlreadyExists,
-				fiveCopies:                                               kerr.InvalidReplicationFactor,
-				creation("a b", 1):                                       kerr.InvalidTopicException,
-				creation("a/b", 1):                                       kerr.InvalidTopicException,
-				creation("default/other/t", 1):                           kerr.InvalidTopicException,
-				creation("nobody/default/t", 1):                          kerr.InvalidTopicException,
-				creation("t", 0):                                         kerr.InvalidPartitions,
-				creation("t", 5000):                                      kerr.InvalidPartitions,
-				creation("t", 1, "retension.ms=1"):                       kerr.InvalidConfig,
-				creation("t", 1, "retention.ms=soon"):                    kerr.InvalidConfig,
+				creation("existing", 1):               kerr.TopicAlreadyExists,
+				fiveCopies:                            kerr.InvalidReplicationFactor,
+				creation("a b", 1):                    kerr.InvalidTopicException,
+				creation("a/b", 1):                    kerr.InvalidTopicException,
+				creation("default/other/t", 1):        kerr.InvalidTopicException,
+				creation("nobody/default/t", 1):       kerr.InvalidTopicException,
+				creation("t", 0):                      kerr.InvalidPartitions,
+				creation("t", 5000):                   kerr.InvalidPartitions,
+				creation("t", 1, "retension.ms=1"):    kerr.InvalidConfig,
+				creation("t", 1, "retention.ms=soon"): kerr.InvalidConfig,
+
 				creation("t", 1, "message.timestamp.type=LogAppendTime"): kerr.InvalidConfig,
 			} {
 				req.ValidateOnly = validateOnly
