@@ -22,11 +22,9 @@ func (c *Coordinator) validate(ctx context.Context, m wire.Message) error {
 	case *quirev1.SyncGroupRequest:
 		return c.groups.CheckJoin(ctx, m)
 	case *quirev1.AlterQueueRequest:
-		return queues.CheckSettings(m.GetSettings().GetValues(), c.b.Level())
-	case *quirev1.SettleRequest:
-		return queues.CheckVerdict(m.Verdict, c.b.Level())
+		return queues.CheckSettings(m.GetSettings().GetValues())
 	case *quirev1.JobRequest:
-		return queues.CheckJob(m, c.b.Level())
+		return queues.CheckJob(m)
 	case *quirev1.ResetGroupRequest, *quirev1.ResetQueueRequest:
 		return nil // their only argument is a position: a new group resolves it first, and prepareReset does so for a queue
 	}

@@ -325,7 +325,6 @@ func TestDelayedJobsOfOlderVersionsAreControlledBeforeMigration(t *testing.T) {
 		c.level.Store(beforeRuns)
 		ids := c.enqueue(time.Minute, "canceled", "run", "due")
 		c.readAll()
-		c.wantJob(cancelJob, ids[0], "not_supported")
 		c.level.Store(0)
 		c.wantJob(showJob, ids[0], "delayed")
 		c.wantJob(cancelJob, ids[0], "done canceled")

@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
 // letterStores lists the stores that can hold dead letters in a test cluster.
@@ -91,13 +91,45 @@ func (w *worker) settleLetter(ids map[string]string, value string, redrive bool)
 	clear(w.settled) // redriven jobs keep their IDs
 }
 
+// moveLettersToSharedStore leaves the queue as a release without side stores would have.
+func (c *cluster) moveLettersToSharedStore() {
+	c.t.Helper()
+	c.crashAndRewriteState(func(s *rq.State) { s.Letters = rq.LetterStores{} })
+	for key, value := range c.contents(statestore.SideStore(0)) {
+		c.write(statestore.Dead, []byte(key), value)
+		c.write(statestore.SideStore(0), []byte(key), nil)
+	}
+}
+
+// write sets a key of a state store, or deletes it if value is nil.
+func (c *cluster) write(store string, key, value []byte) {
+	c.t.Helper()
+	if err := c.store(store).Write(kv.Change{Key: key, Value: value}); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// crashAndRewriteState restarts all nodes, and changes the stored state of the queue, which must be in the first store.
+func (c *cluster) crashAndRewriteState(change func(*rq.State)) {
+	c.t.Helper()
+	c.crashAndHeal()
+	value := c.contents(statestore.Readers)[string(c.queueKey("q"))]
+	for header := range value {
+		if s, err := rq.Load(value[header:], 1, 0); err == nil {
+			change(s)
+			c.write(statestore.Readers, c.queueKey("q"), s.Store(value[:header], 1, s.StoredAt))
+			return
+		}
+	}
+	c.t.Fatal("the stored value has no state")
+}
+
 func TestDeadLettersFollowTheirQueue(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
-		c.level.Store(int32(feature.SideStores.Level() - 1))
 		w := newWorker(c)
 		ids := w.rejectAll("a", "b", "c", "d", "e")
-		c.awaitLettersIn(statestore.Dead)
-		c.level.Store(0)
+		c.moveLettersToSharedStore()
+		w.wantLetters(ids)
 		c.awaitLettersIn(statestore.SideStore(c.storeOf("q")))
 		w.wantLetters(ids)
 
@@ -124,12 +156,11 @@ func TestDeadLettersFollowTheirQueue(t *testing.T) {
 
 func TestDeadLetterMigrationSurvivesEachFault(t *testing.T) {
 	withEachFault(t, func(_ *testing.T, r faultRun) {
-		r.level.Store(int32(feature.SideStores.Level() - 1))
 		w := newWorker(r.cluster)
 		ids := w.rejectAll("a", "b", "c", "d")
-		r.level.Store(0)
+		_ = r.move(1) // the fault may interrupt the move
 		w.settleLetter(ids, "a", true)
-		_ = r.move(2) // the fault may interrupt the move
+		_ = r.move(2)
 		w.settleLetter(ids, "b", true)
 		w.settleLetter(ids, "c", false)
 		pass(2 * time.Second)
@@ -144,12 +175,12 @@ func TestDeadLetterMigrationSurvivesEachFault(t *testing.T) {
 
 func TestShardsKeepDeadLettersDuringMigration(t *testing.T) {
 	withEachFault(t, func(_ *testing.T, r faultRun) {
-		r.level.Store(int32(feature.SideStores.Level() - 1))
 		w := newWorker(r.cluster)
-		w.shardQueue()
 		first, second := oneEach('a', "1"), oneEach('a', "2")
+		r.send(wire.TypeAlterQueueRequest, alterRequest("order", "none"))
+		_ = r.move(2) // the fault may interrupt the move
 		ids := w.rejectAll(first...)
-		r.level.Store(0)
+		w.shardQueue() // returns the queue to the first store
 		w.settleLetter(ids, first[2], true)
 		w.ackAll(first[2])
 		ids = w.rejectAll(second...)
@@ -159,9 +190,9 @@ func TestShardsKeepDeadLettersDuringMigration(t *testing.T) {
 			r.t.Errorf("dead letters = %v, want 5", ids)
 		}
 		// The marker of a finished redrive may arrive after its store was emptied. Nothing reads it, and it is deleted with the queue.
-		for key := range r.contents(statestore.Dead) {
+		for key := range r.contents(statestore.SideStore(2)) {
 			if strings.Contains(key, "redrive") {
-				_ = r.store(statestore.Dead).Delete(r.t.Context(), []byte(key))
+				_ = r.store(statestore.SideStore(2)).Delete(r.t.Context(), []byte(key))
 			}
 		}
 		r.awaitLettersIn(statestore.SideStore(0))

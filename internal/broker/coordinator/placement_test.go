@@ -100,7 +100,7 @@ func (d *session) restartWithQueueState(fs vfs.FS, replace func(*rq.State) *rq.S
 	return d.restartDamaged(fs, statestore.QueueKind, func(value []byte) []byte {
 		for header := range value {
 			if s, err := rq.Load(value[header:], 1, 0); err == nil {
-				return replace(s).Store(slices.Clone(value[:header]), 1, s.StoredAt, feature.Latest)
+				return replace(s).Store(slices.Clone(value[:header]), 1, s.StoredAt)
 			}
 		}
 		d.t.Fatal("the stored value has no state")

@@ -161,7 +161,7 @@ func (c *Coordinator) sendWithRetries(
 	until := time.Now()
 	var clock queues.WaitClock
 	if waits {
-		clock = queues.StartWaitClock(claim, c.b.Level())
+		clock = queues.StartWaitClock(claim)
 		until = until.Add(time.Duration(claim.WaitMs) * time.Millisecond)
 	}
 	for since, first := time.Now(), true; ; first = false {

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/cursors"
 )
@@ -48,7 +47,7 @@ func TestDueTimeOfRetrySurvivesStoring(t *testing.T) {
 		s := censusExample()
 		s.Expire(storedAt)
 		day := censusDay.Add(10 * time.Minute)
-		loaded, err := Load(s.Store(nil, storedAt, censusDay.Add(storedAt), feature.Latest), 7*time.Second, day)
+		loaded, err := Load(s.Store(nil, storedAt, censusDay.Add(storedAt)), 7*time.Second, day)
 		if err != nil {
 			t.Fatal(err)
 		}

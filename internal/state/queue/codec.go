@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -43,30 +42,26 @@ const (
 	hasReleases // the leases are followed by the times of releases; see appendReleases
 )
 
-// Store appends the queue's persistent state to b, in a format that all nodes at the given feature level can
-// read. It takes both the queue's monotonic time (now) and the wall-clock time (day), because delays are stored
-// as wall-clock deadlines.
+// Store appends the queue's persistent state to b. It takes both the queue's monotonic time (now) and the wall-clock
+// time (day), because delays are stored as wall-clock deadlines.
 //
 // Leases are not stored, so a coordinator that loads the state redelivers leased records; use HandOver to keep
 // them. Call MarkDurable once the write is durable.
-func (s *State) Store(b []byte, now time.Duration, day ident.Timestamp, level feature.Level) []byte {
-	return s.store(s.appendHeaders(b, moment{now, day}), now, day, level)
+func (s *State) Store(b []byte, now time.Duration, day ident.Timestamp) []byte {
+	return s.store(s.appendHeaders(b, moment{now, day}), now, day)
 }
 
 // store appends the encoded state, excluding the header of a sharded queue.
-func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level feature.Level) []byte {
+func (s *State) store(b []byte, now time.Duration, day ident.Timestamp) []byte {
 	s.ackedWriting, s.ackedUnwritten = append(s.ackedWriting, s.ackedUnwritten...), nil
-	version, flags := byte(version1), byte(0)
-	if level.Has(feature.QueueState2) {
-		version = version2
-	}
+	flags := byte(0)
 	if s.Ordered {
 		flags = isOrdered
 	}
 	if s.hasOrigins {
 		flags |= hasOrigins
 	}
-	b = append(b, version, flags)
+	b = append(b, version2, flags)
 	b = binary.AppendUvarint(b, uint64(day))
 	b = binary.AppendUvarint(b, uint64(s.MaxAttempts))
 	b = binary.AppendUvarint(b, s.Missed)
@@ -98,10 +93,7 @@ func (s *State) store(b []byte, now time.Duration, day ident.Timestamp, level fe
 	for r := s.first; r != nil && s.hasOrigins; r = r.next {
 		b = binary.LittleEndian.AppendUint64(b, uint64(r.origin))
 	}
-	if marks := s.acks.store(); version >= version2 {
-		b = s.appendV2(b, marks)
-	}
-	return b
+	return s.appendV2(b, s.acks.store())
 }
 
 // MarkDurable notifies the queue that the last encoded state is durable. In an ordered queue, this releases the

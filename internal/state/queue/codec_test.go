@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -42,17 +41,16 @@ func example() *State {
 	return s
 }
 
-// States stored by released versions must stay readable, and version 1 must be written while the cluster is at
-// feature level 1.
+// States stored by released versions must stay readable. Only version 2 is still written.
 func TestStatesOfAllVersionsAreRead(t *testing.T) {
-	for _, level := range []int{1, 2} {
-		file := fmt.Sprintf("testdata/version%d.hex", level)
+	for _, version := range []int{1, 2} {
+		file := fmt.Sprintf("testdata/version%d.hex", version)
 		s := example()
-		if level == 2 {
+		if version == 2 {
 			s.Backoff = 10 * time.Second
 		}
-		got := s.Store(nil, 1, day, feature.Level(level))
-		if *update && level == 2 {
+		got := s.Store(nil, 1, day)
+		if *update && version == 2 {
 			if err := os.WriteFile(file, []byte(hex.EncodeToString(got)+"\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -65,18 +63,18 @@ func TestStatesOfAllVersionsAreRead(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if string(got) != string(want) {
-			t.Errorf("level %d writes\n%x, want\n%x", level, got, want)
+		if version == 2 && string(got) != string(want) {
+			t.Errorf("the state is\n%x, want\n%x", got, want)
 		}
 		again, err := Load(want, 1, day)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if again.Open() != 11 || again.Missed != 7 || again.Dead != 9 || again.MaxAttempts != 2 || !again.Ordered {
-			t.Errorf("version %d loads as %+v", level, again)
+			t.Errorf("version %d loads as %+v", version, again)
 		}
-		if reason := again.Reason(again.DrainDying()[0]); (reason == "no such address") != (level == 2) || again.Backoff != s.Backoff {
-			t.Errorf("version %d loads with reason %q and backoff %v", level, reason, again.Backoff)
+		if reason := again.Reason(again.DrainDying()[0]); (reason == "no such address") != (version == 2) || again.Backoff != s.Backoff {
+			t.Errorf("version %d loads with reason %q and backoff %v", version, reason, again.Backoff)
 		}
 	}
 }
@@ -90,7 +88,7 @@ func TestStateLargerThanWindowLoads(t *testing.T) {
 		read[i].Place = keyindex.Place{Range: 1, Offset: ident.Offset(2 * i)}
 	}
 	s.Ingest(1, FetchResult{Records: read, From: start.Encode(), Next: start})
-	again, err := Load(s.Store(nil, 1, day, 2), 1, day)
+	again, err := Load(s.Store(nil, 1, day), 1, day)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +113,7 @@ func TestAckHistorySurvivesTwoTakeovers(t *testing.T) {
 		s.Ack(1, leases[i])
 	}
 	for range 2 {
-		again, err := Load(s.Store(nil, 1, day, 2), 1, day)
+		again, err := Load(s.Store(nil, 1, day), 1, day)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -130,15 +128,14 @@ func TestAckHistorySurvivesTwoTakeovers(t *testing.T) {
 }
 
 func FuzzLoad(f *testing.F) {
-	for _, level := range []int{1, 2} {
-		f.Add(example().Store(nil, 1, day, feature.Level(level)))
-	}
 	cut, _ := shardedExample(f, 1)
 	f.Add(cut)
 	f.Add(limitedExample(f))
-	if text, err := os.ReadFile("testdata/version5.hex"); err == nil {
-		withRuns, _ := hex.DecodeString(strings.TrimSpace(string(text)))
-		f.Add(withRuns)
+	for _, version := range []int{1, 2, 5} {
+		if text, err := os.ReadFile(fmt.Sprintf("testdata/version%d.hex", version)); err == nil {
+			state, _ := hex.DecodeString(strings.TrimSpace(string(text)))
+			f.Add(state)
+		}
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := Load(b, 1, day)
@@ -148,7 +145,7 @@ func FuzzLoad(f *testing.F) {
 			}
 			return
 		}
-		if _, err := Load(s.Store(nil, 1, day, 2), 1, day); err != nil {
+		if _, err := Load(s.Store(nil, 1, day), 1, day); err != nil {
 			t.Errorf("loaded state does not round-trip: %v", err)
 		}
 	})

@@ -21,8 +21,7 @@ import (
 // maxRememberedResets is the number of resets whose retries a queue recognizes.
 const maxRememberedResets = 16
 
-// Control is the state that an operator's pause, purge or reset leaves in a queue. It must stay zero until all nodes
-// can read format version 4.
+// Control is the state that an operator's pause, purge or reset leaves in a queue.
 type Control struct {
 	// Paused stops all deliveries, including redeliveries. Consumers can still extend their leases, and ack,
 	// nack or reject their records.

@@ -14,7 +14,7 @@ import (
 func TestVersion4HeaderMatchesFormat(t *testing.T) {
 	at := cursors.Cursor{Entries: []cursors.Entry{{KeyRange: keyspace.Full(), Place: cursors.Place{Range: 1, Epoch: 1}}}}
 	s := queue.New(queue.Settings{}, at)
-	plain := s.Store(nil, 0, 0, 6)
+	plain := s.Store(nil, 0, 0)
 	if plain[0] != 2 {
 		t.Errorf("a queue that was never paused has version %d, want 2", plain[0])
 	}
@@ -23,7 +23,7 @@ func TestVersion4HeaderMatchesFormat(t *testing.T) {
 	if err := s.ApplyReset(s); err != nil {
 		t.Fatal(err)
 	}
-	stored := s.Store(nil, 0, 0, 6)
+	stored := s.Store(nil, 0, 0)
 	if got, want := hex.EncodeToString(stored), "04"+"05"+"0505"+"00"+"01"+"0903000100"+hex.EncodeToString(plain); got != want {
 		t.Errorf("stored state = %s, want %s", got, want)
 	}

@@ -231,7 +231,7 @@ func (m *modelDriver) ackAll() {
 		m.s.Ack(m.now, l)
 	}
 	m.leases = nil
-	m.s.Store(nil, m.now, 0, 0)
+	m.s.Store(nil, m.now, 0)
 	m.s.MarkDurable()
 	m.wake(true)
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
 )
@@ -14,12 +13,11 @@ import (
 const leaseTrailerSize = 16
 
 // HandOver is like Store but also encodes the leases, so that they survive a planned change of coordinator. The
-// next coordinator must adopt the receipt nonce and continue the clock; see HandoverInfo. It requires feature
-// level 2.
+// next coordinator must adopt the receipt nonce and continue the clock; see HandoverInfo.
 func (s *State) HandOver(b []byte, now time.Duration, day ident.Timestamp, seal [8]byte) []byte {
 	b = s.appendHeaders(b, moment{now, day})
 	flags := len(b) + 1
-	b = s.store(b, now, day, feature.QueueState2.Level())
+	b = s.store(b, now, day)
 	b[flags] |= hasLeases
 	b = binary.AppendUvarint(b, uint64(s.leased))
 	i, next := 0, 0
@@ -40,8 +38,7 @@ func (s *State) HandOver(b []byte, now time.Duration, day ident.Timestamp, seal 
 }
 
 // appendReleases appends each record.releasedAt that is set, or nothing if none is. The next coordinator accepts this
-// one's receipts, and needs those times to reject a receipt whose attempt number has been issued again. Only the features
-// of level 9 set them.
+// one's receipts, and needs those times to reject a receipt whose attempt number has been issued again.
 func (s *State) appendReleases(b []byte) []byte {
 	start, skipped := len(b), uint64(0)
 	for r := s.first; r != nil; r = r.next {

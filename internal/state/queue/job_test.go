@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -35,7 +34,7 @@ func emptyQueue(ordered bool) *State {
 
 func reloaded(t *testing.T, s *State) *State {
 	t.Helper()
-	s, err := Load(s.Store(nil, 1, day, feature.Latest), 1, day)
+	s, err := Load(s.Store(nil, 1, day), 1, day)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +62,7 @@ func TestCanceledJobBlocksItsKeyUntilDurable(t *testing.T) {
 	if !s.Cancel(day, logRecordAt(1).Place) || !s.Cancel(day, logRecordAt(0).Place) || s.Ready() != 0 {
 		t.Fatalf("%d jobs are ready before the write", s.Ready())
 	}
-	s.Store(nil, 1, day, feature.Latest)
+	s.Store(nil, 1, day)
 	if s.MarkDurable(); claimOne(t, s, time.Second).Place != logRecordAt(2).Place {
 		t.Error("the third job is not next")
 	}

@@ -47,7 +47,7 @@ func (s *State) ClaimFor(holder ConsumerID, now time.Duration, n int, lease time
 		s.pinThrough(r)
 		s.Schedule.tried(r)
 		r.attempts++
-		r.slotNamed, r.holder, r.extensions = s.NameSlots, holder, 0
+		r.slotNamed, r.holder, r.extensions = true, holder, 0
 		r.phase, r.until = leased, now+lease
 		s.timed.push(r)
 		s.leased++
@@ -219,9 +219,7 @@ func (s *State) Expire(now time.Duration) {
 			s.makeAvailable(r)
 			continue
 		}
-		if s.UsesMarks {
-			s.suspects.judge(s, r, now, conclusive)
-		}
+		s.suspects.judge(s, r, now, conclusive)
 		s.requeue(r, now, 0, LeaseEnded)
 	}
 }

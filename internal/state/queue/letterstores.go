@@ -12,7 +12,7 @@ import (
 // LetterStore identifies a store for dead letters and redriven records.
 type LetterStore uint8
 
-// SharedLetterStore is the one store that all queues use in a cluster without side stores.
+// SharedLetterStore is the one store that all queues used before there were side stores.
 const SharedLetterStore LetterStore = 0
 
 // SideLetterStore returns the side store of the state store with the given number.

@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
-
-	"github.com/quirelog/quire/internal/base/feature"
 )
 
 func TestRateHoldsInEveryWindow(t *testing.T) {
@@ -135,7 +133,7 @@ func limitedExample(t testing.TB) []byte {
 	s := queueOf(Settings{MaxAttempts: 5, Limits: Limits{4, RateLimit{100, time.Minute}}}, 4)
 	now := loseLeases(t, s, loseLeases(t, s, time.Second, 2), 2)
 	s.Claim(now, 1, time.Minute, anything)
-	return s.Store(nil, now, testDay, feature.Latest)
+	return s.Store(nil, now, testDay)
 }
 
 func TestMarksAndLimitsKeepTheirFormat(t *testing.T) {

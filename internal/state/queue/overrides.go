@@ -52,7 +52,7 @@ type override struct {
 // Overrides holds the decisions about single records that are not open. Those about unread records are applied, and freed,
 // when the cursor reaches them. The recent cancellations only serve to answer a retry, and never affect a delivery.
 //
-// The zero value is empty, and must stay so until all nodes can read its section.
+// The zero value is empty.
 type Overrides struct {
 	unread map[keyindex.Place]override
 	// byOrigin finds the overrides of records that reach the queue as copies made by compaction.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -79,7 +78,7 @@ func (l partitionedLog) work(s *State) (done []keyindex.Place, err error) {
 		s.Ack(1, lease)
 		done = append(done, lease.Place)
 	}
-	s.Store(nil, 1, day, feature.Latest)
+	s.Store(nil, 1, day)
 	s.MarkDurable()
 	return done, err
 }

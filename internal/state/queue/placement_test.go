@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
@@ -35,7 +34,7 @@ func (l partitionedLog) drain(t *testing.T, shards ...*State) (done []keyindex.P
 				t.Fatalf("%d records of four keys are open", s.Open())
 			}
 			if step%7 == 6 {
-				shards[i] = l.load(t, s.Store(nil, 1, day, feature.Latest))
+				shards[i] = l.load(t, s.Store(nil, 1, day))
 			}
 		}
 	}
@@ -161,7 +160,7 @@ func TestShardsOfEarlierReleaseLoseNoJob(t *testing.T) {
 				done[p] = true
 			}
 		}
-		shard := l.load(t, old.Store(nil, 1, day, feature.Latest))
+		shard := l.load(t, old.Store(nil, 1, day))
 		if shard.RewindMisplacedKeys(l.start()); shard.ByPosition || !shard.ByKey {
 			t.Fatalf("layout = %+v", shard.Layout)
 		}

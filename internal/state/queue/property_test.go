@@ -8,7 +8,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -227,7 +226,7 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 				}
 			},
 			"store": func(t *rapid.T) {
-				s.Store(nil, now, 1, 1)
+				s.Store(nil, now, 1)
 				s.MarkDurable()
 				n.stored()
 			},
@@ -297,15 +296,8 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 					r.lease = 0
 				}
 				const day = 1_000_000
-				level := rapid.IntRange(1, 2).Draw(t, "level")
-				b := s.Store(nil, now, day, feature.Level(level))
+				b := s.Store(nil, now, day)
 				n.stored()
-				if level == 1 { // version 1 stores neither the backoff nor reasons
-					n.Backoff = 0
-					for _, r := range n.records {
-						r.reason = ""
-					}
-				}
 				later := time.Duration(rapid.IntRange(0, 5).Draw(t, "later")) * time.Microsecond
 				now += later
 				again, err := Load(b, now, day+ident.Timestamp(later.Microseconds()))

@@ -155,14 +155,10 @@ type State struct {
 	Control
 	Schedule  Schedule
 	Overrides Overrides
-	// NameSlots makes each receipt include the first byte of its key's hash, which routes an ack to the right
-	// shard of a sharded queue. Only brokers that support sharding can parse such receipts.
-	NameSlots bool
-	// UsesMarks is true once all nodes can store the marks of records. Until then there are no suspects, and a failed
-	// transaction condition uses an attempt. hasMarks is true if an open record may have any.
-	UsesMarks, hasMarks bool
-	suspects            suspects
-	limiter             limiter
+	// hasMarks is true if an open record may have marks.
+	hasMarks bool
+	suspects suspects
+	limiter  limiter
 	// reordering is true while a change of the Ordered setting is postponed until all records in memory have
 	// been acknowledged or dead-lettered.
 	reordering bool

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -28,7 +27,7 @@ func TestStateWithDuplicatesIsRepaired(t *testing.T) {
 			if err != nil || !repaired {
 				t.Fatalf("repaired = %v, %v", repaired, err)
 			}
-			if s, err = Load(s.Store(nil, 1, 1000, feature.QueueState2.Level()), 1, 1000); err != nil {
+			if s, err = Load(s.Store(nil, 1, 1000), 1, 1000); err != nil {
 				t.Fatal(err)
 			}
 			if want := (Settings{MaxAttempts: 7, Ordered: name == "ordered", Backoff: 3 * time.Second}); s.Settings != want {
@@ -48,7 +47,7 @@ func TestStateWithDuplicatesIsRepaired(t *testing.T) {
 
 func TestRepairLosesNoRecord(t *testing.T) {
 	whole := example()
-	stored := whole.Store(nil, 1, day, feature.QueueState2.Level())
+	stored := whole.Store(nil, 1, day)
 	for n := range len(stored) {
 		s, _, err := LoadOrRepair(stored[:n], 1, day)
 		for p := range whole.records {
@@ -67,7 +66,7 @@ func TestRecordFromScheduleAndLogIsHeldOnce(t *testing.T) {
 	if leases := s.Claim(2, 10, time.Minute, anything); len(leases) != 2 {
 		t.Errorf("leased %+v, want each record once", leases)
 	}
-	if _, err := Load(s.Store(nil, 2, day, feature.QueueState2.Level()), 2, day); err != nil {
+	if _, err := Load(s.Store(nil, 2, day), 2, day); err != nil {
 		t.Error(err)
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/schedule"
@@ -178,7 +177,7 @@ func (x *parkingModel) recall(limit int) {
 }
 
 func (x *parkingModel) save() {
-	x.stored, x.storedJobs = x.s.Store(nil, x.now, x.day(), feature.Latest), slices.Clone(x.jobs)
+	x.stored, x.storedJobs = x.s.Store(nil, x.now, x.day()), slices.Clone(x.jobs)
 	x.s.MarkDurable()
 	needed := x.s.Schedule.Needed()
 	maps.DeleteFunc(x.pages.all, func(id schedule.PageID, _ *schedule.Page) bool {
@@ -310,7 +309,7 @@ func scheduleExample(t *testing.T) *parkingModel {
 func TestScheduleSectionIsStable(t *testing.T) {
 	const file = "testdata/version5.hex"
 	x := scheduleExample(t)
-	got := hex.EncodeToString(x.s.Store(nil, x.now, x.day(), feature.Latest))
+	got := hex.EncodeToString(x.s.Store(nil, x.now, x.day()))
 	if *update {
 		if err := os.WriteFile(file, []byte(got+"\n"), 0o600); err != nil {
 			t.Fatal(err)
@@ -321,7 +320,7 @@ func TestScheduleSectionIsStable(t *testing.T) {
 		t.Fatalf("wrote\n%s, want\n%s%v", got, want, err)
 	}
 	x.stored, _ = hex.DecodeString(got)
-	if x.crash(); hex.EncodeToString(x.s.Store(nil, x.now, x.day(), feature.Latest)) != got {
+	if x.crash(); hex.EncodeToString(x.s.Store(nil, x.now, x.day())) != got {
 		t.Error("the loaded state is stored differently")
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/varint"
 )
 
@@ -52,7 +51,7 @@ func TestMalformedSectionsAreRejected(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	state := example().Store(nil, 1, day, feature.Latest)
+	state := example().Store(nil, 1, day)
 	for _, header := range [][]byte{{5, 99, 1, 7, 0}, {5, 1, 0xff, 0x7f}} {
 		if _, _, err := LoadOrRepair(append(header, state...), 1, day); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("a state with the header %x: %v", header, err)

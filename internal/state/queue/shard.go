@@ -133,7 +133,7 @@ func (s *State) slot(r *record) Slot {
 	switch {
 	case s.IsSharded():
 		return s.firstSlot()
-	case s.Ordered && s.NameSlots:
+	case s.Ordered:
 		return s.SlotOfJob(r.place, r.key)
 	}
 	return 0

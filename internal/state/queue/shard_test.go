@@ -74,9 +74,12 @@ func TestPartOfOtherLayoutIsIgnored(t *testing.T) {
 }
 
 func TestShardingWaitsForReceiptsWithoutSlot(t *testing.T) {
-	s := example()
-	if s.NameSlots = true; s.CanShard() {
-		t.Error("CanShard is true while a receipt from before the upgrade is outstanding")
+	s, err := Load(example().HandOver(nil, 1, day, [8]byte{}), 1, day)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s.CanShard() {
+		t.Error("CanShard is true while a receipt of an earlier coordinator is outstanding")
 	}
 	if leases := s.Claim(time.Hour, 10, time.Minute, anything); len(leases) == 0 || !s.CanShard() {
 		t.Error("queue cannot be sharded after the old lease expired")

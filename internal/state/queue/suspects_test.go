@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -17,7 +16,6 @@ const testDay ident.Timestamp = 1 << 50
 // queueOf returns a queue with n ready records, each with a key of its own.
 func queueOf(settings Settings, n int) *State {
 	s := New(settings, start)
-	s.UsesMarks = true
 	read := FetchResult{Next: cursorAt(cursors.Place{Range: 1, Offset: ident.Offset(n)})}
 	for i := range n {
 		read.Records = append(read.Records, FetchedRecord{Place: keyindex.Place{Range: 1, Offset: ident.Offset(i)}, Key: uint64(i) * 0x9e3779b97f4a7c15})
@@ -29,7 +27,7 @@ func queueOf(settings Settings, n int) *State {
 // reload returns the state as the next coordinator sees it, after a crash or a planned handover.
 func reload(t *testing.T, s *State, now time.Duration, planned bool) *State {
 	t.Helper()
-	b := s.Store(nil, now, testDay, feature.Latest)
+	b := s.Store(nil, now, testDay)
 	if planned {
 		b = s.HandOver(nil, now, testDay, [8]byte{})
 	}
@@ -37,7 +35,6 @@ func reload(t *testing.T, s *State, now time.Duration, planned bool) *State {
 	if err != nil {
 		t.Fatal(err)
 	}
-	next.UsesMarks = true
 	return next
 }
 
@@ -90,7 +87,7 @@ func (f fleet) run(t *testing.T) (dead map[ident.Offset]uint32, now time.Duratio
 			dead[p.Offset] = s.Attempts(p)
 			s.MarkDeadLettered(p)
 		}
-		s.Store(nil, now, testDay, feature.Latest)
+		s.Store(nil, now, testDay)
 		if s.MarkDurable(); f.handOver && now%(7*time.Second) == 0 {
 			s = reload(t, s, now, true)
 		}

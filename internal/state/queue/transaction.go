@@ -117,11 +117,9 @@ func (s *State) RefuseReserved(now time.Duration, digest uint64, places []keyind
 		r := s.records[p]
 		s.reserved--
 		s.outcomes.at(now).failed++
-		conflicts := r.attempts
-		if s.UsesMarks {
-			conflictCount.add(r, 1)
-			conflicts, s.hasMarks = conflictCount.of(r), true
-		}
+		conflictCount.add(r, 1)
+		s.hasMarks = true
+		conflicts := conflictCount.of(r)
 		if s.MaxAttempts > 0 && conflicts >= min(max(s.MaxAttempts, MaxConflicts), conflictCount.max) {
 			s.markDead(r, ConditionFailed)
 			continue

@@ -9,7 +9,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -206,7 +205,6 @@ func (c *claims) seeConsumer(m *quirev1.ClaimRequest) rq.ConsumerID {
 
 // lease leases records for r, up to the first one that does not fit. The caller must hold q.mu.
 func (c *claims) lease(r *claimRequest, now time.Duration, fits func(keyindex.Place) bool) []rq.Lease {
-	c.q.state.NameSlots = c.q.b.Level().Has(feature.ShardedQueues)
 	return c.q.state.ClaimFor(r.Consumer, now, r.Max, r.lease, fits)
 }
 

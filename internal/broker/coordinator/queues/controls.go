@@ -3,7 +3,6 @@ package queues
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/queuesettings"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -68,26 +67,19 @@ func (c *controls) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*qu
 // invalid or cannot be made now. The caller must hold q.mu.
 func (c *controls) changedSettings(values map[string]string) (rq.Settings, error) {
 	q := c.q
-	next, err := applySettings(q.state.Settings, values, q.b.Level())
+	next, err := applySettings(q.state.Settings, values)
 	if err == nil && next.Ordered != q.state.Ordered {
 		err = c.checkEmpty()
 	}
 	return next, err
 }
 
-// applySettings returns next with the given values set, or an error if a value is invalid or needs a higher feature level.
-func applySettings(next rq.Settings, values map[string]string, level feature.Level) (rq.Settings, error) {
+// applySettings returns next with the given values set, or an error if a value is invalid.
+func applySettings(next rq.Settings, values map[string]string) (rq.Settings, error) {
 	for name, value := range values {
 		if err := queuesettings.Set(&next, name, value); err != nil {
 			return next, err
 		}
-	}
-	if next.Backoff > 0 && !level.Has(feature.QueueState2) {
-		return next, status.New(status.NotSupported,
-			"queue setting %s requires a newer version on all nodes: finish the upgrade, see `quire cluster nodes`", queuesettings.Backoff)
-	}
-	if next.IsLimited() {
-		return next, level.Require(feature.QueueLimits, "setting "+queuesettings.MaxRate+" or "+queuesettings.MaxConcurrency)
 	}
 	return next, nil
 }

@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
@@ -235,9 +234,6 @@ func (jc *jobCounter) askShard(ctx context.Context, number int) (_ uint64, err e
 	}
 	if to, err = svc.locateShard(ctx, to, rq.Part{Number: number, Of: len(jc.shards)}); err != nil {
 		return 0, err
-	}
-	if !to.Store.Home(to.Key).IsZero() && !svc.b.Level().Has(feature.Schedule) {
-		return 0, coord.ErrUnexpectedRequest // an older node would load the queue, and then reject the request
 	}
 	answer, err := svc.sessions.Send(ctx, &to, coord.TypeQueuePart, partRequest(&to, peerpb.QueuePartRequest_KIND_COUNT_LEASES))
 	if err != nil {

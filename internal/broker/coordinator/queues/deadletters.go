@@ -2,7 +2,6 @@ package queues
 
 import (
 	"context"
-	"slices"
 
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/kv"
@@ -49,23 +48,18 @@ func (dl *deadLetters) write(places []keyindex.Place, reserve reserveFunc) (int,
 	}
 	q.mu.Unlock()
 	var values, changes []kv.Change
-	var later []keyindex.Place
 	for i, r := range records {
 		if r == nil {
 			continue
 		}
-		ok, err := q.svc.encodeStored(q.keys.letter(places[i]), &letters[i], r, &values, &changes)
-		if err != nil {
+		if err := q.svc.encodeStored(q.keys.letter(places[i]), &letters[i], r, &values, &changes); err != nil {
 			return 0, err
-		}
-		if !ok {
-			later = append(later, places[i])
 		}
 	}
 	if err := reserve(values, changes); err != nil {
 		return 0, err
 	}
-	scheduled := dl.scheduled.prepareDelete(places, later)
+	scheduled := dl.scheduled.prepareDelete(places)
 	err = q.letters.write(q.env.Ctx, func(to *statestore.Store) error {
 		if err := q.writeOverflow(to, values); err != nil {
 			return err
@@ -80,12 +74,10 @@ func (dl *deadLetters) write(places []keyindex.Place, reserve reserveFunc) (int,
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	dl.job.postpone(later)
 	for i, p := range places {
 		switch {
 		case records[i] == nil:
 			dl.payloads.dropMissing(p)
-		case slices.Contains(later, p):
 		case q.state.MarkDeadLettered(p):
 			q.svc.records.WithLabelValues("dead").Inc()
 		}
@@ -166,7 +158,7 @@ func (dl *deadLetters) decode(ctx context.Context, stored *kv.KeyValue) (*quirev
 	if there, err := loadOverflow(ctx, dl.q.letters, stored.Key, stored.Value, letter.Record); !there || err != nil {
 		return nil, err
 	}
-	letter.Id, letter.Record.Id = dl.id(stored), dl.q.recordID(placeOf(stored.Key), letter.Record)
+	letter.Id, letter.Record.Id = letterID(stored), dl.q.recordID(placeOf(stored.Key), letter.Record)
 	return letter, nil
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/txn"
@@ -109,7 +108,6 @@ func (ds *describer) describeParts(ctx context.Context) (*quirev1.DescribeQueueR
 func (ds *describer) describeShard(ctx context.Context, out *peerpb.QueuePartResponse) error {
 	d, unread, err := ds.describeOpen(ctx)
 	if err == nil {
-		d.OldestUs = ds.oldestForOlderShard(ctx)
 		out.Cursor = unread.From.Encode()
 		out.Description, err = d.MarshalVT()
 	}
@@ -145,7 +143,7 @@ func (ds *describer) describeOpen(ctx context.Context) (*quirev1.DescribeQueueRe
 	ds.describeRemovals(ctx, out)
 	out.Stuck, out.Holds = ds.pending.Stuck(), ds.describeHolds()
 	ds.waiting.describe(out)
-	if name := q.b.NodeName(); name != "" && q.b.Level().Has(feature.ShardedQueues) {
+	if name := q.b.NodeName(); name != "" {
 		out.Brokers = []string{name}
 	}
 	return out, unread, nil

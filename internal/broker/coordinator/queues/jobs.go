@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -38,12 +37,10 @@ type jobRequest struct {
 	notBefore ident.Timestamp
 }
 
-// CheckJob returns an error if m is invalid, or if the coordinator of the queue may be too old to know it.
-func CheckJob(m *quirev1.JobRequest, level feature.Level) error {
-	if _, err := rq.PlaceOfID(m.Id); err != nil {
-		return err
-	}
-	return level.Require(feature.JobControl, "controlling a single job")
+// CheckJob returns an error if m is invalid.
+func CheckJob(m *quirev1.JobRequest) error {
+	_, err := rq.PlaceOfID(m.Id)
+	return err
 }
 
 func (js *jobs) serve(ctx context.Context, m *quirev1.JobRequest) (*quirev1.JobResponse, error) {

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -24,13 +23,9 @@ func encodeLetterID(b []byte) string { return "d" + base64.RawURLEncoding.Encode
 // letterPosition returns an ID from which a listing can continue after the dead letter at key.
 func letterPosition(key []byte) string { return encodeLetterID(key[len(key)-placeSize:]) }
 
-// id returns the user-visible ID of a stored dead letter.
-func (dl *deadLetters) id(stored *kv.KeyValue) string {
-	return letterID(stored, dl.q.b.Level())
-}
-
-func letterID(stored *kv.KeyValue, level feature.Level) string {
-	if !writtenAfterRestore(stored) || !level.Has(feature.RestoredIDs) {
+// letterID returns the user-visible ID of a stored dead letter.
+func letterID(stored *kv.KeyValue) string {
+	if !writtenAfterRestore(stored) {
 		return letterPosition(stored.Key)
 	}
 	letter := &quirev1.DeadLetter{}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -23,7 +22,7 @@ func TestMovedDeadLetterKeepsItsID(t *testing.T) {
 		letter, want := kv.KeyValue{Key: appendPlace(nil, keyindex.Place{Range: 1, Offset: 2}), Value: value}, ""
 		for i, epoch := range epochs {
 			letter.Version = keyindex.Version{Epoch: epoch, Offset: 1}.String()
-			if got := letterID(&letter, feature.Latest); i == 0 {
+			if got := letterID(&letter); i == 0 {
 				want, ids[got] = got, true
 			} else if got != want {
 				t.Errorf("after the epochs %v, the ID is %s, want %s", epochs[:i+1], got, want)

@@ -31,7 +31,7 @@ type letterMover struct {
 // maintain starts the work, if there is any. The caller must hold q.mu.
 func (lm *letterMover) maintain() {
 	q := lm.q
-	if in := q.state.Letters; q.state.Number == 0 && (in.Current != q.wantedLetterStore() || len(in.Former) > 0) {
+	if in := q.state.Letters; q.state.Number == 0 && (in.Current != rq.SideLetterStore(q.own.StoreNumber) || len(in.Former) > 0) {
 		lm.task.start(q, "failed to move dead letters to the node of their queue", lm.run)
 	}
 }
@@ -40,7 +40,7 @@ func (lm *letterMover) run(ctx context.Context) error {
 	q := lm.q
 	err := lm.step(ctx, func(ctx context.Context) error {
 		q.mu.Lock()
-		q.state.SetLetterStore(q.wantedLetterStore())
+		q.state.SetLetterStore(rq.SideLetterStore(q.own.StoreNumber))
 		q.mu.Unlock()
 		return lm.shards.publish(ctx)
 	})

@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/session"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -33,7 +32,7 @@ func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Resto
 		at, err := q.b.Resolve(ctx, q.topic, logreader.Start{})
 		q.adopt(rq.New(rq.Settings{MaxAttempts: rq.DefaultAttempts}, at))
 		q.state.Schedule.Migrated = q.state.Schedule.Enabled
-		q.state.Letters.Current = q.wantedLetterStore()
+		q.state.Letters.Current = rq.SideLetterStore(q.own.StoreNumber)
 		return found, cmp.Or(err, q.svc.attachTopic(q.key, q.state))
 	}
 	var state *rq.State
@@ -50,7 +49,7 @@ func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Resto
 		found.Repaired = found.Repaired || rewound
 	}
 	if q.adopt(state); first == state {
-		state.SetLetterStore(q.wantedLetterStore())
+		state.SetLetterStore(rq.SideLetterStore(q.own.StoreNumber))
 	} else {
 		state.FollowLetterStores(first)
 	}
@@ -82,7 +81,6 @@ func (q *instance) decodeState(stored []byte) (state *rq.State, repaired bool, e
 func (q *instance) adopt(state *rq.State) {
 	q.state, q.dispatcher = state, rq.NewDispatcher(state)
 	q.enableSchedule()
-	q.enableMarks()
 	q.keys, q.receipts.generation = storeKeys{queue: q.key, generation: state.Generation}, state.Generation
 }
 
@@ -115,10 +113,10 @@ func (h *queue) Encode(b []byte) []byte {
 	if h.sharder.parts > 0 {
 		return h.sharder.encode(b)
 	}
-	if q.own.IsLast() && q.b.Level().Has(feature.QueueState2) {
+	if q.own.IsLast() {
 		return q.state.HandOver(b, q.now(), q.b.Now(), q.receipts.nonce)
 	}
-	return q.state.Store(b, q.now(), q.b.Now(), q.b.Level())
+	return q.state.Store(b, q.now(), q.b.Now())
 }
 
 // OnDurable unblocks the records of an ordered queue that were waiting for the ack of an earlier record to become durable.

@@ -4,13 +4,11 @@ import (
 	"context"
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
-	"github.com/quirelog/quire/status"
 )
 
 // missedRecords accounts for the records that retention or trimming has removed before their delivery.
@@ -80,10 +78,6 @@ func (mr *missedRecords) unnoticedInAll(ctx context.Context) (uint64, error) {
 
 // clearAll sets the count of missed records to zero in all shards. It is safe to retry.
 func (mr *missedRecords) clearAll(ctx context.Context) error {
-	if !mr.q.b.Level().Has(feature.ClearMissed) {
-		return status.New(status.NotSupported,
-			"clearing missed records requires a newer version on all nodes: finish the upgrade, see `quire cluster nodes`")
-	}
 	if _, err := mr.shards.callOthers(ctx, mr.q.partRequest(peerpb.QueuePartRequest_KIND_CLEAR_MISSED)); err != nil {
 		return err
 	}

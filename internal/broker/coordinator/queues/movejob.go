@@ -37,8 +37,6 @@ type moveJob struct {
 	// The fields below are guarded by q.mu.
 	waiting []keyindex.Place
 	running bool
-	// postponed holds records that older nodes could not read; see postpone.
-	postponed []keyindex.Place
 	// held lists the records that cannot be moved because the storage quota is exhausted. retrying is true
 	// while a background goroutine checks whether they can proceed.
 	held     []keyindex.Place
@@ -52,7 +50,6 @@ type moveJob struct {
 
 // submit adds records to the job and starts it if necessary. The caller must hold q.mu.
 func (j *moveJob) submit(places []keyindex.Place) {
-	places = append(places, j.takePostponed()...)
 	j.submitted += uint64(len(places))
 	if j.waiting = append(j.waiting, places...); len(j.waiting) > 0 && !j.running {
 		j.running = true

@@ -3,7 +3,6 @@ package queues
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -25,14 +24,10 @@ type message interface {
 
 // encodeStored encodes m, a dead letter or scheduled record that contains the record r, and appends the write
 // that stores it to the changes list. If m is too large for one entry, r's value gets a separate overflow
-// entry. That write is appended to the values list, which the caller must apply first. encodeStored returns
-// false if m needs an overflow entry and some nodes are too old to read one.
-func (svc *Service) encodeStored(key []byte, m message, r *quirev1.QueueRecord, values, changes *[]kv.Change) (bool, error) {
+// entry. That write is appended to the values list, which the caller must apply first.
+func (svc *Service) encodeStored(key []byte, m message, r *quirev1.QueueRecord, values, changes *[]kv.Change) error {
 	b, err := m.MarshalVT()
 	if err == nil && len(b) > svc.cfg.MaxStored {
-		if !svc.b.Level().Has(feature.LargeCopies) {
-			return false, nil
-		}
 		*values = append(*values, kv.Change{Key: overflowKey(key), Value: r.Value})
 		value := r.Value
 		r.Value = nil
@@ -41,7 +36,7 @@ func (svc *Service) encodeStored(key []byte, m message, r *quirev1.QueueRecord, 
 		b = append([]byte{0}, b...)
 	}
 	*changes = append(*changes, kv.Change{Key: key, Value: b})
-	return true, err
+	return err
 }
 
 // writeOverflow stores the values list of encodeStored. It is fenced like the entries, because nothing would delete a value
@@ -102,4 +97,10 @@ func readStored(ctx context.Context, store recordStore, key []byte) (r *quirev1.
 		return nil, false, err
 	}
 	return r, hasOverflow(v.Value), nil
+}
+
+// writeCopies writes a batch of dead letters or redriven records. The write is fenced, so that it cannot bring back an
+// acknowledged record if it is applied late.
+func (q *instance) writeCopies(to *statestore.Store, changes []kv.Change) error {
+	return to.WriteFenced(q.env.Ctx, q.own.ConfirmOwnership, changes...)
 }

@@ -3,7 +3,6 @@ package queues
 import (
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -221,13 +220,6 @@ func (pk *parker) maintain() {
 	q := pk.q
 	q.enableSchedule()
 	q.state.Schedule.Maintain(q.now(), q.b.Now(), pk.err != nil)
-}
-
-// enableSchedule makes the queue use runs if all nodes can read them. The caller must hold q.mu.
-func (q *instance) enableSchedule() {
-	if !q.state.Schedule.Enabled && q.b.Level().Has(feature.Schedule) {
-		q.state.Schedule.Enabled = true
-	}
 }
 
 // describe reports the jobs that stay in memory because a storage quota, the disk or the key memory is exhausted.

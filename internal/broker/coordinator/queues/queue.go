@@ -169,7 +169,6 @@ func (h *queue) Maintain() {
 	}
 	h.sharder.shardIfBusy()
 	h.balancer.maintain()
-	q.enableMarks()
 	h.resetter.startSweep()
 	q.state.ExpireConsumers(q.now())
 	if q.state.ExpireOverrides(q.b.Now()) {
@@ -200,7 +199,7 @@ func (h *queue) Maintain() {
 // maintainStores periodically looks for redriven records that the queue was not notified of, and deletes the rescued
 // copies of finished records. The caller must hold q.mu.
 func (h *queue) maintainStores() {
-	if !h.q.requeues() || time.Since(h.storesMaintained) < storeMaintenanceInterval {
+	if time.Since(h.storesMaintained) < storeMaintenanceInterval {
 		return
 	}
 	h.storesMaintained = time.Now()

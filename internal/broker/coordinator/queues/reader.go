@@ -215,7 +215,7 @@ func (lr *logReader) ingest(d *logreader.Delivery, from cursors.Cursor) error {
 		return err
 	}
 	q.enableSchedule()
-	if q.state.MaxPerKey = q.maxPerKey(); len(d.Slices) == 0 {
+	if q.state.MaxPerKey = q.svc.cfg.MaxLine; len(d.Slices) == 0 {
 		q.state.Ingest(q.now(), rq.FetchResult{Start: from, Next: next, AtEnd: d.AtEnd, Lost: lr.countGap(d.Gap)})
 		return nil
 	}

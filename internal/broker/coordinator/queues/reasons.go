@@ -40,7 +40,7 @@ func (dl *deadLetters) scan(ctx context.Context, after string, visit func([]*qui
 			if decodeStored(items[i].Value, letters[i]) != nil {
 				letters[i] = &quirev1.DeadLetter{}
 			}
-			letters[i].Id = dl.id(&items[i])
+			letters[i].Id = letterID(&items[i])
 		}
 		if err := visit(letters); err != nil || !more {
 			return "", err

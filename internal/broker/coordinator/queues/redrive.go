@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -24,8 +23,7 @@ import (
 // that only stream readers receive. The copy names no queue, so it needs no rule for queues that are reset, created
 // later, or deleted and created again: they all read the original, once.
 //
-// A redrive for all readers appends an ordinary record instead, and then deletes the dead letter. So does every redrive
-// while the cluster has nodes that would misread the copy.
+// A redrive for all readers appends an ordinary record instead, and then deletes the dead letter.
 //
 // If a redrive is interrupted after the append, the retry must not append the record again. Two mechanisms prevent that:
 //
@@ -59,7 +57,7 @@ func (rd *redriver) redrive(ctx context.Context, letters []*storedLetter, allRea
 	if err != nil {
 		return nil, err
 	}
-	if allReaders || !q.requeues() {
+	if allReaders {
 		return letters, rd.appendAgain(ctx, letters, batch.Data, appended)
 	}
 	// An interrupted redrive for all readers has reached this queue too, so it only remains to delete the dead letter.
@@ -137,7 +135,7 @@ func (rd *redriver) appendAgain(ctx context.Context, letters []*storedLetter, ki
 func (rd *redriver) loadMarkers(ctx context.Context) (map[string]string, error) {
 	markers := map[string]string{}
 	list := statestore.Pages{Store: rd.q.letters, Prefix: rd.q.keys.markerPrefix()}
-	for more := rd.q.b.Level().Has(feature.RedriveMarkers); more; {
+	for more := true; more; {
 		var items []kv.KeyValue
 		var err error
 		if items, more, err = list.Next(ctx, statestore.MaxPageKeys); err != nil {
@@ -155,9 +153,6 @@ func (rd *redriver) loadMarkers(ctx context.Context) (map[string]string, error) 
 // may still be applied.
 func (rd *redriver) writeMarkers(ctx context.Context, letters []*storedLetter) error {
 	q := rd.q
-	if !q.b.Level().Has(feature.RedriveMarkers) {
-		return nil
-	}
 	end, err := q.b.Resolve(ctx, q.topic, logreader.Start{Kind: logreader.StartEnd})
 	if err != nil {
 		return err

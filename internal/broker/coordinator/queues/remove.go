@@ -3,7 +3,6 @@ package queues
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/session"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/state/ownership"
@@ -91,9 +90,7 @@ func (e *eraser) erase(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if svc.b.Level().Has(feature.SpreadReaders) {
-			svc.dir.RemoveBases(ctx, number, key)
-		}
+		svc.dir.RemoveBases(ctx, number, key)
 	}
 	return svc.dir.Delete(ctx, key, func(l *ownership.Location) error {
 		if e.own == nil {

@@ -42,7 +42,7 @@ func (rd *redriver) requeue(ctx context.Context, letters []*storedLetter) error 
 		r.Id, r.Redriven, r.Attempt = "", true, q.state.TagOfJob(place, hashOf(r.Key, place))
 		q.mu.Unlock()
 		var entry []kv.Change
-		if _, err := q.svc.encodeStored(q.keys.due(rq.RedrivenDue(ident.Timestamp(l.letter.DiedUs)), place), r, r, &values, &entry); err != nil {
+		if err := q.svc.encodeStored(q.keys.due(rq.RedrivenDue(ident.Timestamp(l.letter.DiedUs)), place), r, r, &values, &entry); err != nil {
 			return err
 		}
 		firstOp[i] = len(ops)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/kv"
@@ -68,7 +67,7 @@ func (s *rescuedRecords) lacking(ctx context.Context, places []keyindex.Place) (
 func (s *rescuedRecords) add(p keyindex.Place, v *batch.View) error {
 	r := &quirev1.QueueRecord{}
 	fillRecord(r, v, bytes.Clone)
-	if _, err := s.svc.encodeStored(s.key(p), r, r, &s.values, &s.entries); err != nil {
+	if err := s.svc.encodeStored(s.key(p), r, r, &s.values, &s.entries); err != nil {
 		return err
 	}
 	if s.size += r.SizeVT(); s.size < maxMoveBytes {
@@ -112,7 +111,7 @@ func (s *rescuedRecords) dropFinished(ctx context.Context) error {
 // RescueOpenJobs implements topics.RescueFunc.
 func (svc *Service) RescueOpenJobs(ctx context.Context, topic ident.TopicID, before keyindex.Place) error {
 	name, known := svc.b.TopicName(topic)
-	if !known || !svc.b.Level().Has(feature.Requeue) || !svc.b.HasStateStore(statestore.Readers) {
+	if !known || !svc.b.HasStateStore(statestore.Readers) {
 		return nil
 	}
 	var failed error

@@ -149,7 +149,7 @@ func (rs *resetter) startSweep() {
 		if err == nil {
 			err = rs.sweepRecords(schedule, queuePrefix(q.key), q.keys.schedulePrefix())
 		}
-		if err == nil && q.requeues() {
+		if err == nil {
 			err = q.letters.each(q.env.Ctx, func(store *statestore.Store) error {
 				return rs.sweepRecords(store, append(queuePrefix(q.key), redrivenKind), q.keys.redrivenPrefix())
 			})

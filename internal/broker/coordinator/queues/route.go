@@ -139,7 +139,7 @@ func (r *Route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Messag
 		Topic: m.Topic, Queue: m.Queue, Max: m.Max, LeaseMs: m.LeaseMs, Consumer: m.Consumer,
 		MaxBytes: m.MaxBytes, AcceptFewer: m.AcceptFewer,
 	}
-	clock := StartWaitClock(m, r.svc.b.Level())
+	clock := StartWaitClock(m)
 	var asked [rq.MaxParts]bool
 	var failed error
 	for ctx.Err() == nil {

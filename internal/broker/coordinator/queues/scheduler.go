@@ -66,18 +66,13 @@ func (sc *scheduler) copyToSchedule(places []keyindex.Place, reserve reserveFunc
 	}
 	places = places[:len(records)]
 	var values, changes []kv.Change
-	var later []keyindex.Place
 	for i, r := range records {
 		if r == nil {
 			continue
 		}
 		r.Attempt = q.state.ScheduleTag()
-		ok, err := q.svc.encodeStored(q.keys.due(due[i], places[i]), r, r, &values, &changes)
-		if err != nil {
+		if err := q.svc.encodeStored(q.keys.due(due[i], places[i]), r, r, &values, &changes); err != nil {
 			return 0, err
-		}
-		if !ok {
-			later = append(later, places[i])
 		}
 	}
 	if err := reserve(values, changes); err != nil {
@@ -91,12 +86,10 @@ func (sc *scheduler) copyToSchedule(places []keyindex.Place, reserve reserveFunc
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	sc.job.postpone(later)
 	for i, p := range places {
 		switch {
 		case records[i] == nil:
 			sc.payloads.dropMissing(p)
-		case slices.Contains(later, p):
 		default:
 			q.state.MarkParked(p)
 			q.dispatcher.Scans.Add(due[i])

@@ -15,11 +15,7 @@ import (
 
 // loadRedriven makes the queue look for redriven records. The caller must hold q.mu.
 func (sc *scheduler) loadRedriven() {
-	q := sc.q
-	if !q.requeues() {
-		return
-	}
-	q.dispatcher.Scans.Invalidate()
+	sc.q.dispatcher.Scans.Invalidate()
 	sc.startScanIfDue()
 }
 
@@ -67,7 +63,7 @@ func (sc *scheduler) scan(from ident.Timestamp) error {
 	q.mu.Lock()
 	known, migrated := q.state.Scheduled, q.state.Schedule.Migrated
 	// Most queues have no redriven records, and their first claim should not wait for the catalog to confirm that the store is missing.
-	mayHaveRedriven := q.requeues() && (known > 0 || q.letters.isKnown())
+	mayHaveRedriven := known > 0 || q.letters.isKnown()
 	q.mu.Unlock()
 	var seen scheduleScan
 	if rq.IsRedriven(from) && mayHaveRedriven {

@@ -88,12 +88,12 @@ func (ss *scheduleStore) read(ctx context.Context, key []byte) (*quirev1.QueueRe
 }
 
 // prepareDelete hides those of the open records that have stored copies, and returns the keys of the copies.
-func (ss *scheduleStore) prepareDelete(places, except []keyindex.Place) (keys [][]byte) {
+func (ss *scheduleStore) prepareDelete(places []keyindex.Place) (keys [][]byte) {
 	q := ss.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, p := range places {
-		if due := q.state.Due(p); due > 0 && !slices.Contains(except, p) {
+		if due := q.state.Due(p); due > 0 {
 			ss.hide(p, due)
 			keys = append(keys, q.keys.due(due, p))
 		}

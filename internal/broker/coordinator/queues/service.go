@@ -125,8 +125,8 @@ func CheckClaim(m *quirev1.ClaimRequest) error {
 	return err
 }
 
-// CheckSettings returns an error if a value is invalid or needs a higher feature level.
-func CheckSettings(values map[string]string, level feature.Level) error {
-	_, err := applySettings(rq.Settings{}, values, level)
+// CheckSettings returns an error if a value is invalid.
+func CheckSettings(values map[string]string) error {
+	_, err := applySettings(rq.Settings{}, values)
 	return err
 }

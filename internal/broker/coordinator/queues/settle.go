@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	rq "github.com/quirelog/quire/internal/state/queue"
@@ -20,18 +19,6 @@ type settler struct {
 	q         *instance
 	scheduled *scheduleStore
 	dead      *deadLetters
-}
-
-// CheckVerdict rejects a verdict that the coordinator of the queue may be too old to know.
-func CheckVerdict(v quirev1.SettleRequest_Verdict, level feature.Level) error {
-	if v == quirev1.SettleRequest_VERDICT_RELEASE && !level.Has(feature.Release) {
-		return status.New(status.NotSupported, "releasing a job requires feature level %d, but the cluster has level %d: "+
-			"nack the job, or finish the upgrade", feature.Release.Level(), level)
-	}
-	if v == quirev1.SettleRequest_VERDICT_SNOOZE {
-		return level.Require(feature.Snooze, "snoozing a job")
-	}
-	return nil
 }
 
 func checkReceipts(m *quirev1.SettleRequest) error {

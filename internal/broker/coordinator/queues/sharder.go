@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/session"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -38,7 +37,7 @@ func (sd *sharder) measure(leases []rq.Lease, out []*quirev1.QueueRecord) {
 func (sd *sharder) shardIfBusy() {
 	q := sd.q
 	b := q.b
-	if q.state.IsSharded() || sd.running || !b.Level().Has(feature.ShardedQueues) || !sd.meter.Busy(q.now(), b.BusyQueueRate(), q.svc.cfg.BusyFor) {
+	if q.state.IsSharded() || sd.running || !sd.meter.Busy(q.now(), b.BusyQueueRate(), q.svc.cfg.BusyFor) {
 		return
 	}
 	if q.state.IsLimited() { // one coordinator applies the limits more exactly than several
@@ -100,7 +99,7 @@ func (sd *sharder) encode(b []byte) []byte {
 	cut, err := q.state.Shard(b, q.now(), q.b.Now(), q.receipts.nonce, id, sd.parts)
 	if err != nil {
 		q.env.Log.Error("failed to shard queue, leaving it unsharded", "topic", q.topic, "queue", q.name, "err", err)
-		return q.state.Store(b, q.now(), q.b.Now(), feature.ShardedQueues.Level())
+		return q.state.Store(b, q.now(), q.b.Now())
 	}
 	return cut
 }

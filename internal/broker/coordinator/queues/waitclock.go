@@ -3,7 +3,6 @@ package queues
 import (
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
 
@@ -14,11 +13,8 @@ type WaitClock struct {
 }
 
 // StartWaitClock returns the clock of a claim that has just arrived.
-func StartWaitClock(m *quirev1.ClaimRequest, level feature.Level) WaitClock {
-	switch {
-	case !level.Has(feature.JobMarks):
-		return WaitClock{}
-	case m.WaitMs == 0: // a slow failover must not cost it its only chance
+func StartWaitClock(m *quirev1.ClaimRequest) WaitClock {
+	if m.WaitMs == 0 { // a slow failover must not cost it its only chance
 		return WaitClock{before: m.WaitedMs}
 	}
 	return WaitClock{m.WaitedMs, time.Now()}
