@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -21,6 +22,20 @@ func kafkaBatch(topic string, partition, sequence int32) api.KafkaBatch {
 	b := batch.NewBuilder(batch.Options{Producer: batch.KafkaProducer()})
 	_ = b.AddSequenced(&record.Record{Value: make([]byte, 256), Time: time.UnixMilli(1000)}, 1) // cannot fail for a small record
 	return api.KafkaBatch{Topic: topic, Partition: partition, ProducerID: 7, Sequence: sequence, Pieces: [][]byte{b.Finish()}}
+}
+
+// produceKafka appends batches one after another with one writer, and returns their outcomes.
+func produceKafka(ctx context.Context, k api.Kafka, batches []api.KafkaBatch) (results []api.KafkaAppended) {
+	w, appended := k.NewWriter(ctx), make(chan api.KafkaAppended, 1)
+	for _, b := range batches {
+		if target, err := w.Accept(&b); err != nil {
+			appended <- api.KafkaAppended{Err: err}
+		} else {
+			target.Append(b, func(res api.KafkaAppended) { appended <- res })
+		}
+		results = append(results, <-appended)
+	}
+	return results
 }
 
 func (b *testBroker) kafkaAs(q *quirev1.AccessRequest) api.Kafka {
@@ -47,7 +62,7 @@ func TestKafkaRequestsFollowPermissionsAndQuotas(t *testing.T) {
 		overtaking := kafkaBatch("open", 1, 1)
 		overtaking.Pipelined = true
 		var codes []status.Code
-		for _, res := range k.Produce(ctx, []api.KafkaBatch{
+		for _, res := range produceKafka(ctx, k, []api.KafkaBatch{
 			kafkaBatch("open", 0, 0), kafkaBatch("open", 2, 0), kafkaBatch("hidden", 0, 0), kafkaBatch("open-elastic", 0, 0), overtaking,
 		}) {
 			codes = append(codes, status.CodeOf(res.Err))
@@ -66,10 +81,10 @@ func TestKafkaRequestsFollowPermissionsAndQuotas(t *testing.T) {
 		}
 
 		began := time.Now()
-		if res := k.Produce(ctx, []api.KafkaBatch{kafkaBatch("open", 0, 1)}); res[0].Err != nil || time.Since(began) < time.Second/2 {
+		if res := produceKafka(ctx, k, []api.KafkaBatch{kafkaBatch("open", 0, 1)}); res[0].Err != nil || time.Since(began) < time.Second/2 {
 			t.Errorf("a write above the quota returned %+v after %v, want a delayed success", res[0], time.Since(began))
 		}
-		if res := b.admin.Kafka().Produce(ctx, []api.KafkaBatch{kafkaBatch("open", 0, 0)}); res[0].Offset != 2 {
+		if res := produceKafka(ctx, b.admin.Kafka(), []api.KafkaBatch{kafkaBatch("open", 0, 0)}); res[0].Offset != 2 {
 			t.Errorf("the same producer ID of another identity got %+v, want offset 2", res[0])
 		}
 	})
@@ -91,7 +106,7 @@ func BenchmarkIdleKafkaFetch(b *testing.B) {
 	for i := range int32(1000) {
 		batches, req.Partitions = append(batches, kafkaBatch("t", i, 0)), append(req.Partitions, api.KafkaRead{Topic: "t", Partition: i, Offset: 1, MaxBytes: 1 << 20})
 	}
-	s.Kafka().Produce(b.Context(), batches)
+	produceKafka(b.Context(), s.Kafka(), batches)
 	for b.Loop() {
 		results, release := fetcher.Fetch(b.Context(), req)
 		if release(); results[999].Err != nil {

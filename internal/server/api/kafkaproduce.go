@@ -130,29 +130,6 @@ func (t KafkaTarget) Append(b KafkaBatch, done func(KafkaAppended)) {
 	})
 }
 
-// Produce appends the batches of a request in one group commit, and returns their outcomes in the same order.
-func (k Kafka) Produce(ctx context.Context, batches []KafkaBatch) []KafkaAppended {
-	w, results, targets := k.NewWriter(ctx), make([]KafkaAppended, len(batches)), make([]KafkaTarget, len(batches))
-	for i := range batches {
-		results[i].Offset = -1
-		targets[i], results[i].Err = w.Accept(&batches[i])
-	}
-	var appending sync.WaitGroup // an append ends within leader.AppendTimeout
-	k.s.backend.Writer.BatchWrites(func() {
-		for i := range batches {
-			if results[i].Err == nil {
-				appending.Add(1)
-				targets[i].Append(batches[i], func(res KafkaAppended) {
-					results[i] = res
-					appending.Done()
-				})
-			}
-		}
-	})
-	appending.Wait()
-	return results
-}
-
 // mark writes the producer and the sequence numbers into the pieces of a batch.
 func (k Kafka) mark(b *KafkaBatch) error {
 	var mark batch.KafkaMark
