@@ -280,3 +280,24 @@ func TestKafkaGroupIsHiddenFromReaderOfOneTopic(t *testing.T) {
 		}
 	})
 }
+
+func TestLateKafkaCommitOfSameConnectionDoesNotRewind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, ctx := startBroker(t), t.Context()
+		_, err := b.admin.Admin().CreateTopic(ctx, "orders", api.LogTopic, map[string]string{"partitions": "1"})
+		check(t, err)
+		u := b.kafkaUser("", "app", "share,manage:orders")
+		member, err := u.join("consumer", "orders")
+		check(t, err)
+		connected := b.service.Now()
+		commit := func(sequence uint64, offset int64) error {
+			topics := []api.KafkaCommitted{{Topic: "orders", Partitions: []api.KafkaCommittedOffset{{Offset: offset}}}}
+			return u.Commit(ctx, member, api.KafkaStamp{Connected: connected, Sequence: sequence}, topics)
+		}
+		check(t, commit(2, 30))
+		if err := commit(1, 20); err == nil {
+			t.Error("an earlier commit has lowered the offset of a later one")
+		}
+		check(t, commit(3, 5))
+	})
+}

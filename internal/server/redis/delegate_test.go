@@ -189,3 +189,24 @@ func TestScriptWithLostResponseIsNotRepeated(t *testing.T) {
 		c.expect("get n", "1")
 	})
 }
+
+func TestScriptThatTimesOutIsNotRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newBrokerPair(t)
+		p.serveLeader()
+		c := newServer(t, Config{Service: delegatingService(p.follower)})
+		answer := make(chan struct{})
+		defer close(answer)
+		p.mu.Lock()
+		p.after = func() {
+			p.mu.Unlock()
+			<-answer
+			p.mu.Lock()
+		}
+		p.mu.Unlock()
+		if got := c.do("eval " + incrScript + " 1 n"); !strings.HasPrefix(got, "-ERR") || !strings.Contains(got, " may ") {
+			t.Errorf("got %s, want an unknown outcome", got)
+		}
+		c.expect("get n", "1")
+	})
+}

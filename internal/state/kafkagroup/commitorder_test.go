@@ -69,3 +69,26 @@ func TestOnlyProgressOnOneConnectionIsNoReset(t *testing.T) {
 		t.Errorf("the resets are %v, want %v", got, want)
 	}
 }
+
+func TestAbandonedConnectionCannotRewindAfterItHasMovedForward(t *testing.T) {
+	f := stable(t)
+	abandoned, current := f.now.Cluster-20, f.now.Cluster-10
+	f.expect(f.Commit(f.now, outside, Stamp{current, 1}, at(30)), nil)
+	f.expect(f.Commit(f.now, outside, Stamp{abandoned, 1}, at(30)), nil)
+	f.expect(f.Commit(f.now, outside, Stamp{abandoned, 2}, at(20)), ErrOvertaken)
+	f.expectOffset(30)
+}
+
+func TestCommitAfterThatOfMemberIsReset(t *testing.T) {
+	f := stable(t)
+	tool := Stamp{f.now.Cluster, 1}
+	f.expect(f.Commit(f.now, outside, tool, at(10)), nil)
+	f.join(request("a", Direct), nil)
+	f.pass(gatherDelay)
+	_, _, err := f.Sync(f.now, SyncRequest{Caller: f.as("a"), Assignments: map[string][]byte{"a": nil}})
+	f.expect(err, nil)
+	f.expect(f.Commit(f.now, f.as("a"), Stamp{f.now.Cluster, 1}, at(20)), nil)
+	if tool.Sequence++; len(f.Resets(outside, tool, at(30))) == 0 {
+		t.Error("skipping records after a member's commit is not a reset")
+	}
+}

@@ -75,15 +75,19 @@ func (r *Relay) Send(ctx context.Context, to ident.StoreID, q *peerpb.RedisTxnRe
 	if err == nil && len(res.Reply) > 0 {
 		return res, nil
 	}
-	// The handler reports the errors of a transaction in its reply, so these codes mean that it has not started one.
-	switch code := status.CodeOf(err); {
-	case err == nil, code == status.Unavailable, code == status.Overloaded:
-		return nil, nil
-	case code == status.NotSupported:
+	if status.CodeOf(err) == status.NotSupported {
 		r.absent.Store(&absence{to, r.topics.Elapsed().Add(absencePause)})
-		return nil, nil
 	}
-	return nil, status.New(status.Unknown, "the leader did not confirm the transaction or script, which may have been applied: %v", err)
+	return nil, unconfirmed(err)
+}
+
+// unconfirmed returns the error for a call that brought no reply, or nil if the transaction certainly had no effect.
+func unconfirmed(err error) error {
+	// The handler reports the errors of a transaction in its reply, so these codes mean that it has not started one.
+	if code := status.CodeOf(err); err == nil || code == status.Unavailable || code == status.Overloaded || code == status.NotSupported {
+		return nil
+	}
+	return status.New(status.Unknown, "the leader did not confirm the transaction or script, which may have been applied: %v", err)
 }
 
 func (r *Relay) handle(_ context.Context, q *peerpb.RedisTxnRequest) (*peerpb.RedisTxnResponse, error) {
