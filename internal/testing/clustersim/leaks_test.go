@@ -146,14 +146,17 @@ func (w *world) expectFootprint(idle footprint) {
 			}
 		}
 		if growth := now.heapBytes - idle.heapBytes - w.accountedBytes(); growth > maxHeapGrowth*w.nodes {
-			left = append(left, fmt.Sprintf("%d MiB of heap outside the disks and the memory budgets", growth>>20))
+			left = append(left, fmt.Sprintf("%d MiB of heap outside the disks, the bucket and the memory budgets", growth>>20))
 		}
 		return leakError("leaks", left)
 	})
 }
 
-// accountedBytes returns the part of the heap that other checks cover: the simulated disks and the brokers' memory shares.
+// accountedBytes returns the part of the heap that other checks cover: the simulated disks and bucket, and the brokers' memory shares.
 func (w *world) accountedBytes() (n int) {
+	for _, key := range w.bucket.Keys("") {
+		n += len(w.bucket.Bytes(key))
+	}
 	for _, m := range w.machines {
 		for _, f := range m.fs.Files() {
 			n += int(f.Size)
