@@ -59,6 +59,9 @@ func (d *session) wantCounts(want jobCounts) {
 	if got := d.countsOf(q.Counts, q.OldestUs); got != want || q.Delayed != want.delayed+want.retrying {
 		d.t.Errorf("described as %+v with %d delayed, want %+v", got, q.Delayed, want)
 	}
+	if depth := want.ready + want.leased + want.delayed + want.retrying + want.blocked; q.Depth != depth || listed.Lag.GetRecords() != depth {
+		d.t.Errorf("the depth is %d, and %d in the listing, want %d", q.Depth, listed.Lag.GetRecords(), depth)
+	}
 }
 
 // delayedAtRest returns the number of delayed records once the queue's background work has ended.

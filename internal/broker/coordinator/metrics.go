@@ -12,11 +12,11 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
-	"github.com/quirelog/quire/internal/broker/logreader"
 	brokermetrics "github.com/quirelog/quire/internal/broker/metrics"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/state/ownership"
+	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
 )
 
@@ -181,16 +181,21 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 		if err != nil && status.CodeOf(err) != status.DataCorrupt {
 			return err
 		}
+		var jobs rq.Totals
+		if r.kind == directory.Queue {
+			jobs = b.c.queues.CountJobs(ctx, r.key, topic, &r.Position, lag)
+			lag.Records, lag.Oldest = jobs.Depth, jobs.Since
+		}
 		// Corrupt data invalidates the count only if it comes from reading the records.
 		if err == nil || !r.NeedsScan {
-			s.Add(b.backlog[r.kind], float64(r.Unfinished(lag)), topic, r.name)
+			s.Add(b.backlog[r.kind], float64(lag.Records), topic, r.name)
 		}
 		if err != nil {
 			corrupt = err
 			continue
 		}
 		if r.kind == directory.Queue {
-			lag.Oldest = b.measureJobs(ctx, topic, r, lag, s)
+			b.addCounts(s, topic, r, jobs.Counts)
 		}
 		age := time.Duration(0)
 		if lag.Oldest > 0 {
@@ -203,16 +208,13 @@ func (b *backlogSource) measureTopic(ctx context.Context, id ident.TopicID, list
 	return corrupt
 }
 
-// measureJobs adds a queue's counts to s, and returns the time from which its age counts.
-func (b *backlogSource) measureJobs(ctx context.Context, topic string, r *storedReader, unread logreader.Lag, s *brokermetrics.Sample) ident.Timestamp {
-	c := b.c.queues.CountJobs(ctx, r.key, topic, &r.Position, unread)
+func (b *backlogSource) addCounts(s *brokermetrics.Sample, topic string, r *storedReader, c rq.Counts) {
 	s.Add(b.ready, float64(c.Ready), topic, r.name)
 	s.Add(b.leased, float64(c.Leased), topic, r.name)
 	s.Add(b.delayed, float64(c.Delayed), topic, r.name)
 	s.Add(b.retrying, float64(c.Retrying), topic, r.name)
 	s.Add(b.blocked, float64(c.Blocked), topic, r.name)
 	s.Add(b.estimated, gaugeOf(c.Estimated), topic, r.name)
-	return c.Since
 }
 
 func gaugeOf(b bool) float64 {

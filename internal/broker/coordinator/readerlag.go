@@ -192,10 +192,10 @@ func (c *Coordinator) measureReader(ctx context.Context, r listedReader, state [
 	lag, err := c.backlog.Lag(ctx, r.Topic, &stored, behind[0])
 	r.Missed = stored.Missed
 	_, r.Retention = c.backlog.RetentionUse(r.Topic, stored.OldestInLog)
-	r.Lag = &quirev1.Lag{Records: stored.Unfinished(lag), OldestUs: int64(lag.Oldest), Estimated: lag.Estimated}
+	r.Lag = &quirev1.Lag{Records: lag.Records, OldestUs: int64(lag.Oldest), Estimated: lag.Estimated}
 	if r.IsQueue && err == nil {
-		counts := c.queues.CountJobs(ctx, r.key, r.Topic, &stored, lag)
-		r.Counts, r.Lag.OldestUs = queues.CountsMessage(counts), int64(counts.Since)
+		t := c.queues.CountJobs(ctx, r.key, r.Topic, &stored, lag)
+		r.Counts, r.Lag.Records, r.Lag.OldestUs = queues.CountsMessage(t.Counts), t.Depth, int64(t.Since)
 	}
 	return err
 }

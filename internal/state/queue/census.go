@@ -12,35 +12,18 @@ import (
 // maxUndated limits Census.Undated, and so the records that are read to find a queue's age.
 const maxUndated = 32
 
-// Counts divides unacknowledged records by what they wait for. A record that is about to be dead-lettered is in none.
-type Counts struct {
-	Ready, Leased, Delayed, Retrying, Blocked uint64
-	// Since is when the longest-waiting ready or leased record was due, or 0. A blocked record has no age: either the first
-	// record of its key is older, or that one waits for a retry, which more workers would not change.
-	Since ident.Timestamp
-	// Estimated is set if a count or Since is not exact.
-	Estimated bool
-}
-
-// Add adds the counts of other records.
-func (c *Counts) Add(other Counts) {
-	c.Ready, c.Leased, c.Blocked = c.Ready+other.Ready, c.Leased+other.Leased, c.Blocked+other.Blocked
-	c.Delayed, c.Retrying = c.Delayed+other.Delayed, c.Retrying+other.Retrying
-	c.Estimated = c.Estimated || other.Estimated
-	c.NoteDue(other.Since)
-}
-
-// NoteDue lowers Since to the time at which a ready or leased record was due. It ignores 0.
-func (c *Counts) NoteDue(at ident.Timestamp) {
-	if at != 0 && (c.Since == 0 || at < c.Since) {
-		c.Since = at
-	}
-}
-
-// Census is a snapshot of one shard for counting its jobs. Counts covers what the State alone shows, and the other fields
-// describe what the caller must read to complete it.
+// Census is a snapshot of one shard for counting its jobs; see Tally. Counts covers what the State alone shows. The fields
+// from Ordered on describe what the caller must read to complete it.
 type Census struct {
 	Counts
+	// Dying is the number of records whose dead letters are not stored yet. Dead is the shard's State.Dead.
+	Dying, Dead uint64
+	// Missed is the shard's State.Missed, and Unnoticed the number of further records that have been removed.
+	Missed, Unnoticed uint64
+	// Behind is where the shard's lag begins, and Held the number of its unfinished jobs before that.
+	Behind Unread
+	Held   uint64
+
 	Ordered bool
 	// Undated lists the first ready or leased records whose due time only the log has.
 	Undated []keyindex.Place
@@ -58,7 +41,8 @@ type Census struct {
 	OmitsHeldKeys bool
 	// Overrides lists the unread records that are canceled, or whose delay no longer applies.
 	Overrides map[keyindex.Place]Override
-	canceled  uint64
+	// Canceled is the number of the canceled ones.
+	Canceled uint64
 	// unchecked lists the records that are in no count until CheckKeys has looked up their keys.
 	unchecked []uncheckedRecord
 }
@@ -70,20 +54,21 @@ type uncheckedRecord struct {
 	due       ident.Timestamp
 }
 
-// UnreadCanceled returns the number of canceled records that are still ahead of the shards' cursors.
-func UnreadCanceled(shards []Census) (n uint64) {
-	for i := range shards {
-		n += shards[i].canceled
-	}
-	return n
+// Loss lists the removed records that a queue or shard has yet to count as missed, apart from those in Skipped.
+type Loss struct {
+	// Open are those that it has read, and Unread is the number of the others.
+	Open   []keyindex.Place
+	Unread uint64
 }
 
 // TakeCensus counts the open records of s, except for the lost ones. It goes by their deadlines, so the result is right
 // although no timer has run, as in a state that was loaded only to be counted.
-func TakeCensus(s *State, now time.Duration, day ident.Timestamp, lost []keyindex.Place) Census {
+func TakeCensus(s *State, now time.Duration, day ident.Timestamp, lost Loss) Census {
 	c := Census{Ordered: s.Ordered, Parked: s.Schedule.Manifest(), Keyed: s.Scheduled, Migrated: s.Schedule.Migrated, Unread: s.Unread()}
-	skip := make(map[keyindex.Place]bool, len(lost))
-	for _, p := range lost {
+	c.Dead, c.Missed, c.Unnoticed = s.Dead, s.Missed, uint64(len(lost.Open))+lost.Unread
+	c.Behind, c.Held = c.Unread, uint64(s.Open()-len(lost.Open))+s.Schedule.Len()+c.Unread.Skipped
+	skip := make(map[keyindex.Place]bool, len(lost.Open))
+	for _, p := range lost.Open {
 		skip[p] = true
 	}
 	if c.Keyed > 0 || s.IsSharded() {
@@ -97,7 +82,7 @@ func TakeCensus(s *State, now time.Duration, day ident.Timestamp, lost []keyinde
 			c.count(r, moment{now, day})
 		}
 	}
-	c.Overrides, c.canceled = make(map[keyindex.Place]Override, len(s.Overrides.unread)), s.Overrides.UnreadCanceled()
+	c.Overrides, c.Canceled = make(map[keyindex.Place]Override, len(s.Overrides.unread)), s.Overrides.UnreadCanceled()
 	for p, o := range s.Overrides.unread {
 		c.Overrides[p] = o.action
 	}
@@ -113,6 +98,7 @@ func (c *Census) count(r *record, at moment) {
 	waits := r.phase == delayed || unchecked && r.until > 0
 	switch {
 	case r.phase == dying:
+		c.Dying++
 	case unchecked && !waits:
 		due, _ := r.dueTime(at)
 		c.unchecked = append(c.unchecked, uncheckedRecord{r.place, r.key, r.turn, due})

@@ -35,7 +35,7 @@ func TestCensusGoesByDeadlinesWithoutTimers(t *testing.T) {
 		time.Minute:   {Ready: 2, Leased: 1, Delayed: 1, Blocked: 1, Since: retryDue},
 		2 * time.Hour: {Ready: 3, Leased: 1, Blocked: 1, Since: retryDue},
 	} {
-		c := TakeCensus(s, now, censusDay.Add(now), nil)
+		c := TakeCensus(s, now, censusDay.Add(now), Loss{})
 		if c.Counts != want || len(c.Undated) != 2 || c.Undated[0] != placeAt(2) {
 			t.Errorf("after %v: %+v with undated records %v, want %+v and the leased and the ready record", now, c.Counts, c.Undated, want)
 		}
@@ -51,7 +51,7 @@ func TestDueTimeOfRetrySurvivesStoring(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := TakeCensus(loaded, 7*time.Second, day, nil).Since; got != censusDay.Add(5*time.Second) {
+		if got := TakeCensus(loaded, 7*time.Second, day, Loss{}).Since; got != censusDay.Add(5*time.Second) {
 			t.Errorf("stored after %v: the retry was due after %v, want 5s", storedAt, got.Sub(censusDay))
 		}
 	}
@@ -66,5 +66,18 @@ func TestDueTimesSectionHasStableEncoding(t *testing.T) {
 	}
 	if s.Schedule.Enabled = false; len(appendDueTimes(nil, s, at)) > 0 {
 		t.Error("the section is written before all nodes can read it")
+	}
+}
+
+func TestTallyAddsUp(t *testing.T) {
+	stored := Census{Counts: Counts{Ready: 5, Retrying: 2, Since: 30}, Dying: 1, Dead: 4, Missed: 1, Unnoticed: 2}
+	loaded := Census{Counts: Counts{Leased: 1, Blocked: 3, Since: 20}, Dead: ^uint64(0)} // it has redriven a letter of the other
+	got := Tally([]Census{stored, loaded}, Counts{Ready: 10, Delayed: 7, Since: 40}, 4)
+	want := Totals{Counts: Counts{Ready: 12, Leased: 4, Delayed: 7, Retrying: 2, Blocked: 3, Since: 20}, Depth: 29, Missed: 3, Dead: 3}
+	if got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	if got := Tally([]Census{loaded}, Counts{}, 9); got.Leased != 1 || got.Depth != 4 || got.Dead != 0 {
+		t.Errorf("with leases that have ended since they were counted: got %+v", got)
 	}
 }

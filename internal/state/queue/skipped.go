@@ -91,8 +91,9 @@ func (s *State) DropSkipped(k *Skipped, next cursors.Cursor, lost uint64) bool {
 	return true
 }
 
-// DropSkipped removes the skipped records that the log no longer has from the counts.
+// DropSkipped counts the skipped records that the log no longer has as missed.
 func (c *Census) DropSkipped(lost SkippedLoss) {
+	c.Held, c.Unnoticed = c.Held-min(lost.Records, c.Behind.Skipped), c.Unnoticed+lost.Records
 	if c.OmitsHeldKeys { // they have been counted as blocked
 		c.Blocked -= min(lost.Records, c.Blocked)
 	}

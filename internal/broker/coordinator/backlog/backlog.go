@@ -31,7 +31,7 @@ type Meter struct {
 // NewMeter returns a Meter that reads through b.
 func NewMeter(b Broker) *Meter { return &Meter{b: b, scans: scanCache{scans: map[scanID]*scan{}}} }
 
-// Position is the stored position of one group or queue.
+// Position is the position of one group or queue.
 type Position struct {
 	At     cursors.Cursor
 	Paused bool
@@ -41,9 +41,8 @@ type Position struct {
 	Missed uint64
 	// OldestInLog is the append time of the oldest unfinished record that retention can delete. Lag sets it.
 	OldestInLog ident.Timestamp
-	// The remaining fields are for queues. Open is the number of records before the queue's cursor that are not
-	// yet acknowledged, and Dead is the number of dead letters.
-	Open, Dead uint64
+	// The remaining fields are for queues. Dead is the number of dead letters.
+	Dead uint64
 	// NeedsScan is set if the records after the cursor must be read to be counted.
 	NeedsScan bool
 	// FirstOpen holds, for each shard of the queue, the log location of its oldest unacknowledged record.
@@ -54,12 +53,6 @@ type Position struct {
 	Shards     []rq.Census
 	Generation uint64
 	StoredAt   ident.Timestamp
-}
-
-// Unfinished returns the number of records that the reader has yet to finish, given the result of Lag.
-func (r *Position) Unfinished(unread logreader.Lag) uint64 {
-	all := r.Open + unread.Records
-	return all - min(rq.UnreadCanceled(r.Shards), all)
 }
 
 // Lag returns the number of records after the cursor of a group or queue, and the append time of the oldest of them. The

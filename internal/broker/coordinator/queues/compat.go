@@ -1,8 +1,21 @@
 package queues
 
-import "github.com/quirelog/quire/internal/base/feature"
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
 
 // This file holds what a queue does in a cluster that lacks a feature.
+
+// countForOlderShard adds this shard's numbers to its description, and returns its cursor. A first shard of feature level 9 sums
+// those, instead of reading the shard's stored state.
+func (ds *describer) countForOlderShard(ctx context.Context, d *quirev1.DescribeQueueResponse) string {
+	p := ds.surveyOwn().position(ctx)
+	d.Depth, d.Missed, d.Dead, d.Retention = p.Shards[0].Held, p.Missed, p.Shards[0].Dead, ds.retentionRisk(ctx, &p, 0)
+	return p.At.Encode()
+}
 
 // canShardInOrder reports whether all nodes would divide the queue's jobs as its cursor is divided. Older ones go by the keys'
 // hashes, also in a partitioned topic. The caller must hold q.mu.

@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -37,28 +38,19 @@ type jobCounter struct {
 	shards     []rq.Census
 }
 
-// CountJobs returns the counts and the age of a queue, given its stored position and the lag of that. It does not load the
-// queue.
-func (svc *Service) CountJobs(ctx context.Context, key []byte, topic string, p *backlog.Position, unread logreader.Lag) rq.Counts {
+// CountJobs returns the numbers of a queue, given its stored position and the lag of that. It does not load the queue.
+func (svc *Service) CountJobs(ctx context.Context, key []byte, topic string, p *backlog.Position, unread logreader.Lag) rq.Totals {
 	jc := jobCounter{svc, key, topic, p.Generation, p.Shards}
-	c := jc.count(ctx, unread)
-	if c.Ready+c.Leased > 0 {
-		leases, ok := jc.askLeases(ctx)
-		c = withLeases(c, leases)
-		c.Estimated = c.Estimated || !ok
+	onDisk := jc.count(ctx, unread)
+	t := rq.Tally(p.Shards, onDisk, 0)
+	if t.Due() == 0 {
+		return t
 	}
-	if c.Since == 0 && c.Ready+c.Leased > 0 {
-		c.Since, c.Estimated = p.StoredAt, true // a job whose time is unknown was most likely due by then
-	}
-	return c
-}
-
-// withLeases corrects the counts of a stored state, which lists leased jobs as ready because a claim writes nothing.
-func withLeases(c rq.Counts, leases uint64) rq.Counts {
-	due := c.Ready + c.Leased
-	c.Leased = min(leases, due)
-	c.Ready = due - c.Leased
-	return c
+	leases, ok := jc.askLeases(ctx)
+	onDisk.Estimated = onDisk.Estimated || !ok
+	t = rq.Tally(p.Shards, onDisk, leases)
+	t.Since = cmp.Or(t.Since, p.StoredAt) // a job whose time is unknown was most likely due by then
+	return t
 }
 
 // CountsMessage returns the counts as clients get them.
@@ -74,11 +66,9 @@ func countStep(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, limit)
 }
 
+// count returns the counts that rq.Tally needs from the disk.
 func (jc *jobCounter) count(ctx context.Context, unread logreader.Lag) (c rq.Counts) {
 	now := jc.svc.b.Now()
-	for i := range jc.shards {
-		c.Add(jc.shards[i].Counts)
-	}
 	for _, step := range []func(context.Context, ident.Timestamp) rq.Counts{
 		jc.completeOpen, jc.countParked, jc.countKeyed,
 		func(ctx context.Context, now ident.Timestamp) rq.Counts { return jc.countUnread(ctx, now, unread) },
@@ -181,16 +171,18 @@ func (jc *jobCounter) countUnread(ctx context.Context, now ident.Timestamp, lag 
 	u := backlog.UnreadJobs{Topic: jc.topic, From: first.Unread.From, Lag: lag, Ordered: first.Ordered, OmitsHeldKeys: first.OmitsHeldKeys}
 	u.Held = func(keys []uint64) ([]bool, bool) { return jc.heldKeys(ctx, keys) }
 	u.Overrides = map[keyindex.Place]rq.Override{}
+	canceled := uint64(0)
 	for i := range jc.shards {
 		s := &jc.shards[i]
 		if maps.Copy(u.Overrides, s.Overrides); i > 0 {
 			u.From = u.From.With(s.Unread.From)
 		}
-		u.Lag.Records += s.Unread.Skipped
+		u.Lag.Records, canceled = u.Lag.Records+s.Unread.Skipped, canceled+s.Canceled
 	}
 	if u.Lag.Records == 0 {
 		return rq.Counts{}
 	}
+	u.Lag.Records -= min(canceled, u.Lag.Records)
 	return jc.svc.backlog.Classify(ctx, &u, now)
 }
 

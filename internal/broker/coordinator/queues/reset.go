@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/cursors"
@@ -51,9 +52,9 @@ func (rs *resetter) reset(ctx context.Context, m *quirev1.ResetQueueRequest) (*q
 		return &quirev1.ResetQueueResponse{Effect: effectMessage(effect)}, rs.shards.publish(ctx)
 	}
 	to, effect, err := rs.prepare(ctx, m.Start)
-	var missed uint64
-	if err == nil { // once the cursor has moved, no shard can notice them
-		missed, err = rs.describer.missed.unnoticedInAll(ctx)
+	var p backlog.Position
+	if err == nil {
+		p, err = rs.describer.position(ctx)
 	}
 	q.mu.Lock()
 	if err != nil {
@@ -64,7 +65,9 @@ func (rs *resetter) reset(ctx context.Context, m *quirev1.ResetQueueRequest) (*q
 		q.notify()
 		return nil, err
 	}
-	q.countMissed(missed)
+	for i := range p.Shards {
+		q.countMissed(p.Shards[i].Unnoticed) // once the cursor has moved, no shard can notice them
+	}
 	q.state.CommitReset(m.Id, to, effect, uint64(q.b.Now()))
 	done := q.own.SaveLast()
 	q.mu.Unlock()
@@ -102,16 +105,20 @@ func (rs *resetter) prepare(ctx context.Context, start *quirev1.Start) (to curso
 // repeat. It changes nothing.
 func (rs *resetter) plan(ctx context.Context, start *quirev1.Start) (to cursors.Cursor, e rq.Effect, err error) {
 	q := rs.q
-	open, unread, err := rs.describer.describeParts(ctx)
+	activity, p, err := rs.describer.describeParts(ctx)
 	if err != nil {
 		return to, e, err
 	}
 	if to, err = q.svc.ResolveReset(ctx, q.topic, start); err != nil {
 		return to, e, err
 	}
-	forward, back, estimated, err := q.svc.backlog.Distance(ctx, q.topic, unread.From, to)
-	e = rq.EffectOf(open.Depth, forward, back, logreader.StartOf(start) == logreader.Start{})
-	e.Leased, e.Estimated = open.InFlight, e.Estimated || estimated
+	forward, back, estimated, err := q.svc.backlog.Distance(ctx, q.topic, p.At, to)
+	held := uint64(0)
+	for i := range p.Shards {
+		held += p.Shards[i].Held
+	}
+	e = rq.EffectOf(held, forward, back, logreader.StartOf(start) == logreader.Start{})
+	e.Leased, e.Estimated = activity.InFlight, e.Estimated || estimated
 	return to, e, err
 }
 

@@ -3,8 +3,6 @@ package queues
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -56,42 +54,6 @@ func (svc *Service) storedParts(ctx context.Context, key, stored []byte) ([]*rq.
 		parts = append(parts, part)
 	}
 	return parts, nil
-}
-
-// Position decodes the stored state of a queue, and those of its other shards.
-func (svc *Service) Position(ctx context.Context, key, state []byte) (r backlog.Position, err error) {
-	topic, _ := svc.b.TopicName(ident.TopicID(key[1:]))
-	removed := svc.b.Removals(topic)
-	parts, err := svc.storedParts(ctx, key, state)
-	for i, q := range parts {
-		unread := q.Unread()
-		if i == 0 {
-			r.At, r.NeedsScan, r.Paused = unread.From, unread.NeedsScan, q.Paused
-			r.Generation, r.StoredAt = q.Generation, q.StoredAt
-		} else {
-			r.At, r.NeedsScan = r.At.With(unread.From), true
-		}
-		// Records that are waiting to be dead-lettered count as dead letters, not as backlog.
-		given := uint64(len(q.DrainDying()))
-		r.Open, r.Dead = r.Open+unread.Skipped+uint64(q.Open())-given+q.Schedule.Len(), r.Dead+q.Dead+given
-		lost := unnoticedBy(q, removed)
-		r.Open, r.Missed = r.Open-uint64(len(lost.open)), r.Missed+q.Missed+lost.count()
-		day := max(svc.b.Now(), q.StoredAt) // the clock of an inspected state starts when it was stored
-		census, skipped := rq.TakeCensus(q, day.Sub(q.StoredAt), day, lost.open), q.Skipped()
-		gone := svc.backlog.SkippedRemoval(ctx, topic, &skipped, removed)
-		census.DropSkipped(gone.SkippedLoss)
-		r.Open, r.Missed = r.Open-min(gone.Records, unread.Skipped), r.Missed+gone.Records
-		r.OldestSkipped = backlog.Earlier(r.OldestSkipped, svc.backlog.OldestSkipped(ctx, topic, &skipped, &gone))
-		r.Shards = append(r.Shards, census)
-		if uint64(q.Open()) == given {
-			continue
-		}
-		if places := q.LogLocations(); len(places) > 0 {
-			r.FirstOpen = append(r.FirstOpen, places[0])
-		}
-	}
-	r.Dead = rq.DeadTotal(r.Dead)
-	return r, err
 }
 
 // Holds returns the cursors of a queue's shards and the locations of their unacknowledged records, which retention must
