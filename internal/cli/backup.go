@@ -63,7 +63,6 @@ const backupRate = "32MiB"
 
 func (a *app) backupCreateCommand() *cobra.Command {
 	var cfg archive.Config
-	var pause bool
 	rate := backupRate
 	cmd := &cobra.Command{
 		Use:   "create DIR|URL",
@@ -87,14 +86,13 @@ func (a *app) backupCreateCommand() *cobra.Command {
 		if cfg.Rate, err = parseRate(rate); err != nil {
 			return err
 		}
-		return a.backupCreate(ctx, dir, cfg, pause)
+		return a.backupCreate(ctx, dir, cfg)
 	})
 	flags := cmd.Flags()
 	flags.StringVar(&rate, "rate", rate, "maximum bytes per second to read from the cluster; 0 means no limit")
 	flags.IntVar(&cfg.Keep, "keep", 0, "number of backups to keep, including this one; 0 keeps all")
 	flags.StringSliceVar(&cfg.Without, "without", nil, "topics to exclude, such as unavailable ones; each must exist")
-	flags.BoolVar(&pause, "pause-transactions", false,
-		"no longer needed; below feature level 9, make transactions wait while the latest changes are copied")
+	flags.Bool("pause-transactions", false, "no longer needed: every backup is of one moment, and has whole transactions")
 	flags.BoolVar(&cfg.Reread, "reread", false, "verify the files already in the backup and copy damaged ones again")
 	return cmd
 }
@@ -119,15 +117,12 @@ func backupJSON(b *archive.Summary) backupOut {
 	return backupOut{b.Name, b.Began, b.Ended, b.Topics, b.Segments, b.Records, b.Bytes, b.Access.KeyID(), missingAccess(b.Coverage()), pointJSON(b)}
 }
 
-func (a *app) backupCreate(ctx context.Context, dir *backup.Dir, cfg archive.Config, pause bool) error {
+func (a *app) backupCreate(ctx context.Context, dir *backup.Dir, cfg archive.Config) error {
 	c, err := a.dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if pause {
-		cfg.PauseTransactions = c.Admin().PauseTransactions
-	}
 	meter := a.newByteMeter("backup", &cfg.Progress)
 	done, err := dir.Create(ctx, c.Admin(), cfg)
 	meter.End()

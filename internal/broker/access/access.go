@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/auth/rotation"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/membership"
@@ -23,7 +22,6 @@ import (
 type Config struct {
 	Control *controlplane.Control
 	Topics  *topics.Manager
-	Members *membership.Members
 	Clock   *membership.Clock
 	// Changed must be notified whenever the entries may have changed.
 	Changed *tasks.Notifier
@@ -52,17 +50,9 @@ func isNodeEntry(e *catalog.Access) bool { return isLastBackup(e) || e.Name == r
 // PutAccess changes an access control entry with a compare-and-set. The caller passes the change token from
 // AccessEntries, and gets catalog.ErrConflict if any entry has changed since.
 func (c *Catalog) PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error {
-	if err := c.cfg.Members.Level().Require(feature.AccessControl, "access control"); err != nil {
-		return err
-	}
 	_, err := c.cfg.Topics.Propose(ctx, catalog.PutAccess{Entry: entry, Before: before, Token: ident.NewIncarnation()})
 	return err
 }
 
 // SyncCatalog blocks until the local catalog includes all changes committed before the call.
 func (c *Catalog) SyncCatalog(ctx context.Context) error { return c.cfg.Control.Barrier(ctx) }
-
-// RequireFeature returns not_supported unless all nodes support f. what names the rejected operation in the message.
-func (c *Catalog) RequireFeature(f feature.Feature, what string) error {
-	return c.cfg.Members.Level().Require(f, what)
-}

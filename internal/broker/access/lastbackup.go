@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
@@ -26,9 +25,6 @@ func isLastBackup(e *catalog.Access) bool { return e.Name == lastBackupEntry }
 
 // RecordBackup stores the current time as the time of the last backup.
 func (c *Catalog) RecordBackup(ctx context.Context) error {
-	if err := c.cfg.Members.Level().Require(feature.LastBackup, "recording the time of a backup"); err != nil {
-		return err
-	}
 	entry := catalog.Access{Name: lastBackupEntry, Value: binary.BigEndian.AppendUint64(nil, uint64(c.cfg.Clock.Timestamp()))}
 	for range recordBackupAttempts {
 		if err := c.cfg.Control.Barrier(ctx); err != nil {

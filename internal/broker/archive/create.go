@@ -23,7 +23,7 @@ type Source interface {
 	// Catalog returns a current excerpt of the catalog with one topic, or with all topics if topic is empty. The caller
 	// may modify it. Catalog also returns the ID of the responding broker's store.
 	Catalog(ctx context.Context, topic string) (state *catalog.State, store []byte, err error)
-	// Cut takes a consistent cut. It returns nil if the cluster is too old for that.
+	// Cut takes a consistent cut.
 	Cut(ctx context.Context) (*cut.Cut, error)
 	// Records returns the first batches of a span.
 	Records(ctx context.Context, q Span) (logreader.RawChunk, error)
@@ -42,8 +42,6 @@ type Config struct {
 	Without []string
 	// Reread verifies the segment files that are already stored, and copies damaged ones again.
 	Reread bool
-	// PauseTransactions, if not nil, is used to stop transactions in a cluster that cannot take cuts.
-	PauseTransactions PauseFunc
 	// Clock returns the current time. Default time.Now.
 	Clock func() time.Time
 	// Progress, if not nil, is called with the bytes stored so far and the total.
@@ -134,14 +132,10 @@ func (c *backupJob) run(ctx context.Context) (Created, error) {
 		return Created{}, err
 	}
 	base, err := c.copyCut(ctx)
-	isCut := !errors.Is(err, errNoCuts)
-	if !isCut {
-		base, isCut, err = c.copyOlderCluster(ctx, state)
-	}
 	if err != nil {
 		return Created{}, err
 	}
-	return c.finish(ctx, base, Summary{Cut: isCut, Stale: c.stale, Stores: storesOf(base, store)})
+	return c.finish(ctx, base, Summary{Cut: true, Stale: c.stale, Stores: storesOf(base, store)})
 }
 
 // resolveWithout returns the short names of the topics to leave out. A name that matches nothing is an error, because

@@ -25,9 +25,6 @@ const (
 	exactPasses = 4
 )
 
-// errNoCuts means that the cluster has nodes of a release that cannot take cuts.
-var errNoCuts = errors.New("the cluster cannot take consistent cuts")
-
 // pass is the result of copying one cut.
 type pass struct {
 	*cut.Cut
@@ -46,9 +43,6 @@ func (c *backupJob) copyCut(ctx context.Context) (*catalog.State, error) {
 		taken, err := c.from.Cut(ctx)
 		if err != nil {
 			return nil, err
-		}
-		if taken == nil {
-			return nil, errNoCuts
 		}
 		c.began, c.cutEnds = c.cfg.Clock().Add(-time.Since(taken.Moment)), taken.Ends
 		if p, err = c.copyPass(ctx, taken, p); err != nil {

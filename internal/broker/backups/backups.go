@@ -22,7 +22,6 @@ type Config struct {
 	Self    ident.StoreID
 	Control *controlplane.Control
 	Topics  *topics.Manager
-	Members *membership.Members
 	Clock   *membership.Clock
 	Access  *access.Catalog
 	Log     *slog.Logger

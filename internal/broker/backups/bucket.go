@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/tier"
@@ -35,9 +34,6 @@ func (b *Bucket) CheckBucket(ctx context.Context, q *quirev1.CheckBucketRequest)
 func (b *Bucket) bucketReferences(ctx context.Context) (*archive.References, error) {
 	if b.cfg.Bucket == nil {
 		return nil, status.New(status.InvalidArgument, "this broker has no bucket: start it with --bucket s3://BUCKET/PREFIX")
-	}
-	if err := b.cfg.Members.Level().Require(feature.Tiering, "a bucket"); err != nil {
-		return nil, err
 	}
 	if err := b.cfg.Control.Barrier(ctx); err != nil {
 		return nil, err

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/cut"
@@ -70,9 +69,6 @@ func (w *Manifests) Catalog(ctx context.Context, topic string) (state *catalog.S
 
 // Cut implements archive.Source.
 func (w *Manifests) Cut(ctx context.Context) (*cut.Cut, error) {
-	if !w.cfg.Members.Level().Has(feature.Cuts) {
-		return nil, nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
 	defer cancel()
 	return w.cfg.Topics.Cuts().Take(ctx)

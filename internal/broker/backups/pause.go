@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/status"
@@ -21,9 +20,6 @@ const maxTransactionPause = time.Minute
 // pauseTransactions rejects new transactions for ms milliseconds, and reports how many are still unfinished, so that a
 // backup can wait for them (T16).
 func (src *Source) pauseTransactions(ctx context.Context, ms uint32) (*quirev1.BackupCatalogResponse, error) {
-	if err := src.cfg.Members.Level().Require(feature.Transactions, "pausing transactions"); err != nil {
-		return nil, err
-	}
 	if d := time.Duration(ms) * time.Millisecond; d > maxTransactionPause {
 		return nil, status.New(status.InvalidArgument, "transactions can be paused for at most %v at a time, got %v", maxTransactionPause, d)
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/tier"
@@ -72,12 +71,12 @@ func (r *recoveryReport) setError(err error) uint32 {
 }
 
 // Status returns this node's view of the recovery manifests. It returns nil if the node is not configured to
-// write them, or cannot know about them because the catalog does not have the recovery point yet.
+// write them.
 func (w *Manifests) Status() *quirev1.RecoveryStatus {
-	record, now, level, r := w.cfg.bucketRecord(), w.cfg.Clock.Timestamp(), w.cfg.Members.Level(), &w.report
+	record, now, r := w.cfg.bucketRecord(), w.cfg.Clock.Timestamp(), &w.report
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.interval == 0 || !r.writer && !level.Has(feature.BucketFence) {
+	if r.interval == 0 {
 		return nil
 	}
 	complete, age := cmp.Or(r.complete, record.RecoveryPoint), time.Since(r.since)

@@ -14,8 +14,8 @@ import (
 
 // Session serves the backup requests of one connection. It is safe for concurrent use.
 //
-// It exists for the commands up to release dae24d8e, which take no cut and copy one topic after the other. Once a cluster has side
-// stores, jobs and dead letters move between the stores in every direction, so no order of copies is safe. The session therefore
+// It exists for the commands up to release dae24d8e, which take no cut and copy one topic after the other. Jobs and dead
+// letters move between the stores in every direction, so no order of copies is safe. The session therefore
 // takes a cut of the stores on the client's behalf, which these properties of the commands make possible:
 //
 //   - They request the directory by name, and copy every topic of the response. It gets all stores, and no other response has any.
@@ -50,7 +50,7 @@ var errNotOneMoment = status.New(status.NotSupported, "the stores of groups and 
 // BackupCatalog is like [Source.BackupCatalog].
 func (s *Session) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRequest) (*quirev1.BackupCatalogResponse, error) {
 	res, err := s.src.BackupCatalog(ctx, q) // also syncs the catalog
-	if err != nil || q.TakesCuts || !slices.Contains(statestore.AllStores(), q.Topic) || !s.src.hasSideStores() {
+	if err != nil || q.TakesCuts || !slices.Contains(statestore.AllStores(), q.Topic) {
 		return res, err
 	}
 	var stores *catalog.State
@@ -120,14 +120,7 @@ func (s *Session) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsReq
 	if end, ok := s.endInCut(ident.SegmentID(q.File), ident.Offset(res.End)); ok && !res.Gone {
 		return &quirev1.BackupRecordsResponse{End: uint64(end)}, nil
 	}
-	// The response is safe if there was no side store when it was read.
-	if err := s.src.cfg.Control.Barrier(ctx); err != nil {
-		return nil, err
-	}
-	if s.src.hasSideStores() {
-		return nil, errNotOneMoment
-	}
-	return res, nil
+	return nil, errNotOneMoment
 }
 
 // endInCut returns where a segment ends in the cut, given where it ends now. It returns false unless the segment is open in the cut.
@@ -147,21 +140,11 @@ func (s *Session) endInCut(id ident.SegmentID, now ident.Offset) (ident.Offset, 
 func (src *Source) isStore(id ident.TopicID) (is bool) {
 	src.cfg.Control.View(func(c *catalog.Catalog) {
 		t, ok := c.Topic(id)
-		is = ok && isOneOf(statestore.AllStores(), t.Name)
+		is = ok && isStore(t)
 	})
 	return is
 }
 
-func (src *Source) hasSideStores() (has bool) {
-	src.cfg.Control.View(func(c *catalog.Catalog) { has = hasSideStores(c) })
-	return has
-}
-
-func hasSideStores(c *catalog.Catalog) bool {
-	for number := range statestore.MaxStores {
-		if _, ok := c.Lookup(statestore.CatalogName(statestore.SideStore(number))); ok {
-			return true
-		}
-	}
-	return false
+func isStore(t *catalog.Topic) bool {
+	return t.Name.IsInternal() && slices.Contains(statestore.AllStores(), t.Name.Short())
 }

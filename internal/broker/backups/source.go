@@ -7,7 +7,6 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -45,7 +44,7 @@ func (src *Source) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRe
 			return nil, err
 		}
 	}
-	if q.Cut && src.cfg.Members.Level().Has(feature.Cuts) {
+	if q.Cut {
 		return src.backupCut(ctx, q.CutId, name)
 	}
 	if err := src.cfg.Control.Barrier(ctx); err != nil {
@@ -56,15 +55,14 @@ func (src *Source) BackupCatalog(ctx context.Context, q *quirev1.BackupCatalogRe
 	src.cfg.Control.View(func(s *catalog.Catalog) {
 		var topics []*catalog.Topic
 		if q.Topic != "" {
-			for _, name := range requestedTopics(q, name) {
-				if t, ok := s.Lookup(name); ok {
-					topics = append(topics, t)
-				}
+			if t, ok := s.Lookup(name); ok {
+				topics = append(topics, t)
 			}
 		} else {
 			topics, answer.More = catalogPage(s.After(name))
-			unlisted := unlistedStores(q, s)
-			topics = slices.DeleteFunc(topics, func(t *catalog.Topic) bool { return isOneOf(unlisted, t.Name) })
+			if !q.TakesCuts { // such a client gets the stores with the directory; see Session
+				topics = slices.DeleteFunc(topics, isStore)
+			}
 		}
 		excerpt = s.Excerpt(topics)
 	})
@@ -135,7 +133,7 @@ func (src *Source) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRe
 	// would assume that a missing sealed segment had expired, and its backup would silently lack those entries.
 	// A request without an end offset is safe: it is for an open segment, and every client restarts if that is
 	// gone.
-	if s.Gone && q.End > 0 && !q.FollowsRewrites && !t.Gone() && t.Info().RewritesStreams() && src.cfg.Members.Level().Has(feature.RedisStreamRewrites) {
+	if s.Gone && q.End > 0 && !q.FollowsRewrites && !t.Gone() && t.Info().RewritesStreams() {
 		return nil, status.New(status.NotSupported, "entries of Redis streams were moved during the backup, and this version of "+
 			"`quire backup` would miss them: run it again, or upgrade it to the version of the brokers")
 	}

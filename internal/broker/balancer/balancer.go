@@ -16,7 +16,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -113,7 +112,7 @@ func (b *Balancer) tick(ctx context.Context, list []ledRange) {
 	changed := false
 	for _, l := range list {
 		switch {
-		case l.topic.Info().Name.IsInternal() || !b.cfg.Topics.Level().Has(feature.LoadSettings):
+		case l.topic.Info().Name.IsInternal():
 		case l.load.Busy >= busySamples:
 			changed = (l.load.Busy-busySamples)%splitRetrySamples == 0 && b.split(ctx, l, "high write rate") || changed
 		case b.samples%splitRetrySamples == 0 && l.load.Rate > 0 && planner.Large(&l.topic.Info().Settings, l.r.Catalog()):
@@ -169,7 +168,7 @@ func (b *Balancer) measure() (list []ledRange) {
 			last, watched := b.loads[r.ID()]
 			if r.RemoteLeader().IsZero() {
 				l := ledRange{topic: t, r: r, before: before, load: last.Next(now, r.Totals(), rate)}
-				l.weight = b.weightOf(l.load)
+				l.weight = l.load.Weight()
 				seen[r.ID()] = l.load
 				known := r.Load()
 				if known.Rate = l.load.Rate; l.load.Busy == 0 {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
@@ -16,9 +15,6 @@ import (
 func (ns *Nodes) DrainNode(ctx context.Context, name string, drain bool) error {
 	if ns.cfg.Cluster == nil {
 		return errNoNodes
-	}
-	if err := ns.cfg.Members.Level().Require(feature.ClusterPlans, "draining a node"); err != nil {
-		return err
 	}
 	if err := ns.cfg.Control.Root().Barrier(ctx); err != nil {
 		return err
@@ -43,9 +39,6 @@ func (ns *Nodes) DrainNode(ctx context.Context, name string, drain bool) error {
 func (ns *Nodes) Rebalance(ctx context.Context, begin bool) error {
 	if ns.cfg.Cluster == nil {
 		return errNoNodes
-	}
-	if err := ns.cfg.Members.Level().Require(feature.ClusterPlans, "rebalancing"); err != nil {
-		return err
 	}
 	if err := ns.cfg.Control.Barrier(ctx); err != nil {
 		return err

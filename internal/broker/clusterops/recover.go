@@ -9,7 +9,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -89,10 +88,6 @@ func Recover(fs vfs.FS, dir string, lost []string) (out RecoveryReport, err erro
 // effects of transactions are numbered by their store's epoch, and a range skips numbers below the last that it has
 // applied (T7).
 func skipStateStoreEpochs(ctx context.Context, plane *controlplane.Control) error {
-	var level feature.Level
-	if plane.ViewRoot(func(s *catalog.State) { level = s.Level() }); !level.Has(feature.SkipEpochs) {
-		return nil // the cluster cannot have run transactions
-	}
 	for _, t := range plane.Topics() {
 		if !slices.Contains(statestore.StateTopics(), t.Name.Short()) {
 			continue
@@ -109,14 +104,10 @@ func skipStateStoreEpochs(ctx context.Context, plane *controlplane.Control) erro
 // the cluster must not delete any existing object.
 func renewOwner(ctx context.Context, plane *controlplane.Control) (old string, err error) {
 	var record catalog.Bucket
-	var level feature.Level
-	if plane.ViewRoot(func(s *catalog.State) { record, level = s.Bucket(), s.Level() }); record.Owner.IsZero() {
+	if plane.ViewRoot(func(s *catalog.State) { record = s.Bucket() }); record.Owner.IsZero() {
 		return "", nil
 	}
-	next := catalog.Bucket{Location: record.Location, Token: ident.NewIncarnation()}
-	if level.Has(feature.BucketFence) {
-		next.Predecessors = record.Lineage()
-	}
+	next := catalog.Bucket{Location: record.Location, Token: ident.NewIncarnation(), Predecessors: record.Lineage()}
 	_, err = plane.Propose(ctx, catalog.PutBucket{Bucket: next, Before: record.Token})
 	return record.Owner.String(), err
 }

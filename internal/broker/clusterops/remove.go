@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -52,9 +51,6 @@ func (ns *Nodes) removeNode(ctx context.Context, name string, acceptLoss bool) e
 		if err := ns.awaitVoteHandover(ctx, nodes[at]); err != nil {
 			return err
 		}
-	}
-	if err := ns.cfg.Members.Level().Require(feature.ClusterPlans, "removing a node"); err != nil {
-		return err
 	}
 	if topic := ns.topicDependingOn(ctx, nodes, nodes[at].Store); topic != "" && !acceptLoss {
 		return status.New(status.NodeNeeded,

@@ -8,7 +8,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -141,11 +140,8 @@ func (vs *Vnodes) addVnodes(ctx context.Context, choose func(catalog.Table) ([]c
 	return nil
 }
 
-// checkCanAddVnodes returns an error if the feature level is too low, a disk is full, or a vnode has no leader.
+// checkCanAddVnodes returns an error if a disk is full or a vnode has no leader.
 func (vs *Vnodes) checkCanAddVnodes(ctx context.Context) error {
-	if err := vs.cfg.Members.Level().Require(feature.Vnodes, "adding a vnode"); err != nil {
-		return err
-	}
 	if vs.cfg.Store.Full() || slices.ContainsFunc(vs.cfg.Control.Nodes(), func(n *catalog.Node) bool { return vs.cfg.Members.Alive(n.Store) && vs.cfg.Members.Full(n.Store) }) {
 		return status.New(status.DiskFull, "cannot split a vnode while any node's disk is full: every node must store the new vnode")
 	}

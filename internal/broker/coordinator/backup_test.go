@@ -24,13 +24,10 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// backupClient implements archive.Source. Without cuts, package archive copies in the same order as release dae24d8e.
+// backupClient implements archive.Source with the requests of release dae24d8e, which takes no cut.
 type backupClient struct {
-	c       *cluster
 	session *backups.Session
-	// current is false for a released command. A current one is refused its first cut, as if the cluster's level rose later.
-	current, refusedCut bool
-	// afterRequest is called after each request of the second pass, apart from those for data.
+	// afterRequest is called after each request from that for the directory on, apart from those for data.
 	afterRequest func()
 	secondPass   bool
 	// loseSegment makes the next request for data name a segment that the catalog lacks, as it would after a compaction.
@@ -44,7 +41,7 @@ func (b *backupClient) requested() {
 }
 
 func (b *backupClient) Catalog(ctx context.Context, topic string) (*catalog.State, []byte, error) {
-	res, err := b.session.BackupCatalog(ctx, &quirev1.BackupCatalogRequest{Topic: topic, AllStateStores: true, TakesCuts: b.current})
+	res, err := b.session.BackupCatalog(ctx, &quirev1.BackupCatalogRequest{Topic: topic, AllStateStores: true})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -68,7 +65,7 @@ func (b *backupClient) Records(ctx context.Context, q archive.Span) (logreader.R
 	}
 	res, err := b.session.BackupRecords(ctx, &quirev1.BackupRecordsRequest{
 		Topic: q.Topic[:], Log: uint64(q.Range), File: uint64(q.Segment), From: uint64(q.From), End: uint64(q.End),
-		FollowsRewrites: true, TakesCuts: b.current,
+		FollowsRewrites: true,
 	})
 	if err != nil {
 		return logreader.RawChunk{}, err
@@ -79,13 +76,44 @@ func (b *backupClient) Records(ctx context.Context, q archive.Span) (logreader.R
 	return logreader.RawChunk{Gone: res.Gone, End: ident.Offset(res.End), Batches: res.Batches, Lost: res.Lost}, nil
 }
 
+// Cut presents what the second pass of that release copies: the topics of each response, in order, up to the ends that the broker names.
 func (b *backupClient) Cut(ctx context.Context) (*cut.Cut, error) {
-	if !b.current || !b.refusedCut {
-		b.refusedCut = true
-		return nil, nil
+	c := &cut.Cut{Ends: map[ident.SegmentID]ident.Offset{}}
+	var topics []*catalog.Topic
+	for _, name := range []string{statestore.Readers, statestore.Schedule, statestore.Dead, ""} {
+		state, _, err := b.Catalog(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		for t := range state.After(catalog.Name{}) {
+			if err := b.readEnds(ctx, t, c.Ends); err != nil {
+				return nil, err
+			}
+			topics = append(topics, t)
+		}
+		c.State = state
 	}
-	b.secondPass = false
-	return b.c.node.Manifests.Cut(ctx)
+	c.State, c.Moment, b.secondPass = c.State.Excerpt(topics), time.Now(), false
+	return c, nil
+}
+
+// readEnds asks where the open segments of a topic end, and for their first records.
+func (b *backupClient) readEnds(ctx context.Context, t *catalog.Topic, ends map[ident.SegmentID]ident.Offset) error {
+	for _, r := range t.Ranges {
+		if r.Open == nil {
+			continue
+		}
+		q := archive.Span{Topic: t.ID, Range: r.ID, Segment: r.Open.ID, From: math.MaxUint64}
+		res, err := b.Records(ctx, q)
+		if q.From, q.End = r.Open.Base, res.End; err == nil && q.End > q.From {
+			_, err = b.Records(ctx, q)
+		}
+		if err != nil {
+			return err
+		}
+		ends[q.Segment] = q.End
+	}
+	return nil
 }
 
 func (*backupClient) Access(context.Context) (*acl.Export, error) { return nil, nil }
@@ -121,55 +149,51 @@ func (s *shuffler) round() {
 }
 
 func TestBackupWithoutCutLosesNoJob(t *testing.T) {
-	for name, current := range map[string]bool{"released command": false, "level rises during the backup": true} {
-		t.Run(name, func(t *testing.T) {
-			withCluster(t, func(t *testing.T, c *cluster) {
-				s := &shuffler{c: c}
-				for range 3 {
-					s.round()
-				}
-				before, repository, fs := s.jobs, archive.InDirectory(vfs.NewMem(), "b"), vfs.NewMem()
-				from := &backupClient{c: c, session: c.node.Backups.NewSession(), current: current, afterRequest: s.round}
-				_, err := repository.Create(t.Context(), from, archive.Config{})
-				if err == nil {
-					_, err = repository.Restore(t.Context(), archive.Target{FS: fs, Path: "d"})
-				}
-				if err != nil {
-					t.Fatal(err)
-				}
+	withCluster(t, func(t *testing.T, c *cluster) {
+		s := &shuffler{c: c}
+		for range 3 {
+			s.round()
+		}
+		before, repository, fs := s.jobs, archive.InDirectory(vfs.NewMem(), "b"), vfs.NewMem()
+		from := &backupClient{session: c.node.Backups.NewSession(), afterRequest: s.round}
+		_, err := repository.Create(t.Context(), from, archive.Config{})
+		if err == nil {
+			_, err = repository.Restore(t.Context(), archive.Target{FS: fs, Path: "d"})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
 
-				d, copies := openWith(t, fs, 2*time.Hour, coordinator.Config{}), map[int]int{}
-				for jobs := d.await(1000); len(jobs) > 0; jobs = d.await(1000) {
-					for _, job := range jobs {
-						copies[jobNumber(job)]++
-					}
-					d.settle(ack, jobs...)
-				}
-				for _, l := range d.deadLetters() {
-					copies[jobNumber(l.Record)]++
-				}
-				for n := range max(before, len(copies)) {
-					if copies[n] != 1 {
-						t.Fatalf("the restored queue has job %d %d times: %v", n, copies[n], d.describe())
-					}
-				}
-			})
-		})
-	}
+		d, copies := openWith(t, fs, 2*time.Hour, coordinator.Config{}), map[int]int{}
+		for jobs := d.await(1000); len(jobs) > 0; jobs = d.await(1000) {
+			for _, job := range jobs {
+				copies[jobNumber(job)]++
+			}
+			d.settle(ack, jobs...)
+		}
+		for _, l := range d.deadLetters() {
+			copies[jobNumber(l.Record)]++
+		}
+		for n := range max(before, len(copies)) {
+			if copies[n] != 1 {
+				t.Fatalf("the restored queue has job %d %d times: %v", n, copies[n], d.describe())
+			}
+		}
+	})
 }
 
 func TestReleasedBackupFailsUnlessStoresAreOfOneMoment(t *testing.T) {
-	for name, disturb := range map[string]func(*backupClient){
-		"new connection":  func(b *backupClient) { b.session = b.c.node.Backups.NewSession() },
-		"segment is gone": func(b *backupClient) { b.loseSegment = true },
+	for name, disturb := range map[string]func(*cluster, *backupClient){
+		"new connection":  func(c *cluster, b *backupClient) { b.session = c.node.Backups.NewSession() },
+		"segment is gone": func(_ *cluster, b *backupClient) { b.loseSegment = true },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *cluster) {
 				(&shuffler{c: c}).round()
-				from, repository := &backupClient{c: c, session: c.node.Backups.NewSession()}, archive.InDirectory(vfs.NewMem(), "b")
+				from, repository := &backupClient{session: c.node.Backups.NewSession()}, archive.InDirectory(vfs.NewMem(), "b")
 				from.afterRequest = func() {
 					from.afterRequest = func() {}
-					disturb(from)
+					disturb(c, from)
 				}
 				_, err := repository.Create(t.Context(), from, archive.Config{})
 				if status.CodeOf(err) != status.NotSupported || !strings.Contains(err.Error(), "upgrade") {
@@ -183,11 +207,11 @@ func TestReleasedBackupFailsUnlessStoresAreOfOneMoment(t *testing.T) {
 	}
 }
 
-// If the first side store appears while the client copies the directory again, it ignores the other stores in the response.
+// A client that copies the directory again ignores the other stores in the response.
 func TestReleasedBackupFailsIfItSkipsStores(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		(&shuffler{c: c}).round()
-		from := &backupClient{c: c, session: c.node.Backups.NewSession(), afterRequest: func() {}}
+		from := &backupClient{session: c.node.Backups.NewSession(), afterRequest: func() {}}
 		if _, _, err := from.Catalog(t.Context(), statestore.Readers); err != nil {
 			t.Fatal(err)
 		}

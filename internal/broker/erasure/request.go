@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/base/timeofday"
@@ -52,9 +51,6 @@ func (e *Eraser) Erase(ctx context.Context, q *quirev1.EraseRequest) (*quirev1.E
 	if now := e.cfg.Clock.Timestamp(); cutoff < 0 || cutoff > now && !timeofday.Agree(cutoff, now) {
 		return nil, status.New(status.InvalidArgument, "an erasure can be continued only with the time from an earlier response, got %s",
 			cutoff.Time().UTC().Format(time.RFC3339Nano))
-	}
-	if err := e.cfg.Members.Level().Require(feature.Erasure, "erasing deleted data on request"); err != nil {
-		return nil, err
 	}
 	if err := e.cfg.Control.Barrier(ctx); err != nil {
 		return nil, err

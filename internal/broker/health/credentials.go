@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/auth/rotation"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 )
@@ -21,9 +20,6 @@ type Servers interface {
 
 // addCredentials adds this node's secrets and certificate authorities to its usage.
 func (um *UsageMeter) addCredentials(u *quirev1.NodeUsage) {
-	if !um.cfg.Members.Level().Has(feature.Rotation) {
-		return
-	}
 	u.Credentials = new(quirev1.NodeCredentials)
 	um.cfg.Cluster.ReportSecrets(u.Credentials)
 	if um.cfg.Servers != nil {

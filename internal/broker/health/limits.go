@@ -1,16 +1,6 @@
 package health
 
-import (
-	"github.com/quirelog/quire/internal/base/feature"
-	"github.com/quirelog/quire/internal/broker/metrics"
-	"github.com/quirelog/quire/internal/format/wire/quirev1"
-)
-
-func (um *UsageMeter) addLimitsReached(u *quirev1.NodeUsage) {
-	if um.cfg.Members.Level().Has(feature.LimitsReached) {
-		u.LimitsReached = um.cfg.Metrics.LimitsReached()
-	}
-}
+import "github.com/quirelog/quire/internal/broker/metrics"
 
 // limitProblems returns a problem for each limit at which a node has just turned clients away.
 func (s *ClusterStatus) limitProblems() (all []*problem) {

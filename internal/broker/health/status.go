@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/balancer"
 	"github.com/quirelog/quire/internal/broker/clusterops"
 	"github.com/quirelog/quire/internal/broker/membership"
@@ -50,8 +49,7 @@ type ClusterStatus struct {
 	// Usage holds the disk space and traffic counters of each node that responded. On a single-node broker it
 	// has one element, with an empty node name.
 	Usage []*quirev1.NodeUsage
-	// Busiest ranks the topics that are being written, according to the nodes in Usage; see balancer.Rank. It is nil
-	// if the cluster's feature level is too low, and empty if all topics are idle.
+	// Busiest ranks the topics that are being written, according to the nodes in Usage; see balancer.Rank.
 	Busiest []balancer.TopicLoad
 	BucketStatus
 	// diskFull is set if this node has no disk space for appends.
@@ -157,16 +155,13 @@ func (rp *Reporter) Liveness(ctx context.Context) *quirev1.ClusterStatusResponse
 	return m
 }
 
-// busiestTopics merges the rankings of the nodes. It returns nil only if the feature level is too low.
+// busiestTopics merges the rankings of the nodes.
 func (rp *Reporter) busiestTopics(nodes []*quirev1.NodeUsage) []balancer.TopicLoad {
-	if !rp.cfg.Members.Level().Has(feature.BusiestTopics) {
-		return nil
-	}
 	var loads []balancer.TopicLoad
 	for _, n := range nodes {
 		for _, l := range n.BusiestTopics {
 			loads = append(loads, balancer.TopicLoad{Topic: l.Topic, Rate: l.BytesPerSecond, HotKey: l.HotKey})
 		}
 	}
-	return append([]balancer.TopicLoad{}, balancer.Rank(loads)...)
+	return balancer.Rank(loads)
 }

@@ -6,15 +6,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 )
 
 // stuckTargets returns the topics that transactions are waiting for, according to the relays that respond in time.
 func (rp *Reporter) stuckTargets(ctx context.Context) (stuck []*peerpb.StuckTarget) {
-	if !rp.cfg.Members.Level().Has(feature.Transactions) {
-		return nil
-	}
 	relays, _ := rp.cfg.AskRelays(ctx, nil) // the status reports a store without a leader as a blocked topic
 	for _, r := range relays {
 		stuck = append(stuck, r.GetStuck()...)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/balancer"
 	"github.com/quirelog/quire/internal/broker/membership"
@@ -86,7 +85,7 @@ func (um *UsageMeter) handleUsage(context.Context, *peerpb.Done) (*quirev1.NodeU
 // dead node has no figures instead of old ones.
 func (um *UsageMeter) clusterUsage(ctx context.Context) []*quirev1.NodeUsage {
 	all := []*quirev1.NodeUsage{um.local()}
-	if um.cfg.Cluster == nil || !um.cfg.Members.Level().Has(feature.Inspection) {
+	if um.cfg.Cluster == nil {
 		return all
 	}
 	var mu sync.Mutex
@@ -135,9 +134,6 @@ func (um *UsageMeter) addBucketDamage(u *quirev1.NodeUsage) {
 
 // addBusiestTopics adds the load of the ranges that this node leads to its usage.
 func (um *UsageMeter) addBusiestTopics(u *quirev1.NodeUsage) {
-	if !um.cfg.Members.Level().Has(feature.BusiestTopics) {
-		return
-	}
 	for _, l := range um.cfg.Balancer.Busiest() {
 		u.BusiestTopics = append(u.BusiestTopics, &quirev1.TopicLoad{Topic: l.Topic, BytesPerSecond: l.Rate, HotKey: l.HotKey})
 	}
@@ -145,10 +141,6 @@ func (um *UsageMeter) addBusiestTopics(u *quirev1.NodeUsage) {
 
 func (um *UsageMeter) addKeyMemory(u *quirev1.NodeUsage) {
 	memory := um.cfg.Topics.KeyMemory()
-	if um.cfg.Members.Level().Has(feature.KeyMemory) {
-		u.KeyIndexBytes, u.KeyIndexLimitBytes = uint64(max(memory.Committed(), 0)), uint64(memory.Limit())
-	}
-	if um.cfg.Members.Level().Has(feature.CacheSettings) {
-		u.KeyIndexTenant = memory.LargestTenant()
-	}
+	u.KeyIndexBytes, u.KeyIndexLimitBytes = uint64(max(memory.Committed(), 0)), uint64(memory.Limit())
+	u.KeyIndexTenant = memory.LargestTenant()
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/rpc"
@@ -167,7 +166,7 @@ func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 // continueRead reads the remaining keys in the background. Reads for a remote leader are combined.
 func (k *Store) continueRead(b *ReadBatch) {
 	r := b.next()
-	if b.By == topics.ByLease && b.version.Epoch == 0 && k.manager.Level().Has(feature.KeyBatches) && !r.RemoteLeader().IsZero() {
+	if b.By == topics.ByLease && b.version.Epoch == 0 && !r.RemoteLeader().IsZero() {
 		k.queues.of(k, r).reads.add(b)
 		return
 	}

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/inflight"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/rpc"
@@ -183,7 +182,7 @@ func (k *Store) handleReads(m peer.Message, reply rpc.Reply) {
 	}
 	b := &ReadBatch{Keys: keys, written: q.Written}
 	if b.reset(r.Topic()); k.readMemory(b) {
-		reply.Send(k.readResponse(b.Keys[:b.Read]))
+		reply.Send(readResponse(b.Keys[:b.Read]))
 		return
 	}
 	reply.Go(func(ctx context.Context) (rpc.Message, []byte, error) {
@@ -192,15 +191,15 @@ func (k *Store) handleReads(m peer.Message, reply rpc.Reply) {
 		if err := k.readAsLeader(ctx, r, b); b.Read == 0 {
 			return nil, nil, err
 		}
-		res, payload := k.readResponse(b.Keys[:b.Read])
+		res, payload := readResponse(b.Keys[:b.Read])
 		return res, payload, nil
 	})
 }
 
 // readResponse returns the response for finished lookups, and the payload that holds their values.
-func (k *Store) readResponse(keys []Lookup) (*peerpb.ReadKeysResponse, []byte) {
+func readResponse(keys []Lookup) (*peerpb.ReadKeysResponse, []byte) {
 	res, payload := encodeReadResults(keys)
-	res.Snapshot = k.manager.Level().Has(feature.AtomicKeys) && IsSnapshot(keys)
+	res.Snapshot = IsSnapshot(keys)
 	return res, payload
 }
 

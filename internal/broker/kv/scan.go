@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -122,7 +121,7 @@ type KeyScan struct {
 	Limit int
 	// Sums must be set if and only if the topic is a counter.
 	Sums bool
-	// KeysOnly allows the values to be omitted. A leader of an older release still returns them.
+	// KeysOnly allows the values to be omitted.
 	KeysOnly bool
 }
 
@@ -152,11 +151,7 @@ func (k *Store) ScanKeys(ctx context.Context, q KeyScan) (KeyPage, error) {
 
 func (k *Store) scan(ctx context.Context, t *topics.Topic, q KeyScan) (KeyPage, error) {
 	of := KeyRead{Topic: q.Topic, Sum: q.Sums}
-	err := of.checkTopic(t.Info())
-	if err == nil && q.Sums {
-		err = k.manager.RequireFeature(feature.CounterLifecycle, "listing counters")
-	}
-	if err != nil {
+	if err := of.checkTopic(t.Info()); err != nil {
 		return KeyPage{}, err
 	}
 	if q.Limit <= 0 || q.Limit > maxScanKeys {

@@ -10,12 +10,10 @@ package kv
 import (
 	"bytes"
 	"context"
-	"sync"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/rpc"
-	"github.com/quirelog/quire/internal/broker/sequencer"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -30,16 +28,12 @@ type Store struct {
 	rpc     *rpc.Endpoint
 	values  *Values
 	queues  *Queues
-	// sequences pools idempotent producers. They are used when an operation has to be emulated with a read and
-	// a compare-and-set, because the leader runs an older release.
-	sequences sync.Pool
-	held      heldReads
+	held    heldReads
 }
 
 // New returns a Store for the topics of base, whose Config must refer to the same values and queues.
 func New(base *topics.Manager, values *Values, queues *Queues) *Store {
 	k := &Store{manager: base, rpc: base.RPC(), values: values, queues: queues}
-	k.sequences.New = func() any { return new(sequencer.Serial) }
 	k.registerHandlers()
 	return k
 }
@@ -86,7 +80,7 @@ type KeyValue struct {
 	Value []byte
 	Sum   int64
 	// Version identifies the value. For a deleted or expired key of a log, it identifies the newest record, unless the
-	// read is stale or the leader runs an older release.
+	// read is stale.
 	Version string
 	// Expiry is zero if the key does not expire.
 	Expiry ident.Timestamp

@@ -1,11 +1,9 @@
 package kv
 
 import (
-	"errors"
 	"slices"
 	"sync/atomic"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -107,7 +105,7 @@ func (k *Store) advance(b *WriteBatch, wake []*writeQueue) []*writeQueue {
 	for len(b.Outcomes) < len(b.Ops) && b.returned < leader.MaxReturnedBytes {
 		ops := b.Ops[len(b.Outcomes):]
 		ops = ops[:leader.GroupLen(ops)]
-		if err := k.checkGroup(b.topic, ops); err != nil {
+		if err := checkGroup(b.topic, ops); err != nil {
 			b.fail(len(ops), err)
 			continue
 		}
@@ -139,33 +137,26 @@ func (b *WriteBatch) fail(n int, err error) {
 	}
 }
 
-// checkGroup is like check, for a single operation or an atomic group.
-func (k *Store) checkGroup(t *topics.Topic, ops []leader.KeyWrite) error {
+// checkGroup is like checkWrite, for a single operation or an atomic group.
+func checkGroup(t *topics.Topic, ops []leader.KeyWrite) error {
 	for i := range ops {
-		if err := k.check(t, &ops[i]); err != nil {
+		if err := checkWrite(t, &ops[i]); err != nil {
 			return err
 		}
 	}
 	if !ops[0].WithNext && ops[0].Change != leader.KeyCheck {
 		return nil
 	}
-	if err := k.manager.RequireFeature(feature.AtomicKeys, "an atomic write of several keys"); err != nil {
-		return err
-	}
 	return leader.CheckGroup(ops)
 }
 
-// check returns an error if the topic or the cluster does not support an operation.
-func (k *Store) check(t *topics.Topic, w *leader.KeyWrite) error {
+// checkWrite returns an error if the topic does not support an operation.
+func checkWrite(t *topics.Topic, w *leader.KeyWrite) error {
 	info := t.Info()
-	err := w.Check(info.Type, &info.Settings)
-	if needs, what := w.Needs(info.Type); err == nil {
-		err = k.manager.RequireFeature(needs, what)
-	}
-	if err != nil {
+	if err := w.Check(info.Type, &info.Settings); err != nil {
 		return err
 	}
-	return k.manager.CheckLogKeyWrites(info)
+	return topics.CheckLogKeyWrites(info)
 }
 
 // WriteKey writes a key without waiting for the result. done is called exactly once, possibly before WriteKey
@@ -180,7 +171,7 @@ func (k *Store) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
 		done(KeyResult{}, err)
 		return
 	}
-	if w.Number != nil || !k.manager.Level().Has(feature.KeyBatches) || t.ActiveRange(keyspace.PositionOf(w.Key)).RemoteLeader().IsZero() {
+	if w.Number != nil || t.ActiveRange(keyspace.PositionOf(w.Key)).RemoteLeader().IsZero() {
 		k.writeKey(t, w, done)
 		return
 	}
@@ -192,19 +183,9 @@ func (k *Store) WriteKey(w leader.KeyWrite, done func(KeyResult, error)) {
 // writeKey submits a single write directly, bypassing the range's queue. A log batch has only one producer, so
 // a write that carries the client's own sequence number cannot be batched with others.
 func (k *Store) writeKey(t *topics.Topic, w leader.KeyWrite, done func(KeyResult, error)) {
-	if err := k.check(t, &w); err != nil {
+	if err := checkWrite(t, &w); err != nil {
 		done(KeyResult{}, err)
 		return
-	}
-	if w.NeedsBatch(t.Info().Type) {
-		original, respond := w, done
-		done = func(res KeyResult, err error) {
-			if !errors.Is(err, topics.ErrOldLeader) {
-				respond(res, err)
-				return
-			}
-			k.emulate(t, []leader.KeyWrite{original}, func(out []leader.KeyOutcome) { respond(resultOf(&out[0])) })
-		}
 	}
 	t.AppendFenced(w.Append(k.manager.Elapsed(), func(res leader.Result, err error) {
 		if err != nil {

@@ -8,7 +8,6 @@ import (
 	"github.com/quirelog/quire/internal/base/inflight"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/sequencer"
-	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/status"
 )
@@ -70,7 +69,7 @@ func (q *writeQueue) add(b *WriteBatch) {
 	for rest := b.Ops[len(b.Outcomes):]; len(rest) > 0; {
 		ops := rest[:leader.GroupLen(rest)] // an atomic group is never divided
 		size := part.plus(sizeOf(ops))
-		if part.ops > 0 && (!size.fits() || b.topic.ActiveRange(keyspace.PositionOf(ops[0].Key)) != q.r || q.store.checkGroup(b.topic, ops) != nil) {
+		if part.ops > 0 && (!size.fits() || b.topic.ActiveRange(keyspace.PositionOf(ops[0].Key)) != q.r || checkGroup(b.topic, ops) != nil) {
 			break
 		}
 		part.groupSize, rest = size, rest[len(ops):]
@@ -150,14 +149,6 @@ func (g *writeGroup) complete(outcomes []leader.KeyOutcome) {
 	for _, part := range g.parts {
 		b, own := part.batch, outcomes[:min(part.ops, len(outcomes))]
 		outcomes = outcomes[len(own):]
-		if old := slices.IndexFunc(own, isOldLeader); old >= 0 {
-			b.Outcomes = append(b.Outcomes, own[:old]...)
-			k.emulate(b.topic, b.Ops[len(b.Outcomes):], func(rest []leader.KeyOutcome) {
-				b.Outcomes = append(b.Outcomes, rest...)
-				b.Done()
-			})
-			continue
-		}
 		for j := range own {
 			cost += own[j].Stored + len(own[j].Bytes)
 			if b.returned += len(own[j].Bytes); status.CodeOf(own[j].Err) != status.Unavailable {
@@ -178,10 +169,6 @@ func (g *writeGroup) complete(outcomes []leader.KeyOutcome) {
 	for _, next := range wake {
 		next.send()
 	}
-}
-
-func isOldLeader(out leader.KeyOutcome) bool {
-	return out.Err != nil && errors.Is(out.Err, topics.ErrOldLeader)
 }
 
 // isTimeout reports whether an operation timed out while waiting for a leader or a quorum. Appends retry unavailable

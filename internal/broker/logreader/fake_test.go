@@ -12,7 +12,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -197,20 +196,18 @@ func keyOf(value string) string {
 func (c *fakeCluster) Self() ident.StoreID                            { return localStore }
 func (c *fakeCluster) Alive(ident.StoreID) bool                       { return true }
 func (c *fakeCluster) Local(ident.SegmentID) (*storage.Segment, bool) { return nil, false }
-func (c *fakeCluster) Level() feature.Level                           { return feature.PartialRanges.Level() }
-
-func (c *fakeCluster) View(f func(*catalog.Catalog))                 { f(catalog.NewCatalog(catalog.New())) }
-func (c *fakeCluster) Barrier(context.Context) error                 { return nil }
-func (c *fakeCluster) BarrierOf(context.Context, catalog.Name) error { return nil }
-func (c *fakeCluster) Done() <-chan struct{}                         { return c.done }
-func (c *fakeCluster) Closed() error                                 { return status.New(status.Unavailable, "closed") }
-func (c *fakeCluster) Refresh() bool                                 { return false }
-func (c *fakeCluster) LeasedIn([]keyspace.KeyRange) bool             { return false }
-func (c *fakeCluster) LearnFromReplicas()                            {}
-func (c *fakeCluster) Running(ident.StoreID) bool                    { return true }
-func (c *fakeCluster) Distance(ident.StoreID) Distance               { return Far }
-func (c *fakeCluster) Degraded() bool                                { return false }
-func (c *fakeCluster) WatchLeaders()                                 {}
+func (c *fakeCluster) View(f func(*catalog.Catalog))                  { f(catalog.NewCatalog(catalog.New())) }
+func (c *fakeCluster) Barrier(context.Context) error                  { return nil }
+func (c *fakeCluster) BarrierOf(context.Context, catalog.Name) error  { return nil }
+func (c *fakeCluster) Done() <-chan struct{}                          { return c.done }
+func (c *fakeCluster) Closed() error                                  { return status.New(status.Unavailable, "closed") }
+func (c *fakeCluster) Refresh() bool                                  { return false }
+func (c *fakeCluster) LeasedIn([]keyspace.KeyRange) bool              { return false }
+func (c *fakeCluster) LearnFromReplicas()                             {}
+func (c *fakeCluster) Running(ident.StoreID) bool                     { return true }
+func (c *fakeCluster) Distance(ident.StoreID) Distance                { return Far }
+func (c *fakeCluster) Degraded() bool                                 { return false }
+func (c *fakeCluster) WatchLeaders()                                  {}
 
 func (c *fakeCluster) Remote(id ident.SegmentID, store ident.StoreID) Replica {
 	return fakeReplica{c, id, store}

@@ -38,7 +38,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/base/tasks"
@@ -61,8 +60,6 @@ type Host interface {
 	Remote(ident.SegmentID, ident.StoreID) Replica
 	// Distance ranks a live store as a source for reads.
 	Distance(ident.StoreID) Distance
-	// Level returns the feature level that all nodes support.
-	Level() feature.Level
 	// View runs a function on the local catalog. Barrier blocks until that catalog includes all changes
 	// committed before the call, and BarrierOf does so for one topic.
 	View(func(*catalog.Catalog))

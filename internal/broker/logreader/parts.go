@@ -3,18 +3,10 @@ package logreader
 import (
 	"sort"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
-
-// graph returns the topic's range lineage, configured for the cluster's feature level.
-func (v *topicView) graph(s *State) *cursors.Graph {
-	g := s.Graph
-	g.Whole = !v.host.Level().Has(feature.PartialRanges)
-	return &g
-}
 
 // rangePart is the portion of a cursor that one sequential read of a range serves. A cursor has a position for
 // each of its key ranges, and those at the same offset of the same range are read together.

@@ -67,7 +67,7 @@ func (l *locator) atOpenEnd(e cursors.Entry) bool {
 // start returns the cursor before the first retained records. Earlier records are not reported as a gap, even
 // if they spanned several ranges.
 func (l *locator) start() (cursors.Cursor, error) {
-	c := l.graph(l.topic.State()).Start(l.id)
+	c := l.topic.State().Graph.Start(l.id)
 	l.addStartGaps(&c)
 	c, _, err := l.skipRemoved(c)
 	return c, err
@@ -76,7 +76,7 @@ func (l *locator) start() (cursors.Cursor, error) {
 // skipRemoved moves a cursor past the records that retention, compaction or a trim has removed, and returns the gap.
 func (l *locator) skipRemoved(c cursors.Cursor) (cursors.Cursor, *Gap, error) {
 	state := l.topic.State()
-	graph := l.graph(state)
+	graph := &state.Graph
 	s := readResult{next: c}
 	for moved := true; moved; {
 		f, err := graph.Normalize(s.next)
@@ -112,7 +112,7 @@ func (l *locator) end() cursors.Cursor {
 // older than its parents', so it skips sealed ranges that ended earlier and continues with their children.
 func (l *locator) seekTime(at ident.Timestamp) (cursors.Cursor, error) {
 	state := l.topic.State()
-	graph := l.graph(state)
+	graph := &state.Graph
 	c := graph.Start(l.id)
 	for {
 		f, err := graph.Normalize(c)
@@ -319,13 +319,13 @@ func (l *Log) Resolve(ctx context.Context, s Start) (cursors.Cursor, error) {
 	if err != nil {
 		return at, err
 	}
-	f, err := l.graph(l.topic.State()).Normalize(at)
+	f, err := l.topic.State().Graph.Normalize(at)
 	return f.Cursor, err
 }
 
 // Normalize returns the canonical form of a cursor for the topic's current ranges.
 func (l *Log) Normalize(c cursors.Cursor) (cursors.Cursor, error) {
 	l.topic.Refresh()
-	f, err := l.graph(l.topic.State()).Normalize(c)
+	f, err := l.topic.State().Graph.Normalize(c)
 	return f.Cursor, err
 }

@@ -1,10 +1,8 @@
 package membership
 
 import (
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/rpc"
-	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer"
@@ -24,9 +22,6 @@ func (c *Cluster) notify(to ident.StoreID, t peer.Type, m wire.Message) {
 func (c *Cluster) SendReplica(m *quorum.Message) {
 	if c == nil {
 		return
-	}
-	if !c.Members.Level().Has(feature.DiskReserve) {
-		m.Priority = batch.Ordinary
 	}
 	lane := peer.Small
 	switch m.Kind {

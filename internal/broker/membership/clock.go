@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/timeofday"
 	"github.com/quirelog/quire/internal/replication/replica"
@@ -110,8 +109,8 @@ func (c *Clock) OffsetOf(store ident.StoreID) time.Duration {
 }
 
 // report returns what other nodes pass to observe.
-func (c *Clock) report(level feature.Level) (clock, cluster ident.Timestamp) {
-	if level.Has(feature.ClusterTime) && c.state.Load().known {
+func (c *Clock) report() (clock, cluster ident.Timestamp) {
+	if c.state.Load().known {
 		cluster = c.Timestamp()
 	}
 	return ident.TimestampOf(c.now()), cluster

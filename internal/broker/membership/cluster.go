@@ -29,7 +29,6 @@ import (
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/network/peer"
-	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/replica"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/status"
@@ -68,6 +67,8 @@ type Config struct {
 	ForgetAfter time.Duration
 	// SendQueueBytes limits the batches that are queued for one other broker. Default 64 MiB.
 	SendQueueBytes int
+	// Level is the feature level that the node advertises and keeps to. Tests lower it to feature.Floor. Default feature.Latest.
+	Level feature.Level
 	// Dial opens connections to other brokers. Default: TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
@@ -126,6 +127,8 @@ type Cluster struct {
 	sightings sightings
 	monitor   monitor
 	secrets   secrets
+	// probed maps a store ID to its *probedStore.
+	probed sync.Map
 	// changingMembers is set while a membership change of the root vnode is in flight.
 	changingMembers atomic.Bool
 	// inviting holds the store IDs of the members for which an invitation is in flight. An invitation asks an
@@ -141,6 +144,7 @@ type Cluster struct {
 // New returns the Cluster for a broker. changed is called whenever the catalog's node list changes, and when this
 // node becomes degraded or recovers.
 func New(b Broker, cfg Config, changed func()) (*Cluster, error) {
+	cfg.Level = cmp.Or(cfg.Level, feature.Latest)
 	c := &Cluster{
 		Broker: b, cfg: cfg, changed: changed, nodes: make(chan struct{}, 1), joined: make(chan struct{}), rejected: make(chan error, 1),
 		renewNow: make(chan struct{}, 1), began: time.Now(), progress: writeProgress{stores: map[ident.StoreID]*storeProgress{}},
@@ -152,8 +156,10 @@ func New(b Broker, cfg Config, changed func()) (*Cluster, error) {
 		b.Log.Warn("too many node attributes to advertise the feature level; newer features stay disabled until one is removed",
 			"attributes", len(cfg.Attributes), "most", catalog.MaxAttributes-1)
 	}
+	meshConfig := c.peerConfig()
+	meshConfig.Admit = c.admitPeer
 	var err error
-	if c.mesh, err = peer.New(c.peerConfig()); err != nil {
+	if c.mesh, err = peer.New(meshConfig); err != nil {
 		return nil, err
 	}
 	c.RPC.Connect(c.mesh)
@@ -163,7 +169,7 @@ func New(b Broker, cfg Config, changed func()) (*Cluster, error) {
 
 func (c *Cluster) peerConfig() peer.Config {
 	return peer.Config{
-		Self:    peer.Remote{Store: c.Owner.Store, Process: c.Owner.Process, Name: c.cfg.Name},
+		Self:    peer.Remote{Store: c.Owner.Store, Process: c.Owner.Process, Name: c.cfg.Name, Level: c.announcedLevel()},
 		Cluster: func() ident.Incarnation { return *c.id.Load() },
 		Written: c.Store.Written, Admit: c.progress.admit, Refused: c.onConnectError,
 		Vacant: c.empty, Sought: c.sightings.dialed, FoundVacant: c.invite, BulkBytes: c.cfg.SendQueueBytes,
@@ -197,7 +203,7 @@ func (c *Cluster) Close() error {
 func (c *Cluster) self() catalog.Node {
 	return catalog.Node{
 		Store: c.Owner.Store, Process: c.Owner.Process, Name: c.cfg.Name,
-		Peer: c.cfg.Peer, Listen: c.cfg.Client, HTTP: c.cfg.HTTP, Attrs: catalog.WithLevel(c.cfg.Attributes),
+		Peer: c.cfg.Peer, Listen: c.cfg.Client, HTTP: c.cfg.HTTP, Attrs: catalog.WithLevel(c.cfg.Attributes, c.cfg.Level),
 	}
 }
 
@@ -209,7 +215,7 @@ func (c *Cluster) Attach(plane *controlplane.Control, replicas *replica.Host) {
 	}
 	c.control, c.replicas = plane, replicas
 	plane.ViewRoot(func(s *catalog.State) {
-		c.Members.level.Store(int32(s.Level()))
+		c.Members.level.Store(int32(min(s.Level(), c.cfg.Level)))
 		c.id.Store(ptr(s.Cluster()))
 	})
 	c.progress.mergeCatalog(plane.Nodes())
@@ -281,7 +287,7 @@ func (c *Cluster) joinLoop() {
 			c.Log.Warn("node has not joined the cluster yet", "err", err)
 		}
 		switch code := status.CodeOf(err); {
-		case code == status.NodeLost, errors.Is(err, errForeign), errors.Is(err, errClusterExists):
+		case code == status.NodeLost, errors.Is(err, errForeign), errors.Is(err, errClusterExists), errors.Is(err, errSkippedFloor):
 			c.setRejected(err)
 			return
 		case code != status.Unauthorized && code != status.NodeExists:
@@ -342,13 +348,13 @@ func (c *Cluster) join(ctx context.Context) error {
 	last := error(status.New(status.Unavailable, "this node is not in a cluster and has no address to join"))
 	var fromMember, fromEmpty, wrongSecret error
 	for _, addr := range slices.Concat(c.cfg.Join, c.sightings.invitations()) {
-		res, id, err := rpc.Join.CallAddress(ctx, c.peerConfig(), addr, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
+		res, id, err := c.callJoin(ctx, addr)
 		if !id.IsZero() {
 			c.sightings.saw(addr)
 		}
 		if err != nil {
 			switch err = fmt.Errorf("join via %s: %w", addr, err); {
-			case !id.IsZero():
+			case !id.IsZero(), errors.Is(err, errSkippedFloor):
 				fromMember = err
 			case status.CodeOf(err) == status.Unauthorized:
 				wrongSecret = err
@@ -359,11 +365,15 @@ func (c *Cluster) join(ctx context.Context) error {
 			}
 			continue
 		}
-		c.id.Store(&id)
 		var peers []peer.Peer
+		var nodes []*catalog.Node
 		for _, n := range res.Nodes {
-			peers = append(peers, peer.Peer{Store: StoreOf(n.Store), Addr: n.Peer})
+			peers, nodes = append(peers, peer.Peer{Store: StoreOf(n.Store), Addr: n.Peer}), append(nodes, ptr(nodeFromPB(n)))
 		}
+		if err := c.checkNoneBelowFloor(nodes); err != nil {
+			return err
+		}
+		c.id.Store(&id)
 		c.mesh.SetPeers(peers)
 		return c.awaitCatalog(ctx)
 	}
@@ -389,7 +399,7 @@ func (c *Cluster) Follow() {
 	var id ident.Incarnation
 	c.control.ViewRoot(func(s *catalog.State) {
 		id = s.Cluster()
-		c.Members.level.Store(int32(s.Level()))
+		c.Members.level.Store(int32(min(s.Level(), c.cfg.Level)))
 	})
 	if !id.IsZero() {
 		c.id.Store(&id)
@@ -448,7 +458,7 @@ func (c *Cluster) maintain() {
 		if c.monitor.tick(leading); !leading || c.Members.Degraded() {
 			continue
 		}
-		if time.Since(noted) >= noteWrittenInterval && c.Members.Level().Has(feature.WrittenSegments) {
+		if time.Since(noted) >= noteWrittenInterval {
 			noted = time.Now()
 			c.Go(c.noteWritten)
 		}

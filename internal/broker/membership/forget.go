@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -26,7 +25,7 @@ func (c *Cluster) forgetLoop() {
 		lost := slices.DeleteFunc(c.Nodes(), func(n *catalog.Node) bool { return !n.Lost || c.leavers.connected(n) })
 		due := slices.DeleteFunc(before, func(n *catalog.Node) bool { return !slices.ContainsFunc(lost, n.SameRegistration) })
 		before = lost
-		if len(due) == 0 || !c.control.Root().Leading() || !c.Members.Level().Has(feature.ForgetNodes) {
+		if len(due) == 0 || !c.control.Root().Leading() {
 			continue
 		}
 		if err := c.forget(ctx, due); err != nil && ctx.Err() == nil {
@@ -89,6 +88,7 @@ func (c *Cluster) dropForgotten(before, now []*catalog.Node) {
 	for _, n := range before {
 		if !remaining[n.Store] {
 			c.progress.drop(n.Store)
+			c.probed.Delete(n.Store)
 			c.monitor.forget(n.Store)
 			c.Members.full.set(n.Store, false, 0)
 			c.Members.keyMemory.set(n.Store, false)

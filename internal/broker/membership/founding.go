@@ -49,7 +49,7 @@ func (cfg *Config) foundsAlone() bool {
 // to. An error explains why the node is not in a cluster yet.
 func (c *Cluster) joinOrFound(ctx context.Context) error {
 	joinErr := c.join(ctx)
-	if joinErr == nil || c.hasCatalog() {
+	if joinErr == nil || c.hasCatalog() || errors.Is(joinErr, errSkippedFloor) {
 		return joinErr
 	}
 	if by, exists := c.sightings.cluster(); exists {

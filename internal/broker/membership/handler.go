@@ -3,7 +3,6 @@ package membership
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -120,9 +119,8 @@ func (c *Cluster) admit(ctx context.Context, from peer.Remote, q *peerpb.JoinReq
 	if self == nil && node.Store != c.Owner.Store {
 		return nil, status.New(status.Unavailable, "node %s cannot accept joins: it is not a member of its cluster yet", c.cfg.Name)
 	}
-	if len(c.control.Vnodes()) > 1 && !node.Level().Has(feature.Vnodes) {
-		return nil, status.New(status.NotSupported,
-			"node %s runs a version without vnode support, which this cluster requires: upgrade it", node.Name)
+	if err := c.checkJoiner(from, &node); err != nil {
+		return nil, err
 	}
 	put := catalog.PutNode{Node: node}
 	put.Node.Joined = c.Clock.Timestamp()

@@ -86,7 +86,7 @@ func (c *Cluster) replaced(ctx context.Context) error {
 		if n.Store == c.Owner.Store || n.Lost || n.Peer == "" {
 			continue
 		}
-		_, _, err := rpc.Join.CallAddress(ctx, c.peerConfig(), n.Peer, &peerpb.JoinRequest{Node: nodeToPB(ptr(c.self()))})
+		_, _, err := c.callJoin(ctx, n.Peer)
 		if status.CodeOf(err) == status.NodeLost {
 			return err
 		}

@@ -4,7 +4,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 )
 
@@ -32,8 +31,3 @@ func (m *Members) ReportKeyMemory(low func() bool) { m.keyMemory.local = low }
 
 // SomeKeyMemoryLow reports whether this node is low on key memory, or another has last reported so.
 func (m *Members) SomeKeyMemoryLow() bool { return m.keyMemory.count.Load() > 0 || m.keyMemory.here() }
-
-// reportsKeyMemoryLow returns the value for this node's lease renewals.
-func (m *Members) reportsKeyMemoryLow() bool {
-	return m.keyMemory.here() && m.Level().Has(feature.CacheSettings)
-}

@@ -34,7 +34,7 @@ func (c *Cluster) renew() {
 
 func (c *Cluster) sendRenewals() {
 	c.tickClock()
-	clock, clusterTime := c.Clock.report(c.Members.Level())
+	clock, clusterTime := c.Clock.report()
 	leases, full, reserve := c.replicas.Leases(), c.Store.Full(), int64(0)
 	if full {
 		reserve = c.Store.Reserve()
@@ -51,7 +51,7 @@ func (c *Cluster) sendRenewals() {
 		r := leases.Renewal(c.replicas.Now(), n.Store)
 		c.notify(n.Store, rpc.TypeRenewal, &peerpb.Renewal{
 			Sent: int64(r.Sent), Dropped: exceptionsToPB(r.Dropped), ClockUs: int64(clock), ClusterTimeUs: int64(clusterTime), DiskFull: full,
-			ReserveBytes: reserve, Written: c.Store.Written(), Load: c.Members.Load(c.Owner.Store), KeyMemoryLow: c.Members.reportsKeyMemoryLow(),
+			ReserveBytes: reserve, Written: c.Store.Written(), Load: c.Members.Load(c.Owner.Store), KeyMemoryLow: c.Members.keyMemory.here(),
 			DiskStalled: report.DiskStalled, FailedOutbound: outbound, FailedInbound: inbound, Excluded: faultToPB(verdict.Exclusion(n.Store)),
 			Stopping: c.Members.reportsStopping(),
 		})

@@ -4,7 +4,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -61,11 +60,8 @@ func (r received[T]) current() *T {
 	return r.value
 }
 
-// examine returns this node's report on itself. It is empty until all nodes understand reports.
+// examine returns this node's report on itself.
 func (m *monitor) examine(nodes []*catalog.Node) (r liveness.Report) {
-	if !m.c.Members.Level().Has(feature.NodeHealth) {
-		return r
-	}
 	r.DiskStalled = m.c.Store.CommitPending() >= overdueCommit
 	for _, n := range nodes {
 		if n.Lost || n.Store == m.c.Owner.Store {
@@ -127,16 +123,11 @@ func (m *monitor) tick(leading bool) {
 // decide computes a verdict, and broadcasts it if it is new or due to be repeated.
 func (m *monitor) decide() {
 	c, nodes := m.c, m.c.Nodes()
-	var v liveness.Verdict
-	if !c.Members.Level().Has(feature.NodeHealth) {
-		v.Live = c.Present(nodes)
-	} else {
-		if m.detector == nil {
-			m.detector = liveness.NewDetector(c.Owner.Store, c.Members.Verdict())
-		}
-		v = m.detector.Step(time.Since(m.lastStep), m.observe(nodes))
-		m.lastStep = time.Now()
+	if m.detector == nil {
+		m.detector = liveness.NewDetector(c.Owner.Store, c.Members.Verdict())
 	}
+	v := m.detector.Step(time.Since(m.lastStep), m.observe(nodes))
+	m.lastStep = time.Now()
 	if !c.Members.SetVerdict(v) && time.Since(m.lastSent) < presenceInterval {
 		return
 	}

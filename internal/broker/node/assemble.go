@@ -47,9 +47,9 @@ func (b *Broker) assembleData() {
 		Self: self, Control: b.control, Topics: b.Topics, Keys: b.Keys, Members: b.members, Clock: b.clock, Log: b.log,
 		Registry: cfg.Registry, RPC: b.rpc, Cluster: b.cluster, Logs: b.Logs, BusyQueueRate: cfg.BusyQueueRate,
 	})
-	b.Access = access.New(access.Config{Control: b.control, Topics: b.Topics, Members: b.members, Clock: b.clock, Changed: &b.accessChanged})
+	b.Access = access.New(access.Config{Control: b.control, Topics: b.Topics, Clock: b.clock, Changed: &b.accessChanged})
 	b.Tenants = tenants.New(tenants.Config{
-		Control: b.control, Topics: b.Topics, Members: b.members, Access: b.Access, Log: b.log, Logs: b.Logs, StateStores: b.Host,
+		Control: b.control, Topics: b.Topics, Access: b.Access, Log: b.log, Logs: b.Logs, StateStores: b.Host,
 	})
 	b.Delegation = delegation.New(b.Topics)
 	b.Streams = &redisstreams.LocalBroker{Topics: b.Topics, Logs: b.Logs, Keys: b.Keys, Control: b.control, Members: b.members, Clock: b.clock}
@@ -95,7 +95,7 @@ func (b *Broker) assembleOperations(servers Servers) {
 	b.handover = clusterops.NewHandover(ops, b.Coordinator.HandOver)
 
 	backup := backups.Config{
-		Self: self, Control: b.control, Topics: b.Topics, Members: b.members, Clock: b.clock, Access: b.Access, Log: b.log,
+		Self: self, Control: b.control, Topics: b.Topics, Clock: b.clock, Access: b.Access, Log: b.log,
 		WallClock: cfg.Clock, Bucket: cfg.Bucket, Tier: b.tier,
 	}
 	b.Backups = backups.NewSource(backup, b.Coordinator.AskRelays)

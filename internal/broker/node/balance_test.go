@@ -135,7 +135,7 @@ func TestHotKeyIsReportedNotSplit(t *testing.T) {
 		})
 		eventually(t, "the cluster status omits the idle topic", func() bool {
 			s, err := b.Health.ClusterStatus(t.Context())
-			return err == nil && s.Busiest != nil && len(s.Busiest) == 0
+			return err == nil && len(s.Busiest) == 0
 		})
 	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/node"
@@ -90,6 +91,7 @@ type member struct {
 	ahead    time.Duration // clock skew
 	zone     string        // zone attribute, if not empty
 	reserve  int64         // minimum free disk space; 0 disables the check
+	level    feature.Level // default: feature.Latest
 	join     string        // address to join; default: the first broker's
 }
 
@@ -134,6 +136,13 @@ func (c *testCluster) start(i int) {
 
 func (c *testCluster) begin(i int) {
 	c.t.Helper()
+	if err := c.open(i); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *testCluster) open(i int) error {
+	c.t.Helper()
 	m := c.nodes[i]
 	ln := c.listen(i)
 	m.peer, m.registry = ln.Addr().String(), prometheus.NewRegistry()
@@ -143,7 +152,7 @@ func (c *testCluster) begin(i int) {
 		Store: storage.Config{JournalFileBytes: 256 << 10, BallastReserve: -1, MinFreeBytes: cmp.Or(m.reserve, -1)},
 		Cluster: &node.ClusterConfig{
 			Name: fmt.Sprint("n", i), Listener: ln, Peer: m.peer, Client: fmt.Sprint("127.0.0.1:", 1+i), Secret: []byte("a secret of the tests"),
-			Dial: c.dial(m.peer),
+			Dial: c.dial(m.peer), Level: m.level,
 		},
 	}
 	if os.Getenv("QUIRE_TEST_LOG") != "" {
@@ -160,10 +169,11 @@ func (c *testCluster) begin(i int) {
 	}
 	b, err := node.Open(cfg)
 	if err != nil {
-		c.t.Fatal(err)
+		return err
 	}
 	m.Broker = b
 	c.t.Cleanup(func() { _ = b.Close() })
+	return nil
 }
 
 // listen returns a listener on the previous address of broker i, or on a new one.

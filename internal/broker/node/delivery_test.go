@@ -183,7 +183,7 @@ func TestBindEffectsChecksTopicsAndPinsLevel(t *testing.T) {
 	if err := b.Topics.Effects().Bind([]outbox.Effect{valid}); err != nil {
 		t.Fatal(err)
 	}
-	if res, err := b.Topics.Propose(t.Context(), catalog.PinLevel{Level: feature.Transactions.Level()}); err != nil || !res.Repeated {
+	if res, err := b.Topics.Propose(t.Context(), catalog.PinLevel{Level: feature.Floor}); err != nil || !res.Repeated {
 		t.Errorf("the first transaction did not pin the feature level: %+v, %v", res, err)
 	}
 }

@@ -184,7 +184,7 @@ func TestConditionalPutSeesAppendOfItsDelivery(t *testing.T) {
 		if receipt, _ := deliverUntilDone(t, b, d); len(receipt.Held) > 0 || value(t, b, "t", "k") != "appended" {
 			t.Errorf("the put missed the earlier append: %+v", receipt)
 		}
-		if res, err := b.Topics.Propose(t.Context(), catalog.PinLevel{Level: feature.LogKeys.Level()}); err != nil || !res.Repeated {
+		if res, err := b.Topics.Propose(t.Context(), catalog.PinLevel{Level: feature.Floor}); err != nil || !res.Repeated {
 			t.Errorf("the put did not pin the feature level: %+v, %v", res, err)
 		}
 	})

@@ -174,10 +174,8 @@ func (b *Broker) CheckInService() error { return b.cluster.CheckInService() }
 // Degraded reports whether clients should prefer another node; see membership.Members.Degraded.
 func (b *Broker) Degraded() bool { return b.members.Degraded() }
 
-// RequireFeature returns not_supported unless all nodes support f. what names the rejected operation in the message.
-func (b *Broker) RequireFeature(f feature.Feature, what string) error {
-	return b.members.Level().Require(f, what)
-}
+// Level returns the feature level that all nodes support.
+func (b *Broker) Level() feature.Level { return b.members.Level() }
 
 // HandOver transfers this node's ranges, groups and queues to other nodes before a shutdown; see clusterops.Handover.HandOver.
 func (b *Broker) HandOver(ctx context.Context) { b.handover.HandOver(ctx) }

@@ -25,7 +25,8 @@ import (
 
 // Open opens the data directory, recovers its contents and starts the broker. Errors are *status.Error with the
 // codes data_locked, data_corrupt, data_newer, data_read_only and disk_full, or invalid_argument if the
-// directory belongs to a cluster member and Config.Cluster is nil.
+// directory belongs to a cluster member and Config.Cluster is nil. It is not_supported if other members still run a release
+// below feature.Floor.
 func Open(cfg Config) (*Broker, error) {
 	cfg = cfg.withDefaults()
 	b := &Broker{cfg: cfg, log: cfg.Log, metrics: metrics.New(cfg.Registry, cfg.Log)}
@@ -75,6 +76,12 @@ func Open(cfg Config) (*Broker, error) {
 		return nil, errors.Join(err, b.cluster.Close(), store.Close())
 	}
 	b.cluster.Attach(b.control, b.replicas)
+	if err := b.cluster.CheckFloor(); err != nil {
+		b.cancel()
+		b.replicas.Close()
+		b.control.Close()
+		return nil, errors.Join(err, b.cluster.Close(), store.Close())
+	}
 	if b.tier != nil {
 		b.tier.Start(b.control, b.Topics)
 	}

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/inflight"
 	"github.com/quirelog/quire/internal/base/tasks"
@@ -70,7 +69,7 @@ func (q *Queue) send(l *link, req topics.ProduceRequest) {
 	for i := range events {
 		r := events[i].Record(q.key, now)
 		if i == len(events)-1 && !r.Deleted {
-			if base := q.history.BaseAfter(events); base != (keyindex.Version{}) && s.mayRewrite(q.log.topic) {
+			if base := q.history.BaseAfter(events); base != (keyindex.Version{}) && q.log.topic.Info().RewritesStreams() {
 				r.Headers = append(r.Headers, record.Header{Key: redisstream.BaseHeader, Value: []byte(base.String())})
 			}
 		}
@@ -121,7 +120,7 @@ const (
 // requestTurn asks the other brokers to let this one append next. Errors are ignored: the broker then simply
 // competes for the next append as before.
 func (q *Queue) requestTurn() {
-	if q.store.broker.Level().Has(feature.RedisStreamRewrites) && q.state.Exists {
+	if q.state.Exists {
 		l := &link{events: []redisstream.Event{redisstream.Turn()}, number: q.store.sequencer.Next(1)}
 		defer q.store.sequencer.Done(l.number.ID, l.number.First)
 		q.send(l, topics.ProduceRequest{})

@@ -3,7 +3,6 @@ package redisstreams
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -26,9 +25,6 @@ type LocalBroker struct {
 
 // Now implements Broker.
 func (b *LocalBroker) Now() ident.Timestamp { return b.Clock.Timestamp() }
-
-// Level implements Broker.
-func (b *LocalBroker) Level() feature.Level { return b.Members.Level() }
 
 // Degraded implements Broker.
 func (b *LocalBroker) Degraded() bool { return b.Members.Degraded() }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/inflight"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/state/redisstream"
@@ -49,7 +48,7 @@ func (c *chain) append(first *link, mayGrow bool) error {
 	if c.began.IsZero() {
 		c.began = time.Now()
 	}
-	c.open = mayGrow && chains(first.events) && !slices.ContainsFunc(first.ops, isInternal) && q.store.broker.Level().Has(feature.ChainedAppends)
+	c.open = mayGrow && chains(first.events) && !slices.ContainsFunc(first.ops, isInternal)
 	first.number = q.store.sequencer.Next(len(first.events))
 	c.start(first, ifVersion(q.history.Version))
 	err := c.await()

@@ -43,7 +43,7 @@ func (s *Store) Erase(ctx context.Context, t *topics.Topic, cutoff ident.Timesta
 		*e = Erasure{} // the clock was set back
 	}
 	for e.Through < cutoff {
-		if e.cut == nil || !s.mayRewrite(t) {
+		if e.cut == nil || !t.Info().RewritesStreams() {
 			if err := s.cutIfRemoved(ctx, t, cutoff, e); err != nil || e.cut == nil {
 				return err
 			}
@@ -78,7 +78,7 @@ func (s *Store) cutIfRemoved(ctx context.Context, t *topics.Topic, cutoff ident.
 		return err
 	case through >= min(cutoff, now):
 		*e = Erasure{Through: through}
-	case !s.mayRewrite(t):
+	case !t.Info().RewritesStreams():
 		*e = Erasure{Through: now, Retained: "removed entries of Redis streams stay until retention-age or retention-bytes deletes them"}
 	default:
 		sealed := s.broker.Now() - 1

@@ -110,7 +110,7 @@ func (s *Store) runReclaimer() {
 // streams or trims the log, depending on what is due.
 func (s *Store) reclaim(l *logState) error {
 	t := l.topic
-	if !s.mayRewrite(t) || time.Now().Before(l.retryAt) {
+	if !t.Info().RewritesStreams() || time.Now().Before(l.retryAt) {
 		return nil
 	}
 	if l.redundant {

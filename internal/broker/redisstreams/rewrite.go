@@ -4,9 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/tasks"
-	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/redisstream"
 )
@@ -36,11 +34,6 @@ type rewriteJob struct {
 // rewriteStepBytes is the approximate size of one batch of a rewrite. A rewrite delays a command on the stream
 // by at most one such batch.
 const rewriteStepBytes = 256 << 10
-
-// mayRewrite reports whether the streams of a topic may be rewritten with their entries.
-func (s *Store) mayRewrite(t *topics.Topic) bool {
-	return t.Info().RewritesStreams() && s.broker.Level().Has(feature.RedisStreamRewrites)
-}
 
 // rewrite appends a stream's current state to the log again, in steps. Each step is an ordinary operation on
 // the stream, so it is ordered with the commands of all brokers.
@@ -80,7 +73,7 @@ func (s *Store) rewrite(job rewriteJob) error {
 func (q *Queue) scheduleRewrite() {
 	job := rewriteJob{topic: q.topic, key: q.key}
 	switch {
-	case q.history.NeedsRewrite(&q.state) && q.store.mayRewrite(q.log.topic):
+	case q.history.NeedsRewrite(&q.state) && q.log.topic.Info().RewritesStreams():
 		job.entries, job.hinted, job.after = true, true, q.history.Base
 		job.after.Offset++
 	case q.needsCheckpoint():

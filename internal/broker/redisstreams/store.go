@@ -18,7 +18,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -32,7 +31,6 @@ import (
 // Broker is what a Store needs from its node. LocalBroker implements it, and tests wrap that.
 type Broker interface {
 	Now() ident.Timestamp
-	Level() feature.Level
 	Degraded() bool
 	Lookup(name string) (*topics.Topic, error)
 	ChangesSince(v controlplane.Version) controlplane.Delta

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
@@ -25,7 +24,7 @@ type placement struct {
 // up to the replication factor, and carries out a requested rebalance. It runs only on the leader of the root
 // vnode.
 func (r *Repairer) assign(ctx context.Context) {
-	if !r.cfg.Control.Root().Leading() || !r.cfg.Members.Level().Has(feature.SegmentRepair) {
+	if !r.cfg.Control.Root().Leading() {
 		r.unassigned = worklist{}
 		return
 	}

@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
@@ -68,10 +67,9 @@ func (r *Repairer) Inventory(ctx context.Context, nodes []*catalog.Node, alive f
 	return r.Survey(ctx, nodes, alive).Holds
 }
 
-// Survey asks all live nodes which segments they are missing. Below feature level 2 nodes cannot be asked, so live
-// nodes are assumed to hold everything. The same applies if r is nil.
+// Survey asks all live nodes which segments they are missing. If r is nil, they are assumed to hold everything.
 func (r *Repairer) Survey(ctx context.Context, nodes []*catalog.Node, alive func(ident.StoreID) bool) Survey {
-	if r == nil || !r.cfg.Members.Level().Has(feature.SegmentRepair) {
+	if r == nil {
 		return AssumeComplete(nodes, alive)
 	}
 	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)

@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -48,7 +47,6 @@ type Config struct {
 // Members is the part of membership.Members that a Repairer needs.
 type Members interface {
 	Alive(store ident.StoreID) bool
-	Level() feature.Level
 	// Generation changes whenever the set of live nodes or the catalog's node list changes.
 	Generation() uint64
 	// Reachability changes with Generation, and also whenever a connection to a node is established.

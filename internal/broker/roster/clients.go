@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -31,11 +30,8 @@ func (ro *Roster) CloseClientOn(ctx context.Context, node string, q *quirev1.Clo
 	return err
 }
 
-// inspectedStore returns the store of the named node, if the cluster lets other nodes access its clients.
+// inspectedStore returns the store of the named node.
 func (ro *Roster) inspectedStore(name string) (ident.StoreID, error) {
-	if err := ro.cfg.Members.Level().Require(feature.Inspection, rpc.ListClients.Name); err != nil {
-		return ident.StoreID{}, err
-	}
 	nodes := ro.cfg.Control.Nodes()
 	i := slices.IndexFunc(nodes, func(n *catalog.Node) bool { return n.Name == name && !n.Lost })
 	if i < 0 {

@@ -1,6 +1,6 @@
 // Package rpc sends and serves the requests between brokers.
 //
-// Each request is a method in the table in methods.go, which states its number, messages, lane, feature and timeout, and
+// Each request is a method in the table in methods.go, which states its number, messages, lane and timeout, and
 // whether it may be repeated. The package that implements a method registers its handler with the node's [Endpoint]:
 //
 //	rpc.SeekSegment.Handle(endpoint, handleSeek)
@@ -19,7 +19,6 @@ import (
 	"math"
 	"sync/atomic"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/status"
@@ -43,8 +42,6 @@ type Config struct {
 	Context context.Context
 	// Go runs f in a goroutine that the broker waits for. It returns false if the broker is closed.
 	Go func(f func()) bool
-	// Level returns the cluster's feature level.
-	Level func() feature.Level
 	// MapError, if not nil, converts the error of a handler that ran in its own goroutine before it is sent.
 	MapError func(error) error
 }
@@ -76,14 +73,6 @@ func (e *Endpoint) register(s *Spec, serve func(peer.Remote, peer.Message, Reply
 	if !e.handlers[s.Number].CompareAndSwap(nil, &handler{s, serve}) {
 		panic(fmt.Sprintf("rpc: method %d (%s) has two handlers", s.Number, s.Name))
 	}
-}
-
-// checkCall returns an error if a request must not be sent.
-func (e *Endpoint) checkCall(s *Spec) error {
-	if e.transport == nil {
-		return errStandalone
-	}
-	return e.cfg.Level().Require(s.Feature, s.Name)
 }
 
 // Request passes a request from another node to its handler, like peer.Handler.Request.

@@ -66,8 +66,8 @@ func (e *Endpoint) call(ctx context.Context, s *Spec, to ident.StoreID, req, res
 }
 
 func (e *Endpoint) encodeRequest(s *Spec, req Message) (peer.Message, error) {
-	if err := e.checkCall(s); err != nil {
-		return peer.Message{}, err
+	if e.transport == nil {
+		return peer.Message{}, errStandalone
 	}
 	body, err := Marshal(req)
 	return peer.Message{Type: s.Number, Body: body}, err

@@ -3,7 +3,6 @@ package rpc
 import (
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -19,13 +18,11 @@ const (
 
 // Spec describes a method. Both sides read it, so they cannot disagree.
 type Spec struct {
-	// Number is the message type on the wire. It never changes.
+	// Number is the message type on the wire. It never changes, and is not used again; 15 belonged to a method of the first release.
 	Number peer.Type
 	// Name describes the request in error messages.
 	Name string
 	Lane peer.Lane
-	// Feature must be supported by all nodes before the request is sent.
-	Feature feature.Feature
 	// Timeout limits one call. If it is zero, only the caller's context does.
 	Timeout time.Duration
 	// Idempotent is set if the request may be repeated after an unknown outcome.
@@ -66,11 +63,11 @@ var (
 	// WriteKey writes one key: WriteKeyRequest and WriteKeyResponse.
 	WriteKey = &Ordered{Spec{Number: 16, Name: "a key write", Lane: peer.Bulk}}
 	// WriteKeys evaluates a batch of key operations: WriteKeysRequest and WriteKeysResponse.
-	WriteKeys = &Ordered{Spec{Number: 23, Name: "a batch of key writes", Lane: peer.Bulk, Feature: feature.KeyBatches}}
+	WriteKeys = &Ordered{Spec{Number: 23, Name: "a batch of key writes", Lane: peer.Bulk}}
 	// ReadKeys reads a batch of keys: ReadKeysRequest and ReadKeysResponse, whose payload holds the values.
-	ReadKeys = &Ordered{Spec{Number: 24, Name: "a batch of key reads", Feature: feature.KeyBatches, Idempotent: true}}
+	ReadKeys = &Ordered{Spec{Number: 24, Name: "a batch of key reads", Idempotent: true}}
 	// Deliver applies the effects of transactions in its payload: ProduceRequest and an encoded outbox.Receipt.
-	Deliver = &Ordered{Spec{Number: 29, Name: "applying a transaction", Lane: peer.Bulk, Feature: feature.Transactions, Idempotent: true}}
+	Deliver = &Ordered{Spec{Number: 29, Name: "applying a transaction", Lane: peer.Bulk, Idempotent: true}}
 )
 
 // Methods of a range's leader.
@@ -81,8 +78,6 @@ var (
 	Reshape = method[peerpb.ReshapeRequest, peerpb.Done](Spec{Number: 13, Name: "a split, merge or roll"})
 	// TakeOver asks a replica to become the leader. A repeated request could depose its successor.
 	TakeOver = method[peerpb.TakeRequest, peerpb.Done](Spec{Number: 14, Name: "a transfer of leadership", Timeout: CallTimeout})
-	// CloseProducer ends a producer's session in one range. Only older releases send it.
-	CloseProducer = method[peerpb.CloseProducerRequest, peerpb.Done](Spec{Number: 15, Name: "closing a producer", Idempotent: true})
 	// ReadKey reads one key, at any consistency level or version.
 	ReadKey = method[peerpb.ReadKeyRequest, peerpb.KeyValue](Spec{Number: 17, Name: "a key read", Idempotent: true})
 	// ScanKeys returns a page of the keys of a range.
@@ -96,7 +91,7 @@ var (
 	})
 	// RedisTxn runs a Redis transaction or script. A repeated request would apply it again.
 	RedisTxn = method[peerpb.RedisTxnRequest, peerpb.RedisTxnResponse](Spec{
-		Number: 34, Name: "a Redis transaction or script", Lane: peer.Bulk, Feature: feature.DelegatedTxns, Timeout: serveTimeout + CallTimeout,
+		Number: 34, Name: "a Redis transaction or script", Lane: peer.Bulk, Timeout: serveTimeout + CallTimeout,
 	})
 )
 
@@ -114,26 +109,26 @@ var (
 var (
 	// MissingSegments returns in its payload the assigned segments that the node lacks.
 	MissingSegments = method[peerpb.Done, peerpb.Done](Spec{
-		Number: 22, Name: "listing missing segments", Lane: peer.Bulk, Feature: feature.SegmentRepair, Idempotent: true,
+		Number: 22, Name: "listing missing segments", Lane: peer.Bulk, Idempotent: true,
 	})
 	// RefreshTopic returns once the node's readers see all committed changes to a topic, also after a restart.
 	RefreshTopic = method[peerpb.ReachRequest, peerpb.Done](Spec{
-		Number: 25, Name: "refreshing a topic", Feature: feature.Trimming, Timeout: CallTimeout, Idempotent: true,
+		Number: 25, Name: "refreshing a topic", Timeout: CallTimeout, Idempotent: true,
 	})
 	// Usage returns the node's disk space and traffic counters.
-	Usage = method[peerpb.Done, quirev1.NodeUsage](Spec{Number: 26, Name: "the usage of other nodes", Feature: feature.Inspection, Idempotent: true})
+	Usage = method[peerpb.Done, quirev1.NodeUsage](Spec{Number: 26, Name: "the usage of other nodes", Idempotent: true})
 	// ListClients returns a page of the node's client connections.
 	ListClients = method[quirev1.ListClientsRequest, quirev1.ListClientsResponse](Spec{
-		Number: 27, Name: "access to the clients of other nodes", Lane: peer.Bulk, Feature: feature.Inspection, Idempotent: true,
+		Number: 27, Name: "access to the clients of other nodes", Lane: peer.Bulk, Idempotent: true,
 	})
 	// CloseClient closes a client connection.
-	CloseClient = method[quirev1.CloseClientRequest, peerpb.Done](Spec{Number: 28, Name: "access to the clients of other nodes", Feature: feature.Inspection})
+	CloseClient = method[quirev1.CloseClientRequest, peerpb.Done](Spec{Number: 28, Name: "access to the clients of other nodes"})
 	// WrittenTopics returns and resets the set of topics that were written on the node.
-	WrittenTopics = method[peerpb.Done, peerpb.WrittenTopics](Spec{Number: 30, Name: "listing written topics", Feature: feature.Tiering})
+	WrittenTopics = method[peerpb.Done, peerpb.WrittenTopics](Spec{Number: 30, Name: "listing written topics"})
 	// EraseStep advances a step of an erasure.
-	EraseStep = method[quirev1.EraseStepRequest, quirev1.EraseStepResponse](Spec{Number: 31, Name: "erasure", Lane: peer.Bulk, Feature: feature.Erasure})
-	// HoldAppends delays the node's acknowledgements for a consistent cut.
-	HoldAppends = method[peerpb.HoldRequest, peerpb.HoldResponse](Spec{Number: 32, Name: "a consistent cut", Feature: feature.Cuts})
+	EraseStep = method[quirev1.EraseStepRequest, quirev1.EraseStepResponse](Spec{Number: 31, Name: "erasure", Lane: peer.Bulk})
+	// HoldAppends delays the node's acknowledgements for a consistent cut. An empty request has no effect.
+	HoldAppends = method[peerpb.HoldRequest, peerpb.HoldResponse](Spec{Number: 32, Name: "a consistent cut"})
 	// ReleaseAppends ends a hold, and returns the commit positions of the node's ranges.
-	ReleaseAppends = method[peerpb.HoldRequest, peerpb.ReleaseResponse](Spec{Number: 33, Name: "a consistent cut", Feature: feature.Cuts})
+	ReleaseAppends = method[peerpb.HoldRequest, peerpb.ReleaseResponse](Spec{Number: 33, Name: "a consistent cut"})
 )

@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/network/peer"
@@ -21,14 +20,13 @@ var callerStore, serverStore = ident.StoreID{1}, ident.StoreID{2}
 // link is a Transport that delivers every message to one Endpoint.
 type link struct {
 	caller, server *Endpoint
-	level          feature.Level
 	handlers       tasks.Group
 	requests       int
 }
 
 func newLink(t *testing.T) *link {
-	l := &link{level: feature.Latest}
-	cfg := Config{Context: t.Context(), Go: l.handlers.Go, Level: func() feature.Level { return l.level }}
+	l := &link{}
+	cfg := Config{Context: t.Context(), Go: l.handlers.Go}
 	l.caller, l.server = New(cfg), New(cfg)
 	l.caller.Connect(l)
 	t.Cleanup(l.handlers.Stop)
@@ -62,7 +60,7 @@ func (l *link) Send(_ ident.StoreID, _ peer.Lane, m peer.Message, _ ...[]byte) b
 func TestMethodsKeepTheirNumbers(t *testing.T) {
 	for i, got := range []peer.Type{
 		TypeRaft, TypeReplica, TypePresence, TypeRenewal, TypeGrant, Join.Number, Propose.Number, Produce.Number, HighWatermark.Number,
-		ReadSegment.Number, SeekSegment.Number, CountRecords.Number, Reshape.Number, TakeOver.Number, CloseProducer.Number, WriteKey.Number,
+		ReadSegment.Number, SeekSegment.Number, CountRecords.Number, Reshape.Number, TakeOver.Number, 15, WriteKey.Number,
 		ReadKey.Number, ScanKeys.Number, Compact.Number, Coordinate.Number, typeCancel, MissingSegments.Number, WriteKeys.Number,
 		ReadKeys.Number, RefreshTopic.Number, Usage.Number, ListClients.Number, CloseClient.Number, Deliver.Number, WrittenTopics.Number,
 		EraseStep.Number, HoldAppends.Number, ReleaseAppends.Number,
@@ -100,10 +98,6 @@ func TestRequestsThatCannotBeServedAreRejected(t *testing.T) {
 	l.handlers.Stop()
 	if got := call(l.caller); got != status.Unavailable {
 		t.Errorf("after closing: %q", got)
-	}
-	l.level, l.requests = RefreshTopic.Feature.Level()-1, 0
-	if got := call(l.caller); got != status.NotSupported || l.requests > 0 {
-		t.Errorf("before the upgrade: %q after %d requests", got, l.requests)
 	}
 }
 

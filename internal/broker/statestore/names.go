@@ -20,7 +20,8 @@ const Readers = "_quire.readers"
 const MaxStores = ownership.MaxStores
 
 // LeftoverLifetime is the minimum time for which a state store keeps the last value of a group or queue that has moved
-// to another store. A backup must copy all stores within that time.
+// to another store. A node at feature.Floor relies on that: until the cluster has a side store, it lets an older backup
+// command copy the stores one by one.
 const LeftoverLifetime = time.Hour
 
 // StateTopics returns the names of the state stores, indexed by their numbers. Each is created when it is first

@@ -14,7 +14,7 @@ import (
 var sideStores = sync.OnceValue(func() []string { return numbered("_quire.side") })
 
 // SideStore returns the name of the side store that belongs to the state store with the given number. Opening it creates
-// it, which needs feature.SideStores.
+// it.
 func SideStore(number int) string { return sideStores()[number] }
 
 // RecordStores returns the names of all stores whose keys start with a QueuePrefix, or with its OverflowKey. The caller must

@@ -8,10 +8,8 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/access"
 	"github.com/quirelog/quire/internal/broker/logs"
-	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -23,7 +21,6 @@ import (
 type Config struct {
 	Control     *controlplane.Control
 	Topics      *topics.Manager
-	Members     *membership.Members
 	Access      *access.Catalog
 	Log         *slog.Logger
 	Logs        *logs.Reader
@@ -72,8 +69,8 @@ func (tn *Tenants) checkTenantOf(ctx context.Context, topic string) error {
 }
 
 func (tn *Tenants) checkTenant(ctx context.Context, tenant string) error {
-	if err := tn.cfg.Members.Level().Require(feature.Tenants, "creating a topic in a non-default tenant or namespace"); err != nil || tenant == catalog.DefaultTenant {
-		return err
+	if tenant == catalog.DefaultTenant {
+		return nil
 	}
 	if err := tn.cfg.Control.Barrier(ctx); err != nil {
 		return err

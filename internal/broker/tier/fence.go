@@ -5,7 +5,6 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/tiering"
@@ -39,11 +38,10 @@ func (f *Fence) Check(ctx context.Context) error {
 	return err
 }
 
-// Move is like Check, but also supersedes all copies of the cluster that were taken before the call. Below
-// feature.BucketFence it only checks.
+// Move is like Check, but also supersedes all copies of the cluster that were taken before the call.
 func (f *Fence) Move(ctx context.Context) error {
 	state, current, err := f.compare(ctx)
-	if err != nil || !f.t.hasFenceLevel() {
+	if err != nil {
 		return err
 	}
 	if state == tiering.FenceBehind {
@@ -67,9 +65,6 @@ func (f *Fence) Move(ctx context.Context) error {
 
 // SetRecoveryPoint records the time of the last complete recovery manifest in the catalog, where all nodes find it.
 func (f *Fence) SetRecoveryPoint(ctx context.Context, at ident.Timestamp) error {
-	if !f.t.hasFenceLevel() {
-		return nil
-	}
 	return f.update(ctx, func(b *catalog.Bucket) error {
 		b.RecoveryPoint = at
 		return nil
@@ -112,13 +107,12 @@ func (f *Fence) yield(ctx context.Context, b catalog.Bucket, found string) (err 
 	if f.held && found != tiering.DisputedFence {
 		err = f.t.bucket.Put(ctx, tiering.FenceKey(f.owner), strings.NewReader(tiering.DisputedFence))
 	}
-	superseded := b.Superseded || f.t.hasFenceLevel()
-	if b.Contested && b.Superseded == superseded {
+	if b.Contested && b.Superseded {
 		return err
 	}
 	return errors.Join(err, f.update(ctx, func(b *catalog.Bucket) error {
 		tiering.Contest(b, ident.NewIncarnation())
-		b.Superseded = superseded
+		b.Superseded = true
 		return nil
 	}))
 }
@@ -150,8 +144,6 @@ func (f *Fence) update(ctx context.Context, change func(*catalog.Bucket) error) 
 		}
 	}
 }
-
-func (t *Tier) hasFenceLevel() bool { return t.cfg.Members.Level().Has(feature.BucketFence) }
 
 // readShort returns the contents of a heartbeat or fence object, or "" if it does not exist.
 func (t *Tier) readShort(ctx context.Context, key string) (string, error) {

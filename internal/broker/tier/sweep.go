@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/base/timeofday"
@@ -40,7 +39,7 @@ type sweeper struct {
 func (s *sweeper) run(ctx context.Context) {
 	var retry retryState
 	for range tasks.Every(ctx, s.cfg.Interval) {
-		if !s.control.Root().Leading() || !s.cfg.Members.Level().Has(feature.Tiering) {
+		if !s.control.Root().Leading() {
 			retry = retryState{}
 			s.setHeirs(nil)
 			continue

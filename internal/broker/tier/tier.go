@@ -14,7 +14,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
@@ -54,7 +53,6 @@ type Config struct {
 // Members is the part of membership.Members that a Tier needs.
 type Members interface {
 	Alive(store ident.StoreID) bool
-	Level() feature.Level
 	// Generation changes whenever the set of live nodes changes.
 	Generation() uint64
 }

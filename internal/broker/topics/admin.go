@@ -7,7 +7,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
@@ -40,10 +39,7 @@ func (a *Admin) CreateRestoredTopic(
 	if err != nil {
 		return TopicInfo{}, err
 	}
-	var jump ident.Epoch
-	if a.b.Level().Has(feature.RestoredIDs) {
-		jump = catalog.EpochJump(ident.NewIncarnation())
-	}
+	jump := catalog.EpochJump(ident.NewIncarnation())
 	return a.create(ctx, catalog.CreateTopic{Name: n, Type: typ, SkippedEpochs: jump, Starts: starts.Compact()}, settings)
 }
 
@@ -63,7 +59,7 @@ func (a *Admin) create(ctx context.Context, cmd catalog.CreateTopic, settings ma
 		return TopicInfo{}, err
 	}
 	cmd.ID, cmd.Settings, cmd.Created = ident.NewIncarnation(), parsed, b.clock.Timestamp()
-	cmd.OwnEpochs, cmd.AnyNamespace = b.Level().Has(feature.TopicEpochs), !n.InDefault() && b.Level().Has(feature.Tenants)
+	cmd.OwnEpochs, cmd.AnyNamespace = true, !n.InDefault()
 	nodes, key := b.Nodes(), binary.LittleEndian.Uint64(cmd.ID[:])
 	leaders, release := b.census.ReserveFirstLeaders(n, key, int(max(parsed.Partitions, 1)))
 	defer release()
@@ -91,28 +87,12 @@ func (a *Admin) create(ctx context.Context, cmd catalog.CreateTopic, settings ma
 	return t.describe(), nil
 }
 
-// pinPartitions locks older nodes out of the cluster before a topic is partitioned. They could not replay the batches of
-// Kafka producers, or read the settings that only partitioned topics have.
-func (a *Admin) pinPartitions(ctx context.Context, s catalog.Settings) error {
-	if s.Partitions == 0 {
-		return nil
-	}
-	return a.b.pinFeature(ctx, s.Needs(), "partitions")
-}
-
-// settingsOfFeature names the settings for which catalog.Settings.Needs returns each feature.
-var settingsOfFeature = map[feature.Feature]string{
-	feature.LoadSettings: "duplicate-window or split-rate", feature.SplitBytes: "split-bytes", feature.ScopedMessageIDs: "a duplicate-window above 1h",
-	feature.Tiering: "local-age or local-bytes", feature.CacheSettings: "compact-after or when-full", feature.Partitions: "partitions",
-	feature.Partitioners: "partitioner", feature.KafkaConfigs: "kafka-configs",
-}
-
 // validateSettings rejects settings that the cluster cannot provide or that are invalid for the topic's type.
 func (a *Admin) validateSettings(typ catalog.TopicType, s catalog.Settings) error {
 	if err := a.validateTiering(s); err != nil {
 		return err
 	}
-	if err := a.b.RequireFeature(s.Needs(), "setting "+settingsOfFeature[s.Needs()]); err != nil {
+	if err := a.checkSettingsSupported(s); err != nil {
 		return err
 	}
 	return s.CheckFor(typ)
@@ -129,10 +109,7 @@ func (a *Admin) validateTiering(s catalog.Settings) error {
 	if !s.Tiered() {
 		return nil
 	}
-	if err := s.CheckBucket(a.b.maps.HasBucket()); err != nil {
-		return err
-	}
-	return a.b.RequireFeature(feature.Tiering, "setting local-age or local-bytes")
+	return s.CheckBucket(a.b.maps.HasBucket())
 }
 
 // DescribeTopic returns the operator's view of a topic. If a leader is unreachable, it uses the last known high
@@ -228,10 +205,7 @@ func (a *Admin) DeleteTopic(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	cmd := catalog.DeleteTopic{Topic: t.id, Deleted: b.clock.Timestamp()}
-	if b.Level().Has(feature.TombstoneExpiry) {
-		cmd.TombstoneSeconds = uint32(catalog.TombstoneLifetime.Seconds())
-	}
+	cmd := catalog.DeleteTopic{Topic: t.id, Deleted: b.clock.Timestamp(), TombstoneSeconds: uint32(catalog.TombstoneLifetime.Seconds())}
 	if _, err := b.Propose(ctx, cmd); err != nil {
 		return err
 	}

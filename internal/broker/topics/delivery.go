@@ -3,7 +3,6 @@ package topics
 import (
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer"
@@ -26,14 +25,11 @@ func (b *Manager) Effects() *Effects { return &Effects{b} }
 // a range reject them, because nothing can be rejected once the transaction is committed (T2). It does not check
 // permissions or quotas. It may block to sync or change the catalog.
 func (x *Effects) Bind(effects []outbox.Effect) error {
-	if err := x.b.RequireFeature(feature.Transactions, "a transaction"); err != nil {
-		return err
-	}
 	if err := outbox.Check(effects); err != nil {
 		return err
 	}
 	// Look up each topic name once, so that all its effects get the same topic ID even if the topic is being recreated.
-	bound, needs := make(map[string]*topicState, 4), feature.Transactions
+	bound := make(map[string]*topicState, 4)
 	for i := range effects {
 		e := &effects[i]
 		state := bound[e.Topic.Name]
@@ -48,7 +44,7 @@ func (x *Effects) Bind(effects []outbox.Effect) error {
 		info := state.Info
 		err := leader.CheckEffect(info, e)
 		if err == nil && e.Kind != outbox.Append && info.Type == catalog.Log {
-			needs, err = feature.LogKeys, x.b.CheckLogKeyWrites(info)
+			err = CheckLogKeyWrites(info)
 		}
 		if err != nil {
 			return outbox.EffectError(i, e, err)
@@ -65,14 +61,8 @@ func (x *Effects) Bind(effects []outbox.Effect) error {
 			return err
 		}
 	}
-	return x.pinTransactionLevel(needs)
-}
-
-// pinTransactionLevel locks older nodes out of the cluster before its first transaction (T15). Such nodes would ignore
-// unfinished outbox entries, and omit the record of applied effects from their snapshots. Nodes without
-// feature.LogKeys could never apply a committed put or delete to a log.
-func (x *Effects) pinTransactionLevel(needs feature.Feature) error {
-	return x.b.pinFeature(x.b.ctx, needs, "transactions")
+	// An older program would ignore unfinished outbox entries, and omit the record of applied effects from its snapshots (T15).
+	return x.b.pinFloor(x.b.ctx, "transactions")
 }
 
 // Deliver applies the effects of committed transactions to their topic, without waiting for the result. done is

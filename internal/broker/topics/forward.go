@@ -20,27 +20,24 @@ import (
 func (r *Range) forward(to ident.StoreID, a leader.Append) {
 	method, produce := rpc.Produce, &peerpb.ProduceRequest{Topic: r.t.id[:], Range: uint64(r.id)}
 	req := wire.Message(produce)
-	var err error
 	payload := a.Payload()
 	switch {
 	case a.Kind == leader.AppendDelivery:
 		method, payload = rpc.Deliver, a.Delivery.Encode()
 	case a.Kind == leader.AppendKeyOps:
-		method, req, err = r.keyRequest(&a)
+		method, req = r.keyRequest(&a)
 	case a.Kind == leader.AppendFence:
 		produce.FenceProducer, produce.FenceSession = a.Producer().ID[:], a.Producer().Session
 	default:
 		produce.IfAbsent, produce.IfVersion, produce.UploadKey = a.If().IfAbsent, a.If().IfVersion, []byte(a.UploadKey)
 		produce.Priority, produce.WantIds, produce.After = uint32(a.Priority), a.WantIDs, a.Predecessor()
 	}
-	if err == nil {
-		// The leader modifies only its own copy of the batch, so a.Batch can be sent again.
-		typ := method.Number
-		err = method.Start(r.b.rpc, to, req, payload, func(m peer.Message, err error) {
-			m.Type = typ
-			r.onForwardResponse(a, m, err)
-		})
-	}
+	// The leader modifies only its own copy of the batch, so a.Batch can be sent again.
+	typ := method.Number
+	err := method.Start(r.b.rpc, to, req, payload, func(m peer.Message, err error) {
+		m.Type = typ
+		r.onForwardResponse(a, m, err)
+	})
 	if err != nil {
 		r.b.continueAppend(&a, func() { r.b.RejectAppend(&a, err) })
 	}

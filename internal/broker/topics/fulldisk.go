@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -81,9 +80,6 @@ func (d rangeDisk) Check(p batch.Priority, bytes int64) error {
 	}
 	need, open := b.store.ReserveFor(p, bytes), d.r.Catalog().Open
 	local := b.cluster == nil || open != nil && len(open.Replicas) == 1 && open.Replicas[0] == b.owner.Store
-	if !local && !b.Level().Has(feature.DiskReserve) {
-		p = batch.Ordinary // the other replicas would reject the append
-	}
 	switch {
 	case p == batch.Ordinary && local && localFull:
 		return leader.ErrDiskFull

@@ -3,7 +3,6 @@ package topics
 import (
 	"cmp"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
@@ -17,13 +16,9 @@ import (
 const dryRunBit = uint32(leader.IfEarlier) << 1
 
 // encodeKeyOp fills in m from w, except for the fields that the operations of a request share.
-func encodeKeyOp(m *peerpb.WriteKeyRequest, w *leader.KeyWrite, level feature.Level) {
-	ttl := w.Expiry.TTL
-	if !level.Has(feature.LongTTLs) {
-		ttl = min(ttl, keyindex.MaxDurationTTL)
-	}
+func encodeKeyOp(m *peerpb.WriteKeyRequest, w *leader.KeyWrite) {
 	m.Key, m.Change, m.Value, m.Delta = w.Key, uint32(w.Change), w.Value, cmp.Or(w.Delta, w.Offset, w.Claimant)
-	m.TtlUs, m.KeepTtl, m.ExpireAtUs = int64(ttl), w.Expiry.Keep, int64(w.Expiry.At)
+	m.TtlUs, m.KeepTtl, m.ExpireAtUs = int64(w.Expiry.TTL), w.Expiry.Keep, int64(w.Expiry.At)
 	m.IfAbsent, m.IfVersion, m.Conditions = w.IfAbsent, w.IfVersion, uint32(w.If)
 	m.ReturnOld, m.WithNext = w.ReturnOld, w.WithNext
 	if w.DryRun {

@@ -5,7 +5,6 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -30,20 +29,12 @@ func TestForwardedKeyOpKeepsReleasedEncoding(t *testing.T) {
 		{leader.KeyWrite{Expiry: keyindex.Expiry{TTL: math.MaxInt64}}, shared{ttl: math.MaxInt64}},
 	} {
 		var m peerpb.WriteKeyRequest
-		encodeKeyOp(&m, &c.w, feature.Latest)
+		encodeKeyOp(&m, &c.w)
 		if got := (shared{m.Delta, m.TtlUs, m.Conditions}); got != c.want {
 			t.Errorf("%+v is encoded as %+v, want %+v", c.w, got, c.want)
 		}
 		if got := decodeKeyOp(&m, ""); !reflect.DeepEqual(got, c.w) {
 			t.Errorf("%+v is decoded as %+v", c.w, got)
 		}
-	}
-}
-
-func TestOldLeaderGetsTTLThatFitsDuration(t *testing.T) {
-	var m peerpb.WriteKeyRequest
-	encodeKeyOp(&m, &leader.KeyWrite{Expiry: keyindex.Expiry{TTL: math.MaxInt64}}, feature.LongTTLs.Level()-1)
-	if m.TtlUs != int64(keyindex.MaxDurationTTL) {
-		t.Errorf("the TTL is %d, want %d", m.TtlUs, keyindex.MaxDurationTTL)
 	}
 }

@@ -5,9 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
-	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/wire"
@@ -21,10 +19,6 @@ import (
 )
 
 // This file forwards key operations to a remote leader, and handles them there.
-
-// ErrOldLeader is the error for key operations that cannot be forwarded to a remote leader because the
-// cluster's feature level is below feature.KeyBatches.
-var ErrOldLeader = sentinel.New(status.NotSupported, "the range's leader may run an older version that does not support this operation")
 
 // ValueStore supplies the current values of keys to operations that must read a value before they write.
 type ValueStore interface {
@@ -68,26 +62,21 @@ func (r *Range) loadValues(a leader.Append) {
 }
 
 // keyRequest encodes an append's key operations for forwarding.
-func (r *Range) keyRequest(a *leader.Append) (*rpc.Ordered, wire.Message, error) {
-	single := a.Single && !a.Ops[0].NeedsBatch(r.t.Info().Type)
-	if !single && !r.b.Level().Has(feature.KeyBatches) {
-		return nil, nil, ErrOldLeader
-	}
+func (r *Range) keyRequest(a *leader.Append) (*rpc.Ordered, wire.Message) {
 	ops, list := make([]peerpb.WriteKeyRequest, len(a.Ops)), make([]*peerpb.WriteKeyRequest, len(a.Ops))
-	level := r.b.Level()
 	for i := range ops {
 		list[i] = &ops[i]
-		encodeKeyOp(list[i], &a.Ops[i], level)
+		encodeKeyOp(list[i], &a.Ops[i])
 	}
 	first := list[0]
 	first.Topic, first.Range = r.t.id[:], uint64(r.id)
 	if n := a.Producer(); n != nil {
 		first.Producer, first.Session, first.Sequence, first.Floor = n.ID[:], n.Session, n.First, n.Floor
 	}
-	if single {
-		return rpc.WriteKey, first, nil
+	if a.Single {
+		return rpc.WriteKey, first
 	}
-	return rpc.WriteKeys, &peerpb.WriteKeysRequest{Operations: list}, nil
+	return rpc.WriteKeys, &peerpb.WriteKeysRequest{Operations: list}
 }
 
 // handleKeyWrites handles one key write, or a batch of key operations, forwarded by another broker.
@@ -166,8 +155,7 @@ func parseKeyResponse(a *leader.Append, typ peer.Type, body []byte) (res leader.
 	var all peerpb.WriteKeysResponse
 	into := wire.Message(&all)
 	if typ == rpc.WriteKey.Number {
-		// An older leader does not report the stored size.
-		all.Outcomes = []*peerpb.WriteKeyResponse{{Stored: uint32(len(a.Ops[0].Key) + len(a.Ops[0].Value))}}
+		all.Outcomes = []*peerpb.WriteKeyResponse{{}}
 		into = all.Outcomes[0]
 	}
 	if err := into.UnmarshalVT(body); err != nil {

@@ -3,7 +3,6 @@ package topics
 import (
 	"cmp"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
@@ -41,9 +40,6 @@ func (s leaderEnv) Outdated(id ident.SegmentID) bool {
 	seg, ok := s.r.b.store.Segment(id)
 	return ok && seg.Info().Durability != durabilityOf(s.r.t.Info().Settings)
 }
-
-// Level returns the cluster's feature level.
-func (s leaderEnv) Level() feature.Level { return s.r.b.Level() }
 
 // Refusal returns the reason why the local replica last rejected a write.
 func (s leaderEnv) Refusal() error { return s.r.localReplica.Load().LastRejection() }

@@ -1,7 +1,6 @@
 package topics
 
 import (
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/durablestream"
 	"github.com/quirelog/quire/status"
@@ -9,7 +8,7 @@ import (
 
 // CheckLogKeyWrites returns an error if t is a log with a key index that cannot accept puts, deletes and other key
 // operations. The topics behind Redis streams and Durable Streams never do, because such a record would corrupt a stream.
-func (b *Manager) CheckLogKeyWrites(t *catalog.Topic) error {
+func CheckLogKeyWrites(t *catalog.Topic) error {
 	switch {
 	case !t.Settings.KeyIndex:
 		return nil
@@ -17,5 +16,5 @@ func (b *Manager) CheckLogKeyWrites(t *catalog.Topic) error {
 		return status.New(status.WrongTopicType,
 			"cannot write the keys of topic %q, which holds streams: change them through their own protocol", t.Name.Short())
 	}
-	return b.RequireFeature(feature.LogKeys, "a put, touch or delete in a log")
+	return nil
 }

@@ -195,7 +195,7 @@ func New(cfg Config) *Manager {
 	b.placer = placer{b: b, misplaced: newRangeSet()}
 	b.changes = catalogWatcher{b: b, topics: map[ident.TopicID]struct{}{}, wake: make(chan struct{}, 1)}
 	b.cuts, b.cutHolds = cut.NewTaker(cutCluster{host{b}}), newCutHolds(b)
-	b.rpc = rpc.New(rpc.Config{Context: b.ctx, Go: b.Spawn, Level: b.members.Level, MapError: peerError})
+	b.rpc = rpc.New(rpc.Config{Context: b.ctx, Go: b.Spawn, MapError: peerError})
 	peerServer{b}.register()
 	b.members.ReportKeyMemory(b.keyMemory.NearlyFull)
 	return b

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -32,14 +31,14 @@ func (p Partition) Topic() *Topic { return p.r.t }
 // one is in the Kafka form, a later append may overtake this one.
 func (p Partition) Append(pieces [][]byte, done func(leader.Result, error)) {
 	b := p.r.b
-	limits := batch.Limits{MaxValue: int(p.r.t.Info().Settings.MaxValueBytes), KafkaForm: true, LargeHeaders: b.Level().Has(feature.LargeHeaders)}
+	limits := batch.Limits{MaxValue: int(p.r.t.Info().Settings.MaxValueBytes), KafkaForm: true, LargeHeaders: b.allowsLargeHeaders()}
 	for _, piece := range pieces {
 		if _, err := batch.Validate(piece, limits); err != nil {
 			b.RejectAppend(&leader.Append{Began: b.replicas.Now(), Done: done}, leader.InvalidBatch(err))
 			return
 		}
 	}
-	if !slices.ContainsFunc(pieces, batch.InKafkaForm) || b.hasPinned(feature.KafkaForm) {
+	if !slices.ContainsFunc(pieces, batch.InKafkaForm) || b.hasPinnedKafkaForm() {
 		p.AppendConverted(pieces, done)
 		return
 	}
@@ -61,11 +60,7 @@ func (p Partition) Prepare(pieces [][]byte) error {
 	if !slices.ContainsFunc(pieces, batch.InKafkaForm) {
 		return nil
 	}
-	const what = "storing a compressed Kafka batch as it was sent"
-	if err := p.r.b.RequireFeature(feature.KafkaForm, what); err != nil {
-		return err
-	}
-	return p.r.b.pinFeature(p.r.b.ctx, feature.KafkaForm, what)
+	return p.r.b.pinKafkaForm()
 }
 
 // AppendConverted is like Manager.Produce for the pieces into which this broker has converted a Kafka producer's batch; see

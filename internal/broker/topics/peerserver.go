@@ -37,7 +37,6 @@ func (s peerServer) register() {
 	})
 	rpc.Compact.Handle(b.rpc, s.handleCompact)
 	rpc.TakeOver.Handle(b.rpc, s.handleTakeOver)
-	rpc.CloseProducer.Handle(b.rpc, s.handleCloseProducer)
 	rpc.ReadSegment.HandleWithPayload(b.rpc, replicas.handleRead)
 	rpc.SeekSegment.Handle(b.rpc, replicas.handleSeek)
 	rpc.CountRecords.Handle(b.rpc, replicas.handleCount)
@@ -72,15 +71,6 @@ func (s peerServer) handleTakeOver(ctx context.Context, q *peerpb.TakeRequest) (
 		return nil, err
 	}
 	return &peerpb.Done{}, r.EnsureLeader(ctx)
-}
-
-func (s peerServer) handleCloseProducer(_ context.Context, q *peerpb.CloseProducerRequest) (*peerpb.Done, error) {
-	r, err := s.b.ActiveRange(q.Topic, q.Range)
-	if err != nil {
-		return nil, err
-	}
-	r.closeProducer(batch.ProducerID(membership.StoreOf(q.Producer)), q.Session)
-	return &peerpb.Done{}, nil
 }
 
 // ActiveRange returns the active range that a peer request refers to. If the range is unknown, it refreshes the

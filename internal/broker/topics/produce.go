@@ -6,7 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/replication/quorum"
@@ -38,9 +37,7 @@ func (b *Manager) Produce(req ProduceRequest, done func(leader.Result, error)) {
 	if err == nil {
 		err = cmp.Or(a.SetCondition(t.Info(), req.If), a.SetPredecessor(t.Info(), req.After), checkResend(t.Info(), req.EarlierPartitioner))
 	}
-	if a.WantIDs = req.WantIDs; err == nil && req.WantIDs {
-		err = b.RequireFeature(feature.AppendIDs, "returning record IDs")
-	}
+	a.WantIDs = req.WantIDs
 	if err != nil {
 		b.RejectAppend(&a, err)
 		return
@@ -87,11 +84,7 @@ func (b *Manager) CommitInLoop(f func()) (more bool) {
 // Accept validates an encoded batch and returns an append for it, ready for routing.
 func (t *Topic) Accept(raw []byte, done func(leader.Result, error)) (leader.Append, error) {
 	state := t.state.Load()
-	a, err := leader.Accept(state.Info, len(state.activeRanges) > 1, raw, t.b.replicas.Now(), done)
-	if err == nil && a.HasMessageIDs() {
-		err = t.b.RequireFeature(feature.MessageIDs, "setting a message ID")
-	}
-	return a, err
+	return leader.Accept(state.Info, len(state.activeRanges) > 1, raw, t.b.replicas.Now(), done)
 }
 
 // acceptTrusted is like Accept for a batch that a broker has built, or has accepted and forwarded.

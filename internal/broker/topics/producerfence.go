@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -45,13 +44,12 @@ func (t *Topic) AppendFenced(a leader.Append) {
 // session appends. That is so if there may be earlier sessions and this node has not fenced them recently.
 //
 // An Upload (a stream of batches with an idempotency key) also sends fences, to keep its deduplication state
-// from expiring. It schedules them itself, so they are always sent if the cluster's feature level allows it.
+// from expiring. It schedules them itself, so they are always sent.
 func (s *Sessions) needsFence(t *Topic, id batch.ProducerID, session uint64) bool {
 	if session == producers.UploadSession {
-		return s.b.Level().Has(feature.ProducerFences)
+		return true
 	}
-	return session > 1 && !producers.IsRandomID(id) && s.b.Level().Has(feature.ProducerFences) &&
-		!s.fenced.has(fencedSession{t.id, id, session}, s.b.clock.Timestamp())
+	return session > 1 && !producers.IsRandomID(id) && !s.fenced.has(fencedSession{t.id, id, session}, s.b.clock.Timestamp())
 }
 
 // fence makes every range reject a producer's sessions before the given one, and returns once all have

@@ -7,7 +7,6 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/producers"
@@ -65,7 +64,7 @@ func (s *Sessions) nextSession(t *Topic) (session uint64, err error) {
 		}
 		var res catalog.Result
 		if res, err = b.Propose(b.ctx, catalog.OpenSession{Topic: t.id, Sessions: info.Sessions}); err == nil {
-			return s.sessionBase(res.Topic) + res.Topic.Sessions, nil
+			return sessionBase(res.Topic) + res.Topic.Sessions, nil
 		}
 		if !errors.Is(err, catalog.ErrConflict) {
 			return 0, err
@@ -77,10 +76,7 @@ func (s *Sessions) nextSession(t *Topic) (session uint64, err error) {
 // sessionBase returns the number from which a topic's sessions count: its creation time in microseconds. A producer
 // addresses its topic by name, so it keeps its session if the topic is deleted and then created or restored. If the new
 // topic issued that number again, the successor's records would be acknowledged as duplicates.
-func (s *Sessions) sessionBase(t *catalog.Topic) uint64 {
-	if !s.b.Level().Has(feature.SessionBase) {
-		return 0
-	}
+func sessionBase(t *catalog.Topic) uint64 {
 	return uint64(max(t.Created, 0))
 }
 

@@ -3,7 +3,6 @@ package topics
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -20,7 +19,6 @@ func (h host) Self() ident.StoreID                               { return h.b.ow
 func (h host) Alive(s ident.StoreID) bool                        { return h.b.members.Alive(s) }
 func (h host) Running(s ident.StoreID) bool                      { return h.b.members.Running(s) }
 func (h host) Degraded() bool                                    { return h.b.members.Degraded() }
-func (h host) Level() feature.Level                              { return h.b.Level() }
 func (h host) View(look func(*catalog.Catalog))                  { h.b.control.View(look) }
 func (h host) Barrier(ctx context.Context) error                 { return h.b.control.Barrier(ctx) }
 func (h host) Done() <-chan struct{}                             { return h.b.ctx.Done() }

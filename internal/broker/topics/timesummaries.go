@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/base/backoff"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -31,7 +30,7 @@ const (
 func (b *Manager) SummarizeTimes(ctx context.Context, newPacer func() func(context.Context)) {
 	s := summarizer{b: b, newPacer: newPacer, pending: map[ident.TopicID]*summaryRetry{}}
 	for range tasks.Every(ctx, b.cfg.MaintenanceInterval) {
-		for b.Level().Has(feature.TimeSummaries) && s.visitTopics(ctx) {
+		for b.allowsTimeSummaries() && s.visitTopics(ctx) {
 		}
 	}
 }
@@ -163,7 +162,7 @@ func (s *summarizer) summarize(ctx context.Context, topic ident.TopicID, list []
 	if len(cmd.Segments) == 0 {
 		return false, err
 	}
-	if err := s.b.pinFeature(ctx, feature.TimeSummaries, "time summaries"); err != nil {
+	if err := s.b.pinTimeSummaries(ctx); err != nil {
 		return false, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout)

@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/rpc"
@@ -88,7 +87,7 @@ func (t *Topic) checkCanTrim() error {
 	case info.Name.Topic == durablestream.Topic && info.Settings.KeyIndex:
 		return status.New(status.WrongTopicType, "cannot trim topic %q, which holds Durable Streams: delete streams instead", t.Name())
 	}
-	return t.b.RequireFeature(feature.Trimming, "trimming a topic")
+	return nil
 }
 
 // sealBelow reports whether all records that a trim would remove are in sealed segments. If not, it tries to

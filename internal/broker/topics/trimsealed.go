@@ -24,7 +24,6 @@ type RetentionGuard func(t *Topic, info *catalog.Topic, gone []planner.Expiry) b
 func (t *Topic) SetRetentionGuard(g *RetentionGuard) { t.retention.guard.Store(g) }
 
 // SealSegments seals the open segments that are not empty, and returns a catalog entry that shows them as sealed.
-// All nodes must have feature level 5.
 func (t *Topic) SealSegments(ctx context.Context) (*catalog.Topic, error) {
 	ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout)
 	defer cancel()

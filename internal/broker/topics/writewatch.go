@@ -70,8 +70,7 @@ func (w *writeReports) take() *peerpb.WrittenTopics {
 }
 
 // WriteWatcher tracks which topics are written to in the whole cluster. Only one should be polled at a time: two
-// watchers take each other's results, and both then report that theirs are incomplete. It requires feature level 7, and
-// is not safe for concurrent use.
+// watchers take each other's results, and both then report that theirs are incomplete. It is not safe for concurrent use.
 type WriteWatcher struct {
 	b *Manager
 	// sequences holds the number of each node's last response.

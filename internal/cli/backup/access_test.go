@@ -52,7 +52,7 @@ func grant(t *testing.T, admin *client.Client, a client.Access) string {
 func (c *securedCluster) backUp() (*backup.Dir, archive.Created) {
 	c.t.Helper()
 	dir := backup.NewDir(newDisk(), "/b")
-	created, err := dir.Create(c.t.Context(), c.cron, archive.Config{})
+	created, err := dir.Create(c.t.Context(), c.cron.Admin(), archive.Config{})
 	must(c.t, err)
 	return dir, created
 }
@@ -114,7 +114,7 @@ func TestRestoreWithKeyKeepsCredentials(t *testing.T) {
 	if after, err := admin.Admin().Authority(t.Context()); err != nil || !bytes.Equal(before, after) {
 		t.Errorf("the CA certificate changed: %v", err)
 	}
-	next, err := backup.NewDir(newDisk(), "/b").Create(t.Context(), admin, archive.Config{})
+	next, err := backup.NewDir(newDisk(), "/b").Create(t.Context(), admin.Admin(), archive.Config{})
 	if err != nil || next.Access.KeyID() != id {
 		t.Errorf("a backup of the restored cluster has key %q, want %q: %v", next.Access.KeyID(), id, err)
 	}

@@ -31,6 +31,7 @@ func InBucket(bucket objstore.Bucket) *Dir { return &Dir{archive.InBucket(bucket
 // Source is the cluster to back up. client.Admin implements it.
 type Source interface {
 	BackupCatalog(ctx context.Context, topic, after string) (client.BackupCatalog, error)
+	BackupCut(ctx context.Context, previous *client.BackupCut) (client.BackupCut, error)
 	BackupRecords(ctx context.Context, p client.BackupPart) (client.BackupRecords, error)
 	BackupAccess(ctx context.Context, after string) (page []byte, next string, err error)
 }

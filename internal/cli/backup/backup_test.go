@@ -70,7 +70,7 @@ func TestPowerFailureLeavesNoInvalidBackup(t *testing.T) {
 	from := newCluster(t)
 	from.produce(8)
 	first := faultfs.New(faultfs.Config{Seed: 1})
-	if _, err := backup.NewDir(first, "/b").Create(t.Context(), from, archive.Config{}); err != nil {
+	if _, err := backup.NewDir(first, "/b").Create(t.Context(), from.Admin(), archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	from.produce(8)
@@ -78,7 +78,7 @@ func TestPowerFailureLeavesNoInvalidBackup(t *testing.T) {
 		disk := first.Crash(faultfs.CrashOptions{Seed: uint64(change), Survive: 50, Mixed: true})
 		start := disk.Changes()
 		disk.CrashAt(start + change - first.Changes())
-		_, err := backup.NewDir(disk, "/b").Create(t.Context(), from, archive.Config{Keep: 1})
+		_, err := backup.NewDir(disk, "/b").Create(t.Context(), from.Admin(), archive.Config{Keep: 1})
 		if err == nil {
 			return
 		}
@@ -87,7 +87,7 @@ func TestPowerFailureLeavesNoInvalidBackup(t *testing.T) {
 		if got, err := dir.Verify(t.Context(), "", nil); err != nil || len(got.Problems) > 0 {
 			t.Fatalf("after change %d: %v, %+v", change, err, got)
 		}
-		if _, err := dir.Create(t.Context(), from, archive.Config{Keep: 1}); err != nil {
+		if _, err := dir.Create(t.Context(), from.Admin(), archive.Config{Keep: 1}); err != nil {
 			t.Fatalf("after change %d: %v", change, err)
 		}
 		if got, err := dir.Verify(t.Context(), "", nil); err != nil || got.Backups != 1 || len(got.Problems) > 0 {
@@ -103,7 +103,7 @@ func TestFullDiskIsReported(t *testing.T) {
 	from.produce(8)
 	disk := faultfs.New(faultfs.Config{Capacity: 1 << 20})
 	dir := backup.NewDir(disk, "/b")
-	if _, err := dir.Create(t.Context(), from, archive.Config{}); status.CodeOf(err) != status.DiskFull {
+	if _, err := dir.Create(t.Context(), from.Admin(), archive.Config{}); status.CodeOf(err) != status.DiskFull {
 		t.Fatalf("on a disk that is too small: %v", err)
 	}
 	if n := disk.TotalCount().BytesWritten; n > 0 {
@@ -116,11 +116,11 @@ func TestFullDiskIsReported(t *testing.T) {
 		}
 		return f
 	})
-	if _, err := dir.Create(t.Context(), from, archive.Config{}); status.CodeOf(err) != status.DiskFull {
+	if _, err := dir.Create(t.Context(), from.Admin(), archive.Config{}); status.CodeOf(err) != status.DiskFull {
 		t.Fatalf("Create on a disk that fills up meanwhile = %v, want disk_full", err)
 	}
 	disk.SetInjector(nil)
-	if _, err := dir.Create(t.Context(), from, archive.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), from.Admin(), archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := dir.Verify(t.Context(), "", nil); err != nil || len(got.Problems) > 0 {
@@ -135,7 +135,7 @@ func TestInterruptedRestoreCannotBeOpened(t *testing.T) {
 	from := newCluster(t)
 	from.produce(8)
 	backups := faultfs.New(faultfs.Config{})
-	if _, err := backup.NewDir(backups, "/b").Create(t.Context(), from, archive.Config{}); err != nil {
+	if _, err := backup.NewDir(backups, "/b").Create(t.Context(), from.Admin(), archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	restore := func(disk vfs.FS) error {

@@ -34,7 +34,7 @@ func TestRestoredQueueOfCacheKeepsOpenJobs(t *testing.T) {
 			t.Fatalf("the cache was not compacted: %+v, %v", res, err)
 		}
 		dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-		_, err = dir.Create(ctx, c, archive.Config{})
+		_, err = dir.Create(ctx, c.Admin(), archive.Config{})
 		must(t, err)
 
 		queue = c.restored(dir).Queue("prices", "q")

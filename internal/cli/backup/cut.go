@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/archive"
 	"github.com/quirelog/quire/internal/broker/cut"
@@ -13,35 +14,30 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// cutSource is a Source that can take cuts.
-type cutSource interface {
-	BackupCut(ctx context.Context, previous *client.BackupCut) (client.BackupCut, error)
-}
-
 // cutAttempts limits how often a cut is taken again because the client has lost its broker between two pages.
 const cutAttempts = 5
 
 // Cut implements archive.Source.
 func (r remote) Cut(ctx context.Context) (c *cut.Cut, err error) {
-	from, ok := r.Source.(cutSource)
-	if !ok {
-		return nil, nil
-	}
 	for range cutAttempts {
-		if c, err = readCut(ctx, from); status.CodeOf(err) != status.ConditionFailed {
+		if c, err = readCut(ctx, r.Source); status.CodeOf(err) != status.ConditionFailed {
 			break
 		}
 	}
 	return c, err
 }
 
-func readCut(ctx context.Context, from cutSource) (*cut.Cut, error) {
+func readCut(ctx context.Context, from Source) (*cut.Cut, error) {
 	c := &cut.Cut{Ends: map[ident.SegmentID]ident.Offset{}}
 	var topics []*catalog.Topic
 	for previous := (*client.BackupCut)(nil); ; {
 		page, err := from.BackupCut(ctx, previous)
-		if err != nil || len(page.ID) == 0 {
+		if err != nil {
 			return nil, err
+		}
+		if len(page.ID) == 0 {
+			return nil, status.New(status.NotSupported, "the cluster has nodes of a release older than %s, which cannot take a consistent cut: "+
+				"back it up with the `quire` command of that older release; this version restores such a backup", feature.Floor.Release())
 		}
 		state, err := archive.LoadState(page.Chunks)
 		if err != nil {

@@ -24,7 +24,7 @@ func TestRestoredIndexedLogKeepsDeletesAndExpiries(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-	if _, err := dir.Create(ctx, c, archive.Config{}); err != nil {
+	if _, err := dir.Create(ctx, c.Admin(), archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	done, err := dir.RestoreTopics(ctx, backup.TopicTarget{Client: c.Client, Topic: "accounts", As: "again"})

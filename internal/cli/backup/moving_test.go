@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"testing"
 	"time"
 
@@ -13,33 +14,31 @@ import (
 	"github.com/quirelog/quire/internal/testing/faultfs"
 )
 
-// moving is a cluster that changes during a backup. It calls write after the first pass, and happen once the
-// second pass has fetched the catalog and starts copying.
+// moving is a cluster that changes during a backup. It calls write before the first cut, and happen once that is being copied.
 type moving struct {
 	*cluster
 	write, happen func()
-	looked        int
-	seen          bool
 	// late delays happen until the open segment has been copied.
 	late bool
-	open uint64
+	// open holds the ends of the open segments. It is nil before the first cut.
+	open map[uint64]uint64
 }
 
-func (m *moving) BackupCatalog(ctx context.Context, topic, after string) (client.BackupCatalog, error) {
-	if topic == "" {
-		if m.looked++; m.looked == 3 { // the first pass, the list of state stores, the second pass
-			m.write()
-			m.seen = true
-		}
+func (m *moving) BackupCut(ctx context.Context, previous *client.BackupCut) (client.BackupCut, error) {
+	if m.open == nil {
+		m.write()
+		m.open = map[uint64]uint64{}
 	}
-	return m.cluster.Admin().BackupCatalog(ctx, topic, after)
+	page, err := m.Admin().BackupCut(ctx, previous)
+	maps.Copy(m.open, page.Ends)
+	return page, err
 }
 
 func (m *moving) BackupRecords(ctx context.Context, p client.BackupPart) (client.BackupRecords, error) {
 	if p.End == 0 { // only an open segment has no known end
-		m.open = p.File
+		m.open[p.File] = 0
 	}
-	if m.seen && m.happen != nil && (!m.late || p.File != m.open) {
+	if _, open := m.open[p.File]; m.happen != nil && (!m.late || !open) {
 		m.happen()
 		m.happen = nil
 	}

@@ -22,12 +22,12 @@ func TestWithoutResolvesNames(t *testing.T) {
 		"order": status.TopicNotFound, "acme/default/orders": status.TopicNotFound, "": status.InvalidName, "orders*": status.InvalidName,
 		"default/default/_quire.dead": status.InvalidArgument,
 	} {
-		_, err := dir.Create(t.Context(), c, archive.Config{Without: []string{"orders", name}})
+		_, err := dir.Create(t.Context(), c.Admin(), archive.Config{Without: []string{"orders", name}})
 		if status.CodeOf(err) != want || !strings.Contains(err.Error(), name) {
 			t.Errorf("--without %q: %v, want %v", name, err, want)
 		}
 	}
-	created, err := dir.Create(t.Context(), c, archive.Config{Without: []string{"default/default/orders"}})
+	created, err := dir.Create(t.Context(), c.Admin(), archive.Config{Without: []string{"default/default/orders"}})
 	if err != nil || created.Topics != 0 || !slices.Equal(created.Without, []string{"orders"}) {
 		t.Errorf("--without a full name: %+v, %v", created, err)
 	}
@@ -60,14 +60,14 @@ func TestBackupToleratesOnlyUnsupportedDirectorySync(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.EINVAL, syscall.ENOTSUP, syscall.ENOSYS} {
 		dir := backup.NewDir(failingDirSync{newDisk(), errno}, "/mount/b")
 		for range 2 {
-			_, err := dir.Create(t.Context(), c, archive.Config{Keep: 1})
+			_, err := dir.Create(t.Context(), c.Admin(), archive.Config{Keep: 1})
 			must(t, err)
 		}
 		_, err := dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c.Client, Topic: "orders", As: "again"})
 		must(t, err)
 		must(t, c.Admin().DeleteTopic(t.Context(), "again"))
 	}
-	if _, err := backup.NewDir(failingDirSync{newDisk(), syscall.EIO}, "/b").Create(t.Context(), c, archive.Config{}); err == nil {
+	if _, err := backup.NewDir(failingDirSync{newDisk(), syscall.EIO}, "/b").Create(t.Context(), c.Admin(), archive.Config{}); err == nil {
 		t.Error("an I/O error was ignored")
 	}
 }

@@ -19,7 +19,7 @@ func TestRestoresDoNotReissueProducerSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		source, dir := quiretest.New(t), backup.NewDir(newDisk(), "/b")
 		source.CreateTopic("orders", client.TopicConfig{})
-		_, err := dir.Create(t.Context(), source.Client(), archive.Config{})
+		_, err := dir.Create(t.Context(), source.Client().Admin(), archive.Config{})
 		must(t, err)
 		issued := uint64(time.Now().UnixMicro()) + 1_000_000 // the source opens a million sessions after the backup
 		for restore := range 2 {

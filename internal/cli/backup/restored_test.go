@@ -49,7 +49,7 @@ func TestRestoreKeepsQueueState(t *testing.T) {
 		}
 	}
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-	if _, err := dir.Create(t.Context(), c, archive.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), c.Admin(), archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	queue := c.restored(dir).Queue("orders", "q")
@@ -91,7 +91,7 @@ func TestRetentionDoesNotDeleteRestoredRecords(t *testing.T) {
 	if _, err := c.Admin().AlterTopic(t.Context(), "orders", map[string]string{"retention-age": "7d"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := dir.Create(t.Context(), c, archive.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), c.Admin(), archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	for days, want := range map[int][]archive.Setting{6: nil, 8: {{Topic: "orders", Name: "retention-age", Value: "7d"}}} {
@@ -120,7 +120,7 @@ func TestCursorsFromAfterBackupAreNotMisread(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-	if _, err := dir.Create(t.Context(), c, archive.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), c.Admin(), archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	for n := range 3 { // each start is a new epoch, as in the restored cluster
@@ -166,7 +166,7 @@ func TestRolledBackClusterIsRejected(t *testing.T) {
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
 	create := func() error {
 		c.produce(1)
-		_, err := dir.Create(t.Context(), c, archive.Config{})
+		_, err := dir.Create(t.Context(), c.Admin(), archive.Config{})
 		return err
 	}
 	if err := create(); err != nil {

@@ -1,6 +1,7 @@
 package backup_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -62,20 +63,25 @@ func TestBackupIncludesRewrittenRedisStreams(t *testing.T) {
 }
 
 // olderCommand sends the requests of a release that takes every missing segment of a log for one that has expired.
-type olderCommand struct{ *moving }
+type olderCommand struct {
+	*moving
+	err error // the first error of BackupRecords
+}
 
-func (o olderCommand) BackupRecords(ctx context.Context, p client.BackupPart) (client.BackupRecords, error) {
+func (o *olderCommand) BackupRecords(ctx context.Context, p client.BackupPart) (client.BackupRecords, error) {
 	p.FollowsRewrites = false
-	return o.moving.BackupRecords(ctx, p)
+	res, err := o.moving.BackupRecords(ctx, p)
+	o.err = cmp.Or(o.err, err)
+	return res, err
 }
 
 func TestOlderBackupFailsIfRedisStreamsMove(t *testing.T) {
-	from, dir := olderCommand{newRewritingCluster(t)}, backup.NewDir(newDisk(), "/b")
-	if _, err := dir.Create(t.Context(), from, archive.Config{}); status.CodeOf(err) != status.NotSupported {
-		t.Errorf("got %v, want not_supported", err)
-	}
-	_, err := dir.Create(t.Context(), from, archive.Config{}) // nothing moves this time
+	from, dir := &olderCommand{moving: newRewritingCluster(t)}, backup.NewDir(newDisk(), "/b")
+	_, err := dir.Create(t.Context(), from, archive.Config{}) // unlike that release, it takes another cut, in which nothing moves
 	must(t, err)
+	if status.CodeOf(from.err) != status.NotSupported {
+		t.Errorf("got %v, want not_supported", from.err)
+	}
 }
 
 // fillRedisStreams creates streams with groups and deleted entries, and enough dead entries to be worth reclaiming.
@@ -130,7 +136,7 @@ func TestRestoreKeepsReclaimedRedisStreams(t *testing.T) {
 	})
 	reclaimRedisStreams(t, source)
 	from, dir := serve(t, source, false, 0), backup.NewDir(newDisk(), "/b")
-	_, err := dir.Create(t.Context(), dial(t, from.nativeAddr), archive.Config{})
+	_, err := dir.Create(t.Context(), dial(t, from.nativeAddr).Admin(), archive.Config{})
 	must(t, err)
 
 	disk := newDisk()

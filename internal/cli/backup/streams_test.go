@@ -19,7 +19,7 @@ import (
 func reimport(t *testing.T, c *client.Client, topic string) backup.Copy {
 	t.Helper()
 	dir := backup.NewDir(newDisk(), "/b")
-	_, err := dir.Create(t.Context(), c, archive.Config{})
+	_, err := dir.Create(t.Context(), c.Admin(), archive.Config{})
 	must(t, err)
 	must(t, c.Admin().DeleteTopic(t.Context(), topic))
 	done, err := dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c, Topic: "default/default/" + topic})
@@ -146,7 +146,7 @@ func TestRestoreIntoRunningBrokerKeepsRedisEntryIDs(t *testing.T) {
 	from.redis("XGROUP CREATE events workers 0")
 	from.redis("XREADGROUP GROUP workers ada COUNT 2 STREAMS events >")
 	dir := backup.NewDir(newDisk(), "/b")
-	_, err = dir.Create(t.Context(), c, archive.Config{})
+	_, err = dir.Create(t.Context(), c.Admin(), archive.Config{})
 	must(t, err)
 
 	to := serve(t, newDisk(), false, time.Hour)
@@ -166,7 +166,7 @@ func TestRestoreFillsEmptyRedisTopics(t *testing.T) {
 	from.redis("SET colour blue")
 	from.redis("XADD events 1-1 n first")
 	dir := backup.NewDir(newDisk(), "/b")
-	_, err := dir.Create(t.Context(), dial(t, from.nativeAddr), archive.Config{})
+	_, err := dir.Create(t.Context(), dial(t, from.nativeAddr).Admin(), archive.Config{})
 	must(t, err)
 
 	to := serve(t, newDisk(), false, 0)

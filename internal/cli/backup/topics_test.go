@@ -56,7 +56,7 @@ func TestTopicIsRestoredInAppendOrder(t *testing.T) {
 		}
 	}
 	dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-	if _, err := dir.Create(t.Context(), c, archive.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), c.Admin(), archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	done, err := dir.RestoreTopics(t.Context(), backup.TopicTarget{Client: c.Client, Topic: "orders", As: "again"})
@@ -88,7 +88,7 @@ func TestIncompleteTopicIsDeleted(t *testing.T) {
 	c.produce(8)
 	disk := faultfs.New(faultfs.Config{})
 	dir := backup.NewDir(disk, "/b")
-	if _, err := dir.Create(t.Context(), c, archive.Config{}); err != nil {
+	if _, err := dir.Create(t.Context(), c.Admin(), archive.Config{}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cut := context.WithCancelCause(t.Context())

@@ -20,7 +20,7 @@ func TestDamageIsReportedOnlyForAffectedBackups(t *testing.T) {
 	var made []archive.Created
 	for range 2 {
 		c.produce(1)
-		b, err := dir.Create(t.Context(), c, archive.Config{})
+		b, err := dir.Create(t.Context(), c.Admin(), archive.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -46,7 +46,7 @@ func TestDamageIsReportedOnlyForAffectedBackups(t *testing.T) {
 	if got, err := dir.Verify(t.Context(), made[0].Name, nil); err != nil || len(got.Problems) > 0 {
 		t.Errorf("Verify of the older backup = %+v, %v", got, err)
 	}
-	if _, err := dir.Create(t.Context(), c, archive.Config{Reread: true}); err != nil {
+	if _, err := dir.Create(t.Context(), c.Admin(), archive.Config{Reread: true}); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := dir.Verify(t.Context(), "", nil); err != nil || got.Backups != 3 || len(got.Problems) > 0 {

@@ -56,7 +56,7 @@ func TestVersionFromAfterBackupBeginsWithGap(t *testing.T) {
 			write(kept...)
 			events.before(c)
 			dir := backup.NewDir(faultfs.New(faultfs.Config{}), "/b")
-			if _, err := dir.Create(t.Context(), c, archive.Config{}); err != nil {
+			if _, err := dir.Create(t.Context(), c.Admin(), archive.Config{}); err != nil {
 				t.Fatal(err)
 			}
 			events.after(c)

@@ -39,9 +39,6 @@ type Graph struct {
 	Ranges []Range
 	// Next is greater than the ID of every range that has ever existed.
 	Next ident.RangeID
-	// Whole makes every read cover all keys of a range, never a subset. It is for compatibility with older
-	// brokers, which would misinterpret the cursor that results from reading a subset.
-	Whole bool
 }
 
 // Find returns the range with the given ID.
@@ -142,7 +139,7 @@ func (g *Graph) step(f *Frontier) (next []Entry, moved bool, err error) {
 		case !ok:
 			f.Forgotten = true
 			to = g.earliest(e.KeyRange, e.Place.Range, (*Range).beginning)
-		case r.Sealed && e.Place.Offset >= r.End && (r.KeyRange == e.KeyRange || !g.Whole):
+		case r.Sealed && e.Place.Offset >= r.End:
 			if to, err = g.children(r, e.KeyRange); err != nil {
 				return nil, false, err
 			}

@@ -43,7 +43,7 @@ func (g *Graph) Parts(c *Cursor) []Part {
 		}
 		if r.KeyRange == e.KeyRange {
 			parts = append(parts, Part{Entry: i, Whole: true})
-		} else if p, ok := c.part(r, i); ok && !g.Whole {
+		} else if p, ok := c.part(r, i); ok {
 			parts = append(parts, p)
 		}
 	}

@@ -53,18 +53,6 @@ func TestPartsSelectsNextRead(t *testing.T) {
 	}
 }
 
-// Older brokers would misinterpret a cursor that has read only some of a range's keys.
-func TestPartsWaitUntilAllBrokersReadThem(t *testing.T) {
-	g := merged()
-	g.Whole = true
-	g.Ranges[2].Sealed = true
-	c := tile(halves(2), func(i int) Place { return Place{Range: 3 * ident.RangeID(i)} })
-	f, err := g.Normalize(c)
-	if err != nil || f.Encode() != c.Encode() || len(g.Parts(&f.Cursor)) > 0 {
-		t.Errorf("%+v, %v: %+v", f, err, g.Parts(&f.Cursor))
-	}
-}
-
 // However a range is divided, each record belongs to one of its parts.
 func TestPositionStaysWithinRange(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

@@ -84,8 +84,7 @@ type AlterTopic struct {
 type DeleteTopic struct {
 	Topic   ident.TopicID
 	Deleted ident.Timestamp
-	// TombstoneSeconds, if not zero, is the age from which the tombstones of earlier deletions are dropped. It requires
-	// feature.TombstoneExpiry.
+	// TombstoneSeconds, if not zero, is the age from which the tombstones of earlier deletions are dropped.
 	TombstoneSeconds uint32
 }
 

@@ -12,9 +12,9 @@ import (
 // collide with a user's attribute. Nodes of the first release treat it as an ordinary one.
 const levelAttribute = reserved + ".level"
 
-// WithLevel returns attrs plus this build's feature level, without modifying attrs. If attrs is already at
+// WithLevel returns attrs plus a feature level, without modifying attrs. If attrs is already at
 // MaxAttributes, the level is omitted and the cluster stays at feature.Floor.
-func WithLevel(attrs map[string]string) map[string]string {
+func WithLevel(attrs map[string]string, level feature.Level) map[string]string {
 	if len(attrs) >= MaxAttributes {
 		return attrs
 	}
@@ -22,7 +22,7 @@ func WithLevel(attrs map[string]string) map[string]string {
 	if all == nil {
 		all = map[string]string{}
 	}
-	all[levelAttribute] = strconv.Itoa(int(feature.Latest))
+	all[levelAttribute] = strconv.Itoa(int(level))
 	return all
 }
 
@@ -83,6 +83,9 @@ func (n *Node) Level() feature.Level {
 	}
 	return max(feature.Level(level), 1)
 }
+
+// BelowFloor reports whether the node is a member whose latest process did not advertise feature.Floor or more.
+func (n *Node) BelowFloor() bool { return !n.Lost && !n.Level().Includes(feature.Floor) }
 
 // UserAttrs returns a copy of the node's attributes without the internal ones.
 func (n *Node) UserAttrs() map[string]string {

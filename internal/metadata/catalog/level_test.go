@@ -19,7 +19,7 @@ func TestClusterLevelIsMinimumOfNodes(t *testing.T) {
 	s := New()
 	equal(t, s.Level(), feature.Latest)
 	attrs := map[string]string{"zone": "a"}
-	upgraded := PutNode{Node: Node{Store: store1, Process: identity(1), Name: "n1", Attrs: WithLevel(attrs)}}
+	upgraded := PutNode{Node: Node{Store: store1, Process: identity(1), Name: "n1", Attrs: WithLevel(attrs, feature.Latest)}}
 	apply(t, s, upgraded)
 	equal(t, s.Level(), feature.Latest)
 	released := PutNode{Node: Node{Store: store2, Process: identity(2), Name: "n2", Attrs: attrs}}
@@ -27,19 +27,19 @@ func TestClusterLevelIsMinimumOfNodes(t *testing.T) {
 	equal(t, s.Level(), feature.Floor)
 
 	again := released
-	again.Before, again.Node.Process, again.Node.Attrs = identity(2), identity(3), WithLevel(attrs)
+	again.Before, again.Node.Process, again.Node.Attrs = identity(2), identity(3), WithLevel(attrs, feature.Latest)
 	apply(t, s, again)
 	equal(t, s.Level(), feature.Latest)
 
 	apply(t, s, PutNode{Node: Node{Store: ident.StoreID{9}, Process: identity(4), Name: "n3"}})
 	equal(t, s.Level(), feature.Floor)
-	apply(t, s, PutNode{Node: Node{Store: ident.StoreID{10}, Process: identity(5), Name: "n3", Attrs: WithLevel(nil)}, Replaces: ident.StoreID{9}})
+	apply(t, s, PutNode{Node: Node{Store: ident.StoreID{10}, Process: identity(5), Name: "n3", Attrs: WithLevel(nil, feature.Latest)}, Replaces: ident.StoreID{9}})
 	equal(t, s.Level(), feature.Latest)
 }
 
 func TestUserAttrsOmitInternalAttributes(t *testing.T) {
 	attrs := map[string]string{"zone": "a"}
-	n := Node{Attrs: WithLevel(attrs)}
+	n := Node{Attrs: WithLevel(attrs, feature.Latest)}
 	if got := n.UserAttrs(); !maps.Equal(got, attrs) {
 		t.Errorf("UserAttrs() = %v for attributes %v", got, n.Attrs)
 	}
@@ -47,7 +47,7 @@ func TestUserAttrsOmitInternalAttributes(t *testing.T) {
 	for i := range MaxAttributes {
 		full["a"+strconv.Itoa(i)] = "x"
 	}
-	if got := WithLevel(full); !maps.Equal(got, full) {
+	if got := WithLevel(full, feature.Latest); !maps.Equal(got, full) {
 		t.Errorf("WithLevel added an attribute beyond the limit: %v", got)
 	}
 }

@@ -13,7 +13,7 @@ func TestPinnedLevelRejectsOlderNodes(t *testing.T) {
 	apply(t, s, node)
 	equal(t, status.CodeOf(refuse(t, s, PinLevel{feature.Latest})), status.NotSupported)
 
-	node.Before, node.Node.Process, node.Node.Attrs = identity(1), identity(2), WithLevel(nil)
+	node.Before, node.Node.Process, node.Node.Attrs = identity(1), identity(2), WithLevel(nil, feature.Latest)
 	apply(t, s, node)
 	encoded, err := MarshalCommand(PinLevel{feature.Latest})
 	equal(t, err, nil)
@@ -31,6 +31,6 @@ func TestPinnedLevelRejectsOlderNodes(t *testing.T) {
 	equal(t, status.CodeOf(refuse(t, s, downgraded)), status.NotSupported)
 	joining := PutNode{Node: Node{Store: store2, Process: identity(4), Name: "n2"}}
 	equal(t, status.CodeOf(refuse(t, s, joining)), status.NotSupported)
-	joining.Node.Attrs = WithLevel(nil)
+	joining.Node.Attrs = WithLevel(nil, feature.Latest)
 	apply(t, s, joining)
 }

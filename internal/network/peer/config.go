@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/status"
@@ -22,6 +23,8 @@ type Remote struct {
 	// Written is the number of group commits that the node's store has completed, or 0 if it did not report
 	// that.
 	Written uint64
+	// Level is the feature level of the node's program, or 0 if it did not announce one.
+	Level feature.Level
 	// Joining is set for a node that knows the secret but is not a member yet. It may only send requests.
 	Joining bool
 }

@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"io"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/status"
 )
@@ -27,6 +28,9 @@ const (
 	// writtenMark is a prefix that marks a handshake nonce as also carrying the number of group commits that
 	// the node's store has completed.
 	writtenMark = "QUIREWRT"
+	// levelMark precedes the byte of a nonce that holds the node's feature level. It starts at levelOffset.
+	levelMark   = "QLVL"
+	levelOffset = 16
 )
 
 // hello is the handshake message in which a node identifies itself; see FORMAT.md.
@@ -47,6 +51,9 @@ func (m *Mesh) hello(l Lane) *hello {
 		// remaining bytes provide enough randomness.
 		n := copy(h.nonce[:], writtenMark)
 		binary.LittleEndian.PutUint64(h.nonce[n:], m.cfg.Written())
+	}
+	if h.Level != 0 {
+		copy(h.nonce[levelOffset:], append([]byte(levelMark), byte(h.Level)))
 	}
 	return h
 }
@@ -125,6 +132,9 @@ func parseHello(b []byte) (*hello, error) {
 	}
 	if at, ok := bytes.CutPrefix(h.nonce[:], []byte(writtenMark)); ok {
 		h.Written = binary.LittleEndian.Uint64(at)
+	}
+	if at, ok := bytes.CutPrefix(h.nonce[levelOffset:], []byte(levelMark)); ok {
+		h.Level = feature.Level(at[0])
 	}
 	if h.Store.IsZero() || h.Process.IsZero() {
 		return nil, status.New(status.ProtocolViolation, "peer hello has no store ID or process ID")

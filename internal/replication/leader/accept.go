@@ -132,7 +132,7 @@ func (a *Append) SetCondition(t *catalog.Topic, c keyindex.Condition) error {
 
 // SetPredecessor makes an idempotent append conditional on the latest record of its key being the one to which the same
 // producer has given an earlier sequence number. Unlike a version, that is known before the record is appended. A
-// sequence of 0 sets no condition. It needs feature.ChainedAppends.
+// sequence of 0 sets no condition.
 func (a *Append) SetPredecessor(t *catalog.Topic, sequence uint64) error {
 	if sequence == 0 {
 		return nil

@@ -156,9 +156,6 @@ func (a *Append) If() keyindex.Condition {
 	return a.condition.requested
 }
 
-// HasMessageIDs reports whether any record in the batch has a message ID.
-func (a *Append) HasMessageIDs() bool { return len(a.messages) > 0 }
-
 // Completion is a finished append and its outcome.
 type Completion struct {
 	Append

@@ -22,7 +22,7 @@ func (r *Leader) deduplicateKeyOps(a *Append, at ident.Timestamp) (byID, answere
 		// If the write was first tried before a cluster upgrade, the log may have recorded it under a producer
 		// ID instead of its message ID. Deduplicate by message ID alone only if no such earlier attempt can
 		// exist.
-		if !r.producers.Policy.Unscoped && !r.producers.Knows(w.Number.ID, at) {
+		if !r.producers.Knows(w.Number.ID, at) {
 			return true, false
 		}
 	}

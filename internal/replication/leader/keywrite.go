@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -74,12 +73,10 @@ type KeyWrite struct {
 	ReturnOld bool
 	// Uncached keeps the new value out of the value cache.
 	Uncached bool
-	// DryRun makes the operation write nothing, and fail only if the leader would reject it. It needs
-	// feature.KeyDryRuns.
+	// DryRun makes the operation write nothing, and fail only if the leader would reject it.
 	DryRun bool
 	// WithNext links the operation with the next one into an atomic group, which takes effect entirely or not at all.
-	// A group consists of checks, puts and deletes, whose only conditions are IfAbsent and IfVersion. It needs
-	// feature.AtomicKeys.
+	// A group consists of checks, puts and deletes, whose only conditions are IfAbsent and IfVersion.
 	WithNext bool
 	// Claimant is zero, or a random ID that identifies the caller of an atomic group. A group that uses an ID must also
 	// set it in its last operation. If the condition of an operation with an ID fails, the leader reserves the group's
@@ -100,9 +97,8 @@ type KeyWrite struct {
 // Identify gives the write a message ID: within the duplicate window, a later write with the same key, kind of
 // change and ID changes nothing and returns the result of this one. The Key and Change fields must be set.
 //
-// Older nodes (without feature.ScopedMessageIDs) deduplicate only by producer ID. For them, Identify also
-// sets the Number field to a single-use producer derived from the message ID, unless the caller has set it.
-// Newer leaders do not store this producer.
+// Identify also sets the Number field to a single-use producer derived from the message ID, unless the caller has set it. The first
+// releases stored that producer instead of the message ID, and their logs may hold an earlier attempt.
 func (w *KeyWrite) Identify(id []byte) error {
 	if len(id) > producers.MaxMessageIDBytes {
 		return status.New(status.InvalidArgument, "a message ID must have at most %d bytes, got %d", producers.MaxMessageIDBytes, len(id))
@@ -151,24 +147,6 @@ func (w *KeyWrite) Check(typ catalog.TopicType, settings *catalog.Settings) erro
 
 func (w *KeyWrite) valueTooLarge(limit uint64) error {
 	return status.New(status.RecordTooLarge, "value must be at most %d bytes, got %d", limit, len(w.Value))
-}
-
-// Needs returns the feature without which the write must be rejected, and describes it for the error message.
-func (w *KeyWrite) Needs(typ catalog.TopicType) (f feature.Feature, what string) {
-	switch {
-	case w.Expiry.Keep:
-		return feature.KeepTTL, "keeping a key's TTL"
-	case typ == catalog.Counter && w.Change == KeyDelete:
-		return feature.CounterLifecycle, "deleting a counter"
-	case typ == catalog.Counter && (w.Change == KeyTouch || w.Expiry.TTL > 0):
-		return feature.CounterLifecycle, "setting a TTL on a counter"
-	}
-	return feature.Initial, ""
-}
-
-// NeedsBatch reports whether a leader without feature.KeyBatches would reject or misread the operation.
-func (w *KeyWrite) NeedsBatch(typ catalog.TopicType) bool {
-	return w.Change > KeyTouch || w.Change == KeyTouch && typ != catalog.Counter || w.Expiry.At != 0 || w.If != 0 || w.DryRun || w.ReturnOld
 }
 
 // Append wraps a single write, which must have passed Check, in an append request. It copies w and w.Number.

@@ -36,7 +36,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/base/timeofday"
@@ -92,8 +91,6 @@ type Env interface {
 	// Outdated reports whether a segment was opened with a durability setting other than the topic's current
 	// one.
 	Outdated(ident.SegmentID) bool
-	// Level returns the cluster's feature level.
-	Level() feature.Level
 	// Refusal returns the error with which the local store rejected the last append. The Failure method returns
 	// the error that stopped the store permanently.
 	Refusal() error

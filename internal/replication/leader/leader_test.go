@@ -4,7 +4,6 @@ import (
 	"iter"
 	"testing"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -71,7 +70,6 @@ func (w *fakeEnv) KeyPressure() KeyPressure      { return KeyPressure{} }
 func (w *fakeEnv) Evicted(int)                   {}
 func (w *fakeEnv) RoomForKeys() error            { return nil }
 func (w *fakeEnv) Outdated(ident.SegmentID) bool { return false }
-func (w *fakeEnv) Level() feature.Level          { return feature.Latest }
 func (w *fakeEnv) Refusal() error                { return nil }
 func (w *fakeEnv) Failure() error                { return nil }
 func (w *fakeEnv) Limit(string)                  {}

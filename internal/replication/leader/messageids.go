@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -13,8 +12,8 @@ import (
 	"github.com/quirelog/quire/internal/state/producers"
 )
 
-func policyOf(t *catalog.Topic, level feature.Level) producers.Policy {
-	return producers.Policy{Window: t.Settings.DuplicateWindow, Unscoped: !level.Has(feature.ScopedMessageIDs)}
+func policyOf(t *catalog.Topic) producers.Policy {
+	return producers.Policy{Window: t.Settings.DuplicateWindow}
 }
 
 // Producers returns the deduplication state, or nil if the range has none or accepts no more appends. The driver charges its
@@ -26,10 +25,9 @@ func (r *Leader) Producers() *producers.State {
 	return r.producers
 }
 
-// updatePolicy passes the current duplicate window and feature level to the producer state.
+// updatePolicy passes the current duplicate window to the producer state.
 func (r *Leader) updatePolicy() {
-	level := r.cfg.Env.Level()
-	r.producers.Policy, r.producers.NoEarlyEviction = policyOf(r.cfg.Env.Topic(), level), !level.Has(feature.MessageIDs)
+	r.producers.Policy = policyOf(r.cfg.Env.Topic())
 }
 
 // noteRecord counts a record of the batch and collects its message ID, if any. A record without a key or
@@ -129,7 +127,7 @@ func (a *Append) cloneForRetry() Append {
 }
 
 // lineMessages returns a message ID for every record in a batch of a bulk upload. A record without an ID of its
-// own gets one derived from the upload's idempotency key. Older nodes (without feature.ScopedMessageIDs)
+// own gets one derived from the upload's idempotency key. Releases below feature level 4
 // deduplicated uploads by these derived IDs, so an upload first tried before a cluster upgrade is still
 // deduplicated.
 func (a *Append) lineMessages() []producers.Message {

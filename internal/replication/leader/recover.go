@@ -46,7 +46,7 @@ type Recovery struct {
 
 // Recovery returns a Recovery for this range.
 func (r *Leader) Recovery(t *catalog.Topic, log Segments, workers *Workers) Recovery {
-	x := Recovery{Topic: t, Log: log, Workers: workers, policy: policyOf(t, r.cfg.Env.Level()), broken: r.cfg.broken}
+	x := Recovery{Topic: t, Log: log, Workers: workers, policy: policyOf(t), broken: r.cfg.broken}
 	var ok bool
 	if x.Range, ok = t.Range(r.cfg.Range); !ok {
 		x.Range = &catalog.Range{ID: r.cfg.Range, KeyRange: r.cfg.KeyRange} // the range has left the catalog

@@ -46,7 +46,7 @@ type StateBackend interface {
 	Ready() error
 	CheckInService() error
 	Degraded() bool
-	RequireFeature(f feature.Feature, what string) error
+	Level() feature.Level
 	Now() ident.Timestamp
 	WriteLoops() *eventloop.Loops
 }

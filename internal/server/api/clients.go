@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -109,9 +108,6 @@ func (a Admin) ListClients(ctx context.Context, m *quirev1.ListClientsRequest) (
 	cluster := service.directory()
 	if len(cluster.Nodes) == 0 {
 		return service.clients.ListLocalClients(m)
-	}
-	if err := a.s.backend.State.RequireFeature(feature.Inspection, "listing clients"); err != nil {
-		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, clientsTimeout)
 	defer cancel()

@@ -8,7 +8,6 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -59,11 +58,6 @@ func (b *KafkaBatch) check() error {
 			MaxKafkaPieces*batch.MaxRecords, MaxKafkaBytes)
 	}
 	return nil
-}
-
-// Supports reports whether the cluster can store what a feature adds to a converted batch.
-func (k Kafka) Supports(f feature.Feature) bool {
-	return k.s.backend.State.RequireFeature(f, "") == nil
 }
 
 // KafkaAppended is the outcome of a KafkaBatch.

@@ -7,7 +7,6 @@ import (
 	"math"
 	"sync"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -194,9 +193,6 @@ func (l Log) fetch(ctx context.Context, req *FetchRequest) (Delivery, error) {
 // StartAfterVersion returns the start position for reading the records that were written to a key after the
 // given version.
 func (l Log) StartAfterVersion(key []byte, version string) (Start, error) {
-	if err := l.s.backend.State.RequireFeature(feature.DurableStreams, "reading from a key version"); err != nil {
-		return Start{}, err
-	}
 	v, err := leader.ParseVersion(version)
 	if err != nil {
 		return Start{}, err

@@ -11,7 +11,6 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -153,11 +152,7 @@ func (g Groups) Join(ctx context.Context, req JoinRequest) (*Member, error) {
 	var drawn [8]byte
 	_, _ = rand.Read(drawn[:]) // rand.Read never fails
 	m := &Member{groups: g, topic: req.Topic, group: req.Group, session: req.SessionTimeout, id: binary.LittleEndian.Uint64(drawn[:]) | 1}
-	if m.transactional = req.Transactional; m.transactional {
-		if err := g.s.backend.State.RequireFeature(feature.Transactions, "joining a group as a transactional member"); err != nil {
-			return m, err
-		}
-	}
+	m.transactional = req.Transactional
 	if req.IdempotencyKey != "" {
 		m.id = xxh3.HashString(req.IdempotencyKey) | 1
 	}

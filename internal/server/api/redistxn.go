@@ -46,9 +46,6 @@ func AtomicSize(key, value []byte) int { return leader.AtomicSize(key, value) }
 // IsSnapshot reports whether consecutive keys of a ReadBatch were all read at the same instant.
 func IsSnapshot(keys []KeyLookup) bool { return kv.IsSnapshot(keys) }
 
-// CheckTxnLevel returns a not_supported error if the cluster's feature level is too low for Redis transactions.
-func (r *Redis) CheckTxnLevel() error { return r.store.txns.CheckSupported() }
-
 // IsAtomic reports whether several keys of a topic can be read and written atomically.
 func (r *Redis) IsAtomic(topic string) bool { return r.store.txns.IsAtomic(topic) }
 
@@ -96,8 +93,8 @@ func (r *Redis) WatchKeys(ctx context.Context, keys []RedisKey) ([]RedisWatch, e
 // AdmitTxn waits until the client's rate quotas allow the transaction, or returns an error. RunTxn charges the commands
 // to the quotas after they have run.
 func (r *Redis) AdmitTxn(ctx context.Context, t *RedisTransaction) error {
-	err := r.CheckTxnLevel()
-	if err == nil && t.Reads {
+	var err error
+	if t.Reads {
 		err = r.admit(ctx, Read)
 	}
 	if err == nil && t.Writes {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/rotation"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/tlsconf"
@@ -73,9 +72,6 @@ func (a Admin) rotationStep(ctx context.Context, q *quirev1.RotationRequest) (pi
 	service := a.s.service
 	guard := service.cfg.Guard
 	if err := guard.Sync(ctx); err != nil {
-		return "", err
-	}
-	if err := guard.RequireFeature(feature.Rotation, "replacing the cluster secret or the certificate authority"); err != nil {
 		return "", err
 	}
 	if q.Step == quirev1.RotationRequest_STEP_RETIRE_SECRET {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/durablestreams"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/state/durablestream"
@@ -77,9 +76,6 @@ func (st Streams) open(ctx context.Context, p Permission, use Use, name string) 
 	err := st.s.resolveStream(p, &t.name, name)
 	if status.CodeOf(err) == status.TopicNotFound {
 		err = durablestreams.NotFound(name)
-	}
-	if err == nil {
-		err = st.s.backend.State.RequireFeature(feature.DurableStreams, "a stream")
 	}
 	if err == nil {
 		err = st.s.admit(ctx, use)

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -39,9 +38,6 @@ func (t Transactions) Commit(ctx context.Context, req *quirev1.CommitRequest) (*
 		if err := s.resolve(MayShare, &req.Topic); err != nil {
 			return nil, err
 		}
-	}
-	if err := s.backend.State.RequireFeature(feature.Transactions, "committing a transaction"); err != nil {
-		return nil, err
 	}
 	use, size, err := t.bindEffects(req)
 	if err == nil {

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/replication/leader"
@@ -53,10 +52,6 @@ type Upload struct {
 	added   int
 	// firstSequence is the producer sequence number of the record on the first line of the input.
 	firstSequence uint64
-	// lineKey, if set, is the key from which a message ID is derived for each input line. Those IDs deduplicate
-	// retries while the cluster is too old to use sequence numbers for that (its feature level is below
-	// feature.ScopedMessageIDs).
-	lineKey string
 
 	// These fields belong to the appending goroutine. producer is nil if the lines have no sequence numbers.
 	sender   topics.Upload
@@ -116,8 +111,6 @@ func (u *Upload) chooseProducer(req *UploadRequest, window time.Duration) {
 	switch u.producer = req.Producer.fields(); {
 	case u.producer != nil:
 		u.firstSequence, u.sender.Request.Fence = u.producer.First, true
-	case u.s.backend.State.RequireFeature(feature.ScopedMessageIDs, "") != nil:
-		u.lineKey = key
 	case key != "":
 		u.producer = newProducer(producers.UploadID(key), producers.UploadSession, 1)
 		u.sender.Request.UploadKey, u.sender.Window = key, window
@@ -135,9 +128,6 @@ func (u *Upload) Add(rec *record.Record, line int) error {
 	}
 	if u.added++; u.wantIDs && u.added > maxUploadIDs {
 		return status.New(status.BatchTooLarge, "an upload that returns IDs is limited to %d records: send the others in another request", maxUploadIDs)
-	}
-	if _, named := producers.MessageIn(rec.Headers); u.lineKey != "" && !named {
-		rec.Headers = append(rec.Headers, record.MessageID(producers.LineID(u.lineKey, uint64(line))))
 	}
 	return u.queue.add(rec, line, u.sequenceOf(line))
 }

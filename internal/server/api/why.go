@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -78,8 +77,7 @@ func (g Groups) WhyKafka(ctx context.Context, topic, group string) (Diagnosis, e
 func (q Queues) Why(ctx context.Context, topic, queue string) (Diagnosis, error) {
 	return diagnosis.Queue(ctx, topic, queue, topicFacts{q.s, topic}, func() (diagnosis.QueueState, error) {
 		res, err := q.Describe(ctx, &quirev1.DescribeQueueRequest{Topic: topic, Queue: queue})
-		listed := q.s.service.directory().Level.Has(feature.ReaderControl)
-		return diagnosis.QueueState{DescribeQueueResponse: res, ListsConsumers: listed}, err
+		return diagnosis.QueueState{DescribeQueueResponse: res, ListsConsumers: true}, err
 	})
 }
 

@@ -33,9 +33,8 @@ type Idempotency struct {
 	// MessageID is the idempotency key of a single write. For a multi-record upload, it serves as the name of a
 	// short-lived producer that numbers the records.
 	MessageID string
-	// LegacyScope is for compatibility with older nodes (below feature level 4), which deduplicate a key write
-	// by a producer ID that is the hash of LegacyScope and MessageID. On those nodes, writes with different
-	// scopes never count as duplicates.
+	// LegacyScope finds an earlier attempt in the log of a release below feature level 4, which deduplicated a key write
+	// by a producer ID that is the hash of LegacyScope and MessageID.
 	LegacyScope string
 	Producer    NamedProducer
 }
@@ -75,7 +74,7 @@ func (i *Idempotency) applyTo(w *KeyWrite) error {
 		w.Number = i.Producer.fields()
 		return nil
 	}
-	// Nodes below feature level 4 deduplicate by a producer ID that is derived from the message ID. Set that
+	// Releases below feature level 4 deduplicated by a producer ID that is derived from the message ID. Set that
 	// producer ID too, so that a retry is still detected across an upgrade.
 	text := i.LegacyScope + "\x00" + i.MessageID + "\x00" + string(w.Key)
 	w.Number = newProducer(producers.RandomID(xxh3.HashString128(text).Bytes()), 1, 1)

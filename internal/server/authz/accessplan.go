@@ -196,7 +196,7 @@ func (p *filePlan) putTenant(b *aclSnapshot, e *accessfile.Entry) (catalog.Acces
 	if err := p.checkReferences(b, e, &acl.Identity{Shares: added(old.Shares, e.Shares)}); err != nil {
 		return catalog.Access{}, err
 	}
-	next, err := p.guard.encodeEntry(keyOf(e), &e.Identity)
+	next, err := encodeEntry(keyOf(e), &e.Identity)
 	return next, cmp.Or(p.checkStillAdmin(b), err)
 }
 
@@ -219,7 +219,7 @@ func (p *filePlan) putRole(b *aclSnapshot, e *accessfile.Entry) (catalog.Access,
 	if err := cmp.Or(checkNotBuiltIn(q), b.checkRoleName(q), checkHasPermissions(e), p.checkStillAdmin(b)); err != nil {
 		return catalog.Access{}, err
 	}
-	return p.guard.encodeEntry(keyOf(e), &e.Identity)
+	return encodeEntry(keyOf(e), &e.Identity)
 }
 
 func checkHasPermissions(e *accessfile.Entry) error {
@@ -260,7 +260,7 @@ func (p *filePlan) putIdentity(b *aclSnapshot, e *accessfile.Entry) (catalog.Acc
 	); err != nil {
 		return catalog.Access{}, err
 	}
-	stored, err := p.guard.encodeEntry(key, &next)
+	stored, err := encodeEntry(key, &next)
 	if err != nil || isClusterAdmin(p.who) {
 		return stored, err
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -125,9 +124,6 @@ func appendAudit(ctx context.Context, b *node.Broker, key string, lines [][]byte
 
 // openAuditTopic returns the audit topic, creating it if necessary.
 func openAuditTopic(ctx context.Context, b *node.Broker) (*topics.Topic, error) {
-	if err := b.Topics.RequireFeature(feature.Tenants, "the audit topic"); err != nil {
-		return nil, err
-	}
 	name := catalog.Name{Tenant: catalog.DefaultTenant, Namespace: catalog.DefaultNamespace, Topic: acl.AuditTopic}
 	if t, err := b.Topics.LookupName(name); status.CodeOf(err) != status.TopicNotFound {
 		return t, err

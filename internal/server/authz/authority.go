@@ -3,7 +3,6 @@ package authz
 import (
 	"context"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/tlsconf"
 	"github.com/quirelog/quire/status"
@@ -23,11 +22,6 @@ func (g *Guard) Sync(ctx context.Context) error {
 	err := g.catalog.SyncCatalog(ctx)
 	g.reload()
 	return err
-}
-
-// RequireFeature returns an error if the cluster's feature level is below the given one.
-func (g *Guard) RequireFeature(f feature.Feature, what string) error {
-	return g.catalog.RequireFeature(f, what)
 }
 
 // ChangeAuthorities stores the certificate authorities that change computes from the current ones. After a conflict, it

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
@@ -57,9 +56,6 @@ func (g *Guard) setBackupKey(ctx context.Context, key []byte) error {
 		if _, err := acl.ParseBackupKey(key); err != nil {
 			return err
 		}
-	}
-	if err := g.catalog.RequireFeature(feature.BackupAccess, "a backup key"); err != nil {
-		return err
 	}
 	return g.updateEntry(ctx, func(*aclSnapshot) (catalog.Access, error) {
 		return catalog.Access{Name: acl.BackupKeyEntry, Value: slices.Clone(key)}, nil

@@ -42,17 +42,3 @@ func TestBuiltInBackupRoleIsValidated(t *testing.T) {
 		}
 	}
 }
-
-func TestBackupRoleAndKeyWaitForAllNodes(t *testing.T) {
-	s := newShared()
-	s.old = true
-	g := open(t, s)
-	for _, q := range []*quirev1.AccessRequest{
-		{Action: createAction, Name: "cron", Roles: []string{"backup"}},
-		{Action: quirev1.AccessRequest_ACTION_SET_BACKUP_KEY, BackupKey: make([]byte, 32)},
-	} {
-		if _, err := g.HandleAccess(t.Context(), nil, q); status.CodeOf(err) != status.NotSupported {
-			t.Errorf("%v: %v", q.Action, err)
-		}
-	}
-}

@@ -251,7 +251,7 @@ func (g *Guard) create(ctx context.Context, who *acl.Principal, q *quirev1.Acces
 				return catalog.Access{}, err
 			}
 		}
-		stored, err := g.encodeEntry(name, &next)
+		stored, err := encodeEntry(name, &next)
 		if err == nil && !isClusterAdmin(who) {
 			err = b.checkDelegatedEntry(who, stored, q.Quota, next.Tokens[keptTokens:])
 		}

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/readtoken"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/status"
 )
 
@@ -32,9 +31,6 @@ func (s *Session) NewCookie() (value string, expires time.Time, err error) {
 	defer func() { err = s.Audit("log in to console", "", err) }()
 	if s.Scope != nil || s.byCookie {
 		return "", expires, status.New(status.NotPermitted, "logging in requires a token of the identity, not a read token or a cookie")
-	}
-	if err := s.guard.catalog.RequireFeature(feature.ConsoleLogin, "logging in to the console"); err != nil {
-		return "", expires, err
 	}
 	key, err := s.guard.acl.Load().signingKey(cookiePurpose)
 	if err != nil {

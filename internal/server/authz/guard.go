@@ -19,7 +19,6 @@ import (
 	"github.com/quirelog/quire/internal/auth/oidc"
 	"github.com/quirelog/quire/internal/auth/quota"
 	"github.com/quirelog/quire/internal/auth/readtoken"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -38,9 +37,6 @@ type Catalog interface {
 	PutAccess(ctx context.Context, entry catalog.Access, before ident.Incarnation) error
 	// SyncCatalog waits until this node has applied all changes made before the call.
 	SyncCatalog(ctx context.Context) error
-	// RequireFeature returns an error if the cluster's feature level is below the given one. The string
-	// names the feature in the error message.
-	RequireFeature(f feature.Feature, what string) error
 }
 
 // Tenants measures the topics of tenants. tenants.Tenants implements it.

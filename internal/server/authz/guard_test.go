@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -25,8 +24,6 @@ type shared struct {
 	state   *catalog.State
 	changed chan struct{}
 	tokens  byte
-	// old simulates a cluster with a node of an earlier version.
-	old bool
 }
 
 func newShared() *shared { return &shared{state: catalog.New(), changed: make(chan struct{})} }
@@ -47,13 +44,6 @@ func (s *shared) PutAccess(_ context.Context, entry catalog.Access, before ident
 	}
 	close(s.changed)
 	s.changed = make(chan struct{})
-	return nil
-}
-
-func (s *shared) RequireFeature(_ feature.Feature, what string) error {
-	if s.old {
-		return status.New(status.NotSupported, "%s", what)
-	}
 	return nil
 }
 

@@ -79,7 +79,7 @@ func (g *Guard) addInitialLogin(ctx context.Context, role, login string) (valid 
 		}
 		next.Tokens = append(slices.Clone(next.Tokens), acl.Token{Hash: hash, Created: g.clock()})
 		valid = true
-		return g.encodeEntry(identityPrefix+name, &next)
+		return encodeEntry(identityPrefix+name, &next)
 	})
 	return valid, err
 }

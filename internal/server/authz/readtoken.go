@@ -6,7 +6,6 @@ import (
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/auth/readtoken"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/durablestream"
 	"github.com/quirelog/quire/status"
@@ -52,9 +51,6 @@ func (s *Session) NewReadToken(scope readtoken.Scope, ttl time.Duration) (token 
 	g, who := s.guard, s.principal
 	if s.Scope != nil {
 		return "", expires, status.New(status.NotPermitted, "a read token cannot create another one")
-	}
-	if err := g.catalog.RequireFeature(feature.ReadTokens, "a read token"); err != nil {
-		return "", expires, err
 	}
 	reader := restrict(who, &scope)
 	for _, topic := range topicsOf(&scope) {

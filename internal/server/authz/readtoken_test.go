@@ -54,7 +54,7 @@ func reader(t *testing.T, g *Guard, token string) *Session {
 
 func TestReadTokenOnlyReadsItsTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		catalog, here, there := twoNodes(t)
+		_, here, there := twoNodes(t)
 		admin := login(t, here, ask(t, here, &quirev1.AccessRequest{Action: quirev1.AccessRequest_ACTION_CREATE, Name: "root", Roles: []string{"admin"}}).Login)
 		token := newReadToken(t, admin, "orders")
 		page := reader(t, there, token)
@@ -86,10 +86,6 @@ func TestReadTokenOnlyReadsItsTopics(t *testing.T) {
 			if _, _, err := tt.by.NewReadToken(readtoken.Scope{Topics: []string{tt.topic}}, time.Minute); status.CodeOf(err) != tt.want {
 				t.Errorf("%s for %s: %v, want %s", tt.by.name, tt.topic, err, tt.want)
 			}
-		}
-		catalog.old = true
-		if _, _, err := admin.NewReadToken(readtoken.Scope{Topics: []string{"orders"}}, time.Minute); status.CodeOf(err) != status.NotSupported {
-			t.Errorf("with an older node: %v", err)
 		}
 	})
 }

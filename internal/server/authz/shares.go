@@ -81,7 +81,7 @@ func (g *Guard) withShares(b *aclSnapshot, owner string, shares []acl.TopicShare
 		next = *e.identity
 	}
 	next.Shares = shares
-	return g.encodeEntry(tenantPrefix+owner, &next)
+	return encodeEntry(tenantPrefix+owner, &next)
 }
 
 // updateTenant creates or deletes a tenant's catalog entry, like updateEntry. After checking that f would

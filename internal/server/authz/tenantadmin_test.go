@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 
 	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
 )
@@ -172,25 +171,4 @@ func TestTenantAdminCannotFillCatalog(t *testing.T) {
 		}
 	}
 	t.Error("the tenant's identities exceed their size limit")
-}
-
-func TestDelegationRequiresUpgrade(t *testing.T) {
-	s := newShared()
-	g := open(t, s)
-	ask(t, g, &accessRequest{Action: quirev1.AccessRequest_ACTION_CREATE_TENANT, Name: "acme"})
-	g = New(Config{Catalog: previousLevel{s}, Tenants: noTopics{}, Clock: g.clock, Log: g.log, Certificates: g.certs})
-	t.Cleanup(g.Close)
-	ask(t, g, &accessRequest{Action: actionCreate, Name: "shop", Tenant: "acme", Allow: []string{"read:*"}})
-	wantCode(t, g, nil, &accessRequest{Action: actionCreate, Name: "shop", TenantAdmin: true}, status.NotSupported)
-	wantCode(t, g, nil, &accessRequest{Action: actionShare, Topic: "orders", Tenant: "acme"}, status.NotSupported)
-}
-
-// previousLevel is a catalog whose cluster is one level short of feature.Delegation.
-type previousLevel struct{ *shared }
-
-func (previousLevel) RequireFeature(f feature.Feature, what string) error {
-	if !(feature.Delegation.Level() - 1).Has(f) {
-		return status.New(status.NotSupported, "%s", what)
-	}
-	return nil
 }

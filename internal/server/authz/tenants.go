@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/quirelog/quire/internal/auth/acl"
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
@@ -20,24 +19,11 @@ func errNoTenant(name string) error {
 	return status.New(status.TenantNotFound, "tenant %q not found", name)
 }
 
-// encodeEntry validates an identity, role or tenant and encodes it as a catalog entry. It fails if some nodes
-// are too old to read the entry.
-func (g *Guard) encodeEntry(name string, i *acl.Identity) (catalog.Access, error) {
+// encodeEntry validates an identity, role or tenant and encodes it as a catalog entry.
+func encodeEntry(name string, i *acl.Identity) (catalog.Access, error) {
 	err := i.Check()
 	if err == nil && strings.HasPrefix(name, identityPrefix) {
 		err = i.CheckScope()
-	}
-	if err == nil && (i.TenantAdmin || len(i.Shares) > 0) {
-		err = g.catalog.RequireFeature(feature.Delegation, "a tenant administrator or a shared topic")
-	}
-	if err == nil && slices.ContainsFunc(i.Rules, acl.Rule.GrantsScript) {
-		err = g.catalog.RequireFeature(feature.AtomicKeys, "the permission script")
-	}
-	if err == nil && i.Backup {
-		err = g.catalog.RequireFeature(feature.BackupAccess, "the backup role")
-	}
-	if err == nil && (i.Version() > 1 || strings.HasPrefix(name, tenantPrefix)) {
-		err = g.catalog.RequireFeature(feature.Tenants, "a tenant, a namespace or a quota")
 	}
 	value := i.Encode()
 	if err == nil && len(value) > catalog.MaxAccessValue {
@@ -55,7 +41,7 @@ func (g *Guard) withQuota(b *aclSnapshot, name string, changes map[string]uint64
 	if next.Quota, err = next.Quota.With(changes); err != nil {
 		return catalog.Access{}, err
 	}
-	return g.encodeEntry(name, &next)
+	return encodeEntry(name, &next)
 }
 
 func (g *Guard) setQuota(ctx context.Context, who *acl.Principal, q *quirev1.AccessRequest) error {

@@ -8,23 +8,6 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-func TestTenantsAndQuotasRequireUpgrade(t *testing.T) {
-	s := newShared()
-	s.old = true
-	g := open(t, s)
-	created(t, g, "shop", 0, "read:orders")
-	for _, q := range []*quirev1.AccessRequest{
-		{Action: quirev1.AccessRequest_ACTION_CREATE_TENANT, Name: "acme"},
-		{Action: quirev1.AccessRequest_ACTION_SET_TENANT_QUOTA, Name: "default"},
-		{Action: quirev1.AccessRequest_ACTION_SET_QUOTA, Name: "shop", Quota: map[string]uint64{"topics": 1}},
-		{Action: quirev1.AccessRequest_ACTION_CREATE, Name: "shop", Allow: []string{"read:default/eu/*"}},
-	} {
-		if _, err := g.HandleAccess(t.Context(), nil, q); status.CodeOf(err) != status.NotSupported {
-			t.Errorf("%v: %v", q, err)
-		}
-	}
-}
-
 func TestIdentitiesShareTenantConnectionQuota(t *testing.T) {
 	g := open(t, newShared())
 	a, b := created(t, g, "a", 0, "read:*"), created(t, g, "b", 0, "read:*")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/quirelog/quire/internal/auth/oidc"
 	"github.com/quirelog/quire/internal/auth/rotation"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/network/tlsconf"
@@ -111,6 +112,8 @@ type ClusterConfig struct {
 	ReadSecrets func() (rotation.Files, error)
 	// Secure encrypts connections between brokers on loopback addresses too.
 	Secure bool
+	// Level lets a test run the broker as one of an earlier release. Default feature.Latest.
+	Level feature.Level
 	// Dial opens connections to other brokers. Default: TCP.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 }
@@ -262,7 +265,7 @@ func (d *daemon) listen() (err error) {
 			return err
 		}
 		d.cfg.Node.Cluster = &node.ClusterConfig{
-			Name: c.Name, Listener: d.peerListener, Join: c.Join, Secret: c.Secret, Secure: secure || c.Secure, Dial: c.Dial,
+			Name: c.Name, Listener: d.peerListener, Join: c.Join, Secret: c.Secret, Secure: secure || c.Secure, Dial: c.Dial, Level: c.Level,
 			FoundWith: c.FoundWith, FoundAfter: membership.DefaultFoundAfter, ReadSecrets: c.ReadSecrets,
 			Peer: d.advertisedAddr(d.peerListener, c.Peer), Client: d.advertisedAddr(d.nativeListener, d.cfg.Listen), HTTP: d.advertisedAddr(d.httpListener, d.cfg.HTTP),
 		}

@@ -18,11 +18,9 @@ func (q *request) describeCluster() error {
 	}
 	out := view.ClusterOf(api.ClusterMessage(&s))
 	out.Node, out.Time = s.Node, jsonl.Time(s.Time)
-	if s.Busiest != nil {
-		out.Busiest = make([]view.TopicLoad, len(s.Busiest))
-		for i, l := range s.Busiest {
-			out.Busiest[i] = view.TopicLoad(l)
-		}
+	out.Busiest = make([]view.TopicLoad, len(s.Busiest))
+	for i, l := range s.Busiest {
+		out.Busiest[i] = view.TopicLoad(l)
 	}
 	q.w.Header().Set("Cache-Control", "no-store")
 	return q.writeJSON(out)

@@ -6,7 +6,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/server/api"
 )
 
@@ -117,13 +116,4 @@ func (c *configChange) apply(op alteredConfig) error {
 		return c.edit(op.Name, value, op.Op == kmsg.IncrementalAlterConfigOpSubtract)
 	}
 	return newError(kerr.InvalidRequest, "unknown operation %d for %q", op.Op, op.Name)
-}
-
-// settingsOf returns the settings that apply a change in this cluster.
-func (k *call) settingsOf(c *configChange, partitions uint32, replicas uint8) (map[string]string, error) {
-	settings, err := c.settings(partitions, replicas)
-	if err == nil && !k.session.Kafka().Supports(feature.KafkaConfigs) {
-		c.dropStoredConfigs(settings)
-	}
-	return settings, err
 }

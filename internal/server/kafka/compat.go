@@ -3,9 +3,25 @@ package kafka
 import (
 	"strconv"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/kafkaconfig"
 	"github.com/quirelog/quire/record"
 )
+
+// storableForms reports whether all nodes can read a batch in the Kafka form, and a record with large headers.
+func (k *call) storableForms() (kafkaForm, largeHeaders bool) {
+	cluster := k.session.Kafka()
+	return cluster.Supports(feature.KafkaForm), cluster.Supports(feature.LargeHeaders)
+}
+
+// settingsOf returns the settings that apply a change in this cluster.
+func (k *call) settingsOf(c *configChange, partitions uint32, replicas uint8) (map[string]string, error) {
+	settings, err := c.settings(partitions, replicas)
+	if err == nil && !k.session.Kafka().Supports(feature.KafkaConfigs) {
+		c.dropStoredConfigs(settings)
+	}
+	return settings, err
+}
 
 // dropStoredConfigs adapts the settings of a change to a cluster without feature.KafkaConfigs. Only the configs that have a
 // setting take effect, and max.message.bytes limits each value.

@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/format/kafkabatch"
 	"github.com/quirelog/quire/internal/server/api"
 )
@@ -204,8 +203,7 @@ func (p *production) convert(size int, rules *topicRules, held *reservation) (b 
 		return b, conversionError(err)
 	}
 	b.ProducerID, b.Epoch, b.Sequence = parsed.ProducerID, parsed.Epoch, parsed.Sequence
-	cluster := p.k.session.Kafka()
-	parsed.KeepForm, parsed.LargeHeaders = cluster.Supports(feature.KafkaForm), cluster.Supports(feature.LargeHeaders)
+	parsed.KeepForm, parsed.LargeHeaders = p.k.storableForms()
 	parsed.Rules = rules.records
 	for n := parsed.BufferHint(); ; n = min(max(4*n, 64<<10), kafkabatch.MaxBytes) {
 		if err := held.resize(p.k.ctx, parsed.ConvertBytes(n)); err != nil {

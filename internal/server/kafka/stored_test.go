@@ -223,9 +223,7 @@ type levelBackend struct {
 	level feature.Level
 }
 
-func (b *levelBackend) RequireFeature(f feature.Feature, what string) error {
-	return b.level.Require(f, what)
-}
+func (b *levelBackend) Level() feature.Level { return b.level }
 
 func TestKafkaFormAwaitsUpgradeAndRetriesSpanIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

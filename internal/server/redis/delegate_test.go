@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/node"
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/testing/pipenet"
@@ -50,9 +49,6 @@ func newBrokerPair(t *testing.T) *brokerPair {
 	}
 	p.leader = open("a")
 	p.follower = open("b", "a:1")
-	for !p.leader.Level().Has(feature.DelegatedTxns) || !p.follower.Level().Has(feature.DelegatedTxns) {
-		<-time.After(100 * time.Millisecond)
-	}
 	if err := serviceOf(p.leader).NewRedisStore(t.Context(), api.RedisConfig{}).CreateTopics(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -158,7 +157,6 @@ type testBroker struct {
 
 // streamCatalog is the part of redisstreams.Broker that the interfaces of package api lack.
 type streamCatalog interface {
-	Level() feature.Level
 	ChangesSince(v controlplane.Version) controlplane.Delta
 	Served(id ident.TopicID) *topics.Topic
 }

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -176,25 +175,17 @@ func TestNativeQueueDelaysTrim(t *testing.T) {
 	})
 }
 
-// levelFourBroker is a broker of a cluster that is being upgraded.
-type levelFourBroker struct{ *testBroker }
-
-func (levelFourBroker) Level() feature.Level { return 4 }
-
 func TestSomeLogsAreNeverTrimmed(t *testing.T) {
-	for _, reason := range []string{"mapped topic", "feature level", "record without a key"} {
+	for _, reason := range []string{"mapped topic", "record without a key"} {
 		t.Run(reason, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				broker, topic := openBroker(t), api.RedisStreamTopic
 				cfg := Config{Service: serviceOf(broker)}
-				switch reason {
-				case "mapped topic":
+				if reason == "mapped topic" {
 					topic, cfg.Prefixes = "orders", []Prefix{{Text: "o:", Topic: "orders"}}
 					if _, err := broker.node.Tenants.CreateTopic(t.Context(), topic, catalog.Log, map[string]string{"key-index": "true"}); err != nil {
 						t.Fatal(err)
 					}
-				case "feature level":
-					cfg.Service = serviceOf(levelFourBroker{broker})
 				}
 				c := newServer(t, cfg)
 				if reason == "record without a key" {

@@ -10,11 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/tasks"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/server/api"
-	"github.com/quirelog/quire/status"
 )
 
 // transact runs commands between MULTI and EXEC, and returns the reply to EXEC.
@@ -452,48 +450,5 @@ func TestTransactionMustFitStorageQuota(t *testing.T) {
 		c.expectTransaction("[400001 400001]", "strlen a", "setrange b 400000 x")
 		c.expectTransaction("-OOM", "setrange c 400000 x")
 		c.expect("set d 1", "OK")
-	})
-}
-
-// upgradingBroker reports feature level 6 until upgraded is set, and fails the test if it gets an atomic group before.
-type upgradingBroker struct {
-	*testBroker
-	t        *testing.T
-	upgraded atomic.Bool
-}
-
-func (b *upgradingBroker) RequireFeature(f feature.Feature, what string) error {
-	if !feature.Level(6).Has(f) && !b.upgraded.Load() {
-		return status.New(status.NotSupported, "%s requires a newer version", what)
-	}
-	return nil
-}
-
-func (b *upgradingBroker) WriteKeys(batches ...*kv.WriteBatch) {
-	for _, batch := range batches {
-		for _, w := range batch.Ops {
-			if (w.WithNext || w.Change == api.KeyExists) && !b.upgraded.Load() {
-				b.t.Errorf("key %s was sent in an atomic group at feature level 6", w.Key)
-			}
-		}
-	}
-	b.testBroker.WriteKeys(batches...)
-}
-
-func TestTransactionsNeedFeatureLevel7(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		broker := &upgradingBroker{testBroker: openBroker(t), t: t}
-		c := newServer(t, Config{Service: serviceOf(broker)})
-		const tooOld = "-ERR a Redis transaction or script requires a newer version"
-		c.expect("mset a 1 b 2", "OK")
-		for _, command := range []string{"watch a", "eval redis.call('incr','a') 1 a", "rename a c", "msetnx c 1 d 2"} {
-			c.expect(command, tooOld)
-		}
-		c.expectTransaction(tooOld, "incr a")
-		c.expect("mget a b c", "[1 2 nil]")
-
-		broker.upgraded.Store(true)
-		c.expect("watch a", "OK")
-		c.expectTransaction("[2 3]", "incr a", "eval return(redis.call('incr','b')) 1 b")
 	})
 }

@@ -20,7 +20,7 @@ import (
 var ErrCorrupt = errors.New("corrupt consumer group state")
 
 // version1 and version2 are the format versions, stored in the first byte of a state and described in
-// FORMAT.md. The first release reads only version 1, which does not support members that share a range.
+// FORMAT.md. The first release wrote version 1, which does not support members that share a range.
 const (
 	version1 = 1
 	version2 = 2
@@ -35,27 +35,15 @@ const (
 
 // Append appends the group's persistent state to b. Heartbeat times are not stored, so every member gets a full
 // session timeout after Load.
-func (s *State) Append(b []byte) []byte { return s.append(b, false) }
-
-// AppendCompact is like Append, but stores the cursor as raw bytes instead of base64, which requires feature level 7.
-// Successive encodings then differ only where the state has changed. In base64, a position that grows by one byte
-// changes all later characters of the cursor.
-func (s *State) AppendCompact(b []byte) []byte { return s.append(b, true) }
-
-func (s *State) append(b []byte, binaryCursor bool) []byte {
-	version := byte(version2)
-	if s.WholeRanges {
-		version = version1
-	}
+//
+// The cursor is stored as raw bytes, so that successive encodings differ only where the state has changed. In base64, a position
+// that grows by one byte changes all later characters.
+func (s *State) Append(b []byte) []byte {
 	if b = s.appendTransactions(b); s.paused {
 		b = append(b, pausedVersion)
 	}
-	token := []byte(s.cursor.Encode())
-	if binaryCursor {
-		b = append(b, binaryCursorVersion)
-		token, _ = base64.RawURLEncoding.AppendDecode(nil, token) // a token is valid base64
-	}
-	b = append(b, version)
+	token, _ := base64.RawURLEncoding.DecodeString(s.cursor.Encode()) // a token is valid base64
+	b = append(b, binaryCursorVersion, version2)
 	b = append(binary.AppendUvarint(b, uint64(len(token))), token...)
 	b = binary.AppendUvarint(b, uint64(len(s.members)))
 	for _, m := range s.members {
@@ -63,38 +51,28 @@ func (s *State) append(b []byte, binaryCursor bool) []byte {
 		b = binary.AppendUvarint(b, m.Generation)
 		b = binary.AppendUvarint(b, uint64(m.Session/time.Millisecond))
 		b = append(binary.AppendUvarint(b, uint64(len(m.Name))), m.Name...)
-		b = appendKeyRanges(b, version, m.owned)
-		if version == version2 && slices.Equal(m.assigned, m.owned) {
+		b = appendKeyRanges(b, m.owned)
+		if slices.Equal(m.assigned, m.owned) {
 			b = append(b, 0)
 			continue
-		} else if version == version2 {
-			b = append(b, 1)
 		}
-		b = appendKeyRanges(b, version, m.assigned)
+		b = appendKeyRanges(append(b, 1), m.assigned)
 	}
-	if version == version2 {
-		b = binary.AppendUvarint(b, uint64(s.parts))
-	}
-	return b
+	return binary.AppendUvarint(b, uint64(s.parts))
 }
 
 // appendKeyRanges encodes keyRanges. Most boundaries come from repeatedly halving the keyspace and so end in
 // many zero bits. Version 2 reverses the bits to get short varints.
-func appendKeyRanges(b []byte, version byte, keyRanges []keyspace.KeyRange) []byte {
+func appendKeyRanges(b []byte, keyRanges []keyspace.KeyRange) []byte {
 	b = binary.AppendUvarint(b, uint64(len(keyRanges)))
 	for _, keyRange := range keyRanges {
-		if version == version1 {
-			b = binary.LittleEndian.AppendUint64(b, uint64(keyRange.First))
-			b = binary.LittleEndian.AppendUint64(b, uint64(keyRange.Last))
-			continue
-		}
 		b = binary.AppendUvarint(b, bits.Reverse64(uint64(keyRange.First)))
 		b = binary.AppendUvarint(b, bits.Reverse64(uint64(keyRange.Last)+1))
 	}
 	return b
 }
 
-// Load decodes a state written by Append or AppendCompact.
+// Load decodes a state written by Append, or by an earlier release.
 func Load(b []byte, now time.Duration) (*State, error) {
 	s, err := load(b, now)
 	if err != nil {

@@ -80,19 +80,14 @@ type Member struct {
 	owned, assigned []keyspace.KeyRange
 
 	// These fields are scratch space for a rebalance. "next" is the member's new assignment, and "load" counts
-	// the key ranges given to it so far. "room" is how many more ranges it can take, and "free" is what further
-	// fraction of the keyspace it can take.
-	next       []keyspace.KeyRange
-	load, room int
-	free       float64
+	// the key ranges given to it so far. "free" is what further fraction of the keyspace it can take.
+	next []keyspace.KeyRange
+	load int
+	free float64
 }
 
 // State is the state machine of a consumer group. It is not safe for concurrent use.
 type State struct {
-	// WholeRanges restricts each range of the topic to one member. It is set while the cluster has brokers that
-	// cannot serve a partial range; see Upgrade.
-	WholeRanges bool
-
 	// paused withholds all key ranges from the members; see SetPaused.
 	paused bool
 
@@ -167,23 +162,14 @@ func (s *State) Heartbeat(now time.Duration, id, turn uint64) (m *Member, change
 // Owned returns the key ranges that the member owns, including those that it has yet to release.
 func (m *Member) Owned() []keyspace.KeyRange { return m.owned }
 
-// Parts returns how many of the equal slices into which the group divides the keyspace are owned by m. If
-// WholeRanges is set, it counts the topic's ranges instead. The result is at least 1 if m owns any keys.
-func (s *State) Parts(m *Member) (n int) {
-	if !s.WholeRanges {
-		all := 0.0
-		for _, b := range m.owned {
-			all += width(b)
-		}
-		n = int(math.Round(all * float64(s.parts)))
-		return max(n, min(len(m.owned), 1))
+// Parts returns how many of the equal slices into which the group divides the keyspace are owned by m. The result is at
+// least 1 if m owns any keys.
+func (s *State) Parts(m *Member) int {
+	all := 0.0
+	for _, b := range m.owned {
+		all += width(b)
 	}
-	for _, e := range s.cursor.Share(m.owned).Entries {
-		if !e.Unassigned() {
-			n++
-		}
-	}
-	return n
+	return max(int(math.Round(all*float64(s.parts))), min(len(m.owned), 1))
 }
 
 // Assignment returns the group's cursor restricted to the key ranges assigned to m.
@@ -284,10 +270,9 @@ func (s *State) Advance(normal cursors.Cursor) {
 	s.onCursorMoved()
 }
 
-// onCursorMoved rebalances the group after its cursor has changed, if there is no target assignment yet or if
-// that assignment depends on which ranges the cursor is in.
+// onCursorMoved rebalances the group after its cursor has changed, if there is no target assignment yet.
 func (s *State) onCursorMoved() {
-	if s.WholeRanges || s.plan == nil {
+	if s.plan == nil {
 		s.rebalance()
 	}
 }
@@ -295,7 +280,7 @@ func (s *State) onCursorMoved() {
 // ResetBalance gives all members an equal share of the keyspace again, undoing the moves made by
 // OffloadLagging. It reports whether the target assignment changed.
 func (s *State) ResetBalance() bool {
-	if s.WholeRanges || len(s.members) == 0 {
+	if len(s.members) == 0 {
 		return false
 	}
 	before := s.plan
@@ -324,17 +309,6 @@ func (s *State) runDeferredRebalance() bool {
 	}
 	s.rebalance()
 	return true
-}
-
-// Upgrade sets whether the keys of one range may be divided among several members, and reports whether the
-// change caused a rebalance.
-func (s *State) Upgrade(parts bool) (changed bool) {
-	if s.WholeRanges == !parts {
-		return false
-	}
-	s.WholeRanges = !parts
-	s.replan()
-	return len(s.members) > 0
 }
 
 // Paused reports whether the group is paused.

@@ -7,7 +7,7 @@ import "github.com/quirelog/quire/internal/format/cursors"
 // single slice. It reports whether any member is behind and whether the target assignment changed.
 func (s *State) OffloadLagging(end cursors.Cursor) (behind, changed bool) {
 	lag := s.cursor.Behind(end)
-	if behind = len(lag) > 0; !behind || s.WholeRanges || s.plan == nil {
+	if behind = len(lag) > 0; !behind || s.plan == nil {
 		return behind, false
 	}
 	late, parts := map[*Member]bool{}, map[*Member][]int{}

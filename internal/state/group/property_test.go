@@ -32,11 +32,10 @@ var topic = ident.TopicID{1}
 
 const session = 10 * time.Second
 
-func newWorld(whole bool) *world {
-	w := &world{graph: cursors.Graph{Next: 1, Whole: whole}}
+func newWorld() *world {
+	w := &world{graph: cursors.Graph{Next: 1}}
 	w.add(keyspace.Full())
 	w.group = New(w.graph.Start(topic))
-	w.group.WholeRanges = whole
 	return w
 }
 
@@ -173,7 +172,7 @@ func (w *world) check(t *rapid.T) {
 // topic is assigned evenly.
 func TestMembersOwnDisjointKeysAndCoverTopic(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(rapid.Bool().Draw(t, "whole"))
+		w := newWorld()
 		each := func(f func(*rapid.T, *reader)) func(*rapid.T) {
 			return func(t *rapid.T) {
 				if len(w.members) > 0 {
@@ -206,12 +205,7 @@ func TestMembersOwnDisjointKeysAndCoverTopic(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				again.WholeRanges = w.graph.Whole
 				w.group = again
-			},
-			"upgrade": func(*rapid.T) {
-				w.graph.Whole = false
-				w.group.Upgrade(true)
 			},
 			"": w.check,
 		})
@@ -228,29 +222,8 @@ func TestMembersOwnDisjointKeysAndCoverTopic(t *testing.T) {
 				w.join(t)
 			}
 		}
-		if w.graph.Whole {
-			w.sharedByRange(t)
-		} else {
-			w.sharedByKey(t)
-		}
+		w.sharedByKey(t)
 	})
-}
-
-// sharedByRange checks that all ranges are assigned, in roughly equal numbers per member.
-func (w *world) sharedByRange(t *rapid.T) {
-	most, least, all := 0, len(w.leaves()), 0
-	for _, r := range w.members {
-		n := 0
-		for i := range r.at.Entries {
-			if !r.at.Entries[i].Unassigned() {
-				n++
-			}
-		}
-		most, least, all = max(most, n), min(least, n), all+n
-	}
-	if all != len(w.leaves()) || most-least > 1 {
-		t.Fatalf("%d of %d ranges are assigned, %d to %d per member", all, len(w.leaves()), least, most)
-	}
 }
 
 // sharedByKey checks that all keys are assigned, and that no member has a quarter more than another.

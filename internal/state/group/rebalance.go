@@ -54,16 +54,15 @@ func (r assignments) ownerAt(p ident.Position) *Member {
 }
 
 // rebalance moves the members' key ranges toward the target assignment, which it computes first if necessary.
-// Each member is assigned those of its target keys that no other member still owns. With WholeRanges, a member
-// gets a range only once all others have released it, and until then keeps the keys of it that it already owns.
+// Each member is assigned those of its target keys that no other member still owns.
 func (s *State) rebalance() {
 	if s.rebalanceDeferred = len(s.members) > 0 && !s.rebalanceAllowed(); s.rebalanceDeferred || len(s.members) == 0 {
 		return
 	}
 	s.lastRebalance = s.now
 	now := s.currentAssignments()
-	if s.plan == nil || s.WholeRanges {
-		s.plan = s.newPlan(now)
+	if s.plan == nil {
+		s.plan = s.planByKey(now)
 	}
 	for _, m := range s.members {
 		m.next = nil
@@ -74,8 +73,6 @@ func (s *State) rebalance() {
 		case s.paused:
 		case len(others) == 0:
 			p.member.next = append(p.member.next, p.keyRange)
-		case s.WholeRanges:
-			p.member.next = append(p.member.next, p.keyRange.Within(p.member.owned)...)
 		default:
 			p.member.next = append(p.member.next, p.keyRange.Outside(others)...)
 		}
@@ -87,84 +84,6 @@ func (s *State) rebalance() {
 			// The newly assigned key ranges had no owner, so m owns them at once.
 			m.owned = mergeKeyRanges(append(slices.Clone(m.owned), keeps...))
 		}
-	}
-}
-
-// newPlan computes the target assignment from the current one.
-func (s *State) newPlan(now assignments) []assignment {
-	if s.WholeRanges {
-		plan := make([]assignment, len(s.cursor.Entries))
-		for i, m := range s.planByRange(now) {
-			plan[i] = assignment{s.cursor.Entries[i].KeyRange, m}
-		}
-		return plan
-	}
-	return s.planByKey(now)
-}
-
-// planByRange returns the target member for each entry of the cursor. All entries in the same range go to one
-// member: after a merge, the readers of the parent ranges reach the child at different offsets, and a single
-// owner reads it only once. The owner of a range's first key keeps the range unless it has more than its fair
-// share.
-func (s *State) planByRange(now assignments) []*Member {
-	ranges := map[ident.RangeID]int{}
-	of := make([]int, len(s.cursor.Entries))
-	var wanted []*Member
-	for i := range s.cursor.Entries {
-		e := &s.cursor.Entries[i]
-		n, known := ranges[e.Place.Range]
-		if !known {
-			n = len(wanted)
-			ranges[e.Place.Range] = n
-			wanted = append(wanted, now.ownerAt(e.KeyRange.First))
-		}
-		of[i] = n
-	}
-	s.balanceRanges(wanted)
-	members := make([]*Member, len(of))
-	for i, n := range of {
-		members[i] = wanted[n]
-	}
-	return members
-}
-
-// balanceRanges reassigns ranges so that the members' range counts differ by at most one. The argument holds
-// the current owner of each range, or nil, and is updated in place. The larger counts go to the members that
-// own the most now.
-func (s *State) balanceRanges(wanted []*Member) {
-	for _, m := range s.members {
-		m.load = 0
-	}
-	for _, m := range wanted {
-		if m != nil {
-			m.load++
-		}
-	}
-	order := slices.Clone(s.members) // sorted by ID
-	slices.SortStableFunc(order, func(a, b *Member) int { return cmp.Compare(b.load, a.load) })
-	for i, m := range order {
-		m.room = len(wanted) / len(order)
-		if i < len(wanted)%len(order) {
-			m.room++
-		}
-	}
-	for i, m := range wanted {
-		if m == nil {
-			continue
-		}
-		if m.room--; m.room < 0 {
-			wanted[i] = nil
-		}
-	}
-	for i := range wanted {
-		if wanted[i] != nil {
-			continue
-		}
-		for order[0].room <= 0 {
-			order = order[1:]
-		}
-		wanted[i] = order[0]
-		order[0].room--
 	}
 }
 

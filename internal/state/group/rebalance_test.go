@@ -1,6 +1,7 @@
 package group
 
 import (
+	"encoding/binary"
 	"errors"
 	"slices"
 	"testing"
@@ -46,16 +47,9 @@ func spread(entries int) cursors.Cursor {
 // A joining member takes its share from the others, and a leaving member's keys go to the others. No other keys
 // move.
 func TestRebalanceMovesFewKeyRanges(t *testing.T) {
-	t.Run("parts of ranges", func(t *testing.T) { checkMinimalMovement(t, false, 2) })
-	t.Run("whole ranges", func(t *testing.T) { checkMinimalMovement(t, true, 0) })
-}
-
-// checkMinimalMovement adds and removes members and checks how many key ranges move. It tolerates more extra
-// moves, because part boundaries differ from those of the cursor's entries.
-func checkMinimalMovement(t *testing.T, whole bool, more uint64) {
-	const entries, most = 64, 8
+	// Up to two more key ranges may move, because part boundaries differ from those of the cursor's entries.
+	const entries, most, more = 64, 8, 2
 	s := New(spread(entries))
-	s.WholeRanges = whole
 	var before []uint64
 	step := func(id, part uint64) {
 		after := s.assigned(t)
@@ -168,57 +162,39 @@ func BenchmarkLeaveAndJoin(b *testing.B) {
 	}
 }
 
-// After a merge, two members reach the start of the child range, one before and one after its first epoch ended
-// without records. One of them must then read the range.
-func TestMergedRangeGetsOneOwnerAcrossEpochs(t *testing.T) {
-	s := New(spread(2))
-	s.WholeRanges = true
-	for id := range uint64(2) {
-		if _, err := s.Join(0, id+1, "", session); err != nil {
-			t.Fatal(err)
-		}
-	}
-	s.assigned(t)
-	for _, m := range s.Members() {
-		share := s.Assignment(m)
-		for i := range share.Entries {
-			if e := &share.Entries[i]; !e.Unassigned() {
-				e.Place = cursors.Place{Range: 9, Epoch: ident.Epoch(m.ID)}
-			}
-		}
-		if err := s.Commit(m, share); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if by := s.assigned(t); len(by) != 1 {
-		t.Errorf("the range is read by members %v", by)
-	}
-}
-
-// Older versions could store a state in which members wait for each other at the start of a merged range. The
-// next coordinator must resolve that deadlock.
+// The first release could store a state in which two members wait for each other at the start of a merged range. Each must get its
+// keys, which it can now read without the other.
 func TestLegacyDeadlockedStateRecovers(t *testing.T) {
 	at := spread(2)
 	at.Entries[1].KeyRange.Last = keyspace.Full().Last
-	s := New(at)
-	s.WholeRanges = true
-	for id := range uint64(2) {
-		if _, err := s.Join(0, id+1, "", session); err != nil {
-			t.Fatal(err)
+	for i := range at.Entries {
+		at.Entries[i].Place = cursors.Place{Range: 9, Epoch: ident.Epoch(i + 1)}
+	}
+	token := at.Encode()
+	stored := append(append(binary.AppendUvarint([]byte{version1}, uint64(len(token))), token...), 2)
+	for i, e := range at.Entries {
+		stored = append(stored, byte(i+1), 1, 100, 0) // the ID, the generation, the session timeout and an empty name
+		for range 2 {                                 // owned and assigned
+			stored = binary.LittleEndian.AppendUint64(append(stored, 1), uint64(e.KeyRange.First))
+			stored = binary.LittleEndian.AppendUint64(stored, uint64(e.KeyRange.Last))
 		}
 	}
-	s.assigned(t)
-	for i := range s.cursor.Entries {
-		s.cursor.Entries[i].Place = cursors.Place{Range: 9, Epoch: ident.Epoch(i + 1)}
-	}
-	s, err := Load(s.Append(nil), 0)
+	s, err := Load(stored, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.WholeRanges = true
+	for i, m := range s.Members() {
+		if want := at.Entries[i].KeyRange; !slices.Equal(m.Owned(), []keyspace.KeyRange{want}) {
+			t.Errorf("member %d owns %v, want %v", m.ID, m.Owned(), want)
+		}
+	}
 	s.Advance(s.Cursor())
-	if by := s.assigned(t); by[0] != by[1] {
-		t.Errorf("one range is read by members %v", by)
+	s.assigned(t)
+	graph := cursors.Graph{Next: 10, Ranges: []cursors.Range{{ID: 9, KeyRange: keyspace.Full(), First: 1}}}
+	for _, m := range s.Members() {
+		if share := s.Assignment(m); len(graph.Parts(&share)) == 0 {
+			t.Errorf("member %d has nothing to read in %+v", m.ID, share)
+		}
 	}
 }
 

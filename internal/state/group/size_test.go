@@ -53,9 +53,6 @@ func TestEncodedStateStaysSmall(t *testing.T) {
 			t.Errorf("%d members: %d bytes, with %d entries", test.members, len(state), len(s.cursor.Entries))
 		}
 		again, err := Load(state, now)
-		if err == nil {
-			again, err = Load(again.AppendCompact(nil), now)
-		}
 		if err != nil || len(again.Members()) != test.members || hex.EncodeToString(again.Append(nil)) != hex.EncodeToString(state) {
 			t.Errorf("state with %d members does not round-trip: %v", test.members, err)
 		}

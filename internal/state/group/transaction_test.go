@@ -30,7 +30,7 @@ func stateWithTransaction(t testing.TB) []byte {
 
 func TestLastTransactionIsStored(t *testing.T) {
 	stored := stateWithTransaction(t)
-	if got, want := hex.EncodeToString(stored), "04010701020100000000000002"; !strings.HasPrefix(got, want) {
+	if got, want := hex.EncodeToString(stored), "0401070102010000000000000502"; !strings.HasPrefix(got, want) {
 		t.Errorf("state is %s, want the prefix %s", got, want)
 	}
 	s, err := Load(stored, 0)

@@ -74,7 +74,7 @@ func (s *State) expiryOf(id batch.ProducerID, p *producer) ident.Timestamp {
 
 // evictableAt returns the earliest time at which a range with too many producers may evict this one.
 func (s *State) evictableAt(id batch.ProducerID, p *producer) ident.Timestamp {
-	if s.NoEarlyEviction || p.isUpload() {
+	if p.isUpload() {
 		return s.expiryOf(id, p)
 	}
 	return crowdedExpiry(id, p.last)

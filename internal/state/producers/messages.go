@@ -14,21 +14,17 @@ const (
 	// same size applies to puts, deletes, adds and touches. Beyond the limit, or if the state's Account has no
 	// more memory, the oldest IDs are dropped, even within the deduplication window.
 	MaxMessages = 1 << 20
-	// maxUnscoped is the number of message IDs that a range keeps below feature level 4, where all of them must
+	// maxUnscoped is the number of message IDs that a range kept below feature level 4, where all of them had to
 	// fit into one record.
 	maxUnscoped = 100_000
 	// MinKeyWriteWindow is the shortest duplicate window for puts, deletes, adds and touches.
 	MinKeyWriteWindow = 2 * time.Hour
 )
 
-// Policy holds the deduplication settings that come from the topic's configuration and the cluster's feature
-// level.
+// Policy holds the deduplication settings that come from the topic's configuration.
 type Policy struct {
 	// Window is the topic's duplicate-window. Zero turns off deduplication of appends by ID.
 	Window time.Duration
-	// Unscoped is set while a node below feature level 4 may become the leader. Appends are then deduplicated
-	// by message ID alone, regardless of key, in the format that such a node reads.
-	Unscoped bool
 }
 
 func (p *Policy) keyWriteWindow() time.Duration { return max(p.Window, MinKeyWriteWindow) }
@@ -86,17 +82,11 @@ func (s *State) Remember(list []Message, epoch ident.Epoch, base ident.Offset, n
 	if s.Policy.Window == 0 || len(list) == 0 {
 		return
 	}
-	table, limit := &s.messages.appends, MaxMessages
-	if s.Policy.Unscoped {
-		table, limit = &s.messages.unscoped, maxUnscoped
-	}
+	table := &s.messages.appends
 	table.expire(windowStart(now, s.Policy.Window))
-	limit = min(limit, s.reserve(table, table.count+len(list)))
+	limit := min(MaxMessages, s.reserve(table, table.count+len(list)))
 	for i := range list {
 		e := idEntry{id: list[i].ID, at: now, epoch: epoch, offset: base + ident.Offset(list[i].Index)}
-		if s.Policy.Unscoped {
-			e.id = list[i].Unscoped
-		}
 		table.add(&e, limit)
 	}
 	s.updateCharge()

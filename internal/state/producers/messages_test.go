@@ -107,16 +107,16 @@ func TestMessageIDIsScopedToKey(t *testing.T) {
 	wantRepeated(t, "one ID with four keys", got, 3)
 }
 
+// rememberUnscoped stores message IDs as the snapshot of a release below feature level 4 has them.
+func rememberUnscoped(s *State, list []Message, base ident.Offset, now ident.Timestamp) {
+	for _, m := range list {
+		s.messages.unscoped.add(&idEntry{id: m.Unscoped, at: now, epoch: 1, offset: base + ident.Offset(m.Index)}, maxUnscoped)
+	}
+}
+
 func TestUnscopedIDsSurviveUpgrade(t *testing.T) {
 	s := newWindowed()
-	s.Policy.Unscoped = true
-	s.Remember(messagesNo(1, 2), 1, 0, t0)
-	for records := range s.Checkpoint(t0) {
-		if len(records) != 2 || string(records[0].Key) != SnapshotKey || string(records[1].Key) != MessagesKey {
-			t.Fatalf("an older node cannot read a snapshot that begins with %q", records[0].Key)
-		}
-	}
-	s.Policy.Unscoped = false
+	rememberUnscoped(s, messagesNo(1, 2), 0, t0)
 	s.Remember(messagesNo(3), 1, 2, t0)
 	wantRepeated(t, "after the upgrade", repeated(reload(t, s, t0), t0, 1, 2, 3, 4), 0, 1, 2)
 }
@@ -239,7 +239,7 @@ func TestOldClientRoutesMessagesBySequence(t *testing.T) {
 func TestMessageIDsSurviveStateChanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, now, end := newWindowed(), ident.Timestamp(t0), ident.Offset(0)
-		s.Policy.Unscoped = rapid.Bool().Draw(t, "old cluster")
+		old := rapid.Bool().Draw(t, "old cluster")
 		model := map[int]Place{}
 		for range rapid.IntRange(0, 40).Draw(t, "steps") {
 			now += ident.Timestamp(rapid.IntRange(0, 30).Draw(t, "seconds")) * 1e6
@@ -258,11 +258,15 @@ func TestMessageIDsSurviveStateChanges(t *testing.T) {
 				s.Remember(messagesNo(100, 101), 1, end, now)
 				s.Discard(end)
 			case 3:
-				s.Policy.Unscoped = false
+				old = false
 			default:
 				for _, n := range rapid.SliceOfN(rapid.IntRange(0, 99), 1, 20).Draw(t, "messages") {
 					if len(repeated(s, now, n)) == 0 {
-						s.Remember(messagesNo(n), 1, end, now)
+						if old {
+							rememberUnscoped(s, messagesNo(n), end, now)
+						} else {
+							s.Remember(messagesNo(n), 1, end, now)
+						}
 						model[n] = Place{Range: 1, Epoch: 1, Offset: end, AppendTime: now}
 						end++
 					}

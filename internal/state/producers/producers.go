@@ -75,9 +75,6 @@ type State struct {
 	charge        charge
 	// pending holds a producer snapshot of which only some records have been replayed so far, or nil.
 	pending *snapshotParts
-	// NoEarlyEviction keeps idle producers for their full lifetime even if the range tracks very many. Set it
-	// while brokers at feature level 1, which never evict early, may replay the log.
-	NoEarlyEviction bool
 	// Policy must be kept current by the caller, and set before a replay.
 	Policy Policy
 	// messages holds the message IDs. loading is not nil while a replay is reading a snapshot of them.

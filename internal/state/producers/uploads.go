@@ -44,14 +44,10 @@ func (s *State) uploadLifetime(id batch.ProducerID) time.Duration {
 	return anonymousLifetime
 }
 
-// LineID returns the message ID of one line of an upload. Below feature level 4, uploads are deduplicated line
-// by line with these IDs.
-func LineID(key string, line uint64) string { return key + "/" + strconv.FormatUint(line, 10) }
-
 // LineMessage returns the Message that a record of an upload would have had below feature level 4, where each
 // line has its own message ID. Looking it up deduplicates an upload that is retried across an upgrade.
 func LineMessage(key string, index int, v *batch.View) Message {
-	return NewMessage(index, v.Key, digest([]byte(LineID(key, v.Sequence))))
+	return NewMessage(index, v.Key, digest([]byte(key+"/"+strconv.FormatUint(v.Sequence, 10))))
 }
 
 func (p *producer) isUpload() bool { return p.session == UploadSession }

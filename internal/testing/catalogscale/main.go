@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/planner"
@@ -114,7 +115,7 @@ func (c *cluster) id() (id ident.Incarnation) {
 
 func (c *cluster) node(i int) error {
 	n := catalog.Node{Store: c.id(), Process: c.id(), Name: fmt.Sprint("n", i), Peer: fmt.Sprintf("10.0.%d.%d:4601", i/250, i%250), Joined: 1}
-	n.Attrs = catalog.WithLevel(map[string]string{"zone": fmt.Sprint("z", i%3)})
+	n.Attrs = catalog.WithLevel(map[string]string{"zone": fmt.Sprint("z", i%3)}, feature.Latest)
 	_, err := c.apply(catalog.PutNode{Node: n})
 	if got, ok := c.state.Root().Node(n.Store); ok {
 		c.nodes = append(c.nodes, got)

@@ -50,7 +50,7 @@ func TestBackupUnderLoadRestores(t *testing.T) {
 		if err := cl.Admin().SplitTopic(t.Context(), "t", nil); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := dir.Create(t.Context(), cl, archive.Config{Keep: 1}); err != nil {
+		if _, err := dir.Create(t.Context(), cl.Admin(), archive.Config{Keep: 1}); err != nil {
 			t.Fatal(err)
 		}
 		l.awaitProgress()
@@ -299,7 +299,7 @@ func TestBackupFailsOver(t *testing.T) {
 			killed = true
 		}
 	}
-	if _, err := dir.Create(t.Context(), c.dial(c.nodes[0]), archive.Config{Progress: kill}); err != nil || !killed {
+	if _, err := dir.Create(t.Context(), c.dial(c.nodes[0]).Admin(), archive.Config{Progress: kill}); err != nil || !killed {
 		t.Fatalf("killed %v, %v", killed, err)
 	}
 	if _, err := dir.Restore(t.Context(), archive.Target{FS: vfs.Default, Path: data}); err != nil {

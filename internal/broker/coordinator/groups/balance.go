@@ -39,7 +39,7 @@ type balance struct {
 func (g *group) balanceLoad() {
 	b, members, now := &g.balance, len(g.state.Members()), time.Now()
 	every := balanceInterval + min(time.Duration(members)*40*time.Millisecond, 25*time.Second)
-	if members < 2 || !g.canShareRanges() || b.resolvingEnd || now.Sub(b.lastCheck) < every {
+	if members < 2 || b.resolvingEnd || now.Sub(b.lastCheck) < every {
 		return
 	}
 	b.lastCheck = now

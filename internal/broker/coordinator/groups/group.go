@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/session"
 	"github.com/quirelog/quire/internal/broker/coordinator/txn"
@@ -55,7 +54,6 @@ func (g *group) Restore(ctx context.Context, stored []byte) (found session.Resto
 		if found.Repaired {
 			g.env.Log.Warn("repaired the corrupt state of a group: its position is intact, and its members must rejoin", "topic", g.topic, "group", g.name)
 		}
-		g.state.WholeRanges = !g.canShareRanges()
 		// An older version may have stored a state in which the group's members wait for each other forever.
 		// Bringing the group's cursor up to date with the topic's current ranges unblocks them.
 		if normal, err := g.b.Normalize(g.topic, g.state.Cursor()); err == nil {
@@ -65,7 +63,6 @@ func (g *group) Restore(ctx context.Context, stored []byte) (found session.Resto
 	}
 	at, err := g.b.Resolve(ctx, g.topic, g.own.Start)
 	g.state = rg.New(at)
-	g.state.WholeRanges = !g.canShareRanges()
 	return found, err
 }
 
@@ -88,21 +85,13 @@ func (g *group) Reconcile(ctx context.Context) error {
 	return err
 }
 
-// canShareRanges reports whether several members may read the same range.
-func (g *group) canShareRanges() bool { return g.b.Level().Has(feature.PartialRanges) }
-
 // mayReleaseEarly reports whether a member may give up its idle keys while it processes others. Clients find the busy keys by
 // their hashes, which are not the positions of the records that Kafka producers write.
 func (g *group) mayReleaseEarly() bool {
-	return !g.state.WholeRanges && !g.b.Partitioned(g.state.Cursor().Topic)
+	return !g.b.Partitioned(g.state.Cursor().Topic)
 }
 
-func (g *group) Encode(b []byte) []byte {
-	if g.b.Level().Has(feature.SpreadReaders) {
-		return g.state.AppendCompact(b)
-	}
-	return g.state.Append(b)
-}
+func (g *group) Encode(b []byte) []byte { return g.state.Append(b) }
 
 // Maintain balances the load, expires sessions, and unloads the group if it is empty and idle.
 func (g *group) Maintain() {
@@ -114,7 +103,7 @@ func (g *group) Maintain() {
 	g.clock.Tick()
 	g.balanceLoad()
 	switch {
-	case g.state.Expire(g.now()), g.state.Upgrade(g.canShareRanges()):
+	case g.state.Expire(g.now()):
 		g.Notify()
 		_ = g.own.Save()
 	case len(g.state.Members()) == 0 && !g.own.Saving() && time.Since(g.used) > coord.IdleTimeout:

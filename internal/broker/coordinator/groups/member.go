@@ -87,7 +87,6 @@ func (g *group) applySync(m *quirev1.SyncGroupRequest, share *cursors.Cursor) (d
 	}
 	g.used = time.Now()
 	changed := g.state.Expire(g.now())
-	changed = g.state.Upgrade(g.canShareRanges()) || changed
 	if m.Join {
 		if err := g.join(m); err != nil {
 			return nil, err

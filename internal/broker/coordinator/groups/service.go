@@ -6,7 +6,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
@@ -25,7 +24,6 @@ import (
 type Broker interface {
 	Cursors
 	Topics
-	Level() feature.Level
 	HasStateStore(name string) bool
 }
 

@@ -58,7 +58,7 @@ func (r *Relay) Serve(e Executor) { r.executor.Store(&e) }
 // Target returns the broker that should run a transaction on a key, or zero if this one should.
 func (r *Relay) Target(topic string, key []byte) ident.StoreID {
 	t, err := r.topics.Lookup(topic)
-	if err != nil || !r.topics.Level().Has(rpc.RedisTxn.Feature) {
+	if err != nil {
 		return ident.StoreID{}
 	}
 	to := t.ActiveRange(keyspace.PositionOf(key)).RemoteLeader()

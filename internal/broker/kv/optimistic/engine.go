@@ -13,7 +13,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/sentinel"
 	"github.com/quirelog/quire/internal/broker/kv"
@@ -36,7 +35,6 @@ type Store interface {
 	Topic(name string) (*catalog.Topic, error)
 	ReadKeys(b *kv.ReadBatch) (finished bool)
 	WriteKeys(batches ...*kv.WriteBatch)
-	RequireFeature(f feature.Feature, what string) error
 	// Now returns the time by which keys expire.
 	Now() ident.Timestamp
 }
@@ -123,16 +121,11 @@ func New(store Store, inspect Inspector) *Engine {
 	return &Engine{store: store, inspect: inspect, lanes: lanes{byKey: map[laneKey]laneRef{}}}
 }
 
-// CheckSupported returns a not_supported error if the cluster's feature level is too low for transactions.
-func (e *Engine) CheckSupported() error {
-	return e.store.RequireFeature(feature.AtomicKeys, "a Redis transaction or script")
-}
-
 // IsAtomic reports whether several keys of a topic can be read and written atomically. That depends on the topic's
 // settings and not just on its present ranges, so that a program does not begin to fail when load splits the topic.
 func (e *Engine) IsAtomic(topic string) bool {
 	t, err := e.store.Topic(topic)
-	return err == nil && t.Settings.MaxRanges == 1 && t.ActiveRanges() == 1 && e.CheckSupported() == nil
+	return err == nil && t.Settings.MaxRanges == 1 && t.ActiveRanges() == 1
 }
 
 // Run runs a transaction, and blocks until it is committed and its messages are published. If Run fails, the

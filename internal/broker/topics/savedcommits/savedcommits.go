@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/storage"
 )
@@ -32,7 +31,6 @@ const (
 type Members interface {
 	CutOff() bool
 	Generation() uint64
-	Level() feature.Level
 }
 
 // Replicas reports up to which offset a local replica is known to be committed, as replica.Host does.
@@ -68,7 +66,7 @@ func (s *Saver) Run(ctx context.Context) {
 				continue
 			}
 		}
-		if !s.Members.Level().Has(feature.SavedCommits) || s.Store.Err() != nil {
+		if s.Store.Err() != nil {
 			continue
 		}
 		if now := (activity{s.Rounds(), s.Members.Generation()}); now != before || failing || stopping {

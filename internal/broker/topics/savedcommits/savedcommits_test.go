@@ -11,7 +11,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/storage"
 )
@@ -22,10 +21,8 @@ type fakeNode struct {
 	committed atomic.Uint64
 }
 
-func (n *fakeNode) CutOff() bool         { return n.cutOff.Load() }
-func (n *fakeNode) Generation() uint64   { return 0 }
-func (n *fakeNode) Level() feature.Level { return feature.Latest }
-
+func (n *fakeNode) CutOff() bool       { return n.cutOff.Load() }
+func (n *fakeNode) Generation() uint64 { return 0 }
 func (n *fakeNode) Readable(ident.RangeID, ident.SegmentID) (ident.Offset, bool) {
 	return ident.Offset(n.committed.Load()), true
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
@@ -15,30 +14,14 @@ import (
 // groupSplitKind is the key prefix of the state store entries that count a topic's automatic splits for consumer
 // groups. The rest of the key is the topic's ID. The value is the count followed by the topic's name.
 //
-// Older brokers assign each range to a single group member, so they split a topic when a group needs more
-// ranges. Current brokers let members share a range, and only undo those splits: once a topic has had more ranges
-// than its groups need for Config.SparseFor, they merge two ranges and decrement the count. Merging stops at
+// The first release assigned each range to a single group member, so it split a topic when a group needed more ranges.
+// Current brokers let members share a range, and only undo those splits: once a topic has had several ranges
+// for Config.SparseFor, they merge two ranges and decrement the count. Merging stops at
 // zero, so splits made for other reasons remain.
 const groupSplitKind directory.Kind = 's'
 
-// rangesFor returns how many ranges a topic's consumer groups need. One is enough if members can share a range.
-// While some brokers are too old for that, it is two per member of the largest group.
-func (svc *Service) rangesFor(topic ident.TopicID) (n int, err error) {
-	if svc.b.Level().Has(feature.PartialRanges) {
-		return 1, nil
-	}
-	err = svc.dir.ScanStates(svc.env.Ctx, directory.PrefixOf(directory.Group, topic), func(key, state []byte) error {
-		g, err := svc.inspectGroup(key, state)
-		if err == nil {
-			n = max(n, len(g.Members()))
-		}
-		return err
-	})
-	return 2 * max(n, 1), err
-}
-
 // MergeSplits undoes splits that older brokers made for consumer groups. It merges one pair of ranges in
-// each topic whose groups no longer need that many. The sparse map records since when each topic has had too
+// each such topic. The sparse map records since when each topic has had too
 // many ranges.
 func (svc *Service) MergeSplits(sparse map[ident.TopicID]time.Time) error {
 	if !svc.b.HasStateStore(statestore.Readers) {
@@ -56,13 +39,9 @@ func (svc *Service) MergeSplits(sparse map[ident.TopicID]time.Time) error {
 		if now, err := svc.b.TopicID(topic); err != nil || now != id || !store.Home(key).IsZero() {
 			return nil
 		}
-		most, err := svc.rangesFor(id)
-		if err != nil {
-			return err
-		}
 		ranges, err := svc.b.Ranges(topic)
 		switch since, is := sparse[id]; {
-		case err != nil || ranges <= most:
+		case err != nil || ranges <= 1:
 			delete(sparse, id)
 			return err
 		case !is:

@@ -1,0 +1,13 @@
+package health
+
+import (
+	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
+
+// addLimitsReached adds the limits at which this node has turned clients away to its usage, once all nodes can read them.
+func (um *UsageMeter) addLimitsReached(u *quirev1.NodeUsage) {
+	if um.cfg.Members.Level().Has(feature.LimitsReached) {
+		u.LimitsReached = um.cfg.Metrics.LimitsReached()
+	}
+}
