@@ -303,7 +303,7 @@ type QueueCounts struct {
 	Ready uint64
 	// Leased records are being processed.
 	Leased uint64
-	// Delayed records have not failed, and wait for the time that their producer or a snooze has set. or were snoozed before any attempt had failed.
+	// Delayed records have not failed, and wait for the time that their producer or a snooze has set.
 	Delayed uint64
 	// Retrying records have failed, and wait for their next attempt.
 	Retrying uint64

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/membudget"
@@ -197,14 +198,17 @@ func (d *daemon) stop() {
 	}
 	d.broker.AnnounceStop()
 	d.handOver(d.broker.HandOver, HandOverTimeout)
+	var kafka sync.WaitGroup
+	if d.kafka != nil {
+		kafka.Go(func() { // beside the others, because reading what producers with acks=0 have sent can take all the time
+			if err := d.kafka.Shutdown(ctx); err != nil {
+				d.cfg.Node.Log.Warn("aborted in-flight kafka requests at shutdown", "err", err)
+			}
+		})
+	}
 	if d.redis != nil {
 		if err := d.redis.Shutdown(ctx); err != nil {
 			d.cfg.Node.Log.Warn("aborted in-flight redis commands at shutdown", "err", err)
-		}
-	}
-	if d.kafka != nil {
-		if err := d.kafka.Shutdown(ctx); err != nil {
-			d.cfg.Node.Log.Warn("aborted in-flight kafka requests at shutdown", "err", err)
 		}
 	}
 	if err := d.native.Shutdown(ctx); err != nil {
@@ -215,6 +219,7 @@ func (d *daemon) stop() {
 			d.cfg.Node.Log.Warn("aborted in-flight http requests at shutdown", "err", err)
 		}
 	}
+	kafka.Wait()
 	d.handOver(d.broker.HandOverLast, lastHandOverTimeout)
 	d.guard.Close()
 	d.broker.Coordinator.Close() // here, so that the timer can abort its last writes

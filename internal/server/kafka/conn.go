@@ -76,7 +76,16 @@ func (c *conn) serve() {
 	})
 	context.AfterFunc(c.open, closeSocket)
 	context.AfterFunc(c.reading, c.in.stop)
-	defer context.AfterFunc(c.srv.serving, c.shutDown)()
+	shutDown := make(chan struct{})
+	notBegun := context.AfterFunc(c.srv.serving, func() {
+		defer close(shutDown)
+		c.shutDown()
+	})
+	defer func() {
+		if !notBegun() {
+			<-shutDown // so that its warning is logged before the process exits
+		}
+	}()
 	defer closeSocket()
 	defer c.kill()
 	defer c.client.Disconnect()

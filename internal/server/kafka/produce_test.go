@@ -3,6 +3,7 @@ package kafka_test
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -292,11 +293,11 @@ func TestShutdownStoresBatchesThatWereSentWithoutAcks(t *testing.T) {
 		req.Acks = 0
 		release := fs.HoldSyncs()
 		go func() { _, _ = c.Write(slices.Repeat(frameOf(req), batches)) }()
-		time.AfterFunc(2*time.Second, release)
+		time.AfterFunc(7*time.Second, release)
 		time.Sleep(time.Second)
 		start := time.Now()
 		check(t, b.server.Shutdown(t.Context()))
-		if b.wantEnd("t", batches); time.Since(start) > 3*time.Second {
+		if b.wantEnd("t", batches); time.Since(start) > 8*time.Second {
 			t.Errorf("a client that sends nothing more has delayed the shutdown to %v", time.Since(start))
 		}
 	})
@@ -316,7 +317,11 @@ func TestShutdownLogsProducerWithoutAcksThatKeepsSending(t *testing.T) {
 			}
 		})
 		time.Sleep(time.Second)
-		check(t, b.server.Shutdown(t.Context()))
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if b.server.Shutdown(ctx) == nil {
+			t.Error("the shutdown has stopped reading before its deadline")
+		}
 		if producer.Wait(); !strings.Contains(log.String(), "its unread records are lost") {
 			t.Errorf("the log does not report the loss: %s", &log)
 		}
