@@ -102,7 +102,7 @@ func openCounted(t *testing.T, fs vfs.FS) *session {
 func TestOverdueJobsAreReadyAndAgeFromTheirDueTime(t *testing.T) {
 	for name, read := range map[string]bool{"read": true, "unread": false} {
 		t.Run(name, func(t *testing.T) {
-			withAndWithoutRuns(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				fs := vfs.NewMem()
 				d := openCounted(t, fs)
 				d.manyLater(40, 7*24*time.Hour)
@@ -128,7 +128,7 @@ func TestOverdueJobsAreReadyAndAgeFromTheirDueTime(t *testing.T) {
 }
 
 func TestRetryAndJobsBehindItHaveNoAge(t *testing.T) {
-	withAndWithoutRuns(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		d := openCounted(t, fs)
 		d.set("order", "key")
@@ -230,7 +230,7 @@ func TestOtherKeysStayReadyBesideParkedRetry(t *testing.T) {
 }
 
 func TestHotKeyBehindRetryIsBlocked(t *testing.T) {
-	withAndWithoutRuns(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		d := openCounted(t, vfs.NewMem())
 		d.set("order", "key")
 		d.produce("t", slices.Repeat([]string{"a"}, 500)...)

@@ -1,11 +1,9 @@
 package coordinator_test
 
 import (
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -117,60 +115,6 @@ func TestDeadLetterWaitsUntilRejectIsDurable(t *testing.T) {
 		c.wantAll("a")
 		if letters := c.dead(); len(letters) > 0 {
 			t.Errorf("the redelivered record is also a dead letter: %v", letters)
-		}
-	})
-}
-
-func TestDelayedRecordStaysUntilScheduleHasIt(t *testing.T) {
-	withCluster(t, func(_ *testing.T, c *cluster) {
-		c.level.Store(beforeRuns)
-		c.drop(func(op operation) bool { return op.writesTo(statestore.Schedule) })
-		c.produceDelayed(11*time.Second, "a")
-		c.wantAll()
-		c.crashAndHeal()
-		c.want(c.await(1), "a/1")
-	})
-}
-
-// If the copy came first, the next coordinator would find the record both in the log and in the schedule.
-func TestCopyToScheduleWaitsUntilCursorIsDurable(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		c.level.Store(beforeRuns)
-		c.wantAll()
-		c.drop(operation.writesQueueState)
-		c.produceDelayed(11*time.Second, "a")
-		c.wantAll()
-		c.crashAndHeal()
-		if n := len(c.contents(statestore.Schedule)); n > 0 {
-			t.Errorf("the schedule has %d records that the stored cursor has not passed", n)
-		}
-		c.want(c.await(10), "a/1")
-	})
-}
-
-// Two records are due at the same time, but the second reaches the schedule late. The scan for it reads the first too.
-func TestRecordAckedDuringScheduleScanIsNotRedelivered(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		c.level.Store(beforeRuns)
-		c.set("order", "key") // such a queue moves even short delays to the schedule
-		due := time.Now().Add(2 * time.Second)
-		c.produceDelayed(time.Until(due), "a")
-		c.wantAll()
-		pass(time.Second)
-		c.drop(func(op operation) bool { return op.writesTo(statestore.Schedule) })
-		c.produceDelayed(time.Until(due), "b")
-		first := c.await(10)
-		c.want(first, "a/1")
-
-		var acked atomic.Bool
-		c.intercept(func(op operation) error {
-			if op.apply(); op.topic == statestore.Schedule && !op.write && !acked.Load() {
-				acked.Store(c.confirms(ack, first[0]))
-			}
-			return nil
-		})
-		if c.want(c.await(10), "b/1"); !acked.Load() {
-			t.Error("no ack was confirmed during the scan")
 		}
 	})
 }

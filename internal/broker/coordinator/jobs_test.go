@@ -320,23 +320,6 @@ func TestSnoozedReceiptIsStaleAfterJobHasWaitedOnDisk(t *testing.T) {
 	})
 }
 
-func TestDelayedJobsOfOlderVersionsAreControlledBeforeMigration(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		c.level.Store(beforeRuns)
-		ids := c.enqueue(time.Minute, "canceled", "run", "due")
-		c.readAll()
-		c.level.Store(0)
-		c.wantJob(showJob, ids[0], "delayed")
-		c.wantJob(cancelJob, ids[0], "done canceled")
-		c.wantJob(runJob, ids[1], "waiting")
-		c.crashAndHeal()
-		c.settle(ack, c.wantAll("run")...)
-		pass(time.Minute)
-		c.want(c.await(10), "due/1")
-		c.wantAll()
-	})
-}
-
 // The first attempt drops the second record, whose sequence number therefore never reaches the log.
 func TestRetryOfBatchWithDuplicateMessageReturnsSameIDs(t *testing.T) {
 	inBubble(t, func(t *testing.T, d *session, _ vfs.FS) {

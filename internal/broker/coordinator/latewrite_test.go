@@ -3,37 +3,12 @@ package coordinator_test
 import (
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 )
-
-func TestLateCopyDoesNotReviveDelayedJob(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		withoutRuns(t)
-		fs := vfs.NewMem()
-		d, b := openFaulty(t, fs)
-		d.create("t")
-		job := "the delayed job"
-		b.holdValue.Store(&job)
-		d.later("t", job, time.Hour)
-		d.want(d.claim(1, 0))
-		applyLateCopy := <-b.held
-		eventually(t, "the job in the schedule", func() bool { return d.delayedAtRest() == 1 })
-		b.skew.Store(int64(2 * time.Hour))
-		claimed := d.await(1)
-		d.want(claimed, job+"/1")
-		d.settle(ack, claimed...)
-
-		applyLateCopy()
-		d.close()
-		d = openAt(t, fs, 2*time.Hour) // the next coordinator reads the whole schedule
-		d.want(d.claim(1, 0))
-	})
-}
 
 func TestLateWriteDoesNotReviveDeadLetter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -109,19 +109,29 @@ func (c *cluster) write(store string, key, value []byte) {
 	}
 }
 
-// crashAndRewriteState restarts all nodes, and changes the stored state of the queue, which must be in the first store.
+// crashAndRewriteState restarts all nodes, and changes the stored state of the queue.
 func (c *cluster) crashAndRewriteState(change func(*rq.State)) {
 	c.t.Helper()
 	c.crashAndHeal()
-	value := c.contents(statestore.Readers)[string(c.queueKey("q"))]
-	for header := range value {
-		if s, err := rq.Load(value[header:], 1, 0); err == nil {
+	c.rewriteState(change)
+}
+
+// rewriteState changes the stored state of the queue, which must be in the first store.
+func (d *session) rewriteState(change func(*rq.State)) {
+	d.t.Helper()
+	key := append(statestore.StatePrefix(statestore.QueueKind, d.topicID("t")), 'q')
+	store, err := d.StateStore(d.t.Context(), statestore.Readers)
+	d.check(err)
+	v, err := store.Get(d.t.Context(), key)
+	d.check(err)
+	for header := range v.Value {
+		if s, err := rq.Load(v.Value[header:], 1, 0); err == nil {
 			change(s)
-			c.write(statestore.Readers, c.queueKey("q"), s.Store(value[:header], 1, s.StoredAt))
+			d.check(store.Write(kv.Change{Key: key, Value: s.Store(slices.Clone(v.Value[:header]), 1, s.StoredAt)}))
 			return
 		}
 	}
-	c.t.Fatal("the stored value has no state")
+	d.t.Fatal("the stored value has no state")
 }
 
 func TestDeadLettersFollowTheirQueue(t *testing.T) {

@@ -58,7 +58,7 @@ func openAs(t testing.TB, fs vfs.FS, ahead time.Duration, cfg coordinator.Config
 	quota := new(switchQuota)
 	cfg.Quotas = quota
 	b, err := node.Open(node.Config{
-		Coordinator: cfg, CoordinatorHost: func(b *node.Broker) coordinator.Broker { return as(hostFor(t, b)) },
+		Coordinator: cfg, CoordinatorHost: func(b *node.Broker) coordinator.Broker { return as(hostOf(b)) },
 		Dir: "d", FS: fs, MaintenanceInterval: 20 * time.Millisecond, Clock: func() time.Time { return time.Now().Add(ahead) },
 		Store: storage.Config{JournalFileBytes: 256 << 10, BallastReserve: -1, MinFreeBytes: -1},
 	})
@@ -466,7 +466,7 @@ func TestDelayedRecordsAreDeliveredWhenDue(t *testing.T) {
 
 // A scheduled record is delivered when it is due, even after a restart, and is redelivered until it is settled.
 func TestScheduleSurvivesRestart(t *testing.T) {
-	withAndWithoutRuns(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		d := open(t, fs)
 		d.create("t")

@@ -122,7 +122,7 @@ func TestHeldRecordsDoNotBlockWindow(t *testing.T) {
 }
 
 func TestDelayedRecordIsDeliveredWithoutStorage(t *testing.T) {
-	withAndWithoutRuns(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, order := range []string{"none", "key"} {
 			d, b := openFaulty(t, vfs.NewMem())
 			d.create("t")

@@ -2,12 +2,9 @@ package coordinator_test
 
 import (
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/status"
@@ -55,43 +52,4 @@ func TestSettleRetryIsDeduplicatedAfterFailover(t *testing.T) {
 	if _, err := d.Handle(t.Context(), wire.TypeSettleRequest, again); status.CodeOf(err) != status.Unknown {
 		t.Errorf("retry of a forgotten ack = %v, want an unknown outcome", err)
 	}
-}
-
-// A broker may crash after saving an ack but before deleting the record from the schedule. The next coordinator
-// must recognize the retried ack and still delete the record.
-func TestRetriedAckDeletesScheduledRecord(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		withoutRuns(t)
-		fs := vfs.NewMem()
-		d := open(t, fs)
-		d.create("t")
-		d.later("t", "late", 20*time.Minute)
-		d.want(d.claim(1, 0))
-		eventually(t, "a record in the schedule", func() bool { return d.delayedAtRest() == 1 })
-		d.close()
-		d = openAt(t, fs, 25*time.Minute)
-		late := d.await(1)
-		d.want(late, "late/1")
-		schedule, err := d.StateStore(t.Context(), "_quire.delayed")
-		if err != nil {
-			t.Fatal(err)
-		}
-		there, err := schedule.Scan(t.Context(), nil, nil, 10)
-		if err != nil || len(there.Items) != 1 {
-			t.Fatalf("the schedule has %d records, %v", len(there.Items), err)
-		}
-		d.settle(ack, late...)
-		if err := schedule.Write(kv.Change{Key: there.Items[0].Key, Value: there.Items[0].Value}); err != nil {
-			t.Fatal(err)
-		}
-		d.close()
-		d = openAt(t, fs, 25*time.Minute)
-		if n := d.settle(ack, late...); n != 0 {
-			t.Error("retry of a successful ack was rejected")
-		}
-		d.want(d.claim(1, 0))
-		d.close()
-		d = openAt(t, fs, 25*time.Minute)
-		d.want(d.claim(1, 0))
-	})
 }

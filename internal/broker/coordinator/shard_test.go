@@ -191,7 +191,7 @@ func TestShardedQueueChangesOrderOnlyWhenEmpty(t *testing.T) {
 }
 
 func TestDelayedRecordsAreDeliveredOnceAcrossSharding(t *testing.T) {
-	withAndWithoutRuns(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, order := range []string{"none", "key"} {
 			fs := vfs.NewMem()
 			d := openTrio(t, fs, 0)

@@ -4,10 +4,8 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
@@ -16,7 +14,6 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/status"
 )
 
 func (b *stallingBroker) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
@@ -59,15 +56,6 @@ func (k stallingKeys) Page(ctx context.Context, q kv.KeyScan) (kv.KeyPage, error
 	page, err := k.InternalCache.Page(ctx, q)
 	page.Items = slices.DeleteFunc(page.Items, func(v kv.KeyValue) bool { return string(v.Key) == entries[0].Key })
 	return page, err
-}
-
-// ChangeAll deletes nothing from the store of delayed records while keepScheduled is set.
-func (k stallingKeys) ChangeAll(changes []kv.Change, done func(error)) {
-	if k.name == statestore.Schedule && k.b.keepScheduled.Load() {
-		done(status.New(status.DiskFull, "the disk is full"))
-		return
-	}
-	k.InternalCache.ChangeAll(changes, done)
 }
 
 // hold sends a transaction whose write gets no response, and returns a function that applies the write.
@@ -147,26 +135,5 @@ func TestRelayReplacedDuringItsScanLosesNoEntry(t *testing.T) {
 		}
 		d.drain()
 		d.wantSum(7)
-	})
-}
-
-func TestEntryOutlivesScheduledCopy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		withoutRuns(t)
-		d := openTx(t, vfs.NewCrashableMem(), false)
-		d.create("t")
-		d.createTargets()
-		d.set("order", "key")
-		d.produceDelayed(time.Second, "a1")
-		job := d.await(1)[0]
-		d.broker.keepScheduled.Store(true)
-		d.wantOutcome(adding(1, job), "committed")
-		pass(time.Second)
-		d.broker.stalled.Store(true)
-		d = d.crash()
-		d.want(d.claim(10, 0))
-		d.drain()
-		d.want(d.claim(10, 0))
-		d.awaitEmpty(statestore.Schedule)
 	})
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -547,112 +546,6 @@ func TestRetriesOnDiskSurviveEachFault(t *testing.T) {
 		r.finish()
 		w.ackAll()
 		r.wantNoPages()
-	})
-}
-
-func TestMigrationOfDelayedRecordsSurvivesEachFault(t *testing.T) {
-	withEachFault(t, func(t *testing.T, r faultRun) {
-		r.level.Store(beforeRuns)
-		w, due := newWorker(r.cluster), time.Now().Add(30*time.Second)
-		r.produceDelayed(time.Until(due), "a", "b", "c")
-		for range 3 {
-			r.want(w.claim())
-		}
-		r.level.Store(0)
-		var retried atomic.Bool
-		w.process([]string{"a", "b", "c"}, func(job *quirev1.QueueRecord) bool {
-			if time.Now().Before(due) {
-				t.Errorf("%s is delivered %v early", job.Value, time.Until(due))
-			}
-			if !retried.Swap(true) {
-				_, _ = retry[*quirev1.SettleResponse](r.cluster, wire.TypeSettleRequest, retryRequest(11*time.Second, job))
-				return false
-			}
-			return w.settle(ack, job)
-		})
-		r.finish()
-		w.ackAll()
-		r.wantNoPages()
-	})
-}
-
-func TestDelayedRecordsOfOlderVersionsMoveIntoRuns(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		c.level.Store(beforeRuns)
-		c.produceDelayed(11*time.Second, "retried")
-		c.produceDelayed(time.Minute, "a", "b", "c")
-		c.readAll()
-		jobs := c.await(1)
-		if len(c.contents(statestore.Schedule)) != 4 || c.HasStateStore(statestore.SideStore(0)) {
-			t.Fatal("a cluster with older nodes has written runs")
-		}
-		c.level.Store(0)
-		c.retryAfter(30*time.Second, jobs...)
-		// The keys cannot be deleted yet, and the next coordinator must not deliver them.
-		c.drop(func(op operation) bool { return op.writesTo(statestore.Schedule) })
-		c.crashAndHeal()
-		c.wantAll()
-		if pass(time.Minute); !c.stores("retried") {
-			t.Error("the retry has not moved into a run")
-		}
-		jobs = c.all()
-		c.want(jobs, "retried/2", "a/1", "b/1", "c/1")
-		c.settle(ack, jobs...)
-		c.readAll()
-		c.wantAll()
-		if q, left := c.describe(), c.contents(statestore.Schedule); q.Depth != 0 || len(left) > 0 {
-			t.Errorf("%d keys are left, and %v", len(left), q)
-		}
-
-		// From now on, the queue does not depend on the store of those keys.
-		c.produceDelayed(20*time.Second, "d")
-		pass(10 * time.Second)
-		c.crash()
-		c.drop(func(op operation) bool { return op.topic == statestore.Schedule })
-		c.readAll()
-		c.want(c.await(1), "d/1")
-	})
-}
-
-// The letter is stored and the delayed record's key is deleted, but the stored state still lists the record.
-func TestLetterOfDelayedRecordIsCountedAfterCrash(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		c.level.Store(beforeRuns)
-		c.produceDelayed(11*time.Second, "a")
-		c.readAll()
-		job := c.await(1)[0]
-		var deleted atomic.Bool
-		c.intercept(func(op operation) error {
-			if op.writesQueueState() && deleted.Load() {
-				return errLost
-			}
-			if op.apply(); op.writesTo(statestore.Schedule) {
-				deleted.Store(true)
-			}
-			return nil
-		})
-		c.settle(reject, job)
-		c.crashAndHeal()
-		c.describe()
-		if pass(5 * time.Second); c.describe().Dead != 1 || len(c.dead()) != 1 {
-			t.Errorf("%d dead letters, and %v", len(c.dead()), c.describe())
-		}
-	})
-}
-
-func TestMigrationFreesKeysLongBeforeTheyAreDue(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		c.level.Store(beforeRuns)
-		c.produceJobs(0, 50, 50, time.Minute)
-		c.readAll()
-		c.level.Store(0)
-		c.readAll()
-		if q, left := c.describe(), c.contents(statestore.Schedule); q.Depth != 50 || q.Delayed != 50 || len(left) > 0 || len(c.peekAll(true)) != 50 {
-			t.Errorf("%d keys are left, and %v", len(left), q)
-		}
-		pass(time.Minute)
-		c.ackInOrder(50, 50)
-		c.wantAll()
 	})
 }
 

@@ -12,13 +12,11 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/logreader"
-	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/batch"
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
-// slowFetch is a broker whose first fetch blocks until the test releases it. Reads of the schedule wait until
-// that fetch has started.
+// slowFetch is a broker whose first fetch blocks until the test releases it.
 type slowFetch struct {
 	*host
 	first     sync.Once
@@ -34,16 +32,6 @@ func (b *slowFetch) Fetch(ctx context.Context, req logreader.FetchRequest) (logr
 		}
 	})
 	return b.host.Fetch(ctx, req)
-}
-
-func (b *slowFetch) StateStore(ctx context.Context, name string) (*statestore.Store, error) {
-	if name == "_quire.delayed" {
-		select {
-		case <-b.begun:
-		case <-ctx.Done():
-		}
-	}
-	return b.host.StateStore(ctx, name)
 }
 
 // delayed appends n records that are due in 20 minutes.
@@ -62,7 +50,6 @@ func (d *session) delayed(n int) {
 // Delayed records become due while a fetch is in flight. Together they must not exceed the window.
 func TestDueRecordsAndFetchShareWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		withoutRuns(t)
 		fs := vfs.NewMem()
 		d := open(t, fs)
 		d.create("t")
@@ -77,7 +64,11 @@ func TestDueRecordsAndFetchShareWindow(t *testing.T) {
 			return slow
 		})
 		d.await(1)
-		eventually(t, "the window is full", func() bool { return d.delayedAtRest() < 1000 })
+		for d.describe().InFlight < rq.Window-1000 {
+			if len(d.await(500)) == 0 {
+				t.Fatal("due records were not delivered")
+			}
+		}
 		d.produce("t", "a1", "a2", "a3")
 		close(slow.on)
 		for delivered := false; !delivered; { // due records may follow a3 in its claim

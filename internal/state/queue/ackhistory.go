@@ -121,10 +121,9 @@ func (s *State) endLease(now time.Duration, l Lease, v ackKind) (*record, AckRes
 	}
 	s.limiter.endOrphan(l.Place, l.Attempt)
 	switch {
-	case v == acked && s.Due(l.Place) > 0 && s.acks.contains(l, v):
-		// This coordinator loaded the record from the store of delayed records. The previous coordinator may
-		// already have accepted the ack, and its deletion of the record from that store may still be in flight,
-		// so the outcome is unknown.
+	case v == acked && l.Due > 0 && l.Since == 0 && s.acks.contains(l, v):
+		// An older release deletes the job's key after it has stored the ack. If it has crashed in between, the job has been
+		// taken in again.
 		return nil, AckUnknown
 	case v == acked && s.records[l.Place] != nil:
 		return nil, AckIgnored

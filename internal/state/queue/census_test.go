@@ -14,7 +14,6 @@ const censusDay = ident.Timestamp(1 << 50)
 // record after an hour.
 func censusExample() *State {
 	s := New(Settings{Ordered: true}, cursorAt(cursors.Place{Range: 1}))
-	s.Schedule.Enabled = true
 	s.Ingest(0, FetchResult{Next: cursorAt(cursors.Place{Range: 1, Offset: 5}), Records: []FetchedRecord{
 		{Place: placeAt(0), Key: 1},
 		{Place: placeAt(1), Key: 1},
@@ -63,9 +62,6 @@ func TestDueTimesSectionHasStableEncoding(t *testing.T) {
 	at := moment{1100 * time.Millisecond, censusDay}
 	if got := appendDueTimes(nil, s, at); string(got) != "\x03\x64" {
 		t.Errorf("section = %x, want 0364", got)
-	}
-	if s.Schedule.Enabled = false; len(appendDueTimes(nil, s, at)) > 0 {
-		t.Error("the section is written before all nodes can read it")
 	}
 }
 

@@ -227,6 +227,7 @@ func (d *decoder) decode() (*State, error) {
 	if err := loadSections(d.sections, sections(), s, moment{d.now, d.day}); err != nil {
 		return nil, err
 	}
+	s.Schedule.redirectParking()
 	return s, nil
 }
 

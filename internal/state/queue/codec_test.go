@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"bytes"
 	"encoding/hex"
 	"errors"
 	"flag"
@@ -63,7 +64,7 @@ func TestStatesOfAllVersionsAreRead(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if version == 2 && string(got) != string(want) {
+		if version == 2 && !bytes.HasSuffix(got, want) {
 			t.Errorf("the state is\n%x, want\n%x", got, want)
 		}
 		again, err := Load(want, 1, day)

@@ -110,8 +110,8 @@ func (s *State) Peek(now time.Duration, day ident.Timestamp, wantDelayed bool, a
 		}
 		list = append(list, t)
 	}
-	for r := s.first; r != nil && wantDelayed && s.Schedule.direct > 0; r = r.next {
-		if r.direct && r.due > day && comparePlaces(r.place, after) > 0 {
+	for r := s.first; r != nil && wantDelayed && s.Schedule.parking > 0; r = r.next {
+		if r.phase == parking && r.due > day && comparePlaces(r.place, after) > 0 {
 			list = append(list, TimedRecord{Place: r.place, Until: now + r.due.Sub(day)})
 		}
 	}

@@ -15,7 +15,7 @@ import (
 //  3. Each shard is loaded again, and ApplyReset moves it to the target. A running shard never changes its generation,
 //     so reads and writes that are in flight cannot bring a removed record back.
 //
-// The generation number is included in every receipt, and in the keys under which delayed records are stored.
+// The generation number is included in every receipt, and in the keys of the inbox.
 // Changing it ends all leases and hides all delayed records at once, however many there are.
 
 // maxRememberedResets is the number of resets whose retries a queue recognizes.
@@ -33,7 +33,7 @@ type Control struct {
 
 	// In a sharded queue, the remaining fields are set only in the first shard.
 
-	// Sweeping is true while the store of delayed records may still hold records from before the last reset,
+	// Sweeping is true while the inbox may still hold records from before the last reset,
 	// which have yet to be deleted.
 	Sweeping bool
 	// committed is the generation number of the last committed reset, and target is the encoded cursor that the
@@ -135,7 +135,7 @@ func (s *State) ApplyReset(first *State) error {
 	}
 	for r := s.last; r != nil; r = r.prev {
 		if r.phase == dying {
-			r.due = 0 // the reset invalidates its copy in the store of delayed records, so read it from the log
+			r.due = 0 // the reset invalidates its key in the inbox, so read it from the log
 			continue
 		}
 		s.Forget(r.place)
@@ -146,7 +146,7 @@ func (s *State) ApplyReset(first *State) error {
 		s.target = ""
 	}
 	s.cursor, s.Generation, s.Sweeping = to, first.committed, s.Number == 0
-	s.Scheduled, s.deferred, s.deferredInexact, s.parking, s.acks = 0, 0, false, nil, ackHistory{}
+	s.Scheduled, s.deferred, s.deferredInexact, s.acks = 0, 0, false, ackHistory{}
 	s.Schedule.reset()
 	s.Overrides = Overrides{}
 	s.limiter.orphans = nil

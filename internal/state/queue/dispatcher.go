@@ -27,9 +27,12 @@ const (
 // after each wait. Nothing of a Dispatcher is stored.
 type Dispatcher struct {
 	state *State
-	// Reads decides when the log is read, and Scans when the schedule is.
+	// Reads decides when the log is read.
 	Reads ReadAhead
-	Scans ScanTimer
+	// Arriving is set by the driver while the inbox of a queue that was just loaded may hold due jobs. Claims then do not
+	// report an empty queue.
+	Arriving bool
+
 	offer offer
 	// slowReadUntil is when claims stop waiting for a slow read of payloads.
 	slowReadUntil time.Duration
@@ -92,8 +95,6 @@ const (
 	Deliver Action = iota + 1
 	// Read means that the driver must start its reader or, if that is in a long poll, interrupt the poll.
 	Read
-	// Scan means that the driver must start a scan of the schedule at Step.From.
-	Scan
 	// Recall means that the driver must take up to Step.Limit due jobs from the runs, check the keys that Schedule.StartCheck
 	// returns, and then call Schedule.EndRecall.
 	Recall
@@ -106,8 +107,7 @@ const (
 // Step is a decision about a claim.
 type Step struct {
 	Action Action
-	// From is the earliest due time that a Scan must cover.
-	From  ident.Timestamp
+	// Limit is the most jobs that a Recall may take.
 	Limit int
 	// WakeAt is the end of a Wait.
 	WakeAt time.Duration
@@ -133,9 +133,6 @@ func (d *Dispatcher) Next(c *Claim, in Conditions) Step {
 	}
 	if s.Reorder() {
 		c.phase = claimWatching // reading was suspended until now, so an earlier search proves nothing
-	}
-	if from, ok := d.StartScan(in); ok {
-		return Step{Action: Scan, From: from}
 	}
 	if limit, ok := d.startRecall(c, in); ok {
 		return Step{Action: Recall, Limit: limit}
@@ -224,12 +221,6 @@ func (d *Dispatcher) nextEvent(in Conditions, limit time.Duration) time.Duration
 	if d.offer.pending(in.Now) > 0 {
 		at = min(at, d.offer.until)
 	}
-	if later := d.Scans.due.Sub(in.Day); d.Scans.IsSet() && later > 0 {
-		at = in.Now + min(at-in.Now, later)
-	}
-	if d.Scans.IsSet() && d.Scans.retryAt > in.Now {
-		at = min(at, d.Scans.retryAt)
-	}
 	if due := d.state.Schedule.manifest.WakeAt(); due > in.Day {
 		at = in.Now + min(at-in.Now, due.Sub(in.Day))
 	}
@@ -272,7 +263,7 @@ func (o offer) pending(now time.Duration) int {
 // FreeSlots returns how many more records the queue can take, apart from those that the fetch in flight may return.
 func (d *Dispatcher) FreeSlots() int { return max(d.state.FreeSlots()-d.Reads.reserved, 0) }
 
-// crowded reports whether the queue is so close to its limit of open records that a read or a scan may be waiting for
+// crowded reports whether the queue is so close to its limit of open records that a read or a recall may be waiting for
 // space.
 func (d *Dispatcher) crowded() bool { return d.FreeSlots() < MaxReadAhead }
 
@@ -298,21 +289,11 @@ func (d *Dispatcher) Unblocked(m Mark) bool {
 	return s.Ready() > m.ready || m.crowded || m.limited && !s.limiter.isFull(s) || m.trials != s.suspects.changes
 }
 
-// StartScan reports whether the driver must start a scan of the schedule now, and from which due time. A scan has to
-// skip the records that the queue has already loaded, so it is put off until the queue has space for a large batch or has
-// nothing to deliver.
-func (d *Dispatcher) StartScan(in Conditions) (from ident.Timestamp, ok bool) {
-	if d.FreeSlots() == 0 || d.crowded() && d.state.Ready() > 0 {
-		return 0, false
-	}
-	return d.Scans.start(in)
-}
-
 // NeedsDay reports whether any job waits on disk, so that a decision depends on Conditions.Day.
-func (d *Dispatcher) NeedsDay() bool { return d.Scans.IsSet() || d.state.Schedule.manifest.Runs() > 0 }
+func (d *Dispatcher) NeedsDay() bool { return d.state.Schedule.manifest.Runs() > 0 }
 
 // loading reports whether records may become ready without a read of the log.
-func (d *Dispatcher) loading() bool { return d.Scans.running || d.state.Schedule.recalling }
+func (d *Dispatcher) loading() bool { return d.Arriving || d.state.Schedule.recalling }
 
 // startRecall reports whether a claim needs the step Recall, and for how many jobs. Due jobs are read ahead as far as new
 // records are, but independently of them. Both are claimed in the order of their arrival, so neither can starve the other.

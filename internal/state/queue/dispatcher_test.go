@@ -10,11 +10,12 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/state/schedule"
 	"github.com/quirelog/quire/internal/testing/testscale"
 	"github.com/quirelog/quire/status"
 )
 
-// modelDriver drives a dispatcher over a log and a schedule in memory. Reads and scans stay in flight until the test
+// modelDriver drives a dispatcher over a log and a schedule in memory. Reads and recalls stay in flight until the test
 // finishes them.
 type modelDriver struct {
 	t     *testing.T
@@ -25,15 +26,16 @@ type modelDriver struct {
 	trace []string
 
 	// log holds the key of each record, by offset.
-	log      []uint64
-	schedule []FetchedRecord
+	log   []uint64
+	pages pages
 	// starting is true while the reader has been started and has yet to run.
 	starting bool
 	// fetch is the read in flight. It ends at fetchEnd if it is a long poll.
 	fetch       *Fetch
 	fetchEnd    time.Duration
 	interrupted bool
-	scanFrom    ident.Timestamp
+	// recall is the limit of the recall in flight, or 0.
+	recall int
 
 	waiting []*modelClaim
 	leases  []Lease
@@ -49,7 +51,7 @@ type modelClaim struct {
 
 func newModelDriver(t *testing.T, settings Settings) *modelDriver {
 	s := New(settings, start)
-	return &modelDriver{t: t, s: s, d: NewDispatcher(s), now: 1}
+	return &modelDriver{t: t, s: s, d: NewDispatcher(s), now: 1, pages: pages{all: map[schedule.PageID]*schedule.Page{}}}
 }
 
 func (m *modelDriver) conditions() Conditions {
@@ -73,11 +75,11 @@ func (m *modelDriver) serve(c *modelClaim) {
 		case Read:
 			m.read()
 			continue
-		case Scan:
-			if m.scanFrom != 0 {
-				m.t.Fatal("two scans run at once")
+		case Recall:
+			if m.recall != 0 {
+				m.t.Fatal("two recalls run at once")
 			}
-			m.scanFrom = step.From
+			m.recall = step.Limit
 			continue
 		case Deliver:
 			leases := m.s.Claim(m.now, c.Max, time.Minute, anything)
@@ -182,31 +184,21 @@ func (m *modelDriver) finishFetch(err error) bool {
 	return true
 }
 
-func (m *modelDriver) finishScan(failed bool) bool {
-	from, day := m.scanFrom, m.conditions().Day
-	if from == 0 {
+func (m *modelDriver) finishRecall() bool {
+	if m.recall == 0 {
 		return false
 	}
-	m.schedule = slices.DeleteFunc(m.schedule, func(r FetchedRecord) bool {
-		switch {
-		case failed || r.Due < from:
-		case r.Due > day:
-			m.d.Scans.Add(r.Due)
-		default:
-			m.s.IngestDue(m.now, []FetchedRecord{r})
-			return true
-		}
-		return false
-	})
-	m.scanFrom = 0
-	m.d.Scans.Finish(m.now, failed)
+	items, edit := m.s.Schedule.Manifest().Take(&m.pages, m.conditions().Day, m.recall)
+	m.s.Schedule.Recall(m.now, items, edit)
+	m.s.Schedule.EndRecall()
+	m.recall = 0
 	m.wake(true)
 	return true
 }
 
-// finishIO completes reads and scans until only a long poll is left.
+// finishIO completes reads and recalls until only a long poll is left.
 func (m *modelDriver) finishIO() {
-	for n := 0; m.finishFetch(nil) || m.finishScan(false); n++ {
+	for n := 0; m.finishFetch(nil) || m.finishRecall(); n++ {
 		if n > 10_000 {
 			m.t.Fatal("the reader does not come to rest")
 		}
@@ -220,9 +212,9 @@ func (m *modelDriver) append(n int) {
 }
 
 func (m *modelDriver) delay(id int, by time.Duration) {
-	r := FetchedRecord{Place: keyindex.Place{Range: 2, Offset: ident.Offset(id)}, Due: m.conditions().Day.Add(by)}
-	m.schedule = append(m.schedule, r)
-	m.d.Scans.Add(r.Due)
+	day := m.conditions().Day
+	job := schedule.Entry{Place: keyindex.Place{Range: 2, Offset: ident.Offset(id)}, Position: schedule.Position{Due: day.Add(by)}}
+	takeIn(m.t, m.s, &m.pages, day, job)
 	m.wake(true)
 }
 
@@ -254,7 +246,7 @@ func runRandomDriver(t *testing.T, seed uint64) []string {
 		func() { m.pass(duration()) },
 		func() { m.finishFetch(nil) },
 		func() { m.finishFetch(errOutage) },
-		func() { m.finishScan(r.IntN(3) == 0) },
+		func() { m.finishRecall() },
 		func() { m.s.SetPaused(r.IntN(4) == 0); m.wake(true) },
 		func() { m.full = r.IntN(4) == 0 },
 		func() { m.d.Offer(m.now, r.IntN(3)) },
@@ -262,7 +254,7 @@ func runRandomDriver(t *testing.T, seed uint64) []string {
 		m.ackAll,
 		func() {
 			m.finishIO()
-			if m.pass(offerTimeout); m.s.Delivers() && m.s.Ready() > 0 && len(m.waiting) > 0 && !m.d.Reads.Running() && m.scanFrom == 0 {
+			if m.pass(offerTimeout); m.s.Delivers() && m.s.Ready() > 0 && len(m.waiting) > 0 && !m.d.Reads.Running() && m.recall == 0 {
 				t.Fatalf("seed %d: a claim sleeps although %d records are ready", seed, m.s.Ready())
 			}
 		},
@@ -279,8 +271,8 @@ func runRandomDriver(t *testing.T, seed uint64) []string {
 		m.finishIO()
 		got = c.got
 	}
-	if read := int(m.s.Cursor().Entries[0].Place.Offset); read < len(m.log) || m.s.Open() > 0 || len(m.schedule) > 0 {
-		t.Fatalf("seed %d: a claim found nothing with %d unread, %d open and %d due records", seed, len(m.log)-read, m.s.Open(), len(m.schedule))
+	if read := int(m.s.Cursor().Entries[0].Place.Offset); read < len(m.log) || m.s.Open() > 0 || m.s.Schedule.Len() > 0 {
+		t.Fatalf("seed %d: a claim found nothing with %d unread, %d open and %d due records", seed, len(m.log)-read, m.s.Open(), m.s.Schedule.Len())
 	}
 	return m.trace
 }
@@ -380,13 +372,17 @@ func TestOfferedRecordIsHiddenFromWaitingClaims(t *testing.T) {
 	}
 }
 
-func TestWaitingClaimWakesToRepeatFailedScan(t *testing.T) {
+func TestClaimWaitsForInboxOfLoadedQueue(t *testing.T) {
 	m := newModelDriver(t, Settings{})
-	m.d.Scans.Invalidate()
-	c := m.claim(1, time.Minute, false)
-	m.finishScan(true)
-	if m.serve(c); c.wakeAt != m.now+scanRetryInterval {
-		t.Errorf("the claim wakes after %v, want %v", c.wakeAt-m.now, scanRetryInterval)
+	m.d.Arriving = true
+	c := m.claim(1, 0, false)
+	if m.finishIO(); c.done {
+		t.Fatal("the claim has reported an empty queue")
+	}
+	m.delay(1, 0)
+	m.d.Arriving = false
+	if m.finishIO(); c.got != 1 {
+		t.Errorf("the claim got %d jobs, want 1", c.got)
 	}
 }
 

@@ -20,9 +20,6 @@ func (r *record) markDue(at time.Duration) { r.dueAt = cmp.Or(at, -1) }
 
 // appendDueTimes appends the section with the field dueAt.
 func appendDueTimes(b []byte, s *State, at moment) []byte {
-	if !s.Schedule.Enabled {
-		return b
-	}
 	skipped := uint64(0)
 	for r := s.first; r != nil; r = r.next {
 		if r.dueAt == 0 || r.phase == delayed { // the end of the delay will replace it

@@ -96,20 +96,13 @@ func (s *State) Cancel(day ident.Timestamp, p keyindex.Place) bool {
 	return true
 }
 
-// CancelStored records the cancellation of a delayed or redriven record that is stored under a key of its own, and is not
-// open. The caller must delete that key.
-func (s *State) CancelStored(day ident.Timestamp, p keyindex.Place) {
-	s.Scheduled -= min(s.Scheduled, 1)
-	s.Overrides.remember(day, p)
-}
-
 // RunNow ends the delay of the open record at p, if it has one. In an ordered queue, a retry keeps its place at the head
 // of its key, and a record with a producer's delay goes behind the key's open records, as it would when it is due.
 func (s *State) RunNow(now time.Duration, p keyindex.Place) {
 	switch r := s.records[p]; {
 	case r == nil:
 	case r.phase == parking:
-		s.Unpark(now, p)
+		s.unpark(now, p)
 	case r.phase == delayed:
 		s.pinThrough(r)
 		s.stopTimer(r)

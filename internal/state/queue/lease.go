@@ -15,8 +15,7 @@ type Lease struct {
 	Attempt uint32
 	// Since is the time of delivery, or 0 if an earlier coordinator granted the lease and did not hand it over.
 	Since time.Duration
-	// Due is the time for which a delayed record was scheduled, if it was read from the store of delayed
-	// records. Otherwise it is 0.
+	// Due is the time in the record's key, or 0 if it has none; see KeyedCopy.
 	Due ident.Timestamp
 	// Receipt is a hash of the consumer's receipt. It does not change when another broker takes over.
 	Receipt uint64

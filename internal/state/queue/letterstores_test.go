@@ -50,9 +50,9 @@ func TestRecountIncludesConcurrentDeadLettersOnce(t *testing.T) {
 	places := []keyindex.Place{{Range: 1, Offset: 1}, {Range: 1, Offset: 2}, {Range: 1, Offset: 3}, {Range: 1, Offset: 4}}
 	var fetched []FetchedRecord
 	for _, p := range places {
-		fetched = append(fetched, FetchedRecord{Place: p, Due: 1})
+		fetched = append(fetched, FetchedRecord{Place: p})
 	}
-	s.IngestDue(1, fetched)
+	s.Ingest(1, FetchResult{Records: fetched, Next: s.Cursor()})
 	for _, p := range places {
 		s.markDead(s.records[p], "")
 	}

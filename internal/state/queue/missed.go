@@ -6,7 +6,7 @@ import "github.com/quirelog/quire/internal/state/keyindex"
 // They are lost if retention removes them.
 func (s *State) WaitingInLog() (places []keyindex.Place) {
 	for r := s.first; r != nil; r = r.next {
-		if !r.hasCopy() && (r.phase == ready || r.phase == suspect || r.phase == unreadable || r.phase == delayed || r.phase == blocked || r.direct) {
+		if !r.hasCopy() && (r.phase == ready || r.phase == suspect || r.phase == unreadable || r.phase == delayed || r.phase == blocked || r.phase == parking) {
 			places = append(places, r.place)
 		}
 	}

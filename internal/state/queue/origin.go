@@ -41,8 +41,8 @@ func (s *State) ForgetOrigin(p keyindex.Place) {
 // future are stored.
 const redrivenBefore ident.Timestamp = 1 << 44
 
-// RedrivenDue returns the due time for a dead letter that returns to its queue. Such a record is handled like a delayed
-// one that is overdue. The time differs for each death of the record, and so do its receipts.
+// RedrivenDue returns the due time for the key of a dead letter that returns to its queue. The time differs for each death
+// of the record, so a superseded key is never written again.
 func RedrivenDue(died ident.Timestamp) ident.Timestamp { return 1 + died%(redrivenBefore-1) }
 
 // IsRedriven reports whether a due time is a result of RedrivenDue.

@@ -23,6 +23,18 @@ const (
 	maxParkingLateness = time.Second
 )
 
+// PlanDelay decides where a fetched record waits if its earliest delivery time is in the future. It sets t.Delay to keep the
+// record in memory, or t.Due to move it to a run.
+func (s *State) PlanDelay(t *FetchedRecord, notBefore, day ident.Timestamp) {
+	switch wait := notBefore.Sub(day); {
+	case wait <= 0:
+	case s.Ordered || wait > MaxWaitInMemory || s.Delayed() >= MaxWaitingInMemory: // in memory, it would block its key
+		t.Due = notBefore
+	default:
+		t.Delay = wait
+	}
+}
+
 // Departure is an open record that is about to be parked.
 type Departure struct {
 	// Entry is the job without its payload. In an unordered queue it lacks its key too.
@@ -44,7 +56,7 @@ func (d *Departure) CanFollow(prev *Departure) bool {
 
 // NeedsPark reports whether PlanPark may find records. If urgent is false, the caller can wait for more of them.
 func (w *Schedule) NeedsPark() (needed, urgent bool) {
-	needed = w.Enabled && w.arrivals > 0
+	needed = w.arrivals > 0
 	return needed, needed && (w.arrivals >= MaxWaitingInMemory || w.s.FreeSlots() == 0)
 }
 
@@ -65,7 +77,7 @@ func (w *Schedule) PlanPark(now time.Duration, day ident.Timestamp) (list []Depa
 	for r := s.first; r != nil; r = r.next {
 		var due ident.Timestamp
 		switch {
-		case r.direct:
+		case r.phase == parking:
 			list = append(list, w.departure(r, r, r.due))
 			continue
 		case r.phase == delayed:
@@ -87,7 +99,7 @@ func (w *Schedule) PlanPark(now time.Duration, day ident.Timestamp) (list []Depa
 func (w *Schedule) departure(r, head *record, due ident.Timestamp) Departure {
 	e := schedule.Entry{
 		Position: schedule.Position{Due: due, Seq: r.turn}, Place: r.place, Key: r.key, Attempts: r.attempts, Marks: r.marks,
-		HoldsKey: w.s.Ordered && !r.direct, Redriven: IsRedriven(r.due) || r.from != nil && r.from.redriven,
+		HoldsKey: w.s.Ordered && r.phase != parking, Redriven: IsRedriven(r.due) || r.from != nil && r.from.redriven,
 	}
 	switch {
 	case r.phase == blocked:
@@ -104,10 +116,9 @@ func (w *Schedule) stillWaits(d *Departure) bool {
 	return w.s.records[r.place] == r && w.Waits(r.place) && r.until == d.until && r.attempts == d.Attempts && r.marks == d.Marks
 }
 
-// CommitPark adds a run that was written with the given jobs, and removes their records from memory. It returns the
-// copies that it has added to Superseded.
-func (w *Schedule) CommitPark(list []Departure, run schedule.Run) []KeyedCopy {
-	s, known := w.s, len(w.Superseded)
+// CommitPark adds a run that was written with the given jobs, and removes their records from memory.
+func (w *Schedule) CommitPark(list []Departure, run schedule.Run) {
+	s := w.s
 	parked := make([]*Departure, 0, len(list))
 	var prev *Departure
 	for i := range list {
@@ -122,9 +133,6 @@ func (w *Schedule) CommitPark(list []Departure, run schedule.Run) []KeyedCopy {
 	// Go backwards, so that the head of a key leaves last and releases only records that stay.
 	for i := len(parked) - 1; i >= 0; i-- {
 		r := parked[i].r
-		if r.due > 0 && !r.direct {
-			w.Superseded = append(w.Superseded, KeyedCopy{r.place, r.due})
-		}
 		if parked[i].HoldsKey && r == parked[i].head {
 			w.closeKey(r)
 		}
@@ -133,41 +141,26 @@ func (w *Schedule) CommitPark(list []Departure, run schedule.Run) []KeyedCopy {
 	if w.stranded.planned != w.stranded.events {
 		w.outdateDueTimes() // the run may have due times from before that event
 	}
-	return w.Superseded[known:]
 }
 
-// NextSeq returns the sequence number for an entry that does not come from an open record.
-func (w *Schedule) NextSeq() uint64 {
+// nextSeq returns the sequence number for an entry that does not come from an open record.
+func (w *Schedule) nextSeq() uint64 {
 	w.lastTurn++
 	return w.lastTurn
 }
 
-// CommitMigration adds a run that was written with jobs from keys of their own, and lists those keys as superseded.
-func (w *Schedule) CommitMigration(moved []KeyedCopy, run schedule.Run) {
-	w.manifest = w.manifest.With(run)
-	w.changes++
-	w.Superseded = append(w.Superseded, moved...)
-	w.s.Scheduled -= min(w.s.Scheduled, uint64(len(moved)))
-}
-
 // Parking returns the number of open records with a producer's delay that are about to be parked.
-func (w *Schedule) Parking() int { return w.direct }
-
-// ParksUnderKeys reports whether any open record is still to be copied to a key of its own.
-func (w *Schedule) ParksUnderKeys() bool {
-	_, parking := w.s.Moving()
-	return parking > 0
-}
+func (w *Schedule) Parking() int { return w.parking }
 
 // Maintain must be called about once per second. It makes the queue try again to park the records that wait in memory, and
 // check again those that wait for a job on disk. It also releases the records that became due before they could be parked:
 // at once if failing is true, which means that the last write has failed.
 func (w *Schedule) Maintain(now time.Duration, day ident.Timestamp, failing bool) {
 	s := w.s
-	if len(s.timed) > s.leased || w.direct > 0 {
+	if len(s.timed) > s.leased || w.parking > 0 {
 		w.arrivals = max(w.arrivals, 1)
 	}
-	if w.direct == 0 && !s.Ordered {
+	if w.parking == 0 && !s.Ordered {
 		return
 	}
 	var due []*record
@@ -175,18 +168,18 @@ func (w *Schedule) Maintain(now time.Duration, day ident.Timestamp, failing bool
 		if r.awaitsParkedJob() {
 			w.recheck(r)
 		}
-		if late := day.Sub(r.due); r.direct && (late >= maxParkingLateness || late >= 0 && failing) {
+		if late := day.Sub(r.due); r.phase == parking && (late >= maxParkingLateness || late >= 0 && failing) {
 			due = append(due, r)
 		}
 	}
 	slices.SortStableFunc(due, func(a, b *record) int { return cmp.Compare(a.due, b.due) })
 	for _, r := range due {
-		s.Unpark(now, r.place)
+		s.unpark(now, r.place)
 	}
 }
 
 // Waits reports whether the record at p is open and neither ready nor in the hands of a consumer.
 func (w *Schedule) Waits(p keyindex.Place) bool {
 	r := w.s.records[p]
-	return r != nil && (r.direct || r.phase == delayed || r.phase == blocked)
+	return r != nil && (r.phase == parking || r.phase == delayed || r.phase == blocked)
 }

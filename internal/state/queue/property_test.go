@@ -261,19 +261,22 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 				}
 			},
 			"park": func(t *rapid.T) {
-				for _, p := range s.DrainParking() {
-					r := n.find(p)
-					if r == nil || !r.parking || r.due != s.ParksUntil(p) {
-						t.Fatalf("%v is being parked, which disagrees with the model", p)
+				for _, r := range slices.Clone(n.records) {
+					if !r.parking {
+						continue
+					}
+					if r.due != s.ParksUntil(r.place) {
+						t.Fatalf("%v is not being parked, which disagrees with the model", r.place)
 					}
 					n.settle(r)
-					schedule = append(schedule, FetchedRecord{Place: p, Key: r.key, Due: r.due})
-					s.MarkParked(p)
+					schedule = append(schedule, FetchedRecord{Place: r.place, Key: r.key, Due: r.due})
+					s.Forget(r.place)
 				}
+				s.Schedule.KeysDeleted(len(s.Schedule.Superseded))
 			},
 			"fire": func(t *rapid.T) {
 				due := rapid.IntRange(0, len(schedule)).Draw(t, "due")
-				s.IngestDue(now, schedule[:due])
+				openKeyed(s, now, schedule[:due]...)
 				for _, r := range schedule[:due] {
 					n.records = append(n.records, &plain{place: r.Place, key: r.Key, due: r.Due})
 					if s.Due(r.Place) != r.Due {

@@ -40,7 +40,7 @@
 // # Waiting claims
 //
 // State knows which records can be claimed. A Dispatcher decides when a claim gets them, and asks the caller to read the
-// log (ReadAhead) or to scan the schedule of delayed records (ScanTimer) while too few are ready.
+// log (ReadAhead) or to recall due jobs from the runs while too few are ready.
 //
 // # Invariants
 //
@@ -100,7 +100,7 @@ const (
 	delayed                 // waiting for a delay to elapse
 	blocked                 // waiting for an earlier record with the same key
 	dying                   // waiting to be written as a dead letter
-	parking                 // waiting to be copied to the store of long-delayed records
+	parking                 // has a producer's delay, and waits to be written to a run
 	reserved                // waiting for the outcome of a transaction
 	suspect                 // waiting for a trial
 	unreadable              // waiting until its payload can be read
@@ -119,7 +119,7 @@ type record struct {
 	// from is set if the record came from a run.
 	from  *provenance
 	until time.Duration // expiry of the lease or delay, or 0
-	// due is the delivery time of a record that is parking, or that was read from a key of its own.
+	// due is the delivery time of a record that is parking, or the time in its key; see KeyedCopy.
 	due ident.Timestamp
 	// dueAt is when a delay in memory last ended or the record was redriven, or 0. Its age counts from then.
 	dueAt time.Duration
@@ -136,8 +136,8 @@ type record struct {
 	// slotNamed is true if the receipt of the current lease is known to contain the first byte of the key's
 	// hash. That byte routes an ack to the right shard if the queue is sharded during the lease.
 	slotNamed bool
-	// direct is true for a parking record that goes into a run, and not under a key of its own.
-	direct bool
+	// boundForRun is only used while a state is loaded; see Schedule.redirectParking.
+	boundForRun bool
 	// untried is true for a recalled record that has been ready ever since.
 	untried   bool
 	gate      keyGate
@@ -192,9 +192,8 @@ type State struct {
 	// merged. othersFrom is the cursor at which the last read of the keys without a backlog started.
 	deferredInexact bool
 	othersFrom      cursors.Cursor
-	// dying lists the records that must be written as dead letters, and parking lists those that must be copied
-	// to the store of delayed records. DrainDying and DrainParking return and clear the lists.
-	dying, parking []keyindex.Place
+	// dying lists the records that must be written as dead letters. DrainDying returns and clears the list.
+	dying []keyindex.Place
 	// reasons holds, where known, why each record that is waiting to be dead-lettered failed.
 	reasons map[keyindex.Place]string
 	// checkpoints holds the starting points of the recent reads from the log that can still be undone to free
@@ -212,7 +211,7 @@ type State struct {
 	// and ackedWriting those in the write in flight. Both block their keys until the ack is durable.
 	ackedUnwritten, ackedWriting []*record
 	// Missed counts the records that retention removed before they were acknowledged or dead-lettered.
-	// Scheduled counts the delayed and redriven records that are stored under keys of their own, and are not in memory.
+	// Scheduled counts the jobs in the inbox that the queue has yet to take in; see KeyedCopy.
 	// Dead counts dead letters.
 	Missed, Scheduled, Dead uint64
 	// Letters says where the dead letters are. recount is set while they are being counted.
@@ -253,15 +252,13 @@ func (s *State) Leased() int { return s.leased + s.reserved }
 // dead-lettered.
 func (s *State) Open() int { return len(s.records) }
 
-// Delayed returns the number of records that are not yet due, both in memory and in the store of delayed
-// records.
+// Delayed returns the number of records that are not yet due, both in memory and on disk.
 func (s *State) Delayed() uint64 {
 	parked := s.Schedule.manifest.Counts()
-	return uint64(len(s.timed)-s.leased+s.Schedule.direct) + s.Scheduled + parked[schedule.Delayed] + parked[schedule.Retrying]
+	return uint64(len(s.timed)-s.leased+s.Schedule.parking) + s.Scheduled + parked[schedule.Delayed] + parked[schedule.Retrying]
 }
 
-// FetchedRecord is the metadata of a record that was read from the log or from the schedule, the store of
-// records with long delays.
+// FetchedRecord is the metadata of a record that was read from the log.
 type FetchedRecord struct {
 	Place keyindex.Place
 	// Key is the hash of the record's key. It is arbitrary for a record without a key.
@@ -269,8 +266,7 @@ type FetchedRecord struct {
 	// Origin is zero unless the topic is compacted.
 	Origin Origin
 	// Delay is how long to hold the record in memory before delivering it. For a long delay the caller sets Due
-	// instead, and the record is moved to the schedule, a separate store of delayed records, until that time
-	// (Q5).
+	// instead, and the record waits in a run until that time (Q5).
 	Delay time.Duration
 	Due   ident.Timestamp
 	// Epoch is the record's leader epoch, and Hidden is the number of internal records before it in its range.
@@ -326,7 +322,7 @@ func (s *State) Ingest(now time.Duration, read FetchResult) {
 		}
 		r := &record{place: t.Place, key: t.Key, origin: t.Origin, due: t.Due}
 		if r.due > 0 {
-			r.phase, r.direct = parking, s.Schedule.Enabled
+			r.phase = parking
 		}
 		s.add(r, now, t.Delay)
 	}
@@ -345,12 +341,7 @@ func (s *State) Ingest(now time.Duration, read FetchResult) {
 	s.updateDeferredCount(&read, share, left)
 }
 
-// DrainParking returns the records that have been found to have a long delay since the last call. Each stays in
-// memory until the caller has copied it to the store of delayed records and calls MarkParked.
-func (s *State) DrainParking() []keyindex.Place { return s.drainOpen(&s.parking) }
-
-// ParksUntil returns the due time of a record that is waiting to be copied to the store of delayed records, and
-// 0 for any other record.
+// ParksUntil returns the due time of a record that is waiting to be written to a run, and 0 for any other record.
 func (s *State) ParksUntil(p keyindex.Place) ident.Timestamp {
 	if r := s.records[p]; r != nil && r.phase == parking {
 		return r.due
@@ -358,17 +349,8 @@ func (s *State) ParksUntil(p keyindex.Place) ident.Timestamp {
 	return 0
 }
 
-// MarkParked removes a record from the queue's memory after it has been copied to the store of delayed records.
-func (s *State) MarkParked(p keyindex.Place) {
-	if r := s.records[p]; r != nil && r.phase == parking {
-		s.remove(r)
-		s.Scheduled++
-	}
-}
-
-// Unpark cancels the move of a record to the store of delayed records, and makes it available for delivery. The
-// caller uses it for a record that became due before it was copied.
-func (s *State) Unpark(now time.Duration, p keyindex.Place) {
+// unpark makes a parking record available for delivery, because it has become due before its run was written.
+func (s *State) unpark(now time.Duration, p keyindex.Place) {
 	if r := s.records[p]; r != nil && r.phase == parking {
 		s.remove(r)
 		s.Pin() // undoing an earlier read would now lose this record
@@ -376,45 +358,14 @@ func (s *State) Unpark(now time.Duration, p keyindex.Place) {
 	}
 }
 
-// Moving returns how many records are waiting to be written as dead letters, and how many to be stored as delayed
-// records under keys of their own.
-func (s *State) Moving() (toDead, toSchedule int) {
+// Dying returns the number of records that are waiting to be written as dead letters.
+func (s *State) Dying() (n int) {
 	for r := s.first; r != nil; r = r.next {
-		switch r.phase {
-		case dying:
-			toDead++
-		case parking:
-			if !r.direct {
-				toSchedule++
-			}
+		if r.phase == dying {
+			n++
 		}
 	}
-	return toDead, toSchedule
-}
-
-// IngestDue adds records from the store of delayed records that have become due. They also remain in that store
-// until they are acknowledged or dead-lettered.
-func (s *State) IngestDue(now time.Duration, due []FetchedRecord) {
-	for i := range due {
-		if s.records[due[i].Place] == nil {
-			s.checkpoints = nil // undoing an earlier read would now lose this record
-			r := &record{place: due[i].Place, key: due[i].Key, due: due[i].Due}
-			if IsRedriven(r.due) {
-				r.markDue(now)
-			}
-			s.add(r, now, 0)
-			s.Scheduled -= min(s.Scheduled, 1)
-		}
-	}
-}
-
-// Due returns the time for which the record at p was scheduled, if it was read from the store of delayed
-// records, and 0 otherwise.
-func (s *State) Due(p keyindex.Place) ident.Timestamp {
-	if r := s.records[p]; r != nil && r.phase != parking {
-		return r.due
-	}
-	return 0
+	return n
 }
 
 // add inserts a record into the queue's in-memory state, and files it according to its delivery state, such as
@@ -446,11 +397,8 @@ func (s *State) add(r *record, now, delay time.Duration) {
 		r.until = now + delay
 	}
 	switch {
-	case r.direct:
-		s.pinThrough(r)
 	case r.phase == parking:
 		s.pinThrough(r)
-		s.parking = append(s.parking, r.place)
 	case r.phase == dying:
 		s.dying = append(s.dying, r.place)
 	case r.prevInKey != nil:
@@ -485,12 +433,9 @@ func (s *State) makeAvailable(r *record) {
 // DrainDying returns the records that have been marked for dead-lettering since the last call. Each stays in
 // the queue until the caller has stored its dead letter and calls MarkDeadLettered, so that a crash cannot lose
 // it (Q2).
-func (s *State) DrainDying() []keyindex.Place { return s.drainOpen(&s.dying) }
-
-// drainOpen empties the list and returns those of its records that the queue still holds.
-func (s *State) drainOpen(list *[]keyindex.Place) []keyindex.Place {
-	open := slices.DeleteFunc(*list, func(p keyindex.Place) bool { return s.records[p] == nil })
-	*list = nil
+func (s *State) DrainDying() []keyindex.Place {
+	open := slices.DeleteFunc(s.dying, func(p keyindex.Place) bool { return s.records[p] == nil })
+	s.dying = nil
 	return open
 }
 
@@ -502,7 +447,7 @@ func (s *State) Has(p keyindex.Place) bool { return s.records[p] != nil }
 func (s *State) IsDying(p keyindex.Place) bool { return s.Has(p) && s.records[p].phase == dying }
 
 // LogLocations returns the locations of the unacknowledged records that can be read only from the log, because
-// they have no copy in the store of delayed records.
+// the queue has no copy of them.
 func (s *State) LogLocations() (places []keyindex.Place) {
 	for r := s.first; r != nil; r = r.next {
 		if !r.hasCopy() {
@@ -510,15 +455,6 @@ func (s *State) LogLocations() (places []keyindex.Place) {
 		}
 	}
 	return places
-}
-
-// Oldest returns the log location of the unacknowledged record that the queue read first, as a one-element
-// slice, or nil if there is none.
-func (s *State) Oldest() []keyindex.Place {
-	if s.first == nil {
-		return nil
-	}
-	return []keyindex.Place{s.first.place}
 }
 
 // Attempts returns how many times the unacknowledged record at the given log location has been delivered.

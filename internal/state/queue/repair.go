@@ -41,6 +41,7 @@ func (d *decoder) repair() bool {
 	d.readKeys()
 	d.mergeDuplicates()
 	d.addRecords()
+	d.state.Schedule.redirectParking()
 	if d.version >= version2 {
 		d.state.loadBackoffAndBacklog(&d.in)
 	}
@@ -93,8 +94,8 @@ func (d *decoder) mergeDuplicates() {
 			continue
 		}
 		first := &merged[i]
-		if r.due > 0 && r.phase != parking {
-			// Keep the link to the record's copy in the schedule, so that its ack deletes the copy.
+		if r.hasKey() {
+			// Keep the link to the record's key, so that its ack supersedes the key.
 			if first.due = r.due; first.phase == parking {
 				first.phase = ready
 			}

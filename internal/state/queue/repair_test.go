@@ -61,7 +61,7 @@ func TestRepairLosesNoRecord(t *testing.T) {
 func TestRecordFromScheduleAndLogIsHeldOnce(t *testing.T) {
 	at := cursorAt(cursors.Place{Range: 1, Epoch: 1, Offset: 2})
 	s := New(Settings{}, at)
-	s.IngestDue(1, []FetchedRecord{{Place: placeAt(0), Due: 5}})
+	openKeyed(s, 1, FetchedRecord{Place: placeAt(0), Due: 5})
 	s.Ingest(1, FetchResult{Records: []FetchedRecord{{Place: placeAt(0)}, {Place: placeAt(1)}}, Next: at})
 	if leases := s.Claim(2, 10, time.Minute, anything); len(leases) != 2 {
 		t.Errorf("leased %+v, want each record once", leases)

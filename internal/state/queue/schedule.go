@@ -24,16 +24,13 @@ const recallReserve = 256
 // In an ordered queue a parked job still holds its key; see keyGate.
 type Schedule struct {
 	s *State
-	// Enabled is true once all nodes can read runs. Until then, retries stay in memory, and the caller stores each record
-	// with a long delay under a key of its own.
-	Enabled bool
-	// Migrated is true once no such key is left.
+	// Migrated is true once the inbox has no delayed job of an older release left to take in.
 	Migrated bool
 	// Stores has a bit for each store that may hold pages of this queue or shard. It must be durable before the first is
 	// written, so that a sweep finds the pages of a run that was never committed.
 	Stores uint64
-	// Superseded lists the copies under keys of their own whose jobs have moved into runs. The caller deletes them once the
-	// state is durable, and must not deliver them.
+	// Superseded lists the keys of the inbox whose jobs are in runs or finished. The caller deletes them once the state is
+	// durable.
 	Superseded []KeyedCopy
 
 	manifest schedule.Manifest
@@ -43,9 +40,9 @@ type Schedule struct {
 	changes uint64
 	// arrivals counts the records that have begun to wait since the last PlanPark.
 	arrivals int
-	// direct counts the open records with that flag, recalled those that came from a run, and untried those of them that
+	// parking counts the open records in that phase, recalled those that came from a run, and untried those of them that
 	// have been ready ever since.
-	direct, recalled, untried int
+	parking, recalled, untried int
 	// recalling is true from Dispatcher.StartRecall to EndRecall.
 	recalling bool
 
@@ -62,12 +59,6 @@ type Schedule struct {
 	stranded   strandedJobs
 }
 
-// KeyedCopy identifies a delayed or redriven record that is stored under a key of its own.
-type KeyedCopy struct {
-	Place keyindex.Place
-	Due   ident.Timestamp
-}
-
 // provenance describes an open record that came from a run.
 type provenance struct {
 	// ref names the page with the payload. It is zero if only the log has that.
@@ -78,13 +69,13 @@ type provenance struct {
 
 // hasCopy reports whether the record's payload is stored apart from the log.
 func (r *record) hasCopy() bool {
-	return r.due > 0 && r.phase != parking || r.from != nil && r.from.ref != schedule.Ref{}
+	return r.hasKey() || r.from != nil && r.from.ref != schedule.Ref{}
 }
 
 // Manifest returns the runs. They do not include any open record.
 func (w *Schedule) Manifest() schedule.Manifest { return w.manifest }
 
-// Len returns the number of jobs that wait on disk, in runs or under keys of their own.
+// Len returns the number of jobs that wait on disk, in runs or in the inbox.
 func (w *Schedule) Len() uint64 { return w.manifest.Counts().Total() + w.s.Scheduled }
 
 // Changes returns a number that increases whenever a page may have become unnecessary.
@@ -186,8 +177,8 @@ func (w *Schedule) opened(r *record) {
 	if r.from != nil {
 		w.recalled++
 	}
-	if r.direct {
-		w.direct++
+	if r.phase == parking {
+		w.parking++
 		w.arrivals++
 	}
 	if w.mayBeHeld(r) {
@@ -209,8 +200,11 @@ func (w *Schedule) closed(r *record) {
 		w.recalled--
 		w.changes++
 	}
-	if r.direct {
-		w.direct--
+	if r.phase == parking {
+		w.parking--
+	}
+	if r.hasKey() {
+		w.Supersede(KeyedCopy{r.place, r.due})
 	}
 }
 

@@ -70,7 +70,7 @@ type parkingModel struct {
 
 func newParkingModel(t *testing.T, seed uint64, ordered bool) *parkingModel {
 	x := &parkingModel{t: t, rng: rand.New(rand.NewPCG(seed, 1)), s: New(Settings{Ordered: ordered}, start), now: 1, keys: 5}
-	x.s.Schedule.Enabled, x.pages.all = true, map[schedule.PageID]*schedule.Page{}
+	x.pages.all = map[schedule.PageID]*schedule.Page{}
 	x.save()
 	return x
 }
@@ -190,7 +190,6 @@ func (x *parkingModel) crash() {
 	if err != nil {
 		x.t.Fatal(err)
 	}
-	s.Schedule.Enabled = true
 	x.s, x.jobs, x.leases, x.parking, x.check = s, slices.Clone(x.storedJobs), nil, nil, nil
 }
 

@@ -19,7 +19,7 @@ const (
 
 // Flags of a record in the schedule's section. The number of its run is stored above them.
 const (
-	isDirect = 1 << iota
+	isBoundForRun = 1 << iota
 	isRecalled
 	wasRedriven
 	provenanceBits = iota
@@ -27,7 +27,7 @@ const (
 
 func appendSchedule(b []byte, s *State, _ moment) []byte {
 	w := &s.Schedule
-	if !w.Migrated && w.Stores == 0 && w.direct+w.recalled+w.manifest.Runs()+len(w.Superseded) == 0 {
+	if !w.Migrated && w.Stores == 0 && w.parking+w.recalled+w.manifest.Runs()+len(w.Superseded) == 0 {
 		return b
 	}
 	b = binary.AppendUvarint(append(b, flagIf(w.Migrated, isMigrated)|flagIf(w.stranded.possible, mayHaveStranded)), w.Stores)
@@ -53,18 +53,18 @@ func appendSchedule(b []byte, s *State, _ moment) []byte {
 func (w *Schedule) comparesTurns() bool { return w.s.Ordered && w.manifest.HoldsKeys() }
 
 func (w *Schedule) appendProvenance(b []byte) []byte {
-	n := w.direct + w.recalled
+	n := w.parking + w.recalled
 	b = binary.AppendUvarint(b, uint64(n))
 	runs := []schedule.RunID{0}
 	var due ident.Timestamp
 	for r, skipped := w.s.first, uint64(0); n > 0; r = r.next {
-		if !r.direct && r.from == nil {
+		if r.phase != parking && r.from == nil {
 			skipped++
 			continue
 		}
 		b, skipped, n = binary.AppendUvarint(b, skipped), 0, n-1
-		if r.direct {
-			b = append(b, isDirect)
+		if r.phase == parking {
+			b = append(b, isBoundForRun)
 			continue
 		}
 		flags, ref := uint64(isRecalled|flagIf(r.from.redriven, wasRedriven)), r.from.ref
@@ -83,7 +83,7 @@ func (w *Schedule) appendProvenance(b []byte) []byte {
 func loadSchedule(in *varint.Scanner, s *State, _ moment) {
 	w := &s.Schedule
 	flags := in.Uvarint()
-	w.Enabled, w.Migrated, w.Stores = true, flags&isMigrated != 0, in.Uvarint()
+	w.Migrated, w.Stores = flags&isMigrated != 0, in.Uvarint()
 	w.stranded.possible = flags&mayHaveStranded != 0
 	var err error
 	w.manifest, err = schedule.DecodeManifest(in)
@@ -94,7 +94,6 @@ func loadSchedule(in *varint.Scanner, s *State, _ moment) {
 		w.Superseded = append(w.Superseded, c)
 	}
 	w.loadProvenance(in)
-	s.parking = slices.DeleteFunc(s.parking, func(p keyindex.Place) bool { return s.records[p].direct })
 	if in.Bad = in.Bad || err != nil || flags > isMigrated|mayHaveStranded; !in.Bad && w.manifest.Runs() > 0 {
 		w.loadTurns(in)
 	}
@@ -111,11 +110,9 @@ func (w *Schedule) loadProvenance(in *varint.Scanner) {
 		bits := in.Uvarint()
 		run := bits >> provenanceBits
 		switch {
-		case r != nil && bits == isDirect && r.phase == parking:
-			r.direct = true
-			w.direct++
-			w.arrivals++
-		case r != nil && bits&(isDirect|isRecalled) == isRecalled && r.phase != parking && run <= uint64(len(runs)):
+		case r != nil && bits == isBoundForRun && r.phase == parking:
+			r.boundForRun = true
+		case r != nil && bits&(isBoundForRun|isRecalled) == isRecalled && r.phase != parking && run <= uint64(len(runs)):
 			if run == uint64(len(runs)) {
 				var id [8]byte
 				copy(id[:], in.Take(8))
@@ -139,7 +136,7 @@ func (w *Schedule) loadTurns(in *varint.Scanner) {
 	w.lastTurn = in.Uvarint()
 	for r, turn := w.s.first, uint64(0); r != nil; r = r.next {
 		if !w.comparesTurns() {
-			r.turn = w.NextSeq()
+			r.turn = w.nextSeq()
 			continue
 		}
 		turn = in.Difference(turn)

@@ -93,9 +93,8 @@ func (l *Layout) MarkPropagated(revision uint64) {
 	l.Seeds, l.Pending = nil, l.Pending && revision != l.Revision
 }
 
-// ScheduleTag returns the tag that this shard writes into the delayed records that it stores. All shards of a
-// queue use one store of delayed records, and the tag identifies a record's owner. It is 0 for an unsharded
-// queue.
+// ScheduleTag returns the tag of this shard's jobs in the inbox, which all shards of a queue share. It is 0 for an
+// unsharded queue.
 func (l *Layout) ScheduleTag() uint32 {
 	if !l.IsSharded() {
 		return 0
@@ -103,7 +102,7 @@ func (l *Layout) ScheduleTag() uint32 {
 	return uint32(l.Number) + 1
 }
 
-// OwnsScheduled reports whether this shard is responsible for delivering a stored delayed record, given the
+// OwnsScheduled reports whether this shard is responsible for a job in the inbox, given the
 // record's owner tag (see ScheduleTag), location and key hash.
 func (s *State) OwnsScheduled(mark uint32, p keyindex.Place, key uint64) bool {
 	switch {
@@ -179,6 +178,9 @@ func (s *State) narrow(l Layout) {
 	s.Layout, s.cursor = l, s.cursor.Share(l.keyRanges())
 	for r := s.last; r != nil; r = r.prev {
 		if !s.inherits(r.place, r.key) {
+			if r.hasKey() {
+				r.due = 0 // another shard needs the key
+			}
 			s.Forget(r.place)
 		}
 	}
@@ -186,7 +188,7 @@ func (s *State) narrow(l Layout) {
 	s.narrowOverrides()
 	switch {
 	case l.ByKey:
-		s.Scheduled = l.share(s.Scheduled) // an estimate, until the shard has scanned all delayed records
+		s.Scheduled = l.share(s.Scheduled) // an estimate, until the shard has emptied its inbox
 	case l.Number > 0:
 		s.Scheduled = 0
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	rg "github.com/quirelog/quire/internal/state/group"
-	"github.com/quirelog/quire/internal/state/outbox"
 	"github.com/quirelog/quire/status"
 )
 
@@ -124,5 +123,3 @@ func (g *group) Finish(digest uint64, input []byte, reserved, rejected bool) {
 	}
 	_ = g.normalize() // fails only if the topic was deleted
 }
-
-func (g *group) CleanUp(context.Context, []outbox.Stored) error { return nil }

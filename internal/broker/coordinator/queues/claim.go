@@ -31,12 +31,12 @@ const (
 
 // claims leases records to consumers. It performs the steps that rq.Dispatcher decides on, and builds the responses.
 type claims struct {
-	q         *instance
-	sharder   *sharder
-	payloads  *payloads
-	scheduler *scheduler
-	recaller  *recaller
-	reader    *logReader
+	q        *instance
+	sharder  *sharder
+	payloads *payloads
+	inbox    *inbox
+	recaller *recaller
+	reader   *logReader
 }
 
 // claimRequest is a validated request, with the state of its wait.
@@ -141,16 +141,15 @@ func (c *claims) checkServing() error {
 	return coord.ErrNotCoordinator
 }
 
-// decide starts the reads and scans that the dispatcher requests for a claim. It returns the step that follows them,
+// decide starts the reads and recalls that the dispatcher requests for a claim. It returns the step that follows them,
 // which is Deliver, Wait or GiveUp, and the time of the decision. The caller must hold q.mu.
 func (c *claims) decide(claim *rq.Claim) (rq.Step, time.Duration) {
 	c.q.used = time.Now()
+	c.inbox.start()
 	for in := c.q.conditions(); ; {
 		switch step := c.q.dispatcher.Next(claim, in); step.Action {
 		case rq.Read:
 			c.reader.startOrInterrupt()
-		case rq.Scan:
-			c.scheduler.startScan(step.From)
 		case rq.Recall:
 			c.recaller.start(step.Limit)
 		default:

@@ -22,10 +22,3 @@ func (ds *describer) countForOlderShard(ctx context.Context, d *quirev1.Describe
 func (q *instance) canShardInOrder() bool {
 	return !q.state.Ordered || !q.state.Partitioned() || q.b.Level().Has(feature.ShardPositions)
 }
-
-// enableSchedule makes the queue use runs if all nodes can read them. The caller must hold q.mu.
-func (q *instance) enableSchedule() {
-	if !q.state.Schedule.Enabled && q.b.Level().Has(feature.Schedule) {
-		q.state.Schedule.Enabled = true
-	}
-}

@@ -129,13 +129,13 @@ func (jc *jobCounter) countKeyed(ctx context.Context, now ident.Timestamp) (c rq
 	for i := range jc.shards {
 		total, migrated = total+jc.shards[i].Keyed, migrated && jc.shards[i].Migrated
 	}
-	if total == 0 || migrated || !jc.svc.b.HasStateStore(scheduleTopic) {
+	if total == 0 || migrated || !jc.svc.b.HasStateStore(delayedTopic) {
 		return rq.Counts{Ready: total}
 	}
 	prefix := storeKeys{queue: jc.key, generation: jc.generation}.schedulePrefix()
 	var keys [][]byte
 	var next []byte
-	store, err := jc.svc.b.StateStore(ctx, scheduleTopic)
+	store, err := jc.svc.b.StateStore(ctx, delayedTopic)
 	if err == nil {
 		keys, next, err = store.ScanKeys(ctx, prefix, nil)
 	}

@@ -13,24 +13,22 @@ import (
 
 // deadLetters writes and lists the dead letters of a queue.
 type deadLetters struct {
-	q         *instance
-	scheduled *scheduleStore
-	payloads  *payloads
-	counter   *letterCounter
-	job       *moveJob
+	q        *instance
+	payloads *payloads
+	counter  *letterCounter
+	job      *moveJob
 }
 
 func (dl *deadLetters) newJob(onIdle func()) *moveJob {
-	return &moveJob{q: dl.q, outages: &dl.payloads.outages, failureMessage: "dead letters are not written yet", moveBatch: dl.write, blocksKeys: true, onIdle: onIdle}
+	return &moveJob{q: dl.q, outages: &dl.payloads.outages, moveBatch: dl.write, onIdle: onIdle}
 }
 
 // submit passes the records that were newly marked for dead-lettering to the background job that
 // stores them. The caller must hold q.mu.
 func (dl *deadLetters) submit() { dl.job.submit(dl.q.state.DrainDying()) }
 
-// write stores dead letters for the first records in the given list, deletes any copies of them from
-// the store of delayed records, and returns how many it handled. It is safe to retry, because the queue keeps
-// tracking the records until the write is known to be durable.
+// write stores dead letters for the first records in the given list, and returns how many it handled. It is safe to
+// retry, because the queue keeps tracking the records until the write is known to be durable.
 func (dl *deadLetters) write(places []keyindex.Place, reserve reserveFunc) (int, error) {
 	q := dl.q
 	records, err := dl.payloads.take(q.env.Ctx, places, maxMoveBytes)
@@ -59,7 +57,6 @@ func (dl *deadLetters) write(places []keyindex.Place, reserve reserveFunc) (int,
 	if err := reserve(values, changes); err != nil {
 		return 0, err
 	}
-	scheduled := dl.scheduled.prepareDelete(places)
 	err = q.letters.write(q.env.Ctx, func(to *statestore.Store) error {
 		if err := q.writeOverflow(to, values); err != nil {
 			return err
@@ -67,9 +64,6 @@ func (dl *deadLetters) write(places []keyindex.Place, reserve reserveFunc) (int,
 		return q.writeCopies(to, changes)
 	})
 	if err != nil {
-		return 0, err
-	}
-	if err := dl.scheduled.delete(q.env.Ctx, scheduled); err != nil {
 		return 0, err
 	}
 	q.mu.Lock()

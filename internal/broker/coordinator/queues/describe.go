@@ -17,13 +17,13 @@ import (
 // describer reports a queue's settings, numbers and activity. The numbers come from rq.Tally, as those of listings and metrics do.
 // The activity, such as consumers and rates, is only in the memory of each shard: describeOwn reports it, and addPart sums it.
 type describer struct {
-	q                  *instance
-	shards             *shardSet
-	payloads           *payloads
-	missed             *missedRecords
-	toDead, toSchedule *moveJob
-	waiting            *waitingJobs
-	pending            *txn.Pending
+	q        *instance
+	shards   *shardSet
+	payloads *payloads
+	missed   *missedRecords
+	toDead   *moveJob
+	waiting  *waitingJobs
+	pending  *txn.Pending
 }
 
 // describe returns the description of the whole queue.
@@ -122,21 +122,17 @@ func (ds *describer) describeOwn(ctx context.Context) (*quirev1.DescribeQueueRes
 	return out, nil
 }
 
-// describeHeld reports the records that cannot be dead-lettered or copied to the schedule for lack of space.
+// describeHeld reports the records that cannot be dead-lettered for lack of space.
 func (ds *describer) describeHeld(out *quirev1.DescribeQueueResponse) {
 	ds.q.mu.Lock()
-	dying, parking := ds.q.state.Moving()
+	dying := ds.q.state.Dying()
 	ds.q.mu.Unlock()
-	add := func(j *moveJob, n int) {
-		if n == 0 {
-			return
-		}
-		if err := j.checkSpace(); err != nil {
-			out.OverQuota, out.QuotaError = out.OverQuota+uint64(n), coord.MessageOf(err)
-		}
+	if dying == 0 {
+		return
 	}
-	add(ds.toDead, dying)
-	add(ds.toSchedule, parking)
+	if err := ds.toDead.checkSpace(); err != nil {
+		out.OverQuota, out.QuotaError = out.OverQuota+uint64(dying), coord.MessageOf(err)
+	}
 }
 
 // addPart adds the activity of another shard to the running total.

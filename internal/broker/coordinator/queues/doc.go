@@ -11,11 +11,9 @@
 //	shardSet       calls the other shards, and keeps their settings in step
 //	balancer       divides the queue's limits among the shards
 //	sharder        decides when to shard the queue, and does so
-//	scheduleStore  reads and deletes the stored copies of delayed and redriven records
 //	rescuer        finds the records that compaction has removed from the log
 //	payloads       reads an open record from wherever it is, and postpones it while that fails (outages)
-//	scheduler      loads the records that are stored under keys of their own when they are due
-//	waitingJobs    moves waiting jobs into runs on disk and back, and maintains the runs
+//	waitingJobs    moves waiting and redriven jobs into runs on disk and back, and maintains the runs
 //	logReader      reads the log ahead of the claims
 //	letterMover    moves dead letters to the side store of the queue's node
 //	letterCounter  corrects the count of dead letters
@@ -32,8 +30,8 @@
 //	controls       changes settings, pauses and resumes
 //	resetter       purges the queue or moves its cursor
 //
-// The scheduler and deadLetters each write through a moveJob. storeKeys defines the keys of everything that a queue
-// stores apart from its state, and letterStore finds its dead letters.
+// deadLetters writes through a moveJob. storeKeys defines the keys of everything that a queue stores apart from its state,
+// and letterStore finds its dead letters. Work that is retried with backoff runs in a backgroundTask.
 //
 // A [Route] belongs to the broker of a client, and finds the shard for its requests.
 //
@@ -42,8 +40,9 @@
 // The logReader adds a record to the state, and its payload to the prefetch buffer. A claim asks the dispatcher what to do
 // until it is told to deliver, and then leases the record, which needs no write. An ack removes the record, and is
 // answered once the session has stored the state. A record that has to wait stays in the state until the parker has
-// written it to a run, and one without attempts left until its moveJob has stored a dead letter. [Service.Begin] takes the same steps as a request that may block, and declines where
-// that would wait.
+// written it to a run, and one without attempts left until its moveJob has stored a dead letter. A redrive replaces the
+// letter with a key, which the inbox moves into a run, so the job returns like any other that has waited. [Service.Begin]
+// takes the same steps as a request that may block, and declines where that would wait.
 //
 // # Locking
 //

@@ -29,6 +29,10 @@ type instance struct {
 	key         []byte
 	part        rq.Part
 
+	// work is the context of all backgroundTasks. stopWork cancels it when the session closes.
+	work     context.Context
+	stopWork context.CancelFunc
+
 	// These fields do not change once the state is loaded. keyed is set if the topic is read by key, and compacted if it
 	// is a cache or counter. began is the origin of the queue's clock.
 	keyed, compacted bool

@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -12,24 +13,25 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// jobControl inspects, cancels and runs one job of this shard. The job is an open record, waits in a run, is stored under a
-// key of its own, or is unread. After a reset, a redriven job can be in several of these places, and a cancellation
+// jobControl inspects, cancels and runs one job of this shard. The job is an open record, waits in a run, or is
+// unread; the inbox is emptied first. After a reset, a redriven job can be in several of these places, and a cancellation
 // covers them all.
 //
 // A request first does the I/O that finds the job, and then decides and makes its change in one hold of q.mu.
 type jobControl struct {
-	q         *instance
-	scheduled *scheduleStore
-	recaller  *recaller
-	payloads  *payloads
-	reader    *logReader
+	q        *instance
+	inbox    *inbox
+	recaller *recaller
+	payloads *payloads
+	reader   *logReader
 }
 
 // sighting is what the stores know about a job.
 type sighting struct {
-	copies keyedCopies
 	// parked is the job's entry in a run, or nil.
 	parked *schedule.Item
+	// inRun is true if the search has found such an entry, even if the job was pulled afterwards.
+	inRun bool
 	// open is true if the search has ended because the job was an open record.
 	open bool
 	// check is set if only the runs can tell whether the job is blocked.
@@ -38,22 +40,28 @@ type sighting struct {
 
 // serve performs r, and returns the job's state afterwards. That is unspecified if this shard does not have the job.
 func (jc *jobControl) serve(ctx context.Context, r *jobRequest) (*quirev1.JobResponse, error) {
-	for {
+	err := jc.inbox.awaitRedriven(ctx)
+	if err == nil && r.notBefore > 0 {
+		err = jc.inbox.awaitDelayed(ctx)
+	}
+	var canceled *quirev1.JobResponse
+	for err == nil {
 		var seen sighting
-		out, err := jc.attempt(ctx, r, &seen)
-		// A job that was open during the search and is gone now may have been parked.
-		if err != nil || !seen.open || out.State != quirev1.JobResponse_STATE_UNSPECIFIED {
-			return out, err
+		var out *quirev1.JobResponse
+		switch out, err = jc.attempt(ctx, r, &seen); {
+		case err != nil:
+		case seen.open && out.State == quirev1.JobResponse_STATE_UNSPECIFIED:
+			// The job was open during the search and is gone now, so it may have been parked.
+		case seen.inRun && out.Canceled && r.Action == quirev1.JobRequest_ACTION_CANCEL && jc.q.state.Generation > 0:
+			canceled = cmp.Or(canceled, out) // a run may have the job a second time
+		default:
+			return cmp.Or(canceled, out), nil
 		}
 	}
+	return nil, err
 }
 
 func (jc *jobControl) attempt(ctx context.Context, r *jobRequest, seen *sighting) (*quirev1.JobResponse, error) {
-	release, err := jc.scheduled.hold(ctx, r.Place, &seen.copies)
-	if err != nil {
-		return nil, err
-	}
-	defer release()
 	identified, err := jc.look(ctx, r, seen)
 	if err != nil {
 		return nil, err
@@ -64,7 +72,7 @@ func (jc *jobControl) attempt(ctx context.Context, r *jobRequest, seen *sighting
 			return nil, err
 		}
 	}
-	if err := jc.makeDurable(ctx, r, seen, out); err != nil || seen.check == nil {
+	if err := jc.makeDurable(ctx, r, out); err != nil || seen.check == nil {
 		return out, err
 	}
 	return out, jc.recaller.runs.withManifest(ctx, func(m schedule.Manifest, src schedule.Source) error {
@@ -76,10 +84,7 @@ func (jc *jobControl) attempt(ctx context.Context, r *jobRequest, seen *sighting
 // look searches the stores for the job. It reports whether the record at the ID's location is known to have that ID.
 func (jc *jobControl) look(ctx context.Context, r *jobRequest, seen *sighting) (identified bool, err error) {
 	q := jc.q
-	records, err := jc.scheduled.findCopies(ctx, r.Place, r.notBefore, &seen.copies)
-	if err != nil {
-		return false, err
-	}
+	var records []*quirev1.QueueRecord
 	// Without a lock, one search can miss a job that is recalled and parked again meanwhile.
 	for range 2 {
 		item, record, found, err := jc.recaller.find(ctx, r.Place)
@@ -87,7 +92,7 @@ func (jc *jobControl) look(ctx context.Context, r *jobRequest, seen *sighting) (
 			return false, err
 		}
 		if found {
-			seen.parked, records = &item, append(records, record)
+			seen.parked, seen.inRun, records = &item, true, append(records, record)
 		}
 		if seen.open = jc.isOpen(r.Place); found || seen.open {
 			break
@@ -150,11 +155,10 @@ func (jc *jobControl) mustPull(r *jobRequest, seen *sighting) (bool, error) {
 	if r.Action == quirev1.JobRequest_ACTION_CANCEL {
 		return true, nil
 	}
-	now := q.b.Now()
-	if p := seen.parked; p != nil && (p.Kind == schedule.Blocked || p.Due <= now) {
+	if p := seen.parked; p != nil && (p.Kind == schedule.Blocked || p.Due <= q.b.Now()) {
 		return false, nil
 	}
-	if (seen.parked != nil || slices.ContainsFunc(seen.copies.waiting, func(due ident.Timestamp) bool { return due > now })) && q.dispatcher.FreeSlots() == 0 {
+	if seen.parked != nil && q.dispatcher.FreeSlots() == 0 {
 		return false, status.NewPermanent(status.LimitReached, "queue %q has reached its limit of open records: run the job once workers have finished some", q.name)
 	}
 	return true, nil
@@ -202,11 +206,6 @@ func (jc *jobControl) decide(r *jobRequest, seen *sighting) (*quirev1.JobRespons
 	defer q.wakeIfUnblocked(before)
 	q.state.Expire(q.now())
 	job, open := q.state.Job(q.now(), q.b.Now(), r.Place)
-	if open && job.Phase != rq.JobDying && job.Phase != rq.JobCommitting && seen.copies.lacks(q.state.Due(r.Place)) {
-		jc.payloads.dropMissing(r.Place) // an earlier coordinator has finished the job
-		q.own.MarkUnsaved()
-		job, open = rq.Job{}, false
-	}
 	if r.Action == quirev1.JobRequest_ACTION_UNSPECIFIED || job.Phase == rq.JobDying || job.Phase == rq.JobCommitting {
 		return jc.describe(r, seen)
 	}
@@ -220,11 +219,11 @@ func (jc *jobControl) decide(r *jobRequest, seen *sighting) (*quirev1.JobRespons
 		q.state.Overrides.Set(&r.LogRecord, override)
 	}
 	if r.Action == quirev1.JobRequest_ACTION_CANCEL {
-		if jc.cancel(r.Place, &seen.copies); r.missing != nil {
+		if jc.cancel(r.Place); r.missing != nil {
 			q.state.Overrides.RememberID(r.Place, r.Id)
 		}
 	} else {
-		jc.run(r, &seen.copies)
+		jc.run(r.Place)
 	}
 	out, err := jc.describe(r, seen)
 	if err == nil && out.Canceled {
@@ -233,34 +232,16 @@ func (jc *jobControl) decide(r *jobRequest, seen *sighting) (*quirev1.JobRespons
 	return out, err
 }
 
-// cancel removes the job's open record, and hides its copies under keys until makeDurable has deleted them.
-func (jc *jobControl) cancel(p keyindex.Place, copies *keyedCopies) {
-	q := jc.q
-	if due := q.state.Due(p); q.state.Cancel(q.b.Now(), p) {
-		if q.prefetch.take(p); due > 0 {
-			jc.scheduled.hide(p, due)
-		}
+func (jc *jobControl) cancel(p keyindex.Place) {
+	if q := jc.q; q.state.Cancel(q.b.Now(), p) {
+		q.prefetch.take(p)
 		q.svc.records.WithLabelValues("canceled").Inc()
 		jc.reader.useFreedSlots()
 	}
-	for _, due := range copies.waiting {
-		q.state.CancelStored(q.b.Now(), p)
-		jc.scheduled.hide(p, due)
-		q.svc.records.WithLabelValues("canceled").Inc()
-	}
-	copies.waiting = nil
 }
 
-func (jc *jobControl) run(r *jobRequest, copies *keyedCopies) {
-	q := jc.q
-	if len(copies.waiting) > 0 && copies.waiting[0] > q.b.Now() {
-		t := rq.FetchedRecord{Place: r.Place, Due: copies.waiting[0]}
-		if q.state.Ordered {
-			t.Key = r.keyHash
-		}
-		q.state.IngestDue(q.now(), []rq.FetchedRecord{t})
-	}
-	q.state.RunNow(q.now(), r.Place)
+func (jc *jobControl) run(p keyindex.Place) {
+	jc.q.state.RunNow(jc.q.now(), p)
 	jc.reader.useFreedSlots()
 	jc.recaller.startIfNeeded()
 }
@@ -280,9 +261,6 @@ func (jc *jobControl) describe(r *jobRequest, seen *sighting) (*quirev1.JobRespo
 	case open:
 		describeOpenJob(&job, out)
 		seen.check = job.Check
-	case len(seen.copies.waiting) > 0:
-		out.Redriven = rq.IsRedriven(seen.copies.waiting[0])
-		waitsUntil(seen.copies.waiting[0])
 	case p != nil:
 		if out.Attempts, out.Redriven, out.Blocked = p.Attempts, p.Redriven, p.Kind == schedule.Blocked; !out.Blocked {
 			waitsUntil(p.Due)
@@ -321,24 +299,17 @@ func describeOpenJob(job *rq.Job, out *quirev1.JobResponse) {
 }
 
 // makeDurable returns once no later coordinator can contradict the response: a change is stored, and so is the ack or
-// cancellation that has finished the job. As for an ack, the copies of a canceled job are deleted after the state is saved.
-func (jc *jobControl) makeDurable(ctx context.Context, r *jobRequest, seen *sighting, out *quirev1.JobResponse) error {
+// cancellation that has finished the job.
+func (jc *jobControl) makeDurable(ctx context.Context, r *jobRequest, out *quirev1.JobResponse) error {
 	q := jc.q
 	gone := out.Canceled || out.State == quirev1.JobResponse_STATE_UNSPECIFIED
 	changes := r.Action != quirev1.JobRequest_ACTION_UNSPECIFIED && !out.Committing
-	var keys [][]byte
 	q.mu.Lock()
 	if !gone && !changes || gone && !out.Canceled && !q.own.Saving() {
 		q.mu.Unlock()
 		return q.own.ConfirmOwnership(ctx)
 	}
-	for _, due := range seen.copies.stored {
-		if out.Canceled {
-			jc.scheduled.assumeOverflow(r.Place)
-			keys = append(keys, q.keys.due(due, r.Place))
-		}
-	}
 	saved := q.own.Save()
 	q.mu.Unlock()
-	return jc.scheduled.deleteAfter(ctx, saved, keys)
+	return q.own.AwaitSave(ctx, saved)
 }

@@ -16,8 +16,8 @@ import (
 const (
 	// rescueTopic holds rescued records. Dead letters (Q2) and redriven records are in a queue's letterStore.
 	rescueTopic = statestore.Dead
-	// scheduleTopic, the schedule, holds records with a long delay (Q5).
-	scheduleTopic = statestore.Schedule
+	// delayedTopic holds the delayed records of older releases, until the inbox has taken them in.
+	delayedTopic = statestore.Schedule
 )
 
 // The sizes of a record's location and of its due time in a key.
@@ -72,13 +72,8 @@ func (k storeKeys) redrivenPrefix() []byte {
 	return binary.BigEndian.AppendUint64(append(queuePrefix(k.queue), redrivenKind), k.generation)
 }
 
-// redrivenIndex returns the key prefix of the index entries of the redriven records at p. The entries take the due time 0, so
-// they are moved and purged together with the records, and precede them.
-func (k storeKeys) redrivenIndex(p keyindex.Place) []byte {
-	return appendPlace(binary.BigEndian.AppendUint64(k.redrivenPrefix(), 0), p)
-}
-
-// indexEntryOf returns the key of the index entry of a redriven record, given the record's key. It ends with the due time.
+// indexEntryOf returns the key of the index entry of a redriven record, given the record's key. It has the due time 0, so
+// it is moved and purged together with the records, and precedes them. Only nodes of level 9 read it.
 func indexEntryOf(key []byte) []byte {
 	at := len(key) - placeSize - dueSize
 	return slices.Concat(key[:at], make([]byte, dueSize), key[at+dueSize:], key[at:at+dueSize])
@@ -89,7 +84,7 @@ func (k storeKeys) due(at ident.Timestamp, p keyindex.Place) []byte {
 	return appendPlace(binary.BigEndian.AppendUint64(k.prefixOfDue(at), uint64(at)), p)
 }
 
-// prefixOfDue returns the key prefix of the records with the given due time, in the store that scheduleStore.open returns.
+// prefixOfDue returns the key prefix of the records with the given due time.
 func (k storeKeys) prefixOfDue(at ident.Timestamp) []byte {
 	if rq.IsRedriven(at) {
 		return k.redrivenPrefix()

@@ -31,7 +31,7 @@ func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Resto
 	if stored == nil {
 		at, err := q.b.Resolve(ctx, q.topic, logreader.Start{})
 		q.adopt(rq.New(rq.Settings{MaxAttempts: rq.DefaultAttempts}, at))
-		q.state.Schedule.Migrated = q.state.Schedule.Enabled
+		q.state.Schedule.Migrated = true
 		q.state.Letters.Current = rq.SideLetterStore(q.own.StoreNumber)
 		return found, cmp.Or(err, q.svc.attachTopic(q.key, q.state))
 	}
@@ -53,8 +53,7 @@ func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Resto
 	} else {
 		state.FollowLetterStores(first)
 	}
-	h.scheduled.supersede(state.Schedule.Superseded)
-	q.dispatcher.Scans.Invalidate() // scan the schedule on the first claim
+	h.waiting.inbox.resume()
 	return found, err
 }
 
@@ -80,7 +79,6 @@ func (q *instance) decodeState(stored []byte) (state *rq.State, repaired bool, e
 // adopt sets the queue's state, whose generation must not change afterwards.
 func (q *instance) adopt(state *rq.State) {
 	q.state, q.dispatcher = state, rq.NewDispatcher(state)
-	q.enableSchedule()
 	q.keys, q.receipts.generation = storeKeys{queue: q.key, generation: state.Generation}, state.Generation
 }
 
@@ -128,14 +126,15 @@ func (h *queue) OnDurable() {
 	h.waiting.advance()
 }
 
-// Flush implements session.Hooks.
-func (h *queue) Flush(ctx context.Context) error { return h.scheduled.flush(ctx) }
+// Flush implements session.Hooks. The stored state records all of a queue's work.
+func (h *queue) Flush(context.Context) error { return nil }
 
 // OnClose logs the loss of a queue that has leases, because their receipts become stale unless they were handed over.
 // The caller must hold q.mu.
 func (h *queue) OnClose(err error) {
 	q := h.q
-	if h.waiting.close(); !q.own.IsOpened() {
+	q.stopWork()
+	if h.waiting.runs.close(); !q.own.IsOpened() {
 		return // the takeover failed, so this broker never served the queue
 	}
 	if err == coord.ErrDeleted || err == errReset || q.state.NeedsReset(q.state) || q.state.Leased() == 0 {

@@ -9,38 +9,30 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Limits of one batch of records that is moved to the store of dead letters or of delayed records.
+// Limits of one batch of records that is moved to the store of dead letters.
 const (
 	maxMoveRecords = 100
 	maxMoveBytes   = 1 << 20
-	// maxMoveBackoff is the longest pause between retries of a failing batch.
-	maxMoveBackoff = 30 * time.Second
 	// moveWaitTimeout is how long a request waits for pending dead letters to be written.
 	moveWaitTimeout = 2 * time.Second
 )
 
-// moveJob is a background job that moves a queue's records, in batches, to the store of dead letters or to the schedule.
+// moveJob is a background job that moves a queue's records, in batches, to the store of dead letters.
 type moveJob struct {
 	q       *instance
 	outages *outages
-	// failureMessage is logged when a batch fails.
-	failureMessage string
 	// moveBatch moves the first records of the given list and returns how many it moved.
 	moveBatch func([]keyindex.Place, reserveFunc) (int, error)
-	// reviewHeld, if set, is called before the held records are tried again, and may remove some of them.
-	reviewHeld func() error
 	// onIdle is called with q.mu held when the job has run out of records.
 	onIdle func()
-	// blocksKeys is true if, in an ordered queue, a record that waits for the job blocks the later records of its key.
-	blocksKeys bool
 
 	// The fields below are guarded by q.mu.
 	waiting []keyindex.Place
-	running bool
-	// held lists the records that cannot be moved because the storage quota is exhausted. retrying is true
-	// while a background goroutine checks whether they can proceed.
+	task    backgroundTask
+	// held lists the records that cannot be moved because the storage quota is exhausted. retrying checks
+	// whether they can proceed.
 	held     []keyindex.Place
-	retrying bool
+	retrying backgroundTask
 	// noSpace is the error of the last batch, if a full disk or full key memory rejected it.
 	noSpace error
 	// submitted counts the records given to the job. done counts the records that it has either moved or set
@@ -48,41 +40,40 @@ type moveJob struct {
 	submitted, done uint64
 }
 
-// submit adds records to the job and starts it if necessary. The caller must hold q.mu.
+// submit adds records to the job, and starts it if any are waiting. The caller must hold q.mu.
 func (j *moveJob) submit(places []keyindex.Place) {
 	j.submitted += uint64(len(places))
-	if j.waiting = append(j.waiting, places...); len(j.waiting) > 0 && !j.running {
-		j.running = true
-		j.q.env.Go(j.run)
+	if j.waiting = append(j.waiting, places...); j.needed() {
+		j.task.startWhile(j.q, "dead letters are not written yet", j.needed, j.run)
 	}
 }
 
-// run moves records until none is waiting. It saves the queue's state first, because otherwise the next coordinator could
-// deliver a record that has also been moved.
-func (j *moveJob) run() {
+func (j *moveJob) needed() bool { return len(j.waiting) > 0 && !j.q.state.Deleting }
+
+// run moves the waiting records until a batch fails. It saves the queue's state first, because otherwise the next coordinator
+// could deliver a record that has also been moved.
+func (j *moveJob) run(ctx context.Context) (err error) {
 	q := j.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for len(j.waiting) > 0 && q.own.Err() == nil {
-		places, noted := j.waiting, q.own.Save()
-		j.waiting = nil
-		var err error
-		q.unlocked(func() {
-			if err = q.own.AwaitSave(q.env.Ctx, noted); err == nil {
-				places = j.moveAll(places)
-			}
-		})
-		if err != nil {
-			return // the next coordinator takes over
-		}
-		j.waiting = append(j.waiting, places...)
-		// Save the queue's state, which no longer lists the moved records. If one of them is acknowledged
-		// later, the response waits for a later save, so the next coordinator cannot deliver that record
-		// again from the log.
-		_ = q.own.Save()
+	places, saved := j.waiting, q.own.Save()
+	j.waiting = nil
+	q.unlocked(func() { err = q.own.AwaitSave(ctx, saved) })
+	before := len(places)
+	for err == nil && len(places) > 0 && !q.state.Deleting {
+		places, err = j.moveSome(ctx, places)
 	}
-	j.running = false
-	j.onIdle()
+	j.waiting = append(j.waiting, places...) // the records that have arrived meanwhile go first
+	if len(places) == before {
+		return err
+	}
+	// If a moved record is redriven and acknowledged, the response waits for a later save than this one, so the next
+	// coordinator cannot write its letter again.
+	_ = q.own.Save()
+	if len(j.waiting) == 0 {
+		j.onIdle()
+	}
+	return nil // after progress, a failed batch is tried again at once
 }
 
 // await waits until the job has handled the records submitted so far. It gives up without an error after
@@ -105,54 +96,29 @@ func (j *moveJob) await(ctx context.Context) error {
 	return nil
 }
 
-// moveAll moves the given records to the store of dead letters or of delayed records, retrying with backoff. It
-// stops if this broker loses the queue, so that it cannot bring back records that were acknowledged at the next
-// coordinator. If a batch fails while other records are waiting, it returns the unmoved records so that the
-// others can go first.
-func (j *moveJob) moveAll(places []keyindex.Place) (left []keyindex.Place) {
-	q := j.q
-	for pause := time.Second; len(places) > 0; {
-		n, err := 0, q.own.ConfirmOwnership(q.env.Ctx)
-		if err == nil {
+// moveSome moves one batch of the records, and returns the rest. It confirms the ownership first, so that it cannot bring back
+// records that were acknowledged at the next coordinator. The caller must hold q.mu, which is released meanwhile.
+func (j *moveJob) moveSome(ctx context.Context, places []keyindex.Place) (rest []keyindex.Place, err error) {
+	q, n := j.q, 0
+	q.unlocked(func() {
+		if err = q.own.ConfirmOwnership(ctx); err == nil {
 			n, err = j.moveBatch(places[:min(len(places), maxMoveRecords)], j.reserve)
 		}
-		q.mu.Lock()
-		switch j.noSpace = nil; status.CodeOf(err) {
-		case status.Quota:
-			j.held, n, err = append(j.held, places...), len(places), nil
-		case status.DiskFull, status.LimitReached:
+	})
+	defer q.notify() // blocked records may have become ready
+	switch j.noSpace = nil; {
+	case status.CodeOf(err) == status.Quota:
+		j.held, n = append(j.held, places...), len(places)
+	case isUnreadable(err):
+		return j.postponeUnreadable(places, err), nil
+	case err != nil:
+		if lacksSpace(err) {
 			j.noSpace = err
 		}
-		if isUnreadable(err) {
-			places, err = j.postponeUnreadable(places, err), nil
-		}
-		places = places[n:]
-		j.done += uint64(n)
-		over := q.own.Err() != nil || q.state.Deleting
-		q.notify() // blocked records may have become ready
-		q.mu.Unlock()
-		if over || q.env.Ctx.Err() != nil {
-			return nil
-		}
-		if n > 0 {
-			pause = time.Second
-		}
-		if err != nil {
-			q.env.Log.Warn(j.failureMessage, "topic", q.topic, "queue", q.name, "records", len(places), "err", err)
-			_ = q.env.Await(q.env.Ctx, nil, pause)
-			pause = min(2*pause, maxMoveBackoff)
-		}
-		if err != nil && n == 0 { // the first record may be the cause, so move it to the end
-			places = append(slices.Clone(places[1:]), places[0])
-			q.mu.Lock()
-			others := len(j.waiting) > 0
-			q.mu.Unlock()
-			if others {
-				return places
-			}
-		}
+		return append(slices.Clone(places[1:]), places[0]), err // the first record may be the cause
 	}
-	return nil
+	j.done += uint64(n)
+	return places[n:], nil
 }
 
 // postponeUnreadable sets aside the first record, whose read has failed with cause, and any others that are known to be

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/backoff"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -229,7 +230,8 @@ func (o *outages) keep(out *outage, places []keyindex.Place, records []*quirev1.
 // probe returns when the source of an outage responds, or no record waits for it. If the response is that a record is
 // damaged, it returns that record and the error. The caller must hold q.mu, which is released meanwhile.
 func (o *outages) probe(out *outage) (keyindex.Place, error) {
-	for pause := minProbeInterval; o.pause(out, pause); pause = min(2*pause, maxProbeInterval) {
+	policy := backoff.Policy{Min: minProbeInterval, Max: maxProbeInterval}
+	for pause := policy.Min; o.pause(out, pause); pause = policy.Next(pause) {
 		first := out.waiting[0]
 		err := o.try(out, first.place)
 		if err == nil || isDamage(err) {

@@ -82,21 +82,20 @@ func loadOverflow(ctx context.Context, l recordStore, key, stored []byte, r *qui
 	return true, nil
 }
 
-// readStored returns the record that is stored at key, or nil if there is none. It also reports whether the record's
-// value is in an overflow entry.
-func readStored(ctx context.Context, store recordStore, key []byte) (r *quirev1.QueueRecord, overflowed bool, err error) {
+// readStored returns the record that is stored at key, or nil if there is none.
+func readStored(ctx context.Context, store recordStore, key []byte) (*quirev1.QueueRecord, error) {
 	v, err := store.Get(ctx, key)
 	if err != nil || !v.Found {
-		return nil, false, err
+		return nil, err
 	}
-	r = &quirev1.QueueRecord{}
+	r := &quirev1.QueueRecord{}
 	if err := decodeStored(v.Value, r); err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	if there, err := loadOverflow(ctx, store, key, v.Value, r); !there || err != nil {
-		return nil, false, err
+		return nil, err
 	}
-	return r, hasOverflow(v.Value), nil
+	return r, nil
 }
 
 // writeCopies writes a batch of dead letters or redriven records. The write is fenced, so that it cannot bring back an

@@ -191,7 +191,7 @@ func (pk *parker) write(list []rq.Departure) error {
 		if err := q.own.Err(); err != nil {
 			return err
 		}
-		pk.payloads.scheduled.supersede(q.state.Schedule.CommitPark(list, run))
+		q.state.Schedule.CommitPark(list, run)
 		for i := range list {
 			if !q.state.Has(list[i].Place) {
 				q.prefetch.take(list[i].Place)
@@ -215,10 +215,9 @@ func (pk *parker) reserve(size int) error {
 	return q.env.Quotas.ReserveStorage(q.env.Ctx, q.topic, size, full)
 }
 
-// maintain enables the schedule once all nodes can read it, and retries failed writes. The caller must hold q.mu.
+// maintain retries failed writes. The caller must hold q.mu.
 func (pk *parker) maintain() {
 	q := pk.q
-	q.enableSchedule()
 	q.state.Schedule.Maintain(q.now(), q.b.Now(), pk.err != nil)
 }
 

@@ -15,11 +15,11 @@ import (
 // payloads reads open records that are not in the prefetch buffer: from the log, from the schedule, or from the copies
 // that compaction has rescued.
 type payloads struct {
-	q         *instance
-	scheduled *scheduleStore
-	runs      *runStore
-	rescuer   *rescuer
-	outages   outages
+	q       *instance
+	inbox   *inbox
+	runs    *runStore
+	rescuer *rescuer
+	outages outages
 }
 
 // fillMissing reads the records that were not prefetched, and fills in their nil entries in the given slice. It
@@ -66,7 +66,7 @@ func (pl *payloads) take(ctx context.Context, places []keyindex.Place, most int)
 	return pl.fillMissing(ctx, places, out, most)
 }
 
-// read reads the records at the given locations, in order, from the log or the store of delayed records,
+// read reads the records at the given locations, in order, from the log or the queue's copies,
 // until their total size reaches the byte limit. It always reads at least one. Records that no longer exist are
 // returned as nil. If a read fails, it returns the preceding records, or the error if there are none.
 func (pl *payloads) read(ctx context.Context, places []keyindex.Place, most int) ([]*quirev1.QueueRecord, error) {
@@ -97,7 +97,7 @@ func (pl *payloads) read(ctx context.Context, places []keyindex.Place, most int)
 		} else {
 			var r *quirev1.QueueRecord
 			if scheduled[from] != nil {
-				r, err = pl.scheduled.read(ctx, scheduled[from])
+				r, err = pl.inbox.read(ctx, scheduled[from])
 			} else {
 				r, err = pl.runs.readTaken(pages, refs[from], places[from])
 			}
@@ -142,20 +142,14 @@ func (pl *payloads) readFromLog(
 	return append(others, found[:n]...), err
 }
 
-// dropMissing removes an unacknowledged record whose payload no longer exists. If the payload was in the log,
-// retention removed it, and the record counts as missed. If it was in the store of delayed records, an earlier
-// coordinator finished the record but did not save its state afterwards. The caller must hold q.mu.
+// dropMissing removes an open record whose payload no longer exists. The record counts as missed, unless its key in the inbox is
+// gone: then an older release has finished it, and did not save its state afterwards. The caller must hold q.mu.
 func (pl *payloads) dropMissing(p keyindex.Place) {
 	q := pl.q
-	if due := q.state.Due(p); due == 0 {
+	if trimmed := q.b.TrimFilter(q.topic); q.state.Due(p) == 0 || trimmed != nil && trimmed(p) {
 		q.countMissed(1)
-	} else if trimmed := q.b.TrimFilter(q.topic); trimmed != nil && trimmed(p) {
-		q.countMissed(1)
-		// The record was trimmed from the topic, so mark its copy in the delayed-record store for deletion.
-		pl.scheduled.hide(p, due)
-		pl.scheduled.assumeOverflow(p)
 	} else {
-		q.state.MarkDeadLettered(p) // if the record is dying, that coordinator has stored its letter
+		q.state.MarkDeadLettered(p) // if the record is dying, that release has stored its letter
 	}
 	q.state.Forget(p)
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/binary"
-	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
@@ -20,12 +19,13 @@ import (
 // peeker lists a queue's leased and delayed records without changing them.
 type peeker struct {
 	q        *instance
+	inbox    *inbox
 	payloads *payloads
 	runs     *runStore
 }
 
 // peekPosition is the position in a paged listing of a queue's leased or delayed records. For each shard, the
-// listing covers the records in memory and then those in runs. It ends with the records under keys of their own.
+// listing covers the records in memory and then those in runs.
 type peekPosition struct {
 	// source is the number of the shard whose memory is being listed, inRuns plus that number for its runs, or inSchedule.
 	source int
@@ -36,6 +36,7 @@ type peekPosition struct {
 }
 
 const (
+	// inSchedule is the last source of older releases, which listed the inbox.
 	inSchedule = rq.MaxParts
 	inRuns     = 2 * rq.MaxParts
 )
@@ -68,7 +69,7 @@ func (pk *peeker) peek(ctx context.Context, m *quirev1.PeekQueueRequest) (*quire
 	case err != nil:
 		return nil, err
 	case at.source == inSchedule:
-		return pk.peekSchedule(ctx, at, coord.PageLimit(m.Limit))
+		return &quirev1.PeekQueueResponse{}, nil
 	case at.source == q.state.Number:
 		return pk.peekOpen(ctx, at, m.Delayed, coord.PageLimit(m.Limit))
 	case at.source == inRuns+q.state.Number:
@@ -86,6 +87,11 @@ func (pk *peeker) peek(ctx context.Context, m *quirev1.PeekQueueRequest) (*quire
 // peekOpen returns a page of the leased or delayed records that this queue shard tracks in memory.
 func (pk *peeker) peekOpen(ctx context.Context, at peekPosition, delayed bool, limit int) (*quirev1.PeekQueueResponse, error) {
 	q := pk.q
+	if delayed {
+		if err := pk.inbox.awaitDelayed(ctx); err != nil {
+			return nil, err
+		}
+	}
 	q.mu.Lock()
 	all, hasRuns := q.state.Peek(q.now(), q.b.Now(), delayed, at.place), q.state.Schedule.Manifest().Runs() > 0
 	q.mu.Unlock()
@@ -118,7 +124,7 @@ func (pk *peeker) peekOpen(ctx context.Context, at peekPosition, delayed bool, l
 	case delayed && hasRuns:
 		out.Next = peekPosition{source: inRuns + at.source}.encode()
 	default:
-		out.Next = pk.afterShard(delayed)
+		out.Next = pk.afterShard()
 	}
 	return out, nil
 }
@@ -142,15 +148,9 @@ func (pk *peeker) read(ctx context.Context, places []keyindex.Place) (records []
 }
 
 // afterShard returns the token of the page that follows those of this shard.
-func (pk *peeker) afterShard(delayed bool) string {
-	q := pk.q
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	switch s := q.state; {
-	case s.Number+1 < s.Of:
+func (pk *peeker) afterShard() string {
+	if s := pk.q.state; s.Number+1 < s.Of {
 		return peekPosition{source: s.Number + 1}.encode()
-	case delayed && !s.Schedule.Migrated:
-		return peekPosition{source: inSchedule}.encode()
 	}
 	return ""
 }
@@ -162,7 +162,7 @@ func (pk *peeker) peekRuns(ctx context.Context, at peekPosition, limit int) (*qu
 	if now := q.b.Now(); from.Due <= now {
 		from = schedule.Position{Due: now + 1}
 	}
-	out, trimmed, size := &quirev1.PeekQueueResponse{Next: pk.afterShard(true)}, q.b.TrimFilter(q.topic), 0
+	out, trimmed, size := &quirev1.PeekQueueResponse{Next: pk.afterShard()}, q.b.TrimFilter(q.topic), 0
 	err := pk.runs.withManifest(ctx, func(m schedule.Manifest, src schedule.Source) (failed error) {
 		seen := 0
 		err := m.List(src, from, func(item schedule.Item) bool {
@@ -191,51 +191,3 @@ func (pk *peeker) peekRuns(ctx context.Context, at peekPosition, limit int) (*qu
 
 // maxPeekedEntries limits the entries of runs that one page of a listing reads.
 const maxPeekedEntries = 50_000
-
-// peekSchedule returns a page of the queue's records in the store of delayed records that are not due yet,
-// earliest first. It covers all shards.
-func (pk *peeker) peekSchedule(ctx context.Context, at peekPosition, limit int) (*quirev1.PeekQueueResponse, error) {
-	q := pk.q
-	store, err := q.b.StateStore(ctx, scheduleTopic)
-	if err != nil {
-		return nil, err
-	}
-	if now := uint64(q.b.Now()); at.due < now {
-		at = peekPosition{source: inSchedule, due: now}
-	}
-	prefix, trimmed := q.keys.schedulePrefix(), q.b.TrimFilter(q.topic)
-	list := statestore.Pages{Store: store, Prefix: prefix, After: appendPlace(binary.BigEndian.AppendUint64(slices.Clip(prefix), at.due), at.place)}
-	out := &quirev1.PeekQueueResponse{}
-	for size, more := 0, true; more; {
-		// Read one extra record to find out whether another page follows.
-		items, hasNext, err := list.Next(ctx, limit+1-len(out.Records))
-		if err != nil {
-			return nil, err
-		}
-		more = hasNext
-		for _, item := range ownGeneration(prefix, items) {
-			if trimmed != nil && trimmed(placeOf(item.Key)) {
-				continue
-			}
-			r := &quirev1.QueueRecord{}
-			if err := decodeStored(item.Value, r); err != nil {
-				return nil, err
-			}
-			if there, err := loadOverflow(ctx, store, item.Key, item.Value, r); err != nil {
-				return nil, err
-			} else if !there {
-				continue
-			}
-			if size += r.SizeVT(); len(out.Records) == limit || size > statestore.PageBytes && len(out.Records) > 0 {
-				out.Next = at.encode()
-				return out, nil
-			}
-			at.due, at.place = uint64(dueOf(item.Key)), placeOf(item.Key)
-			// A stored delayed record reuses its Attempt field to identify the queue shard that owns it. Clear
-			// the field for the client.
-			r.Attempt, r.Id = 0, q.recordID(at.place, r)
-			out.Records = append(out.Records, &quirev1.PeekedRecord{Record: r, UntilUs: int64(at.due)})
-		}
-	}
-	return out, nil
-}

@@ -22,10 +22,8 @@ type queue struct {
 	shards       shardSet
 	sharder      sharder
 	balancer     balancer
-	scheduled    scheduleStore
 	rescuer      rescuer
 	payloads     payloads
-	scheduler    scheduler
 	waiting      waitingJobs
 	reader       logReader
 	mover        letterMover
@@ -54,36 +52,36 @@ func (svc *Service) NewSession(own *session.Session) (session.Handler, session.O
 		receipts: newReceipts(own.Key), prefetch: prefetchBuffer{memory: &svc.ahead},
 		began: time.Now(), used: time.Now(), changed: make(chan struct{}),
 	}
+	q.work, q.stopWork = context.WithCancel(svc.env.Ctx)
 	h := &queue{q: q, storesMaintained: time.Now()}
+	inbox := &h.waiting.inbox
 	q.letters = letterStore{q}
 	h.shards = shardSet{q: q}
 	h.sharder = sharder{q: q}
 	h.balancer = balancer{q: q, shards: &h.shards}
-	h.scheduled = newScheduleStore(q)
 	h.rescuer = rescuer{q: q, recovering: newRequestLock()}
-	h.payloads = payloads{q: q, runs: &h.waiting.runs, scheduled: &h.scheduled, rescuer: &h.rescuer}
+	h.payloads = payloads{q: q, runs: &h.waiting.runs, inbox: inbox, rescuer: &h.rescuer}
 	h.payloads.outages = outages{q: q, readFully: h.payloads.read}
-	h.scheduler = scheduler{q: q, scheduled: &h.scheduled, payloads: &h.payloads}
-	h.waiting.init(q, &h.payloads, &h.scheduled, h.reader.useFreedSlots)
-	h.reader = logReader{q: q, waiting: &h.waiting, scheduler: &h.scheduler}
+	h.waiting.init(q, &h.payloads, h.reader.useFreedSlots)
+	h.reader = logReader{q: q, waiting: &h.waiting}
 	settling := newRequestLock()
 	h.mover = letterMover{q: q, shards: &h.shards, settling: settling}
 	h.counter = letterCounter{q: q, shards: &h.shards, settling: settling}
-	h.dead = deadLetters{q: q, counter: &h.counter, scheduled: &h.scheduled, payloads: &h.payloads}
-	h.scheduler.job, h.dead.job = h.scheduler.newJob(h.reader.useFreedSlots), h.dead.newJob(h.reader.useFreedSlots)
-	h.claims = claims{q: q, recaller: &h.waiting.recaller, sharder: &h.sharder, payloads: &h.payloads, scheduler: &h.scheduler, reader: &h.reader}
-	h.settler = settler{q: q, scheduled: &h.scheduled, dead: &h.dead}
-	h.transactions = transactions{q: q, scheduled: &h.scheduled, reader: &h.reader, dead: &h.dead}
+	h.dead = deadLetters{q: q, counter: &h.counter, payloads: &h.payloads}
+	h.dead.job = h.dead.newJob(h.reader.useFreedSlots)
+	h.claims = claims{q: q, recaller: &h.waiting.recaller, sharder: &h.sharder, payloads: &h.payloads, inbox: inbox, reader: &h.reader}
+	h.settler = settler{q: q, dead: &h.dead}
+	h.transactions = transactions{q: q, reader: &h.reader, dead: &h.dead}
 	h.transactions.pending = svc.relays.NewPending(own, &h.transactions)
-	h.redriver = redriver{q: q, shards: &h.shards, scheduler: &h.scheduler, dead: &h.dead, mover: &h.mover, counter: &h.counter, settling: settling}
-	h.jobControl = jobControl{q: q, scheduled: &h.scheduled, recaller: &h.waiting.recaller, payloads: &h.payloads, reader: &h.reader}
+	h.redriver = redriver{q: q, shards: &h.shards, inbox: inbox, dead: &h.dead, mover: &h.mover, counter: &h.counter, settling: settling}
+	h.jobControl = jobControl{q: q, inbox: inbox, recaller: &h.waiting.recaller, payloads: &h.payloads, reader: &h.reader}
 	h.jobs = jobs{q: q, shard: &h.jobControl, dead: &h.dead, redriver: &h.redriver}
 	h.missed = missedRecords{q: q, shards: &h.shards, payloads: &h.payloads, reader: &h.reader}
 	h.describer = describer{
 		q: q, shards: &h.shards, payloads: &h.payloads, missed: &h.missed,
-		toDead: h.dead.job, toSchedule: h.scheduler.job, waiting: &h.waiting, pending: h.transactions.pending,
+		toDead: h.dead.job, waiting: &h.waiting, pending: h.transactions.pending,
 	}
-	h.peeker = peeker{q: q, runs: &h.waiting.runs, payloads: &h.payloads}
+	h.peeker = peeker{q: q, inbox: inbox, runs: &h.waiting.runs, payloads: &h.payloads}
 	h.controls = controls{q: q, shards: &h.shards, balancer: &h.balancer, reader: &h.reader, missed: &h.missed}
 	h.resetter = resetter{q: q, shards: &h.shards, dead: &h.dead, describer: &h.describer, preparing: newRequestLock()}
 	return h, h.transactions.pending
@@ -176,11 +174,9 @@ func (h *queue) Maintain() {
 	}
 	before := q.dispatcher.Mark()
 	q.state.Expire(q.now())
-	// These calls also move the records that the previous coordinator did not finish moving.
+	// This call also moves the records that the previous coordinator did not finish moving.
 	h.dead.submit()
-	h.scheduler.park()
 	h.dead.job.retryHeld()
-	h.scheduler.job.retryHeld()
 	h.waiting.maintain()
 	q.wakeIfUnblocked(before)
 	h.reader.maintain()
@@ -191,7 +187,7 @@ func (h *queue) Maintain() {
 		_ = q.own.Save()
 		return
 	}
-	if q.state.Leased() == 0 && !q.own.Saving() && !h.waiting.keeper.busy() && !h.mover.task.running && time.Since(q.used) > coord.IdleTimeout {
+	if q.state.Leased() == 0 && !q.own.Saving() && !h.waiting.busy() && !h.mover.task.running && time.Since(q.used) > coord.IdleTimeout {
 		q.own.Close(coord.ErrNotCoordinator)
 	}
 }
@@ -204,7 +200,8 @@ func (h *queue) maintainStores() {
 	}
 	h.storesMaintained = time.Now()
 	if h.q.letters.isKnown() {
-		h.scheduler.loadRedriven()
+		h.waiting.inbox.expect()
+		h.waiting.inbox.start()
 	}
 	if h.q.b.KnowsStateStore(rescueTopic) {
 		h.rescuer.startCleanUp()

@@ -2,55 +2,50 @@ package queues
 
 import (
 	"cmp"
+	"context"
 	"slices"
 
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/status"
 )
 
-// Dead letters and stored delayed records are copies that count towards the storage quota of their topic. If a
-// copy does not fit, the queue keeps tracking the record in memory until there is space. A delayed record that
-// becomes due while it waits no longer needs a copy and is delivered from the log.
+// Dead letters count towards the storage quota of their topic. If one does not fit, its record stays open until there is space.
 
-// reserveFunc reserves storage quota for one batch of dead letters or delayed records that is about to be
-// written.
+// reserveFunc reserves storage quota for one batch of dead letters that is about to be written.
 type reserveFunc func(writes ...[]kv.Change) error
 
 // reserve is the job's reserveFunc. It may exceed the quota by a bounded amount if waiting for space would block other
-// records. That is so if the queue has its maximum number of open records, and if the job's records block their keys.
+// records. That is so if the queue has its maximum number of open records, and in an ordered queue, where they block their keys.
 func (j *moveJob) reserve(writes ...[]kv.Change) error {
 	q, size := j.q, 0
 	for _, c := range slices.Concat(writes...) {
 		size += len(c.Key) + len(c.Value)
 	}
 	q.mu.Lock()
-	blocks := q.state.FreeSlots() == 0 || q.state.Ordered && j.blocksKeys
+	blocks := q.state.FreeSlots() == 0 || q.state.Ordered
 	q.mu.Unlock()
 	return q.env.Quotas.ReserveStorage(q.env.Ctx, q.topic, size, blocks)
 }
 
-// retryHeld checks in the background whether the records that were held back for lack of storage quota can be moved or
-// delivered now. The caller must hold q.mu.
+// retryHeld checks in the background whether the records that were held back for lack of storage quota can be moved now.
+// The caller must hold q.mu.
 func (j *moveJob) retryHeld() {
-	q := j.q
-	if len(j.held) == 0 || j.retrying {
+	if len(j.held) == 0 {
 		return
 	}
-	j.retrying = true
-	q.env.Go(func() {
-		if j.reviewHeld != nil {
-			if err := j.reviewHeld(); err != nil && q.env.Ctx.Err() == nil {
-				q.env.Log.Warn("failed to release delayed records", "topic", q.topic, "queue", q.name, "err", err)
-			}
+	j.retrying.start(j.q, "failed to check the storage quota", func(context.Context) error {
+		if err := j.reserve(); status.CodeOf(err) == status.Quota {
+			return nil
+		} else if err != nil {
+			return err
 		}
-		err := j.reserve()
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		if j.retrying = false; err == nil {
-			held := j.held
-			j.held = nil
-			j.submit(held)
-		}
+		j.q.mu.Lock()
+		defer j.q.mu.Unlock()
+		held := j.held
+		j.held = nil
+		j.submit(held)
+		return nil
 	})
 }
 

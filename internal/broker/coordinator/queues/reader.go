@@ -29,9 +29,8 @@ const (
 // logReader reads the queue's topic into its state and its prefetch buffer, when and as far as rq.ReadAhead decides. It
 // runs at most one goroutine. The caller must hold q.mu for every method except run.
 type logReader struct {
-	q         *instance
-	scheduler *scheduler
-	waiting   *waitingJobs
+	q       *instance
+	waiting *waitingJobs
 	// interrupt cancels the long poll in flight. It is nil if there is none.
 	interrupt context.CancelFunc
 }
@@ -214,7 +213,6 @@ func (lr *logReader) ingest(d *logreader.Delivery, from cursors.Cursor) error {
 	if err != nil {
 		return err
 	}
-	q.enableSchedule()
 	if q.state.MaxPerKey = q.svc.cfg.MaxLine; len(d.Slices) == 0 {
 		q.state.Ingest(q.now(), rq.FetchResult{Start: from, Next: next, AtEnd: d.AtEnd, Lost: lr.countGap(d.Gap)})
 		return nil
@@ -235,7 +233,6 @@ func (lr *logReader) ingest(d *logreader.Delivery, from cursors.Cursor) error {
 			q.prefetch.take(read[i].Place)
 		}
 	}
-	lr.scheduler.park()
 	lr.waiting.advance()
 	return nil
 }
@@ -262,7 +259,7 @@ func (lr *logReader) prefetch(d *logreader.Delivery, start cursors.Cursor) (read
 			if t.Key = q.keyHash(v.Key, t.Place); q.compacted {
 				t.Origin = originOf(r.Header(), v)
 			}
-			lr.scheduler.delay(&t, v.NotBefore, day)
+			q.state.PlanDelay(&t, v.NotBefore, day)
 			read = append(read, t)
 			q.prefetch.recentSize = len(v.Key) + len(v.Value) + v.HeaderBytes() + responseOverhead
 			if (!q.prefetch.full() || q.state.Claimable(&t)) && q.svc.ahead.admits(q.prefetch.recentSize) {

@@ -11,12 +11,12 @@ import (
 
 // redriver redrives and discards dead letters. In a sharded queue, the first shard does so for all.
 type redriver struct {
-	q         *instance
-	shards    *shardSet
-	scheduler *scheduler
-	dead      *deadLetters
-	mover     *letterMover
-	counter   *letterCounter
+	q       *instance
+	shards  *shardSet
+	inbox   *inbox
+	dead    *deadLetters
+	mover   *letterMover
+	counter *letterCounter
 	// settling is held while dead letters are redriven or discarded, so that two requests cannot both redrive one.
 	settling requestLock
 	// requeues increases at the start and at the end of each requeue, so it is odd during one.
@@ -65,16 +65,14 @@ func (rd *redriver) settle(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 	return &quirev1.SettleDeadLettersResponse{Unknown: unknown}, nil
 }
 
-// release prepares this shard for the first shard's deletion of the given dead letters, and makes it load the records that
-// the first shard has redriven. A request without IDs follows a redrive, and saves a state that counts its records.
+// release prepares this shard for the first shard's deletion of the given dead letters. A request without IDs follows a redrive,
+// and saves a state that has its jobs.
 func (rd *redriver) release(ctx context.Context, ids []string) error {
-	rd.q.mu.Lock()
 	if len(ids) == 0 {
-		rd.scheduler.awaitRedriven(ctx)
-	} else {
-		rd.scheduler.loadRedriven()
+		if err := rd.inbox.awaitRedriven(ctx); err != nil {
+			return err
+		}
 	}
-	rd.q.mu.Unlock()
 	return rd.dead.ensureDurable(ctx, ids)
 }
 

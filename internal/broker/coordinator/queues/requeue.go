@@ -17,10 +17,8 @@ import (
 // topic that is read by key, it would also overwrite a newer value or add a delta twice. It therefore returns the record to
 // its own queue.
 //
-// One atomic write replaces the dead letter with a redriven record, which the queue loads, delivers and deletes like a
-// delayed record that is due; see rq.RedrivenDue. It stays in the store of dead letters instead of moving to the
-// schedule, so that neither a crash nor a backup can find it in both places or in none. The same write adds an index entry,
-// by which a request about one job finds the record.
+// One atomic write replaces the dead letter with a key in the same store, so that neither a crash nor a backup can find the job
+// in both places or in none. The inbox of the job's shard then moves it into a run.
 
 // requeue replaces dead letters with redriven records.
 func (rd *redriver) requeue(ctx context.Context, letters []*storedLetter) error {
@@ -81,9 +79,11 @@ func (rd *redriver) requeue(ctx context.Context, letters []*storedLetter) error 
 		}
 	}
 	q.own.MarkUnsaved()
-	rd.scheduler.loadRedriven()
+	rd.inbox.expect()
 	q.mu.Unlock()
-	// A shard that misses this request finds its records in queue.maintainStores.
+	// The redrive is durable, so it must not fail now. An inbox tries again by itself, and that of a shard that misses this
+	// request finds its jobs in queue.maintainStores.
 	_, _ = rd.shards.callOthers(ctx, q.partRequest(peerpb.QueuePartRequest_KIND_RELEASE_DEAD))
+	_ = rd.inbox.awaitRedriven(ctx)
 	return failed
 }

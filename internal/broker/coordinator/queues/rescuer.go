@@ -25,14 +25,14 @@ func (rc *rescuer) read(ctx context.Context, p keyindex.Place) (*quirev1.QueueRe
 	if err != nil {
 		return nil, err
 	}
-	r, _, err := readStored(ctx, set.store, set.key(p))
+	r, err := readStored(ctx, set.store, set.key(p))
 	if r != nil || err != nil {
 		return r, err
 	}
 	if err := rc.recoverRecords(ctx, set, p); err != nil {
 		return nil, err
 	}
-	r, _, err = readStored(ctx, set.store, set.key(p))
+	r, err = readStored(ctx, set.store, set.key(p))
 	return r, err
 }
 

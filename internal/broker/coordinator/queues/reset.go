@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/coordinator/backlog"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -23,8 +22,8 @@ type resetter struct {
 	describer *describer
 	// preparing is held while a reset is prepared.
 	preparing requestLock
-	// sweeping is true while the scheduled records that a reset has removed are being deleted.
-	sweeping bool
+	// sweeping deletes the keys of the inbox that a reset has made obsolete.
+	sweeping backgroundTask
 }
 
 // errReset is the error with which a queue shard is unloaded, so that it applies a reset when it is loaded
@@ -93,7 +92,7 @@ func (rs *resetter) prepare(ctx context.Context, start *quirev1.Start) (to curso
 	if err := rs.shards.publish(ctx); err != nil {
 		return to, e, err
 	}
-	// Finish pending dead letters first, because they may be built from stored delayed records that the reset
+	// Finish pending dead letters first, because they may be built from keys of the inbox, which the reset
 	// deletes.
 	if _, err := rs.dead.awaitWritten(ctx); err != nil {
 		return to, e, err
@@ -143,34 +142,36 @@ func (rs *resetter) preview(ctx context.Context, m *quirev1.PreviewResetRequest)
 	return &quirev1.PreviewResetResponse{Effect: effectMessage(effect)}, err
 }
 
-// startSweep starts deleting the stored delayed records that a reset has made obsolete, once all shards of the
-// queue have applied that reset. The caller must hold q.mu.
+// startSweep starts deleting the keys of the inbox that a reset has made obsolete, once all shards of the queue have applied
+// that reset. The caller must hold q.mu.
 func (rs *resetter) startSweep() {
-	q := rs.q
-	if !q.state.Sweeping || q.state.Pending || rs.sweeping {
-		return
+	if q := rs.q; q.state.Sweeping && !q.state.Pending {
+		rs.sweeping.start(q, "failed to delete the waiting jobs of a purged queue", rs.sweep)
 	}
-	rs.sweeping = true
-	q.env.Go(func() {
-		schedule, err := q.b.StateStore(q.env.Ctx, scheduleTopic)
+}
+
+func (rs *resetter) sweep(ctx context.Context) error {
+	q := rs.q
+	if q.b.HasStateStore(delayedTopic) {
+		delayed, err := q.b.StateStore(ctx, delayedTopic)
 		if err == nil {
-			err = rs.sweepRecords(schedule, queuePrefix(q.key), q.keys.schedulePrefix())
+			err = rs.sweepRecords(delayed, queuePrefix(q.key), q.keys.schedulePrefix())
 		}
-		if err == nil {
-			err = q.letters.each(q.env.Ctx, func(store *statestore.Store) error {
-				return rs.sweepRecords(store, append(queuePrefix(q.key), redrivenKind), q.keys.redrivenPrefix())
-			})
+		if err != nil {
+			return err
 		}
-		if coord.IsPermanent(err) && q.env.Ctx.Err() == nil {
-			q.env.Log.Warn("failed to delete the delayed records of a purged queue", "topic", q.topic, "queue", q.name, "err", err)
-		}
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		if rs.sweeping = false; err == nil {
-			q.state.Sweeping = false
-			q.own.MarkUnsaved()
-		}
+	}
+	err := q.letters.each(ctx, func(store *statestore.Store) error {
+		return rs.sweepRecords(store, append(queuePrefix(q.key), redrivenKind), q.keys.redrivenPrefix())
 	})
+	if err != nil {
+		return err
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.state.Sweeping = false
+	q.own.MarkUnsaved()
+	return nil
 }
 
 // sweepRecords is like sweepBefore, and first deletes the records' overflow entries.

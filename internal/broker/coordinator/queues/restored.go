@@ -59,7 +59,7 @@ func reconcile(ctx context.Context, q *instance) error {
 		}
 	}
 	if err == nil {
-		err = r.scan(ctx, scheduleTopic, q.keys.schedulePrefix(), r.scheduledIsRedundant)
+		err = r.scan(ctx, delayedTopic, q.keys.schedulePrefix(), r.scheduledIsRedundant)
 	}
 	if deleted := r.deletions.Wait(); err != nil || deleted != nil {
 		return status.New(status.Unavailable, "check the restored queue for duplicate jobs: %w", errors.Join(err, deleted))

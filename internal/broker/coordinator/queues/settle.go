@@ -16,9 +16,8 @@ const maxSnooze = 30 * 365 * 24 * time.Hour
 // settler acks, nacks, rejects, releases, snoozes and extends leases. Except for an extension, it responds only once the change is
 // durable (Q3).
 type settler struct {
-	q         *instance
-	scheduled *scheduleStore
-	dead      *deadLetters
+	q    *instance
+	dead *deadLetters
 }
 
 func checkReceipts(m *quirev1.SettleRequest) error {
@@ -108,7 +107,7 @@ func (st *settler) begin(m *quirev1.SettleRequest) *wire.PendingResponse {
 		return done
 	})
 	b.Ready = func() bool {
-		if len(s.saved) == 0 || len(s.scheduled) > 0 {
+		if len(s.saved) == 0 {
 			return false
 		}
 		q.mu.Lock()
@@ -131,11 +130,8 @@ func (st *settler) begin(m *quirev1.SettleRequest) *wire.PendingResponse {
 type pendingSettle struct {
 	refused []uint32
 	unknown int
-	// scheduled lists the keys to delete from the store of delayed records, one for each delayed record that
-	// this request acknowledged. saved receives the result of writing the queue's updated state to disk. It is
-	// nil if the request needs no such write.
-	scheduled [][]byte
-	saved     <-chan error
+	// saved receives the result of writing the queue's state. It is nil if the request needs no write.
+	saved <-chan error
 }
 
 // apply applies v to each receipt in memory. It calls save if the state must be written.
@@ -155,13 +151,6 @@ func (st *settler) apply(v *verdict, receipts []string, save func() <-chan error
 			s.unknown++
 		case result == rq.AckIgnored:
 			s.refused = append(s.refused, uint32(i))
-		case v.kind == quirev1.SettleRequest_VERDICT_ACK && l.Due > 0:
-			// Delete the stored copy even for a repeated ack, in case the first attempt failed to. The copy of a
-			// rejected record is deleted after its dead letter is written.
-			if st.scheduled.hide(l.Place, l.Due); l.Since == 0 { // an earlier coordinator has loaded the record
-				st.scheduled.assumeOverflow(l.Place)
-			}
-			s.scheduled = append(s.scheduled, q.keys.due(l.Due, l.Place))
 		}
 	}
 	q.used = time.Now()
@@ -191,7 +180,7 @@ func (st *settler) finish(ctx context.Context, m *quirev1.SettleRequest, s *pend
 	if s.saved == nil {
 		err = st.q.own.ConfirmOwnership(ctx)
 	} else {
-		err = st.scheduled.deleteAfter(ctx, s.saved, s.scheduled)
+		err = st.q.own.AwaitSave(ctx, s.saved)
 	}
 	if err == nil && s.unknown > 0 {
 		err = status.NewPermanent(status.Unknown,

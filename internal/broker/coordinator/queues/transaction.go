@@ -11,7 +11,6 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator/txn"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
-	"github.com/quirelog/quire/internal/state/outbox"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/status"
 )
@@ -19,11 +18,10 @@ import (
 // transactions acknowledges jobs together with other writes. It reserves a transaction's jobs, and finishes them when
 // pending reports the outcome.
 type transactions struct {
-	q         *instance
-	scheduled *scheduleStore
-	reader    *logReader
-	dead      *deadLetters
-	pending   *txn.Pending
+	q       *instance
+	reader  *logReader
+	dead    *deadLetters
+	pending *txn.Pending
 }
 
 var errStaleInput = status.New(status.StaleReceipt, "a lease of the transaction has ended, so the transaction had no effect")
@@ -118,10 +116,13 @@ func (t *transactions) ReserveStored(digest uint64, input []byte, rejected bool)
 		return false
 	}
 	in := t.ownInput(input)
-	for _, p := range in.places {
+	for i, p := range in.places {
 		reserved = q.state.ReserveStored(p) || reserved
+		if in.due[i] > 0 && q.state.Due(p) != in.due[i] {
+			// An older release deletes the job's key after it has stored the ack, and may not have got that far.
+			q.state.Schedule.Supersede(rq.KeyedCopy{Place: p, Due: in.due[i]})
+		}
 	}
-	t.hideScheduled(&in, true)
 	return reserved
 }
 
@@ -142,43 +143,9 @@ func (t *transactions) Finish(digest uint64, input []byte, reserved, rejected bo
 	}
 	before := q.dispatcher.Mark()
 	q.state.CommitReserved(q.now(), digest, held)
-	t.hideScheduled(&in, !reserved)
 	q.svc.count(quirev1.SettleRequest_VERDICT_ACK, len(held), 0)
 	q.wakeIfUnblocked(before)
 	t.reader.refillLagging()
-}
-
-// hideScheduled keeps a scan of the store of delayed records from redelivering acknowledged jobs before they are
-// deleted from that store. inherited means that an earlier session loaded the jobs, so their values must be assumed to
-// be stored under separate keys. The caller must hold q.mu.
-func (t *transactions) hideScheduled(in *queueInput, inherited bool) {
-	for i, p := range in.places {
-		if in.due[i] == 0 {
-			continue
-		}
-		if inherited {
-			t.scheduled.assumeOverflow(p)
-		}
-		if !t.q.state.Has(p) {
-			t.scheduled.hide(p, in.due[i])
-		}
-	}
-}
-
-// CleanUp deletes the acknowledged jobs from the store of delayed records. Until then, only the transactions' outbox
-// entries keep the jobs from being delivered again.
-func (t *transactions) CleanUp(ctx context.Context, finished []outbox.Stored) error {
-	var keys [][]byte
-	for _, e := range finished {
-		_, input := txn.SplitInput(e.Entry)
-		in := t.ownInput(input)
-		for i, p := range in.places {
-			if in.due[i] > 0 && !e.Entry.Rejected {
-				keys = append(keys, t.q.keys.due(in.due[i], p))
-			}
-		}
-	}
-	return t.scheduled.delete(ctx, keys)
 }
 
 // queueInput identifies the jobs that a transaction acknowledges. It is stored in the outbox entry; see internal/broker/coordinator/txn/FORMAT.md.
@@ -188,8 +155,7 @@ type queueInput struct {
 	// recreated, the same log locations are different jobs.
 	layout, generation uint64
 	places             []keyindex.Place
-	// due holds each job's due time, which is part of its key in the store of delayed records. It is 0 for a job that
-	// is not in that store.
+	// due holds each job's rq.Lease.Due.
 	due []ident.Timestamp
 }
 

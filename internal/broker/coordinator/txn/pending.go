@@ -53,9 +53,6 @@ type Inputs interface {
 	// holds no reservation for the entry and must not change the input. Finish is called with the lock held, possibly
 	// more than once for the same entry.
 	Finish(digest uint64, input []byte, reserved, rejected bool)
-	// CleanUp is called without the lock once the changes made by Finish are durable. The outbox entries are deleted
-	// only after it has succeeded.
-	CleanUp(ctx context.Context, finished []outbox.Stored) error
 }
 
 // Pending holds the unfinished transactions of one session. It implements session.Outbox.

@@ -62,10 +62,7 @@ func (r *relay) finishInputs(finished []outbox.Stored) ([]outbox.Stored, error) 
 	p.mu.Lock()
 	saved := p.own.Save()
 	p.mu.Unlock()
-	if err := p.own.AwaitSave(ctx, saved); err != nil {
-		return finished, err
-	}
-	return finished, p.inputs.CleanUp(ctx, finished)
+	return finished, p.own.AwaitSave(ctx, saved)
 }
 
 // collect batches the outbox entries that a session finishes within cleanUpDelay. The first caller waits for that long
