@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -255,15 +256,23 @@ func TestMoveDoesNotBringBackAcknowledgedRedrive(t *testing.T) {
 		w := newWorker(c)
 		ids := w.rejectAll("a")
 		c.mustMove(0)
+		prefix, moverHasRead := statestore.QueuePrefix(c.queueKey("q")), make(chan struct{})
+		readsInbox := func(op operation) bool { return !op.write && len(op.key) > len(prefix)+1 && op.key[len(prefix)] == 'r' }
+		c.drop(readsInbox)
 		w.settleLetter(ids, "a", true)
-		job, prefix := c.await(1), statestore.QueuePrefix(c.queueKey("q"))
-		readsRecord := func(op operation) bool {
-			return !op.write && op.topic == statestore.SideStore(0) && len(op.key) > len(prefix)+16 && op.key[len(prefix)] == 'r'
-		}
-		withStalledMove(c, readsRecord, func() {
-			if !c.confirms(ack, job[0]) {
+		release := sync.OnceFunc(func() { close(moverHasRead) })
+		defer release()
+		withStalledMove(c, func(op operation) bool {
+			if readsInbox(op) && len(op.key) < len(prefix)+16 {
+				<-moverHasRead // the queue must not take the job in earlier
+			}
+			return readsInbox(op) && len(op.key) > len(prefix)+16 && op.topic == statestore.SideStore(0)
+		}, func() {
+			release()
+			if !c.confirms(ack, c.await(1)[0]) {
 				t.Error("the ack failed")
 			}
+			c.awaitEmptyInbox()
 		})
 		c.crashAndHeal()
 		if c.want(c.claim(1, 0)); len(c.letterKeys()) > 0 {

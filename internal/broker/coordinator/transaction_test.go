@@ -36,9 +36,9 @@ type txSession struct {
 
 type stallingBroker struct {
 	*host
-	stalled, busy, keepScheduled atomic.Bool
-	holdEntries                  atomic.Pointer[chan func()]
-	duringScan                   atomic.Pointer[func()]
+	stalled, busy atomic.Bool
+	holdEntries   atomic.Pointer[chan func()]
+	duringScan    atomic.Pointer[func()]
 }
 
 func (b *stallingBroker) Deliver(d *outbox.Delivery, done func(outbox.Receipt, error)) {

@@ -34,7 +34,7 @@ func takeIn(t *testing.T, s *State, sink schedule.Sink, day ident.Timestamp, fou
 	return len(entries)
 }
 
-func reload(t *testing.T, s *State) *State {
+func restarted(t *testing.T, s *State) *State {
 	t.Helper()
 	s, err := Load(s.Store(nil, 1, day), 1, day)
 	if err != nil {
@@ -49,7 +49,7 @@ func TestKeyIsTakenInOnce(t *testing.T) {
 	if s.Scheduled = 1; takeIn(t, s, sink, day, job) != 1 || s.Schedule.Len() != 1 || s.Schedule.Manifest().OldestDue() != day {
 		t.Fatalf("%d jobs wait, since %v", s.Schedule.Len(), s.Schedule.Manifest().OldestDue())
 	}
-	if s = reload(t, s); takeIn(t, s, sink, day, job) != 0 {
+	if s = restarted(t, s); takeIn(t, s, sink, day, job) != 0 {
 		t.Error("the next coordinator has taken the key in again")
 	}
 	if job.Due = RedrivenDue(day + 1); takeIn(t, s, sink, day, job) != 1 {
@@ -73,13 +73,13 @@ func TestFinishingKeyedJobSupersedesItsKey(t *testing.T) {
 		s, key := New(Settings{Ordered: true}, start), KeyedCopy{placeAt(1), day}
 		openKeyed(s, 1, FetchedRecord{Place: key.Place, Due: key.Due})
 		s.Claim(1, 1, time.Minute, anything)
-		s = reload(t, s)
+		s = restarted(t, s)
 		if takeIn(t, s, nil, day, schedule.Entry{Place: key.Place, Position: schedule.Position{Due: key.Due}}) != 0 {
 			t.Fatal("the key of an open job was taken in")
 		}
 		l := s.Claim(1, 1, time.Minute, anything)[0]
 		finish(s, l)
-		if s = reload(t, s); l.Attempt != 2 || s.Open() > 0 || !slices.Equal(s.Schedule.Superseded, []KeyedCopy{key}) {
+		if s = restarted(t, s); l.Attempt != 2 || s.Open() > 0 || !slices.Equal(s.Schedule.Superseded, []KeyedCopy{key}) {
 			t.Errorf("%s of attempt %d: %d open jobs, and the superseded keys %v", name, l.Attempt, s.Open(), s.Schedule.Superseded)
 		}
 	}
@@ -97,7 +97,7 @@ func TestShardingSupersedesNoKey(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if shard.Due(placeAt(ident.Offset(number+1))) != day || len(shard.Schedule.Superseded) > 0 {
+		if shard.Due(placeAt(number+1)) != day || len(shard.Schedule.Superseded) > 0 {
 			t.Errorf("shard %d has %d open jobs, and the superseded keys %v", number, shard.Open(), shard.Schedule.Superseded)
 		}
 	}
@@ -113,7 +113,7 @@ func TestRecordThatOlderReleaseWasCopyingGoesIntoRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s = reload(t, s)
+	s = restarted(t, s)
 	list := s.Schedule.PlanPark(1, day)
 	if len(list) != 1 || !slices.Equal(s.Schedule.Superseded, []KeyedCopy{{list[0].Place, list[0].Due}}) {
 		t.Errorf("%d jobs are parked, and the superseded keys are %v", len(list), s.Schedule.Superseded)
@@ -127,7 +127,7 @@ func TestAckThatOlderReleaseMayHaveLeftUnfinishedIsUnknown(t *testing.T) {
 	if s.Ack(1, l); s.Ack(1, l) != AckApplied {
 		t.Error("a retry at the same coordinator has failed")
 	}
-	if l.Since = 0; reload(t, s).Ack(1, l) != AckUnknown {
+	if l.Since = 0; restarted(t, s).Ack(1, l) != AckUnknown {
 		t.Error("the next coordinator has confirmed the ack")
 	}
 }

@@ -271,6 +271,7 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 					n.settle(r)
 					schedule = append(schedule, FetchedRecord{Place: r.place, Key: r.key, Due: r.due})
 					s.Forget(r.place)
+					s.Scheduled++
 				}
 				s.Schedule.KeysDeleted(len(s.Schedule.Superseded))
 			},

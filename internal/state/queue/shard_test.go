@@ -25,6 +25,7 @@ func shardedExample(t testing.TB, id uint64) (stored []byte, first *State) {
 func TestShardedStateEncodingIsStable(t *testing.T) {
 	const file = "testdata/version3.hex"
 	stored, first := shardedExample(t, 99)
+	_, stored, _ = splitSections(stored)
 	got := []byte(hex.EncodeToString(stored) + "\n")
 	if *update {
 		if err := os.WriteFile(file, got, 0o600); err != nil {

@@ -219,6 +219,7 @@ func (jc *jobControl) decide(r *jobRequest, seen *sighting) (*quirev1.JobRespons
 		q.state.Overrides.Set(&r.LogRecord, override)
 	}
 	if r.Action == quirev1.JobRequest_ACTION_CANCEL {
+		seen.parked = nil // either the job has been recalled since, or serve cancels that entry next
 		if jc.cancel(r.Place); r.missing != nil {
 			q.state.Overrides.RememberID(r.Place, r.Id)
 		}
