@@ -171,6 +171,19 @@ func TestRedrivenKeyThatOutlivesItsJobIsNotDelivered(t *testing.T) {
 	})
 }
 
+func TestKeyIsDeletedOnlyAfterItsRunIsInStoredState(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.produceDelayed(time.Second, "a")
+		c.downgrade(0)
+		c.drop(func(op operation) bool { return op.writesQueueState() && len(c.pageKeys(0)) > 0 })
+		c.describe()
+		if c.crashAndHeal(); c.inboxKeys() != 1 || len(c.pageKeys(0)) == 0 {
+			t.Errorf("%d keys and %d pages are stored", c.inboxKeys(), len(c.pageKeys(0)))
+		}
+		c.wantAll("a")
+	})
+}
+
 func TestJobRequestTakesRedrivenJobIn(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		ids := c.enqueue(0, "a", "b")

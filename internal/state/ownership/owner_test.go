@@ -93,3 +93,17 @@ func TestNothingIsWrittenOrServedWhileLoading(t *testing.T) {
 		t.Errorf("Close returns %v and the waiters %q", closed, abandoned)
 	}
 }
+
+// Otherwise the session would start work that assumes that its own state is stored.
+func TestWriteOfInheritedStateMakesNothingDurable(t *testing.T) {
+	o := &Owner[string]{}
+	if err := o.Load(&Location{}, 0, 7); err != nil {
+		t.Fatal(err)
+	}
+	o.TakeOver(100, []byte("handed over"))
+	_, _ = o.Save("takeover")
+	w, _ := o.BeginWrite()
+	if c := o.EndWrite(&w, Result{Version: "1", Epoch: 7}); c.Durable || c.Err != nil {
+		t.Errorf("completion = %+v", c)
+	}
+}

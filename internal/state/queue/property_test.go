@@ -103,6 +103,23 @@ func (n *naive) held(now time.Duration, l Lease) *plain {
 	return nil
 }
 
+// expireWithoutSuspects is like State.Expire, and then treats the leases as if each had expired alone. The model knows no suspects,
+// which have tests of their own.
+func expireWithoutSuspects(s *State, now time.Duration) {
+	s.Expire(now)
+	for r := s.first; r != nil; r = r.next {
+		suspected := r.isSuspect()
+		switch r.marks = 0; {
+		case suspected && s.MaxAttempts > 0 && r.attempts >= s.MaxAttempts:
+			s.withdraw(r)
+			s.markDead(r, LeaseEnded)
+		case r.phase == suspect:
+			s.withdraw(r)
+			s.makeAvailable(r)
+		}
+	}
+}
+
 var start = cursors.Cursor{Topic: ident.TopicID{1}, Entries: []cursors.Entry{{KeyRange: keyspace.Full(), Place: cursors.Place{Range: 1}}}}
 
 // The queue behaves like the reference model for any sequence of operations, including takeovers. A takeover
@@ -332,6 +349,11 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 				s, handed = again, now
 			},
 			"": func(t *rapid.T) {
+				if s.leased > 1 {
+					n.lapse(now)
+					expireWithoutSuspects(s, now)
+				}
+				s.suspects.losses = 0
 				if s.Open() != open() || s.Scheduled != uint64(len(schedule)) || s.Dead != buried {
 					t.Fatalf("%d records are open, want %d", s.Open(), len(n.records))
 				}
