@@ -87,13 +87,27 @@ run_race() { CGO_ENABLED=1 run_tests -race -cpu 1 "$@"; }
 # released_commits prints the released commits, newest first. Each has an archive of test data.
 released_commits() { basename -s .tar.gz internal/testing/compat/testdata/released/*.tar.gz | xargs git rev-list --no-walk --abbrev-commit; }
 
-# upgrade_from COMMIT PATTERN builds a released commit, and runs the upgrade tests that match the pattern.
-upgrade_from() {
-	echo "upgrading from $1"
+# floor_commit is the release through which a rolling upgrade must pass; see feature.Floor.
+floor_commit=8033b700
+
+# build_release COMMIT builds a released commit as $scratch/quire-COMMIT, unless the stage has done so already.
+build_release() {
+	[ ! -e "$scratch/quire-$1" ] || return 0
 	mkdir "$scratch/$1"
 	git archive "$1" | tar -x -C "$scratch/$1"
 	go -C "$scratch/$1" build -o "$scratch/quire-$1" ./cmd/quire
-	QUIRE_RELEASED=$scratch/quire-$1 run_tests -tags ci,upgrade -run "$2" ./internal/testing/e2e
+}
+
+# upgrade_from COMMIT PATTERN runs the upgrade tests that match the pattern. A release below the floor passes through that.
+upgrade_from() {
+	local floor=""
+	echo "upgrading from $1"
+	build_release "$1"
+	if ! git merge-base --is-ancestor "$floor_commit" "$1"; then
+		build_release "$floor_commit"
+		floor=$scratch/quire-$floor_commit
+	fi
+	QUIRE_RELEASED=$scratch/quire-$1 QUIRE_FLOOR=$floor run_tests -tags ci,upgrade -run "$2" ./internal/testing/e2e
 }
 
 # enter_stage NAME is the body of a stage's process.

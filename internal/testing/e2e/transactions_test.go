@@ -102,10 +102,12 @@ func openShop(t *testing.T, released string, backlog int) *shop {
 		s.must(producer.Send(t.Context(), orderRecord(s.placed), nil))
 	}
 	s.must(producer.Close(t.Context()))
-	for _, m := range s.nodes {
-		if m.released != "" {
+	if released != "" {
+		for m, program := range s.upgradeSteps() {
 			s.must(m.Stop(waitTimeout))
-			m.released, m.extra = "", current
+			if m.released = program; program == "" {
+				m.extra = current
+			}
 			s.restart(m)
 		}
 	}

@@ -114,7 +114,7 @@ func (d *releasedData) round(writer *machine) {
 }
 
 // Redis data, streams, tenants and identities survive a rolling upgrade, and retries are deduplicated by old and new
-// nodes alike. The backup role and key are rejected until the last node that lacks them is gone.
+// nodes alike.
 func TestUpgradedClusterKeepsStreamsTenantsAndIdempotency(t *testing.T) {
 	released := os.Getenv("QUIRE_RELEASED")
 	if released == "" {
@@ -138,24 +138,18 @@ func TestUpgradedClusterKeepsStreamsTenantsAndIdempotency(t *testing.T) {
 	if level >= 3 {
 		data.prepare(cl)
 	}
-	for i, m := range c.nodes {
+	t.Setenv("QUIRE_REDIS", "")
+	for m, program := range c.upgradeSteps() {
 		if err := m.Stop(waitTimeout); err != nil {
 			t.Fatal(err)
 		}
-		m.released, m.extra = "", []string{"--secret", secret, "--redis", m.redis}
+		m.released, m.extra = program, append(secretFlags(program, secret, file), "--redis", m.redis)
 		if level < 3 {
 			m.extra = m.extra[:2]
 		}
 		c.restart(m)
 		if level >= 3 {
 			data.round(m)
-		}
-		if i < len(c.nodes)-1 && level < 4 {
-			_, keyErr := c.dial(m).Admin().SetBackupKey(ctx, secret)
-			_, roleErr := c.dial(m).Admin().Grant(ctx, client.Access{Name: "cron", Roles: []string{"backup"}}, 0)
-			if status.CodeOf(keyErr) != status.NotSupported || status.CodeOf(roleErr) != status.NotSupported {
-				t.Errorf("beside old nodes, the backup key returns %v and the backup role %v", keyErr, roleErr)
-			}
 		}
 	}
 	eventually(t, "the backup key is accepted", func() bool {

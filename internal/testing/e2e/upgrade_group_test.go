@@ -31,12 +31,12 @@ func TestGroupSurvivesUpgrade(t *testing.T) {
 	c.status("three released nodes", allAlive(3))
 	g, cl := c.startGroup(c.nodes[0]), c.dial()
 	merge := func(ctx context.Context, topic string, _ []byte) error { return cl.Admin().MergeTopic(ctx, topic) }
-	for _, m := range c.nodes {
+	for m, program := range c.upgradeSteps() {
 		g.awaitProgress()
 		if err := m.Stop(waitTimeout); err != nil {
 			t.Fatal(err)
 		}
-		m.released, m.extra = "", []string{"--secret", secret}
+		m.released, m.extra = program, secretFlags(program, secret, file)
 		c.restart(m)
 		c.reshape(cl.Admin().SplitTopic)
 		g.awaitProgress()

@@ -76,13 +76,13 @@ func TestUpgradeSpreadsReadersWithOpenWork(t *testing.T) {
 		}
 		return len(nodes)
 	}
-	for _, m := range c.nodes {
-		if n := coordinators(); n != 1 && !spreadsReaders {
+	for m, program := range c.upgradeSteps() {
+		if n := coordinators(); n != 1 && !spreadsReaders && program != "" {
 			t.Errorf("%d nodes coordinate queues before %s is upgraded, want 1", n, m.name)
 		}
 		load.awaitProgress()
 		must(m.Stop(waitTimeout))
-		m.released, m.extra = "", []string{"--secret", secret}
+		m.released, m.extra = program, secretFlags(program, secret, file)
 		c.restart(m)
 	}
 	eventually(t, "queues on all nodes", func() bool { return coordinators() == len(c.nodes) })

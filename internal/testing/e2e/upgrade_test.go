@@ -11,11 +11,10 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/record"
-	"github.com/quirelog/quire/status"
 )
 
-// This test performs a rolling upgrade under load from the binary in QUIRE_RELEASED to the current build, and
-// then enables TLS between the nodes. New features must be rejected until the last old node is gone.
+// This test performs a rolling upgrade under load from the binary in QUIRE_RELEASED, through the floor, to the current build. It
+// then enables TLS between the nodes.
 func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 	released := os.Getenv("QUIRE_RELEASED")
 	if released == "" {
@@ -41,7 +40,6 @@ func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 	}
 	c.status("three released nodes", allAlive(3))
 	cl, ctx := c.dial(), t.Context()
-	level := releasedLevel(t, cl)
 	c.create("t", c.nodes[0])
 	for name, typ := range map[string]string{"values": "cache", "sums": "counter", "work": "log"} {
 		if _, err := cl.Admin().CreateTopic(ctx, name, client.TopicConfig{Type: typ}); err != nil {
@@ -93,23 +91,13 @@ func TestReleasedClusterUpgradesUnderLoad(t *testing.T) {
 	}
 	message := record.Record{Key: []byte("key"), Headers: []record.Header{record.MessageID("m")}}
 	everybody()
-	for i, m := range c.nodes {
+	for m, program := range c.upgradeSteps() {
 		if err := m.Stop(waitTimeout); err != nil {
 			t.Fatal(err)
 		}
-		m.released, m.extra = "", withPorts(m, "--secret", secret)
+		m.released, m.extra = program, withPorts(m, secretFlags(program, secret, file)...)
 		c.restart(m)
 		everybody()
-		if i == len(c.nodes)-1 || level > 1 { // later releases support the setting and vnodes
-			continue
-		}
-		_, err := c.dial(m).Admin().CreateTopic(ctx, "new", client.TopicConfig{Settings: map[string]string{"duplicate-window": "1m"}})
-		if status.CodeOf(err) != status.NotSupported {
-			t.Errorf("new setting with %d old nodes = %v, want not_supported", 2-i, err)
-		}
-		if err := c.dial(m).Admin().GrowVnodes(ctx, 4); status.CodeOf(err) != status.NotSupported {
-			t.Errorf("GrowVnodes with %d old nodes = %v, want not_supported", 2-i, err)
-		}
 	}
 	eventually(t, "what is new is taken", func() bool {
 		_, err := cl.Produce(ctx, "work", message)

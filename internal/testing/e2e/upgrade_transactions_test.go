@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http/httptest"
@@ -55,9 +56,9 @@ func TestUpgradeKeepsTransactionsDelaysTrimsAndTiers(t *testing.T) {
 	if supported {
 		w.start()
 	}
-	for _, m := range c.nodes {
+	for m, program := range c.upgradeSteps() {
 		w.must(m.Stop(waitTimeout))
-		m.released = current
+		m.released = cmp.Or(program, current)
 		if c.restart(m); supported {
 			w.round()
 		}

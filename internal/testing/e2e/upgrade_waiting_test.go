@@ -17,7 +17,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// A released cluster stores delayed jobs under keys of their own, and dead letters in one store. Both move once the last node is
+// A cluster below the floor stores delayed jobs under keys of their own, and dead letters in one store. Both move once the last node is
 // upgraded. Jobs fall due, are retried and are rejected throughout.
 func TestUpgradeKeepsEveryDelayedJobAndDeadLetter(t *testing.T) {
 	released := os.Getenv("QUIRE_RELEASED")
@@ -47,9 +47,9 @@ func TestUpgradeKeepsEveryDelayedJobAndDeadLetter(t *testing.T) {
 	t.Cleanup(func() { stop(); worker.Wait() })
 	worker.Go(func() { w.work(ctx) })
 	w.round()
-	for _, m := range c.nodes {
+	for m, program := range c.upgradeSteps() {
 		w.must(m.Stop(waitTimeout))
-		m.released, m.extra = "", []string{"--secret", secret}
+		m.released, m.extra = program, secretFlags(program, secret, file)
 		c.restart(m)
 		w.round()
 	}
