@@ -19,6 +19,7 @@ var operations = map[string]func(ctx context.Context, w *world, a *client.Admin,
 	"reassign":  func(ctx context.Context, _ *world, a *client.Admin, t string) error { return a.ReassignTopic(ctx, t) },
 	"compact":   func(ctx context.Context, _ *world, a *client.Admin, t string) error { return a.CompactTopic(ctx, t) },
 	"rebalance": func(ctx context.Context, _ *world, a *client.Admin, _ string) error { return a.Rebalance(ctx) },
+	"upgrade":   func(_ context.Context, w *world, _ *client.Admin, _ string) error { return w.upgradeNext() },
 	"vnodes": func(ctx context.Context, _ *world, a *client.Admin, _ string) error {
 		return a.GrowVnodes(ctx, 2+rand.N(3))
 	},
@@ -81,6 +82,7 @@ var maintenance = map[string]func(*world){
 	"newnode":          (*world).replaceNode,
 	"evacuate":         (*world).evacuateNode,
 	"shrink":           (*world).shrinkToOneNode,
+	"upgrade":          (*world).upgradeNodeByNode,
 	"bitrot":           (*world).corruptSegments,
 	"newdisk-evacuate": func(w *world) { w.replaceDisk(); w.evacuateNode() },
 }
