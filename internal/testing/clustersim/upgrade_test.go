@@ -17,7 +17,7 @@ import (
 // firstLevel returns the feature level of a new machine.
 func (p plan) firstLevel() feature.Level {
 	upgrades := p.sequel == "upgrade" || slices.Contains(p.operations, "upgrade")
-	if !upgrades || chosen(p.traits, topicPartitioners) != "" { // such a topic cannot be created at the floor
+	if !upgrades || chosen(p.traits, topicPartitioners) != "" || p.traits.has("large-headers") { // the floor rejects both
 		return feature.Latest
 	}
 	return feature.Floor
