@@ -90,6 +90,8 @@ released_commits() { basename -s .tar.gz internal/testing/compat/testdata/releas
 # floor_commit is the release through which a rolling upgrade must pass; see feature.Floor.
 floor_commit=8033b700
 
+below_floor() { ! git merge-base --is-ancestor "$floor_commit" "$1"; }
+
 # build_release COMMIT builds a released commit as $scratch/quire-COMMIT, unless the stage has done so already.
 build_release() {
 	[ ! -e "$scratch/quire-$1" ] || return 0
@@ -103,7 +105,7 @@ upgrade_from() {
 	local floor=""
 	echo "upgrading from $1"
 	build_release "$1"
-	if ! git merge-base --is-ancestor "$floor_commit" "$1"; then
+	if below_floor "$1"; then
 		build_release "$floor_commit"
 		floor=$scratch/quire-$floor_commit
 	fi

@@ -18,10 +18,10 @@ import (
 
 // A cluster below the floor refuses the current build on one node, and goes on. Once it is stopped, it opens directly, even without
 // one of its nodes, and keeps that out until it is upgraded too.
-func TestUpgradeCannotSkipFloorUnlessClusterStops(t *testing.T) {
+func TestFloorIsSkippedOnlyByStoppedCluster(t *testing.T) {
 	released := os.Getenv("QUIRE_RELEASED")
 	if os.Getenv("QUIRE_FLOOR") == "" {
-		t.Skip("the release is not below the floor")
+		t.Fatal("QUIRE_RELEASED must name a release below the floor, and QUIRE_FLOOR the floor")
 	}
 	must := func(err error) {
 		t.Helper()
