@@ -94,17 +94,17 @@ func (r *Leader) recordsPriority(b []byte) batch.Priority {
 	return batch.Freeing
 }
 
-// groupPriority returns the priority of a single key operation or of an atomic group. A group that stores a value is ordinary
-// even in an internal topic, where it stores a transaction with the data of its effects.
+// groupPriority returns the priority of a single key operation or of an atomic group. In a state store, a group that stores a value
+// is ordinary, because it stores a transaction with the data of its effects.
 func (r *Leader) groupPriority(ops []KeyWrite) batch.Priority {
 	for i := range ops {
 		switch ops[i].Change {
 		case KeyDelete, KeyGet, KeyCheck:
 		default:
-			if len(ops) > 1 {
-				return batch.Ordinary
+			if put := r.cfg.Disk.PutPriority(); len(ops) == 1 || put < batch.Freeing {
+				return put
 			}
-			return r.cfg.Disk.PutPriority()
+			return batch.Ordinary
 		}
 	}
 	return batch.Freeing

@@ -124,8 +124,8 @@ func (r *Leader) admitGroup(ops []KeyWrite) error {
 		return status.New(status.WrongTopicType, "counter topics do not support atomic writes")
 	}
 	maxBytes, full := r.cfg.Env.Topic().Settings.MaxValueBytes, r.cfg.Env.RoomForKeys()
-	if full != nil && r.cfg.Env.Topic().Name.IsInternal() {
-		full = nil // the group stores transactions, whose coordinator checked the limit before it reserved their inputs
+	if full != nil && r.cfg.Env.Topic().Name.IsInternal() && slices.ContainsFunc(ops, func(w KeyWrite) bool { return w.Change == KeyDelete }) {
+		full = nil // the group replaces a key, as a redrive does
 	}
 	for i := range ops {
 		switch w := &ops[i]; {
