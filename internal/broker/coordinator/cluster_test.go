@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/storage"
 )
 
@@ -50,6 +51,8 @@ type operation struct {
 	write bool
 	// key is the first key, or the prefix of a scan.
 	key []byte
+	// ops holds the operations of atomic groups.
+	ops []leader.KeyWrite
 	// apply executes the operation.
 	apply func()
 }

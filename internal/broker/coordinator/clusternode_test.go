@@ -193,7 +193,16 @@ func (k nodeKeys) ChangeInOrder(ops []leader.KeyWrite, done func([]leader.KeyOut
 		}
 		done(outcomes)
 	}
-	startWrite(k.node, k.name, ops[0].Key, finish, func(done func([]leader.KeyOutcome, error)) {
-		k.cache.ChangeInOrder(ops, func(outcomes []leader.KeyOutcome) { done(outcomes, nil) })
+	op := operation{topic: k.name, key: ops[0].Key, ops: ops}
+	// A group that changes nothing counts as a read. One that starts with checks is named for its first change.
+	if i := slices.IndexFunc(ops, func(w leader.KeyWrite) bool { return w.Change != leader.KeyCheck }); i >= 0 {
+		if op.write = true; slices.Contains(statestore.RecordStores(), k.name) {
+			op.key = ops[i].Key
+		}
+	}
+	k.node.cluster.background.Go(func() {
+		finish(execute(k.node, op, func(done func([]leader.KeyOutcome, error)) {
+			k.cache.ChangeInOrder(ops, func(outcomes []leader.KeyOutcome) { done(outcomes, nil) })
+		}))
 	})
 }

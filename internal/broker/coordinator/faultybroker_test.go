@@ -109,3 +109,15 @@ func (k faultyKeys) ChangeAll(changes []kv.Change, done func(error)) {
 	}
 	k.InternalCache.ChangeAll(changes, done)
 }
+
+func (k faultyKeys) ChangeInOrder(ops []leader.KeyWrite, done func([]leader.KeyOutcome)) {
+	changes := make([]kv.Change, len(ops))
+	for i := range ops {
+		changes[i].Value = ops[i].Value
+	}
+	if k.hold(changes, func(done func()) { k.InternalCache.ChangeInOrder(ops, func([]leader.KeyOutcome) { done() }) }) {
+		done(slices.Repeat([]leader.KeyOutcome{{Err: errLost}}, len(ops)))
+		return
+	}
+	k.InternalCache.ChangeInOrder(ops, done)
+}

@@ -200,12 +200,6 @@ func TestShardsKeepDeadLettersDuringMigration(t *testing.T) {
 		if w.wantLetters(ids); len(ids) != 5 {
 			r.t.Errorf("dead letters = %v, want 5", ids)
 		}
-		// The marker of a finished redrive may arrive after its store was emptied. Nothing reads it, and it is deleted with the queue.
-		for key := range r.contents(statestore.SideStore(2)) {
-			if strings.Contains(key, "redrive") {
-				_ = r.store(statestore.SideStore(2)).Delete(r.t.Context(), []byte(key))
-			}
-		}
 		r.awaitLettersIn(statestore.SideStore(0))
 		w.ackAll()
 	})

@@ -8,11 +8,11 @@ import (
 	"github.com/quirelog/quire/internal/broker/statestore"
 )
 
-func TestLatePageInFormerStoreIsSwept(t *testing.T) {
+func TestQueueForgetsFormerStoreDespiteLatePage(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		var late atomic.Pointer[operation]
 		c.intercept(func(op operation) error {
-			if op.writesTo(statestore.SideStore(0)) && late.CompareAndSwap(nil, &op) {
+			if op.storesValue() && late.CompareAndSwap(nil, &op) {
 				return errLost
 			}
 			op.apply()
@@ -26,10 +26,6 @@ func TestLatePageInFormerStoreIsSwept(t *testing.T) {
 		w.ackAll("a")
 		c.wantNoPages()
 		late.Load().apply()
-		for range 30 {
-			c.want(w.claim()) // keeps the queue loaded
-			pass(5 * time.Second)
-		}
 		c.wantNoPages()
 
 		// From now on, the queue does not depend on that store.

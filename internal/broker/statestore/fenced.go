@@ -1,94 +1,140 @@
 package statestore
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"sync"
-	"time"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/replication/leader"
-	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
 )
 
-// reservation is the value of a key between the two steps of WriteFenced. Get and Scan treat it as no value. No
-// protobuf message starts with its first byte.
-const reservation = "\x01quire: reserved key"
-
-// reservationTTL is the lifetime of a placeholder that WriteFenced stored but never replaced with the real
-// value.
-const reservationTTL = 10 * time.Minute
-
-// IsReservation reports whether a stored value is the placeholder that WriteFenced stores before it writes the
-// real value.
-func IsReservation(value []byte) bool { return bytes.Equal(value, []byte(reservation)) }
-
-// WriteFenced stores values so that a delayed write cannot bring back a key that was deleted in the meantime.
-// Like Write it tries once, and an error leaves open which values were stored.
-//
-// A write that timed out, or whose broker was paused, may be applied much later: after a retry stored the value
-// and the value was consumed and deleted. A condition on the key's absence does not help, because the key is absent
-// again by then. WriteFenced therefore works in two steps. It first obtains a version of each key, by storing a
-// reservation if there is no value. It then calls confirm, which must return an error unless the caller is still
-// responsible for the keys, and writes each value on condition of its version. A late first step leaves only a
-// reservation, which expires. A late second step fails, because any successful retry has changed the version.
-func (s *Store) WriteFenced(ctx context.Context, confirm func(context.Context) error, changes ...kv.Change) error {
-	keys := make([][]byte, len(changes))
-	for i, c := range changes {
-		keys[i] = c.Key
-	}
-	current, err := s.reserve(ctx, keys)
-	if err != nil {
-		return err
-	}
-	writes := make([]leader.KeyWrite, len(changes))
-	for i, c := range changes {
-		writes[i] = leader.KeyWrite{Key: c.Key, Value: c.Value, Condition: keyindex.Condition{IfVersion: current[i].Version}}
-	}
-	if err := confirm(ctx); err != nil {
-		return err
-	}
-	_, errs := s.writeEach(writes)
-	return cmp.Or(errs...)
+// Fenced is a store whose methods Write, Delete, DeleteGroups and Apply are guarded by a queue's Fence.
+type Fenced struct {
+	*Store
+	fence    *Fence
+	confirm  func(context.Context) error
+	reserves bool
 }
 
-// reserve stores a reservation under each key that has no value. It returns what the keys hold afterwards.
-func (s *Store) reserve(ctx context.Context, keys [][]byte) ([]kv.KeyValue, error) {
-	writes := make([]leader.KeyWrite, len(keys))
-	for i, key := range keys {
-		writes[i] = leader.KeyWrite{
-			Key: key, Value: []byte(reservation),
-			Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(reservationTTL)}, Condition: keyindex.Condition{IfAbsent: true},
-		}
-	}
-	versions, errs := s.writeEach(writes)
-	current := make([]kv.KeyValue, len(keys))
-	for i, key := range keys {
-		current[i] = kv.KeyValue{Found: true, Value: writes[i].Value, Version: versions[i]}
-		if status.CodeOf(errs[i]) == status.ConditionFailed { // an earlier attempt has stored something
-			current[i], errs[i] = s.keys.Value(ctx, key)
-		}
-		if errs[i] != nil {
-			return nil, errs[i]
-		}
-		if current[i].Key = key; !current[i].Found {
-			return nil, status.New(status.Unavailable, "cannot store group or queue state: its key was deleted or expired while the write was being prepared")
-		}
-	}
-	return current, nil
+// Behind returns the store with its writes guarded by a fence. confirm is called before each write, and must return an error unless
+// the caller is still responsible for the queue's keys.
+func (s *Store) Behind(fence *Fence, confirm func(context.Context) error) Fenced {
+	return Fenced{Store: s, fence: fence, confirm: confirm}
 }
 
-// writeEach applies writes together, and returns the new version or the error of each.
-func (s *Store) writeEach(writes []leader.KeyWrite) (versions []string, errs []error) {
-	versions, errs = make([]string, len(writes)), make([]error, len(writes))
-	var pending sync.WaitGroup
-	pending.Add(len(writes))
-	s.keys.ChangeEach(writes, func(i int, res kv.KeyResult, err error) {
-		versions[i], errs[i] = res.Version, err
-		pending.Done()
-	})
-	pending.Wait()
-	return versions, errs
+// If returns a copy of f whose writes also fail with the error of check, which is called like confirm.
+func (f Fenced) If(check func() error) Fenced {
+	confirm := f.confirm
+	f.confirm = func(ctx context.Context) error {
+		if err := check(); err != nil {
+			return err
+		}
+		return confirm(ctx)
+	}
+	return f
+}
+
+// Raise stops all writes that were confirmed before the call, by any writer, and have not been applied yet.
+func (f Fenced) Raise(ctx context.Context) error {
+	f.fence.raised.Store(false)
+	return f.StopLateWrites(ctx)
+}
+
+// StopLateWrites is like Raise, for the writes of earlier owners and the caller's own failed ones. It does nothing if they have been
+// stopped already. Call it before a read whose result must stay true.
+func (f Fenced) StopLateWrites(ctx context.Context) error {
+	_, err := f.fence.version(ctx, f.Store, "")
+	return err
+}
+
+// Write applies changes and returns once they are durable. It tries only once, and after an error any subset may have been applied.
+// Changes that fit into leader.KeyedBatchBytes are applied together or not at all.
+func (f Fenced) Write(ctx context.Context, changes ...kv.Change) error {
+	if len(changes) == 0 {
+		return nil
+	}
+	if err := f.StopLateWrites(ctx); err != nil { // once, or the groups would wait in turn for a store that is down
+		return err
+	}
+	var writing errgroup.Group
+	for len(changes) > 0 {
+		var ops []leader.KeyWrite
+		for size := 0; len(changes) > 0; changes = changes[1:] {
+			c := changes[0]
+			if size += leader.AtomicSize(c.Key, c.Value); size > leader.KeyedBatchBytes && len(ops) > 0 {
+				break
+			}
+			if ops = append(ops, leader.KeyWrite{Key: c.Key, Value: c.Value}); c.Value == nil {
+				ops[len(ops)-1].Change = leader.KeyDelete
+			}
+		}
+		writing.Go(func() error {
+			if err := f.reservePuts(ctx, ops); err != nil {
+				return err
+			}
+			return f.Apply(ctx, ops)[0]
+		})
+	}
+	return writing.Wait()
+}
+
+// Delete removes keys, and retries transient errors until ctx is done or the caller is no longer responsible.
+func (f Fenced) Delete(ctx context.Context, keys ...[]byte) error {
+	changes := deletions(keys)
+	return retryDeletion(ctx, func() error { return f.Write(ctx, changes...) }, f.confirm)
+}
+
+// DeleteGroups is like Delete, for lists of unconditional deletions that must each be applied together.
+func (f Fenced) DeleteGroups(ctx context.Context, groups ...[]leader.KeyWrite) error {
+	return retryDeletion(ctx, func() error { return cmp.Or(f.Apply(ctx, groups...)...) }, f.confirm)
+}
+
+// Apply executes each list of operations as one atomic group, in order, and returns the error of each. That is
+// status.ConditionFailed if a condition in the list does not hold. A list must fit into leader.MaxAtomicBytes with the check of the
+// fence, as any one value with some keys does.
+func (f Fenced) Apply(ctx context.Context, groups ...[]leader.KeyWrite) []error {
+	errs, pending := make([]error, len(groups)), make([]int, len(groups))
+	for i := range pending {
+		pending[i] = i
+	}
+	for since, attempt := "", 1; len(pending) > 0; attempt++ {
+		var err error
+		if since, err = f.fence.version(ctx, f.Store, since); err == nil {
+			err = f.confirm(ctx)
+		}
+		if attempt > 2 { // a slow store must not keep a caller with a short timeout from ever writing
+			err = cmp.Or(err, canceled(ctx))
+		}
+		if err != nil {
+			for _, i := range pending {
+				errs[i] = err
+			}
+			break
+		}
+		var ops []leader.KeyWrite
+		for _, i := range pending {
+			ops = append(ops, atomicGroup(append([]leader.KeyWrite{untouchedSince(f.fence.key, since)}, groups[i]...)...)...)
+		}
+		outcomes := f.WriteInOrder(ops)
+		pending = slices.DeleteFunc(pending, func(i int) (finished bool) {
+			own := outcomes[:1+len(groups[i])]
+			if outcomes, errs[i] = outcomes[len(own):], firstError(own); isAmbiguous(errs[i]) {
+				f.fence.raised.Store(false)
+			}
+			return own[0].Err != error(leader.ErrKeyChanged) // errors.Is would match any failed condition
+		})
+	}
+	return errs
+}
+
+// canceled returns an error if ctx is done.
+func canceled(ctx context.Context) error {
+	if ctx.Err() == nil {
+		return nil
+	}
+	return status.New(status.Canceled, "the request was canceled: %w", ctx.Err())
 }

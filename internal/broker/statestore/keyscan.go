@@ -7,7 +7,7 @@ import (
 )
 
 // ScanKeys returns a page of the keys with a prefix, without reading their values. It includes keys that hold
-// only WriteFenced's placeholder. It also returns the position at which the following page starts, which is nil
+// only a reservation. It also returns the position at which the following page starts, which is nil
 // after the last page.
 func (s *Store) ScanKeys(ctx context.Context, prefix, after []byte) (keys [][]byte, next []byte, err error) {
 	page, err := s.keys.Page(ctx, kv.KeyScan{Prefix: prefix, After: after, KeysOnly: true})

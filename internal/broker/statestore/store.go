@@ -1,6 +1,6 @@
 // Package statestore is the state store of the group and queue coordinators. It keeps their state as keys of
 // internal cache topics. When the outcome of a conditional write is unknown, it reads the key back to resolve
-// it.
+// it. A Fence keeps a queue's other writes from being applied late.
 package statestore
 
 import (
@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -108,20 +109,46 @@ func (s *Store) Write(changes ...kv.Change) error {
 
 // Delete removes keys unconditionally, retrying transient errors until ctx is done. It is idempotent.
 func (s *Store) Delete(ctx context.Context, gone ...[]byte) error {
-	changes := make([]kv.Change, len(gone))
-	for i, key := range gone {
+	changes := deletions(gone)
+	return retryDeletion(ctx, func() error { return s.Write(changes...) }, func(context.Context) error { return nil })
+}
+
+func deletions(keys [][]byte) []kv.Change {
+	changes := make([]kv.Change, len(keys))
+	for i, key := range keys {
 		changes[i].Key = key
 	}
-	for {
-		err := s.Write(changes...)
-		if code := status.CodeOf(err); err == nil || !status.Lookup(code).Retryable || code == status.DiskFull {
+	return changes
+}
+
+// retryDeletion calls attempt until it has no transient error, ctx is done, or confirm fails.
+func retryDeletion(ctx context.Context, attempt func() error, confirm func(context.Context) error) error {
+	for ambiguous := false; ; {
+		err := attempt()
+		if code := status.CodeOf(err); err == nil || code == status.DiskFull || !status.Lookup(code).Retryable && ctx.Err() == nil {
 			return err
 		}
-		if ctx.Err() != nil {
+		if ambiguous = ambiguous || isAmbiguous(err); ctx.Err() != nil || confirm(ctx) != nil {
+			if !ambiguous && ctx.Err() == nil {
+				return err
+			}
 			return status.New(status.Unknown, "outcome of the state change is unknown: %w", err)
 		}
 		tasks.Pause(ctx, leader.RetryInterval)
 	}
+}
+
+// writeEach applies writes together, and returns the new version or the error of each.
+func (s *Store) writeEach(writes []leader.KeyWrite) (versions []string, errs []error) {
+	versions, errs = make([]string, len(writes)), make([]error, len(writes))
+	var pending sync.WaitGroup
+	pending.Add(len(writes))
+	s.keys.ChangeEach(writes, func(i int, res kv.KeyResult, err error) {
+		versions[i], errs[i] = res.Version, err
+		pending.Done()
+	})
+	pending.Wait()
+	return versions, errs
 }
 
 // DeleteVersion deletes a key if it is at the given version, and otherwise returns ErrDeposed. It tries only once.
@@ -133,20 +160,20 @@ func (s *Store) DeleteVersion(key []byte, version string) error {
 	return errs[0]
 }
 
-// Get returns the value of a key. A key that holds only WriteFenced's placeholder is reported as absent.
+// Get returns the value of a key. A key that holds only a reservation is reported as absent.
 func (s *Store) Get(ctx context.Context, key []byte) (kv.KeyValue, error) {
 	v, err := s.keys.Value(ctx, key)
-	if IsReservation(v.Value) {
+	if isReservation(v.Value) {
 		v = kv.KeyValue{}
 	}
 	return v, err
 }
 
-// Scan returns one page of the keys with a prefix, omitting those that hold only WriteFenced's placeholder. See
+// Scan returns one page of the keys with a prefix, omitting those that hold only a reservation. See
 // kv.KeyScan for the parameters.
 func (s *Store) Scan(ctx context.Context, prefix, after []byte, limit int) (kv.KeyPage, error) {
 	page, err := s.keys.Page(ctx, kv.KeyScan{Prefix: prefix, After: after, Limit: limit})
-	page.Items = slices.DeleteFunc(page.Items, func(v kv.KeyValue) bool { return IsReservation(v.Value) })
+	page.Items = slices.DeleteFunc(page.Items, func(v kv.KeyValue) bool { return isReservation(v.Value) })
 	return page, err
 }
 

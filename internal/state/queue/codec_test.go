@@ -132,6 +132,7 @@ func FuzzLoad(f *testing.F) {
 	cut, _ := shardedExample(f, 1)
 	f.Add(cut)
 	f.Add(limitedExample(f))
+	f.Add(deletingExample())
 	for _, version := range []int{1, 2, 5} {
 		if text, err := os.ReadFile(fmt.Sprintf("testdata/version%d.hex", version)); err == nil {
 			state, _ := hex.DecodeString(strings.TrimSpace(string(text)))

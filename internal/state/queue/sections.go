@@ -36,6 +36,7 @@ func sections() []section {
 		{tag: 4, append: appendOverrides, load: loadOverrides},
 		{tag: 5, append: appendLetterStores, load: loadLetterStores},
 		{tag: 6, append: appendDueTimes, load: loadDueTimes},
+		{tag: 7, append: appendDeletion, load: loadDeletion},
 	}
 }
 

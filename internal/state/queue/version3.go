@@ -72,3 +72,16 @@ func LayoutOf(stored []byte) Layout {
 	}
 	return Layout{}
 }
+
+// appendDeletion stores Layout.Deleting for an unsharded queue, which has no sharding header.
+func appendDeletion(b []byte, s *State, _ moment) []byte {
+	if s.Deleting && !s.IsSharded() {
+		return append(b, isDeleting)
+	}
+	return b
+}
+
+func loadDeletion(in *varint.Scanner, s *State, _ moment) {
+	in.Bad = in.Uvarint() != isDeleting || in.Bad || s.IsSharded()
+	s.Deleting = true
+}

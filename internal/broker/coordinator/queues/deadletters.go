@@ -57,12 +57,7 @@ func (dl *deadLetters) write(places []keyindex.Place, reserve reserveFunc) (int,
 	if err := reserve(values, changes); err != nil {
 		return 0, err
 	}
-	err = q.letters.write(q.env.Ctx, func(to *statestore.Store) error {
-		if err := q.writeOverflow(to, values); err != nil {
-			return err
-		}
-		return q.writeCopies(to, changes)
-	})
+	err = q.letters.write(q.env.Ctx, func(to statestore.Fenced) error { return writeStored(q.env.Ctx, to, values, changes) })
 	if err != nil {
 		return 0, err
 	}

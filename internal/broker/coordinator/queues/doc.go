@@ -29,6 +29,7 @@
 //	peeker         lists leased and delayed records
 //	controls       changes settings, pauses and resumes
 //	resetter       purges the queue or moves its cursor
+//	remover        deletes the queue, with an eraser
 //
 // deadLetters writes through a moveJob. storeKeys defines the keys of everything that a queue stores apart from its state,
 // and letterStore finds its dead letters. Work that is retried with backoff runs in a backgroundTask.
@@ -59,6 +60,10 @@
 //
 // # Ownership
 //
-// Another broker can take a queue over at any time. A response or a write to another store that depends on the state must
-// therefore follow either a save or session.Session.ConfirmOwnership.
+// Another broker can take a queue over at any time. A response that depends on the state must therefore follow either a
+// save or session.Session.ConfirmOwnership.
+//
+// A write to another store can also be applied long after it has failed. All such writes go through instance.openStore, which
+// confirms the ownership and makes them conditional on the queue's statestore.Fence in that store. Code that concludes from a
+// read that a key is gone for good must first stop the late writes, by raising that fence.
 package queues

@@ -76,7 +76,7 @@ func (ib *inbox) open(ctx context.Context, redriven bool) (recordStore, error) {
 			return nil, err
 		}
 	}
-	return q.b.StateStore(ctx, delayedTopic)
+	return q.openStore(ctx, delayedTopic)
 }
 
 // readBatch reads the jobs for one run, starting after a key, or at the first if that is nil.

@@ -38,6 +38,7 @@ type instance struct {
 	keyed, compacted bool
 	keys             storeKeys
 	letters          letterStore
+	fences           fences
 	receipts         receipts
 	began            time.Time
 

@@ -26,7 +26,7 @@ const (
 	dueSize   = 8
 )
 
-// The first byte after the queue's prefix divides its keys in the store of dead letters.
+// The first byte after the queue's prefix divides its keys in the store of dead letters. statestore.Fence uses 'f'.
 const (
 	letterKind   = 0 // the first byte of a range ID
 	rescuedKind  = 'k'

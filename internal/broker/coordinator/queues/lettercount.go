@@ -100,6 +100,9 @@ func (lc *letterCounter) recount(ctx context.Context) error {
 // scan passes all stored dead letters to the state's recount.
 func (lc *letterCounter) scan(ctx context.Context) error {
 	q := lc.q
+	if err := q.letters.stopLateWrites(ctx); err != nil {
+		return err
+	}
 	for after := []byte(nil); ; {
 		limited, cancel := context.WithTimeout(ctx, coord.Timeout)
 		page, err := q.letters.scanKeys(limited, letterPrefix(q.key), after)

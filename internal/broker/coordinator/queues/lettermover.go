@@ -18,8 +18,8 @@ const maxMovedKeys = 500
 // letterMover brings a queue's dead letters and redriven records to the side store of its first shard (decision 082). It runs on that
 // shard after an upgrade, and after the queue has moved or been sharded.
 //
-// It first makes the new store the current one in all shards. It then empties each former store, and removes it from the state. A
-// former store holds exactly what is left to do, so the next coordinator needs no record of the progress.
+// It first makes the new store the current one in all shards. It then raises the fence in each former store, empties it, and removes
+// it from the state. A former store holds exactly what is left to do, so the next coordinator needs no record of the progress.
 type letterMover struct {
 	q      *instance
 	shards *shardSet
@@ -76,17 +76,20 @@ func (lm *letterMover) drain(ctx context.Context, former rq.LetterStore) error {
 	if from == nil || err != nil {
 		return err
 	}
+	if err := from.Raise(ctx); err != nil {
+		return err
+	}
 	key, began, moved := lm.q.key, time.Now(), 0
 	redriven := append(queuePrefix(key), redrivenKind)
 	// The overflow entries of redriven records share their prefix with the markers.
 	for _, prefix := range [][]byte{overflowKey(redriven), redriven, overflowKey(letterPrefix(key)), letterPrefix(key)} {
 		for after, more := []byte(nil), true; more; more = after != nil {
 			err := lm.step(ctx, func(ctx context.Context) error {
-				keys, next, err := nextBatch(ctx, from, prefix, after)
+				keys, next, err := nextBatch(ctx, from.Store, prefix, after)
 				if err != nil {
 					return err
 				}
-				all, err := lm.moveKeys(ctx, from, keys)
+				all, err := lm.moveKeys(ctx, *from, keys)
 				if all {
 					after, moved = next, moved+len(keys)
 				} else if after == nil {
@@ -120,34 +123,23 @@ func nextBatch(ctx context.Context, store *statestore.Store, prefix, after []byt
 }
 
 // moveKeys moves keys from a former store to the current one; see statestore.Move.Keys. The caller must hold lm.settling.
-func (lm *letterMover) moveKeys(ctx context.Context, from *statestore.Store, keys [][]byte) (all bool, err error) {
+func (lm *letterMover) moveKeys(ctx context.Context, from statestore.Fenced, keys [][]byte) (all bool, err error) {
 	q := lm.q
 	if len(keys) == 0 {
 		return true, nil
 	}
-	m := statestore.Move{From: from, Confirm: lm.confirm, Rewrite: func(v *kv.KeyValue) []byte {
+	m := statestore.Move{From: from, Rewrite: func(v *kv.KeyValue) []byte {
 		if bytes.HasPrefix(v.Key, letterPrefix(q.key)) {
 			return withFixedID(v)
 		}
 		return v.Value
 	}}
-	err = q.letters.write(ctx, func(current *statestore.Store) (err error) {
+	err = q.letters.write(ctx, func(current statestore.Fenced) (err error) {
 		m.To = current
 		all, err = m.Keys(ctx, keys)
 		return err
 	})
 	return all, err
-}
-
-// confirm is like session.Session.ConfirmOwnership. It also fails during a deletion, which may have cleared the current store already.
-func (lm *letterMover) confirm(ctx context.Context) error {
-	lm.q.mu.Lock()
-	deleting := lm.q.state.Deleting
-	lm.q.mu.Unlock()
-	if deleting {
-		return coord.ErrDeleted
-	}
-	return lm.q.own.ConfirmOwnership(ctx)
 }
 
 // moveNow moves dead letters ahead of their turn, so that one atomic write to the current store can redrive each. It updates their
@@ -163,6 +155,9 @@ func (lm *letterMover) moveNow(ctx context.Context, letters []*storedLetter) err
 		if keys = append(keys, l.key); l.overflowed {
 			keys = append(keys, overflowKey(l.key))
 		}
+		if l.marker != "" {
+			keys = append(keys, q.keys.marker(l.key))
+		}
 	}
 	for _, l := range former {
 		from, err := q.letters.open(ctx, l)
@@ -172,7 +167,7 @@ func (lm *letterMover) moveNow(ctx context.Context, letters []*storedLetter) err
 		if from == nil {
 			continue
 		}
-		if all, err := lm.moveKeys(ctx, from, keys); err != nil {
+		if all, err := lm.moveKeys(ctx, *from, keys); err != nil {
 			return err
 		} else if !all {
 			return errLetterChanged

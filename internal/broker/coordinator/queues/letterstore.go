@@ -8,9 +8,10 @@ import (
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
 )
 
-// recordStore holds stored copies of records. It is a statestore.Store or a letterStore.
+// recordStore holds stored copies of records. It is a statestore.Fenced or a letterStore.
 type recordStore interface {
 	statestore.Scanner
 	Get(ctx context.Context, key []byte) (kv.KeyValue, error)
@@ -49,14 +50,15 @@ func (ls letterStore) stores() rq.LetterStores {
 }
 
 // open returns a store, or nil if it does not exist.
-func (ls letterStore) open(ctx context.Context, l rq.LetterStore) (*statestore.Store, error) {
+func (ls letterStore) open(ctx context.Context, l rq.LetterStore) (*statestore.Fenced, error) {
 	b, name := ls.q.b, letterStoreName(l)
 	if !b.KnowsStateStore(name) {
 		if err := b.SyncCatalog(ctx); err != nil || !b.KnowsStateStore(name) {
 			return nil, err
 		}
 	}
-	return b.StateStore(ctx, name)
+	store, err := ls.q.openStore(ctx, name)
+	return &store, err
 }
 
 // stable calls f until the current store is the same before and after.
@@ -73,19 +75,52 @@ func (ls letterStore) stable(f func(rq.LetterStores) error) error {
 	}
 }
 
-// write calls f, possibly more than once, with the current store, which it creates if necessary.
-func (ls letterStore) write(ctx context.Context, f func(*statestore.Store) error) error {
-	return ls.stable(func(in rq.LetterStores) error {
-		store, err := ls.q.b.StateStore(ctx, letterStoreName(in.Current))
-		if err != nil {
+var errLetterStoreChanged = status.New(status.Unavailable, "the queue's dead letters are moving to another store")
+
+// write calls f, possibly more than once, with the current store, which it creates if necessary. The writes of f are confirmed
+// only while that store is the current one, so none passes a fence that the letterMover has raised.
+func (ls letterStore) write(ctx context.Context, f func(statestore.Fenced) error) error {
+	for {
+		current := ls.stores().Current
+		isCurrent := func() error {
+			if ls.stores().Current != current {
+				return errLetterStoreChanged
+			}
+			return nil
+		}
+		store, err := ls.q.openStore(ctx, letterStoreName(current))
+		if err == nil {
+			err = f(store.If(isCurrent))
+		}
+		if err == nil || isCurrent() == nil {
 			return err
 		}
-		return f(store)
+	}
+}
+
+// stopLateWrites ensures that no failed write of a finished dead letter or redrive is applied later. A shard raises the fence where
+// it retries, which covers only the current store.
+func (ls letterStore) stopLateWrites(ctx context.Context) error {
+	return ls.stable(func(in rq.LetterStores) error {
+		for _, l := range append(slices.Clip(in.Former), in.Current) {
+			store, err := ls.open(ctx, l)
+			switch {
+			case store == nil || err != nil:
+			case l == in.Current:
+				err = store.StopLateWrites(ctx)
+			default:
+				err = store.Raise(ctx)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 
 // inEach returns the results of f for the stores that exist, with the current one last.
-func inEach[R any](ctx context.Context, ls letterStore, f func(*statestore.Store) (R, error)) (results []R, err error) {
+func inEach[R any](ctx context.Context, ls letterStore, f func(statestore.Fenced) (R, error)) (results []R, err error) {
 	err = ls.stable(func(in rq.LetterStores) error {
 		results = results[:0]
 		for _, l := range append(slices.Clip(in.Former), in.Current) {
@@ -93,7 +128,7 @@ func inEach[R any](ctx context.Context, ls letterStore, f func(*statestore.Store
 			store, err := ls.open(ctx, l)
 			if store != nil && err == nil {
 				var r R
-				r, err = f(store)
+				r, err = f(*store)
 				results = append(results, r)
 			}
 			if err != nil {
@@ -106,14 +141,14 @@ func inEach[R any](ctx context.Context, ls letterStore, f func(*statestore.Store
 }
 
 // each calls f, possibly more than once, for the stores that exist, with the current one last.
-func (ls letterStore) each(ctx context.Context, f func(*statestore.Store) error) error {
-	_, err := inEach(ctx, ls, func(s *statestore.Store) (struct{}, error) { return struct{}{}, f(s) })
+func (ls letterStore) each(ctx context.Context, f func(statestore.Fenced) error) error {
+	_, err := inEach(ctx, ls, func(s statestore.Fenced) (struct{}, error) { return struct{}{}, f(s) })
 	return err
 }
 
 // Get is like statestore.Store.Get.
 func (ls letterStore) Get(ctx context.Context, key []byte) (found kv.KeyValue, err error) {
-	values, err := inEach(ctx, ls, func(s *statestore.Store) (kv.KeyValue, error) { return s.Get(ctx, key) })
+	values, err := inEach(ctx, ls, func(s statestore.Fenced) (kv.KeyValue, error) { return s.Get(ctx, key) })
 	for _, v := range values {
 		if v.Found && err == nil {
 			found = v
@@ -122,23 +157,23 @@ func (ls letterStore) Get(ctx context.Context, key []byte) (found kv.KeyValue, e
 	return found, err
 }
 
-// Delete is like statestore.Store.Delete.
+// Delete is like statestore.Fenced.Delete.
 func (ls letterStore) Delete(ctx context.Context, keys ...[]byte) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	return ls.each(ctx, func(s *statestore.Store) error { return s.Delete(ctx, keys...) })
+	return ls.each(ctx, func(s statestore.Fenced) error { return s.Delete(ctx, keys...) })
 }
 
 // Scan implements statestore.Scanner.
 func (ls letterStore) Scan(ctx context.Context, prefix, after []byte, limit int) (kv.KeyPage, error) {
-	pages, err := inEach(ctx, ls, func(s *statestore.Store) (kv.KeyPage, error) { return s.Scan(ctx, prefix, after, limit) })
+	pages, err := inEach(ctx, ls, func(s statestore.Fenced) (kv.KeyPage, error) { return s.Scan(ctx, prefix, after, limit) })
 	return mergePages(pages, limit), err
 }
 
 // scanKeys is like Scan, but does not read the values.
 func (ls letterStore) scanKeys(ctx context.Context, prefix, after []byte) (kv.KeyPage, error) {
-	pages, err := inEach(ctx, ls, func(s *statestore.Store) (kv.KeyPage, error) {
+	pages, err := inEach(ctx, ls, func(s statestore.Fenced) (kv.KeyPage, error) {
 		page, err := s.ScanSizes(ctx, prefix, after, statestore.MaxPageKeys)
 		page.Items = slices.DeleteFunc(page.Items, func(v kv.KeyValue) bool { return v.Expiry != 0 }) // only reservations expire
 		return page, err

@@ -39,6 +39,7 @@ func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Resto
 	if state, found.Repaired, err = q.decodeState(stored); err != nil {
 		return found, err
 	}
+	h.remover.begun.Store(state.Deleting)
 	if first == nil {
 		first = state
 		first.AbortReset()
@@ -83,7 +84,12 @@ func (q *instance) adopt(state *rq.State) {
 }
 
 // Reconcile implements session.Handler.
-func (h *queue) Reconcile(ctx context.Context) error { return reconcile(ctx, h.q) }
+func (h *queue) Reconcile(ctx context.Context) error {
+	if h.q.state.Deleting {
+		return nil
+	}
+	return reconcile(ctx, h.q)
+}
 
 // OnTakeover implements session.Hooks.
 func (h *queue) OnTakeover(ctx context.Context) error {
@@ -97,7 +103,9 @@ func (h *queue) OnTakeover(ctx context.Context) error {
 }
 
 // Admit implements session.Hooks.
-func (h *queue) Admit(part rq.Part, m wire.Message) error { return h.shards.admit(part, m) }
+func (h *queue) Admit(part rq.Part, m wire.Message) error {
+	return cmp.Or(h.shards.admit(part, m), h.remover.admit())
+}
 
 // Pinned implements session.Hooks. The shards of a queue have fixed stores.
 func (h *queue) Pinned() bool { return h.q.state.IsSharded() }
@@ -108,7 +116,7 @@ func (h *queue) Notify() { h.q.notify() }
 // Encode implements session.Handler. The last write of a planned handover includes the leases.
 func (h *queue) Encode(b []byte) []byte {
 	q := h.q
-	if h.sharder.parts > 0 {
+	if h.sharder.parts > 0 && !q.state.Deleting {
 		return h.sharder.encode(b)
 	}
 	if q.own.IsLast() {

@@ -11,7 +11,7 @@ import (
 
 // Dead letters and scheduled records are stored as values in internal caches, which have the same value size
 // limit as records. The largest records do not fit together with their keys and headers, so they are stored in
-// two entries. The record's value goes under a separate overflow key, which is written first and deleted first.
+// two entries. The record's value goes under a separate overflow key, which is written first.
 // The rest goes under the main key, prefixed with a zero byte, which cannot start a protobuf message.
 
 func overflowKey(key []byte) []byte { return statestore.OverflowKey(key) }
@@ -39,13 +39,12 @@ func (svc *Service) encodeStored(key []byte, m message, r *quirev1.QueueRecord, 
 	return err
 }
 
-// writeOverflow stores the values list of encodeStored. It is fenced like the entries, because nothing would delete a value
-// that arrives after its entry has been deleted or moved.
-func (q *instance) writeOverflow(to *statestore.Store, values []kv.Change) error {
-	if len(values) == 0 {
-		return nil
+// writeStored applies the two lists of encodeStored.
+func writeStored(ctx context.Context, to statestore.Fenced, values, changes []kv.Change) error {
+	if err := to.Write(ctx, values...); err != nil {
+		return err
 	}
-	return q.writeCopies(to, values)
+	return to.Write(ctx, changes...)
 }
 
 // hasOverflow reports whether a stored dead letter or delayed record keeps its value under a separate key,
@@ -96,10 +95,4 @@ func readStored(ctx context.Context, store recordStore, key []byte) (*quirev1.Qu
 		return nil, err
 	}
 	return r, nil
-}
-
-// writeCopies writes a batch of dead letters or redriven records. The write is fenced, so that it cannot bring back an
-// acknowledged record if it is applied late.
-func (q *instance) writeCopies(to *statestore.Store, changes []kv.Change) error {
-	return to.WriteFenced(q.env.Ctx, q.own.ConfirmOwnership, changes...)
 }

@@ -40,6 +40,7 @@ type queue struct {
 	peeker       peeker
 	controls     controls
 	resetter     resetter
+	remover      remover
 
 	// storesMaintained is when maintainStores last did its work.
 	storesMaintained time.Time
@@ -84,6 +85,7 @@ func (svc *Service) NewSession(own *session.Session) (session.Handler, session.O
 	h.peeker = peeker{q: q, inbox: inbox, runs: &h.waiting.runs, payloads: &h.payloads}
 	h.controls = controls{q: q, shards: &h.shards, balancer: &h.balancer, reader: &h.reader, missed: &h.missed}
 	h.resetter = resetter{q: q, shards: &h.shards, dead: &h.dead, describer: &h.describer, preparing: newRequestLock()}
+	h.remover.q, h.remover.shards = q, &h.shards
 	return h, h.transactions.pending
 }
 
@@ -162,9 +164,10 @@ func (h *queue) Maintain() {
 	if q.own.Err() != nil {
 		return
 	}
-	if h.shards.resume(); q.state.Deleting {
+	if h.remover.resume() {
 		return
 	}
+	h.shards.resume()
 	h.sharder.shardIfBusy()
 	h.balancer.maintain()
 	h.resetter.startSweep()

@@ -77,11 +77,7 @@ func (rd *redriver) redrive(ctx context.Context, letters []*storedLetter, allRea
 			setRedriveHeaders(l.letter.Record, rd.redriveID(l.letter, batch.Restated))
 		}
 	}
-	if err := rd.requeue(ctx, own); err != nil {
-		return nil, err
-	}
-	rd.deleteMarkers(ctx, own)
-	return delivered, nil
+	return delivered, rd.requeue(ctx, own)
 }
 
 // appendAgain appends the records of dead letters to the topic, in a batch of the given kind. It skips those whose
@@ -165,22 +161,7 @@ func (rd *redriver) writeMarkers(ctx context.Context, letters []*storedLetter) e
 			changes = append(changes, kv.Change{Key: q.keys.marker(l.key), Value: []byte(cursor)})
 		}
 	}
-	return q.letters.write(ctx, func(to *statestore.Store) error { return to.Write(changes...) })
-}
-
-// deleteMarkers deletes the markers of dead letters that no longer exist. Until then, a retry needs them to avoid
-// duplicates. A leftover marker is harmless and is deleted with the queue.
-func (rd *redriver) deleteMarkers(ctx context.Context, letters []*storedLetter) {
-	q := rd.q
-	var markers [][]byte
-	for _, l := range letters {
-		if l.marker != "" {
-			markers = append(markers, q.keys.marker(l.key))
-		}
-	}
-	if err := q.letters.Delete(ctx, markers...); err != nil {
-		q.env.Log.Warn("failed to delete redrive markers", "topic", q.topic, "queue", q.name, "err", err)
-	}
+	return q.letters.write(ctx, func(to statestore.Fenced) error { return to.Write(ctx, changes...) })
 }
 
 // findRedriven searches the topic for records of the given dead letters that an interrupted redrive has already

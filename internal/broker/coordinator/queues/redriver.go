@@ -4,8 +4,10 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/status"
 )
 
@@ -97,6 +99,9 @@ type storedLetter struct {
 // settleLetters redrives or discards dead letters in batches of about maxMoveBytes. It returns the indexes of
 // the IDs that match no dead letter.
 func (rd *redriver) settleLetters(ctx context.Context, m *quirev1.SettleDeadLettersRequest) (unknown []uint32, err error) {
+	if err := rd.q.letters.stopLateWrites(ctx); err != nil {
+		return nil, err
+	}
 	markers, err := rd.loadMarkers(ctx)
 	if err != nil {
 		return nil, err
@@ -151,23 +156,32 @@ func (rd *redriver) settleBatch(ctx context.Context, letters []*storedLetter, m 
 			return err
 		}
 	}
-	var values, letterKeys [][]byte
-	for _, l := range letters {
-		letterKeys = append(letterKeys, l.key)
-		if l.overflowed {
-			values = append(values, overflowKey(l.key))
-		}
-	}
-	if err := q.letters.Delete(ctx, values...); err != nil {
-		return err
-	}
-	if err := q.letters.Delete(ctx, letterKeys...); err != nil {
+	if err := rd.deleteLetters(ctx, letters); err != nil {
 		return err
 	}
 	q.mu.Lock()
 	q.state.DeadSettled(uint64(len(letters)))
 	q.own.MarkUnsaved()
 	q.mu.Unlock()
-	rd.deleteMarkers(ctx, letters)
 	return nil
+}
+
+// deleteLetters deletes each dead letter together with its overflow value and its marker, so that a crash leaves neither behind.
+func (rd *redriver) deleteLetters(ctx context.Context, letters []*storedLetter) error {
+	groups := make([][]leader.KeyWrite, len(letters))
+	for i, l := range letters {
+		groups[i] = append(rd.deleteAttachments(l), leader.KeyWrite{Key: l.key, Change: leader.KeyDelete})
+	}
+	return rd.q.letters.each(ctx, func(store statestore.Fenced) error { return store.DeleteGroups(ctx, groups...) })
+}
+
+// deleteAttachments returns the deletions of a dead letter's overflow value and marker, if it has them.
+func (rd *redriver) deleteAttachments(l *storedLetter) (ops []leader.KeyWrite) {
+	if l.overflowed {
+		ops = append(ops, leader.KeyWrite{Key: overflowKey(l.key), Change: leader.KeyDelete})
+	}
+	if l.marker != "" {
+		ops = append(ops, leader.KeyWrite{Key: rd.q.keys.marker(l.key), Change: leader.KeyDelete})
+	}
+	return ops
 }

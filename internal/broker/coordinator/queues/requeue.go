@@ -32,8 +32,7 @@ func (rd *redriver) requeue(ctx context.Context, letters []*storedLetter) error 
 	rd.requeues.Add(1)
 	defer rd.requeues.Add(1)
 	var values []kv.Change
-	var ops []leader.KeyWrite
-	firstOp := make([]int, len(letters))
+	groups := make([][]leader.KeyWrite, len(letters))
 	for i, l := range letters {
 		r, place := l.letter.Record, placeOf(l.key)
 		q.mu.Lock()
@@ -43,22 +42,15 @@ func (rd *redriver) requeue(ctx context.Context, letters []*storedLetter) error 
 		if err := q.svc.encodeStored(q.keys.due(rq.RedrivenDue(ident.Timestamp(l.letter.DiedUs)), place), r, r, &values, &entry); err != nil {
 			return err
 		}
-		firstOp[i] = len(ops)
-		ops = append(ops, leader.KeyWrite{Key: entry[0].Key, Value: entry[0].Value, WithNext: true})
-		ops = append(ops, leader.KeyWrite{Key: indexEntryOf(entry[0].Key), Value: []byte{1}, WithNext: true})
-		if l.overflowed {
-			ops = append(ops, leader.KeyWrite{Key: overflowKey(l.key), Change: leader.KeyDelete, WithNext: true})
-		}
-		ops = append(ops, leader.KeyWrite{Key: l.key, Change: leader.KeyDelete, Condition: keyindex.Condition{IfVersion: l.version}})
+		ops := append(rd.deleteAttachments(l), leader.KeyWrite{Key: entry[0].Key, Value: entry[0].Value})
+		ops = append(ops, leader.KeyWrite{Key: indexEntryOf(entry[0].Key), Value: []byte{1}})
+		groups[i] = append(ops, leader.KeyWrite{Key: l.key, Change: leader.KeyDelete, Condition: keyindex.Condition{IfVersion: l.version}})
 	}
-	if err := q.own.ConfirmOwnership(ctx); err != nil {
-		return err
-	}
-	var outcomes []leader.KeyOutcome
-	err := q.letters.write(ctx, func(to *statestore.Store) error { // runs once, because rd.settling is held
-		err := q.writeOverflow(to, values)
+	var errs []error
+	err := q.letters.write(ctx, func(to statestore.Fenced) error { // runs once, because rd.settling is held
+		err := to.Write(ctx, values...)
 		if err == nil {
-			outcomes = to.WriteInOrder(ops)
+			errs = to.Apply(ctx, groups...)
 		}
 		return err
 	})
@@ -69,7 +61,7 @@ func (rd *redriver) requeue(ctx context.Context, letters []*storedLetter) error 
 	var failed error
 	q.mu.Lock()
 	for i, l := range letters {
-		switch err := outcomes[firstOp[i]].Err; {
+		switch err := errs[i]; {
 		case status.CodeOf(err) == status.ConditionFailed:
 			failed = status.New(status.Unavailable, "dead letter %s changed during its redrive", l.letter.Id)
 		case err != nil:

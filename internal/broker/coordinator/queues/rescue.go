@@ -21,14 +21,14 @@ import (
 // rescueTopic, where the queue looks for any record that the log no longer has. One failing job thus
 // neither is lost nor keeps a segment on disk.
 //
-// A rescued record is only a payload. The queue's state alone decides what is delivered, so a copy that is written late
-// or twice is harmless, and any node can write one from the stored state. That state can lack the records that the queue
+// A rescued record is only a payload. The queue's state alone decides what is delivered, so a copy that is written
+// twice is harmless, and any node can write one from the stored state. That state can lack the records that the queue
 // has read in the last moment; recoverRecords handles those.
 
 // rescuedRecords is the set of rescued records of one queue.
 type rescuedRecords struct {
 	svc   *Service
-	store *statestore.Store
+	store statestore.Fenced
 	// queue is the key of the queue's state.
 	queue []byte
 	// values and entries are the writes that add has collected, and size is their total size.
@@ -37,7 +37,7 @@ type rescuedRecords struct {
 }
 
 func (svc *Service) rescuedOf(ctx context.Context, key []byte) (*rescuedRecords, error) {
-	store, err := svc.b.StateStore(ctx, rescueTopic)
+	store, err := svc.openStoreAsGuest(ctx, rescueTopic, key)
 	return &rescuedRecords{svc: svc, store: store, queue: key}, err
 }
 
@@ -64,7 +64,7 @@ func (s *rescuedRecords) lacking(ctx context.Context, places []keyindex.Place) (
 }
 
 // add copies v as the record at p. It is durable after flush.
-func (s *rescuedRecords) add(p keyindex.Place, v *batch.View) error {
+func (s *rescuedRecords) add(ctx context.Context, p keyindex.Place, v *batch.View) error {
 	r := &quirev1.QueueRecord{}
 	fillRecord(r, v, bytes.Clone)
 	if err := s.svc.encodeStored(s.key(p), r, r, &s.values, &s.entries); err != nil {
@@ -73,16 +73,13 @@ func (s *rescuedRecords) add(p keyindex.Place, v *batch.View) error {
 	if s.size += r.SizeVT(); s.size < maxMoveBytes {
 		return nil
 	}
-	return s.flush()
+	return s.flush(ctx)
 }
 
-func (s *rescuedRecords) flush() error {
+func (s *rescuedRecords) flush(ctx context.Context) error {
 	values, entries := s.values, s.entries
 	s.values, s.entries, s.size = nil, nil, 0
-	if err := s.store.Write(values...); err != nil {
-		return err
-	}
-	return s.store.Write(entries...)
+	return writeStored(ctx, s.store, values, entries)
 }
 
 // dropFinished deletes the records that are no longer open in the queue's stored state.
@@ -96,8 +93,8 @@ func (s *rescuedRecords) dropFinished(ctx context.Context) error {
 	if err == nil && l.State() != nil {
 		parts, err = s.svc.storedParts(ctx, s.queue, l.State())
 	}
-	if err != nil {
-		return err
+	if err != nil || len(parts) == 0 || parts[0].Deleting {
+		return err // a deletion removes all of them
 	}
 	var gone [][]byte
 	for _, key := range keys {
@@ -122,7 +119,7 @@ func (svc *Service) RescueOpenJobs(ctx context.Context, topic ident.TopicID, bef
 			places = append(places, q.LogLocations()...)
 		}
 		places = slices.DeleteFunc(places, func(p keyindex.Place) bool { return p.Range != before.Range || p.Offset >= before.Offset })
-		if err == nil && len(places) > 0 {
+		if err == nil && len(places) > 0 && !parts[0].Deleting {
 			err = svc.rescue(ctx, name, key, places)
 		}
 		failed = errors.Join(failed, err) // one queue must not cost the others their jobs
@@ -143,11 +140,11 @@ func (svc *Service) rescue(ctx context.Context, topic string, key []byte, places
 	var failed error
 	err = svc.b.RecordsAt(ctx, topic, places, func(i int, _ *batch.Header, v *batch.View) {
 		if failed == nil {
-			failed = set.add(places[i], v)
+			failed = set.add(ctx, places[i], v)
 		}
 	})
-	if err = errors.Join(err, failed, set.flush()); err != nil {
+	if err = errors.Join(err, failed, set.flush(ctx)); err != nil {
 		return err
 	}
-	return set.dropFinished(ctx) // the queue may have been deleted meanwhile
+	return set.dropFinished(ctx)
 }

@@ -129,7 +129,7 @@ func (rc *rescuer) rescueCopies(ctx context.Context, set *rescuedRecords, wanted
 				return nil
 			}
 			delete(wanted, origin)
-			return set.add(p, v)
+			return set.add(ctx, p, v)
 		})
 		if d.Release(); err != nil {
 			return err
@@ -142,7 +142,7 @@ func (rc *rescuer) rescueCopies(ctx context.Context, set *rescuedRecords, wanted
 		}
 		start = logreader.Start{Kind: logreader.StartCursor, Cursor: d.Cursor}
 	}
-	return set.flush()
+	return set.flush(ctx)
 }
 
 func originOf(h *batch.Header, v *batch.View) rq.Origin {

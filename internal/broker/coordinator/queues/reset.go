@@ -153,7 +153,7 @@ func (rs *resetter) startSweep() {
 func (rs *resetter) sweep(ctx context.Context) error {
 	q := rs.q
 	if q.b.HasStateStore(delayedTopic) {
-		delayed, err := q.b.StateStore(ctx, delayedTopic)
+		delayed, err := q.openStore(ctx, delayedTopic)
 		if err == nil {
 			err = rs.sweepRecords(delayed, queuePrefix(q.key), q.keys.schedulePrefix())
 		}
@@ -161,7 +161,7 @@ func (rs *resetter) sweep(ctx context.Context) error {
 			return err
 		}
 	}
-	err := q.letters.each(ctx, func(store *statestore.Store) error {
+	err := q.letters.each(ctx, func(store statestore.Fenced) error {
 		return rs.sweepRecords(store, append(queuePrefix(q.key), redrivenKind), q.keys.redrivenPrefix())
 	})
 	if err != nil {
@@ -174,8 +174,11 @@ func (rs *resetter) sweep(ctx context.Context) error {
 	return nil
 }
 
-// sweepRecords is like sweepBefore, and first deletes the records' overflow entries.
-func (rs *resetter) sweepRecords(store *statestore.Store, prefix, end []byte) error {
+// sweepRecords is like sweepBefore. It first stops the writes from before the reset, and deletes the records' overflow entries.
+func (rs *resetter) sweepRecords(store statestore.Fenced, prefix, end []byte) error {
+	if err := store.Raise(rs.q.env.Ctx); err != nil {
+		return err
+	}
 	if err := rs.sweepBefore(store, overflowKey(prefix), overflowKey(end)); err != nil {
 		return err
 	}
@@ -183,7 +186,7 @@ func (rs *resetter) sweepRecords(store *statestore.Store, prefix, end []byte) er
 }
 
 // sweepBefore deletes from the store all keys that have the given prefix and sort before the given end key.
-func (rs *resetter) sweepBefore(store *statestore.Store, prefix, end []byte) error {
+func (rs *resetter) sweepBefore(store statestore.Fenced, prefix, end []byte) error {
 	q := rs.q
 	ctx := q.env.Ctx
 	for after := []byte(nil); ; {
@@ -192,9 +195,6 @@ func (rs *resetter) sweepBefore(store *statestore.Store, prefix, end []byte) err
 			return err
 		}
 		n, _ := slices.BinarySearchFunc(keys, end, bytes.Compare)
-		if err := q.own.ConfirmOwnership(ctx); err != nil { // the queue may have been deleted and created again
-			return err
-		}
 		if err := store.Delete(ctx, keys[:n]...); err != nil || next == nil || n < len(keys) {
 			return err
 		}

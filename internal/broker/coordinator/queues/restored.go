@@ -129,7 +129,7 @@ func (r *reconciliation) dropLostWaitingJobs(ctx context.Context) error {
 // rewriteRun performs a merge without saving the state. It writes to the store of the source, which the state already names.
 func (r *reconciliation) rewriteRun(ctx context.Context, src schedule.Source, g *schedule.Merge) error {
 	number := g.Sources()[0].Store()
-	store, err := r.q.b.StateStore(ctx, statestore.SideStore(number))
+	store, err := r.q.svc.openStoreAsGuest(ctx, statestore.SideStore(number), r.q.key) // the takeover comes later
 	if err != nil {
 		return err
 	}

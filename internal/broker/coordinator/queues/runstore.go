@@ -42,8 +42,8 @@ type runStore struct {
 	damaged   damagedPages
 }
 
-func (rs *runStore) open(ctx context.Context, number int) (*statestore.Store, error) {
-	return rs.q.b.StateStore(ctx, statestore.SideStore(number))
+func (rs *runStore) open(ctx context.Context, number int) (statestore.Fenced, error) {
+	return rs.q.openStore(ctx, statestore.SideStore(number))
 }
 
 // withManifest calls f with the current manifest and a source of its pages. It holds rs.reading, but not q.mu.
@@ -133,11 +133,11 @@ func (s *pageSource) Page(id schedule.PageID) (*schedule.Page, error) {
 	return p, err
 }
 
-func with[K comparable](m map[K]error, key K, err error) map[K]error {
+func with[K comparable, V any](m map[K]V, key K, value V) map[K]V {
 	if m == nil {
-		m = map[K]error{}
+		m = map[K]V{}
 	}
-	m[key] = err
+	m[key] = value
 	return m
 }
 
@@ -205,19 +205,17 @@ func decodePayload(payload []byte) (*quirev1.QueueRecord, error) {
 
 // pageSink implements schedule.Sink for one run.
 type pageSink struct {
-	store  *statestore.Store
+	store  statestore.Fenced
 	ctx    context.Context
 	prefix []byte
-	// pending holds the pages of the next write, which have size bytes. keys lists all pages.
+	// pending holds the pages of the next write, which have size bytes.
 	pending []kv.Change
 	size    int
-	keys    [][]byte
 }
 
 // WritePage implements schedule.Sink.
 func (s *pageSink) WritePage(id schedule.PageID, b []byte) error {
-	key := id.Append(slices.Clip(s.prefix))
-	s.pending, s.keys = append(s.pending, kv.Change{Key: key, Value: b}), append(s.keys, key)
+	s.pending = append(s.pending, kv.Change{Key: id.Append(slices.Clip(s.prefix)), Value: b})
 	if s.size += len(b); s.size < pageWriteBytes {
 		return nil
 	}
@@ -229,7 +227,7 @@ func (s *pageSink) flush() error {
 	if s.pending, s.size = nil, 0; s.ctx.Err() != nil {
 		return s.ctx.Err()
 	}
-	return s.store.Write(pending...)
+	return s.store.Write(s.ctx, pending...)
 }
 
 // write creates a run. It calls produce to write the pages, and once they are durable calls commit, which must add the run
@@ -257,14 +255,9 @@ func (rs *runStore) write(ctx context.Context, produce func(schedule.Sink, sched
 	}
 
 	q.mu.Lock()
-	delete(rs.busy, id)
-	closed := q.own.Err() != nil
-	if err != nil {
+	defer q.mu.Unlock()
+	if delete(rs.busy, id); err != nil {
 		q.state.Schedule.Apply(schedule.Edit{}) // requests a sweep
-	}
-	q.mu.Unlock()
-	if err != nil && closed && q.env.Ctx.Err() == nil {
-		_ = store.Write(deletions(sink.keys)...) // if the queue has been deleted, no sweep follows
 	}
 	return err
 }
@@ -274,14 +267,6 @@ func (q *instance) newRunID(store int) schedule.RunID {
 	var random [8]byte
 	_, _ = rand.Read(random[:]) // never fails
 	return schedule.NewRunID(q.part.Number, store, binary.LittleEndian.Uint64(random[:]))
-}
-
-func deletions(keys [][]byte) []kv.Change {
-	changes := make([]kv.Change, len(keys))
-	for i, key := range keys {
-		changes[i].Key = key
-	}
-	return changes
 }
 
 // announce durably notes that the numbered store may have pages of the queue.

@@ -19,7 +19,7 @@ import (
 // store, retrying until all have done so. The notification carries no data, so a crash or a late message is harmless.
 type shardSet struct {
 	q *instance
-	// resuming is true while a background goroutine propagates a settings change or a deletion.
+	// resuming is true while a background goroutine propagates a settings change.
 	resuming bool
 }
 
@@ -71,52 +71,22 @@ func (sh *shardSet) publish(ctx context.Context) error {
 	return nil
 }
 
-// resume finishes, in the background, a settings change or a queue deletion that has not yet reached all shards
-// of the queue. The caller must hold q.mu.
+// resume finishes, in the background, a settings change that has not yet reached all shards of the queue. The caller must
+// hold q.mu.
 func (sh *shardSet) resume() {
 	q := sh.q
-	deleting := q.state.Deleting
-	if sh.resuming || !q.state.Pending && !deleting {
+	if sh.resuming || !q.state.Pending {
 		return
 	}
 	sh.resuming = true
 	q.env.Go(func() {
-		err := sh.publish(q.env.Ctx)
-		if err == nil && deleting {
-			if err = q.own.ConfirmOwnership(q.env.Ctx); err == nil {
-				err = q.eraser().erase(q.env.Ctx)
-			}
-		}
-		if coord.IsPermanent(err) && q.env.Ctx.Err() == nil {
+		if err := sh.publish(q.env.Ctx); coord.IsPermanent(err) && q.env.Ctx.Err() == nil {
 			q.env.Log.Warn("failed to propagate change to all queue shards", "topic", q.topic, "queue", q.name, "err", err)
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if sh.resuming = false; err == nil && deleting {
-			q.own.Close(coord.ErrDeleted)
-		}
+		sh.resuming = false
 	})
-}
-
-// deleteAll deletes a sharded queue. Once the Deleting flag is durable, any later coordinator completes the
-// deletion.
-func (sh *shardSet) deleteAll(ctx context.Context) error {
-	q := sh.q
-	ctx, cancel := context.WithTimeout(ctx, coord.Timeout)
-	defer cancel()
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.state.Deleting = true
-	for q.own.Err() == nil {
-		sh.resume()
-		if err := q.awaitChange(ctx, coord.PollInterval); err != nil {
-			return status.New(status.Unknown, "queue deletion is pending until all of its brokers respond: %w", err)
-		}
-	}
-	if q.own.Err() != error(coord.ErrDeleted) {
-		return q.own.Err()
-	}
-	return nil
 }
 
 // firstPart loads the stored state of the queue's first shard. It returns errNoPart if the queue is being
@@ -154,7 +124,7 @@ func (sh *shardSet) partState(ctx context.Context, stored []byte) (first *rq.Sta
 
 // onTakeover runs when this broker has become the coordinator of a queue shard, before it serves requests.
 //
-// The first shard resumes any settings change or deletion that has not reached all shards. Every other shard
+// The first shard resumes any settings change that has not reached all shards. Every other shard
 // applies the settings that the first shard has stored. It reads them after it has taken ownership, so it is
 // notified of any change that the read misses.
 func (sh *shardSet) onTakeover(ctx context.Context) error {
@@ -195,20 +165,10 @@ func (sh *shardSet) syncWithFirstPart(ctx context.Context) error {
 	return nil
 }
 
-// admit rejects requests whose sender has an outdated view of how the queue is sharded, and all requests while
-// the queue is being deleted.
+// admit rejects requests whose sender has an outdated view of how the queue is sharded.
 func (sh *shardSet) admit(part rq.Part, m wire.Message) error {
-	q := sh.q
-	if (IsRoutable(m) || part.IsSharded()) && part != q.state.Part {
+	if (IsRoutable(m) || part.IsSharded()) && part != sh.q.state.Part {
 		return errRerouted
-	}
-	if !q.state.IsSharded() {
-		return nil
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.state.Deleting {
-		return coord.ErrDeleted
 	}
 	return nil
 }

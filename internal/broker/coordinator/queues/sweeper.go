@@ -14,10 +14,6 @@ import (
 // sweepDutyCycle limits the time that a queue with very many pages spends listing them to one part in this many.
 const sweepDutyCycle = 10
 
-// lateWriteWindow is how long a queue keeps sweeping an empty store that it has moved away from. A write of its previous
-// coordinator may have timed out, and still arrive there.
-const lateWriteWindow = 2 * time.Minute
-
 // sweeper deletes the pages that a queue no longer needs: those of taken jobs, of merged runs, of a purged schedule and of
 // runs that were never committed. It compares the keys in the store with the state, so there is no list of deletions that a
 // crash could lose. A shard sweeps the runs that it has written.
@@ -28,25 +24,18 @@ type sweeper struct {
 	// The fields below are guarded by q.mu. swept is one more than rq.Schedule.Changes at the last complete sweep.
 	swept     uint64
 	notBefore time.Time
-	// forgetAt is the end of the lateWriteWindow. It is zero unless a former store has been found empty and is still swept.
-	forgetAt time.Time
 }
 
 // needed reports whether a sweep may find pages. The caller must hold q.mu.
 func (sw *sweeper) needed() bool {
 	w := &sw.q.state.Schedule
-	return w.Stores != 0 && (sw.swept != w.Changes()+1 || sw.windowEnded()) && !time.Now().Before(sw.notBefore)
-}
-
-// windowEnded reports whether the former stores can be forgotten once they are empty. The caller must hold q.mu.
-func (sw *sweeper) windowEnded() bool {
-	return !sw.forgetAt.IsZero() && !time.Now().Before(sw.forgetAt)
+	return w.Stores != 0 && sw.swept != w.Changes()+1 && !time.Now().Before(sw.notBefore)
 }
 
 func (sw *sweeper) sweep(ctx context.Context) error {
 	q := sw.q
 	q.mu.Lock()
-	stores, changes, forget := q.state.Schedule.Stores, q.state.Schedule.Changes(), sw.windowEnded()
+	stores, changes := q.state.Schedule.Stores, q.state.Schedule.Changes()
 	q.mu.Unlock()
 	complete := true
 	var failed error
@@ -54,7 +43,7 @@ func (sw *sweeper) sweep(ctx context.Context) error {
 		if stores&(1<<number) == 0 {
 			continue
 		}
-		lent, err := sw.sweepStore(ctx, number, forget)
+		lent, err := sw.sweepStore(ctx, number)
 		if complete = complete && !lent && err == nil; err != nil {
 			failed = err
 		}
@@ -64,20 +53,21 @@ func (sw *sweeper) sweep(ctx context.Context) error {
 	if complete {
 		sw.swept = changes + 1
 	}
-	if forget && failed == nil {
-		sw.forgetAt = time.Time{}
-	}
 	return failed
 }
 
-// sweepStore sweeps one store, and reports whether it has kept pages only for other shards. If forget is set, it removes a
-// former store that is empty from the state.
+// sweepStore sweeps one store, and reports whether it has kept pages only for other shards. It removes a former store that is
+// empty from the state.
 //
-// The order of the steps matters. Each listed page was written by this coordinator or an earlier one, which the save then
-// proves, so no other can commit it. And a page that the state does not need before the save is not needed after a crash.
-func (sw *sweeper) sweepStore(ctx context.Context, number int, forget bool) (lent bool, err error) {
+// The order of the steps matters. Once late writes are stopped, the listing is complete. Each listed page was written by this
+// coordinator or an earlier one, which the save then proves, so no other can commit it. And a page that the state does not need
+// before the save is not needed after a crash.
+func (sw *sweeper) sweepStore(ctx context.Context, number int) (lent bool, err error) {
 	q := sw.q
 	store, err := sw.runs.open(ctx, number)
+	if err == nil {
+		err = store.StopLateWrites(ctx)
+	}
 	if err != nil {
 		return false, err
 	}
@@ -103,24 +93,20 @@ func (sw *sweeper) sweepStore(ctx context.Context, number int, forget bool) (len
 		for i, id := range some {
 			keys[i] = id.Append(pagePrefix(q.key))
 		}
-		if err := store.Write(deletions(keys)...); err != nil {
+		if err := store.Delete(ctx, keys...); err != nil {
 			return false, err
 		}
 	}
-	if len(pages) == listed && number != q.own.StoreNumber {
+	if len(pages) == listed && number != q.own.StoreNumber && q.canForgetStores() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if forget {
-			q.state.Schedule.Stores &^= 1 << number
-			q.own.MarkUnsaved()
-		} else if sw.forgetAt.IsZero() {
-			sw.forgetAt = time.Now().Add(lateWriteWindow)
-		}
+		q.state.Schedule.Stores &^= 1 << number
+		q.own.MarkUnsaved()
 	}
 	return len(pages) < own, nil
 }
 
-func (sw *sweeper) list(ctx context.Context, store *statestore.Store) (pages []schedule.PageID, err error) {
+func (sw *sweeper) list(ctx context.Context, store statestore.Fenced) (pages []schedule.PageID, err error) {
 	q, began := sw.q, time.Now()
 	prefix := pagePrefix(q.key)
 	for after := []byte(nil); ; {
