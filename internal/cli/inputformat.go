@@ -30,7 +30,7 @@ type inputFormat struct {
 func (s *inputFormat) add(flags *pflag.FlagSet) {
 	flags.StringVar(&s.format, "format", "lines", "input format: lines, csv or jsonl")
 	flags.StringVar(&s.encoding, "encoding", "", "character encoding of input that is not UTF-8, such as windows-1252; "+binaryEncoding+" keeps the raw bytes")
-	flags.StringVar(&s.keyField, "key-field", "", "field to use as the key: a name, or a CSV column number starting at 1")
+	flags.StringVar(&s.keyField, "key-field", "", "field to use as the key: a name, a JSON path such as user.id, or a CSV column number starting at 1")
 	flags.StringVar(&s.valueField, "value-field", "", "field to use as the value (default: the whole input record)")
 	flags.StringVar(&s.idField, "id-field", "", "field to use as the message ID for deduplication; see --message-id")
 	flags.StringVar(&s.timeField, "time-field", "", "field to use as the record's timestamp")

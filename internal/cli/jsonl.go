@@ -5,9 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"maps"
-	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -84,14 +81,14 @@ func (s *jsonSource) parse(line []byte, it *item) error {
 
 // extractFields builds a record from the selected fields. Without --value-field, the value is the whole object.
 func (s *jsonSource) extractFields(line []byte, it *item) error {
-	var object map[string]json.RawMessage
+	var object jsonMembers
 	if err := json.Unmarshal(line, &object); err != nil {
 		return err
 	}
 	get := func(name string) ([]byte, error) {
-		raw, ok := object[name]
-		if !ok {
-			return nil, errors.New("field " + name + " not found; the object has " + strings.Join(slices.Sorted(maps.Keys(object)), ", "))
+		raw, err := object.field(name, "")
+		if err != nil {
+			return nil, err
 		}
 		return plainText(raw)
 	}
@@ -119,14 +116,27 @@ func (s *jsonSource) extractFields(line []byte, it *item) error {
 			return err
 		}
 	}
-	if name := s.shape.timeField; name != "" {
-		text, err := get(name)
-		if err == nil {
-			rec.Time, err = s.parseTime(it.line, string(text))
-		}
-		return err
+	if s.shape.timeField != "" {
+		rec.Time, err = s.extractTime(object, it)
 	}
-	return nil
+	return err
+}
+
+// extractTime parses the field that --time-field selects.
+func (s *jsonSource) extractTime(object jsonMembers, it *item) (time.Time, error) {
+	raw, err := object.field(s.shape.timeField, "")
+	if err != nil {
+		return time.Time{}, err
+	}
+	at, raw := mongoTime(s.shape.timeField, raw)
+	if !at.IsZero() {
+		return at, nil
+	}
+	text, err := plainText(raw)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return s.parseTime(it.line, string(text))
 }
 
 // plainText converts a JSON value to bytes: the text of a string or number, the decoded bytes of {"base64":

@@ -60,7 +60,8 @@ func (a *app) produceCommand() *cobra.Command {
 			"                   unchanged except for its line ending; empty rows are skipped\n" +
 			"  --format jsonl   each line is an object with key, value, headers and time, as\n" +
 			"                   printed by `quire consume --json`; or any object, with fields\n" +
-			"                   selected by --key-field, --value-field, --id-field or --time-field\n\n" +
+			"                   selected by --key-field, --value-field, --id-field or --time-field,\n" +
+			"                   also as a path such as user.id\n\n" +
 			"Input is UTF-8, or UTF-16 with a byte order mark, and may be compressed with gzip or\n" +
 			"zstd. Times without a time zone are UTC. Ambiguous input is rejected, and the error\n" +
 			"names the flag that resolves it.\n\n" +

@@ -205,3 +205,44 @@ func FuzzCSVLosesNothing(f *testing.F) {
 		}
 	})
 }
+
+func TestJSONFieldsCanBeNested(t *testing.T) {
+	const line = `{"a.b":"top","a":{"b":"nested","c.d":{"e":7}},"_id":{"$oid":"65a1"},"tags":["x",{"y":"z"}],"n":1}`
+	for path, want := range map[string]string{
+		"a.b": "top", "a.c.d.e": "7", "_id.$oid": "65a1", "_id": `{"$oid":"65a1"}`, "tags.1.y": "z",
+		"a.x": "field a.x not found; a has b, c.d", "n.x": "field n.x not found; n has no fields",
+		"x.y": "field x.y not found; the object has _id, a, a.b, n, tags",
+	} {
+		it, err := openSource(t, inputFormat{format: "jsonl", keyField: path}, line).next()
+		if string(it.rec.Key) != want && (err == nil || !strings.Contains(err.Error(), want+" (")) {
+			t.Errorf("%s: key %q, error %v; want %s", path, it.rec.Key, err, want)
+		}
+	}
+}
+
+func TestTimeFieldReadsMongoDBExports(t *testing.T) {
+	for _, c := range []struct {
+		path, value string
+		want        int64
+	}{
+		{"at", `{"$date":"2024-01-12T21:00:00.5Z"}`, 1705093200500},
+		{"at", `{"$date":1705093200500}`, 1705093200500},
+		{"at", `{ "$date": {"$numberLong": "946684800000"} }`, 946684800000},
+		{"at.$date", `{"$date":{"$numberLong":"1705093200"}}`, 1705093200},
+		{"at.$date.$numberLong", `{"$date":{"$numberLong":"946684800000"}}`, 946684800000},
+		{"at", `{"$timestamp":{"t":1705093200,"i":3}}`, 1705093200000},
+		{"at", `{"$oid":"65a1a8500000000000000000"}`, 1705093200000},
+		{"at", `{"$numberLong":"1705093200"}`, 1705093200000},
+		{"at.sent", `{"sent":"2024-01-12T21:00:00Z"}`, 1705093200000},
+	} {
+		it, err := openSource(t, inputFormat{format: "jsonl", timeField: c.path}, `{"at":`+c.value+`}`).next()
+		if err != nil || it.rec.Time.UnixMilli() != c.want {
+			t.Errorf("%s of %s: %d, %v; want %d", c.path, c.value, it.rec.Time.UnixMilli(), err, c.want)
+		}
+	}
+	for _, value := range []string{`{"$date":"soon"}`, `{"$date":{}}`, `{"$oid":"65"}`, `{}`} {
+		if _, err := openSource(t, inputFormat{format: "jsonl", timeField: "at"}, `{"at":`+value+`}`).next(); err == nil {
+			t.Errorf("%s was accepted as a time", value)
+		}
+	}
+}
