@@ -65,3 +65,20 @@ func TestRetriedBatchWithDroppedMessageReturnsAllIDs(t *testing.T) {
 		t.Errorf("the attempts returned %v and %v", first, second)
 	}
 }
+
+func TestFailedUploadReturnsIDsOfStoredRecords(t *testing.T) {
+	s := open(t)
+	for _, c := range []struct {
+		body, code     string
+		status, stored int
+	}{
+		{numberedLines(10_001), "batch_too_large", 413, 10_000},
+		{numberedLines(2) + "{", "invalid_argument", 400, 2},
+	} {
+		p := s.expectProblem(c.status, c.code, "POST", "/v1/topics/log/records?ids=true", c.body, "Content-Type", linesType)
+		ids, _ := p["ids"].([]any)
+		if p["records"] != float64(c.stored) || len(ids) != c.stored {
+			t.Fatalf("%s: %v records and %d IDs, want %d", c.code, p["records"], len(ids), c.stored)
+		}
+	}
+}

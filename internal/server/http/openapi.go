@@ -248,6 +248,7 @@ func problemSchema() object {
 			"again":   object{"type": "boolean", "description": "Whether the same request may succeed later."},
 			"line":    object{"type": "integer", "description": "For an upload: the number of the rejected line."},
 			"records": object{"type": "integer", "description": "For an upload: the number of records that were stored despite the error."},
+			"ids":     object{"type": "array", "items": object{"type": "string"}, "description": "For an upload with ids=true: the IDs of those records."},
 		},
 	}
 }

@@ -74,7 +74,11 @@ func (q *request) appendLines() error {
 	q.reportDeduplication(err == nil && res.Repeated, res.ShortWindow)
 	if err != nil {
 		u.interruptRead()
-		return uploadError(err, cmp.Or(res.FailedLine, u.line), res.Records)
+		failure := uploadError(err, cmp.Or(res.FailedLine, u.line), res.Records)
+		if req.WantIDs {
+			failure.extra["ids"] = append([]string{}, res.IDs...)
+		}
+		return failure
 	}
 	_ = q.w.control.SetReadDeadline(time.Time{})
 	body := fmt.Appendf(nil, `{"records":%d`, res.Records)
@@ -106,7 +110,7 @@ func (q *request) uploadRequest() (req api.UploadRequest, err error) {
 }
 
 // uploadError adds to err the number of the rejected line and the count of records appended before the failure.
-func uploadError(err error, line, records int) error {
+func uploadError(err error, line, records int) *httpError {
 	var coded *status.Error
 	if !errors.As(err, &coded) {
 		coded = invalid("%w", err)
