@@ -15,12 +15,16 @@ type addresses struct {
 	seeds []string
 	// order lists each address once, with the most recently failed ones last.
 	order []string
-	// cluster is the ID of the cluster whose brokers advertised the addresses that were not passed to Dial.
+	// cluster is the ID of the client's cluster, or empty for a single-node broker. pinned is set once a broker has
+	// responded, after which brokers of other clusters are rejected.
 	cluster string
+	pinned  bool
+	// foreign maps the seeds that led to another cluster in the current pass to that cluster's ID.
+	foreign map[string]string
 }
 
 func newAddresses(given []string) addresses {
-	a := addresses{seeds: given}
+	a := addresses{seeds: given, foreign: map[string]string{}}
 	a.add(given)
 	return a
 }
@@ -29,7 +33,7 @@ func newAddresses(given []string) addresses {
 // broker spread over the remaining brokers.
 func (a *addresses) learn(m *quirev1.Brokers) {
 	var advertised []string
-	if a.cluster = m.GetCluster(); a.cluster != "" {
+	if a.cluster, a.pinned = m.GetCluster(), true; a.cluster != "" {
 		others := m.Others[:min(len(m.Others), wire.MaxBrokers)]
 		advertised = append(slices.Clone(others), m.Self)
 	}
@@ -39,6 +43,34 @@ func (a *addresses) learn(m *quirev1.Brokers) {
 		return !a.isSeed(addr) && !slices.Contains(advertised, addr)
 	})
 	a.add(advertised)
+}
+
+// accepts reports whether the client may use the broker at addr, which belongs to the given cluster.
+func (a *addresses) accepts(addr, cluster string) bool {
+	if !a.pinned || cluster == a.cluster {
+		return true
+	}
+	if a.isSeed(addr) {
+		a.foreign[addr] = cluster
+	}
+	return false
+}
+
+// followReplacement is called after a pass in which no address led to the client's cluster. If most seeds led to one other
+// cluster, that has replaced it, as after a restore. It then becomes the client's cluster, and those seeds are returned.
+// Fewer seeds do not suffice: one may have been reused while the others are only down.
+func (a *addresses) followReplacement() []string {
+	for _, cluster := range a.foreign {
+		seeds := slices.DeleteFunc(slices.Clone(a.seeds), func(addr string) bool {
+			other, ok := a.foreign[addr]
+			return !ok || other != cluster
+		})
+		if 2*len(seeds) > len(a.seeds) {
+			a.cluster = cluster
+			return seeds
+		}
+	}
+	return nil
 }
 
 func (a *addresses) add(more []string) {

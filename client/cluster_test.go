@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -437,4 +438,55 @@ func TestAddressListIsBounded(t *testing.T) {
 	}
 	a.learn(nil) // a standalone broker
 	want(t, a.order, []string{"b:2", "a:1"})
+}
+
+func TestClientFollowsOnlyReplacementOfItsCluster(t *testing.T) {
+	for _, c := range []struct{ now, want string }{
+		{"other own", "own"},
+		{"other down", ""},
+		{"other other own", "own"},
+		{"other down down", ""},
+		{"other third", ""},
+		{"other", "other"},
+		{"other other", "other"},
+		{"down other other", "other"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			now := strings.Fields(c.now)
+			var replaced atomic.Bool
+			var brokers sync.WaitGroup
+			dial := func(_ context.Context, _, addr string) (net.Conn, error) {
+				cluster := "own"
+				if replaced.Load() {
+					cluster = now[addr[0]-'a']
+				}
+				if cluster == "down" {
+					return nil, errors.New("connection refused")
+				}
+				near, far := net.Pipe()
+				brokers.Go(func() {
+					n := newNetwork(t)
+					n.hello.Brokers = &quirev1.Brokers{Cluster: cluster}
+					n.dials <- far
+					n.accept()
+				})
+				return near, nil
+			}
+			client, err := Dial(t.Context(), strings.Join([]string{"a:1", "b:1", "c:1"}[:len(now)], ","), WithDialer(dial))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer client.Close()
+			replaced.Store(true)
+			got := ""
+			cn, err := client.link.connect()
+			if err == nil {
+				got = cn.cluster
+			}
+			if got != c.want || err != nil && !errors.Is(err, errOtherCluster) {
+				t.Errorf("the addresses lead to %s: connected to %q, want %q (error: %v)", c.now, got, c.want, err)
+			}
+			brokers.Wait()
+		})
+	}
 }

@@ -35,12 +35,23 @@ func (l *link) connect() (*conn, error) {
 	addrs := l.list()
 	g, tried, err := l.dialFirst(ctx, addrs)
 	if err != nil {
+		if seeds := l.followReplacement(); seeds != nil {
+			g, _, err = l.dialFirst(ctx, seeds)
+		}
+	}
+	if err != nil {
 		return nil, err
 	}
 	if g.degraded() {
 		g = l.avoid(ctx, g)
 	}
 	return l.adopt(g, addrs[:tried])
+}
+
+func (l *link) followReplacement() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.addrs.followReplacement()
 }
 
 // avoid replaces a new connection to a degraded broker, if the next broker to respond is healthy. Otherwise it keeps
@@ -124,16 +135,18 @@ func (l *link) timeout(addr string) time.Duration {
 	return min(advertisedDialTimeout+2*l.pause, l.cfg.dialTimeout)
 }
 
-// check rejects a broker of a different cluster, unless its address was passed to Dial. An address learned from
-// a broker may resolve to an unrelated broker on the client's network.
+// check rejects a broker of a different cluster. An address learned from a broker may resolve to an unrelated broker on
+// the client's network, and one that was passed to Dial may since have been given to another.
 func (l *link) check(g *dialedConn) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.addrs.isSeed(g.addr) || g.hello.GetBrokers().GetCluster() == l.addrs.cluster {
+	if l.addrs.accepts(g.addr, g.hello.GetBrokers().GetCluster()) {
 		return nil
 	}
-	return status.New(status.Unavailable, "broker at %s belongs to a different cluster", g.addr)
+	return status.New(status.Unavailable, "broker at %s %w: correct the client's addresses, or restart it if its cluster was replaced", g.addr, errOtherCluster)
 }
+
+var errOtherCluster = errors.New("belongs to a different cluster")
 
 // adopt starts the goroutine that serves a newly dialed connection, and stores the addresses that its broker
 // advertised. The other addresses that were tried move to the end of the dialing order.
@@ -163,11 +176,12 @@ func (l *link) known() []string {
 	return slices.Clone(l.addrs.order)
 }
 
-// list returns the addresses in dialing order. If the client abandoned its last broker, that broker's addresses
-// come last.
+// list begins a pass, and returns the addresses in dialing order. If the client abandoned its last broker, that broker's
+// addresses come last.
 func (l *link) list() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	clear(l.addrs.foreign)
 	if l.conn != nil && l.conn.abandoned() {
 		l.addrs.deprioritize(l.conn.addrs)
 	}
@@ -175,11 +189,11 @@ func (l *link) list() []string {
 }
 
 // worse chooses which of two dial errors to report. It ignores errors from advertised addresses, which may
-// simply be wrong, and keeps a permanent error even if another error follows it.
+// simply be wrong, and keeps a permanent error, or one about another cluster, even if another error follows it.
 func (l *link) worse(failure error, a attempt) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.addrs.isSeed(a.addr) || isPermanent(failure) {
+	if !l.addrs.isSeed(a.addr) || isPermanent(failure) || errors.Is(failure, errOtherCluster) && !isPermanent(a.err) {
 		return failure
 	}
 	return a.err

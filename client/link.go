@@ -63,7 +63,7 @@ func (l *link) clone() *link {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	other := newLink(l.ctx, l.cfg, l.tasks, l.learnRoute)
-	other.addrs.order, other.addrs.cluster = slices.Clone(l.addrs.order), l.addrs.cluster
+	other.addrs.order, other.addrs.cluster, other.addrs.pinned = slices.Clone(l.addrs.order), l.addrs.cluster, l.addrs.pinned
 	return other
 }
 

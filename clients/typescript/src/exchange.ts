@@ -1,4 +1,5 @@
 import { onAbort } from './abort.js';
+import { clusterHeader, type ClusterPin } from './cluster.js';
 import { QuireError, responseError } from './errors.js';
 import { networkError } from './network.js';
 import type { Reply, Request } from './request.js';
@@ -11,6 +12,8 @@ export interface Transport {
 	fetch: typeof fetch | undefined;
 	token: Token | undefined;
 	requestTimeout: number;
+	/** Undefined in a browser, since CORS does not allow the header. */
+	cluster: ClusterPin | undefined;
 }
 
 /** fetch does not report upload progress, so a request gets one more timeout period for each this many bytes of body. */
@@ -49,11 +52,22 @@ export class Exchange {
 			this.#token = await this.#within(this.#timeout, 'the token function', resolveToken(this.#transport.token));
 			headers.Authorization = `Bearer ${this.#token}`;
 		}
+		const { cluster } = this.#transport;
+		if (cluster?.id !== undefined) {
+			headers[clusterHeader] = cluster.id;
+		}
 		const send = this.#transport.fetch ?? fetch;
 		const init: RequestInit = { method, headers, body: (body ?? null) as BodyInit | null, cache: 'no-store', signal: this.#connection.signal };
 		const timeout = wait + this.#timeout * (1 + (body?.length ?? 0) / bytesPerTimeout);
 		this.#sent = true;
-		const response = await this.#within(timeout, this.#address, (async () => send(this.#address + path, init))());
+		let response: Response;
+		try {
+			response = await this.#within(timeout, this.#address, (async () => send(this.#address + path, init))());
+		} catch (error) {
+			cluster?.record(this.#address, undefined, false);
+			throw error;
+		}
+		cluster?.record(this.#address, response.headers.get(clusterHeader) ?? undefined, response.ok);
 		// Safari cannot iterate over a stream with `for await`.
 		this.#reader = response.body?.getReader();
 		if (!response.ok) {

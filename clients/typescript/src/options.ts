@@ -1,5 +1,6 @@
 import { parseAddresses } from './addresses.js';
 import { checkArgument, checkOptions, show } from './check.js';
+import { ClusterPin } from './cluster.js';
 import type { Config } from './connection.js';
 import { invalidArgument, type QuireError } from './errors.js';
 import { fetchWithPin } from './pin.js';
@@ -68,6 +69,7 @@ export function resolveOptions(addresses: string | string[], options: Options): 
 		verifiesCertificates,
 		// A page can rarely reach or trust the nodes' own addresses, and CORS does not allow the headers.
 		routing: inNode && parsed.routing && options.routing !== false ? routing : undefined,
+		cluster: inNode ? new ClusterPin(parsed.urls) : undefined,
 		token: options.token ?? token,
 		fetch: options.fetch ?? (pin === undefined ? undefined : fetchWithPin(pin)),
 		tracing: options.tracing,

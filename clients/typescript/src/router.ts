@@ -103,7 +103,7 @@ export class Router {
 
 	/** Returns whether a route's address leads to its node. */
 	async #responds(route: Route, signal?: AbortSignal): Promise<boolean> {
-		const exchange = new Exchange({ ...this.#transportOf(route), token: undefined }, route.url, { path: '/healthz', timeout: checkTimeout, signal });
+		const exchange = new Exchange({ ...this.#transportOf(route), token: undefined, cluster: undefined }, route.url, { path: '/healthz', timeout: checkTimeout, signal });
 		const reply = await exchange.complete().catch(() => undefined);
 		return reply?.headers.get('Quire-Node') === route.node;
 	}

@@ -50,3 +50,29 @@ test('port 4680 is used if the native port of an older broker has no API', async
 	const fetch = async (input) => (new URL(input).port === '4680' ? lines() : new Response('This is the native port', { status: 400 }));
 	assert.deepEqual(await collect(new Quire(url('a.test:4610'), { fetch }).topics()), []);
 });
+
+for (const [now, expected] of [
+	['other own', ['own']],
+	['other down', []],
+	['other other own', ['own']],
+	['other', ['other']],
+	['down other other', ['other']],
+]) {
+	test(`a client whose addresses now lead to "${now}" is served by [${expected}]`, async () => {
+		let clusters = now.split(' ').map(() => 'own');
+		const served = [];
+		const fetch = async (input, { headers }) => {
+			const cluster = clusters[new URL(input).port - 1];
+			if (cluster === 'down') throw fetchFailure('ECONNREFUSED');
+			const accepted = (headers['Quire-Cluster'] ?? cluster) === cluster;
+			if (accepted) served.push(cluster);
+			return new Response(accepted ? '' : '{"code":"unavailable","again":true}', { status: accepted ? 200 : 503, headers: { 'Quire-Cluster': cluster } });
+		};
+		const quire = new Quire(clusters.map((_, i) => `http://broker.test:${i + 1}`), { fetch, retryTimeout: expected.length > 0 ? 20_000 : 500 });
+		await collect(quire.topics());
+		served.length = 0;
+		clusters = now.split(' ');
+		await (expected.length > 0 ? collect(quire.topics()) : assert.rejects(collect(quire.topics()), { code: 'unavailable' }));
+		assert.deepEqual(served, expected);
+	});
+}

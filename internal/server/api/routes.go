@@ -21,6 +21,23 @@ func (s *Service) NodeID() string {
 	return s.cfg.Backend.Routes.Self().String()
 }
 
+// ClusterID returns the ID of the broker's cluster, "standalone" for a single-node broker, or "" if it has not joined yet.
+func (s *Service) ClusterID() string {
+	if id := s.clusterID.Load(); id != nil {
+		return *id
+	}
+	id := "standalone"
+	if s.cfg.Backend.Roster != nil {
+		if brokers, changed := s.Brokers(); changed != nil {
+			id = brokers.Cluster
+		}
+	}
+	if id != "" {
+		s.clusterID.Store(&id)
+	}
+	return id
+}
+
 // MayRoute reports whether the client should be told which nodes serve its requests.
 //
 // A client whose quota applies to each broker stays with the broker that it has chosen. Otherwise the clients of one

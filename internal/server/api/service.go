@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/zeebo/xxh3"
 
@@ -33,6 +34,8 @@ type Config struct {
 	Delegation *delegation.Relay
 	// HTTPAddress is the address at which clients reach this broker's HTTP server, if it has one.
 	HTTPAddress string
+	// ViewNeedsShare shows groups, queues and dead letters only to clients with the permission share.
+	ViewNeedsShare bool
 }
 
 // Service is the entry point of a broker's request API. It is safe for concurrent use.
@@ -44,6 +47,8 @@ type Service struct {
 	keyLocks [256]chan struct{}
 	commit   groupCommit
 	clients  *Clients
+	// clusterID caches the result of ClusterID, which never changes once it is known.
+	clusterID atomic.Pointer[string]
 }
 
 // New returns a Service. It starts no goroutine and needs no closing.

@@ -51,3 +51,22 @@ func (q *request) checkNode() error {
 	}
 	return nil
 }
+
+// clusterHeader is the ID of a cluster: in a response the broker's, and in a request the intended one. CORS does not allow it.
+const clusterHeader = "Quire-Cluster"
+
+// checkCluster names the broker's cluster in the response, and rejects a request that was meant for another.
+func (q *request) checkCluster() error {
+	own := q.s.service.ClusterID()
+	if own != "" {
+		q.w.Header().Set(clusterHeader, own)
+	}
+	if id := q.Header.Get(clusterHeader); id != "" && id != own {
+		return &httpError{
+			status: http.StatusServiceUnavailable,
+			err:    status.New(status.Unavailable, "the request is for cluster %.64s, but the broker at this address does not belong to it", id),
+			hint:   "correct the client's addresses, or restart it if its cluster was replaced",
+		}
+	}
+	return nil
+}

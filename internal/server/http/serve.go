@@ -51,7 +51,10 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		// Clear the header read deadline, which would otherwise cancel a request that waits for records.
 		_ = q.w.control.SetReadDeadline(time.Time{})
 	}
-	err := q.checkNode()
+	err := q.checkCluster()
+	if err == nil {
+		err = q.checkNode()
+	}
 	if err == nil {
 		var leave func()
 		leave, err = q.login()

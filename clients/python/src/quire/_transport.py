@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 import httpx
 
-from . import _addresses
+from . import _addresses, _cluster
 from ._errors import QuireError, client_closed, from_response, redact
 from ._options import Options
 from ._perprocess import PerProcess
@@ -28,6 +28,7 @@ class Transport:
         self._pin = addresses.pin
         self._ssl_context = options.get("ssl_context")
         self._timeout = timeout
+        self._cluster = _cluster.ClusterPin(addresses.urls)
         self._authority: bytes | None = None
         self._contexts = PerProcess(dict[object, ssl.SSLContext])  # another thread may hold their locks at a fork
 
@@ -42,6 +43,8 @@ class Transport:
         fields = {"User-Agent": f"quire-python/{__version__}", **request.headers}
         if token is not None:
             fields["Authorization"] = f"Bearer {token}"
+        if (cluster := self._cluster.id) is not None:
+            fields[_cluster.HEADER] = cluster
         headers = [(name.encode(), value.encode()) for name, value in fields.items()]
         silence = min(self._timeout, request.timeout)
         connect, upload = min(silence, connect_timeout), silence * (1 + len(request.body or b"") / _BYTES_PER_TIMEOUT)
@@ -54,11 +57,15 @@ class Transport:
             sent = True
             http = HTTPRequest(request.method, url, request.path, request.body, headers, timeout, tls)
             async with self._runtime.exchange(http) as exchange:
-                if not (response := exchange.response).is_success:
+                response = exchange.response
+                if not request.anonymous:
+                    self._cluster.record(url, response.headers.get(_cluster.HEADER), response.is_success)
+                if not response.is_success:
                     body = redact((await exchange.read()).decode(errors="replace"), token)
                     raise from_response(response.status_code, response.headers.get("Retry-After", ""), body)
                 yield exchange
         except (httpx.RequestError, OSError) as error:
+            self._cluster.record(url, None, succeeded=False)
             # The original exception holds the request, including the token.
             raise _network_error(error, url, token, sent) from None
 
