@@ -65,11 +65,7 @@ func (s *Server) operators(metrics prometheus.Gatherer) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", s.healthz)
 	mux.HandleFunc("GET /readyz", s.readyz)
-	mux.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{
-		ErrorLog:            slog.NewLogLogger(s.log.Handler(), slog.LevelError),
-		ErrorHandling:       promhttp.ContinueOnError,
-		MaxRequestsInFlight: 8,
-	}))
+	mux.Handle("GET /metrics", s.scrapes(metrics))
 	mux.Handle("/debug/pprof/", loopbackOnly(http.HandlerFunc(pprof.Index)))
 	mux.Handle("/debug/pprof/cmdline", loopbackOnly(http.HandlerFunc(pprof.Cmdline)))
 	mux.Handle("/debug/pprof/mutex", loopbackOnly(&mutexProfile{}))
@@ -77,6 +73,36 @@ func (s *Server) operators(metrics prometheus.Gatherer) http.Handler {
 	mux.Handle("/debug/pprof/symbol", loopbackOnly(http.HandlerFunc(pprof.Symbol)))
 	mux.Handle("/debug/pprof/trace", loopbackOnly(http.HandlerFunc(pprof.Trace)))
 	return mux
+}
+
+// scrapes returns the handler of /metrics. It logs a collector that fails, and serves the other metrics. A scraper that has
+// given up is no error of the broker, and is most likely when the broker is overloaded.
+func (s *Server) scrapes(metrics prometheus.Gatherer) http.Handler {
+	h := promhttp.HandlerFor(metrics, promhttp.HandlerOpts{
+		ErrorLog:            slog.NewLogLogger(s.log.Handler(), slog.LevelError),
+		ErrorHandling:       promhttp.ContinueOnError,
+		MaxRequestsInFlight: 8,
+	})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		scrape := &scrapeWriter{ResponseWriter: w}
+		if h.ServeHTTP(scrape, r); scrape.err != nil {
+			s.log.Debug("response aborted", "path", r.URL.Path, "error", scrape.err)
+		}
+	})
+}
+
+// scrapeWriter discards the rest of a response after a write has failed. promhttp would log the failure again for each
+// metric family.
+type scrapeWriter struct {
+	http.ResponseWriter
+	err error
+}
+
+func (w *scrapeWriter) Write(p []byte) (int, error) {
+	if w.err == nil {
+		_, w.err = w.ResponseWriter.Write(p)
+	}
+	return len(p), nil
 }
 
 // healthz is the liveness probe. It succeeds whenever the process can respond.
