@@ -38,6 +38,9 @@ http: 127.0.0.1:4680
 # http-host: quire-1.example.com,.quire.svc
 # http-cors: https://console.example.com
 
+# With TLS, the native port also serves the HTTP API, unless this is set.
+# separate-http-port: false
+
 # The memory budget, which sizes all caches and buffers. auto is 80% of the container's limit or of
 # the machine's memory. Set a size if the broker shares the machine with other programs.
 # memory: auto
@@ -66,6 +69,9 @@ http: 127.0.0.1:4680
 # so that anyone who reaches the broker has full access.
 # secure: false
 # insecure: false
+
+# Require the permission share, and not only read, to view groups, queues, jobs and dead letters.
+# view-needs-share: false
 
 # Credentials that you generate in advance with `quire config secrets DIR`, so that nothing has to be
 # read from a node's data directory. They are used only at the cluster's first start.

@@ -68,6 +68,7 @@ func serveSettings() []setting {
 			"http-cors", "",
 			"web origins allowed to call the HTTP API (CORS), separated by commas, such as https://console.example.com",
 		},
+		{"separate-http-port", "false", "serve the HTTP API only on the HTTP port; by default a broker with TLS also serves it on the native port"},
 		{"node", cmp.Or(host, "quire"), "name of this node in logs and responses; must be unique in the cluster"},
 		{
 			"peer", "127.0.0.1:4601",
@@ -108,6 +109,8 @@ func serveSettings() []setting {
 			"require TLS and authentication on loopback addresses too; other addresses require them by default",
 		},
 		{"insecure", "false", "disable TLS and authentication on all addresses, including those reachable from the network"},
+		{"view-needs-share", "false", "show groups, queues, jobs and dead letters only to identities with the permission share; by default " +
+			"read is enough; set it on every node"},
 		{"memory", "auto", "memory budget that sizes all caches and buffers, such as 512MiB or 4GiB; auto is 80% of " +
 			"the container's limit or the machine's memory; at least 128MiB, 256MiB with the Redis or Kafka port, and 512MiB with both"},
 		{"bucket", "", "bucket for tiered topics and recovery manifests, as s3://BUCKET/PREFIX and the same on every node; " +
@@ -127,20 +130,21 @@ func serveSettings() []setting {
 
 // serveConfig is the configuration of serve, merged from all sources.
 type serveConfig struct {
-	data, listen, http, redis, node string
-	redisPrefixes                   []redis.Prefix
-	kafka                           daemon.KafkaConfig
-	httpHosts, httpOrigins          []string
-	cluster                         *daemon.ClusterConfig // nil for a standalone broker
-	insecure, secure                bool
-	advertise, audit                string
-	files                           tlsconf.Files
-	provider                        oidc.Config
-	initialAccess                   authz.InitialAccess
-	memory                          membudget.Shares
-	bucket                          bucketConfig
-	logLevel                        slog.Leveler
-	logJSON                         bool
+	data, listen, http, redis, node  string
+	redisPrefixes                    []redis.Prefix
+	kafka                            daemon.KafkaConfig
+	httpHosts, httpOrigins           []string
+	cluster                          *daemon.ClusterConfig // nil for a standalone broker
+	insecure, secure                 bool
+	separateHTTPPort, viewNeedsShare bool
+	advertise, audit                 string
+	files                            tlsconf.Files
+	provider                         oidc.Config
+	initialAccess                    authz.InitialAccess
+	memory                           membudget.Shares
+	bucket                           bucketConfig
+	logLevel                         slog.Leveler
+	logJSON                          bool
 }
 
 func (c *serveConfig) servers() membudget.Servers {
@@ -278,11 +282,13 @@ func parseConfig(k *koanf.Koanf) (cfg serveConfig, err error) {
 	if cfg.cluster, err = parseCluster(text); err != nil {
 		return cfg, err
 	}
-	if cfg.insecure, err = strconv.ParseBool(text("insecure")); err != nil {
-		return cfg, usage("insecure must be true or false, got %q", text("insecure"))
-	}
-	if cfg.secure, err = strconv.ParseBool(text("secure")); err != nil {
-		return cfg, usage("secure must be true or false, got %q", text("secure"))
+	for _, s := range []struct {
+		name string
+		on   *bool
+	}{{"insecure", &cfg.insecure}, {"secure", &cfg.secure}, {"separate-http-port", &cfg.separateHTTPPort}, {"view-needs-share", &cfg.viewNeedsShare}} {
+		if *s.on, err = strconv.ParseBool(text(s.name)); err != nil {
+			return cfg, usage("%s must be true or false, got %q", s.name, text(s.name))
+		}
 	}
 	if cfg.secure && cfg.insecure {
 		return cfg, usage("secure and insecure are mutually exclusive")

@@ -118,6 +118,7 @@ func (c *serveConfig) daemonConfig() daemon.Config {
 		Name:   "quire/" + buildVersion().Version,
 		Listen: c.listen, Advertise: c.advertise,
 		HTTP: c.http, HTTPHosts: c.httpHosts, HTTPOrigins: c.httpOrigins,
+		SeparateHTTPPort: c.separateHTTPPort, ViewNeedsShare: c.viewNeedsShare,
 		Redis: c.redis, RedisPrefixes: c.redisPrefixes, Kafka: c.kafka,
 		Cluster:  c.cluster,
 		Insecure: c.insecure, Secure: c.secure, Certificates: c.files, Provider: c.provider, Audit: c.audit,

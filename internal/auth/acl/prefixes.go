@@ -30,9 +30,9 @@ func (w *Principal) Owns(name string) bool {
 	return own
 }
 
-// ReadsWholeTenant reports whether the principal may read every topic of its tenant, whatever its name.
-func (w *Principal) ReadsWholeTenant() bool {
-	return w.Admin || slices.ContainsFunc(w.grants, func(g grant) bool { return g.allNamespaces && g.rights&Read != 0 })
+// AllowsWholeTenant reports whether the principal has a right on every topic of its tenant, whatever its name.
+func (w *Principal) AllowsWholeTenant(right Rights) bool {
+	return w.Admin || slices.ContainsFunc(w.grants, func(g grant) bool { return g.allNamespaces && g.rights&right != 0 })
 }
 
 // AllowsSome reports whether the principal has a right on any name within its tenant.

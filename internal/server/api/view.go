@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 
+	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -10,9 +11,9 @@ import (
 
 // viewPermission returns the permission that the client needs to inspect the groups and queues of a topic. Reading is
 // enough, but not through a read token or on another tenant's topic: those grant access to records, and the groups and
-// queues reveal the applications of the topic's owner.
+// queues reveal the applications of the topic's owner. Config.ViewNeedsShare extends that to all clients.
 func (s *Session) viewPermission(topic string) Permission {
-	if s.login.Scope == nil && s.who.Owns(topic) {
+	if s.login.Scope == nil && s.who.Owns(topic) && !s.service.cfg.ViewNeedsShare {
 		return MayRead
 	}
 	return MayShare
@@ -74,7 +75,11 @@ func (a Admin) FindReaders(ctx context.Context, req *quirev1.ListReaderLagReques
 		return allowed
 	})
 	if !s.hasRole(MayMonitor) {
-		partial = req.Topic == "" && !s.who.ReadsWholeTenant()
+		right := acl.Read
+		if s.service.cfg.ViewNeedsShare {
+			right = acl.Share
+		}
+		partial = req.Topic == "" && !s.who.AllowsWholeTenant(right)
 	}
 	return res, partial, err
 }

@@ -51,6 +51,10 @@ type Config struct {
 	// HTTPHosts lists additional host names that the HTTP server accepts. HTTPOrigins lists the web origins
 	// that may use it.
 	HTTPHosts, HTTPOrigins []string
+	// SeparateHTTPPort keeps the HTTP API off the native port.
+	SeparateHTTPPort bool
+	// ViewNeedsShare is as in api.Config.
+	ViewNeedsShare bool
 	// Redis is the address of the Redis server, or empty to disable it.
 	Redis string
 	// RedisPrefixes maps Redis key prefixes to topics other than the default ones.

@@ -30,7 +30,7 @@ type httpsBroker struct {
 	logs string
 }
 
-func startHTTPSBroker(t *testing.T) *httpsBroker {
+func startHTTPSBroker(t *testing.T, configure ...func(*Config)) *httpsBroker {
 	t.Helper()
 	b := &httpsBroker{t: t, logs: t.TempDir()}
 	log, err := os.Create(filepath.Join(b.logs, "log"))
@@ -42,6 +42,9 @@ func startHTTPSBroker(t *testing.T) *httpsBroker {
 	cfg := config(faultfs.New(faultfs.Config{}))
 	cfg.Secure, cfg.FirstAdmin = true, func(url string) (func(), error) { adminURL = url; return func() {}, nil }
 	cfg.Audit, cfg.Node.Log = filepath.Join(b.logs, "audit"), slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	for _, f := range configure {
+		f(&cfg)
+	}
 	b.url = "https://" + run(t, cfg).http
 	b.admin = dial(t, adminURL)
 	authority, err := b.admin.Admin().Authority(t.Context())

@@ -52,7 +52,7 @@ func (d *daemon) serve() error {
 	known := authenticator{d.guard, d.broker, &d.catalogSynced}
 	service := api.Config{
 		Backend: api.NodeBackend(d.broker), Guard: d.guard, Cluster: d.broker.Roster, Clients: d.clients,
-		Secrets: api.NodeSecrets(d.broker), Eraser: d.broker.Eraser, Delegation: d.broker.Delegation,
+		Secrets: api.NodeSecrets(d.broker), Eraser: d.broker.Eraser, Delegation: d.broker.Delegation, ViewNeedsShare: d.cfg.ViewNeedsShare,
 	}
 	service.HTTPAddress = d.advertisedAddr(d.httpListener, d.cfg.HTTP)
 	if d.authRequired {

@@ -31,3 +31,28 @@ func TestNativePortServesOnlyAPIToHTTPSClients(t *testing.T) {
 		}
 	}
 }
+
+func TestSeparateHTTPPortKeepsHTTPOffNativePort(t *testing.T) {
+	t.Parallel()
+	b := startHTTPSBroker(t, func(cfg *Config) { cfg.SeparateHTTPPort = true })
+	create(t, b.admin, "orders", "log")
+	credentials, err := url.Parse(grant(t, b.admin, "shop", "read:orders"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	login := credentials.User.Username()
+	b.expect(http.StatusOK, login, "GET", "/v1/topics", "")
+
+	b.http.Transport.(*http.Transport).TLSClientConfig.NextProtos = []string{"http/1.1", "quire"}
+	req, err := http.NewRequestWithContext(t.Context(), "GET", "https://"+credentials.Host+"/v1/topics", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header.Set("Authorization", "Bearer "+login)
+	if res, err := b.http.Do(req); err == nil {
+		defer res.Body.Close()
+		if res.StatusCode != http.StatusBadRequest {
+			t.Errorf("the native port responded with %s", res.Status)
+		}
+	}
+}

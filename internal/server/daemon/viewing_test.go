@@ -133,3 +133,34 @@ func TestViewerIsNotListedAsConsumer(t *testing.T) {
 		t.Errorf("consumers: got %v, want %v", consumes, want)
 	}
 }
+
+func TestViewNeedsShareHidesDeadLettersFromReader(t *testing.T) {
+	t.Parallel()
+	b := startHTTPSBroker(t, func(cfg *Config) { cfg.ViewNeedsShare = true })
+	const orders = "/v1/topics/orders"
+	create(t, b.admin, "orders", "log")
+	worker := b.loginAs(client.Access{Name: "worker", Allow: []string{"write,share:orders"}})
+	reader := b.loginAs(client.Access{Name: "oncall", Allow: []string{"read:*"}})
+	job := decode[struct{ ID string }](t, b.expect(200, worker, "POST", orders+"/records?ids=true", "one"))
+	b.expect(200, worker, "POST", orders+"/queues/billing/claim?wait=10s", "")
+
+	b.expect(200, reader, "GET", orders+"/records", "")
+	for _, view := range []string{
+		"/queues", "/queues/billing", "/queues/billing/dead", "/queues/billing/dead/reasons", "/queues/billing/records?state=leased",
+		"/queues/billing/jobs/" + job.ID, "/why?queue=billing", "/groups",
+	} {
+		b.expect(200, worker, "GET", orders+view, "")
+		b.expect(403, reader, "GET", orders+view, "")
+	}
+	if got := b.expect(200, reader, "GET", "/v1/readers", ""); strings.Contains(got, "billing") || !strings.Contains(got, `"partial":true`) {
+		t.Errorf("the reader's list: %s", got)
+	}
+	native := dial(t, grant(t, b.admin, "viewer", "read:orders"))
+	var refusal error
+	for _, refusal = range native.Queue("orders", "billing").DeadLetters(t.Context()) {
+		break
+	}
+	if status.CodeOf(refusal) != status.NotPermitted {
+		t.Errorf("listing the dead letters natively: %v", refusal)
+	}
+}
