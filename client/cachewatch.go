@@ -44,13 +44,14 @@ type WatchConfig struct {
 }
 
 func (w *WatchConfig) options() []SubscribeOption {
+	opts := []SubscribeOption{subscribeOption(func(cfg *subscribeConfig) { cfg.mirror = w.Retained })}
 	switch {
 	case w.Key != nil:
-		return []SubscribeOption{FilterKey(w.Key)}
+		return append(opts, FilterKey(w.Key))
 	case w.Prefix != nil:
-		return []SubscribeOption{FilterKeyPrefix(w.Prefix)}
+		return append(opts, FilterKeyPrefix(w.Prefix))
 	}
-	return nil
+	return opts
 }
 
 // Watch returns an iterator over the changes to the cache as they happen. Changes to the same key arrive in
@@ -58,6 +59,9 @@ func (w *WatchConfig) options() []SubscribeOption {
 //
 // Any error other than a [*GapError] ends the iteration. A GapError means that changes were missed; start a new
 // watch with Retained to get the current values.
+//
+// A key that retention removes from a cache is reported as deleted. In a log with a key index, a watch with Retained yields a
+// GapError whenever retention or a trim may have removed some of its values.
 func (k *Cache) Watch(ctx context.Context, w WatchConfig) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)

@@ -47,6 +47,8 @@ type delivery struct {
 	start, cursor string
 	gap           *Gap
 	atEnd         bool
+	// valuesFrom is the cursor before the oldest record of a log with a key index, if the fetch requested it.
+	valuesFrom string
 	// records is the number of records in the delivery, and bytes is the size of its payload.
 	records int
 	bytes   int
@@ -67,13 +69,14 @@ type slice struct {
 // overlaps with the processing of earlier records. A corrupt batch is reported when the reader reaches it.
 func deliveryOf(m *quirev1.Delivery, payload []byte) (delivery, error) {
 	d := delivery{
-		start:   m.Start,
-		cursor:  m.Cursor,
-		gap:     gapOf(m.Gap),
-		atEnd:   m.AtEnd,
-		bytes:   len(payload),
-		payload: payload,
-		slices:  make([]slice, 0, len(m.Slices)),
+		start:      m.Start,
+		cursor:     m.Cursor,
+		gap:        gapOf(m.Gap),
+		atEnd:      m.AtEnd,
+		valuesFrom: m.ValuesFrom,
+		bytes:      len(payload),
+		payload:    payload,
+		slices:     make([]slice, 0, len(m.Slices)),
 	}
 	for _, s := range m.Slices {
 		if int64(s.Size) > int64(len(payload)) || s.Take > batch.MaxRecords || s.Skip > batch.MaxRecords {

@@ -86,13 +86,14 @@ func (c *Client) fetchEnd(ctx context.Context, topic string, optional bool) (del
 
 func fetchCall(topic string, from From, cfg fetchConfig, resp *quirev1.Delivery) call {
 	return newCall(&quirev1.FetchRequest{
-		Topic:      topic,
-		Start:      startOf(from),
-		Filter:     cfg.filter,
-		MaxRecords: uint32(cfg.maxRecords),
-		MaxBytes:   uint32(cfg.maxBytes),
-		WaitMs:     uint32((cfg.wait + time.Millisecond - 1) / time.Millisecond),
-		ForGroup:   cfg.forGroup,
+		Topic:          topic,
+		Start:          startOf(from),
+		Filter:         cfg.filter,
+		MaxRecords:     uint32(cfg.maxRecords),
+		MaxBytes:       uint32(cfg.maxBytes),
+		WaitMs:         uint32((cfg.wait + time.Millisecond - 1) / time.Millisecond),
+		ForGroup:       cfg.forGroup,
+		WithValuesFrom: cfg.withValuesFrom,
 	}, resp, "fetching from "+topic)
 }
 

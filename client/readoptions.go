@@ -42,6 +42,8 @@ type fetchConfig struct {
 	wait       time.Duration
 	// forGroup is set for a member of a consumer group, which does not receive the records that a queue has redriven.
 	forGroup bool
+	// withValuesFrom requests delivery.valuesFrom.
+	withValuesFrom bool
 }
 
 func (cfg *fetchConfig) check() error {
@@ -84,6 +86,8 @@ type subscribeConfig struct {
 	bytes        int
 	overflow     Overflow
 	queueRecords int
+	// mirror is set for a watch that begins with the current values.
+	mirror bool
 }
 
 func (cfg *subscribeConfig) check() error {

@@ -129,6 +129,7 @@ func (s *Subscription) request() *quirev1.SubscribeRequest {
 		Filter:       s.cfg.filter,
 		Overflow:     quirev1.Overflow(s.cfg.overflow) + quirev1.Overflow_OVERFLOW_BLOCK,
 		QueueRecords: uint32(s.cfg.queueRecords),
+		ValuesFrom:   s.valuesFrom,
 		Credit:       &quirev1.Credit{Records: uint64(s.cfg.records), Bytes: uint64(s.cfg.bytes)},
 	}
 }

@@ -20,6 +20,8 @@ type Subscription struct {
 	c     *Client
 	topic string
 	cfg   subscribeConfig
+	// valuesFrom, if not empty, makes the broker report the removal of any records after that cursor as a gap.
+	valuesFrom string
 	// ctx is the caller's context, kept to distinguish its cancellation from a call to Close. Blocking
 	// operations use a derived context, which is canceled in both cases.
 	ctx     context.Context
@@ -60,12 +62,12 @@ func (c *Client) Subscribe(
 	}
 	// Resolve the start position to a cursor first, so that FromEnd means the end as of this call even if the
 	// connection fails before the first record.
-	d, err := c.fetch(ctx, topic, from, fetchConfig{maxRecords: 1, maxBytes: 1})
+	d, err := c.fetch(ctx, topic, from, fetchConfig{maxRecords: 1, maxBytes: 1, withValuesFrom: cfg.mirror})
 	if err != nil {
 		return nil, err
 	}
 	s := &Subscription{
-		c: c, topic: topic, cfg: cfg, ctx: ctx,
+		c: c, topic: topic, cfg: cfg, ctx: ctx, valuesFrom: d.valuesFrom,
 		resume:         d.begin(),
 		recordIterator: recordIterator{walker: walker{topic: topic}},
 	}

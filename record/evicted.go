@@ -1,5 +1,5 @@
 package record
 
-// EvictedHeader is the name of the header that marks a deletion as an eviction. A cache with the setting
-// when-full=evict deleted the key to make room, and no client asked for it.
+// EvictedHeader is the name of the header that marks a deletion as an eviction. No client asked for it: a cache
+// deleted the key to make room under when-full=evict, or because retention was about to remove its value.
 const EvictedHeader = "quire-evicted"

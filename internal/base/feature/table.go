@@ -94,6 +94,7 @@ const (
 	LimitsReached
 	StopNotices
 	KafkaConsumers
+	RetentionEvicts
 
 	count
 )
@@ -184,15 +185,16 @@ var table = [count]Row{
 	RequestLoad:     {9, "balancing leaders by their requests"},
 	Partitions:      {9, "`partitions`, and the Kafka protocol"},
 
-	KafkaForm:      {10, "compressed Kafka batches that are stored and fetched as their producer sent them"},
-	LargeHeaders:   {10, "records with more than 16 KiB of headers"},
-	ShardPositions: {10, "sharding a queue on a partitioned topic in key order"},
-	Partitioners:   {10, "`partitioner`"},
-	TimeSummaries:  {10, "the index for seeking by a Kafka record's time"},
-	KafkaConfigs:   {10, "storing the Kafka configs that have no setting"},
-	LimitsReached:  {10, "showing in the status that a node rejects clients at a limit"},
-	StopNotices:    {10, "giving no leadership to a node that is stopping"},
-	KafkaConsumers: {10, "letting the consumer of a Kafka group in without a permission on the topics that it no longer reads"},
+	KafkaForm:       {10, "compressed Kafka batches that are stored and fetched as their producer sent them"},
+	LargeHeaders:    {10, "records with more than 16 KiB of headers"},
+	ShardPositions:  {10, "sharding a queue on a partitioned topic in key order"},
+	Partitioners:    {10, "`partitioner`"},
+	TimeSummaries:   {10, "the index for seeking by a Kafka record's time"},
+	KafkaConfigs:    {10, "storing the Kafka configs that have no setting"},
+	LimitsReached:   {10, "showing in the status that a node rejects clients at a limit"},
+	StopNotices:     {10, "giving no leadership to a node that is stopping"},
+	KafkaConsumers:  {10, "letting the consumer of a Kafka group in without a permission on the topics that it no longer reads"},
+	RetentionEvicts: {10, "reporting the keys that retention removes from a cache as deletes"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

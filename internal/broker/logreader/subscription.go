@@ -32,8 +32,9 @@ type Subscription struct {
 	compression batch.Compression
 
 	// The following fields are accessed only by the goroutine that calls Next.
-	at  cursors.Cursor
-	gap *Gap
+	at     cursors.Cursor
+	gap    *Gap
+	mirror *mirror
 	// stalled is set when the subscriber runs out of flow-control credit, and cleared once its backlog has been
 	// checked against the limit.
 	stalled bool
@@ -72,8 +73,13 @@ func (l *Log) Subscribe(ctx context.Context, req SubscribeRequest) (*Subscriptio
 	if err != nil {
 		return nil, err
 	}
+	mirror, err := l.newMirror(ctx, req.Mirror)
+	if err != nil {
+		return nil, err
+	}
 	return &Subscription{
-		l: l, filter: req.Filter, overflow: req.Overflow, maxBacklog: uint64(clampLimit(req.QueueRecords, maxQueue)),
+		mirror: mirror,
+		l:      l, filter: req.Filter, overflow: req.Overflow, maxBacklog: uint64(clampLimit(req.QueueRecords, maxQueue)),
 		memory: req.Memory, compression: req.Compression, at: at, gap: gap, granted: make(chan struct{}, 1), closed: make(chan struct{}),
 	}, nil
 }
@@ -165,6 +171,7 @@ func (s *Subscription) backlog() uint64 { return s.l.countUnread(s.at) }
 func (s *Subscription) push(ctx context.Context, room readLimits) (d Delivery, more bool, err error) {
 	began := time.Now()
 	s.applyOverflowPolicy()
+	s.gap = s.gap.merge(s.mirror.removed(ctx, s.l))
 	if s.dropped != nil {
 		if s.dropped.after > 0 {
 			room.records = int(min(uint64(room.records), s.dropped.after))

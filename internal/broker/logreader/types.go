@@ -202,6 +202,7 @@ type SubscribeRequest struct {
 	Memory Reserver
 	// Compression is as in FetchRequest.
 	Compression batch.Compression
+	Mirror      Mirror
 }
 
 // Reserver is a memory budget.

@@ -111,7 +111,7 @@ func New(r *prometheus.Registry, log *slog.Logger) *Metrics {
 			Name: "quire_key_index_fill_ratio",
 			Help: "The part of the key memory that eviction cannot free, including reservations for tenants. New keys are rejected at 1.",
 		}),
-		EvictedKeys: prometheus.NewCounter(prometheus.CounterOpts{Name: "quire_evicted_keys_total", Help: "Keys that caches with when-full=evict deleted to make room."}),
+		EvictedKeys: prometheus.NewCounter(prometheus.CounterOpts{Name: "quire_evicted_keys_total", Help: "Keys that caches deleted to make room under when-full=evict, or because of their retention."}),
 		KeyMemory:   prometheus.NewGauge(prometheus.GaugeOpts{Name: "quire_key_index_bytes", Help: "Approximate memory used by key indexes, in bytes."}),
 	}
 	m.Stream.Delivered = m.Traffic.Fetched

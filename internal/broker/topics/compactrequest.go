@@ -80,7 +80,7 @@ func (c *rangeCompaction) request(ctx context.Context, q *peerpb.CompactRequest)
 // usage. If q.Begin is set, it starts a full compaction, or only seals the open segment if the topic is a plain
 // log. If q.Ancestor names a range from which this one was split or merged, it reports the offset up to which
 // that range's log may be trimmed. If that offset is below q.Offset, it starts copying the live records out of
-// that log.
+// that log. With q.Evict, it deletes their keys instead.
 func (c *rangeCompaction) handleRequest(ctx context.Context, q *peerpb.CompactRequest) (*peerpb.CompactResponse, error) {
 	r := c.r
 	part, err := r.lockServing(ctx)
@@ -91,13 +91,17 @@ func (c *rangeCompaction) handleRequest(ctx context.Context, q *peerpb.CompactRe
 		part.FlushAndUnlock()
 		return &peerpb.CompactResponse{}, r.rollOpen(ctx)
 	}
+	if q.Evict && r.t.Info().Type.Compacts() {
+		part.FlushAndUnlock()
+		return &peerpb.CompactResponse{}, r.evictBefore(ctx, keyindex.Place{Range: ident.RangeID(q.Ancestor), Offset: ident.Offset(q.Offset)})
+	}
 	defer part.FlushAndUnlock()
 	if r.leader.Keys() == nil {
 		return nil, leader.ErrNotLeader
 	}
 	r.leader.Keys().Forget(r.t.Info())
 	now := r.leader.Keys().Usage()
-	res := &peerpb.CompactResponse{LiveBytes: now.Live, OpenDeadBytes: now.OpenDead()}
+	res := &peerpb.CompactResponse{LiveBytes: now.Live, OpenDeadBytes: now.OpenDead(), EvictionBytes: r.leader.Keys().EvictionBytes()}
 	ancestor := ident.RangeID(q.Ancestor)
 	switch {
 	case q.Begin && c.running:

@@ -21,8 +21,12 @@ type retention struct {
 	t *Topic
 	// deleting is set while a goroutine deletes segments.
 	deleting atomic.Bool
+	// lastWarning belongs to that goroutine.
+	lastWarning time.Time
 	// guard, if set, is called before segments are deleted.
 	guard atomic.Pointer[RetentionGuard]
+	// evictions is the last measurement of a cache's eviction tombstones, or nil.
+	evictions atomic.Pointer[evictionSize]
 }
 
 // deadline returns when retention has to be checked again for a topic that has no expired segment.
@@ -49,52 +53,88 @@ func expiry(written ident.Timestamp, age time.Duration) ident.Timestamp {
 	return written + ident.Timestamp(age.Microseconds()) + 1
 }
 
-// deleteExpired starts a goroutine that removes the segments that exceed the retention settings, unless one is already
-// running. It reports whether there are any such segments.
-func (rt *retention) deleteExpired(info *catalog.Topic, now ident.Timestamp, clockOK bool) bool {
+// expired returns the segments that exceed the retention settings.
+func (rt *retention) expired(info *catalog.Topic, now ident.Timestamp, clockOK bool) []planner.Expiry {
 	t := rt.t
-	gone := planner.Expired(info, info.Settings, t.rangeBytes, func(from []catalog.SealedSegment) bool {
+	return planner.Expired(info, rt.limits(info), t.rangeBytes, func(from []catalog.SealedSegment) bool {
 		s := &info.Settings
 		return clockOK && (now.Sub(t.ages.written(&from[0])) > s.RetentionAge ||
 			timeofday.IsAhead(from[0].LastTime, now) && planner.Outlived(from, s.RetentionAge, leader.RollAge(s)))
 	})
+}
+
+// deleteExpired starts a goroutine that removes the segments that exceed the retention settings, unless one is already
+// running. It reports whether there are any such segments.
+func (rt *retention) deleteExpired(info *catalog.Topic, now ident.Timestamp, clockOK bool) bool {
+	t := rt.t
+	gone := rt.expired(info, now, clockOK)
 	if len(gone) == 0 || !rt.deleting.CompareAndSwap(false, true) {
 		return len(gone) > 0
 	}
 	started := t.b.Spawn(func() {
 		defer rt.deleting.Store(false)
-		if hold := info.Settings.RetentionHoldBytes; hold > 0 {
-			var err error
-			if gone, err = rt.applyHolds(info, gone, planner.Expired(info, catalog.Settings{RetentionBytes: hold}, t.rangeBytes, nil)); err != nil {
-				t.b.log.Warn("retention postponed: failed to read the positions of groups and queues", "topic", info.Name.Short(), "err", err)
+		evicts := t.retentionEvicts(info)
+		if evicts && info.Settings.RetentionBytes > 0 {
+			if err := rt.measureEvictions(info); err != nil {
+				rt.warnPostponed(err)
 				return
 			}
+			gone = rt.expired(info, now, clockOK)
 		}
-		if guard := rt.guard.Load(); guard != nil && !(*guard)(t, info, gone) {
-			return
-		}
-		for _, expired := range gone {
-			if cr, ok := info.Range(expired.Range); !ok || expired.Through == cr.Segments[len(cr.Segments)-1].ID && !rt.producerStateSurvivesTrim(info, cr) {
-				return // retry on a later tick
-			}
-			cmd := catalog.Trim{Topic: info.ID, TopicVersion: info.Version, Range: expired.Range, Through: expired.Through}
-			res, err := t.b.Propose(t.b.ctx, cmd)
-			t.Refresh()
-			switch {
-			case err == nil:
-				t.b.log.Debug("retention", "topic", info.Name.Short(), "segments", len(res.Retired))
-			case errors.Is(err, catalog.ErrConflict):
-				return
-			default:
-				t.b.log.Warn("retention failed to trim topic", "topic", info.Name.Short(), "err", err)
-				return
-			}
-		}
+		rt.delete(info, gone, evicts)
 	})
 	if !started {
 		rt.deleting.Store(false)
 	}
 	return true
+}
+
+// delete removes expired segments, as far as readers and the guard allow. If evicts is set, it deletes their keys first.
+func (rt *retention) delete(info *catalog.Topic, gone []planner.Expiry, evicts bool) {
+	t := rt.t
+	if hold := info.Settings.RetentionHoldBytes; hold > 0 {
+		var err error
+		if gone, err = rt.applyHolds(info, gone, planner.Expired(info, catalog.Settings{RetentionBytes: hold}, t.rangeBytes, nil)); err != nil {
+			t.b.log.Warn("retention postponed: failed to read the positions of groups and queues", "topic", info.Name.Short(), "err", err)
+			return
+		}
+	}
+	if guard := rt.guard.Load(); guard != nil && !(*guard)(t, info, gone) {
+		return
+	}
+	for _, expired := range gone {
+		if evicts {
+			if err := rt.evictKeys(info, expired); err != nil {
+				rt.warnPostponed(err)
+				return
+			}
+		}
+		if cr, ok := info.Range(expired.Range); !ok || expired.Through == cr.Segments[len(cr.Segments)-1].ID && !rt.producerStateSurvivesTrim(info, cr) {
+			return // retry on a later tick
+		}
+		cmd := catalog.Trim{Topic: info.ID, TopicVersion: info.Version, Range: expired.Range, Through: expired.Through}
+		res, err := t.b.Propose(t.b.ctx, cmd)
+		t.Refresh()
+		switch {
+		case err == nil:
+			t.b.log.Debug("retention", "topic", info.Name.Short(), "segments", len(res.Retired))
+		case errors.Is(err, catalog.ErrConflict):
+			return
+		default:
+			t.b.log.Warn("retention failed to trim topic", "topic", info.Name.Short(), "err", err)
+			return
+		}
+	}
+}
+
+// warnPostponed logs, at most once a minute, that the leaders could not evict the keys of expired segments.
+func (rt *retention) warnPostponed(err error) {
+	t := rt.t
+	expected := errors.Is(err, leader.ErrInterrupted) || errors.Is(err, leader.ErrMoved) || t.Gone() || t.b.ctx.Err() != nil
+	if !expected && time.Since(rt.lastWarning) > time.Minute {
+		rt.lastWarning = time.Now()
+		t.b.log.Warn("retention postponed: failed to evict the keys of expired segments", "topic", t.Name(), "err", err)
+	}
 }
 
 // producerStateSurvivesTrim reports whether the range's producer deduplication state has a snapshot in a

@@ -149,6 +149,9 @@ func (t *Topic) Refresh() bool {
 		}
 	}
 	t.releaseEnded(before, next)
+	if info.Settings.KeyIndex {
+		t.log.Notifier.Notify() // a trim concerns even the watches that are up to date
+	}
 	return true
 }
 

@@ -162,9 +162,11 @@ const (
 )
 
 // interrupted reports whether the range has changed so that the compaction must stop.
-func (c *Compaction) interrupted() bool {
-	r := c.r
-	return r.ended != nil || r.keys == nil || !r.Serves() || r.log.Epoch() != c.epoch || r.rollbacks != c.rollbacks
+func (c *Compaction) interrupted() bool { return c.r.changedSince(c.epoch, c.rollbacks) }
+
+// changedSince reports whether the range has stopped serving keys, or has another epoch or number of rollbacks.
+func (r *Leader) changedSince(epoch ident.Epoch, rollbacks int) bool {
+	return r.ended != nil || r.keys == nil || !r.Serves() || r.log.Epoch() != epoch || r.rollbacks != rollbacks
 }
 
 // Next returns the next step, or ErrInterrupted.

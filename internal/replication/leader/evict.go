@@ -3,6 +3,7 @@ package leader
 import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/record"
 )
 
@@ -53,17 +54,10 @@ func (r *Leader) Evict(fraction float64) (more bool) {
 	if !x.Evicting() {
 		return false
 	}
-	b := batch.NewBuilder(batch.Options{})
-	if err := x.addEvictions(b, r.LogTime()); err != nil || b.Count() == 0 {
-		return err == nil && x.Evicting()
-	}
-	n := b.Count()
-	err := r.AppendInternal(b.Finish(), n, func(err error) {
-		if err == nil {
-			r.cfg.Env.Evicted(n)
-		}
+	err := r.appendEvictions(func(evict func([]byte)) bool {
+		x.NextEvicted(evict)
+		return x.Evicting()
 	})
-	x.evictedUntil = r.end
 	return err == nil && x.Evicting()
 }
 
@@ -73,11 +67,13 @@ func (r *Leader) evictionPending() bool {
 	return committed.End < min(r.keys.evictedUntil, r.log.Tail().End)
 }
 
-// addEvictions adds the tombstones of the next keys of the eviction pass to b.
-func (x *KeyIndex) addEvictions(b *batch.Builder, at ident.Timestamp) (err error) {
-	rec := batch.Record{Kind: batch.Tombstone, Time: at, Headers: []record.Header{{Key: record.EvictedHeader, Value: []byte("true")}}}
-	for leaves := 0; x.Evicting() && leaves < evictLeaves && b.Size() < evictBytes && err == nil; leaves++ {
-		x.NextEvicted(func(key []byte) {
+// appendEvictions appends one batch of tombstones. Each call of scanLeaf names the keys of one leaf of the index, and
+// reports whether there are more leaves.
+func (r *Leader) appendEvictions(scanLeaf func(evict func(key []byte)) (more bool)) (err error) {
+	b := batch.NewBuilder(batch.Options{})
+	rec := batch.Record{Kind: batch.Tombstone, Time: r.LogTime(), Headers: []record.Header{{Key: record.EvictedHeader, Value: []byte("true")}}}
+	for leaves, more := 0, true; more && leaves < evictLeaves && b.Size() < evictBytes && err == nil; leaves++ {
+		more = scanLeaf(func(key []byte) {
 			if rec.Key = key; key == nil {
 				rec.Key = []byte{} // nil would mean a record without a key
 			}
@@ -86,5 +82,49 @@ func (x *KeyIndex) addEvictions(b *batch.Builder, at ident.Timestamp) (err error
 			}
 		})
 	}
+	x, n := r.keys, b.Count()
+	if err != nil || n == 0 {
+		return err
+	}
+	err = r.AppendInternal(b.Finish(), n, func(err error) {
+		if err == nil {
+			r.cfg.Env.Evicted(n)
+		}
+	})
+	x.evictedUntil = r.end
 	return err
+}
+
+// RetentionEviction is a pass that deletes the keys of a cache whose records retention is about to remove. Readers
+// that are up to date get no gap from a trim, so without these tombstones they would keep the keys for ever.
+type RetentionEviction struct {
+	r         *Leader
+	epoch     ident.Epoch
+	rollbacks int
+	end       keyindex.Place
+	next      []byte
+	more      bool
+}
+
+// EvictBefore starts a pass over the keys that depend on records before a location, in that location's range. The leader
+// must have a key index.
+func (r *Leader) EvictBefore(end keyindex.Place) *RetentionEviction {
+	return &RetentionEviction{r: r, epoch: r.log.Epoch(), rollbacks: r.rollbacks, end: end, more: r.keys.HasKeysBefore(end)}
+}
+
+// Step appends the next batch of tombstones, and reports whether the pass has finished. The driver must wait for the log to
+// be committed between steps, so that nothing that the pass has relied on can be rolled back once it has finished. Step
+// fails with ErrInterrupted if the range has changed.
+func (e *RetentionEviction) Step() (finished bool, err error) {
+	r := e.r
+	switch {
+	case r.changedSince(e.epoch, e.rollbacks):
+		return false, ErrInterrupted
+	case !e.more:
+		return true, nil
+	}
+	return false, r.appendEvictions(func(evict func([]byte)) bool {
+		e.next, e.more = r.keys.KeysBefore(e.end, e.next, evict)
+		return e.more
+	})
 }

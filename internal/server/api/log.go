@@ -212,6 +212,9 @@ type Subscription interface {
 
 // Subscribe starts a subscription, which the caller must close. A quota slows it down but never ends it.
 func (l Log) Subscribe(ctx context.Context, req SubscribeRequest) (Subscription, error) {
+	if topic, key := req.Topic, req.Filter.Key; req.Mirror.From != "" && key != nil {
+		req.Mirror.Intact = func(ctx context.Context) bool { return l.keepsValue(ctx, topic, key) }
+	}
 	if err := l.s.resolve(MayRead, &req.Topic); err != nil {
 		return nil, err
 	}
@@ -220,6 +223,31 @@ func (l Log) Subscribe(ctx context.Context, req SubscribeRequest) (Subscription,
 		return sub, l.s.redactCursorError(err)
 	}
 	return meteredSubscription{sub, l.s}, nil
+}
+
+// ValuesFrom returns the cursor for Mirror.From, which must be taken before the values are read. It is empty unless the topic
+// is a log with a key index.
+func (l Log) ValuesFrom(ctx context.Context, topic string) (string, error) {
+	if err := l.s.resolve(MayRead, &topic); err != nil || l.s.login.ReadsAudit(topic) {
+		return "", err
+	}
+	if info, err := l.s.backend.Reader.Topic(topic); err != nil || info.Type != LogTopic || !info.Settings.KeyIndex {
+		return "", err
+	}
+	t, err := l.s.backend.Reader.Lookup(topic)
+	if err != nil {
+		return "", err
+	}
+	return t.ValuesFrom(ctx)
+}
+
+// keepsValue reports whether a key of a log certainly has a value after the removals that this broker knows of.
+func (l Log) keepsValue(ctx context.Context, topic string, key []byte) bool {
+	if _, err := l.ValuesFrom(ctx, topic); err != nil { // it makes the key's leader apply those removals
+		return false
+	}
+	v, err := l.s.Keys().Read(ctx, KeyRead{Topic: topic, Key: key})
+	return err == nil && v.Found
 }
 
 func (l Log) subscribe(ctx context.Context, req *SubscribeRequest) (Subscription, error) {

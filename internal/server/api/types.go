@@ -55,6 +55,8 @@ type (
 	FetchRequest = logreader.FetchRequest
 	// SubscribeRequest is a request for a Subscription.
 	SubscribeRequest = logreader.SubscribeRequest
+	// Mirror describes a subscriber that keeps a copy of a log's current values.
+	Mirror = logreader.Mirror
 	// Start is the position at which a read starts. The zero value is the beginning of the topic.
 	Start = logreader.Start
 	// Filter selects records by key, key prefix or headers.

@@ -57,17 +57,17 @@ func (q *request) resumeStart(start api.Start) api.Start {
 
 // subscribe subscribes to a topic for an event stream. If the start position is "end" or a time, it is first
 // converted to a cursor, so that a client that reconnects can resume from the same point.
-func (q *request) subscribe(ctx context.Context, topic string, start api.Start, filter api.Filter) (f feed, err error) {
-	if start.Kind == api.StartEnd || start.Kind == api.StartTime {
-		d, err := q.session.Log().Fetch(ctx, api.FetchRequest{Topic: topic, Start: start, MaxRecords: 1, MaxBytes: 1})
+func (q *request) subscribe(ctx context.Context, req api.SubscribeRequest) (f feed, err error) {
+	if req.Start.Kind == api.StartEnd || req.Start.Kind == api.StartTime {
+		d, err := q.session.Log().Fetch(ctx, api.FetchRequest{Topic: req.Topic, Start: req.Start, MaxRecords: 1, MaxBytes: 1})
 		if err != nil {
 			return f, causeIfDone(ctx, err)
 		}
 		d.Release()
-		start = api.Start{Kind: api.StartCursor, Cursor: cmp.Or(d.Start, d.Cursor)}
+		req.Start = api.Start{Kind: api.StartCursor, Cursor: cmp.Or(d.Start, d.Cursor)}
 	}
-	f.cursor = start.Cursor
-	sub, err := q.session.Log().Subscribe(ctx, api.SubscribeRequest{Topic: topic, Start: start, Filter: filter, Memory: deliveryMemory{q}})
+	f.cursor, req.Memory = req.Start.Cursor, deliveryMemory{q}
+	sub, err := q.session.Log().Subscribe(ctx, req)
 	if err != nil {
 		return f, causeIfDone(ctx, err)
 	}
@@ -85,7 +85,7 @@ func (q *request) follow(req api.FetchRequest) error {
 	}
 	ctx, cancel := q.waitContext()
 	defer cancel()
-	f, err := q.subscribe(ctx, q.topic, q.resumeStart(req.Start), req.Filter)
+	f, err := q.subscribe(ctx, api.SubscribeRequest{Topic: q.topic, Start: q.resumeStart(req.Start), Filter: req.Filter})
 	if err != nil {
 		return err
 	}

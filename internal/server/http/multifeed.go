@@ -65,7 +65,7 @@ func (q *request) followSeveral() error {
 		if cursor, ok := seen[name]; ok && cursor != "" {
 			from = api.Start{Kind: api.StartCursor, Cursor: cursor}
 		}
-		f, err := q.subscribe(ctx, name, from, api.Filter{})
+		f, err := q.subscribe(ctx, api.SubscribeRequest{Topic: name, Start: from})
 		if err != nil {
 			return err
 		}

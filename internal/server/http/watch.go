@@ -38,15 +38,24 @@ func (q *request) watch() error {
 	if prefix := q.query.Get("prefix"); prefix != "" && w.filter.Key == nil {
 		w.filter.Prefix = []byte(prefix)
 	}
-	if w.catchingUp, err = q.flag("retained"); err != nil {
+	retained, err := q.flag("retained")
+	if err != nil {
 		return err
 	}
-	w.catchingUp = w.catchingUp && q.lastEventID() == ""
+	resumed := q.lastEventID() != ""
+	w.catchingUp = retained && !resumed
 	ctx, cancel := q.waitContext()
 	defer cancel()
 	w.ctx = ctx
+	req := api.SubscribeRequest{Topic: q.topic, Start: q.resumeStart(api.Start{Kind: api.StartEnd}), Filter: w.filter}
+	if retained {
+		req.Mirror.Resumed = resumed
+		if req.Mirror.From, err = q.session.Log().ValuesFrom(ctx, q.topic); err != nil {
+			return causeIfDone(ctx, err)
+		}
+	}
 	// Subscribe before taking the snapshot, so that no change falls between the two.
-	f, err := q.subscribe(ctx, q.topic, q.resumeStart(api.Start{Kind: api.StartEnd}), w.filter)
+	f, err := q.subscribe(ctx, req)
 	if err != nil {
 		return err
 	}

@@ -57,6 +57,7 @@ func subscribeRequest(m *quirev1.SubscribeRequest) (api.SubscribeRequest, error)
 		Start:        api.StartOf(m.Start),
 		Filter:       readerFilterOf(m.Filter, m.ForGroup),
 		QueueRecords: bounded(m.QueueRecords),
+		Mirror:       api.Mirror{From: m.ValuesFrom},
 	}
 	switch m.Overflow {
 	case quirev1.Overflow_OVERFLOW_UNSPECIFIED, quirev1.Overflow_OVERFLOW_BLOCK:

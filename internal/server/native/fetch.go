@@ -32,12 +32,21 @@ func (c *conn) fetch(f wire.Frame) error {
 		defer cancel(nil)
 		req := fetchRequest(&m)
 		req.Compression = compressionFor(c.nc.RemoteAddr())
+		var valuesFrom string
+		if m.WithValuesFrom {
+			var err error
+			if valuesFrom, err = c.session.Log().ValuesFrom(ctx, m.Topic); err != nil {
+				c.fail(wire.TypeFetchRequest, id, err)
+				return
+			}
+		}
 		d, held, err := c.read(ctx, cancel, req)
 		if err != nil {
 			c.fail(wire.TypeFetchRequest, id, err)
 			return
 		}
 		message, payload := delivery(&d)
+		message.ValuesFrom = valuesFrom
 		c.respond(wire.TypeFetchRequest, id, wire.TypeDelivery, message, payload, held, d.Release)
 	})
 	return nil

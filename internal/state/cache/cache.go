@@ -25,7 +25,6 @@ import (
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/state/keyindex"
-	"github.com/quirelog/quire/record"
 )
 
 // State is the cache view of a range. The embedded Index tracks appends, commits, compaction, splits and
@@ -65,12 +64,8 @@ func (Semantics) Next(before, next *keyindex.Entry, v *batch.View) keyindex.Entr
 type evicting struct{ Semantics }
 
 func (s evicting) Next(before, next *keyindex.Entry, v *batch.View) keyindex.Entry {
-	if v.Kind == batch.Tombstone && v.NumHeaders() > 0 {
-		for name := range v.Headers() {
-			if string(name) == record.EvictedHeader {
-				return keyindex.Entry{}
-			}
-		}
+	if keyindex.IsEviction(v) {
+		return keyindex.Entry{}
 	}
 	return s.Semantics.Next(before, next, v)
 }

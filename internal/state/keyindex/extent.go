@@ -22,6 +22,8 @@ type Extent struct {
 	Floor ident.Offset
 	// Bytes is the size of the committed batches.
 	Bytes uint64
+	// EvictionBytes is the part of Bytes in batches that only evict keys.
+	EvictionBytes uint64
 	// LastTime is the highest append time in the log up to the segment's last batch.
 	LastTime ident.Timestamp
 	// Live is the approximate size in bytes of the segment's records that the key index still points to, and
@@ -79,6 +81,9 @@ func (x *Index) commitBatch(f pendingBatch) {
 	e := &x.extents[len(x.extents)-1]
 	e.End, e.LastTime, x.clock = f.end, f.clock, f.clock
 	e.Bytes += uint64(f.bytes)
+	if f.evictions == int(f.end-f.base) {
+		e.EvictionBytes += uint64(f.bytes)
+	}
 	if x.copiedThrough.before(f.copiedThrough) {
 		x.copiedThrough = f.copiedThrough
 	}

@@ -100,6 +100,9 @@ func (x *Index) Append(r *batch.Reader) error {
 	for r.Next() {
 		v := r.Record()
 		x.noteControlRecord(h, v, &f)
+		if IsEviction(v) {
+			f.evictions++
+		}
 		if x.affectsIndex(h, v) {
 			at := keyspace.PositionOf(v.Key)
 			if x.before, x.next = (Entry{}), x.newEntry(h, v); !x.semantics.Replaces(v) {
@@ -126,6 +129,9 @@ func (x *Index) Replay(r *batch.Reader) error {
 	for r.Next() {
 		v := r.Record()
 		x.noteControlRecord(h, v, &f)
+		if IsEviction(v) {
+			f.evictions++
+		}
 		if x.affectsIndex(h, v) {
 			p := x.table.Set(v.Key, keyspace.PositionOf(v.Key))
 			x.before, x.next = x.loadEntry(p), x.newEntry(h, v)

@@ -30,6 +30,7 @@ type pendingBatch struct {
 	clock         ident.Timestamp
 	through       Place // compaction progress stated by the batch, if it is in this range's own log
 	copiedThrough Place // compaction progress stated by the batch, even in an ancestor's log
+	evictions     int   // number of its records that are tombstones of evicted keys
 	changes       int   // sequence number of the first change after this batch
 }
 

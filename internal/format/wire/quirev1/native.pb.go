@@ -5125,9 +5125,11 @@ type FetchRequest struct {
 	MaxBytes   uint32                 `protobuf:"varint,5,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	WaitMs     uint32                 `protobuf:"varint,6,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// The reader is a member of a consumer group, so the records that a queue has redriven are left out.
-	ForGroup      bool `protobuf:"varint,10,opt,name=for_group,json=forGroup,proto3" json:"for_group,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ForGroup bool `protobuf:"varint,10,opt,name=for_group,json=forGroup,proto3" json:"for_group,omitempty"`
+	// Requests Delivery.values_from. Older brokers ignore it.
+	WithValuesFrom bool `protobuf:"varint,11,opt,name=with_values_from,json=withValuesFrom,proto3" json:"with_values_from,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FetchRequest) Reset() {
@@ -5209,15 +5211,24 @@ func (x *FetchRequest) GetForGroup() bool {
 	return false
 }
 
+func (x *FetchRequest) GetWithValuesFrom() bool {
+	if x != nil {
+		return x.WithValuesFrom
+	}
+	return false
+}
+
 // Delivery is the response to a fetch, and is also pushed to subscriptions. The concatenated
 // batches follow it.
 type Delivery struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Slices        []*Slice               `protobuf:"bytes,1,rep,name=slices,proto3" json:"slices,omitempty"`
-	Start         string                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
-	Cursor        string                 `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	Gap           *Gap                   `protobuf:"bytes,4,opt,name=gap,proto3" json:"gap,omitempty"`
-	AtEnd         bool                   `protobuf:"varint,5,opt,name=at_end,json=atEnd,proto3" json:"at_end,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Slices []*Slice               `protobuf:"bytes,1,rep,name=slices,proto3" json:"slices,omitempty"`
+	Start  string                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
+	Cursor string                 `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Gap    *Gap                   `protobuf:"bytes,4,opt,name=gap,proto3" json:"gap,omitempty"`
+	AtEnd  bool                   `protobuf:"varint,5,opt,name=at_end,json=atEnd,proto3" json:"at_end,omitempty"`
+	// For a log with a key index, the cursor before its oldest record; see SubscribeRequest.
+	ValuesFrom    string `protobuf:"bytes,6,opt,name=values_from,json=valuesFrom,proto3" json:"values_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5285,6 +5296,13 @@ func (x *Delivery) GetAtEnd() bool {
 		return x.AtEnd
 	}
 	return false
+}
+
+func (x *Delivery) GetValuesFrom() string {
+	if x != nil {
+		return x.ValuesFrom
+	}
+	return ""
 }
 
 // Slice describes one batch of a Delivery: its size, and which of its records to deliver.
@@ -5430,7 +5448,11 @@ type SubscribeRequest struct {
 	// The initial credit.
 	Credit *Credit `protobuf:"bytes,6,opt,name=credit,proto3" json:"credit,omitempty"`
 	// As in FetchRequest.
-	ForGroup      bool `protobuf:"varint,10,opt,name=for_group,json=forGroup,proto3" json:"for_group,omitempty"`
+	ForGroup bool `protobuf:"varint,10,opt,name=for_group,json=forGroup,proto3" json:"for_group,omitempty"`
+	// Set by a subscriber that keeps a copy of a log's current values, to the values_from of a fetch
+	// that it made before it read them. It then also receives a gap whenever retention or a trim
+	// removes records after that cursor.
+	ValuesFrom    string `protobuf:"bytes,11,opt,name=values_from,json=valuesFrom,proto3" json:"values_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5512,6 +5534,13 @@ func (x *SubscribeRequest) GetForGroup() bool {
 		return x.ForGroup
 	}
 	return false
+}
+
+func (x *SubscribeRequest) GetValuesFrom() string {
+	if x != nil {
+		return x.ValuesFrom
+	}
+	return ""
 }
 
 // Credit allows the broker to push more data to a subscription. Credits accumulate.
@@ -9279,7 +9308,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\n" +
 	"key_prefix\x18\x02 \x01(\fH\x00R\tkeyPrefix\x12*\n" +
 	"\aheaders\x18\x03 \x03(\v2\x10.quire.v1.HeaderR\aheadersB\x04\n" +
-	"\x02by\"\xe9\x01\n" +
+	"\x02by\"\x93\x02\n" +
 	"\fFetchRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12%\n" +
 	"\x05start\x18\x02 \x01(\v2\x0f.quire.v1.StartR\x05start\x12(\n" +
@@ -9289,13 +9318,16 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\tmax_bytes\x18\x05 \x01(\rR\bmaxBytes\x12\x17\n" +
 	"\await_ms\x18\x06 \x01(\rR\x06waitMs\x12\x1b\n" +
 	"\tfor_group\x18\n" +
-	" \x01(\bR\bforGroup\"\x99\x01\n" +
+	" \x01(\bR\bforGroup\x12(\n" +
+	"\x10with_values_from\x18\v \x01(\bR\x0ewithValuesFrom\"\xba\x01\n" +
 	"\bDelivery\x12'\n" +
 	"\x06slices\x18\x01 \x03(\v2\x0f.quire.v1.SliceR\x06slices\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\tR\x05start\x12\x16\n" +
 	"\x06cursor\x18\x03 \x01(\tR\x06cursor\x12\x1f\n" +
 	"\x03gap\x18\x04 \x01(\v2\r.quire.v1.GapR\x03gap\x12\x15\n" +
-	"\x06at_end\x18\x05 \x01(\bR\x05atEnd\"Y\n" +
+	"\x06at_end\x18\x05 \x01(\bR\x05atEnd\x12\x1f\n" +
+	"\vvalues_from\x18\x06 \x01(\tR\n" +
+	"valuesFrom\"Y\n" +
 	"\x05Slice\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\rR\x04size\x12\x12\n" +
 	"\x04skip\x18\x02 \x01(\rR\x04skip\x12\x12\n" +
@@ -9304,7 +9336,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03Gap\x12+\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x13.quire.v1.GapReasonR\x06reason\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12\x14\n" +
-	"\x05known\x18\x03 \x01(\bR\x05known\"\x95\x02\n" +
+	"\x05known\x18\x03 \x01(\bR\x05known\"\xb6\x02\n" +
 	"\x10SubscribeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12%\n" +
 	"\x05start\x18\x02 \x01(\v2\x0f.quire.v1.StartR\x05start\x12(\n" +
@@ -9313,7 +9345,9 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\rqueue_records\x18\x05 \x01(\rR\fqueueRecords\x12(\n" +
 	"\x06credit\x18\x06 \x01(\v2\x10.quire.v1.CreditR\x06credit\x12\x1b\n" +
 	"\tfor_group\x18\n" +
-	" \x01(\bR\bforGroup\"8\n" +
+	" \x01(\bR\bforGroup\x12\x1f\n" +
+	"\vvalues_from\x18\v \x01(\tR\n" +
+	"valuesFrom\"8\n" +
 	"\x06Credit\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\b\n" +

@@ -1906,8 +1906,11 @@ type CompactRequest struct {
 	Begin bool `protobuf:"varint,3,opt,name=begin,proto3" json:"begin,omitempty"`
 	// An ancestor range and an offset in it. The range must rewrite any data that it still needs from
 	// before that offset.
-	Ancestor      uint64 `protobuf:"varint,4,opt,name=ancestor,proto3" json:"ancestor,omitempty"`
-	Offset        uint64 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
+	Ancestor uint64 `protobuf:"varint,4,opt,name=ancestor,proto3" json:"ancestor,omitempty"`
+	Offset   uint64 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Level 10: the range must delete those keys instead, because retention is about to remove their
+	// records. The ancestor may be the range itself.
+	Evict         bool `protobuf:"varint,6,opt,name=evict,proto3" json:"evict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1977,13 +1980,22 @@ func (x *CompactRequest) GetOffset() uint64 {
 	return 0
 }
 
+func (x *CompactRequest) GetEvict() bool {
+	if x != nil {
+		return x.Evict
+	}
+	return false
+}
+
 type CompactResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	LiveBytes uint64                 `protobuf:"varint,1,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
 	// Dead bytes of the open segment.
 	OpenDeadBytes uint64 `protobuf:"varint,2,opt,name=open_dead_bytes,json=openDeadBytes,proto3" json:"open_dead_bytes,omitempty"`
 	// The ancestor's data before this offset is no longer needed.
-	Free          uint64 `protobuf:"varint,3,opt,name=free,proto3" json:"free,omitempty"`
+	Free uint64 `protobuf:"varint,3,opt,name=free,proto3" json:"free,omitempty"`
+	// Level 10: the size of the tombstones of evicted keys. Each is counted by one active range.
+	EvictionBytes uint64 `protobuf:"varint,4,opt,name=eviction_bytes,json=evictionBytes,proto3" json:"eviction_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2035,6 +2047,13 @@ func (x *CompactResponse) GetOpenDeadBytes() uint64 {
 func (x *CompactResponse) GetFree() uint64 {
 	if x != nil {
 		return x.Free
+	}
+	return 0
+}
+
+func (x *CompactResponse) GetEvictionBytes() uint64 {
+	if x != nil {
+		return x.EvictionBytes
 	}
 	return 0
 }
@@ -3521,18 +3540,20 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\fCHANGE_SPLIT\x10\x01\x12\x10\n" +
 	"\fCHANGE_MERGE\x10\x02\x12\x0f\n" +
 	"\vCHANGE_ROLL\x10\x03B\t\n" +
-	"\a_at_key\"\x86\x01\n" +
+	"\a_at_key\"\x9c\x01\n" +
 	"\x0eCompactRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x14\n" +
 	"\x05begin\x18\x03 \x01(\bR\x05begin\x12\x1a\n" +
 	"\bancestor\x18\x04 \x01(\x04R\bancestor\x12\x16\n" +
-	"\x06offset\x18\x05 \x01(\x04R\x06offset\"l\n" +
+	"\x06offset\x18\x05 \x01(\x04R\x06offset\x12\x14\n" +
+	"\x05evict\x18\x06 \x01(\bR\x05evict\"\x93\x01\n" +
 	"\x0fCompactResponse\x12\x1d\n" +
 	"\n" +
 	"live_bytes\x18\x01 \x01(\x04R\tliveBytes\x12&\n" +
 	"\x0fopen_dead_bytes\x18\x02 \x01(\x04R\ropenDeadBytes\x12\x12\n" +
-	"\x04free\x18\x03 \x01(\x04R\x04free\"9\n" +
+	"\x04free\x18\x03 \x01(\x04R\x04free\x12%\n" +
+	"\x0eeviction_bytes\x18\x04 \x01(\x04R\revictionBytes\"9\n" +
 	"\vTakeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\"x\n" +

@@ -1613,6 +1613,16 @@ func (m *CompactRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Evict {
+		i--
+		if m.Evict {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.Offset != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Offset))
 		i--
@@ -1677,6 +1687,11 @@ func (m *CompactResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.EvictionBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.EvictionBytes))
+		i--
+		dAtA[i] = 0x20
 	}
 	if m.Free != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Free))
@@ -3555,6 +3570,9 @@ func (m *CompactRequest) SizeVT() (n int) {
 	if m.Offset != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Offset))
 	}
+	if m.Evict {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3573,6 +3591,9 @@ func (m *CompactResponse) SizeVT() (n int) {
 	}
 	if m.Free != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Free))
+	}
+	if m.EvictionBytes != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.EvictionBytes))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -8606,6 +8627,26 @@ func (m *CompactRequest) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Evict", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Evict = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -8710,6 +8751,25 @@ func (m *CompactResponse) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Free |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field EvictionBytes", wireType)
+			}
+			m.EvictionBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.EvictionBytes |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
