@@ -123,7 +123,15 @@ func (s *ClusterStatus) topicProblems() (all []*problem) {
 		Remedy: "start the missing nodes, or free space on full disks; clients then resume automatically",
 	}, func(h *TopicHealth) bool { return h.Blocked > 0 })
 	copies := &problem{Kind: "topics_under_replicated", Summary: "fewer copies than configured"}
-	copies.Cause, copies.Remedy = s.explainMissingCopies()
+	switch copies.Cause, copies.Remedy = s.explainMissingCopies(); {
+	case copies.Cause != "":
+	case len(s.silent) > 0:
+		copies.Summary = "copies that could not be confirmed"
+		copies.Cause = strings.Join(s.silent, ", ") + " did not respond to this status request in time"
+		copies.Remedy = "ask again; if it persists, check the load, disk and network there"
+	default:
+		copies.Cause, copies.Remedy = "nodes are still copying segments", "wait: missing copies are restored automatically as long as a live node has the data"
+	}
 	add(copies, func(h *TopicHealth) bool { return h.UnderReplicated+h.UnderReplicatedSegments > 0 })
 	add(&problem{
 		Kind: "too_few_zones", Summary: "replicas in too few zones",
@@ -133,7 +141,7 @@ func (s *ClusterStatus) topicProblems() (all []*problem) {
 	return all
 }
 
-// explainMissingCopies returns the most likely reason why topics have too few copies, and its remedy.
+// explainMissingCopies returns the most likely lasting reason why topics have too few copies, if there is one, and its remedy.
 func (s *ClusterStatus) explainMissingCopies() (cause, remedy string) {
 	dead := s.nodesWhere(isDead)
 	faulty := s.nodesWhere(func(n *NodeStatus) bool { return isDead(n) && n.Fault != "" })
@@ -154,14 +162,18 @@ func (s *ClusterStatus) explainMissingCopies() (cause, remedy string) {
 		return fmt.Sprintf("topic %s needs %d nodes for its copies, but only %d can hold them", h.Topic, h.Wanted, staying),
 			"add nodes, or lower the topic's replicas setting, so that it survives fewer failures"
 	}
-	return "nodes are still copying segments", "wait: missing copies are restored automatically as long as a live node has the data"
+	return "", ""
 }
 
 func (s *ClusterStatus) nodeProblems() (all []*problem) {
+	whyDown := "it has stopped, or the network to it has failed"
+	if s.secretReplaced {
+		whyDown += "; if it was down while the cluster secret was replaced, it needs the current secret in its secret-file"
+	}
 	for _, name := range s.nodesWhere(func(n *NodeStatus) bool { return isDead(n) && n.Fault == "" }) {
 		all = append(all, &problem{
 			Kind: "node_dead", Node: name, Summary: "node " + name + " is down",
-			Cause: "it has stopped, or the network to it has failed",
+			Cause: whyDown,
 			Remedy: "start it again; if it is lost permanently, start an empty node with the same name, or run " +
 				"`quire cluster remove " + name + "`; either gives up the data on its disk",
 		})

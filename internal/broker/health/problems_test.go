@@ -19,3 +19,13 @@ func TestUnderReplicationNamesItsCause(t *testing.T) {
 		}
 	}
 }
+
+func TestSilentNodeIsNamedInsteadOfMissingCopies(t *testing.T) {
+	s := ClusterStatus{
+		Nodes: []NodeStatus{{Name: "a", Alive: true}, {Name: "b", Alive: true}}, silent: []string{"b"},
+		Unhealthy: []TopicHealth{{Topic: "t", Wanted: 2, UnderReplicatedSegments: 1}},
+	}
+	if got := s.topicProblems(); len(got) != 1 || !strings.HasPrefix(got[0].Cause, "b did not respond") || strings.Contains(got[0].Summary, "fewer") {
+		t.Errorf("problems = %v", got)
+	}
+}

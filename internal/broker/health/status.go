@@ -60,6 +60,10 @@ type ClusterStatus struct {
 	stuck []*peerpb.StuckTarget
 	// stalled lists the drains and the rebalance that are waiting for an operator.
 	stalled []stalledMove
+	// silent names the live nodes that did not list their segments in time, so that their copies are not counted.
+	silent []string
+	// secretReplaced is set if the cluster has ever retired a secret.
+	secretReplaced bool
 }
 
 // statusTimeout is how long a status request waits for the control plane and the other nodes.
@@ -112,11 +116,16 @@ func (rp *Reporter) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 		rp.cfg.Control.ViewRoot(func(state *catalog.State) {
 			s.Cluster, s.Rebalancing = state.Cluster().String(), state.Rebalancing() > 0
 		})
+		s.secretReplaced = len(rp.cfg.Cluster.RetiredSecrets()) > 0
 	}
 	deadline, _ := limited.Deadline()
 	listing, stop := context.WithTimeout(ctx, max(time.Until(deadline), minInventoryTimeout))
 	defer stop()
 	survey := rp.cfg.Repairer.Survey(listing, nodes, alive)
+	s.silent = s.nodesWhere(func(n *NodeStatus) bool {
+		_, responded := survey[n.Store]
+		return n.Alive && !responded
+	})
 	totals := rp.summary.update(changes, rp.conditionsOf(nodes, alive, survey))
 	s.stalled = rp.stalledMoves(&s, nodes, survey.Holds)
 	s.Usage, s.stuck = <-usage, <-stuck

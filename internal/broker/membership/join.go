@@ -3,10 +3,13 @@ package membership
 import (
 	"context"
 	"errors"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/rpc"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/status"
 )
@@ -81,15 +84,26 @@ func (c *Cluster) checkRemoved() {
 
 // replaced asks the known nodes whether this one has been removed or replaced, and returns their error if so.
 // The local catalog cannot tell, because a removed node no longer receives Raft updates.
+//
+// The same holds for a node that has missed the replacement of the secret. It gets an error once so many nodes reject its
+// secret that it cannot be part of a majority. Fewer do not count, because they may be the ones with the wrong secret.
 func (c *Cluster) replaced(ctx context.Context) error {
-	for _, n := range c.Nodes() {
-		if n.Store == c.Owner.Store || n.Lost || n.Peer == "" {
+	nodes := slices.DeleteFunc(slices.Clone(c.Nodes()), func(n *catalog.Node) bool { return n.Lost })
+	var rejecting []string
+	for _, n := range nodes {
+		if n.Store == c.Owner.Store || n.Peer == "" {
 			continue
 		}
-		_, _, err := c.callJoin(ctx, n.Peer)
-		if status.CodeOf(err) == status.NodeLost {
+		switch _, _, err := c.callJoin(ctx, n.Peer); status.CodeOf(err) {
+		case status.NodeLost:
 			return err
+		case status.Unauthorized:
+			rejecting = append(rejecting, n.Name)
 		}
+	}
+	if len(rejecting) > 0 && 2*len(rejecting) >= len(nodes) {
+		return status.New(status.Unauthorized, "this node's secret is rejected by %s: put the cluster's current secret into secret-file",
+			strings.Join(rejecting, ", "))
 	}
 	return nil
 }

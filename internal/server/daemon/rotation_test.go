@@ -2,8 +2,10 @@ package daemon
 
 import (
 	"crypto/tls"
+	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -71,8 +73,11 @@ func TestRetiredSecretIsRejected(t *testing.T) {
 		c.n2.setFiles(oldSecret, newSecret)
 		c.step(admin, client.RetireSecret, true)
 		acknowledged := stop()
-		if err := c.start(c.n3); err == nil {
-			t.Fatal("a node that has missed the step has joined with the old secret")
+		if err := c.start(c.n3); status.CodeOf(err) != status.Unauthorized {
+			t.Fatalf("a node that has missed the step must exit because of its secret, got %v", err)
+		}
+		if s, err := admin.Admin().ClusterStatus(t.Context()); err != nil || !strings.Contains(fmt.Sprint(s.Problems), "the current secret") {
+			t.Errorf("the status does not name the secret: %v, %v", s.Problems, err)
 		}
 		c.n3.setFiles(oldSecret, newSecret)
 		must(t, c.start(c.n3))

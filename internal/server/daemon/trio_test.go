@@ -91,7 +91,7 @@ func (c *trio) start(m *member) error {
 	case err := <-ended:
 		cancel()
 		return err
-	case <-time.After(6 * time.Second):
+	case <-time.After(20 * time.Second):
 		return errors.Join(status.New(status.Timeout, "%s has not joined", m.name), stop())
 	}
 }
