@@ -7,7 +7,6 @@ package access
 
 import (
 	"context"
-	"slices"
 
 	"github.com/quirelog/quire/internal/auth/rotation"
 	"github.com/quirelog/quire/internal/base/ident"
@@ -35,17 +34,12 @@ func New(cfg Config) *Catalog { return &Catalog{cfg} }
 
 // AccessEntries returns the access control entries, a token that identifies their last change, and a channel
 // that is closed when they may have changed again.
-func (c *Catalog) AccessEntries() (entries []*catalog.Access, token ident.Incarnation, changed <-chan struct{}) {
+func (c *Catalog) AccessEntries() (entries catalog.AccessList, token ident.Incarnation, changed <-chan struct{}) {
 	changed = c.cfg.Changed.Watch()
 	c.cfg.Control.ViewRoot(func(s *catalog.State) { entries, token = s.Access() })
-	if slices.ContainsFunc(entries, isNodeEntry) {
-		entries = slices.DeleteFunc(slices.Clone(entries), isNodeEntry)
-	}
-	return entries, token, changed
+	// The broker's own entries are neither identities nor backed up.
+	return entries.Without(lastBackupEntry).Without(rotation.RetiredEntry), token, changed
 }
-
-// isNodeEntry reports whether an entry belongs to the broker itself. Such an entry is neither an identity nor backed up.
-func isNodeEntry(e *catalog.Access) bool { return isLastBackup(e) || e.Name == rotation.RetiredEntry }
 
 // PutAccess changes an access control entry with a compare-and-set. The caller passes the change token from
 // AccessEntries, and gets catalog.ErrConflict if any entry has changed since.

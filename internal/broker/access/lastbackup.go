@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -20,8 +19,6 @@ const (
 	// access control entries, so a concurrent change to any of them causes a conflict.
 	recordBackupAttempts = 10
 )
-
-func isLastBackup(e *catalog.Access) bool { return e.Name == lastBackupEntry }
 
 // RecordBackup stores the current time as the time of the last backup.
 func (c *Catalog) RecordBackup(ctx context.Context) error {
@@ -40,11 +37,11 @@ func (c *Catalog) RecordBackup(ctx context.Context) error {
 
 // LastBackup returns the time of the last backup according to the local catalog, or 0 if none was recorded.
 func (c *Catalog) LastBackup() ident.Timestamp {
-	var entries []*catalog.Access
+	var entries catalog.AccessList
 	c.cfg.Control.ViewRoot(func(s *catalog.State) { entries, _ = s.Access() })
-	i := slices.IndexFunc(entries, isLastBackup)
-	if i < 0 || len(entries[i].Value) < 8 {
+	e := entries.Get(lastBackupEntry)
+	if e == nil || len(e.Value) < 8 {
 		return 0
 	}
-	return ident.Timestamp(binary.BigEndian.Uint64(entries[i].Value))
+	return ident.Timestamp(binary.BigEndian.Uint64(e.Value))
 }

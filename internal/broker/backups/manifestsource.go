@@ -90,9 +90,9 @@ func (w *Manifests) Records(ctx context.Context, q archive.Span) (logreader.RawC
 // Access implements archive.Source. The caller has just synced the catalog.
 func (w *Manifests) Access(context.Context) (*acl.Export, error) {
 	stored, _, _ := w.cfg.Access.AccessEntries()
-	entries := make([]acl.Entry, len(stored))
-	for i, e := range stored {
-		entries[i] = acl.Entry(*e)
+	var entries []acl.Entry
+	for e := range stored.All() {
+		entries = append(entries, acl.Entry(*e))
 	}
 	export := &acl.Export{}
 	for after := ""; ; {

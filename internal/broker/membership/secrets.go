@@ -37,8 +37,8 @@ type secrets struct {
 func (c *Cluster) RetiredSecrets() (retired rotation.Retired) {
 	c.control.ViewRoot(func(s *catalog.State) {
 		entries, _ := s.Access()
-		if i := slices.IndexFunc(entries, func(e *catalog.Access) bool { return e.Name == rotation.RetiredEntry }); i >= 0 {
-			retired = rotation.DecodeRetired(entries[i].Value)
+		if e := entries.Get(rotation.RetiredEntry); e != nil {
+			retired = rotation.DecodeRetired(e.Value)
 		}
 	})
 	return retired

@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -120,7 +121,7 @@ func TestLastBackupTimeSurvivesRestart(t *testing.T) {
 	if recorded < float64(before)/1e6 || recorded > float64(b.Now())/1e6 {
 		t.Errorf("the backup time is %f, want the time of the request, %f", recorded, float64(before)/1e6)
 	}
-	if entries, _, _ := b.Access.AccessEntries(); len(entries) != 0 {
+	if entries, _, _ := b.Access.AccessEntries(); len(slices.Collect(entries.All())) != 0 {
 		t.Errorf("the backup time appears among the access entries: %v", entries)
 	}
 	if err := b.Close(); err != nil {

@@ -52,7 +52,7 @@ type storageQuota struct {
 // storageQuotas returns the tenants that have a storage quota, in name order.
 func (tn *Tenants) storageQuotas() (list []storageQuota) {
 	entries, _, _ := tn.cfg.Access.AccessEntries()
-	for _, e := range entries {
+	for e := range entries.All() {
 		name, ok := strings.CutPrefix(e.Name, acl.TenantEntry)
 		if !ok {
 			continue

@@ -5,7 +5,6 @@ package tenants
 import (
 	"context"
 	"log/slog"
-	"slices"
 
 	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/broker/access"
@@ -76,8 +75,7 @@ func (tn *Tenants) checkTenant(ctx context.Context, tenant string) error {
 		return err
 	}
 	entries, _, _ := tn.cfg.Access.AccessEntries()
-	name := acl.TenantEntry + tenant
-	if !slices.ContainsFunc(entries, func(e *catalog.Access) bool { return e.Name == name }) {
+	if entries.Get(acl.TenantEntry+tenant) == nil {
 		return status.New(status.TenantNotFound, "tenant %q not found", tenant)
 	}
 	return nil

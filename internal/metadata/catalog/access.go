@@ -3,8 +3,6 @@ package catalog
 import (
 	"bytes"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	pb "github.com/quirelog/quire/internal/metadata/catalog/catalogpb"
@@ -36,9 +34,8 @@ type PutAccess struct {
 	Before, Token ident.Incarnation
 }
 
-// Access returns the access entries sorted by name, and the token of the last change. The caller must not
-// modify them.
-func (s *State) Access() ([]*Access, ident.Incarnation) { return s.access, s.accessToken }
+// Access returns the access entries and the token of the last change.
+func (s *State) Access() (AccessList, ident.Incarnation) { return s.access, s.accessToken }
 
 func (c PutAccess) apply(s *State) (Result, error) {
 	if err := c.Entry.check(); err != nil {
@@ -47,38 +44,23 @@ func (c PutAccess) apply(s *State) (Result, error) {
 	if c.Token.IsZero() || c.Token == c.Before {
 		return Result{}, fmt.Errorf("%w: the ACL update's idempotency token %v must be nonzero and differ from that of the previous update, %v", ErrMalformed, c.Token, c.Before)
 	}
-	i, found := slices.BinarySearchFunc(s.access, c.Entry.Name, func(a *Access, name string) int { return strings.Compare(a.Name, name) })
 	remove := len(c.Entry.Value) == 0
 	switch {
 	case s.accessToken == c.Token:
 		return Result{Repeated: true}, nil
 	case s.accessToken != c.Before:
 		return Result{}, fmt.Errorf("%w: cannot update the ACL: its latest change has ID %v, but the request expected %v", ErrConflict, s.accessToken, c.Before)
-	case !found && !remove && len(s.access) >= MaxAccess:
-		return Result{}, status.New(status.LimitReached, "reached the limit of %d ACL entries", len(s.access))
-	case !remove && s.accessBytes()+len(c.Entry.Value) > MaxAccessBytes:
+	case !remove && s.access.len >= MaxAccess && s.access.Get(c.Entry.Name) == nil:
+		return Result{}, status.New(status.LimitReached, "reached the limit of %d ACL entries", s.access.len)
+	case !remove && s.access.bytes+len(c.Entry.Value) > MaxAccessBytes:
 		return Result{}, status.New(status.LimitReached, "ACL entries would exceed the total size limit of %d MiB", MaxAccessBytes>>20)
 	}
-	// Copy on write: a snapshot in progress may still be reading the old slice.
-	next := slices.Clone(s.access)
-	switch {
-	case remove && found:
-		next = slices.Delete(next, i, i+1)
-	case remove:
-	case found:
-		next[i] = &c.Entry
-	default:
-		next = slices.Insert(next, i, &c.Entry)
+	if s.accessToken = c.Token; remove {
+		s.access = s.access.Without(c.Entry.Name)
+	} else {
+		s.access = s.access.with(&c.Entry)
 	}
-	s.access, s.accessToken = next, c.Token
 	return Result{}, nil
-}
-
-func (s *State) accessBytes() (n int) {
-	for _, a := range s.access {
-		n += len(a.Value)
-	}
-	return n
 }
 
 func (a *Access) check() error {
@@ -90,16 +72,18 @@ func (a *Access) check() error {
 
 // checkAccess verifies that the access entries are valid, sorted and unique by name.
 func (s *State) checkAccess() error {
-	if len(s.access) > MaxAccess || len(s.access) > 0 && s.accessToken.IsZero() {
-		return fmt.Errorf("the ACL has too many entries (%d, maximum %d) or lacks the idempotency token of its last update (%v)", len(s.access), MaxAccess, s.accessToken)
+	if s.access.len > MaxAccess || s.access.len > 0 && s.accessToken.IsZero() {
+		return fmt.Errorf("the ACL has too many entries (%d, maximum %d) or lacks the idempotency token of its last update (%v)", s.access.len, MaxAccess, s.accessToken)
 	}
-	for i, a := range s.access {
+	previous := ""
+	for a := range s.access.All() {
 		if err := a.check(); err != nil {
 			return err
 		}
-		if len(a.Value) == 0 || i > 0 && s.access[i-1].Name >= a.Name {
+		if len(a.Value) == 0 || previous >= a.Name {
 			return fmt.Errorf("ACL entry %s has no value, or breaks the order of the entries, which must be sorted by name without duplicates", quote(a.Name))
 		}
+		previous = a.Name
 	}
 	return nil
 }

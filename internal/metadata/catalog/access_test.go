@@ -23,7 +23,7 @@ func TestPutAccessRequiresLatestToken(t *testing.T) {
 	conflict(t, s, put("a", "2", 0, 2)) // conflicts with an unseen change, even one to another entry
 	apply(t, s, put("a", "2", 1, 2))
 	apply(t, s, put("b", "3", 2, 3))
-	if list, token := s.Access(); len(list) != 2 || list[0].Name != "a" || string(list[1].Value) != "3" || token != identity(3) {
+	if list, token := s.Access(); list.len != 2 || list.chunks[0][0].Name != "a" || string(list.chunks[0][1].Value) != "3" || token != identity(3) {
 		t.Errorf("%v, %v", list, token)
 	}
 	back, err := load(snapshot(s))
@@ -31,8 +31,8 @@ func TestPutAccessRequiresLatestToken(t *testing.T) {
 		t.Errorf("snapshot does not round-trip: %v", err)
 	}
 	apply(t, s, put("b", "", 3, 4))
-	if list, _ := s.Access(); len(list) != 1 {
-		t.Errorf("%d entries are left, want 1", len(list))
+	if list, _ := s.Access(); list.len != 1 {
+		t.Errorf("%d entries are left, want 1", list.len)
 	}
 	malformed(t, s, put("", "1", 4, 5))
 	malformed(t, s, put("x", string(make([]byte, MaxAccessValue+1)), 4, 5))
@@ -43,7 +43,7 @@ func TestAccessEntriesAreLimited(t *testing.T) {
 	s := New()
 	token := identity(1)
 	for i := range MaxAccess {
-		s.access = append(s.access, &Access{Name: fmt.Sprintf("%05d", i), Value: []byte("1")})
+		s.access.load(&Access{Name: fmt.Sprintf("%05d", i), Value: []byte("1")})
 	}
 	s.accessToken = token
 	refuseWith(t, s, status.LimitReached, PutAccess{Entry: Access{Name: "x", Value: []byte("1")}, Before: token, Token: identity(2)})

@@ -88,9 +88,9 @@ func TestCheckDetectsEachViolation(t *testing.T) {
 		"segment counter bound": func(s *State) { s.nextSegment = counterBound + 1 },
 		"deletions bound":       func(s *State) { s.deletions = counterBound + 1 },
 		"access out of order": func(s *State) {
-			s.access, s.accessToken = []*Access{{"b", []byte("1")}, {"a", []byte("1")}}, identity(1)
+			s.access, s.accessToken = AccessList{[][]*Access{{{"b", []byte("1")}, {"a", []byte("1")}}}, 2, 2}, identity(1)
 		},
-		"access without a token":     func(s *State) { s.access = []*Access{{"a", []byte("1")}} },
+		"access without a token":     func(s *State) { s.access.load(&Access{"a", []byte("1")}) },
 		"no default namespace":       func(s *State) { s.namespaces = []Namespace{{"default", "other"}} },
 		"namespace out of order":     func(s *State) { s.namespaces = append(s.namespaces, Namespace{"a", "a"}) },
 		"namespace of odd name":      func(s *State) { s.namespaces = append(s.namespaces, Namespace{"x", ".."}) },

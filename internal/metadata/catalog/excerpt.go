@@ -34,7 +34,7 @@ func (c *Catalog) Excerpt(topics []*Topic) *State {
 func (s *State) Excerpt(topics []*Topic) *State {
 	e := *s
 	e.byID, e.byName, e.rangeTopics = map[ident.TopicID]*Topic{}, map[Name]*Topic{}, map[ident.RangeID]ident.TopicID{}
-	e.access, e.accessToken = nil, ident.Incarnation{}
+	e.access, e.accessToken = AccessList{}, ident.Incarnation{}
 	e.bucket = s.bucket.exported()
 	e.ordered, e.retired = nil, map[retiredCopy]ident.TopicID{}
 	e.retiredObjects = map[ObjectID]RetiredObject{}

@@ -246,7 +246,7 @@ func (l *Loader) addAccess(a *Access) error {
 	if l.version < 6 {
 		return errUnknownFields
 	}
-	l.state.access = append(l.state.access, a)
+	l.state.access.load(a)
 	return l.advance(atAccess)
 }
 

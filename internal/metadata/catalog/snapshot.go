@@ -100,7 +100,7 @@ func (s *State) items(version uint32, retired []Retired, objects []RetiredObject
 				return
 			}
 		}
-		for _, a := range s.access {
+		for a := range s.access.All() {
 			if !yield(accessItem(a)) {
 				return
 			}

@@ -29,7 +29,7 @@ type State struct {
 	bucket      *Bucket // nil if the cluster never had one
 	// access holds the access-control entries sorted by name, and accessToken is the token of their last
 	// change.
-	access      []*Access
+	access      AccessList
 	accessToken ident.Incarnation
 
 	// byID, byName and ordered index the live topics; ordered is sorted by name.

@@ -123,7 +123,7 @@ func (s *State) checkVnode() error {
 		return fmt.Errorf("invalid vnode table %v", s.table)
 	case !s.owns(uint64(s.nextRange)) || !s.owns(uint64(s.nextSegment)):
 		return fmt.Errorf("catalog shard (vnode) %d at depth %d would allocate range ID %v or segment ID %v, which belongs to another vnode", s.vnode, s.depth, s.nextRange, s.nextSegment)
-	case s.vnode != Root && len(s.table)+len(s.nodes)+len(s.access) > 0:
+	case s.vnode != Root && len(s.table)+len(s.nodes)+s.access.len > 0:
 		return fmt.Errorf("vnode %d has a vnode table, nodes or ACL entries, which only the root may have", s.vnode)
 	case len(s.losses) > MaxLosses || !s.sharded() && slices.ContainsFunc(s.losses, registered):
 		return fmt.Errorf("the list of %d lost nodes is too long, or includes a node that is still registered", len(s.losses))

@@ -83,7 +83,7 @@ func (b *aclSnapshot) checkReferences(who *acl.Principal, e *accessfile.Entry, r
 // fileEntries returns the entries that the principal administers, by their name in the catalog.
 func (b *aclSnapshot) fileEntries(who *acl.Principal) map[string]accessfile.Entry {
 	all := map[string]accessfile.Entry{}
-	for key, e := range b.entries {
+	for key, e := range b.entries.all() {
 		kind, name, _ := strings.Cut(key, "/")
 		entry := accessfile.Entry{Kind: fileKinds[kind+"/"], Name: name, Identity: *e.identity}
 		switch {

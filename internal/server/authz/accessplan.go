@@ -45,8 +45,8 @@ func (s *Session) planFile(before *aclSnapshot, file []byte, prune bool) (*fileP
 	if err != nil {
 		return nil, err
 	}
-	p := &filePlan{guard: g, session: s, who: who, draft: &aclSnapshot{entries: maps.Clone(before.entries)}, unlisted: before.fileEntries(who)}
-	for _, e := range before.entries {
+	p := &filePlan{guard: g, session: s, who: who, draft: &aclSnapshot{entries: before.entries.clone()}, unlisted: before.fileEntries(who)}
+	for _, e := range before.entries.all() {
 		p.bytes += len(e.source.Value)
 	}
 	for i := range entries {
@@ -66,7 +66,7 @@ func (s *Session) planFile(before *aclSnapshot, file []byte, prune bool) (*fileP
 	}
 	for i := range entries {
 		e := &entries[i]
-		if stored, _ := compare(p.draft.entries[keyOf(e)], e); len(stored.Shares) < len(e.Shares) {
+		if stored, _ := compare(p.draft.entries.get(keyOf(e)), e); len(stored.Shares) < len(e.Shares) {
 			return nil, e.Explain(status.New(status.ConditionFailed, "it shares topics with tenant %s, which the file does not list "+
 				"and pruning would delete", added(stored.Shares, e.Shares)[0].Reader))
 		}
@@ -146,18 +146,18 @@ func (p *filePlan) try(step *fileStep) error {
 
 // store puts an entry into the plan's private copy of the access entries.
 func (p *filePlan) store(stored catalog.Access) error {
-	if old := p.draft.entries[stored.Name]; old != nil {
+	if old := p.draft.entries.get(stored.Name); old != nil {
 		p.bytes -= len(old.source.Value)
 	}
 	if stored.Value == nil {
-		delete(p.draft.entries, stored.Name)
+		p.draft.entries.set(stored.Name, nil)
 		return nil
 	}
 	if err := p.draft.putDraft(&stored); err != nil {
 		return err
 	}
 	p.bytes += len(stored.Value)
-	if len(p.draft.entries) > maxFileEntries || p.bytes > maxFileEntryBytes {
+	if p.draft.entries.len > maxFileEntries || p.bytes > maxFileEntryBytes {
 		return status.New(status.LimitReached, "the cluster would exceed its limit of %d tenants, roles and identities with %d bytes in all",
 			maxFileEntries, maxFileEntryBytes)
 	}
@@ -183,7 +183,7 @@ func (p *filePlan) putTenant(b *aclSnapshot, e *accessfile.Entry) (catalog.Acces
 	if !isClusterAdmin(p.who) && e.Name != p.who.Tenant {
 		return catalog.Access{}, status.New(status.NotPermitted, "%s administers only tenant %s", p.who.Name, p.who.Tenant)
 	}
-	stored := b.entries[keyOf(e)]
+	stored := b.entries.get(keyOf(e))
 	old, same := compare(stored, e)
 	switch {
 	case !b.hasTenant(e.Name):
@@ -213,7 +213,7 @@ func (p *filePlan) putRole(b *aclSnapshot, e *accessfile.Entry) (catalog.Access,
 	if err := checkAction(p.who, q); err != nil {
 		return catalog.Access{}, err
 	}
-	if _, same := compare(b.entries[keyOf(e)], e); same {
+	if _, same := compare(b.entries.get(keyOf(e)), e); same {
 		return catalog.Access{}, nil
 	}
 	if err := cmp.Or(checkNotBuiltIn(q), b.checkRoleName(q), checkHasPermissions(e), p.checkStillAdmin(b)); err != nil {
@@ -288,7 +288,7 @@ func (p *filePlan) remove(b *aclSnapshot, e *accessfile.Entry) (catalog.Access, 
 			return p.guard.withoutTenant(b, e.Name)
 		}
 	case accessfile.Role:
-		for _, member := range b.entries {
+		for _, member := range b.entries.all() {
 			if member.principal != nil && slices.Contains(member.identity.Roles, e.Name) {
 				return catalog.Access{}, status.New(status.ConditionFailed, "identity %s still has it", member.principal.Name)
 			}
@@ -313,7 +313,7 @@ func (p *filePlan) checkStillAdmin(b *aclSnapshot) error {
 	if p.who == nil {
 		return nil
 	}
-	if e := b.entries[identityPrefix+p.who.Name]; e == nil || e.principal.Tenant != p.who.Tenant || !p.session.wouldAdminister(e.identity) {
+	if e := b.entries.get(identityPrefix + p.who.Name); e == nil || e.principal.Tenant != p.who.Tenant || !p.session.wouldAdminister(e.identity) {
 		return status.New(status.NotPermitted, "%s is no longer an administrator, or its credentials are no longer valid", p.who.Name)
 	}
 	return nil

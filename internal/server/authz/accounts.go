@@ -21,22 +21,21 @@ func newHits() *prometheus.CounterVec {
 // Metrics returns the collector of the quota metrics.
 func (g *Guard) Metrics() prometheus.Collector { return g.hits }
 
-// openAccounts attaches a quota account, which tracks usage, to every tenant and identity in the new snapshot
+// openAccounts attaches a quota account, which tracks usage, to each changed tenant and identity in the new snapshot
 // that has a quota. One whose quota and permissions are unchanged keeps its account, and so its usage, from the
 // old snapshot.
-func (g *Guard) openAccounts(next, old *aclSnapshot) {
-	for name, e := range next.entries {
-		switch was := old.entries[name]; {
-		case e == was, e.identity.Quota == acl.Quota{}:
+func (g *Guard) openAccounts(next, old *aclSnapshot, changed []string) {
+	for _, name := range changed {
+		switch e, was := next.entries.get(name), old.entries.get(name); {
+		case e == nil:
+			if tenant, is := strings.CutPrefix(name, tenantPrefix); is {
+				g.hits.DeletePartialMatch(prometheus.Labels{"tenant": tenant})
+			}
+		case e.identity.Quota == acl.Quota{}:
 		case was != nil && was.identity.Quota == e.identity.Quota && (e.principal == nil || e.principal.SameRights(was.principal)):
 			e.account = was.account
 		default:
 			e.account = g.newAccount(name, e)
-		}
-	}
-	for name := range old.entries {
-		if tenant, is := strings.CutPrefix(name, tenantPrefix); is && next.entries[name] == nil {
-			g.hits.DeletePartialMatch(prometheus.Labels{"tenant": tenant})
 		}
 	}
 }
@@ -81,10 +80,10 @@ func (g *Guard) newAccount(name string, e *entry) *quota.Account {
 // admin, monitor and backup roles are exempt from the tenant's quota, because they are needed most when it is
 // exhausted.
 func (b *aclSnapshot) meter(who *acl.Principal) (m quota.Meter) {
-	if own := b.entries[identityPrefix+who.Name].account; own != nil {
+	if own := b.entries.get(identityPrefix + who.Name).account; own != nil {
 		m = append(m, own)
 	}
-	if e := b.entries[tenantPrefix+who.Tenant]; e != nil && e.account != nil && !who.Admin && !who.Monitor && !who.Backup {
+	if e := b.entries.get(tenantPrefix + who.Tenant); e != nil && e.account != nil && !who.Admin && !who.Monitor && !who.Backup {
 		m = append(m, e.account)
 	}
 	return m
@@ -100,7 +99,7 @@ func (g *Guard) ReserveStorage(ctx context.Context, topic string, bytes int, ove
 		return err
 	}
 	var m quota.Meter
-	for key, e := range g.acl.Load().entries {
+	for key, e := range g.acl.Load().entries.all() {
 		if e.identity.Quota[acl.Storage] == 0 || tenantOf(key, e) != name.Tenant {
 			continue
 		}

@@ -35,9 +35,9 @@ func (g *Guard) export(ctx context.Context, who *acl.Principal, after string) (*
 		return nil, err
 	}
 	stored, _, _ := g.catalog.AccessEntries()
-	entries := make([]acl.Entry, len(stored))
-	for i, e := range stored {
-		entries[i] = acl.Entry(*e)
+	var entries []acl.Entry
+	for e := range stored.All() {
+		entries = append(entries, acl.Entry(*e))
 	}
 	var nonce acl.Nonce
 	_, _ = rand.Read(nonce[:]) // never returns an error
@@ -73,7 +73,7 @@ func (b *aclSnapshot) checkRoleName(q *quirev1.AccessRequest) error {
 	if !q.Role || q.Name != acl.RoleBackup {
 		return nil
 	}
-	for _, e := range b.entries {
+	for _, e := range b.entries.all() {
 		if e.principal != nil && e.principal.Backup {
 			return status.New(status.InvalidArgument, "role name backup is taken by the built-in role, which is assigned to %s: choose another name", e.principal.Name)
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -22,7 +21,7 @@ import (
 func (g *Guard) updateEntry(ctx context.Context, f func(*aclSnapshot) (catalog.Access, error)) error {
 	for {
 		entries, token, _ := g.catalog.AccessEntries()
-		b := buildSnapshot(g.acl.Load(), entries, token, g.log)
+		b, _ := buildSnapshot(g.acl.Load(), entries, token, g.log)
 		entry, err := f(b)
 		if err != nil {
 			return err
@@ -87,7 +86,7 @@ func (g *Guard) newToken(i *acl.Identity, life time.Duration) string {
 
 // admins counts the administrators that have a non-expiring token.
 func (b *aclSnapshot) admins() (n int) {
-	for name, e := range b.entries {
+	for name, e := range b.entries.all() {
 		if strings.HasPrefix(name, identityPrefix) && e.isPermanentAdmin() {
 			n++
 		}
@@ -104,7 +103,7 @@ func isPermanentAdmin(i *acl.Identity) bool {
 // checkKeepsAdmin returns an error if replacing the named entry with next would leave no administrator with a
 // non-expiring token. A nil next means deletion.
 func (b *aclSnapshot) checkKeepsAdmin(name string, next *acl.Identity) error {
-	if e := b.entries[name]; e != nil && e.isPermanentAdmin() && b.admins() == 1 && (next == nil || !isPermanentAdmin(next)) {
+	if e := b.entries.get(name); e != nil && e.isPermanentAdmin() && b.admins() == 1 && (next == nil || !isPermanentAdmin(next)) {
 		return status.New(status.ConditionFailed, "%s is the last administrator with a non-expiring token: create another one first with `quire access create NAME --role admin`",
 			strings.TrimPrefix(name, identityPrefix))
 	}
@@ -220,7 +219,7 @@ func (g *Guard) create(ctx context.Context, who *acl.Principal, q *quirev1.Acces
 			next.Tenant = who.Tenant
 		}
 		keptTokens := 0 // number of existing tokens whose permissions stay the same
-		if e := b.entries[name]; e != nil {
+		if e := b.entries.get(name); e != nil {
 			if q.IfAbsent {
 				return catalog.Access{}, status.New(status.ConditionFailed, "%s already exists: choose another name", q.Name)
 			}
@@ -321,8 +320,8 @@ func (g *Guard) explain(who *acl.Principal, q *quirev1.AccessRequest, answer *qu
 }
 
 func (b *aclSnapshot) list(who *acl.Principal) (all []*quirev1.Identity) {
-	for _, key := range slices.Sorted(maps.Keys(b.entries)) {
-		i := b.entries[key].identity
+	for _, key := range slices.Sorted(b.entries.names()) {
+		i := b.entries.get(key).identity
 		kind, name, _ := strings.Cut(key, "/")
 		if kind+"/" == tenantPrefix || b.visibleEntry(who, key) == nil {
 			continue

@@ -10,17 +10,16 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// entryWriter stores a series of changes to tenants, roles and identities. Guard.updateEntry builds a snapshot for each
-// change, which would make a large access file take quadratic time. An entryWriter updates one private draft instead.
+// entryWriter stores a series of changes to tenants, roles and identities. Guard.updateEntry recomputes all identities
+// after each change of a tenant or role, which would make a large access file take quadratic time. An entryWriter updates one
+// private draft instead.
 type entryWriter struct {
 	catalog Catalog
 	draft   *aclSnapshot
-	// seen lists the catalog's entries that draft reflects, sorted by name.
-	seen []*catalog.Access
 }
 
 func newEntryWriter(g *Guard) *entryWriter {
-	return &entryWriter{catalog: g.catalog, draft: &aclSnapshot{entries: map[string]*entry{}}}
+	return &entryWriter{catalog: g.catalog, draft: &aclSnapshot{}}
 }
 
 // update is like Guard.updateEntry, but does not wait until the Guard uses the change.
@@ -40,25 +39,16 @@ func (w *entryWriter) update(ctx context.Context, f func(*aclSnapshot) (catalog.
 	}
 }
 
-// follow applies the differences between the entries seen before and the given ones to the draft. Entries are
-// immutable, so an unchanged one has the same address.
-func (w *entryWriter) follow(entries []*catalog.Access) error {
-	old := w.seen
-	for _, e := range entries {
-		for len(old) > 0 && old[0] != e && old[0].Name <= e.Name {
-			delete(w.draft.entries, old[0].Name)
-			old = old[1:]
-		}
-		if len(old) > 0 && old[0] == e {
-			old = old[1:]
-		} else if err := w.draft.putDraft(e); err != nil {
-			return status.New(status.DataNewer, "decode access entry %s: %w", e.Name, err)
+// follow applies the differences between the entries seen before and the given ones to the draft.
+func (w *entryWriter) follow(entries catalog.AccessList) error {
+	for name, stored := range entries.ChangesSince(w.draft.source) {
+		if stored == nil {
+			w.draft.entries.set(name, nil)
+		} else if err := w.draft.putDraft(stored); err != nil {
+			return status.New(status.DataNewer, "decode access entry %s: %w", name, err)
 		}
 	}
-	for _, e := range old {
-		delete(w.draft.entries, e.Name)
-	}
-	w.seen = entries
+	w.draft.source = entries
 	return nil
 }
 
@@ -76,6 +66,6 @@ func (b *aclSnapshot) putDraft(stored *catalog.Access) error {
 	if name, ok := strings.CutPrefix(stored.Name, identityPrefix); ok {
 		e.principal = identity.Principal(name, b.role)
 	}
-	b.entries[stored.Name] = e
+	b.entries.set(stored.Name, e)
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quirelog/quire/internal/auth/acl"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
@@ -50,6 +51,36 @@ func TestApplyingTakesLinearWork(t *testing.T) {
 	}
 	if small, large := allocations(25), allocations(250); large > 20*small {
 		t.Errorf("25 identities take %d allocations, and 250 take %d", small, large)
+	}
+}
+
+func TestChangeCostsLittleMoreAmongManyIdentities(t *testing.T) {
+	bytesPerChange := func(n int) uint64 {
+		s := newShared()
+		rule, err := acl.ParseRule("read:t")
+		if err != nil {
+			t.Fatal(err)
+		}
+		value := (&acl.Identity{Rules: []acl.Rule{rule}}).Encode()
+		for i := range n {
+			_, token, _ := s.AccessEntries()
+			if err := s.PutAccess(t.Context(), catalog.Access{Name: fmt.Sprint(identityPrefix, "app", i), Value: value}, token); err != nil {
+				t.Fatal(err)
+			}
+		}
+		g := open(t, s)
+		created(t, g, "first", 0, "read:t") // it also creates the certificate authority
+		const changes = 20
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		for i := range changes {
+			created(t, g, fmt.Sprint("app", i), 0, "read:u")
+		}
+		runtime.ReadMemStats(&after)
+		return (after.TotalAlloc - before.TotalAlloc) / changes
+	}
+	if small, large := bytesPerChange(500), bytesPerChange(5000); large > 2*small {
+		t.Errorf("a change allocates %d bytes among 500 identities, and %d among 5,000", small, large)
 	}
 }
 

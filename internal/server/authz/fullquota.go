@@ -45,9 +45,9 @@ func (g *Guard) fullQuotas(ctx context.Context, match func(key string, e *entry)
 	if g == nil || !g.authRequired { // without authentication, no quota is enforced
 		return nil
 	}
-	entries := g.acl.Load().entries
+	entries := &g.acl.Load().entries
 	var keys []string
-	for key, e := range entries {
+	for key, e := range entries.all() {
 		if e.account != nil && e.identity.Quota[acl.Storage] > 0 && match(key, e) {
 			keys = append(keys, key)
 		}
@@ -60,7 +60,7 @@ func (g *Guard) fullQuotas(ctx context.Context, match func(key string, e *entry)
 	measuring.SetLimit(quotaSurveyConcurrency)
 	for i, key := range keys {
 		measuring.Go(func() error {
-			e := entries[key]
+			e := entries.get(key)
 			if used, full := e.account.StorageFull(ctx, time.Duration(len(keys)-1)*quotaSurveySpacing); full {
 				found[i] = FullQuota{Tenant: tenantOf(key, e), Used: used, Limit: e.identity.Quota[acl.Storage]}
 				if e.principal != nil {

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -30,7 +31,7 @@ import (
 type Catalog interface {
 	// AccessEntries returns all access entries, an ID for their last change, and a channel that is closed when
 	// they may have changed again.
-	AccessEntries() ([]*catalog.Access, ident.Incarnation, <-chan struct{})
+	AccessEntries() (catalog.AccessList, ident.Incarnation, <-chan struct{})
 	// PutAccess stores an access entry if nothing has changed since the caller read the entries. The last
 	// argument is the change ID that AccessEntries returned; if it is out of date, PutAccess returns
 	// catalog.ErrConflict.
@@ -118,7 +119,7 @@ func New(cfg Config) *Guard {
 	return g
 }
 
-// A reload visits every entry. During a long series of changes, reloads are limited to this many entries a second, so
+// After a change of a role or tenant, a reload visits every entry. During a long series of changes, reloads are limited to this many entries a second, so
 // that each covers several changes. At the catalog's limit, a change then takes effect within 0.4 seconds.
 const reloadedEntriesPerSecond = 50_000
 
@@ -131,7 +132,7 @@ func (g *Guard) follow(ctx context.Context, changed <-chan struct{}) {
 		case <-ctx.Done():
 			return
 		}
-		if budget.WaitN(ctx, min(len(g.acl.Load().entries), budget.Burst())) == nil {
+		if budget.WaitN(ctx, min(g.acl.Load().entries.len, budget.Burst())) == nil {
 			changed = g.reload()
 		}
 	}
@@ -167,8 +168,8 @@ func (g *Guard) reload() <-chan struct{} {
 	if token == old.token && !token.IsZero() {
 		return changed
 	}
-	next := buildSnapshot(old, entries, token, g.log)
-	g.openAccounts(next, old)
+	next, names := buildSnapshot(old, entries, token, g.log)
+	g.openAccounts(next, old, names)
 	g.acl.Store(next)
 	if next.authority != nil {
 		g.certs.SetAuthorities(next.authorities)
@@ -273,8 +274,10 @@ func (g *Guard) login(s *Session, claim tlsconf.Credentials) error {
 
 // aclSnapshot is an immutable snapshot of all identities, roles and tenants, and the certificate authority.
 type aclSnapshot struct {
-	token   ident.Incarnation
-	entries map[string]*entry
+	token ident.Incarnation
+	// source holds the catalog's entries that the snapshot was built from.
+	source  catalog.AccessList
+	entries entryMap
 	// authority is authorities.Issuer.
 	authority   *tlsconf.Authority
 	authorities tlsconf.Authorities
@@ -300,42 +303,56 @@ const (
 	tenantPrefix   = acl.TenantEntry
 )
 
-// buildSnapshot decodes the catalog's access entries. For entries that have not changed, it reuses the decoded
-// values from the previous snapshot.
-func buildSnapshot(old *aclSnapshot, entries []*catalog.Access, token ident.Incarnation, log *slog.Logger) *aclSnapshot {
-	b := &aclSnapshot{token: token, entries: make(map[string]*entry, len(entries)), unreadable: map[string]error{}}
-	for _, a := range entries {
-		if a.Name == acl.BackupKeyEntry {
-			// The backup key is not an identity, and is needed only when exporting a backup.
-			continue
-		}
-		if a.Name == authorityEntry {
-			authorities, err := tlsconf.DecodeAuthorities(a.Value)
-			if err != nil {
-				log.Error("failed to load cluster certificate authority", "err", err)
-				b.unreadable[a.Name] = err
-			}
-			b.authority, b.authorities = authorities.Issuer(), authorities
-			continue
-		}
-		if known := old.entries[a.Name]; known != nil && known.source == a {
-			b.entries[a.Name] = known
-			continue
-		}
-		identity, err := acl.Decode(a.Value)
-		if err != nil {
-			log.Error("failed to decode access entry; it grants no permissions", "name", a.Name, "err", err)
-			b.unreadable[a.Name] = err
-			continue
-		}
-		b.entries[a.Name] = &entry{source: a, identity: identity}
+// buildSnapshot returns the snapshot of the catalog's access entries, and the names of its entries that differ from those of
+// an older snapshot. It shares the others with that snapshot.
+func buildSnapshot(old *aclSnapshot, list catalog.AccessList, token ident.Incarnation, log *slog.Logger) (b *aclSnapshot, changed []string) {
+	b = &aclSnapshot{
+		token: token, source: list, entries: old.entries.clone(), authority: old.authority, authorities: old.authorities, unreadable: map[string]error{},
 	}
-	b.buildPrincipals(old)
-	return b
+	maps.Copy(b.unreadable, old.unreadable)
+	for name, a := range list.ChangesSince(old.source) {
+		delete(b.unreadable, name)
+		switch name {
+		case acl.BackupKeyEntry: // it is not an identity, and is needed only when exporting a backup
+		case authorityEntry:
+			b.decodeAuthority(a, log)
+		default:
+			b.entries.set(name, b.decodeEntry(a, log))
+			changed = append(changed, name)
+		}
+	}
+	return b, b.buildPrincipals(changed)
+}
+
+// decodeAuthority sets the certificate authorities from their entry, which is nil if it was deleted.
+func (b *aclSnapshot) decodeAuthority(a *catalog.Access, log *slog.Logger) {
+	if b.authority, b.authorities = nil, (tlsconf.Authorities{}); a == nil {
+		return
+	}
+	authorities, err := tlsconf.DecodeAuthorities(a.Value)
+	if err != nil {
+		log.Error("failed to load cluster certificate authority", "err", err)
+		b.unreadable[a.Name] = err
+	}
+	b.authority, b.authorities = authorities.Issuer(), authorities
+}
+
+// decodeEntry decodes a tenant, a role or an identity. It returns nil if a is nil or unreadable.
+func (b *aclSnapshot) decodeEntry(a *catalog.Access, log *slog.Logger) *entry {
+	if a == nil {
+		return nil
+	}
+	identity, err := acl.Decode(a.Value)
+	if err != nil {
+		log.Error("failed to decode access entry; it grants no permissions", "name", a.Name, "err", err)
+		b.unreadable[a.Name] = err
+		return nil
+	}
+	return &entry{source: a, identity: identity}
 }
 
 func (b *aclSnapshot) role(name string) *acl.Identity {
-	if e := b.entries[rolePrefix+name]; e != nil {
+	if e := b.entries.get(rolePrefix + name); e != nil {
 		return e.identity
 	}
 	return nil
@@ -345,7 +362,7 @@ func (b *aclSnapshot) role(name string) *acl.Identity {
 // none.
 func (b *aclSnapshot) firstExternal(names []string) string {
 	i := slices.IndexFunc(names, func(name string) bool {
-		e := b.entries[identityPrefix+name]
+		e := b.entries.get(identityPrefix + name)
 		return e != nil && e.identity.External
 	})
 	if i < 0 {
@@ -357,7 +374,7 @@ func (b *aclSnapshot) firstExternal(names []string) string {
 // authenticate checks token against the named identity and returns the principal and the token's expiry. A nil
 // token means that the name was authenticated externally, which the identity must allow.
 func (b *aclSnapshot) authenticate(name string, token *acl.Hash, now time.Time) (*acl.Principal, time.Time, error) {
-	e := b.entries[identityPrefix+name]
+	e := b.entries.get(identityPrefix + name)
 	if e == nil || !b.hasTenant(e.principal.Tenant) {
 		return nil, time.Time{}, acl.ErrLogin
 	}

@@ -23,12 +23,12 @@ type shared struct {
 	mu      sync.Mutex
 	state   *catalog.State
 	changed chan struct{}
-	tokens  byte
+	tokens  uint16
 }
 
 func newShared() *shared { return &shared{state: catalog.New(), changed: make(chan struct{})} }
 
-func (s *shared) AccessEntries() ([]*catalog.Access, ident.Incarnation, <-chan struct{}) {
+func (s *shared) AccessEntries() (catalog.AccessList, ident.Incarnation, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	entries, token := s.state.Access()
@@ -39,7 +39,7 @@ func (s *shared) PutAccess(_ context.Context, entry catalog.Access, before ident
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tokens++
-	if _, err := s.state.Apply(catalog.PutAccess{Entry: entry, Before: before, Token: ident.Incarnation{15: s.tokens}}); err != nil {
+	if _, err := s.state.Apply(catalog.PutAccess{Entry: entry, Before: before, Token: ident.Incarnation{14: byte(s.tokens >> 8), 15: byte(s.tokens)}}); err != nil {
 		return err
 	}
 	close(s.changed)
@@ -198,7 +198,7 @@ func TestTokenHashCannotLogIn(t *testing.T) {
 	g := open(t, catalog)
 	_, token, _ := strings.Cut(created(t, g, "shop", 0, "read:orders"), ".")
 	entries, _, _ := catalog.AccessEntries()
-	for _, e := range entries {
+	for e := range entries.All() {
 		if strings.Contains(string(e.Value), token) {
 			t.Errorf("%s has the token: %s", e.Name, e.Value)
 		}

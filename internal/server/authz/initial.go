@@ -71,7 +71,7 @@ func (g *Guard) addInitialLogin(ctx context.Context, role, login string) (valid 
 			return catalog.Access{}, nil
 		}
 		next := acl.Identity{Roles: []string{role}, Backup: b.grantsBackup([]string{role})}
-		if e := b.entries[identityPrefix+name]; e != nil {
+		if e := b.entries.get(identityPrefix + name); e != nil {
 			if next = *e.identity; !slices.Contains(next.Roles, role) {
 				return catalog.Access{}, status.New(status.UsageError,
 					"identity %s already exists but lacks the role %s: put another identity's name in the file that %[2]s-token-file names", name, role)

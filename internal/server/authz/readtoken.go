@@ -34,7 +34,7 @@ func (s *Session) adopt(claims *readtoken.Claims, b *aclSnapshot) bool {
 	if s.name = claims.Identity; claims.Parent == "" {
 		return true
 	}
-	if e := b.entries[identityPrefix+s.name]; e != nil {
+	if e := b.entries.get(identityPrefix + s.name); e != nil {
 		for _, t := range e.identity.Tokens {
 			if t.Hash.ID() == claims.Parent {
 				s.token = &t.Hash

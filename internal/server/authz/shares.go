@@ -14,33 +14,31 @@ import (
 // sharesOf implements acl.SharesOf. A share grants another tenant access to a tenant's topics. Shares are
 // stored in the owning tenant's catalog entry, so they are deleted, backed up and restored with it.
 func (b *aclSnapshot) sharesOf(owner string) []acl.TopicShare {
-	if e := b.entries[tenantPrefix+owner]; e != nil {
+	if e := b.entries.get(tenantPrefix + owner); e != nil {
 		return e.identity.Shares
 	}
 	return nil
 }
 
-// buildPrincipals computes the effective permissions of the identities. They depend on the roles and the tenants'
-// shares, so if none of those has changed, an unchanged identity keeps its entry of the old snapshot.
-func (b *aclSnapshot) buildPrincipals(old *aclSnapshot) {
-	reusable := b.hasGrantsOf(old) && old.hasGrantsOf(b)
-	for key, e := range b.entries {
+// buildPrincipals computes the effective permissions of the changed identities. They depend on the roles and the tenants'
+// shares, so if one of those has changed, it replaces all identities. It returns changed with the names of those added.
+func (b *aclSnapshot) buildPrincipals(changed []string) []string {
+	isIdentity := func(key string) bool { return strings.HasPrefix(key, identityPrefix) }
+	if grants := slices.DeleteFunc(slices.Clone(changed), isIdentity); len(grants) > 0 {
+		changed = grants
+		for key := range b.entries.names() {
+			if isIdentity(key) {
+				changed = append(changed, key)
+			}
+		}
+	}
+	for _, key := range changed {
 		name, ok := strings.CutPrefix(key, identityPrefix)
-		if !ok || reusable && e == old.entries[key] {
-			continue
-		}
-		b.entries[key] = &entry{source: e.source, identity: e.identity, principal: e.identity.Principal(name, b.role).WithShares(b.sharesOf)}
-	}
-}
-
-// hasGrantsOf reports whether b has all roles and tenants of the other snapshot, unchanged.
-func (b *aclSnapshot) hasGrantsOf(other *aclSnapshot) bool {
-	for key, e := range other.entries {
-		if !strings.HasPrefix(key, identityPrefix) && b.entries[key] != e {
-			return false
+		if e := b.entries.get(key); ok && e != nil {
+			b.entries.set(key, &entry{source: e.source, identity: e.identity, principal: e.identity.Principal(name, b.role).WithShares(b.sharesOf)})
 		}
 	}
-	return true
+	return changed
 }
 
 // changeShare adds or removes a share, which grants one tenant access to topics of another.
@@ -77,7 +75,7 @@ func (g *Guard) changeShare(ctx context.Context, who *acl.Principal, q *quirev1.
 // withShares returns a tenant's catalog entry with a new list of the topics that it shares with other tenants.
 func (g *Guard) withShares(b *aclSnapshot, owner string, shares []acl.TopicShare) (catalog.Access, error) {
 	var next acl.Identity
-	if e := b.entries[tenantPrefix+owner]; e != nil {
+	if e := b.entries.get(tenantPrefix + owner); e != nil {
 		next = *e.identity
 	}
 	next.Shares = shares
@@ -119,7 +117,7 @@ func (g *Guard) updateTenantWith(ctx context.Context, update func(context.Contex
 func (g *Guard) withoutSharesTo(b *aclSnapshot, reader string) (catalog.Access, error) {
 	toReader := func(s acl.TopicShare) bool { return s.Reader == reader }
 	first := ""
-	for key, e := range b.entries {
+	for key, e := range b.entries.all() {
 		if slices.ContainsFunc(e.identity.Shares, toReader) && (first == "" || key < first) {
 			first = key
 		}

@@ -50,7 +50,7 @@ func checkAction(who *acl.Principal, q *quirev1.AccessRequest) error {
 // visibleEntry returns the named entry, or nil if it does not exist or is hidden from the principal. Only
 // cluster administrators see roles, tenants and the identities of other tenants.
 func (b *aclSnapshot) visibleEntry(who *acl.Principal, name string) *entry {
-	if e := b.entries[name]; e != nil && (isClusterAdmin(who) || e.principal != nil && e.principal.Tenant == who.Tenant) {
+	if e := b.entries.get(name); e != nil && (isClusterAdmin(who) || e.principal != nil && e.principal.Tenant == who.Tenant) {
 		return e
 	}
 	return nil
@@ -74,7 +74,7 @@ func (b *aclSnapshot) checkDelegatedCreate(who *acl.Principal, q *quirev1.Access
 			"which does not: use an administrator whose token does not expire", who.Name, q.Name)
 	case e == nil && !strings.HasPrefix(q.Name, prefix):
 		return status.New(status.NotPermitted, "the name of a new identity must start with %s, such as %[1]s%s", prefix, q.Name)
-	case e == nil && b.entries[entryName(q)] != nil:
+	case e == nil && b.entries.get(entryName(q)) != nil:
 		return status.New(status.NotPermitted, "the name %s is reserved: choose another one", q.Name)
 	}
 	return nil
@@ -99,19 +99,19 @@ func (b *aclSnapshot) checkDelegatedEntry(who *acl.Principal, stored catalog.Acc
 		return status.New(status.NotPermitted, "the token of %s expires at %s and cannot grant permissions to a token that is valid "+
 			"for longer: pass a shorter --expires, or revoke the identity's other tokens first", who.Name, who.Expires.UTC().Format(time.RFC3339))
 	}
-	if tenant := b.entries[tenantPrefix+who.Tenant]; tenant != nil {
+	if tenant := b.entries.get(tenantPrefix + who.Tenant); tenant != nil {
 		for limit, most := range tenant.identity.Quota {
 			if n := quota[acl.Limit(limit).String()]; most > 0 && n > most {
 				return status.New(status.NotPermitted, "quota %s=%d exceeds the limit of %d set for tenant %s", acl.Limit(limit), n, most, who.Tenant)
 			}
 		}
 	}
-	old := b.entries[stored.Name]
+	old := b.entries.get(stored.Name)
 	if old != nil && len(stored.Value) <= len(old.source.Value) {
 		return nil
 	}
 	identities, size := 1, len(stored.Value)
-	for _, e := range b.entries {
+	for _, e := range b.entries.all() {
 		if e != old && e.principal != nil && e.principal.Tenant == who.Tenant {
 			identities, size = identities+1, size+len(e.source.Value)
 		}

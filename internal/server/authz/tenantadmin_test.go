@@ -28,7 +28,7 @@ func newTenant(t *testing.T, g *Guard, name string) *acl.Principal {
 	t.Helper()
 	ask(t, g, &accessRequest{Action: quirev1.AccessRequest_ACTION_CREATE_TENANT, Name: name, Quota: map[string]uint64{"topics": 10}})
 	ask(t, g, &accessRequest{Action: actionCreate, Name: name + "/admin", Tenant: name, TenantAdmin: true})
-	return g.acl.Load().entries[identityPrefix+name+"/admin"].principal
+	return g.acl.Load().entries.get(identityPrefix + name + "/admin").principal
 }
 
 func askAs(t *testing.T, g *Guard, who *acl.Principal, q *accessRequest) *quirev1.AccessResponse {
@@ -43,7 +43,7 @@ func askAs(t *testing.T, g *Guard, who *acl.Principal, q *accessRequest) *quirev
 // storedEntries summarizes the access entries. It leaves out the tokens' last use, which is updated in the background.
 func storedEntries(g *Guard) map[string]string {
 	all := map[string]string{}
-	for name, e := range g.acl.Load().entries {
+	for name, e := range g.acl.Load().entries.all() {
 		i := *e.identity
 		i.Tokens = nil
 		all[name] = fmt.Sprint(string(i.Encode()), len(e.identity.Tokens))

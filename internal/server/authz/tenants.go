@@ -12,7 +12,7 @@ import (
 )
 
 func (b *aclSnapshot) hasTenant(name string) bool {
-	return name == acl.DefaultTenant || b.entries[tenantPrefix+name] != nil
+	return name == acl.DefaultTenant || b.entries.get(tenantPrefix+name) != nil
 }
 
 func errNoTenant(name string) error {
@@ -35,7 +35,7 @@ func encodeEntry(name string, i *acl.Identity) (catalog.Access, error) {
 // withQuota returns the named entry with changes applied to its quota.
 func (g *Guard) withQuota(b *aclSnapshot, name string, changes map[string]uint64) (_ catalog.Access, err error) {
 	var next acl.Identity
-	if e := b.entries[name]; e != nil {
+	if e := b.entries.get(name); e != nil {
 		next = *e.identity
 	}
 	if next.Quota, err = next.Quota.With(changes); err != nil {
@@ -96,7 +96,7 @@ func (g *Guard) withoutTenant(b *aclSnapshot, name string) (catalog.Access, erro
 	if !b.hasTenant(name) {
 		return catalog.Access{}, errNoTenant(name)
 	}
-	for _, e := range b.entries {
+	for _, e := range b.entries.all() {
 		if e.principal != nil && e.principal.Tenant == name {
 			return catalog.Access{}, status.New(status.ConditionFailed, "tenant %s still has identities, such as %s: revoke them first", name, e.principal.Name)
 		}
@@ -118,7 +118,7 @@ func (g *Guard) listTenants(ctx context.Context, who *acl.Principal) (list []*qu
 	for _, name := range names {
 		topics := slices.DeleteFunc(g.tenants.TopicsOf(name), func(t *catalog.Topic) bool { return !all && !who.CanSee(t.Name.Short()) })
 		m := &quirev1.Tenant{Name: name, Topics: uint64(len(topics)), StoredBytes: g.tenants.StoredBytes(ctx, topics)}
-		if e := b.entries[tenantPrefix+name]; e != nil {
+		if e := b.entries.get(tenantPrefix + name); e != nil {
 			m.Quota = e.identity.Quota.Values()
 		}
 		list = append(list, m)
@@ -128,7 +128,7 @@ func (g *Guard) listTenants(ctx context.Context, who *acl.Principal) (list []*qu
 
 func (b *aclSnapshot) tenants() []string {
 	names := []string{acl.DefaultTenant}
-	for key := range b.entries {
+	for key := range b.entries.names() {
 		if name, is := strings.CutPrefix(key, tenantPrefix); is {
 			names = append(names, name)
 		}
@@ -140,7 +140,7 @@ func (b *aclSnapshot) tenants() []string {
 // assignTenant sets the tenant of a new identity. An existing identity cannot be moved, because its tokens
 // would then grant access to another tenant.
 func (b *aclSnapshot) assignTenant(next *acl.Identity, q *quirev1.AccessRequest) error {
-	switch e := b.entries[entryName(q)]; {
+	switch e := b.entries.get(entryName(q)); {
 	case q.Role && (q.Tenant != "" || len(q.Quota) > 0 || q.TenantAdmin):
 		return status.New(status.InvalidArgument, "a role cannot have a tenant or a quota, or administer a tenant: its rules apply in the tenant of each identity that has the role")
 	case q.Tenant == "":

@@ -20,7 +20,7 @@ const (
 
 // shouldRecordUse reports whether the token is valid and its last-used time is due for an update.
 func (b *aclSnapshot) shouldRecordUse(name string, token acl.Hash, now time.Time) bool {
-	e := b.entries[identityPrefix+name]
+	e := b.entries.get(identityPrefix + name)
 	if e == nil {
 		return false
 	}
@@ -48,7 +48,7 @@ func (g *Guard) recordTokenUse(ctx context.Context, name string, token acl.Hash)
 		if !b.shouldRecordUse(name, token, now) {
 			return catalog.Access{}, nil
 		}
-		next := *b.entries[identityPrefix+name].identity
+		next := *b.entries.get(identityPrefix + name).identity
 		next.Tokens = slices.Clone(next.Tokens)
 		for i := range next.Tokens {
 			if next.Tokens[i].Hash == token {
