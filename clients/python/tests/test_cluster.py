@@ -49,7 +49,9 @@ def test_client_follows_only_a_replacement_of_its_cluster(now, expected):
     served = []
     nodes = [Node(served) for _ in now.split()]
     try:
-        with Quire([f"http://127.0.0.1:{n.server_port}" for n in nodes], retry_timeout=20 if expected else 0.5) as client:
+        with Quire(
+            [f"http://127.0.0.1:{n.server_port}" for n in nodes], retry_timeout=20 if expected else 0.5
+        ) as client:
             list(client.topics())
             served.clear()
             for node, cluster in zip(nodes, now.split(), strict=True):
