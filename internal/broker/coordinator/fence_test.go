@@ -323,6 +323,19 @@ func TestLateWriteYieldsToOwnerThatRaisesNoFence(t *testing.T) {
 	})
 }
 
+func TestQueueBesideOlderOwnersMovesAndLeavesNothing(t *testing.T) {
+	withConfiguredCluster(t, coordinator.Config{MaxStored: 1}, func(_ *testing.T, c *cluster) {
+		c.level.Store(int32(feature.Floor))
+		w := newWorker(c)
+		ids := w.exercise()
+		c.mustMove(2)
+		c.awaitLettersIn(statestore.SideStore(2))
+		w.wantLetters(ids)
+		c.deleteQueue()
+		c.wantNoRecords("after the deletion")
+	})
+}
+
 func TestInterruptedDeletionLeavesWholeQueueOrNone(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.produce("t", "a")
