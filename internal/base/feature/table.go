@@ -95,6 +95,7 @@ const (
 	StopNotices
 	KafkaConsumers
 	RetentionEvicts
+	QueueFences
 
 	count
 )
@@ -195,6 +196,7 @@ var table = [count]Row{
 	StopNotices:     {10, "giving no leadership to a node that is stopping"},
 	KafkaConsumers:  {10, "letting the consumer of a Kafka group in without a permission on the topics that it no longer reads"},
 	RetentionEvicts: {10, "reporting the keys that retention removes from a cache as deletes"},
+	QueueFences:     {10, "one fence for the writes of a queue, and deletions of queues that are finished after a crash"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

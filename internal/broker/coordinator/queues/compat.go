@@ -18,12 +18,9 @@ func (ds *describer) countForOlderShard(ctx context.Context, d *quirev1.Describe
 	return p.At.Encode()
 }
 
-// fencesFeature is a feature of the level from which all owners of a queue raise its fence.
-const fencesFeature = feature.ShardPositions
-
 // besideOlderOwners adds reservations to the writes of a store if the next owner of the queue may raise no fence.
 func (q *instance) besideOlderOwners(store statestore.Fenced) statestore.Fenced {
-	if !q.b.Level().Has(fencesFeature) {
+	if !q.b.Level().Has(feature.QueueFences) {
 		return store.Reserving()
 	}
 	return store
@@ -31,12 +28,12 @@ func (q *instance) besideOlderOwners(store statestore.Fenced) statestore.Fenced 
 
 // canForgetStores reports whether a former store of pages stays empty after a sweep. The fence does not stop the late page of an
 // older owner, so the queue keeps sweeping there while the cluster has any.
-func (q *instance) canForgetStores() bool { return q.b.Level().Has(fencesFeature) }
+func (q *instance) canForgetStores() bool { return q.b.Level().Has(feature.QueueFences) }
 
 // canStoreDeletion reports whether all nodes can read the queue's Deleting flag. Without it, a deletion that a crash interrupts
 // must be requested again.
 func (q *instance) canStoreDeletion() bool {
-	return q.state.IsSharded() || q.b.Level().Has(fencesFeature)
+	return q.state.IsSharded() || q.b.Level().Has(feature.QueueFences)
 }
 
 // canShardInOrder reports whether all nodes would divide the queue's jobs as its cursor is divided. Older ones go by the keys'
