@@ -1,6 +1,7 @@
 package logreader
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -171,7 +172,6 @@ func (s *Subscription) backlog() uint64 { return s.l.countUnread(s.at) }
 func (s *Subscription) push(ctx context.Context, room readLimits) (d Delivery, more bool, err error) {
 	began := time.Now()
 	s.applyOverflowPolicy()
-	s.gap = s.gap.merge(s.mirror.removed(ctx, s.l))
 	if s.dropped != nil {
 		if s.dropped.after > 0 {
 			room.records = int(min(uint64(room.records), s.dropped.after))
@@ -188,7 +188,8 @@ func (s *Subscription) push(ctx context.Context, room readLimits) (d Delivery, m
 	if s.dropped != nil {
 		s.dropped.after -= min(s.dropped.after, st.advanced)
 	}
-	st.gap = s.gap.merge(st.gap)
+	// The mirror is checked after the read, so that its gap precedes all records that were written after the removal.
+	st.gap = cmp.Or(s.gap.merge(st.gap), s.mirror.removed(ctx, s.l))
 	if st.records == 0 && st.gap == nil {
 		return Delivery{}, !st.atEnd && !st.unconfirmed && st.scanned > 0, nil
 	}
