@@ -163,3 +163,17 @@ func TestFullDiskServesAndFreesExpiredValues(t *testing.T) {
 		c.expectWritesAfter(30 * time.Second)
 	})
 }
+
+// The tombstones of the expired keys are larger than the reserve, which must not stop retention.
+func TestFullDiskIsFreedByRetentionOfCache(t *testing.T) {
+	withFullCache(t, 0, 4<<10, func(t *testing.T, c *fullCache) {
+		c.takeFreeSpace()
+		if _, err := c.Topics.Admin().AlterTopic(t.Context(), "c", map[string]string{"retention-age": "1s"}); err != nil {
+			t.Fatal(err)
+		}
+		c.expectWritesAfter(10 * time.Second)
+		if c.has(0) {
+			t.Error("the oldest key exists")
+		}
+	})
+}

@@ -75,7 +75,7 @@ func (rt *retention) deleteExpired(info *catalog.Topic, now ident.Timestamp, clo
 		defer rt.deleting.Store(false)
 		evicts := t.retentionEvicts(info)
 		if evicts && info.Settings.RetentionBytes > 0 {
-			if err := rt.measureEvictions(info); err != nil {
+			if err := rt.measureEvictions(info); err != nil && !t.DiskFull() {
 				rt.warnPostponed(err)
 				return
 			}

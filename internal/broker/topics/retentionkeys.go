@@ -2,6 +2,7 @@ package topics
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync/atomic"
 
@@ -76,8 +77,8 @@ func (rt *retention) evictKeys(info *catalog.Topic, expired planner.Expiry) erro
 			return nil
 		}
 		_, err := r.compaction.request(ctx, &peerpb.CompactRequest{Ancestor: uint64(cr.ID), Offset: uint64(end), Evict: true})
-		if status.CodeOf(err) == status.DiskFull {
-			// The tombstones have used up the disk's reserve, and only the trim can free space.
+		if err != nil && (status.CodeOf(err) == status.DiskFull || rangeDisk{r}.full() && !errors.Is(err, leader.ErrInterrupted)) {
+			// The tombstones have used up the disk's reserve, or the range cannot get a leader. Only the trim can free space.
 			t.b.log.Warn("retention removes keys without reporting them to readers, because the disk is full", "topic", info.Name.Short(), "range", r.id)
 			return nil
 		}
