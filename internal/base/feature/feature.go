@@ -4,8 +4,8 @@
 // and a cluster runs at the lowest level of its nodes. Until the cluster has a feature, its data is neither stored nor sent, because
 // an older node would reject or misread it.
 //
-// Only this package compares levels. Other packages ask for a feature by name, and keep what they do without it in a file
-// named compat.go, so that it is clear what can go when a release is retired.
+// Only this package compares levels. Other packages ask for a feature by name. A broker does so only above [Floor], and only in a file
+// named compat.go, together with what it does without the feature, so that it is clear what can go when the floor rises.
 package feature
 
 import (

@@ -9,7 +9,7 @@ import (
 func TestTableDescribesEveryFeatureInOrder(t *testing.T) {
 	previous := Level(1)
 	for f, row := range Table() {
-		if row.Description == "" || row.Level < previous || row.Level > previous+1 {
+		if row.Description == "" || row.Level < previous {
 			t.Errorf("feature %d is %+v after level %d", f, row, previous)
 		}
 		previous = row.Level

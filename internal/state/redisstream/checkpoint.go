@@ -22,7 +22,7 @@ const (
 //
 // The zero value rewrites only the metadata and the groups, with events that every feature level reads.
 type Rewrite struct {
-	// Entries makes the rewrite copy the stream's entries too, which requires feature.RedisStreamRewrites. Token
+	// Entries makes the rewrite copy the stream's entries too. Token
 	// must then distinguish this rewrite from all others of the stream.
 	Entries bool
 	Token   string

@@ -9,7 +9,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// The names of the events that were added with feature.RedisStreamRewrites. The comment on each lists its
+// The names of the events that were added at feature level 5. The comment on each lists its
 // arguments. Only Replay applies them.
 const (
 	snapshot     = "snapshot"  // the arguments of a "set" event, then the number of records that follow
