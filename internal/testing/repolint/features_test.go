@@ -61,7 +61,7 @@ func TestUpgradePageListsAllFeatures(t *testing.T) {
 	}
 	var b strings.Builder
 	b.WriteString("| feature level | release | adds |\n|---|---|---|\n")
-	for level := feature.Level(1); level <= feature.Latest; level++ {
+	for level := feature.Floor + 1; level <= feature.Latest; level++ {
 		release := ""
 		if commit := level.Release(); commit != "" {
 			release = "`" + commit + "`"
