@@ -71,6 +71,14 @@ func (r *ReadAhead) Running() bool { return r.phase != readerStopped }
 // Polling reports whether the reader is in a long poll.
 func (r *ReadAhead) Polling() bool { return r.phase == readerPolling }
 
+// InFlight returns the number of the fetch in flight, or 0 if there is none or it is a long poll.
+func (r *ReadAhead) InFlight() uint64 {
+	if r.phase != readerFetching {
+		return 0
+	}
+	return r.started
+}
+
 // Resting reports whether the queue has released its read-ahead and has had no claim since.
 func (r *ReadAhead) Resting() bool { return r.resting }
 

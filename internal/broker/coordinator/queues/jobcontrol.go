@@ -67,7 +67,7 @@ func (jc *jobControl) attempt(ctx context.Context, r *jobRequest, seen *sighting
 		return nil, err
 	}
 	out := &quirev1.JobResponse{}
-	if seen.open = seen.open && identified; identified {
+	if seen.open = seen.open && (identified || !jc.isOpen(r.Place)); identified {
 		if out, err = jc.perform(ctx, r, seen); err != nil {
 			return nil, err
 		}
@@ -85,6 +85,11 @@ func (jc *jobControl) attempt(ctx context.Context, r *jobRequest, seen *sighting
 func (jc *jobControl) look(ctx context.Context, r *jobRequest, seen *sighting) (identified bool, err error) {
 	q := jc.q
 	var records []*quirev1.QueueRecord
+	if status.CodeOf(r.missing) == status.RecordNotFound {
+		if err := jc.reader.awaitFetch(ctx); err != nil { // it may have read the record just before its removal
+			return false, err
+		}
+	}
 	// Without a lock, one search can miss a job that is recalled and parked again meanwhile.
 	for range 2 {
 		item, record, found, err := jc.recaller.find(ctx, r.Place)
@@ -102,13 +107,42 @@ func (jc *jobControl) look(ctx context.Context, r *jobRequest, seen *sighting) (
 		return true, nil
 	}
 	if seen.open {
-		open, err := jc.payloads.outages.read(ctx, []keyindex.Place{r.Place}, 1)
+		open, err := jc.readOpen(ctx, r)
 		if err != nil {
 			return false, err
 		}
-		records = append(records, open...)
+		records = append(records, open)
 	}
 	return slices.ContainsFunc(records, func(held *quirev1.QueueRecord) bool { return held != nil && q.recordID(r.Place, held) == r.Id }), nil
+}
+
+// readOpen returns the payload of an open record that the log does not have, or nil if the queue has lost it too.
+func (jc *jobControl) readOpen(ctx context.Context, r *jobRequest) (*quirev1.QueueRecord, error) {
+	q := jc.q
+	q.mu.Lock()
+	buffered := q.prefetch.identity(r.Place)
+	q.mu.Unlock()
+	if buffered != nil {
+		return buffered, nil
+	}
+	read, err := jc.payloads.outages.read(ctx, []keyindex.Place{r.Place}, 1)
+	if err != nil {
+		return nil, err
+	}
+	if read[0] != nil || r.Action != quirev1.JobRequest_ACTION_CANCEL {
+		return read[0], nil
+	}
+	// The cancellation fails as not found, so the job must not be delivered afterwards. The parker may still hold its payload.
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	job, _ := q.state.Job(q.now(), q.b.Now(), r.Place)
+	waits := job.Phase == rq.JobReady || job.Phase == rq.JobBlocked || job.Phase == rq.JobDelayed
+	if waits && !q.state.HasCopy(r.Place) && !q.prefetch.has(r.Place) {
+		jc.payloads.dropMissing(r.Place)
+		q.own.MarkUnsaved()
+		q.notify()
+	}
+	return nil, nil
 }
 
 func (jc *jobControl) remembers(r *jobRequest) bool {

@@ -142,6 +142,14 @@ func (s *prefetchBuffer) adopt(p keyindex.Place, r *quirev1.QueueRecord) {
 	s.add(p, r, alone)
 }
 
+// identity returns a record with the fields from which the ID of the buffered record at p is derived, or nil if there is none.
+func (s *prefetchBuffer) identity(p keyindex.Place) *quirev1.QueueRecord {
+	if x, ok := s.records[p]; ok {
+		return &quirev1.QueueRecord{AppendTimeUs: x.record.AppendTimeUs}
+	}
+	return nil
+}
+
 // size returns the record's size in a response, or 0 if it is not buffered.
 func (s *prefetchBuffer) size(p keyindex.Place) int { return s.records[p].size }
 

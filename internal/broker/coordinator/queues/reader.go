@@ -27,7 +27,7 @@ const (
 )
 
 // logReader reads the queue's topic into its state and its prefetch buffer, when and as far as rq.ReadAhead decides. It
-// runs at most one goroutine. The caller must hold q.mu for every method except run.
+// runs at most one goroutine. The caller must hold q.mu for every method except run and awaitFetch.
 type logReader struct {
 	q       *instance
 	waiting *waitingJobs
@@ -114,6 +114,19 @@ func (lr *logReader) readWhile(n int, needed func() bool) (err error) {
 	lr.readAhead() // for the claims that have arrived meanwhile
 	q.notify()
 	return err
+}
+
+// awaitFetch returns once the fetch in flight, unless it is a long poll, has been ingested. The caller must not hold q.mu.
+func (lr *logReader) awaitFetch(ctx context.Context) error {
+	q := lr.q
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for fetch := q.dispatcher.Reads.InFlight(); fetch != 0 && q.dispatcher.Reads.InFlight() == fetch; {
+		if err := q.awaitChange(ctx, coord.PollInterval); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // maintain adapts the read-ahead to the rate of claims, and releases the prefetched records of an idle queue.
