@@ -248,7 +248,7 @@ func TestRedriveLeavesKeysAlone(t *testing.T) {
 		x.process(later)
 		x.redriveAll(1)
 		again := x.claim(9, old)[0]
-		if !again.Redriven || again.ID != dead.ID || again.Attempt != 1 {
+		if !again.Redriven || again.ID != dead.ID || again.OriginalID() != dead.ID || again.Attempt != 1 {
 			x.t.Errorf("redriven job: %+v", again)
 		}
 		if err := x.q.Ack(x.t.Context(), dead.Receipt); status.CodeOf(err) != status.StaleReceipt {

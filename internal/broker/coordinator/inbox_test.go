@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/logreader"
@@ -182,6 +183,23 @@ func TestKeyIsDeletedOnlyAfterItsRunIsInStoredState(t *testing.T) {
 		}
 		c.wantAll("a")
 	})
+}
+
+func TestRedriveWritesIndexEntryOnlyBesideOlderNodes(t *testing.T) {
+	for level, keys := range map[feature.Level]int{feature.Floor: 2, feature.Latest: 1} {
+		withCluster(t, func(t *testing.T, c *cluster) {
+			c.level.Store(int32(level))
+			m := c.reject(c.lease("a"))
+			redriven := append(statestore.QueuePrefix(c.queueKey("q")), 'r')
+			c.drop(func(op operation) bool { return !op.write && bytes.HasPrefix(op.key, redriven) })
+			if c.redrive(m); c.inboxKeys() != keys {
+				t.Errorf("at level %d, the redrive has written %d keys, want %d", level, c.inboxKeys(), keys)
+			}
+			c.heal()
+			c.want(c.await(1), "a/1")
+			c.awaitEmptyInbox()
+		})
+	}
 }
 
 func TestJobRequestTakesRedrivenJobIn(t *testing.T) {

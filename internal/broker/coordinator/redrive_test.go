@@ -173,6 +173,24 @@ func TestRedriveKeepsOriginalIDs(t *testing.T) {
 	})
 }
 
+func TestRedriveInLogWithKeyIndexKeepsIDsAndAddsOriginalOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, vfs.NewMem())
+		_, err := d.node.Tenants.CreateTopic(t.Context(), "t", catalog.Log, map[string]string{"key-index": "true"})
+		d.check(err)
+		d.produceRecord(&batch.Record{Key: []byte("ann"), Value: []byte("book"), Headers: []record.Header{record.MessageID("order-1")}})
+		job := d.await(1)[0]
+		for id, round := job.Id, 0; round < 2; round++ {
+			d.redrive(d.reject(job))
+			job = d.await(1)[0]
+			if job.Id != id || header(job, record.OriginalIDHeader) != id ||
+				header(job, record.MessageIDHeader) != "order-1" || header(job, record.OriginalMessageIDHeader) != "order-1" {
+				t.Errorf("redrive %d of record %s is %v", round, id, job)
+			}
+		}
+	})
+}
+
 func TestRedriveUsesNoProducer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, b := openFaulty(t, vfs.NewMem())

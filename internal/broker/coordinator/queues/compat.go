@@ -6,6 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/replication/leader"
 )
 
 // This file holds what a queue does in a cluster that lacks a feature.
@@ -40,4 +41,15 @@ func (q *instance) canStoreDeletion() bool {
 // hashes, also in a partitioned topic. The caller must hold q.mu.
 func (q *instance) canShardInOrder() bool {
 	return !q.state.Ordered || !q.state.Partitioned() || q.b.Level().Has(feature.ShardPositions)
+}
+
+// inboxFeature is a feature of the level from which all owners of a queue move redriven jobs into runs.
+const inboxFeature = feature.ShardPositions
+
+// indexForOlderOwners returns the write of the index entry by which an older owner finds the redriven job with the given key.
+func (q *instance) indexForOlderOwners(key []byte) []leader.KeyWrite {
+	if q.b.Level().Has(inboxFeature) {
+		return nil
+	}
+	return []leader.KeyWrite{{Key: indexEntryOf(key), Value: []byte{1}}}
 }

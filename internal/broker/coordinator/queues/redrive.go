@@ -73,9 +73,9 @@ func (rd *redriver) redrive(ctx context.Context, letters []*storedLetter, allRea
 		if err := rd.appendAgain(ctx, own, batch.Restated, appended); err != nil {
 			return nil, err
 		}
-		for _, l := range own {
-			setRedriveHeaders(l.letter.Record, rd.redriveID(l.letter, batch.Restated))
-		}
+	}
+	for _, l := range own {
+		rd.setRedriveHeaders(l.letter)
 	}
 	return delivered, rd.requeue(ctx, own)
 }
@@ -239,8 +239,14 @@ func (rd *redriver) redriveID(letter *quirev1.DeadLetter, kind batch.Kind) strin
 	return id
 }
 
-// setRedriveHeaders gives a job the headers of its copy in the log.
-func setRedriveHeaders(r *quirev1.QueueRecord, messageID string) {
+// setRedriveHeaders gives a job the headers of its copy in the log. In a topic that gets no copy, the job keeps its message ID.
+func (rd *redriver) setRedriveHeaders(letter *quirev1.DeadLetter) {
+	r, messageID := letter.Record, ""
+	if !rd.q.keyed {
+		messageID = rd.redriveID(letter, batch.Restated)
+	} else if i := slices.IndexFunc(r.Headers, func(h *quirev1.Header) bool { return h.Key == record.MessageIDHeader }); i >= 0 {
+		messageID = string(r.Headers[i].Value)
+	}
 	headers, _ := redriveHeaders(r, messageID)
 	r.Headers = nil
 	for _, h := range headers {
@@ -249,10 +255,13 @@ func setRedriveHeaders(r *quirev1.QueueRecord, messageID string) {
 }
 
 // redriveHeaders returns the headers for a redriven record. They are the record's own headers, with its message
-// ID replaced by the given one, plus headers that preserve its original IDs. Added headers that would exceed a
+// ID replaced by the given one, if any, plus headers that preserve its original IDs. Added headers that would exceed a
 // record's limits are left out, and the boolean result is then false.
 func redriveHeaders(r *quirev1.QueueRecord, messageID string) (headers []record.Header, complete bool) {
-	added := []record.Header{record.MessageID(messageID)}
+	var added []record.Header
+	if messageID != "" {
+		added = append(added, record.MessageID(messageID))
+	}
 	redrivenBefore := slices.ContainsFunc(r.Headers, func(h *quirev1.Header) bool { return h.Key == record.OriginalIDHeader })
 	if !redrivenBefore {
 		added = append(added, record.Header{Key: record.OriginalIDHeader, Value: []byte(r.Id)})

@@ -43,7 +43,7 @@ func (rd *redriver) requeue(ctx context.Context, letters []*storedLetter) error 
 			return err
 		}
 		ops := append(rd.deleteAttachments(l), leader.KeyWrite{Key: entry[0].Key, Value: entry[0].Value})
-		ops = append(ops, leader.KeyWrite{Key: indexEntryOf(entry[0].Key), Value: []byte{1}})
+		ops = append(ops, q.indexForOlderOwners(entry[0].Key)...)
 		groups[i] = append(ops, leader.KeyWrite{Key: l.key, Change: leader.KeyDelete, Condition: keyindex.Condition{IfVersion: l.version}})
 	}
 	var errs []error
