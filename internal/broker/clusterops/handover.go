@@ -17,33 +17,24 @@ import (
 )
 
 // Handover transfers the leadership of this node's ranges to other nodes, before a shutdown and while the node is draining.
-// It is safe for concurrent use.
-type Handover struct {
-	cfg     Config
-	readers ReleaseFunc
-}
-
-// ReleaseFunc releases the groups and queues that this broker coordinates. It calls move to transfer the leadership of the
-// ranges that store their state.
-type ReleaseFunc func(ctx context.Context, move func(context.Context))
+// It leaves the state stores and side stores to the coordinator, which moves them with their sessions. It is safe for concurrent use.
+type Handover struct{ cfg Config }
 
 // NewHandover returns a Handover.
-func NewHandover(cfg Config, readers ReleaseFunc) *Handover { return &Handover{cfg, readers} }
-
-// HandOver transfers this node's ranges, groups and queues to other nodes. This avoids the delay of failure detection: appends
-// wait for only one catalog command. Ranges that no other node can lead stay here.
-func (h *Handover) HandOver(ctx context.Context) { h.readers(ctx, h.transferAll) }
+func NewHandover(cfg Config) *Handover { return &Handover{cfg} }
 
 // maxConcurrentTransfers limits the number of leadership transfers in flight.
 const maxConcurrentTransfers = 32
 
-func (h *Handover) transferAll(ctx context.Context) {
+// HandOver transfers this node's ranges to other nodes. This avoids the delay of failure detection: appends wait for only one
+// catalog command. Ranges that no other node can lead stay here.
+func (h *Handover) HandOver(ctx context.Context) {
 	if h.cfg.Cluster == nil {
 		return
 	}
-	// Transfer internal topics first. They hold the state of groups and queues, on which many requests wait.
+	// Transfer internal topics first, because the requests of many topics wait for them.
 	var own, others []*topics.Range
-	for _, r := range h.cfg.Topics.LedRanges() {
+	for _, r := range slices.DeleteFunc(h.cfg.Topics.LedRanges(), isPlacedByCoordinator) {
 		if r.Topic().Info().Name.IsInternal() {
 			own = append(own, r)
 		} else {
@@ -56,6 +47,8 @@ func (h *Handover) transferAll(ctx context.Context) {
 	moved := h.transferRanges(ctx, own) + h.transferRanges(ctx, others)
 	h.cfg.Log.Info("transferred range leadership to other nodes", "ranges", moved, "left", len(own)+len(others)-moved)
 }
+
+func isPlacedByCoordinator(r *topics.Range) bool { return statestore.IsPaired(r.Topic().Info().Name) }
 
 // transferRanges transfers leadership of the ranges concurrently and returns how many were transferred.
 func (h *Handover) transferRanges(ctx context.Context, ranges []*topics.Range) int {
@@ -81,8 +74,8 @@ func (h *Handover) transferRanges(ctx context.Context, ranges []*topics.Range) i
 	return int(moved.Load())
 }
 
-// transferTarget chooses a live node that has free disk space and is not stopping to take over a range. It returns false if there is
-// none. A side store goes where its state store has gone, or will go.
+// transferTarget chooses a live node that has free disk space and accepts leaders to take over a range. It returns false if there is
+// none.
 func (h *Handover) transferTarget(nodes []*catalog.Node, r *topics.Range) (heir catalog.Owner, any bool) {
 	cr, ok := r.Topic().Info().Range(r.ID())
 	if !ok {
@@ -90,16 +83,7 @@ func (h *Handover) transferTarget(nodes []*catalog.Node, r *topics.Range) (heir 
 	}
 	members := h.cfg.Members
 	usable := func(s ident.StoreID) bool {
-		return s != h.cfg.Self && members.Alive(s) && !members.Full(s) && !members.Stopping(s)
-	}
-	name := r.Topic().Info().Name
-	h.cfg.Control.View(func(c *catalog.Catalog) {
-		if state, ok := statestore.StateStoreOf(c, name); ok {
-			cr = state.Ranges[0]
-		}
-	})
-	if owner, ok := planner.UsableOwner(nodes, usable, cr); ok {
-		return owner, true
+		return s != h.cfg.Self && members.Alive(s) && !members.Full(s) && !members.DeclinesLeaders(s)
 	}
 	return planner.TransferTarget(nodes, usable, cr)
 }
@@ -122,7 +106,7 @@ func (h *Handover) drainRanges(ctx context.Context) {
 	nodes := h.cfg.Control.Nodes()
 	owned := slices.DeleteFunc(h.cfg.Topics.OwnedRanges(), func(r *topics.Range) bool {
 		_, any := h.transferTarget(nodes, r)
-		return !any
+		return !any || isPlacedByCoordinator(r)
 	})
 	if len(owned) == 0 {
 		return

@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator/queues"
 	"github.com/quirelog/quire/internal/broker/coordinator/session"
 	"github.com/quirelog/quire/internal/broker/coordinator/txn"
+	"github.com/quirelog/quire/internal/metadata/planner"
 )
 
 // Broker is what a coordinator needs from its broker: the union of the interfaces of its parts. Tests implement it to
@@ -43,10 +44,9 @@ type health interface {
 
 // placer moves the state stores between brokers, and sets their replication.
 type placer interface {
-	PlanMove(stores []string, which int) func(context.Context)
-	// IsMisplaced reports whether PlanMove would move a state store, if it were called at that store's leader.
-	IsMisplaced(stores []string, which int) bool
-	PlanSideMove(number int) func(context.Context)
+	// PlanStoreMoves returns the moves that planner.PlaceStateStores wants for the stores that this broker leads.
+	PlanStoreMoves() []planner.StoreMove
+	TransferStore(context.Context, planner.StoreMove)
 	PartitionedTopics() []ident.TopicID
 	ProtectStateStores(ctx context.Context, topics []ident.TopicID)
 }

@@ -37,7 +37,7 @@ type cluster struct {
 	// routed as if believedLeader led the directory.
 	leader, believedLeader atomic.Int32
 	epoch                  atomic.Uint64
-	// plannedMove, if set, makes the nodes hand their state stores over, and then transfers the leadership.
+	// plannedMove, if set, makes the leader of state store 1 hand it over, and then transfers the leadership.
 	plannedMove atomic.Pointer[func(context.Context)]
 
 	nodes       [clusterSize]atomic.Pointer[clusterNode]

@@ -20,6 +20,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/outbox"
@@ -46,11 +47,15 @@ func (n *clusterNode) Registry() prometheus.Registerer { return prometheus.NewRe
 func (n *clusterNode) NodeCount() int                  { return clusterSize }
 func (n *clusterNode) NodeName() string                { return fmt.Sprint("n", n.index) }
 
-func (n *clusterNode) PlanMove([]string, int) func(context.Context) {
-	if move := n.cluster.plannedMove.Load(); move != nil {
-		return *move
+func (n *clusterNode) PlanStoreMoves() []planner.StoreMove {
+	if n.cluster.plannedMove.Load() == nil || n.index != (nodeKeys{number: 1}).leaderIf(n.cluster.leader.Load()) {
+		return nil
 	}
-	return nil
+	return []planner.StoreMove{{Number: 1, State: true}}
+}
+
+func (n *clusterNode) TransferStore(ctx context.Context, _ planner.StoreMove) {
+	(*n.cluster.plannedMove.Load())(ctx)
 }
 
 func (n *clusterNode) Level() feature.Level {

@@ -176,7 +176,6 @@ func (c *Coordinator) Start() {
 	c.env.Go(c.kafka.Run)
 	c.env.Go(c.maintainTopics)
 	c.env.Go(c.placementLoop)
-	c.env.Go(c.sideStoreLoop)
 	c.env.Go(c.spreadLoop)
 }
 

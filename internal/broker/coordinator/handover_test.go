@@ -90,3 +90,30 @@ func TestLeasesSurviveTransferOfStateStore(t *testing.T) {
 		}
 	})
 }
+
+// The extension waits for a slow write to confirm the ownership, so the handover stops waiting for it and saves the old deadline.
+func TestExtensionDuringSlowHandoverIsKept(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.produce("t", "a")
+		leased := c.claim(1, 10*time.Second)[0]
+		pass(2 * time.Second) // the claim's attempt count is saved
+		c.elect(0)
+		c.intercept(func(op operation) error {
+			if op.writesQueueState() {
+				pass(time.Second)
+			}
+			op.apply()
+			return nil
+		})
+		c.background.Go(func() {
+			pass(100 * time.Millisecond)
+			c.nodes[0].Load().coordinator.HandOver(t.Context(), func(context.Context) { c.heal() })
+		})
+		if !c.confirms(quirev1.SettleRequest_VERDICT_EXTEND, leased) {
+			t.Fatal("the extension failed")
+		}
+		if pass(15 * time.Second); !c.confirms(ack, leased) {
+			t.Error("the lease has ended at its old deadline")
+		}
+	})
+}

@@ -187,17 +187,14 @@ func (s *spreader) execute(moves []plannedMove) error {
 	return cmp.Or(errs...)
 }
 
-// createStore creates a state store. If another broker leads fewer stores than this one, it transfers the new store
-// there while it is still empty.
+// createStore creates a state store. If it belongs on another broker, it moves there at once, while it is still empty.
 func (c *Coordinator) createStore(number int) error {
 	ctx, cancel := context.WithTimeout(c.env.Ctx, coord.Timeout)
 	defer cancel()
 	if _, err := c.dir.Store(ctx, number); err != nil {
 		return err
 	}
-	if move := c.planMoveOf(number); move != nil {
-		c.sessions.HandOver(ctx, func(store int) bool { return store == number }, move)
-	}
+	c.moveStores(c.b.PlanStoreMoves(), func(m planner.StoreMove) bool { return m.Number == number })
 	return nil
 }
 

@@ -89,6 +89,24 @@ func TestLateEntryOfReplacedRelayIsRejected(t *testing.T) {
 	})
 }
 
+// The write is lost, as when the store's leader steps down because its disk is full.
+func TestLeasesSurviveFailedWriteOfTransaction(t *testing.T) {
+	withTxSession(t, func(t *testing.T, d *txSession) {
+		d.produce("t", "a1", "b1")
+		jobs := d.claim(2, time.Minute)
+		tx := adding(5, jobs[0])
+		late := d.hold(tx)
+		d.want(d.claim(10, 0))
+		late()
+		d.wantOutcome(tx, "committed")
+		if d.settle(ack, jobs[1]) != 0 {
+			t.Error("the job beside the transaction has lost its lease")
+		}
+		d.drain()
+		d.wantSum(5)
+	})
+}
+
 // rivalBroker lets a second coordinator register its metrics.
 type rivalBroker struct{ *stallingBroker }
 

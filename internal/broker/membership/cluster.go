@@ -276,8 +276,7 @@ func (c *Cluster) joinLoop() {
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		err := c.tryJoin(ctx)
 		if err == nil {
-			c.awaitClusterTime(lastAppend)
-			close(c.joined)
+			c.finishJoining(lastAppend)
 			return
 		}
 		if watching := errors.Is(err, errWatching); watching && attempt == 0 {
@@ -299,6 +298,18 @@ func (c *Cluster) joinLoop() {
 			return
 		}
 		tasks.Pause(ctx, 250*time.Millisecond)
+	}
+}
+
+// finishJoining brings the catalog and the clock of a registered process up to date. A vnode without a majority keeps the
+// node from taking work, but not from serving clients.
+func (c *Cluster) finishJoining(lastAppend ident.Timestamp) {
+	err := c.catchUp()
+	c.awaitClusterTime(lastAppend)
+	close(c.joined)
+	for ; err != nil && c.Context.Err() == nil; err = c.catchUp() {
+		c.Log.Warn("node takes no leaders and runs no background jobs until its catalog is current", "err", err)
+		tasks.Pause(c.Context, time.Second)
 	}
 }
 

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -39,10 +40,15 @@ func explainLinks(outbound, inbound string) string {
 func namesOf(nodes []*catalog.Node, stores []ident.StoreID) string {
 	names := make([]string, len(stores))
 	for i, s := range stores {
-		names[i] = NameOf(nodes, s)
+		names[i] = describeNode(nodes, s)
 	}
 	slices.Sort(names)
 	return strings.Join(names, ", ")
+}
+
+// describeNode is like NameOf, but never empty. A verdict can name a node that the local catalog does not have yet, or any more.
+func describeNode(nodes []*catalog.Node, s ident.StoreID) string {
+	return cmp.Or(NameOf(nodes, s), "the node with store "+s.String())
 }
 
 // CheckInService returns an unavailable error with the cause if this node is out of service. It returns nil on a nil

@@ -92,7 +92,7 @@ func (c *Cluster) dropForgotten(before, now []*catalog.Node) {
 			c.monitor.forget(n.Store)
 			c.Members.full.set(n.Store, false, 0)
 			c.Members.keyMemory.set(n.Store, false)
-			c.Members.stopping.set(n.Store, false)
+			c.Members.lifecycle.setDeclining(n.Store, false)
 			c.Members.loads.forget(n.Store)
 		}
 	}

@@ -110,7 +110,7 @@ func (m *Members) blockers(open *catalog.OpenSegment, reserve int64) (full []ide
 func joinNames(nodes []*catalog.Node, stores []ident.StoreID) string {
 	names := make([]string, len(stores))
 	for i, s := range stores {
-		names[i] = NameOf(nodes, s)
+		names[i] = describeNode(nodes, s)
 	}
 	return strings.Join(names, ", ")
 }

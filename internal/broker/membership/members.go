@@ -37,14 +37,18 @@ type Members struct {
 	full        fullDisks
 	keyMemory   lowKeyMemory
 	loads       loads
-	stopping    stoppingStores
+	lifecycle   lifecycle
 	// level is the cluster's feature level, or 0 until it is read from the catalog.
 	level atomic.Int32
 }
 
 // NewMembers returns the membership view of store self. alone is true for a standalone broker. placeLike may be nil.
 func NewMembers(self ident.StoreID, alone bool, placeLike PlaceLikeFunc) *Members {
-	return &Members{self: self, alone: alone, placeLike: placeLike, updatedAt: time.Now()}
+	m := &Members{self: self, alone: alone, placeLike: placeLike, updatedAt: time.Now()}
+	if m.lifecycle.caughtUp = make(chan struct{}); alone {
+		close(m.lifecycle.caughtUp)
+	}
+	return m
 }
 
 // Generation returns a counter that changes whenever the set of live nodes or the catalog's node list changes.

@@ -160,13 +160,13 @@ func (m *monitor) handleVerdict() {
 	m.handled = c.Members.Verdict()
 	for _, f := range m.handled.Faults {
 		if f.Store != c.Owner.Store && m.handled.Exclusion(f.Store) != nil && before.Exclusion(f.Store) == nil {
-			c.Log.Warn("peer is out of service", "peer", NameOf(c.Nodes(), f.Store), "cause", Explain(c.Nodes(), &f))
+			c.Log.Warn("peer is out of service", "peer", describeNode(c.Nodes(), f.Store), "cause", Explain(c.Nodes(), &f))
 			c.mesh.Reconnect(f.Store, errPeerExcluded)
 		}
 	}
 	for _, f := range before.Faults {
 		if f.Store != c.Owner.Store && before.Exclusion(f.Store) != nil && c.Members.Alive(f.Store) && m.handled.FaultOf(f.Store) == nil {
-			c.Log.Info("peer is back in service", "peer", NameOf(c.Nodes(), f.Store))
+			c.Log.Info("peer is back in service", "peer", describeNode(c.Nodes(), f.Store))
 		}
 	}
 }

@@ -40,9 +40,9 @@ func (m *Members) Place(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeI
 
 // CanTakeLeaders reports whether a store may be given a range that has no urgent need for a new leader. That requires more than
 // being alive: a node counts as alive for a few seconds after it fails, and a range that moves to it in that time stalls until
-// it fails over. A node that is stopping would have to pass the range on again.
+// it fails over. A node that is stopping would have to pass the range on again, and one that is starting could not serve it yet.
 func (m *Members) CanTakeLeaders(s ident.StoreID) bool {
-	return m.Alive(s) && !m.Full(s) && !m.Silent(s) && !m.Stopping(s)
+	return m.Alive(s) && !m.Full(s) && !m.Silent(s) && !m.DeclinesLeaders(s)
 }
 
 // PlacementWouldImprove reports whether rolling the open segment would give a better replica set: more live

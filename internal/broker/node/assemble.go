@@ -68,6 +68,7 @@ func (b *Broker) assembleCoordinator(servers Servers) {
 	}
 	b.Coordinator = coordinator.New(host, cfg)
 	b.Host.Serve(b.Coordinator.HandleForwarded)
+	b.Host.ServeRecalls(b.Coordinator.Recall)
 }
 
 // assembleOperations builds the components that serve operators.
@@ -92,7 +93,7 @@ func (b *Broker) assembleOperations(servers Servers) {
 	}
 	b.Nodes = clusterops.NewNodes(ops)
 	b.Vnodes = clusterops.NewVnodes(ops, clusterops.VnodeLimits{Topics: cfg.VnodeTopics, SnapshotBytes: cfg.VnodeSnapshotBytes}, cfg.Registry)
-	b.handover = clusterops.NewHandover(ops, b.Coordinator.HandOver)
+	b.handover = clusterops.NewHandover(ops)
 
 	backup := backups.Config{
 		Self: self, Control: b.control, Topics: b.Topics, Clock: b.clock, Access: b.Access, Log: b.log,

@@ -13,29 +13,36 @@ import (
 
 // start starts the background loops, and then accepts connections from other nodes.
 func (b *Broker) start() {
-	loops := []func(context.Context){b.deduplication.Run, b.Vnodes.Run, b.balancer.Run, func(ctx context.Context) {
+	b.spawn(b.deduplication.Run)
+	b.spawn(func(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-b.store.Done():
 			b.Topics.FailRanges(b.store.Err())
 		}
-	}, func(ctx context.Context) {
-		b.Topics.SummarizeTimes(ctx, func() func(context.Context) { return repair.Pacer(b.store) })
-	}}
-	if b.cluster != nil {
-		loops = append(loops, b.repairer.Run, b.handover.Run)
-	}
+	})
 	if b.cfg.ScrubInterval > 0 {
-		loops = append(loops, scrubber{b.store, b.cfg.ScrubInterval, b.cfg.ScrubRate, b.metrics, b.log}.run)
-	}
-	for _, loop := range loops {
-		b.spawn(loop)
+		b.spawn(scrubber{b.store, b.cfg.ScrubInterval, b.cfg.ScrubRate, b.metrics, b.log}.run)
 	}
 	b.Coordinator.Start()
-	b.Eraser.Start()
+	b.tasks.Go(b.members.AfterCatchUp(b.ctx, b.startJobs))
 	if b.cluster != nil {
 		b.cluster.Run()
 	}
+}
+
+// startJobs starts the background jobs that act on the catalog.
+func (b *Broker) startJobs() {
+	b.spawn(b.Vnodes.Run)
+	b.spawn(b.balancer.Run)
+	b.spawn(func(ctx context.Context) {
+		b.Topics.SummarizeTimes(ctx, func() func(context.Context) { return repair.Pacer(b.store) })
+	})
+	if b.cluster != nil {
+		b.spawn(b.repairer.Run)
+		b.spawn(b.handover.Run)
+	}
+	b.Eraser.Start()
 }
 
 // spawn runs f in a goroutine that Close cancels and waits for. It returns false if the broker is closed.

@@ -16,3 +16,6 @@ func (b *Broker) BucketRecord() (record catalog.Bucket) {
 	b.control.ViewRoot(func(s *catalog.State) { record = s.Bucket() })
 	return record
 }
+
+// LoseSegment removes a segment from the broker's store.
+func (b *Broker) LoseSegment(id ident.SegmentID) error { return b.store.Delete(id) }

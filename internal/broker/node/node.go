@@ -177,11 +177,13 @@ func (b *Broker) Degraded() bool { return b.members.Degraded() }
 // Level returns the feature level that all nodes support.
 func (b *Broker) Level() feature.Level { return b.members.Level() }
 
-// HandOver transfers this node's ranges, groups and queues to other nodes before a shutdown; see clusterops.Handover.HandOver.
-func (b *Broker) HandOver(ctx context.Context) { b.handover.HandOver(ctx) }
-
-// AnnounceStop asks the other nodes to give this one no more ranges to lead; see membership.Cluster.AnnounceStop.
-func (b *Broker) AnnounceStop() { b.cluster.AnnounceStop() }
+// HandOver starts a shutdown. It asks the other nodes to give this one no more ranges to lead, and transfers its groups, queues
+// and ranges to them.
+func (b *Broker) HandOver(ctx context.Context) {
+	b.cluster.AnnounceStop()
+	b.Coordinator.Evacuate(ctx)
+	b.handover.HandOver(ctx)
+}
 
 // HandOverLast is like HandOver, but the broker never coordinates a group or queue again. It must be the last step before
 // Close. Whatever the broker has kept or been given since an earlier HandOver, no lease then ends with its process.

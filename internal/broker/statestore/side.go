@@ -26,6 +26,11 @@ var recordStores = sync.OnceValue(func() []string { return slices.Clip(slices.Co
 // AllStores returns the names of the state stores, followed by RecordStores.
 func AllStores() []string { return slices.Concat(StateTopics(), RecordStores()) }
 
+// IsPaired reports whether a topic is a state store or a side store.
+func IsPaired(name catalog.Name) bool {
+	return name.IsInternal() && (slices.Contains(StateTopics(), name.Short()) || slices.Contains(sideStores(), name.Short()))
+}
+
 // StateStoreOf returns the state store to which a side store belongs. It returns false for any other topic.
 func StateStoreOf(c *catalog.Catalog, side catalog.Name) (*catalog.Topic, bool) {
 	if !side.IsInternal() {

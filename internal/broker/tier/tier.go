@@ -55,6 +55,8 @@ type Members interface {
 	Alive(store ident.StoreID) bool
 	// Generation changes whenever the set of live nodes changes.
 	Generation() uint64
+	// AfterCatchUp returns a function that calls job once the catalog is current.
+	AfterCatchUp(ctx context.Context, job func()) func()
 }
 
 // Topics is the part of topics.Manager that a Tier needs.
@@ -97,8 +99,8 @@ func (t *Tier) Start(control *controlplane.Control, topics Topics) {
 	t.control, t.logs = control, topics
 	t.registerMetrics()
 	ctx := t.cfg.Context
-	t.cfg.Go(func() { newScheduler(t).run(ctx) })
-	t.cfg.Go(func() { (&sweeper{Tier: t, markers: map[ident.Incarnation]string{}}).run(ctx) })
+	t.cfg.Go(t.cfg.Members.AfterCatchUp(ctx, func() { newScheduler(t).run(ctx) }))
+	t.cfg.Go(t.cfg.Members.AfterCatchUp(ctx, func() { (&sweeper{Tier: t, markers: map[ident.Incarnation]string{}}).run(ctx) }))
 }
 
 // CacheBytes returns the memory that reads from the bucket use.

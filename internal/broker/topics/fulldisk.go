@@ -26,7 +26,7 @@ func (g diskGuard) run() {
 	defer ticker.Stop()
 	for {
 		b.store.ReserveCopySpace(g.isCompacted)
-		if b.store.KnownFull() || b.members.SomeFull() {
+		if (b.store.KnownFull() || b.members.SomeFull()) && b.members.CaughtUp() {
 			g.wakeFullRanges()
 		}
 		select {

@@ -48,7 +48,8 @@ type scheduler struct {
 	untilScan int
 }
 
-// run periodically checks the clock for jumps and maintains the topics that need it.
+// run periodically checks the clock for jumps and maintains the topics that need it. Retention, compaction and
+// rolls wait until the catalog has caught up.
 func (s *scheduler) run() {
 	b := s.b
 	ticker := time.NewTicker(b.cfg.MaintenanceInterval)
@@ -66,7 +67,9 @@ func (s *scheduler) run() {
 		for ; steps < b.clock.Steps(); steps++ {
 			b.metrics.Limit("clock_jump")
 		}
-		s.tick(now, clockOK)
+		if b.members.CaughtUp() {
+			s.tick(now, clockOK)
+		}
 	}
 }
 

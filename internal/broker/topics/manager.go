@@ -231,7 +231,7 @@ func (b *Manager) startLoops() {
 	})
 	loops := []func(){
 		b.scheduler.run, b.retries.run, b.placer.run, b.changes.run, diskGuard{b}.run,
-		func() { segments.Run(b.ctx) }, func() { b.releaseLoop(segments) },
+		b.members.AfterCatchUp(b.ctx, func() { segments.Run(b.ctx) }), func() { b.releaseLoop(segments) },
 	}
 	if b.cluster != nil {
 		saver := savedcommits.Saver{Store: b.store, Members: b.members, Replicas: b.replicas, Rounds: b.metrics.Rounds, Log: b.log}

@@ -22,14 +22,3 @@ func TransferTarget(nodes []*catalog.Node, live func(ident.StoreID) bool, cr *ca
 	}
 	return heir, any
 }
-
-// UsableOwner returns the current process of the node that owns a range, if that node is live and stays in the cluster. It is
-// the transfer target of another range that should have the same leader.
-func UsableOwner(nodes []*catalog.Node, live func(ident.StoreID) bool, cr *catalog.Range) (owner catalog.Owner, ok bool) {
-	for _, n := range nodes {
-		if n.Store == cr.Owner.Store && inService(n) && live(n.Store) {
-			return catalog.Owner{Store: n.Store, Process: n.Process}, true
-		}
-	}
-	return owner, false
-}

@@ -196,7 +196,6 @@ func (d *daemon) stop() {
 	if d.http != nil {
 		d.http.PrepareShutdown()
 	}
-	d.broker.AnnounceStop()
 	d.handOver(d.broker.HandOver, HandOverTimeout)
 	var kafka sync.WaitGroup
 	if d.kafka != nil {

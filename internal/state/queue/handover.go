@@ -12,6 +12,10 @@ import (
 // trailer holds the nonce used in receipts and the queue's clock.
 const leaseTrailerSize = 16
 
+// reservedLease is the lease with which a reserved record is handed over. The next coordinator reserves it again if its transaction
+// was stored. Otherwise the consumer needs the lease to retry the transaction.
+const reservedLease = 10 * time.Second
+
 // HandOver is like Store but also encodes the leases, so that they survive a planned change of coordinator. The
 // next coordinator must adopt the receipt nonce and continue the clock; see HandoverInfo.
 func (s *State) HandOver(b []byte, now time.Duration, day ident.Timestamp, seal [8]byte) []byte {
@@ -19,16 +23,19 @@ func (s *State) HandOver(b []byte, now time.Duration, day ident.Timestamp, seal 
 	flags := len(b) + 1
 	b = s.store(b, now, day)
 	b[flags] |= hasLeases
-	b = binary.AppendUvarint(b, uint64(s.leased))
-	i, next := 0, 0
-	for r := s.first; r != nil; r = r.next {
-		if r.phase == leased {
-			b = binary.AppendUvarint(b, uint64(i-next))
-			b = binary.AppendUvarint(b, uint64(r.until))
-			next = i + 1
+	var leases []byte
+	count, i, next := 0, 0, 0
+	for r := s.first; r != nil; r, i = r.next, i+1 {
+		until := r.until
+		if r.phase == reserved && r.attempts > 0 {
+			until = now + reservedLease
+		} else if r.phase != leased {
+			continue
 		}
-		i++
+		leases = binary.AppendUvarint(binary.AppendUvarint(leases, uint64(i-next)), uint64(until))
+		count, next = count+1, i+1
 	}
+	b = append(binary.AppendUvarint(b, uint64(count)), leases...)
 	if withReleases := s.appendReleases(b); len(withReleases) > len(b) {
 		b = withReleases
 		b[flags] |= hasReleases

@@ -134,9 +134,6 @@ func (h *queue) OnDurable() {
 	h.waiting.advance()
 }
 
-// Flush implements session.Hooks. The stored state records all of a queue's work.
-func (h *queue) Flush(context.Context) error { return nil }
-
 // OnClose logs the loss of a queue that has leases, because their receipts become stale unless they were handed over.
 // The caller must hold q.mu.
 func (h *queue) OnClose(err error) {

@@ -160,6 +160,9 @@ func (st *settler) apply(v *verdict, receipts []string, save func() <-chan error
 		if q.state.MaxConcurrency > 0 {
 			q.own.MarkUnsaved() // the next coordinator counts the leases until their stored deadlines
 		}
+		if q.own.IsLast() {
+			s.saved = save() // fails if the handover has already encoded the leases, so that the next coordinator extends them
+		}
 		q.wakeIfUnblocked(before)
 		return s
 	}

@@ -55,8 +55,6 @@ type Hooks interface {
 	OnDurable()
 	// OnClose is called once, when this broker gives up ownership because of err.
 	OnClose(err error)
-	// Flush completes, before a handover, any work that the stored state does not record.
-	Flush(ctx context.Context) error
 	// Admit returns an error if the request was routed to the wrong shard of a queue.
 	Admit(part rq.Part, m wire.Message) error
 	// Pinned reports whether the state must stay in its store.
@@ -69,7 +67,6 @@ type NoHooks struct{}
 func (NoHooks) OnTakeover(context.Context) error  { return nil }
 func (NoHooks) OnDurable()                        {}
 func (NoHooks) OnClose(error)                     {}
-func (NoHooks) Flush(context.Context) error       { return nil }
 func (NoHooks) Admit(rq.Part, wire.Message) error { return nil }
 func (NoHooks) Pinned() bool                      { return false }
 

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/state/ownership"
 )
@@ -12,25 +13,50 @@ import (
 // drainTimeout is how long a handover waits for in-flight requests.
 const drainTimeout = 500 * time.Millisecond
 
-// HandOver transfers the groups and queues in the selected state stores to other brokers. It saves their states,
-// including the queues' leases so that receipts stay valid, and then calls move, which must transfer leadership of the
-// ranges that hold the states. Requests that arrive in the meantime are retried at the new coordinator.
+// HandOver is the only way in which this broker gives up state stores. It saves the groups and queues in the selected stores,
+// including the queues' leases so that receipts stay valid, and logs those that it could not save. It then calls move, which must
+// transfer the leadership of the stores that this broker still leads. Requests that arrive in the meantime are retried at the new
+// coordinator. Calls may overlap.
 func (t *Table) HandOver(ctx context.Context, stores func(number int) bool, move func(context.Context)) {
-	t.handoverMu.Lock()
-	defer t.handoverMu.Unlock()
-	t.setMoving(stores)
-	defer t.setMoving(nil)
+	t.addHandovers(stores, 1)
+	defer t.addHandovers(stores, -1)
 	var writing sync.WaitGroup
-	// Include the sessions that are still loading, which may be about to take over the leases of another handover.
 	for _, s := range t.where(func(s *Session) bool { return s.Store != nil && stores(s.StoreNumber) }) {
 		writing.Go(func() {
-			if t.env.Await(ctx, s.opened, coord.Timeout) == nil && s.IsOpened() {
-				s.handOver(ctx)
+			if err := s.handOver(ctx); err != nil {
+				t.env.Log.Warn("failed to hand over a group or queue, whose leased jobs may be delivered again", "topic", s.Topic, "name", s.Name, "err", err)
 			}
 		})
 	}
 	writing.Wait()
 	move(ctx)
+}
+
+// recall is a request to the other brokers to hand over what they still have in one state store.
+type recall struct {
+	// epoch is this broker's leader epoch for the store, and done is closed once the others have responded.
+	epoch ident.Epoch
+	done  chan struct{}
+}
+
+// awaitRecall gives the previous leader of a session's store the chance to save its leases, before the takeover fences it.
+//
+// A leader whose disk rejects a write must step down at once, so it cannot hand over first. But its sessions' writes are
+// conditional, and go to whichever broker leads the store. If it saves a state now, the takeover fails, and the next attempt loads
+// the leases. One request covers all sessions of a store for the epoch.
+func (t *Table) awaitRecall(ctx context.Context, s *Session) error {
+	t.mu.Lock()
+	number, r := s.StoreNumber, t.recalls[s.StoreNumber]
+	if r.epoch < s.takeoverEpoch {
+		r = recall{s.takeoverEpoch, make(chan struct{})}
+		t.recalls[number] = r
+		t.env.Go(func() {
+			defer close(r.done)
+			t.b.RecallSessions(t.env.Ctx, number)
+		})
+	}
+	t.mu.Unlock()
+	return t.env.Await(ctx, r.done, coord.Timeout)
 }
 
 // StopLoading makes the table load no more states. It precedes the last HandOver of a broker, whose leases then stay in the
@@ -41,10 +67,14 @@ func (t *Table) StopLoading() {
 	t.stopped = true
 }
 
-func (t *Table) setMoving(moving func(int) bool) {
+func (t *Table) addHandovers(stores func(number int) bool, delta int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.moving = moving
+	for number := range t.handovers {
+		if stores(number) {
+			t.handovers[number] += delta
+		}
+	}
 }
 
 // setStore records which store has the state of s. It fails while this broker is handing that store over, and after StopLoading.
@@ -55,7 +85,7 @@ func (t *Table) setStore(ctx context.Context, s *Session, number int) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.stopped || t.moving != nil && t.moving(number) {
+	if t.stopped || t.handovers[number] > 0 {
 		return coord.ErrNotCoordinator
 	}
 	s.Store, s.StoreNumber = store, number
@@ -66,41 +96,50 @@ func (t *Table) setStore(ctx context.Context, s *Session, number int) error {
 // returns false if the group or queue is already unloaded or being handed over to another broker.
 func (s *Session) quiesce(ctx context.Context) bool {
 	s.mu.Lock()
-	if !s.owner.HandOver() {
-		s.mu.Unlock()
-		return false
-	}
-	drained := make(chan struct{})
-	if s.drained = drained; s.owner.Drained() {
-		close(drained)
-	}
-	s.handler.Notify() // waiting claims retry at the next coordinator
+	drained := s.beginDrain()
 	s.mu.Unlock()
-	_ = s.env.Await(ctx, drained, drainTimeout)
-	return true
+	if drained != nil {
+		_ = s.env.Await(ctx, drained, drainTimeout)
+	}
+	return drained != nil
 }
 
-// handOver saves the state for the next coordinator and closes the session.
-func (s *Session) handOver(ctx context.Context) {
-	// A move to another store may be in progress. It either closes the session or is canceled.
-	for !s.quiesce(ctx) {
-		if s.isClosed() || s.env.Await(ctx, nil, coord.PollInterval) != nil {
-			return
+// beginDrain is the first half of quiesce. It returns the channel to wait for, or nil. The caller must hold s.mu.
+func (s *Session) beginDrain() <-chan struct{} {
+	if !s.owner.HandOver() {
+		return nil
+	}
+	if s.drained = make(chan struct{}); s.owner.Drained() {
+		close(s.drained)
+	}
+	s.handler.Notify() // waiting claims retry at the next coordinator
+	return s.drained
+}
+
+// Resign makes the session reject further requests, and close after one more write, which includes the leases. The next request
+// loads the state again. The caller must hold s.mu.
+func (s *Session) Resign() {
+	s.beginDrain()
+	s.SaveLast()
+}
+
+// handOver saves the state for the next coordinator, which closes the session. If ctx is done first, the last write stays
+// scheduled, because it keeps the leases whenever it arrives before the takeover.
+func (s *Session) handOver(ctx context.Context) error {
+	// A session that is still loading may be about to take over the leases of another handover, and one that is moving to
+	// another store is either closed or resumed. Another handover closes it too.
+	for !s.IsOpened() || !s.quiesce(ctx) {
+		if s.isClosed() {
+			return nil
+		}
+		if err := s.env.Await(ctx, nil, coord.PollInterval); err != nil {
+			return err
 		}
 	}
-	err := s.handler.Flush(ctx)
-	if err == nil {
-		s.mu.Lock()
-		done := s.SaveLast()
-		s.mu.Unlock()
-		err = s.AwaitSave(ctx, done)
-	}
-	if err != nil {
-		s.env.Log.Warn("failed to hand over a group or queue, whose leased jobs may be delivered again", "topic", s.Topic, "name", s.Name, "err", err)
-	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.Close(coord.ErrNotCoordinator)
+	done := s.SaveLast()
+	s.mu.Unlock()
+	return s.AwaitSave(ctx, done)
 }
 
 func (s *Session) isClosed() bool {

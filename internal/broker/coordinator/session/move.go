@@ -37,9 +37,8 @@ func (s *Session) moveTo(ctx context.Context, number int) error {
 	return coord.ErrNotCoordinator
 }
 
-// Drain stops accepting requests, waits for in-flight requests and unfinished transactions, and flushes the session, so
-// that one last write can capture the whole state. If that fails or takes too long, it accepts requests again and
-// returns an error.
+// Drain stops accepting requests, and waits for in-flight requests and unfinished transactions, so that one last write can
+// capture the whole state. If that takes too long, it accepts requests again and returns an error.
 func (s *Session) Drain(ctx context.Context) error {
 	if !s.quiesce(ctx) {
 		return coord.ErrNotCoordinator
@@ -49,17 +48,18 @@ func (s *Session) Drain(ctx context.Context) error {
 	s.mu.Unlock()
 	limited, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	err := error(ErrMoveRefused)
 	// Outbox entries stay in this store, so after a move or sharding nothing would reserve their inputs.
-	if !busy && s.outbox.AwaitEmpty(limited) == nil {
-		err = s.handler.Flush(ctx)
+	busy = busy || s.outbox.AwaitEmpty(limited) != nil
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.owner.Released() {
+		return coord.ErrNotCoordinator // the session has resigned in the meantime
 	}
-	if err != nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
+	if busy {
 		s.owner.CancelHandOver()
+		return ErrMoveRefused
 	}
-	return err
+	return nil
 }
 
 // SaveLastTo is like SaveLast, and also moves the state to the store with the given number. The caller must hold

@@ -51,6 +51,10 @@ func (s *Session) acquire() error {
 		defer cancel()
 	} else if found.HandedOver {
 		inherited = stored
+	} else if s.Kind == directory.Queue && !isNew {
+		if err := s.table.awaitRecall(ctx, s); err != nil {
+			return err
+		}
 	}
 	switch err = s.takeOver(ctx, &l, inherited); {
 	case err == nil && isNew:

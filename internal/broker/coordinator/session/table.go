@@ -30,6 +30,8 @@ type Broker interface {
 	coord.Forwarder
 	Now() ident.Timestamp
 	TopicName(id ident.TopicID) (name string, ok bool)
+	// RecallSessions calls HandOver for a state store on the other brokers that are in service, and waits a few seconds at most.
+	RecallSessions(ctx context.Context, store int)
 }
 
 // Config configures a Table. See coordinator.Config for the fields.
@@ -48,18 +50,16 @@ type Table struct {
 	writes   prometheus.Counter
 	// readerCreated is set when this broker adds a group or queue to the directory.
 	readerCreated atomic.Bool
-	// handoverMu ensures that only one transfer of groups and queues to other brokers runs at a time.
-	handoverMu sync.Mutex
 
 	// mu may be taken while a session's lock is held.
 	mu       sync.Mutex
 	sessions map[sessionID]*Session
 	// readerCounts caches the number of groups or queues of each topic, by the prefix of their state keys.
 	readerCounts map[string]readerCount
-	// moving is non-nil while this broker hands its groups and queues over to other brokers. It reports whether
-	// the handover includes the state store with a given number. No state is loaded from such a store in the
-	// meantime.
-	moving func(store int) bool
+	// handovers counts the calls of HandOver in progress for each state store. No state is loaded from a store that has any.
+	handovers [statestore.MaxStores]int
+	// recalls holds the last recall for each state store.
+	recalls [statestore.MaxStores]recall
 	// stopped is set by StopLoading.
 	stopped bool
 }
@@ -226,18 +226,6 @@ func (t *Table) where(match func(*Session) bool) []*Session {
 		}
 	}
 	return list
-}
-
-// StoresInUse reports, by number, which state stores hold the state of a session.
-func (t *Table) StoresInUse() (used [statestore.MaxStores]bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, s := range t.sessions {
-		if s.Store != nil {
-			used[s.StoreNumber] = true
-		}
-	}
-	return used
 }
 
 // TakeCreated reports whether this broker has created a group or queue since the last call.

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
+	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/coordinator/session"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -217,24 +218,41 @@ func (p *Pending) Take() bool {
 // keeps a deposed coordinator from committing a transaction. The state must be written with the entries because claims
 // are not persisted: the next coordinator might otherwise not find the claimed jobs in the state, and could not reserve
 // them.
+//
+// If that write fails, only a new session can tell which inputs are still reserved. But the failure must not end a queue's leases,
+// so the session resigns, and the state is stored without the entries. That finds the first write, or else excludes it for good.
 func (p *Pending) Put(key, value []byte, version string) (string, error) {
 	entries := p.taken
 	p.taken = nil
-	version, err := p.relays.writeEntries(p.own.Store, leader.KeyWrite{Key: key, Value: value, Condition: keyindex.Condition{IfVersion: version}}, entries)
-	switch {
-	case err == nil:
-		return version, nil
-	case status.CodeOf(err) == status.ConditionFailed:
+	written, err := p.relays.writeEntries(p.own.Store, leader.KeyWrite{Key: key, Value: value, Condition: keyindex.Condition{IfVersion: version}}, entries)
+	if err == nil {
+		return written, nil
+	}
+	deposed := status.CodeOf(err) == status.ConditionFailed
+	if deposed {
 		err = coord.ErrNotCoordinator
-	case coord.IsAmbiguous(err):
-		return "", status.New(status.Unknown, "outcome of the state write is unknown: %w", err)
 	}
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, e := range entries {
-		p.endTransaction(e.Digest, err)
+	keepsLeases := !deposed && p.own.Kind == directory.Queue
+	if keepsLeases {
+		p.own.Resign()
 	}
-	return "", err
+	if coord.IsAmbiguous(err) {
+		err = status.New(status.Unknown, "outcome of the state write is unknown: %w", err)
+	} else {
+		for _, e := range entries {
+			p.endTransaction(e.Digest, err)
+		}
+	}
+	p.mu.Unlock()
+	if !keepsLeases {
+		return "", err
+	}
+	written, alone := p.own.Store.Put(p.relays.env.Ctx, key, value, version)
+	if alone != nil && coord.IsAmbiguous(err) {
+		return "", err
+	}
+	return written, alone
 }
 
 // endTransaction responds to the requests that wait for a transaction. The caller must hold p.mu.
