@@ -46,5 +46,5 @@ func (w *world) clientBehind(f firewall, addrs ...string) *client.Client {
 	for _, addr := range addrs {
 		forwards = append(forwards, forwardedPrefix+addr)
 	}
-	return w.dial(f.host, forwards, client.WithDialer(f.dial))
+	return w.dial(f.host, forwards, w.withDialer(f.dial))
 }

@@ -5,7 +5,6 @@ package clustersim
 import (
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -33,7 +32,8 @@ const (
 // Every client must make progress while one machine has one of these faults. The status must report the outages.
 var (
 	outages = []string{
-		"kill", "power", "restart", "pause", "unplug", "isolate", "mute", "deaf", "link", "oneway", "nodial", "hungdisk", "frozendisk", "fulldisk",
+		"kill", "power", "restart", "slowstop", "pause", "unplug", "isolate", "mute", "deaf", "link", "oneway", "nodial",
+		"hungdisk", "frozendisk", "fulldisk",
 	}
 	harmlessFaults = []string{"busyfiles", "clock"}
 )
@@ -167,24 +167,25 @@ func (w *world) expectTruthfulStatus() {
 	}
 }
 
-// awaitHealth waits until the cluster is healthy. An empty disk may have thousands of segments to copy, so the deadline
-// starts again for as long as that backlog shrinks.
+// segmentCopyTime is the time that recovery may take for each segment that a node lacks.
+const segmentCopyTime = 250 * time.Millisecond
+
+// awaitHealth waits until the cluster is healthy. An empty disk may have thousands of segments to copy, so the backlog after the
+// first minute extends the deadline, once.
 func (w *world) awaitHealth() {
 	const timeout = eventualTimeout + time.Minute // the status shows a failed bucket request for two minutes
-	for backlog, healthy := math.MaxInt, false; !healthy; {
-		began := time.Now()
-		if !w.within(timeout, "unhealthy", func(ctx context.Context) error {
-			err := w.healthy(ctx)
-			if healthy = err == nil; !healthy && time.Since(began) >= timeout/2 {
-				if missing := w.missingSegments(ctx); missing > 0 && missing < backlog {
-					backlog = missing
-					return nil
-				}
+	began, backlog := time.Now(), 0
+	ok := w.within(timeout, "unhealthy", func(ctx context.Context) error {
+		err := w.healthy(ctx)
+		if err != nil && time.Since(began) >= time.Minute {
+			if backlog = w.missingSegments(ctx); backlog > 0 {
+				return nil
 			}
-			return err
-		}) {
-			w.abort()
 		}
+		return err
+	})
+	if !ok || backlog > 0 && !w.within(timeout+time.Duration(backlog)*segmentCopyTime-time.Since(began), "unhealthy", w.healthy) {
+		w.abort()
 	}
 }
 

@@ -147,9 +147,34 @@ func newPlan(seed uint64) plan {
 		allServers:       true,
 		spreadLeaders:    true,
 	}
+	if r.IntN(plannedShare) == 0 {
+		p.drawPlanned(r)
+	}
 	p.drawMix(r)
 	p.pace = min(p.pace*time.Duration(max(1, len(p.workloads))), maxPause/2)
 	return p
+}
+
+// One in plannedShare seeds has only planned faults, so that every stale receipt in it is a violation.
+const plannedShare = 5
+
+// drawPlanned replaces the faults and the sequel with planned ones, and adds a workload that always holds leases.
+func (p *plan) drawPlanned(r *rand.Rand) {
+	p.faults = subset(r, slices.Clone(plannedFaults), 2+r.IntN(3), *onlyFaults)
+	p.sequel = strings.Join(subset(r, slices.Clone(plannedSequels), 1, *onlySequel), "")
+	p.workloads = slices.Compact(subset(r, append(p.workloads, "leases"), math.MaxInt, *onlyWorkloads))
+	if !p.hasOnlyPlannedFaults() {
+		p.nodes = cmp.Or(*onlyNodes, 4)
+	}
+}
+
+// hasOnlyPlannedFaults reports whether the storm must end no lease. While one of three nodes is drained, a range has two replicas.
+// A full disk, which has no reserve here, then costs the majority.
+func (p *plan) hasOnlyPlannedFaults() bool {
+	if p.nodes == 3 && slices.Contains(p.faults, "fulldisk") && slices.Contains(p.operations, "drain") {
+		return false
+	}
+	return !slices.ContainsFunc(p.faults, func(name string) bool { return !slices.Contains(plannedFaults, name) })
 }
 
 // drawMix draws the traits of the workload "mix", if the plan has it, and the broker settings that they imply.

@@ -49,6 +49,29 @@ func TestRollingRestartsKeepLeases(t *testing.T) {
 	})
 }
 
+// The disk of the restarted node hangs before it has stored the catalog's new entries. It counts as alive for three more seconds.
+func TestRestartedNodeGetsNoLeadersBeforeItCatchesUp(t *testing.T) {
+	spreadScenario(t, func(w *world, n1, _, n3 *machine) {
+		release := faults["kill"](w, n3)
+		time.Sleep(5 * time.Second)
+		w.createMany(n1, "missed", client.TopicLog, 2)
+		for release(); n3.running() == nil; {
+			time.Sleep(100 * time.Microsecond)
+		}
+		resume := faults["hungdisk"](w, n3)
+		time.Sleep(1500 * time.Millisecond)
+		w.createMany(n1, "early", client.TopicLog, 2)
+		if counts := n1.leaderCounts(); counts["n3"] > 0 {
+			w.failf("starting-leader", "before n3 has caught up, the nodes lead %v topics", counts)
+		}
+		resume()
+		w.eventually("restart", w.healthy)
+		time.Sleep(time.Second)
+		w.createMany(n1, "late", client.TopicLog, 2)
+		w.expectLeaderCounts(2, 2)
+	})
+}
+
 // throughAny sends a request to random nodes until one responds, like a load balancer that knows no readiness.
 func throughAny(ctx context.Context, clients []*client.Client, request func(context.Context, *client.Client) error) (err error) {
 	for ctx.Err() == nil {

@@ -49,7 +49,7 @@ func controlsWorkload(w *world) {
 	ts := &taskLog{logModel: w.emptyLog("tasks"), producer: w.actor("enqueuer"), ids: map[int]string{}}
 	kept, purged := ts.newQueue("kept"), ts.newQueue("purged")
 	w.repeat(ts.enqueue)
-	w.writers.Go(purged.purgeAndReset)
+	w.aftermath.Go(purged.purgeAndReset)
 
 	dir, source := backup.NewDir(vfs.NewMem(), "backups"), w.client("tasks-backup").Admin()
 	canceledBefore := map[string]map[int]bool{}
@@ -184,30 +184,33 @@ func (tq *taskQueue) checkError(err error) {
 	}
 }
 
-// purgeAndReset purges the queue now and then, or resets it to a recent position. A request that has failed may still take
-// effect at any later time.
+// purgeAndReset purges the queue now and then during the storm, or resets it to a recent position. A request that has failed may
+// still take effect, until the cluster has recovered from the storm. Later jobs are checked in full.
 func (tq *taskQueue) purgeAndReset() {
-	w := tq.w
-	c := w.client("tasks-purger")
+	w, c, ambiguous := tq.w, tq.w.client("tasks-purger"), false
 	for sleep(w.writing, between(2*time.Second, 10*time.Second)) && !w.steady {
 		ctx, cancel := context.WithTimeout(w.ctx, 30*time.Second)
 		acked := len(tq.acked)
-		end, err := c.Fetch(ctx, tq.topic, client.FromEnd())
-		switch {
-		case err != nil:
-		case chance(2):
-			_, err = c.Queue(tq.topic, tq.name).Purge(ctx)
-		default:
-			time.Sleep(time.Second)
-			tq.resets = append(tq.resets, taskReset{acked, math.MaxInt})
-			if _, err = c.Queue(tq.topic, tq.name).Reset(ctx, client.FromCursor(end.Cursor)); err == nil {
-				tq.resets[len(tq.resets)-1].sent = tq.sent
+		if end, err := c.Fetch(ctx, tq.topic, client.FromEnd()); err == nil {
+			if chance(2) {
+				_, err = c.Queue(tq.topic, tq.name).Purge(ctx)
+			} else {
+				time.Sleep(time.Second)
+				tq.resets = append(tq.resets, taskReset{acked, math.MaxInt})
+				if _, err = c.Queue(tq.topic, tq.name).Reset(ctx, client.FromCursor(end.Cursor)); err == nil {
+					tq.resets[len(tq.resets)-1].sent = tq.sent
+				}
 			}
-		}
-		if tq.skippedTo = max(tq.skippedTo, tq.sent); err != nil {
-			tq.skippedTo = math.MaxInt
+			tq.skippedTo, ambiguous = tq.sent, ambiguous || err != nil
 		}
 		cancel()
+	}
+	if ambiguous {
+		time.Sleep(recoveryTime)
+		tq.skippedTo = tq.sent
+		for i := range tq.resets {
+			tq.resets[i].sent = min(tq.resets[i].sent, tq.sent)
+		}
 	}
 }
 
