@@ -146,8 +146,12 @@ func (w *world) riskLeases() (end func()) {
 	return func() { lower(); w.leasesRisked = time.Now() }
 }
 
-// protectsLeasesSince reports whether the cluster has been free of unplanned faults and their aftermath since t.
+// protectsLeasesSince reports whether the cluster has been free of unplanned faults and their aftermath since t. A cluster at the
+// floor cannot recall sessions, and the operation "upgrade" stops nodes without regard to the others.
 func (w *world) protectsLeasesSince(t time.Time) bool {
+	if slices.Contains(w.operations, "upgrade") || w.sequel == "upgrade" && len(w.faults) > 0 {
+		return false
+	}
 	return w.leaseRisks == 0 && t.After(w.leasesRisked.Add(recoveryTime))
 }
 

@@ -161,6 +161,9 @@ const plannedShare = 5
 // drawPlanned replaces the faults and the sequel with planned ones, and adds a workload that always holds leases.
 func (p *plan) drawPlanned(r *rand.Rand) {
 	p.faults = subset(r, slices.Clone(plannedFaults), 2+r.IntN(3), *onlyFaults)
+	if *onlyOperations == "" {
+		p.operations = slices.DeleteFunc(p.operations, func(name string) bool { return name == "upgrade" })
+	}
 	p.sequel = strings.Join(subset(r, slices.Clone(plannedSequels), 1, *onlySequel), "")
 	p.workloads = slices.Compact(subset(r, append(p.workloads, "leases"), math.MaxInt, *onlyWorkloads))
 	if !p.hasOnlyPlannedFaults() {
