@@ -43,7 +43,7 @@ func TestRestartedNodeRunsNoJobOnOldCatalog(t *testing.T) {
 		if _, err := topicT(t, m.Broker).SealSegments(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 		sealed := topicT(t, m.Broker).Info().Ranges[0].Segments[0].ID
 		if err := m.LoseSegment(sealed); err != nil {
 			t.Fatal(err)
@@ -59,10 +59,10 @@ func TestRestartedNodeRunsNoJobOnOldCatalog(t *testing.T) {
 
 		c.configure = func(cfg *node.Config) { cfg.Bucket, cfg.Log = bucket, slog.New(slog.NewTextHandler(log, nil)) }
 		c.begin(2)
-		time.Sleep(3 * time.Second)
+		<-time.After(3 * time.Second)
 		c.partition(&member{peer: "none"})
 		c.joined(2)
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 		for line := range strings.Lines(log.String()) {
 			if strings.Contains(line, "topic=") {
 				t.Errorf("the node has worked on the deleted topic: %s", line)
