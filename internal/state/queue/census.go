@@ -82,9 +82,9 @@ func TakeCensus(s *State, now time.Duration, day ident.Timestamp, lost Loss) Cen
 			c.count(r, moment{now, day})
 		}
 	}
-	c.Overrides, c.Canceled = make(map[keyindex.Place]Override, len(s.Overrides.unread)), s.Overrides.UnreadCanceled()
-	for p, o := range s.Overrides.unread {
-		c.Overrides[p] = o.action
+	c.Overrides, c.Canceled = make(map[keyindex.Place]Override, s.Overrides.unread.Len()), s.Overrides.UnreadCanceled()
+	for o := range s.Overrides.unread.All() {
+		c.Overrides[o.Place] = o.action
 	}
 	if s.Ordered {
 		c.findHeldKeys(s)

@@ -106,8 +106,8 @@ func TestOverridesAndCancellationsAreLimited(t *testing.T) {
 	}
 	ingestNext(s, MaxOverrides+1, 0)
 	s.Cancel(day, last.Place)
-	if s.Open() != 0 || s.Overrides.unread != nil || s.Overrides.WasCanceled(logRecordAt(0).Place) || !s.Overrides.WasCanceled(last.Place) {
-		t.Errorf("%d open records, %d overrides and %d cancellations", s.Open(), len(s.Overrides.unread), len(s.Overrides.recent))
+	if s.Open() != 0 || s.Overrides.unread.Len() > 0 || s.Overrides.WasCanceled(logRecordAt(0).Place) || !s.Overrides.WasCanceled(last.Place) {
+		t.Errorf("%d open records, %d overrides and %d cancellations", s.Open(), s.Overrides.unread.Len(), s.Overrides.recent.Len())
 	}
 }
 

@@ -1,12 +1,13 @@
 package queue
 
 import (
-	"maps"
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/quirelog/quire/internal/base/deltalist"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -54,16 +55,30 @@ type override struct {
 //
 // The zero value is empty.
 type Overrides struct {
-	unread map[keyindex.Place]override
+	// Both lists are part of every write of the state.
+	unread deltalist.List[override]
 	// byOrigin finds the overrides of records that reach the queue as copies made by compaction.
 	byOrigin map[Origin]keyindex.Place
-	// recent lists the remembered cancellations, oldest first, and canceled has the same keys. Its value is 0, or the
-	// hash of the ID of a record that had left the log; see RememberID.
-	recent     []keyindex.Place
-	canceled   map[keyindex.Place]uint64
+	// recent lists the remembered cancellations, oldest first, and canceled finds them.
+	recent     deltalist.List[cancellation]
+	canceled   map[keyindex.Place]cancellation
 	lastCancel ident.Timestamp
-	// encoded caches the section, which is part of every write. It is nil after a change.
-	encoded []byte
+	// cancels is the highest cancellation.number so far.
+	cancels uint64
+}
+
+// cancellation is a remembered cancellation. id is 0, or the hash of the ID of a record that had left the log; see RememberID.
+type cancellation struct {
+	number, id uint64
+	place      keyindex.Place
+}
+
+func (v override) Compare(other override) int         { return comparePlaces(v.Place, other.Place) }
+func (c cancellation) Compare(other cancellation) int { return cmp.Compare(c.number, other.number) }
+
+// at returns the override of the unread record at p.
+func (o *Overrides) at(p keyindex.Place) (override, bool) {
+	return o.unread.Find(override{LogRecord: LogRecord{Place: p}})
 }
 
 // IsUnread reports whether this queue or shard has yet to read a record.
@@ -86,7 +101,7 @@ func precedes(c *cursors.Cursor, r *LogRecord) bool {
 
 // Of returns the override of an unread record.
 func (o *Overrides) Of(r *LogRecord) Override {
-	if v := o.unread[r.Place]; v.Epoch == r.Epoch {
+	if v, _ := o.at(r.Place); v.Epoch == r.Epoch {
 		return v.action
 	}
 	return NoOverride
@@ -94,8 +109,8 @@ func (o *Overrides) Of(r *LogRecord) Override {
 
 // Fits reports whether Set would stay within MaxOverrides.
 func (o *Overrides) Fits(p keyindex.Place) bool {
-	_, replaces := o.unread[p]
-	return replaces || len(o.unread) < MaxOverrides
+	_, replaces := o.at(p)
+	return replaces || o.unread.Len() < MaxOverrides
 }
 
 // Set sets the override of a record for which State.IsUnread and Fits hold. A cancellation is final.
@@ -104,29 +119,35 @@ func (o *Overrides) Set(r *LogRecord, action Override) {
 		return
 	}
 	o.remove(r.Place)
-	if o.unread == nil {
-		o.unread, o.byOrigin = map[keyindex.Place]override{}, map[Origin]keyindex.Place{}
+	o.unread = o.unread.With(override{*r, action})
+	o.index(r)
+}
+
+// index adds an override to byOrigin.
+func (o *Overrides) index(r *LogRecord) {
+	if r.Origin == 0 {
+		return
 	}
-	if o.unread[r.Place], o.encoded = (override{*r, action}), nil; r.Origin != 0 {
-		o.byOrigin[r.Origin] = r.Place
+	if o.byOrigin == nil {
+		o.byOrigin = map[Origin]keyindex.Place{}
 	}
+	o.byOrigin[r.Origin] = r.Place
 }
 
 func (o *Overrides) remove(p keyindex.Place) {
-	v, ok := o.unread[p]
+	v, ok := o.at(p)
 	if !ok {
 		return
 	}
-	delete(o.unread, p)
 	delete(o.byOrigin, v.Origin)
-	if o.encoded = nil; len(o.unread) == 0 {
-		o.unread, o.byOrigin = nil, nil
+	if o.unread = o.unread.Without(v); o.unread.Len() == 0 {
+		o.byOrigin = nil
 	}
 }
 
 // UnreadCanceled returns the number of canceled records that are still ahead of the cursor.
 func (o *Overrides) UnreadCanceled() (n uint64) {
-	for _, v := range o.unread {
+	for v := range o.unread.All() {
 		if v.action == OverrideCancel {
 			n++
 		}
@@ -143,53 +164,56 @@ func (o *Overrides) WasCanceled(p keyindex.Place) bool {
 // RememberID adds the record's ID to a remembered cancellation. That is needed if the log no longer has the record, because
 // nothing else could then tell a retry from a request with a foreign ID.
 func (o *Overrides) RememberID(p keyindex.Place, id string) {
-	if o.WasCanceled(p) {
-		o.canceled[p], o.encoded = hashOfID(id), nil
+	if c, ok := o.canceled[p]; ok {
+		c.id = hashOfID(id)
+		o.recent, o.canceled[p] = o.recent.With(c), c
 	}
 }
 
 // RemembersID reports whether RememberID was called with these arguments.
 func (o *Overrides) RemembersID(p keyindex.Place, id string) bool {
-	return o.canceled[p] == hashOfID(id)
+	return o.canceled[p].id == hashOfID(id)
 }
 
 func hashOfID(id string) uint64 { return max(xxh3.HashString(id), 1) }
 
 func (o *Overrides) remember(day ident.Timestamp, p keyindex.Place) {
-	if o.lastCancel, o.encoded = day, nil; o.WasCanceled(p) {
+	if o.lastCancel = day; o.WasCanceled(p) {
 		return
 	}
 	if o.canceled == nil {
-		o.canceled = map[keyindex.Place]uint64{}
+		o.canceled = map[keyindex.Place]cancellation{}
 	}
-	if len(o.recent) == maxRememberedCancels {
-		delete(o.canceled, o.recent[0])
-		o.recent = o.recent[1:]
+	if oldest, _ := o.recent.First(); o.recent.Len() == maxRememberedCancels {
+		o.forget(oldest.place)
 	}
-	o.recent, o.canceled[p] = append(o.recent, p), 0
+	o.cancels++
+	c := cancellation{number: o.cancels, place: p}
+	o.recent, o.canceled[p] = o.recent.With(c), c
 }
 
-// opened forgets the cancellation of a record that is in the queue again, for example after a redrive.
-func (o *Overrides) opened(p keyindex.Place) {
-	if o.canceled != nil && o.WasCanceled(p) {
+// forget drops the cancellation of the record at p, if there is one. That is needed when the record is in the queue again, for
+// example after a redrive.
+func (o *Overrides) forget(p keyindex.Place) {
+	if c, ok := o.canceled[p]; ok {
 		delete(o.canceled, p)
-		o.recent, o.encoded = slices.DeleteFunc(o.recent, func(other keyindex.Place) bool { return other == p }), nil
+		o.recent = o.recent.Without(c)
 	}
 }
 
 // applyOverride applies and frees the override of a record that is being ingested. It reports whether the record is canceled.
 func (s *State) applyOverride(t *FetchedRecord) (canceled bool) {
 	o := &s.Overrides
-	if o.unread == nil {
+	if o.unread.Len() == 0 {
 		return false
 	}
-	v, found := o.unread[t.Place]
+	v, found := o.at(t.Place)
 	if found && v.Epoch != t.Epoch {
 		o.remove(t.Place) // the override was for a record that the log has lost
 		found = false
 	}
 	if original, ok := o.byOrigin[t.Origin]; !found && ok {
-		v, found = o.unread[original]
+		v, found = o.at(original)
 	}
 	if !found {
 		return false
@@ -208,24 +232,24 @@ func (s *State) applyOverride(t *FetchedRecord) (canceled bool) {
 // that no retry can ask for any more. It reports whether it has changed the state.
 func (s *State) ExpireOverrides(day ident.Timestamp) (changed bool) {
 	o := &s.Overrides
-	unread, recent := len(o.unread), len(o.recent)
+	unread, recent := o.unread.Len(), o.recent.Len()
 	s.dropPassedOverrides()
 	switch {
 	case recent == 0:
 	case o.lastCancel == 0:
-		o.lastCancel, o.encoded = day, nil
+		o.lastCancel = day
 		return true
 	case day.Sub(o.lastCancel) >= cancelMemory:
-		o.recent, o.canceled, o.lastCancel, o.encoded = nil, nil, 0, nil
+		o.recent, o.canceled, o.lastCancel = deltalist.List[cancellation]{}, nil, 0
 	}
-	return len(o.unread) != unread || len(o.recent) != recent
+	return o.unread.Len() != unread || o.recent.Len() != recent
 }
 
 func (s *State) dropPassedOverrides() {
-	for p, v := range s.Overrides.unread {
+	for v := range s.Overrides.unread.All() {
 		awaitsCopy := v.Origin != 0 && slices.ContainsFunc(s.cursor.Gaps, func(g cursors.Gap) bool { return g.KeyRange.Contains(v.Position) })
 		if !awaitsCopy && !s.IsUnread(&v.LogRecord) {
-			s.Overrides.remove(p)
+			s.Overrides.remove(v.Place)
 		}
 	}
 }
@@ -233,14 +257,9 @@ func (s *State) dropPassedOverrides() {
 // narrowOverrides keeps the overrides of one shard; see State.narrow. Each shard remembers all recent cancellations.
 func (s *State) narrowOverrides() {
 	own := s.keyRanges()[0]
-	for p, v := range s.Overrides.unread {
+	for v := range s.Overrides.unread.All() {
 		if !own.Contains(v.Position) {
-			s.Overrides.remove(p)
+			s.Overrides.remove(v.Place)
 		}
 	}
-}
-
-// sorted returns the overrides in the order of their records.
-func (o *Overrides) sorted() []override {
-	return slices.SortedFunc(maps.Values(o.unread), func(a, b override) int { return comparePlaces(a.Place, b.Place) })
 }

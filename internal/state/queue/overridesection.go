@@ -3,6 +3,7 @@ package queue
 import (
 	"encoding/binary"
 
+	"github.com/quirelog/quire/internal/base/deltalist"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -13,52 +14,61 @@ const overrideHasOrigin = 4
 
 func appendOverrides(b []byte, s *State, _ moment) []byte {
 	o := &s.Overrides
-	if o.encoded == nil && len(o.unread)+len(o.recent) > 0 {
-		o.encoded = o.encode()
+	if o.unread.Len()+o.recent.Len() == 0 {
+		return b
 	}
-	return append(b, o.encoded...)
+	b = o.unread.Append(binary.AppendUvarint(b, uint64(o.unread.Len())), override{})
+	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(o.lastCancel)), uint64(o.recent.Len()))
+	return o.recent.Append(b, cancellation{})
 }
 
-func (o *Overrides) encode() []byte {
-	b := binary.AppendUvarint(nil, uint64(len(o.unread)))
-	var prev LogRecord
-	for _, v := range o.sorted() {
-		b = varint.AppendDifference(appendPlaceAfter(b, v.Place, prev.Place), uint64(v.Epoch), uint64(prev.Epoch))
-		b, prev = binary.LittleEndian.AppendUint64(b, uint64(v.Position)), v.LogRecord
-		if v.Origin == 0 {
-			b = append(b, byte(v.action))
-		} else {
-			b = binary.LittleEndian.AppendUint64(append(b, byte(v.action)|overrideHasOrigin), uint64(v.Origin))
-		}
+func (v override) AppendAfter(b []byte, prev override) []byte {
+	b = varint.AppendDifference(appendPlaceAfter(b, v.Place, prev.Place), uint64(v.Epoch), uint64(prev.Epoch))
+	b = binary.LittleEndian.AppendUint64(b, uint64(v.Position))
+	if v.Origin == 0 {
+		return append(b, byte(v.action))
 	}
-	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(o.lastCancel)), uint64(len(o.recent)))
-	var last keyindex.Place
-	for _, p := range o.recent {
-		b, last = binary.AppendUvarint(appendPlaceAfter(b, p, last), o.canceled[p]), p
-	}
-	return b
+	return binary.LittleEndian.AppendUint64(append(b, byte(v.action)|overrideHasOrigin), uint64(v.Origin))
+}
+
+func (c cancellation) AppendAfter(b []byte, prev cancellation) []byte {
+	return binary.AppendUvarint(appendPlaceAfter(b, c.place, prev.place), c.id)
 }
 
 func loadOverrides(in *varint.Scanner, s *State, _ moment) {
-	o := &s.Overrides
+	s.Overrides.loadUnread(in)
+	s.Overrides.loadRecent(in)
+}
+
+func (o *Overrides) loadUnread(in *varint.Scanner) {
+	var list []override
 	var r LogRecord
 	for n := in.Uvarint(); n > 0 && !in.Bad; n-- {
-		r = LogRecord{Place: readPlaceAfter(in, r.Place), Epoch: ident.Epoch(in.Difference(uint64(r.Epoch))), Position: ident.Position(readFixed(in))}
+		prev := r.Place
+		r = LogRecord{Place: readPlaceAfter(in, prev), Epoch: ident.Epoch(in.Difference(uint64(r.Epoch))), Position: ident.Position(readFixed(in))}
 		action := in.Uvarint()
 		if action&overrideHasOrigin != 0 {
 			r.Origin, action = Origin(readFixed(in)), action&^overrideHasOrigin
 		}
-		if in.Bad = in.Bad || action != uint64(OverrideCancel) && action != uint64(OverrideRun) || !o.Fits(r.Place); !in.Bad {
-			o.Set(&r, Override(action))
-		}
+		known, ascending := action == uint64(OverrideCancel) || action == uint64(OverrideRun), len(list) == 0 || comparePlaces(prev, r.Place) < 0
+		in.Bad = in.Bad || !known || !ascending || len(list) == MaxOverrides
+		list = append(list, override{r, Override(action)})
+		o.index(&r)
 	}
-	lastCancel := ident.Timestamp(in.Uvarint())
-	var p keyindex.Place
+	o.unread = deltalist.Of(list)
+}
+
+func (o *Overrides) loadRecent(in *varint.Scanner) {
+	o.lastCancel, o.canceled = ident.Timestamp(in.Uvarint()), map[keyindex.Place]cancellation{}
+	var list []cancellation
+	var c cancellation
 	for n := in.Uvarint(); n > 0 && !in.Bad; n-- {
-		p = readPlaceAfter(in, p)
-		o.remember(lastCancel, p)
-		o.canceled[p] = in.Uvarint()
+		o.cancels++
+		c = cancellation{number: o.cancels, place: readPlaceAfter(in, c.place), id: in.Uvarint()}
+		in.Bad = in.Bad || o.WasCanceled(c.place) || len(list) == maxRememberedCancels
+		list, o.canceled[c.place] = append(list, c), c
 	}
+	o.recent = deltalist.Of(list)
 }
 
 func appendPlaceAfter(b []byte, p, prev keyindex.Place) []byte {

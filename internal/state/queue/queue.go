@@ -384,7 +384,7 @@ func (s *State) add(r *record, now, delay time.Duration) {
 	}
 	s.last, s.records[r.place] = r, r
 	s.Schedule.opened(r)
-	s.Overrides.opened(r.place)
+	s.Overrides.forget(r.place)
 	if s.Ordered && r.phase != parking { // a record with a long delay does not block its key
 		l := s.keyChains[r.key]
 		if r.prevInKey = l.last; r.prevInKey != nil {

@@ -54,7 +54,7 @@ func (m Manifest) Remove(items ...Item) (Edit, error) {
 			if items[j].Ref.Run != r.id {
 				continue
 			}
-			if len(r.removed) >= maxRemovals {
+			if r.removed.Len() >= maxRemovals {
 				return Edit{}, ErrBusy
 			}
 			r.Remove(&items[j].Entry)

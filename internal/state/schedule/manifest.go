@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/quirelog/quire/internal/base/deltalist"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/varint"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -15,12 +16,11 @@ import (
 // schedule.
 type Manifest struct {
 	runs []Run
-	// The other fields are derived from runs. A queue needs them for each claim or each write of its state.
+	// The other fields are derived from runs. A queue needs them for each claim.
 	counts    Counts
 	wakeAt    ident.Timestamp
 	holdsKeys bool
 	stale     bool
-	encoded   []byte
 }
 
 // newManifest takes ownership of runs, and drops those that are empty.
@@ -35,7 +35,7 @@ func newManifest(runs []Run) (m Manifest) {
 			m.wakeAt = r.wakeAt()
 		}
 		m.counts, m.holdsKeys = m.counts.plus(r.share.estimate(left)), m.holdsKeys || r.pages[byKey] > 0
-		m.stale, m.encoded = m.stale || r.startsWithRemoved() && r.err == nil, r.append(m.encoded)
+		m.stale = m.stale || r.startsWithRemoved() && r.err == nil
 		m.runs = append(runs[:len(m.runs)], *r)
 	}
 	return m
@@ -151,7 +151,11 @@ func (m Manifest) Needs(id PageID) bool {
 
 // Append appends the encoding of m to b.
 func (m Manifest) Append(b []byte) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(m.runs))), m.encoded...)
+	b = binary.AppendUvarint(b, uint64(len(m.runs)))
+	for i := range m.runs {
+		b = m.runs[i].append(b)
+	}
+	return b
 }
 
 // DecodeManifest decodes the result of Manifest.Append from the front of in.
@@ -178,12 +182,7 @@ func (r *Run) append(b []byte) []byte {
 	}
 	b = appendCounts(appendPosition(b, r.end, Position{}), r.to)
 	b = appendCounts(appendPosition(binary.AppendUvarint(b, uint64(r.page)), r.next, r.end), r.from)
-	b = binary.AppendUvarint(b, uint64(len(r.removed)))
-	prev := r.next
-	for _, x := range r.removed {
-		b, prev = append(appendPosition(b, x.Position, prev), byte(x.kind)), x.Position
-	}
-	return b
+	return r.removed.Append(binary.AppendUvarint(b, uint64(r.removed.Len())), removal{Position: r.next})
 }
 
 func decodeRun(in *varint.Scanner) (r Run) {
@@ -200,22 +199,24 @@ func decodeRun(in *varint.Scanner) (r Run) {
 	}
 	r.end, r.to = decodePosition(in, Position{}), decodeCounts(in)
 	r.page, r.next, r.from = uint32(decodeAtMost(in, math.MaxUint32)), decodePosition(in, r.end), decodeCounts(in)
+	var removed []removal
 	prev := r.next
 	for n := in.Uvarint(); n > 0 && !in.Bad; n-- {
 		prev = decodePosition(in, prev)
-		r.removed = append(r.removed, removal{prev, Kind(decodeAtMost(in, uint64(kinds-1)))})
+		kind := Kind(decodeAtMost(in, uint64(kinds-1)))
+		removed = append(removed, removal{prev, kind})
+		r.gone[kind]++
 	}
-	in.Bad = in.Bad || !r.valid()
+	r.removed, in.Bad = deltalist.Of(removed), in.Bad || !r.valid(removed)
 	return r
 }
 
-func (r *Run) valid() bool {
-	used := r.from
-	for i, x := range r.removed {
-		if x.before(r.next) || !x.before(r.end) || i > 0 && !r.removed[i-1].before(x.Position) {
+func (r *Run) valid(removed []removal) bool {
+	used := r.from.plus(r.gone)
+	for i, x := range removed {
+		if x.before(r.next) || !x.before(r.end) || i > 0 && !removed[i-1].before(x.Position) {
 			return false
 		}
-		used[x.kind]++
 	}
 	return r.id != 0 && r.page < r.pages[byDue] && r.next.before(r.end) && used.minus(r.to) == Counts{} && used != r.to
 }

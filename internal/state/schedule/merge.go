@@ -77,7 +77,7 @@ func (m Manifest) PlanMerge(c MergeConditions) *Merge {
 }
 
 func (r *Run) needsRewrite(c MergeConditions) bool {
-	removed := uint64(len(r.removed))
+	removed := uint64(r.removed.Len())
 	return r.share != Share{} || r.id.Store() != c.Store || r.hasTrimmed(c.Trimmed) || removed >= min(rewriteRemovals, r.left().Total())
 }
 
@@ -193,8 +193,8 @@ func (g *Merge) removeDeparted(src Source, result, was, now *Run) error {
 			result.Remove(e)
 		}
 	}
-	for _, x := range now.removed {
-		if _, old := was.findRemoval(x.Position); !old {
+	for x := range now.removed.All() {
+		if !was.isRemoved(x.Position) {
 			item, err := was.read(src, x.Position)
 			if err != nil {
 				return err
@@ -207,7 +207,7 @@ func (g *Merge) removeDeparted(src Source, result, was, now *Run) error {
 	}
 	it := seekPosition(src, was, result.next)
 	for ; it.valid() && it.entry().before(now.next); it.next() {
-		if remove(it.entry()); len(result.removed) > maxRemovals {
+		if remove(it.entry()); result.removed.Len() > maxRemovals {
 			return ErrOvertaken
 		}
 	}

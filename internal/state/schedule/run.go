@@ -3,6 +3,7 @@ package schedule
 import (
 	"slices"
 
+	"github.com/quirelog/quire/internal/base/deltalist"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
@@ -34,8 +35,9 @@ type Run struct {
 	from, to Counts
 	// entryBytes is the average size of an entry in all tables.
 	entryBytes uint64
-	// removed lists, in order, the entries between next and end that have left the schedule.
-	removed []removal
+	// removed lists, in order, the entries between next and end that have left the schedule, and gone counts them.
+	removed deltalist.List[removal]
+	gone    Counts
 	// lows holds the lowest place in each range of the log, in order, among the entries that a trim can remove.
 	lows []keyindex.Place
 	// share is set in a run that several shards have inherited. position is not stored; see Manifest.SharedBy.
@@ -50,6 +52,12 @@ type Run struct {
 type removal struct {
 	Position
 	kind Kind
+}
+
+func (x removal) Compare(other removal) int { return x.Position.Compare(other.Position) }
+
+func (x removal) AppendAfter(b []byte, prev removal) []byte {
+	return append(appendPosition(b, x.Position, prev.Position), byte(x.kind))
 }
 
 // Share selects the keys of one shard of a queue, by the most significant byte of their hashes or positions. The zero value
@@ -70,18 +78,24 @@ func (s Share) estimate(c Counts) Counts {
 }
 
 // left counts the entries of r, including those of other shards.
-func (r *Run) left() Counts {
-	c := r.to.minus(r.from)
-	for _, x := range r.removed {
-		c[x.kind]--
-	}
-	return c
-}
+func (r *Run) left() Counts { return r.to.minus(r.from).minus(r.gone) }
 
 func (r *Run) bytes() uint64 { return r.to.minus(r.from).Total() * r.entryBytes }
 
-func (r *Run) findRemoval(at Position) (i int, found bool) {
-	return slices.BinarySearchFunc(r.removed, at, func(x removal, at Position) int { return x.Compare(at) })
+func (r *Run) isRemoved(at Position) bool {
+	_, found := r.removed.Find(removal{Position: at})
+	return found
+}
+
+// passRemovals drops the removed entries before a position from the list, and returns their counts.
+func (r *Run) passRemovals(to Position) (passed Counts) {
+	var below deltalist.List[removal]
+	below, r.removed = r.removed.Split(removal{Position: to})
+	for x := range below.All() {
+		passed[x.kind]++
+	}
+	r.gone = r.gone.minus(passed)
+	return passed
 }
 
 // has reports whether e, an entry of the run, is still in this part of it.
@@ -89,8 +103,7 @@ func (r *Run) has(e *Entry) bool {
 	if e.before(r.next) || !e.before(r.end) || !r.inShare(e) {
 		return false
 	}
-	_, removed := r.findRemoval(e.Position)
-	return !removed
+	return !r.isRemoved(e.Position)
 }
 
 func (r *Run) inShare(e *Entry) bool {
@@ -102,13 +115,17 @@ func (r *Run) inShare(e *Entry) bool {
 
 // Remove takes e, an entry that the run was written with, out of it. Copies of r are not affected.
 func (r *Run) Remove(e *Entry) {
-	if i, _ := r.findRemoval(e.Position); r.has(e) {
-		r.removed = slices.Insert(slices.Clip(r.removed), i, removal{e.Position, e.Kind})
+	if r.has(e) {
+		r.removed = r.removed.With(removal{e.Position, e.Kind})
+		r.gone[e.Kind]++
 	}
 }
 
 // startsWithRemoved reports whether the cursor is at a removed entry, so that next is not the earliest due time.
-func (r *Run) startsWithRemoved() bool { return len(r.removed) > 0 && r.removed[0].Position == r.next }
+func (r *Run) startsWithRemoved() bool {
+	first, ok := r.removed.First()
+	return ok && first.Position == r.next
+}
 
 // wakeAt returns when Take has work to do in r.
 func (r *Run) wakeAt() ident.Timestamp {
@@ -137,8 +154,7 @@ func (r *Run) firstPage(t table) uint32 {
 // moveTo moves the cursor forward to row i of p, which is the given page of byDue.
 func (r *Run) moveTo(number uint32, p *Page, i int) {
 	r.page, r.next, r.from = number, p.rows[i].Position, p.countBefore(i)
-	passed, _ := r.findRemoval(r.next)
-	r.removed = r.removed[passed:]
+	r.passRemovals(r.next)
 }
 
 // splitAt returns the parts of r before and from p, which is the given page of byDue.
@@ -147,7 +163,8 @@ func (r *Run) splitAt(number uint32, p *Page) (front, back Run) {
 	back.moveTo(number, p, 0)
 	back.err, back.retryAt = nil, 0
 	front.pages[byDue], front.end, front.to = number, back.next, back.from
-	front.removed = slices.Clip(r.removed[:len(r.removed)-len(back.removed)])
+	front.removed, _ = r.removed.Split(removal{Position: back.next})
+	front.gone = r.gone.minus(back.gone)
 	return front, back
 }
 

@@ -160,9 +160,5 @@ func (r *Run) skip(passed []Entry, to Position) {
 	for i := range passed {
 		r.from[passed[i].Kind]++
 	}
-	n, _ := r.findRemoval(to)
-	for _, x := range r.removed[:n] {
-		r.from[x.kind]++
-	}
-	r.next, r.removed = to, r.removed[n:]
+	r.next, r.from = to, r.from.plus(r.passRemovals(to))
 }

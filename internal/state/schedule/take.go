@@ -111,7 +111,7 @@ func (c *cursor) enter(p *Page) bool {
 
 func (c *cursor) advance() {
 	if c.startsWithRemoved() {
-		c.removed = c.removed[1:]
+		c.passRemovals(Position{c.next.Due, c.next.Seq + 1})
 	}
 	c.from[c.loaded.rows[c.row].Kind]++
 	if c.row++; c.row < len(c.loaded.rows) {

@@ -33,21 +33,33 @@ type deltaWriter struct {
 	writes, bytes int
 	// skip is the number of further writes that store the whole state.
 	skip int
+	// spare is the buffer of the last state, if only its delta was written.
+	spare []byte
 }
 
-// shrink replaces the state in v with a delta from a base if that is worthwhile, and stores a new base first if
-// necessary. version is the version of the state's key that v will overwrite. The session's last write always stores
-// the full state. The caller must not hold s.mu.
-func (s *Session) shrink(v *ownership.Value, version string, last bool) {
-	d, state := &s.delta, v.State
-	if d.skip--; d.skip >= 0 || last || len(state) < s.table.cfg.MinBaseBytes {
+// takeBuffer returns an empty buffer for a state of about the given size.
+func (d *deltaWriter) takeBuffer(size int) []byte {
+	b := d.spare
+	if d.spare = nil; cap(b) < size+size/32 {
+		return make([]byte, 0, size+size/8)
+	}
+	return b[:0]
+}
+
+// shrink replaces the state in w with a delta from a base if that is worthwhile, and stores a new base first if
+// necessary. The session's last write always stores the full state. The caller must not hold s.mu.
+func (s *Session) shrink(w *ownership.Write) {
+	d, v, state := &s.delta, &w.Value, w.Value.State
+	if d.skip--; d.skip >= 0 || w.Last || len(state) < s.table.cfg.MinBaseBytes {
 		d.base = nil
 		return
 	}
 	if d.base != nil {
 		delta := d.base.AppendDelta(nil, state)
 		if d.writes, d.bytes = d.writes+1, d.bytes+len(delta); d.bytes <= len(state) {
-			v.Base, v.State = d.id, delta
+			if v.Base, v.State = d.id, delta; !w.Inherited {
+				d.spare = state
+			}
 			return
 		}
 		if d.base = nil; d.writes < minBaseWrites {
@@ -56,7 +68,7 @@ func (s *Session) shrink(v *ownership.Value, version string, last bool) {
 		}
 	}
 	id := directory.RandomSerial() | 1
-	stored := directory.EncodeBase(state, version)
+	stored := directory.EncodeBase(state, w.IfVersion)
 	if _, err := s.Store.Put(s.env.Ctx, statestore.BaseKey(s.storeKey, id), stored, ""); err != nil {
 		return // the write of the whole state reports the error, if it has the same cause
 	}

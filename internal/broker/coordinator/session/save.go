@@ -103,7 +103,7 @@ func (s *Session) saveOnce() (more bool) {
 	}
 	s.table.writes.Inc()
 	if !w.Inherited {
-		w.Value.State = s.handler.Encode(make([]byte, 0, s.size+s.size/8))
+		w.Value.State = s.handler.Encode(s.delta.takeBuffer(s.size))
 	}
 	s.size = len(w.Value.State)
 	withEntries := s.outbox.Take()
@@ -129,7 +129,7 @@ func (s *Session) saveOnce() (more bool) {
 
 // put performs a write, together with the entries that the outbox has taken for it. The caller must not hold s.mu.
 func (s *Session) put(w *ownership.Write, withEntries bool) (r ownership.Result) {
-	s.shrink(&w.Value, w.IfVersion, w.Last)
+	s.shrink(w)
 	r.Epoch = s.Store.LeaderEpoch(s.Key) // read before the write, whose success then confirms ownership in this epoch
 	if withEntries {
 		r.Version, r.Err = s.outbox.Put(s.storeKey, w.Value.Append(nil), w.IfVersion)
