@@ -92,11 +92,13 @@ floor_commit=8033b700
 
 below_floor() { ! git merge-base --is-ancestor "$floor_commit" "$1"; }
 
+# unpack_release COMMIT puts the files of a released commit in $scratch/COMMIT, unless the stage has done so already.
+unpack_release() { [ -d "$scratch/$1" ] || git archive --prefix="$1/" "$1" | tar -x -C "$scratch"; }
+
 # build_release COMMIT builds a released commit as $scratch/quire-COMMIT, unless the stage has done so already.
 build_release() {
 	[ ! -e "$scratch/quire-$1" ] || return 0
-	mkdir "$scratch/$1"
-	git archive "$1" | tar -x -C "$scratch/$1"
+	unpack_release "$1"
 	go -C "$scratch/$1" build -o "$scratch/quire-$1" ./cmd/quire
 }
 

@@ -4,8 +4,10 @@ package cli_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io/fs"
 	"os"
@@ -13,8 +15,10 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
@@ -23,10 +27,19 @@ import (
 	"github.com/quirelog/quire/internal/testing/testscale"
 )
 
+// The soak runs the scripts of released commits with these; see .ci/released.sh.
+var (
+	releasedScripts = flag.String("released-scripts", "", "run the scripts in this directory, and continue after a line that fails")
+	releasedClient  = os.Getenv("RELEASED_CLIENT") // a program that runs every command except serve
+)
+
 func TestMain(m *testing.M) {
 	testscale.Overlap(4)
 	testscript.Main(m, map[string]func(){
 		"quire": func() {
+			if releasedClient != "" && !slices.Contains(os.Args, "serve") {
+				panic(syscall.Exec(releasedClient, os.Args, os.Environ()))
+			}
 			os.Exit(cli.Main(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Environ()))
 		},
 	})
@@ -40,12 +53,14 @@ func TestScripts(t *testing.T) {
 		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 	}
 	testscript.Run(t, testscript.Params{
-		Dir:                 "testdata/script",
+		Dir:                 cmp.Or(*releasedScripts, "testdata/script"),
+		ContinueOnError:     *releasedScripts != "",
 		RequireExplicitExec: true,
 		Cmds:                scriptCommands,
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("LONG", strings.Repeat("x", 5000))
 			e.Setenv("QUIRE_ADDR", "127.0.0.1:1")
+			e.Setenv("RELEASED_CLIENT", releasedClient)
 			e.Values[processKey{}] = &processes{}
 			return nil
 		},
@@ -88,7 +103,11 @@ func exits(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(err)
 	got := 0
 	var exit *exec.ExitError
-	err = ts.Exec(args[1], args[2:]...)
+	line := args[1:]
+	if *releasedScripts != "" { // a broker that the release refused to start may run now
+		line = append([]string{"timeout", fmt.Sprint(waitTimeout.Seconds())}, line...)
+	}
+	err = ts.Exec(line[0], line[1:]...)
 	if errors.As(err, &exit) {
 		got = exit.ExitCode()
 	} else {
