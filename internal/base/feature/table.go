@@ -49,10 +49,11 @@ const (
 	TimeSummaries
 	KafkaConfigs
 	LimitsReached
-	StopNotices
+	PlannedMoves
 	KafkaConsumers
 	RetentionEvicts
 	QueueFences
+	RedriveInbox
 
 	count
 )
@@ -105,10 +106,11 @@ var table = [count]Row{
 	TimeSummaries:   {10, "the index for seeking by a Kafka record's time"},
 	KafkaConfigs:    {10, "storing the Kafka configs that have no setting"},
 	LimitsReached:   {10, "showing in the status that a node rejects clients at a limit"},
-	StopNotices:     {10, "giving no leadership to a node that is stopping"},
+	PlannedMoves:    {10, "giving no leadership to a node that is stopping or catching up, and keeping leases when a full disk moves their queue"},
 	KafkaConsumers:  {10, "letting the consumer of a Kafka group in without a permission on the topics that it no longer reads"},
 	RetentionEvicts: {10, "reporting the keys that retention removes from a cache as deletes"},
 	QueueFences:     {10, "one fence for the writes of a queue, and deletions of queues that are finished after a crash"},
+	RedriveInbox:    {10, "redriven jobs that wait in runs, like retries"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

@@ -90,7 +90,7 @@ func (h *Host) RecallSessions(ctx context.Context, store int) {
 			continue
 		}
 		calls.Go(func() {
-			if _, err := rpc.RecallSessions.Call(ctx, h.cfg.RPC, n.Store, &peerpb.MoveReaderRequest{Store: uint32(store)}); err != nil {
+			if _, err := rpc.RecallSessions.Call(ctx, h.cfg.RPC, n.Store, &peerpb.RecallSessionsRequest{Store: uint32(store)}); err != nil {
 				h.cfg.Log.Info("failed to recall the queues of a state store, so any leases that the peer holds will end",
 					"topic", statestore.StateTopics()[store], "peer", n.Name, "err", err)
 			}
@@ -101,7 +101,7 @@ func (h *Host) RecallSessions(ctx context.Context, store int) {
 
 // ServeRecalls passes the calls of RecallSessions at other nodes to save. It may be called only once.
 func (h *Host) ServeRecalls(save func(ctx context.Context, store int)) {
-	rpc.RecallSessions.Handle(h.cfg.RPC, func(ctx context.Context, q *peerpb.MoveReaderRequest) (*peerpb.Done, error) {
+	rpc.RecallSessions.Handle(h.cfg.RPC, func(ctx context.Context, q *peerpb.RecallSessionsRequest) (*peerpb.Done, error) {
 		save(ctx, int(q.Store))
 		return &peerpb.Done{}, nil
 	})

@@ -71,5 +71,5 @@ func (c *Cluster) probeProcess(r peer.Remote, addr string) (old bool, err error)
 
 // reportsDeclining returns whether this node's lease renewals say that it declines leaders. A node at the floor would ignore that.
 func (m *Members) reportsDeclining() bool {
-	return m.DeclinesLeaders(m.self) && m.Level().Has(feature.StopNotices)
+	return m.DeclinesLeaders(m.self) && m.Level().Has(feature.PlannedMoves)
 }

@@ -53,7 +53,7 @@ func (c *Cluster) sendRenewals() {
 			Sent: int64(r.Sent), Dropped: exceptionsToPB(r.Dropped), ClockUs: int64(clock), ClusterTimeUs: int64(clusterTime), DiskFull: full,
 			ReserveBytes: reserve, Written: c.Store.Written(), Load: c.Members.Load(c.Owner.Store), KeyMemoryLow: c.Members.keyMemory.here(),
 			DiskStalled: report.DiskStalled, FailedOutbound: outbound, FailedInbound: inbound, Excluded: faultToPB(verdict.Exclusion(n.Store)),
-			Stopping: c.Members.reportsDeclining(),
+			Declining: c.Members.reportsDeclining(),
 		})
 	}
 }
@@ -80,7 +80,7 @@ func (c *Cluster) lease(from peer.Remote, m *peer.Message) error {
 	report := liveness.Report{DiskStalled: r.DiskStalled, Failed: linksFromPB(r.FailedOutbound, r.FailedInbound)}
 	c.monitor.record(from.Store, report, faultFromPB(r.Excluded))
 	c.Members.keyMemory.set(from.Store, r.KeyMemoryLow)
-	c.Members.lifecycle.setDeclining(from.Store, r.Stopping)
+	c.Members.lifecycle.setDeclining(from.Store, r.Declining)
 	c.Members.loads.set(from.Store, storeLoad{r.Load, time.Now()})
 	c.progress.observe(from.Store, from.Process, r.Written)
 	if r.ClockUs != 0 {

@@ -132,8 +132,8 @@ var (
 	// ReleaseAppends ends a hold, and returns the commit positions of the node's ranges.
 	ReleaseAppends = method[peerpb.HoldRequest, peerpb.ReleaseResponse](Spec{Number: 33, Name: "a consistent cut"})
 	// RecallSessions returns once the node has saved the groups and queues that it still has in a state store. Their requests wait
-	// for it, so its timeout is short. Only the request's store is set. Nodes at the floor do not serve it.
-	RecallSessions = method[peerpb.MoveReaderRequest, peerpb.Done](Spec{
+	// for it, so its timeout is short. Nodes at the floor do not serve it.
+	RecallSessions = method[peerpb.RecallSessionsRequest, peerpb.Done](Spec{
 		Number: 35, Name: "recalling groups and queues", Timeout: 3 * time.Second, Idempotent: true,
 	})
 )

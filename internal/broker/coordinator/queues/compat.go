@@ -43,12 +43,9 @@ func (q *instance) canShardInOrder() bool {
 	return !q.state.Ordered || !q.state.Partitioned() || q.b.Level().Has(feature.ShardPositions)
 }
 
-// inboxFeature is a feature of the level from which all owners of a queue move redriven jobs into runs.
-const inboxFeature = feature.ShardPositions
-
 // indexForOlderOwners returns the write of the index entry by which an older owner finds the redriven job with the given key.
 func (q *instance) indexForOlderOwners(key []byte) []leader.KeyWrite {
-	if q.b.Level().Has(inboxFeature) {
+	if q.b.Level().Has(feature.RedriveInbox) {
 		return nil
 	}
 	return []leader.KeyWrite{{Key: indexEntryOf(key), Value: []byte{1}}}

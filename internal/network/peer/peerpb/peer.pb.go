@@ -2677,8 +2677,8 @@ type Renewal struct {
 	ReserveBytes int64 `protobuf:"varint,12,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"`
 	// Level 9: the sender has no memory for new keys, or soon may not.
 	KeyMemoryLow bool `protobuf:"varint,13,opt,name=key_memory_low,json=keyMemoryLow,proto3" json:"key_memory_low,omitempty"`
-	// Level 10: the sender is shutting down, and must be given no range to lead.
-	Stopping      bool `protobuf:"varint,14,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	// Level 10: the sender is shutting down or still catching up, and must be given no range to lead.
+	Declining     bool `protobuf:"varint,14,opt,name=declining,proto3" json:"declining,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2804,9 +2804,9 @@ func (x *Renewal) GetKeyMemoryLow() bool {
 	return false
 }
 
-func (x *Renewal) GetStopping() bool {
+func (x *Renewal) GetDeclining() bool {
 	if x != nil {
-		return x.Stopping
+		return x.Declining
 	}
 	return false
 }
@@ -3595,7 +3595,7 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12'\n" +
 	"\x0ffailed_outbound\x18\x03 \x03(\fR\x0efailedOutbound\x12%\n" +
-	"\x0efailed_inbound\x18\x04 \x03(\fR\rfailedInbound\"\xef\x03\n" +
+	"\x0efailed_inbound\x18\x04 \x03(\fR\rfailedInbound\"\xf1\x03\n" +
 	"\aRenewal\x12\x12\n" +
 	"\x04sent\x18\x01 \x01(\x03R\x04sent\x122\n" +
 	"\adropped\x18\x02 \x03(\v2\x18.quire.peer.v1.ExceptionR\adropped\x12\x19\n" +
@@ -3610,8 +3610,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	" \x01(\v2\x18.quire.peer.v1.NodeFaultR\bexcluded\x12&\n" +
 	"\x0fcluster_time_us\x18\v \x01(\x03R\rclusterTimeUs\x12#\n" +
 	"\rreserve_bytes\x18\f \x01(\x03R\freserveBytes\x12$\n" +
-	"\x0ekey_memory_low\x18\r \x01(\bR\fkeyMemoryLow\x12\x1a\n" +
-	"\bstopping\x18\x0e \x01(\bR\bstopping\"M\n" +
+	"\x0ekey_memory_low\x18\r \x01(\bR\fkeyMemoryLow\x12\x1c\n" +
+	"\tdeclining\x18\x0e \x01(\bR\tdeclining\"M\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04sent\x18\x01 \x01(\x03R\x04sent\x120\n" +
 	"\x06except\x18\x02 \x03(\v2\x18.quire.peer.v1.ExceptionR\x06except\"7\n" +

@@ -2284,9 +2284,9 @@ func (m *Renewal) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.Stopping {
+	if m.Declining {
 		i--
-		if m.Stopping {
+		if m.Declining {
 			dAtA[i] = 1
 		} else {
 			dAtA[i] = 0
@@ -3871,7 +3871,7 @@ func (m *Renewal) SizeVT() (n int) {
 	if m.KeyMemoryLow {
 		n += 2
 	}
-	if m.Stopping {
+	if m.Declining {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -10567,7 +10567,7 @@ func (m *Renewal) UnmarshalVT(dAtA []byte) error {
 			m.KeyMemoryLow = bool(v != 0)
 		case 14:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Stopping", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Declining", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -10584,7 +10584,7 @@ func (m *Renewal) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
-			m.Stopping = bool(v != 0)
+			m.Declining = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -146,6 +146,51 @@ func (*MoveReaderResponse) Descriptor() ([]byte, []int) {
 	return file_quire_peer_v1_placement_proto_rawDescGZIP(), []int{1}
 }
 
+// Level 10: RecallSessionsRequest asks a node to save and close the groups and queues that it still has in a state store.
+type RecallSessionsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Store         uint32                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecallSessionsRequest) Reset() {
+	*x = RecallSessionsRequest{}
+	mi := &file_quire_peer_v1_placement_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecallSessionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecallSessionsRequest) ProtoMessage() {}
+
+func (x *RecallSessionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_peer_v1_placement_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecallSessionsRequest.ProtoReflect.Descriptor instead.
+func (*RecallSessionsRequest) Descriptor() ([]byte, []int) {
+	return file_quire_peer_v1_placement_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RecallSessionsRequest) GetStore() uint32 {
+	if x != nil {
+		return x.Store
+	}
+	return 0
+}
+
 var File_quire_peer_v1_placement_proto protoreflect.FileDescriptor
 
 const file_quire_peer_v1_placement_proto_rawDesc = "" +
@@ -159,7 +204,9 @@ const file_quire_peer_v1_placement_proto_rawDesc = "" +
 	"\vkafka_group\x18\x05 \x01(\tR\n" +
 	"kafkaGroup\x12\x16\n" +
 	"\x06tenant\x18\x06 \x01(\tR\x06tenant\"\x14\n" +
-	"\x12MoveReaderResponseB?Z=github.com/quirelog/quire/internal/network/peer/peerpb;peerpbb\x06proto3"
+	"\x12MoveReaderResponse\"-\n" +
+	"\x15RecallSessionsRequest\x12\x14\n" +
+	"\x05store\x18\x01 \x01(\rR\x05storeB?Z=github.com/quirelog/quire/internal/network/peer/peerpb;peerpbb\x06proto3"
 
 var (
 	file_quire_peer_v1_placement_proto_rawDescOnce sync.Once
@@ -173,10 +220,11 @@ func file_quire_peer_v1_placement_proto_rawDescGZIP() []byte {
 	return file_quire_peer_v1_placement_proto_rawDescData
 }
 
-var file_quire_peer_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_quire_peer_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_quire_peer_v1_placement_proto_goTypes = []any{
-	(*MoveReaderRequest)(nil),  // 0: quire.peer.v1.MoveReaderRequest
-	(*MoveReaderResponse)(nil), // 1: quire.peer.v1.MoveReaderResponse
+	(*MoveReaderRequest)(nil),     // 0: quire.peer.v1.MoveReaderRequest
+	(*MoveReaderResponse)(nil),    // 1: quire.peer.v1.MoveReaderResponse
+	(*RecallSessionsRequest)(nil), // 2: quire.peer.v1.RecallSessionsRequest
 }
 var file_quire_peer_v1_placement_proto_depIdxs = []int32{
 	0, // [0:0] is the sub-list for method output_type
@@ -197,7 +245,7 @@ func file_quire_peer_v1_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_peer_v1_placement_proto_rawDesc), len(file_quire_peer_v1_placement_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
