@@ -74,20 +74,17 @@ func (cn *conn) reportsDead(ctx context.Context, suspect *conn) bool {
 	return false
 }
 
-// isNodeDead reports whether the node listening on addrs is dead. Several nodes may advertise the same address,
-// such as [::]:4600, so it returns false if any matching node is alive.
+// isNodeDead reports whether the node behind a connection is dead, given the dialed address and the one that its broker
+// advertises. The latter counts if any node has it, because on the client's network an address can lead to another node. Several
+// nodes may advertise the same address, such as [::]:4600, so it returns false if any matching node is alive.
 func isNodeDead(nodes []*quirev1.Node, addrs []string) bool {
-	dead := false
-	for _, n := range nodes {
-		if n.Listen == "" || !slices.Contains(addrs, n.Listen) {
-			continue
+	for _, addr := range slices.Backward(addrs) {
+		matching := slices.DeleteFunc(slices.Clone(nodes), func(n *quirev1.Node) bool { return addr == "" || n.Listen != addr })
+		if len(matching) > 0 {
+			return !slices.ContainsFunc(matching, (*quirev1.Node).GetAlive)
 		}
-		if n.Alive {
-			return false
-		}
-		dead = true
 	}
-	return dead
+	return false
 }
 
 // replace makes the client use the given new connection instead of cn. It returns false if cn is no longer the

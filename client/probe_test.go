@@ -189,3 +189,15 @@ func TestProbeIgnoresDeadNodeWithSharedAddress(t *testing.T) {
 		})
 	}
 }
+
+func TestProbeIdentifiesBrokerByItsOwnAddress(t *testing.T) {
+	nodes := []*quirev1.Node{{Listen: "a:1", Alive: true}, {Listen: "b:2"}, {Listen: "[::]:3"}, {Listen: "[::]:3", Alive: true}, {}}
+	for _, c := range []struct {
+		dialed, advertised string
+		dead               bool
+	}{{"a:1", "b:2", true}, {"b:2", "a:1", false}, {"b:2", "", true}, {"proxy:9", "[::]:3", false}, {"proxy:9", "", false}} {
+		if got := isNodeDead(nodes, []string{c.dialed, c.advertised}); got != c.dead {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
