@@ -12,7 +12,7 @@ import (
 // goroutines or use clocks, files, sockets, random sources or the environment, so that a whole cluster can be
 // simulated from one seed.
 var pureCores = []string{
-	"record", "status", "internal/base/backoff", "internal/base/feature", "internal/base/keyspace", "internal/base/sentinel", "internal/base/varint", "internal/format/batch",
+	"record", "status", "internal/base/backoff", "internal/base/deltalist", "internal/base/feature", "internal/base/keyspace", "internal/base/sentinel", "internal/base/varint", "internal/format/batch",
 	"internal/format/cursors", "internal/metadata/catalog", "internal/metadata/catalog/catalogpb",
 	"internal/state/producers", "internal/metadata/multiraft", "internal/replication/quorum",
 	"internal/metadata/liveness", "internal/metadata/planner", "internal/replication/leader", "internal/state/keyindex", "internal/state/cache",
