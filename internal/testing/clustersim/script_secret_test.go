@@ -35,6 +35,7 @@ func TestRetiredSecretSurvivesPowerFailures(t *testing.T) {
 		n1.kill(true)
 		n2.kill(true)
 		n3.held--
+		n3.missedRotation = true
 		time.Sleep(20 * time.Second)
 		wantAlive := func(want int) {
 			w.eventually("alive", func(ctx context.Context) error {

@@ -36,9 +36,9 @@ type countsModel struct {
 
 // countsWorkload checks the numbers of a quiet queue, in its description and in the listing, against the fates of its jobs.
 func countsWorkload(w *world) {
-	m := &countsModel{logModel: w.emptyLog("counted"), ordered: chance(2), fates: map[int]jobFate{}}
+	m := &countsModel{logModel: w.emptyLog("census"), ordered: chance(2), fates: map[int]jobFate{}}
 	w.configureQueue(m.topic, m.ordered)
-	producer, worker := w.actor("counted-producer"), w.slowActor("counted-worker")
+	producer, worker := w.actor("census-producer"), w.slowActor("census-worker")
 	w.repeat(func(ctx context.Context) {
 		m.enqueue(ctx, producer, pick(fateDone, fateDone, fateDead, fateRetrying, fateDelayed, fateBlocked))
 	})
@@ -82,7 +82,7 @@ func (m *countsModel) settle(ctx context.Context, job client.Job) error {
 	case fateRetrying:
 		return job.Nack(ctx, "later", longWait)
 	case fateDelayed, fateBlocked, fateReady:
-		m.w.failf("counted-job-delivered", "job %d was delivered, although it must wait", n)
+		m.w.failf("census-job-delivered", "job %d was delivered, although it must wait", n)
 	}
 	return job.Ack(ctx)
 }
