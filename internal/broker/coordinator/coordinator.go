@@ -185,6 +185,9 @@ func (c *Coordinator) Close() {
 	c.env.Close()
 }
 
+// Abort ends the retries of all state writes, and so releases the requests that perform one. Close must still be called.
+func (c *Coordinator) Abort() { c.env.Cancel() }
+
 // HandOver transfers all groups and queues of this broker to other brokers; see session.Table.HandOver.
 func (c *Coordinator) HandOver(ctx context.Context, move func(context.Context)) {
 	c.sessions.HandOver(ctx, func(int) bool { return true }, move)

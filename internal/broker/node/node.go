@@ -196,6 +196,7 @@ func (b *Broker) HandOverLast(ctx context.Context) {
 // requests that would otherwise wait for a quorum until Close, which must still be called.
 func (b *Broker) Abort() {
 	b.cancel()
+	b.Coordinator.Abort()
 	b.Topics.Abort(b.tasks.Stop)
 }
 

@@ -53,6 +53,9 @@ func NewEnv(log *slog.Logger, registry prometheus.Registerer, quotas Quotas) *En
 // Go runs f in a goroutine that Close waits for. After Close, it returns false and does not run f.
 func (e *Env) Go(f func()) bool { return e.tasks.Go(f) }
 
+// Cancel cancels Ctx, without waiting for anything.
+func (e *Env) Cancel() { e.stop() }
+
 // Close cancels Ctx and waits for all goroutines. It is idempotent.
 func (e *Env) Close() {
 	e.stop()
