@@ -49,7 +49,7 @@ func TestAbortReleasesRequestThatWritesQueueState(t *testing.T) {
 		}()
 		synctest.Wait()
 		b.Abort()
-		if time.Sleep(time.Second); len(acked) == 0 {
+		if <-time.After(time.Second); len(acked) == 0 {
 			t.Fatal("the request still waits for its write, so it would keep the broker from closing")
 		}
 		if err := <-acked; err == nil {
