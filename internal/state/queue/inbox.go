@@ -21,7 +21,7 @@ type KeyedCopy struct {
 	Due   ident.Timestamp
 }
 
-// newJobs returns those of the entries, which were read from the inbox, whose jobs the queue has not taken in before.
+// newJobs filters entries from the inbox, and keeps the jobs that the queue has not taken in yet.
 func (w *Schedule) newJobs(found []schedule.Entry) []schedule.Entry {
 	superseded := make(map[KeyedCopy]bool, len(w.Superseded))
 	for _, c := range w.Superseded {

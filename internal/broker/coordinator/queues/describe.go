@@ -14,7 +14,7 @@ import (
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
-// describer reports a queue's settings, numbers and activity. The numbers come from rq.Tally, as those of listings and metrics do.
+// describer reports a queue's settings, numbers and activity. Like listings and metrics, it gets the numbers from rq.Tally.
 // The activity, such as consumers and rates, is only in the memory of each shard: describeOwn reports it, and addPart sums it.
 type describer struct {
 	q        *instance

@@ -21,7 +21,7 @@ type surveyor struct {
 	shards  []shardSnapshot
 }
 
-// shardSnapshot is what a surveyor needs of a shard's state.
+// shardSnapshot holds the parts of a shard's state that a surveyor reads.
 type shardSnapshot struct {
 	census  rq.Census
 	skipped rq.Skipped
