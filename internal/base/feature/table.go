@@ -54,6 +54,8 @@ const (
 	RetentionEvicts
 	QueueFences
 	RedriveInbox
+	RetryDelays
+	JobErrors
 
 	count
 )
@@ -111,6 +113,8 @@ var table = [count]Row{
 	RetentionEvicts: {10, "reporting the keys that retention removes from a cache as deletes"},
 	QueueFences:     {10, "one fence for the writes of a queue, and deletions of queues that are finished after a crash"},
 	RedriveInbox:    {10, "redriven jobs that wait in runs, like retries"},
+	RetryDelays:     {10, "`max-backoff`, and a queue's `backoff` in place of a worker's own delay"},
+	JobErrors:       {10, "keeping the errors of a job's attempts"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

@@ -229,7 +229,9 @@ type JobResponse struct {
 	DiedUs     int64  `protobuf:"varint,13,opt,name=died_us,json=diedUs,proto3" json:"died_us,omitempty"`
 	DeadLetter string `protobuf:"bytes,14,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	// The job is done because of a recent cancellation.
-	Canceled      bool `protobuf:"varint,15,opt,name=canceled,proto3" json:"canceled,omitempty"`
+	Canceled bool `protobuf:"varint,15,opt,name=canceled,proto3" json:"canceled,omitempty"`
+	// Level 10: the job's last failed attempts, oldest first. A job that is done has none.
+	Errors        []*JobError `protobuf:"bytes,20,rep,name=errors,proto3" json:"errors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -369,11 +371,18 @@ func (x *JobResponse) GetCanceled() bool {
 	return false
 }
 
+func (x *JobResponse) GetErrors() []*JobError {
+	if x != nil {
+		return x.Errors
+	}
+	return nil
+}
+
 var File_quire_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_quire_v1_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x13quire/v1/jobs.proto\x12\bquire.v1\"\xc2\x01\n" +
+	"\x13quire/v1/jobs.proto\x12\bquire.v1\x1a\x15quire/v1/native.proto\"\xc2\x01\n" +
 	"\n" +
 	"JobRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
@@ -384,7 +393,7 @@ const file_quire_v1_jobs_proto_rawDesc = "" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CANCEL\x10\x01\x12\x0e\n" +
 	"\n" +
-	"ACTION_RUN\x10\x02\"\xaf\x04\n" +
+	"ACTION_RUN\x10\x02\"\xdb\x04\n" +
 	"\vJobResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x121\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1b.quire.v1.JobResponse.StateR\x05state\x12\x1a\n" +
@@ -404,7 +413,8 @@ const file_quire_v1_jobs_proto_rawDesc = "" +
 	"\adied_us\x18\r \x01(\x03R\x06diedUs\x12\x1f\n" +
 	"\vdead_letter\x18\x0e \x01(\tR\n" +
 	"deadLetter\x12\x1a\n" +
-	"\bcanceled\x18\x0f \x01(\bR\bcanceled\"v\n" +
+	"\bcanceled\x18\x0f \x01(\bR\bcanceled\x12*\n" +
+	"\x06errors\x18\x14 \x03(\v2\x12.quire.v1.JobErrorR\x06errors\"v\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSTATE_WAITING\x10\x01\x12\x11\n" +
@@ -434,15 +444,17 @@ var file_quire_v1_jobs_proto_goTypes = []any{
 	(JobResponse_State)(0), // 1: quire.v1.JobResponse.State
 	(*JobRequest)(nil),     // 2: quire.v1.JobRequest
 	(*JobResponse)(nil),    // 3: quire.v1.JobResponse
+	(*JobError)(nil),       // 4: quire.v1.JobError
 }
 var file_quire_v1_jobs_proto_depIdxs = []int32{
 	0, // 0: quire.v1.JobRequest.action:type_name -> quire.v1.JobRequest.Action
 	1, // 1: quire.v1.JobResponse.state:type_name -> quire.v1.JobResponse.State
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	4, // 2: quire.v1.JobResponse.errors:type_name -> quire.v1.JobError
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_jobs_proto_init() }
@@ -450,6 +462,7 @@ func file_quire_v1_jobs_proto_init() {
 	if File_quire_v1_jobs_proto != nil {
 		return
 	}
+	file_quire_v1_native_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

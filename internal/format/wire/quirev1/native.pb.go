@@ -531,7 +531,7 @@ func (x SettleRequest_Verdict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SettleRequest_Verdict.Descriptor instead.
 func (SettleRequest_Verdict) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{79, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{80, 0}
 }
 
 // HelloRequest is the first frame of a connection, from the client.
@@ -6353,7 +6353,9 @@ type QueueRecord struct {
 	Counter bool `protobuf:"varint,11,opt,name=counter,proto3" json:"counter,omitempty"`
 	// The record was a dead letter that a redrive has returned to this queue alone. Later changes of its key may have
 	// been delivered before it.
-	Redriven      bool `protobuf:"varint,12,opt,name=redriven,proto3" json:"redriven,omitempty"`
+	Redriven bool `protobuf:"varint,12,opt,name=redriven,proto3" json:"redriven,omitempty"`
+	// Level 10: the job's last failed attempts, oldest first. Absent in a claim.
+	Errors        []*JobError `protobuf:"bytes,20,rep,name=errors,proto3" json:"errors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6472,6 +6474,84 @@ func (x *QueueRecord) GetRedriven() bool {
 	return false
 }
 
+func (x *QueueRecord) GetErrors() []*JobError {
+	if x != nil {
+		return x.Errors
+	}
+	return nil
+}
+
+// JobError describes a failed attempt of a job.
+type JobError struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Attempt uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	TimeUs  int64                  `protobuf:"varint,2,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
+	// The holder of the lease, if it is known.
+	Consumer string `protobuf:"bytes,3,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	// The reason of the nack or reject, which may be empty, or a note that the lease expired.
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobError) Reset() {
+	*x = JobError{}
+	mi := &file_quire_v1_native_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobError) ProtoMessage() {}
+
+func (x *JobError) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobError.ProtoReflect.Descriptor instead.
+func (*JobError) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *JobError) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *JobError) GetTimeUs() int64 {
+	if x != nil {
+		return x.TimeUs
+	}
+	return 0
+}
+
+func (x *JobError) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+func (x *JobError) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // ClaimRequest leases records from a queue. The queue is created on first use.
 type ClaimRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6498,7 +6578,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[77]
+	mi := &file_quire_v1_native_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6510,7 +6590,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[77]
+	mi := &file_quire_v1_native_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6523,7 +6603,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{77}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ClaimRequest) GetTopic() string {
@@ -6604,7 +6684,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[78]
+	mi := &file_quire_v1_native_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6616,7 +6696,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[78]
+	mi := &file_quire_v1_native_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6629,7 +6709,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{78}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ClaimResponse) GetRecords() []*QueueRecord {
@@ -6665,15 +6745,17 @@ type SettleRequest struct {
 	DelayMs uint64 `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	// For an extend: the new lease duration, as in ClaimRequest.
 	LeaseMs uint64 `protobuf:"varint,6,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
-	// The reason for a nack or reject. It is stored in the dead letter.
-	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The reason for a nack or reject. It is stored with the job's errors, and in the dead letter.
+	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Level 10, for a nack without delay_ms: the delay if the queue has no backoff. The broker adds jitter.
+	DefaultDelayMs uint64 `protobuf:"varint,10,opt,name=default_delay_ms,json=defaultDelayMs,proto3" json:"default_delay_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6685,7 +6767,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[79]
+	mi := &file_quire_v1_native_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6698,7 +6780,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{79}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SettleRequest) GetTopic() string {
@@ -6750,6 +6832,13 @@ func (x *SettleRequest) GetReason() string {
 	return ""
 }
 
+func (x *SettleRequest) GetDefaultDelayMs() uint64 {
+	if x != nil {
+		return x.DefaultDelayMs
+	}
+	return 0
+}
+
 // SettleResponse is sent once the accepted receipts are durable.
 type SettleResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6761,7 +6850,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6773,7 +6862,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6786,7 +6875,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SettleResponse) GetRefused() []uint32 {
@@ -6806,7 +6895,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6818,7 +6907,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6831,7 +6920,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *QueueSettings) GetValues() map[string]string {
@@ -6851,7 +6940,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6863,7 +6952,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6876,7 +6965,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *DescribeQueueRequest) GetTopic() string {
@@ -6907,7 +6996,7 @@ type QueueRates struct {
 
 func (x *QueueRates) Reset() {
 	*x = QueueRates{}
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6919,7 +7008,7 @@ func (x *QueueRates) String() string {
 func (*QueueRates) ProtoMessage() {}
 
 func (x *QueueRates) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6932,7 +7021,7 @@ func (x *QueueRates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRates.ProtoReflect.Descriptor instead.
 func (*QueueRates) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *QueueRates) GetAcked() float64 {
@@ -6999,7 +7088,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7011,7 +7100,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7024,7 +7113,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *DescribeQueueResponse) GetSettings() *QueueSettings {
@@ -7183,7 +7272,7 @@ type QueueHolds struct {
 
 func (x *QueueHolds) Reset() {
 	*x = QueueHolds{}
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7195,7 +7284,7 @@ func (x *QueueHolds) String() string {
 func (*QueueHolds) ProtoMessage() {}
 
 func (x *QueueHolds) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7208,7 +7297,7 @@ func (x *QueueHolds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueHolds.ProtoReflect.Descriptor instead.
 func (*QueueHolds) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *QueueHolds) GetSuspects() uint64 {
@@ -7287,7 +7376,7 @@ type QueueCounts struct {
 
 func (x *QueueCounts) Reset() {
 	*x = QueueCounts{}
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7299,7 +7388,7 @@ func (x *QueueCounts) String() string {
 func (*QueueCounts) ProtoMessage() {}
 
 func (x *QueueCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7312,7 +7401,7 @@ func (x *QueueCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueCounts.ProtoReflect.Descriptor instead.
 func (*QueueCounts) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *QueueCounts) GetReady() uint64 {
@@ -7371,7 +7460,7 @@ type RetentionRisk struct {
 
 func (x *RetentionRisk) Reset() {
 	*x = RetentionRisk{}
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7383,7 +7472,7 @@ func (x *RetentionRisk) String() string {
 func (*RetentionRisk) ProtoMessage() {}
 
 func (x *RetentionRisk) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7396,7 +7485,7 @@ func (x *RetentionRisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRisk.ProtoReflect.Descriptor instead.
 func (*RetentionRisk) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RetentionRisk) GetSetting() string {
@@ -7433,7 +7522,7 @@ type ExtendedLease struct {
 
 func (x *ExtendedLease) Reset() {
 	*x = ExtendedLease{}
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7445,7 +7534,7 @@ func (x *ExtendedLease) String() string {
 func (*ExtendedLease) ProtoMessage() {}
 
 func (x *ExtendedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7458,7 +7547,7 @@ func (x *ExtendedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendedLease.ProtoReflect.Descriptor instead.
 func (*ExtendedLease) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ExtendedLease) GetConsumer() string {
@@ -7495,7 +7584,7 @@ type StuckTransactions struct {
 
 func (x *StuckTransactions) Reset() {
 	*x = StuckTransactions{}
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7507,7 +7596,7 @@ func (x *StuckTransactions) String() string {
 func (*StuckTransactions) ProtoMessage() {}
 
 func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7520,7 +7609,7 @@ func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckTransactions.ProtoReflect.Descriptor instead.
 func (*StuckTransactions) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *StuckTransactions) GetTopic() string {
@@ -7557,7 +7646,7 @@ type QueueConsumer struct {
 
 func (x *QueueConsumer) Reset() {
 	*x = QueueConsumer{}
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7569,7 +7658,7 @@ func (x *QueueConsumer) String() string {
 func (*QueueConsumer) ProtoMessage() {}
 
 func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7582,7 +7671,7 @@ func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
 func (*QueueConsumer) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *QueueConsumer) GetName() string {
@@ -7620,7 +7709,7 @@ type AlterQueueRequest struct {
 
 func (x *AlterQueueRequest) Reset() {
 	*x = AlterQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7632,7 +7721,7 @@ func (x *AlterQueueRequest) String() string {
 func (*AlterQueueRequest) ProtoMessage() {}
 
 func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7645,7 +7734,7 @@ func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueRequest.ProtoReflect.Descriptor instead.
 func (*AlterQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *AlterQueueRequest) GetTopic() string {
@@ -7685,7 +7774,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7697,7 +7786,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7710,7 +7799,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -7735,7 +7824,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7747,7 +7836,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7760,7 +7849,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -7805,7 +7894,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7817,7 +7906,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7830,7 +7919,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -7873,7 +7962,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7885,7 +7974,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7898,7 +7987,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -7932,7 +8021,7 @@ type SettleDeadLettersRequest struct {
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7944,7 +8033,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7957,7 +8046,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -8005,7 +8094,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8017,7 +8106,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8030,7 +8119,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -8074,7 +8163,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8086,7 +8175,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8099,7 +8188,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -8217,7 +8306,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8229,7 +8318,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8242,7 +8331,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -8279,7 +8368,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8291,7 +8380,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8304,7 +8393,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -8338,7 +8427,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8350,7 +8439,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8363,7 +8452,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -8392,7 +8481,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8404,7 +8493,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8417,7 +8506,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -8463,7 +8552,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8475,7 +8564,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8488,7 +8577,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -8568,7 +8657,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[104]
+	mi := &file_quire_v1_native_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8580,7 +8669,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[104]
+	mi := &file_quire_v1_native_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8593,7 +8682,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{104}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -8630,7 +8719,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[105]
+	mi := &file_quire_v1_native_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8642,7 +8731,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[105]
+	mi := &file_quire_v1_native_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8655,7 +8744,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{105}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -8698,7 +8787,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[106]
+	mi := &file_quire_v1_native_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8710,7 +8799,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[106]
+	mi := &file_quire_v1_native_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8723,7 +8812,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{106}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -8756,7 +8845,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[107]
+	mi := &file_quire_v1_native_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8768,7 +8857,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[107]
+	mi := &file_quire_v1_native_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8781,7 +8870,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{107}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -8804,7 +8893,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[108]
+	mi := &file_quire_v1_native_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8816,7 +8905,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[108]
+	mi := &file_quire_v1_native_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8829,7 +8918,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{108}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -8861,7 +8950,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[109]
+	mi := &file_quire_v1_native_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8873,7 +8962,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[109]
+	mi := &file_quire_v1_native_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8886,7 +8975,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{109}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{110}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -9418,7 +9507,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03sum\x18\x06 \x01(\x12R\x03sum\"0\n" +
 	"\x06Header\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\xe0\x02\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\x8c\x03\n" +
 	"\vQueueRecord\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\tR\areceipt\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x15\n" +
@@ -9433,8 +9522,14 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"expires_us\x18\n" +
 	" \x01(\x03R\texpiresUs\x12\x18\n" +
 	"\acounter\x18\v \x01(\bR\acounter\x12\x1a\n" +
-	"\bredriven\x18\f \x01(\bR\bredrivenB\x06\n" +
-	"\x04_key\"\xf9\x01\n" +
+	"\bredriven\x18\f \x01(\bR\bredriven\x12*\n" +
+	"\x06errors\x18\x14 \x03(\v2\x12.quire.v1.JobErrorR\x06errorsB\x06\n" +
+	"\x04_key\"q\n" +
+	"\bJobError\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x17\n" +
+	"\atime_us\x18\x02 \x01(\x03R\x06timeUs\x12\x1a\n" +
+	"\bconsumer\x18\x03 \x01(\tR\bconsumer\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xf9\x01\n" +
 	"\fClaimRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
@@ -9449,7 +9544,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x03(\v2\x15.quire.v1.QueueRecordR\arecords\x12!\n" +
 	"\fneeded_bytes\x18\x02 \x01(\rR\vneededBytes\x12\x1f\n" +
 	"\vclaim_again\x18\x03 \x01(\bR\n" +
-	"claimAgain\"\xf9\x02\n" +
+	"claimAgain\"\xa3\x03\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x129\n" +
@@ -9457,7 +9552,9 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\breceipts\x18\x04 \x03(\tR\breceipts\x12\x19\n" +
 	"\bdelay_ms\x18\x05 \x01(\x04R\adelayMs\x12\x19\n" +
 	"\blease_ms\x18\x06 \x01(\x04R\aleaseMs\x12\x16\n" +
-	"\x06reason\x18\a \x01(\tR\x06reason\"\x96\x01\n" +
+	"\x06reason\x18\a \x01(\tR\x06reason\x12(\n" +
+	"\x10default_delay_ms\x18\n" +
+	" \x01(\x04R\x0edefaultDelayMs\"\x96\x01\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vVERDICT_ACK\x10\x01\x12\x10\n" +
@@ -9670,7 +9767,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 116)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 117)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -9757,56 +9854,57 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*KeyValue)(nil),                  // 82: quire.v1.KeyValue
 	(*Header)(nil),                    // 83: quire.v1.Header
 	(*QueueRecord)(nil),               // 84: quire.v1.QueueRecord
-	(*ClaimRequest)(nil),              // 85: quire.v1.ClaimRequest
-	(*ClaimResponse)(nil),             // 86: quire.v1.ClaimResponse
-	(*SettleRequest)(nil),             // 87: quire.v1.SettleRequest
-	(*SettleResponse)(nil),            // 88: quire.v1.SettleResponse
-	(*QueueSettings)(nil),             // 89: quire.v1.QueueSettings
-	(*DescribeQueueRequest)(nil),      // 90: quire.v1.DescribeQueueRequest
-	(*QueueRates)(nil),                // 91: quire.v1.QueueRates
-	(*DescribeQueueResponse)(nil),     // 92: quire.v1.DescribeQueueResponse
-	(*QueueHolds)(nil),                // 93: quire.v1.QueueHolds
-	(*QueueCounts)(nil),               // 94: quire.v1.QueueCounts
-	(*RetentionRisk)(nil),             // 95: quire.v1.RetentionRisk
-	(*ExtendedLease)(nil),             // 96: quire.v1.ExtendedLease
-	(*StuckTransactions)(nil),         // 97: quire.v1.StuckTransactions
-	(*QueueConsumer)(nil),             // 98: quire.v1.QueueConsumer
-	(*AlterQueueRequest)(nil),         // 99: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 100: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 101: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 102: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 103: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 104: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 105: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 106: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 107: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 108: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 109: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 110: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 111: quire.v1.DescribeGroupResponse
-	(*Lag)(nil),                       // 112: quire.v1.Lag
-	(*GroupMember)(nil),               // 113: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 114: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 115: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 116: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 117: quire.v1.DeleteReaderResponse
-	nil,                               // 118: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 119: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 120: quire.v1.Tenant.QuotaEntry
-	nil,                               // 121: quire.v1.Identity.QuotaEntry
-	nil,                               // 122: quire.v1.Node.AttributesEntry
-	nil,                               // 123: quire.v1.QueueSettings.ValuesEntry
-	(*RotationRequest)(nil),           // 124: quire.v1.RotationRequest
-	(*RotationStatus)(nil),            // 125: quire.v1.RotationStatus
-	(*Problem)(nil),                   // 126: quire.v1.Problem
-	(*NodeUsage)(nil),                 // 127: quire.v1.NodeUsage
-	(*BucketStatus)(nil),              // 128: quire.v1.BucketStatus
+	(*JobError)(nil),                  // 85: quire.v1.JobError
+	(*ClaimRequest)(nil),              // 86: quire.v1.ClaimRequest
+	(*ClaimResponse)(nil),             // 87: quire.v1.ClaimResponse
+	(*SettleRequest)(nil),             // 88: quire.v1.SettleRequest
+	(*SettleResponse)(nil),            // 89: quire.v1.SettleResponse
+	(*QueueSettings)(nil),             // 90: quire.v1.QueueSettings
+	(*DescribeQueueRequest)(nil),      // 91: quire.v1.DescribeQueueRequest
+	(*QueueRates)(nil),                // 92: quire.v1.QueueRates
+	(*DescribeQueueResponse)(nil),     // 93: quire.v1.DescribeQueueResponse
+	(*QueueHolds)(nil),                // 94: quire.v1.QueueHolds
+	(*QueueCounts)(nil),               // 95: quire.v1.QueueCounts
+	(*RetentionRisk)(nil),             // 96: quire.v1.RetentionRisk
+	(*ExtendedLease)(nil),             // 97: quire.v1.ExtendedLease
+	(*StuckTransactions)(nil),         // 98: quire.v1.StuckTransactions
+	(*QueueConsumer)(nil),             // 99: quire.v1.QueueConsumer
+	(*AlterQueueRequest)(nil),         // 100: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 101: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 102: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 103: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 104: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 105: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 106: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 107: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 108: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 109: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 110: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 111: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 112: quire.v1.DescribeGroupResponse
+	(*Lag)(nil),                       // 113: quire.v1.Lag
+	(*GroupMember)(nil),               // 114: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 115: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 116: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 117: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 118: quire.v1.DeleteReaderResponse
+	nil,                               // 119: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 120: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 121: quire.v1.Tenant.QuotaEntry
+	nil,                               // 122: quire.v1.Identity.QuotaEntry
+	nil,                               // 123: quire.v1.Node.AttributesEntry
+	nil,                               // 124: quire.v1.QueueSettings.ValuesEntry
+	(*RotationRequest)(nil),           // 125: quire.v1.RotationRequest
+	(*RotationStatus)(nil),            // 126: quire.v1.RotationStatus
+	(*Problem)(nil),                   // 127: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 128: quire.v1.NodeUsage
+	(*BucketStatus)(nil),              // 129: quire.v1.BucketStatus
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	12,  // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
 	3,   // 1: quire.v1.Route.kind:type_name -> quire.v1.Route.Kind
 	11,  // 2: quire.v1.Route.nodes:type_name -> quire.v1.RouteNode
-	118, // 3: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	119, // 3: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	16,  // 4: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	16,  // 5: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
 	19,  // 6: quire.v1.CreateTopicRequest.layout:type_name -> quire.v1.RestoreLayout
@@ -9820,22 +9918,22 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	17,  // 14: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	4,   // 15: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	5,   // 16: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	119, // 17: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
-	124, // 18: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
+	120, // 17: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	125, // 18: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
 	47,  // 19: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
 	46,  // 20: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
 	48,  // 21: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	125, // 22: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
-	120, // 23: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	126, // 22: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
+	121, // 23: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
 	49,  // 24: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	121, // 25: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	122, // 25: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
 	57,  // 26: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
 	58,  // 27: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
 	56,  // 28: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	126, // 29: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
-	127, // 30: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	128, // 31: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
-	122, // 32: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	127, // 29: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	128, // 30: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	129, // 31: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
+	123, // 32: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
 	60,  // 33: quire.v1.ProduceRequest.target:type_name -> quire.v1.RestoreTarget
 	83,  // 34: quire.v1.Filter.headers:type_name -> quire.v1.Header
 	66,  // 35: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
@@ -9852,33 +9950,34 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	2,   // 46: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
 	82,  // 47: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
 	83,  // 48: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
-	84,  // 49: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
-	7,   // 50: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	123, // 51: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
-	89,  // 52: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	91,  // 53: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
-	94,  // 54: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
-	98,  // 55: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	97,  // 56: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
-	95,  // 57: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
-	96,  // 58: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
-	93,  // 59: quire.v1.DescribeQueueResponse.holds:type_name -> quire.v1.QueueHolds
-	89,  // 60: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	89,  // 61: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	84,  // 62: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	101, // 63: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	66,  // 64: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	112, // 65: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	113, // 66: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	97,  // 67: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
-	95,  // 68: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
-	112, // 69: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	66,  // 70: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	71,  // [71:71] is the sub-list for method output_type
-	71,  // [71:71] is the sub-list for method input_type
-	71,  // [71:71] is the sub-list for extension type_name
-	71,  // [71:71] is the sub-list for extension extendee
-	0,   // [0:71] is the sub-list for field type_name
+	85,  // 49: quire.v1.QueueRecord.errors:type_name -> quire.v1.JobError
+	84,  // 50: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
+	7,   // 51: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
+	124, // 52: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	90,  // 53: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	92,  // 54: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
+	95,  // 55: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
+	99,  // 56: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	98,  // 57: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
+	96,  // 58: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
+	97,  // 59: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
+	94,  // 60: quire.v1.DescribeQueueResponse.holds:type_name -> quire.v1.QueueHolds
+	90,  // 61: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	90,  // 62: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	84,  // 63: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	102, // 64: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	66,  // 65: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	113, // 66: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	114, // 67: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	98,  // 68: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
+	96,  // 69: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
+	113, // 70: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	66,  // 71: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	72,  // [72:72] is the sub-list for method output_type
+	72,  // [72:72] is the sub-list for method input_type
+	72,  // [72:72] is the sub-list for extension type_name
+	72,  // [72:72] is the sub-list for extension extendee
+	0,   // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -9909,7 +10008,7 @@ func file_quire_v1_native_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   116,
+			NumMessages:   117,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -767,7 +767,9 @@ type PeekQueueRequest struct {
 	// The `next` of the previous page; empty starts at the first.
 	After string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
 	// The maximum number of records, up to 1,000; 0 means 100.
-	Limit         uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Level 10: list only the jobs whose last error has this reason. It is empty for a job without errors.
+	Reason        *string `protobuf:"bytes,10,opt,name=reason,proto3,oneof" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -835,6 +837,13 @@ func (x *PeekQueueRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *PeekQueueRequest) GetReason() string {
+	if x != nil && x.Reason != nil {
+		return *x.Reason
+	}
+	return ""
 }
 
 type PeekQueueResponse struct {
@@ -970,7 +979,9 @@ type CountDeadReasonsRequest struct {
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	// The `next` of the previous page; empty starts at the first.
-	After         string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	After string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	// Level 10: count the jobs that wait for a retry instead, by the reason and time of their last error.
+	Retrying      bool `protobuf:"varint,10,opt,name=retrying,proto3" json:"retrying,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1024,6 +1035,13 @@ func (x *CountDeadReasonsRequest) GetAfter() string {
 		return x.After
 	}
 	return ""
+}
+
+func (x *CountDeadReasonsRequest) GetRetrying() bool {
+	if x != nil {
+		return x.Retrying
+	}
+	return false
 }
 
 type CountDeadReasonsResponse struct {
@@ -1363,13 +1381,16 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"\tretention\x18\x15 \x01(\v2\x17.quire.v1.RetentionRiskR\tretention\x12-\n" +
 	"\x06counts\x18( \x01(\v2\x15.quire.v1.QueueCountsR\x06counts\x12\x1f\n" +
 	"\vkafka_state\x182 \x01(\tR\n" +
-	"kafkaState\"\x84\x01\n" +
+	"kafkaState\"\xac\x01\n" +
 	"\x10PeekQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x18\n" +
 	"\adelayed\x18\x03 \x01(\bR\adelayed\x12\x14\n" +
 	"\x05after\x18\x04 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\rR\x05limit\"Y\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x1b\n" +
+	"\x06reason\x18\n" +
+	" \x01(\tH\x00R\x06reason\x88\x01\x01B\t\n" +
+	"\a_reason\"Y\n" +
 	"\x11PeekQueueResponse\x120\n" +
 	"\arecords\x18\x01 \x03(\v2\x16.quire.v1.PeekedRecordR\arecords\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\tR\x04next\"\x94\x01\n" +
@@ -1379,11 +1400,13 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"\bconsumer\x18\x03 \x01(\tR\bconsumer\x12\x1e\n" +
 	"\n" +
 	"unreadable\x18\x04 \x01(\tR\n" +
-	"unreadable\"[\n" +
+	"unreadable\"w\n" +
 	"\x17CountDeadReasonsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\tR\x05after\"t\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\x12\x1a\n" +
+	"\bretrying\x18\n" +
+	" \x01(\bR\bretrying\"t\n" +
 	"\x18CountDeadReasonsResponse\x12.\n" +
 	"\areasons\x18\x01 \x03(\v2\x14.quire.v1.DeadReasonR\areasons\x12\x14\n" +
 	"\x05other\x18\x02 \x01(\x04R\x05other\x12\x12\n" +
@@ -1470,6 +1493,7 @@ func file_quire_v1_readers_proto_init() {
 		return
 	}
 	file_quire_v1_native_proto_init()
+	file_quire_v1_readers_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
