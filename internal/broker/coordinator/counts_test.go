@@ -335,3 +335,18 @@ func (d *session) peekedIDs() (ids []string) {
 		}
 	}
 }
+
+// Nothing loads the queue after the restart, so the dead letter is not stored, but it must still raise its alert.
+func TestJobRejectedJustBeforeStopIsListedAsDead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		d := openCounted(t, fs)
+		d.produce("t", "a", "b")
+		d.fillQuota() // keeps the letter from being stored before the stop
+		d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
+		d.close()
+		if got := open(t, fs).listed(true); got.Dead != 1 || got.Lag.GetRecords() != 1 {
+			t.Errorf("listed with %d dead letters and a depth of %d, want 1 and 1", got.Dead, got.Lag.GetRecords())
+		}
+	})
+}

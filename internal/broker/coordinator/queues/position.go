@@ -42,6 +42,9 @@ func (svc *Service) Position(ctx context.Context, key, state []byte) (backlog.Po
 	topic, _ := svc.b.TopicName(ident.TopicID(key[1:]))
 	sv := svc.newSurveyor(topic)
 	sv.addStored(parts)
+	for i := range sv.shards {
+		sv.shards[i].census.CountDyingAsDead()
+	}
 	p := sv.position(ctx)
 	p.Paused, p.Generation, p.StoredAt = parts[0].Paused, parts[0].Generation, parts[0].StoredAt
 	return p, nil
