@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
 const (
@@ -110,9 +112,15 @@ func (h leaderHistory) add(subject, leader string) {
 
 // observe samples the witness's view of the leaders until ctx is done. Until the fault can be noticed, a range may still move to
 // the faulty node to balance an earlier imbalance. The fault did not cause that move, so the range's history starts after it.
+// Nor does a fault cause the move of a state store that spreads the shards of a busy queue.
 func (h leaderHistory) observe(ctx context.Context, witness, faulty *machine) {
-	began := time.Now()
-	for admin := witness.w.via(witness).Admin(); ctx.Err() == nil; sleep(ctx, 500*time.Millisecond) {
+	began, w := time.Now(), witness.w
+	shardings := w.shardings
+	for admin := w.via(witness).Admin(); ctx.Err() == nil; sleep(ctx, 500*time.Millisecond) {
+		if w.shardings != shardings {
+			shardings = w.shardings
+			h.restartStateStores(witness.catalog())
+		}
 		for _, r := range rangesOf(witness.catalog()) {
 			subject, leader := fmt.Sprint("range ", r.ID), witness.nameOf(r.Owner.Store)
 			if leader == faulty.name && time.Since(began) < detectionTime {
@@ -126,6 +134,13 @@ func (h leaderHistory) observe(ctx context.Context, witness, faulty *machine) {
 				h.add("the control plane", n.Name)
 			}
 		}
+	}
+}
+
+func (h leaderHistory) restartStateStores(list []*catalog.Topic) {
+	list = slices.DeleteFunc(slices.Clone(list), func(t *catalog.Topic) bool { return !strings.HasPrefix(t.Name, "_quire.readers") })
+	for _, r := range rangesOf(list) {
+		delete(h, fmt.Sprint("range ", r.ID))
 	}
 }
 

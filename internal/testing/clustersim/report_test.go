@@ -140,6 +140,9 @@ func (l brokerLog) Handle(_ context.Context, r slog.Record) error {
 		line += " " + attr.String()
 	}
 	l.w.logf("  %s %s %s", l.p.host, r.Level, line)
+	if r.Message == "sharded busy queue" {
+		l.w.shardings++
+	}
 	failure := r.Level >= slog.LevelError && (strings.Contains(r.Message, " stopped") || strings.Contains(r.Message, "damaged"))
 	if failure && !l.p.doomed && !l.p.stopping() {
 		l.w.failf("error-log", "%s: %s", l.p.host, line)
