@@ -51,6 +51,8 @@ const (
 	LimitsReached
 	PlannedMoves
 	KafkaConsumers
+	KafkaReset
+	ReaderHistory
 	RetentionEvicts
 	QueueFences
 	RedriveInbox
@@ -110,6 +112,8 @@ var table = [count]Row{
 	LimitsReached:   {10, "showing in the status that a node rejects clients at a limit"},
 	PlannedMoves:    {10, "giving no leadership to a node that is stopping or catching up, and keeping leases when a full disk moves their queue"},
 	KafkaConsumers:  {10, "letting the consumer of a Kafka group in without a permission on the topics that it no longer reads"},
+	KafkaReset:      {10, "`quire group reset --kafka`"},
+	ReaderHistory:   {10, "the last hour of a group or queue"},
 	RetentionEvicts: {10, "reporting the keys that retention removes from a cache as deletes"},
 	QueueFences:     {10, "one fence for the writes of a queue, and deletions of queues that are finished after a crash"},
 	RedriveInbox:    {10, "redriven jobs that wait in runs, like retries"},

@@ -145,6 +145,14 @@ const (
 	TypeEraseResponse Type = 151
 )
 
+// Frame types of progress.proto.
+const (
+	TypeReaderHistoryRequest    Type = 160
+	TypeReaderHistoryResponse   Type = 161
+	TypeResetKafkaGroupRequest  Type = 162
+	TypeResetKafkaGroupResponse Type = 163
+)
+
 // Frame types of jobs.proto.
 const (
 	TypeJobRequest  Type = 98
@@ -245,8 +253,14 @@ var requests = index(
 	row[quirev1.ResetGroupRequest, quirev1.ResetGroupResponse](TypeResetGroupRequest, Traits{
 		Class: Interruptible, Retry: RetryAlways, Mutates: true, Creates: true,
 	}),
+	row[quirev1.ResetKafkaGroupRequest, quirev1.ResetKafkaGroupResponse](TypeResetKafkaGroupRequest, Traits{
+		Class: Interruptible, Feature: feature.KafkaReset, FeatureName: "resetting a Kafka group", Retry: RetryAlways, Mutates: true,
+	}),
 
 	// Groups and queues.
+	row[quirev1.ReaderHistoryRequest, quirev1.ReaderHistoryResponse](TypeReaderHistoryRequest, Traits{
+		Class: Interruptible, Feature: feature.ReaderHistory, FeatureName: "the history of groups and queues", Retry: RetryAlways,
+	}),
 	row[quirev1.ListReadersRequest, quirev1.ListReadersResponse](TypeListReadersRequest, Traits{Class: Interruptible, Retry: RetryAlways}),
 	row[quirev1.ListReaderLagRequest, quirev1.ListReaderLagResponse](TypeListReaderLagRequest, Traits{
 		Class: Interruptible, Feature: feature.ReaderControl, Retry: RetryAlways,

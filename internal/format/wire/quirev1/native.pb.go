@@ -8546,8 +8546,10 @@ type DescribeGroupResponse struct {
 	// Set only for a Kafka group: Kafka's name for its state, and the number of partitions without an offset, which the lag omits.
 	KafkaState       string `protobuf:"bytes,12,opt,name=kafka_state,json=kafkaState,proto3" json:"kafka_state,omitempty"`
 	UncommittedParts uint32 `protobuf:"varint,13,opt,name=uncommitted_parts,json=uncommittedParts,proto3" json:"uncommitted_parts,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Level 10, only for a Kafka group: all partitions of the topic, in order.
+	Partitions    []*KafkaPartitionLag `protobuf:"bytes,14,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeGroupResponse) Reset() {
@@ -8643,6 +8645,102 @@ func (x *DescribeGroupResponse) GetUncommittedParts() uint32 {
 	return 0
 }
 
+func (x *DescribeGroupResponse) GetPartitions() []*KafkaPartitionLag {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// KafkaPartitionLag is the progress of a Kafka group in one partition.
+type KafkaPartitionLag struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition int32                  `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// The committed offset; unset if there is none.
+	Offset *int64 `protobuf:"varint,2,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
+	// The offset of the first readable record, and the high watermark.
+	Start int64 `protobuf:"varint,3,opt,name=start,proto3" json:"start,omitempty"`
+	End   int64 `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`
+	// The number of readable records from the committed offset on.
+	Lag uint64 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`
+	// The ID of the member to which the partition is assigned, if any.
+	Member        string `protobuf:"bytes,6,opt,name=member,proto3" json:"member,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaPartitionLag) Reset() {
+	*x = KafkaPartitionLag{}
+	mi := &file_quire_v1_native_proto_msgTypes[105]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaPartitionLag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaPartitionLag) ProtoMessage() {}
+
+func (x *KafkaPartitionLag) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[105]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaPartitionLag.ProtoReflect.Descriptor instead.
+func (*KafkaPartitionLag) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{105}
+}
+
+func (x *KafkaPartitionLag) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *KafkaPartitionLag) GetOffset() int64 {
+	if x != nil && x.Offset != nil {
+		return *x.Offset
+	}
+	return 0
+}
+
+func (x *KafkaPartitionLag) GetStart() int64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *KafkaPartitionLag) GetEnd() int64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *KafkaPartitionLag) GetLag() uint64 {
+	if x != nil {
+		return x.Lag
+	}
+	return 0
+}
+
+func (x *KafkaPartitionLag) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
 // Lag is how far a reader is behind the end.
 type Lag struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -8657,7 +8755,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[105]
+	mi := &file_quire_v1_native_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8669,7 +8767,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[105]
+	mi := &file_quire_v1_native_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8682,7 +8780,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{105}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -8719,7 +8817,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[106]
+	mi := &file_quire_v1_native_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8731,7 +8829,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[106]
+	mi := &file_quire_v1_native_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8744,7 +8842,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{106}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -8787,7 +8885,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[107]
+	mi := &file_quire_v1_native_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8799,7 +8897,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[107]
+	mi := &file_quire_v1_native_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8812,7 +8910,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{107}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -8845,7 +8943,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[108]
+	mi := &file_quire_v1_native_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8857,7 +8955,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[108]
+	mi := &file_quire_v1_native_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8870,7 +8968,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{108}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -8893,7 +8991,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[109]
+	mi := &file_quire_v1_native_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8905,7 +9003,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[109]
+	mi := &file_quire_v1_native_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8918,7 +9016,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{109}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -8950,7 +9048,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[110]
+	mi := &file_quire_v1_native_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8962,7 +9060,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[110]
+	mi := &file_quire_v1_native_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8975,7 +9073,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{110}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{111}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -9703,7 +9801,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x14DescribeGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x14\n" +
-	"\x05kafka\x18\x03 \x01(\bR\x05kafka\"\xe9\x02\n" +
+	"\x05kafka\x18\x03 \x01(\bR\x05kafka\"\xa6\x03\n" +
 	"\x15DescribeGroupResponse\x12\x16\n" +
 	"\x06cursor\x18\x01 \x01(\tR\x06cursor\x12\x1f\n" +
 	"\x03lag\x18\x02 \x01(\v2\r.quire.v1.LagR\x03lag\x12/\n" +
@@ -9715,7 +9813,18 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x06missed\x18\v \x01(\x04R\x06missed\x12\x1f\n" +
 	"\vkafka_state\x18\f \x01(\tR\n" +
 	"kafkaState\x12+\n" +
-	"\x11uncommitted_parts\x18\r \x01(\rR\x10uncommittedParts\"Z\n" +
+	"\x11uncommitted_parts\x18\r \x01(\rR\x10uncommittedParts\x12;\n" +
+	"\n" +
+	"partitions\x18\x0e \x03(\v2\x1b.quire.v1.KafkaPartitionLagR\n" +
+	"partitions\"\xab\x01\n" +
+	"\x11KafkaPartitionLag\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x1b\n" +
+	"\x06offset\x18\x02 \x01(\x03H\x00R\x06offset\x88\x01\x01\x12\x14\n" +
+	"\x05start\x18\x03 \x01(\x03R\x05start\x12\x10\n" +
+	"\x03end\x18\x04 \x01(\x03R\x03end\x12\x10\n" +
+	"\x03lag\x18\x05 \x01(\x04R\x03lag\x12\x16\n" +
+	"\x06member\x18\x06 \x01(\tR\x06memberB\t\n" +
+	"\a_offset\"Z\n" +
 	"\x03Lag\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x1b\n" +
 	"\toldest_us\x18\x02 \x01(\x03R\boldestUs\x12\x1c\n" +
@@ -9767,7 +9876,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 117)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 118)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -9882,29 +9991,30 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*ListReadersResponse)(nil),       // 110: quire.v1.ListReadersResponse
 	(*DescribeGroupRequest)(nil),      // 111: quire.v1.DescribeGroupRequest
 	(*DescribeGroupResponse)(nil),     // 112: quire.v1.DescribeGroupResponse
-	(*Lag)(nil),                       // 113: quire.v1.Lag
-	(*GroupMember)(nil),               // 114: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 115: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 116: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 117: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 118: quire.v1.DeleteReaderResponse
-	nil,                               // 119: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 120: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 121: quire.v1.Tenant.QuotaEntry
-	nil,                               // 122: quire.v1.Identity.QuotaEntry
-	nil,                               // 123: quire.v1.Node.AttributesEntry
-	nil,                               // 124: quire.v1.QueueSettings.ValuesEntry
-	(*RotationRequest)(nil),           // 125: quire.v1.RotationRequest
-	(*RotationStatus)(nil),            // 126: quire.v1.RotationStatus
-	(*Problem)(nil),                   // 127: quire.v1.Problem
-	(*NodeUsage)(nil),                 // 128: quire.v1.NodeUsage
-	(*BucketStatus)(nil),              // 129: quire.v1.BucketStatus
+	(*KafkaPartitionLag)(nil),         // 113: quire.v1.KafkaPartitionLag
+	(*Lag)(nil),                       // 114: quire.v1.Lag
+	(*GroupMember)(nil),               // 115: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 116: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 117: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 118: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 119: quire.v1.DeleteReaderResponse
+	nil,                               // 120: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 121: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 122: quire.v1.Tenant.QuotaEntry
+	nil,                               // 123: quire.v1.Identity.QuotaEntry
+	nil,                               // 124: quire.v1.Node.AttributesEntry
+	nil,                               // 125: quire.v1.QueueSettings.ValuesEntry
+	(*RotationRequest)(nil),           // 126: quire.v1.RotationRequest
+	(*RotationStatus)(nil),            // 127: quire.v1.RotationStatus
+	(*Problem)(nil),                   // 128: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 129: quire.v1.NodeUsage
+	(*BucketStatus)(nil),              // 130: quire.v1.BucketStatus
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	12,  // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
 	3,   // 1: quire.v1.Route.kind:type_name -> quire.v1.Route.Kind
 	11,  // 2: quire.v1.Route.nodes:type_name -> quire.v1.RouteNode
-	119, // 3: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	120, // 3: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	16,  // 4: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	16,  // 5: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
 	19,  // 6: quire.v1.CreateTopicRequest.layout:type_name -> quire.v1.RestoreLayout
@@ -9918,22 +10028,22 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	17,  // 14: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	4,   // 15: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	5,   // 16: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	120, // 17: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
-	125, // 18: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
+	121, // 17: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	126, // 18: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
 	47,  // 19: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
 	46,  // 20: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
 	48,  // 21: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	126, // 22: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
-	121, // 23: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	127, // 22: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
+	122, // 23: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
 	49,  // 24: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	122, // 25: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	123, // 25: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
 	57,  // 26: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
 	58,  // 27: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
 	56,  // 28: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	127, // 29: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
-	128, // 30: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	129, // 31: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
-	123, // 32: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	128, // 29: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	129, // 30: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	130, // 31: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
+	124, // 32: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
 	60,  // 33: quire.v1.ProduceRequest.target:type_name -> quire.v1.RestoreTarget
 	83,  // 34: quire.v1.Filter.headers:type_name -> quire.v1.Header
 	66,  // 35: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
@@ -9953,7 +10063,7 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	85,  // 49: quire.v1.QueueRecord.errors:type_name -> quire.v1.JobError
 	84,  // 50: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
 	7,   // 51: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	124, // 52: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	125, // 52: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
 	90,  // 53: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
 	92,  // 54: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
 	95,  // 55: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
@@ -9967,17 +10077,18 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	84,  // 63: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
 	102, // 64: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
 	66,  // 65: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	113, // 66: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	114, // 67: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	114, // 66: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	115, // 67: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
 	98,  // 68: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
 	96,  // 69: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
-	113, // 70: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	66,  // 71: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	72,  // [72:72] is the sub-list for method output_type
-	72,  // [72:72] is the sub-list for method input_type
-	72,  // [72:72] is the sub-list for extension type_name
-	72,  // [72:72] is the sub-list for extension extendee
-	0,   // [0:72] is the sub-list for field type_name
+	113, // 70: quire.v1.DescribeGroupResponse.partitions:type_name -> quire.v1.KafkaPartitionLag
+	114, // 71: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	66,  // 72: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	73,  // [73:73] is the sub-list for method output_type
+	73,  // [73:73] is the sub-list for method input_type
+	73,  // [73:73] is the sub-list for extension type_name
+	73,  // [73:73] is the sub-list for extension extendee
+	0,   // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -10002,13 +10113,14 @@ func file_quire_v1_native_proto_init() {
 	file_quire_v1_native_proto_msgTypes[72].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[73].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[76].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[105].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   117,
+			NumMessages:   118,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -285,16 +285,18 @@ type StoredRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The position just before the record. Empty if it would be longer than 1 KiB.
-	Cursor        string          `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	Version       string          `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
-	Key           []byte          `protobuf:"bytes,4,opt,name=key,proto3,oneof" json:"key,omitempty"`
-	Value         []byte          `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`
-	Headers       []*StoredHeader `protobuf:"bytes,6,rep,name=headers,proto3" json:"headers,omitempty"`
-	Deleted       bool            `protobuf:"varint,7,opt,name=deleted,proto3" json:"deleted,omitempty"`
-	TimeUs        int64           `protobuf:"varint,8,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
-	AppendTimeUs  int64           `protobuf:"varint,9,opt,name=append_time_us,json=appendTimeUs,proto3" json:"append_time_us,omitempty"`
-	NotBeforeUs   int64           `protobuf:"varint,10,opt,name=not_before_us,json=notBeforeUs,proto3" json:"not_before_us,omitempty"`
-	ExpiresUs     int64           `protobuf:"varint,11,opt,name=expires_us,json=expiresUs,proto3" json:"expires_us,omitempty"`
+	Cursor       string          `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Version      string          `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
+	Key          []byte          `protobuf:"bytes,4,opt,name=key,proto3,oneof" json:"key,omitempty"`
+	Value        []byte          `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`
+	Headers      []*StoredHeader `protobuf:"bytes,6,rep,name=headers,proto3" json:"headers,omitempty"`
+	Deleted      bool            `protobuf:"varint,7,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	TimeUs       int64           `protobuf:"varint,8,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
+	AppendTimeUs int64           `protobuf:"varint,9,opt,name=append_time_us,json=appendTimeUs,proto3" json:"append_time_us,omitempty"`
+	NotBeforeUs  int64           `protobuf:"varint,10,opt,name=not_before_us,json=notBeforeUs,proto3" json:"not_before_us,omitempty"`
+	ExpiresUs    int64           `protobuf:"varint,11,opt,name=expires_us,json=expiresUs,proto3" json:"expires_us,omitempty"`
+	// Level 10: set in a partitioned topic.
+	Kafka         *KafkaPosition `protobuf:"bytes,12,opt,name=kafka,proto3" json:"kafka,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -406,6 +408,66 @@ func (x *StoredRecord) GetExpiresUs() int64 {
 	return 0
 }
 
+func (x *StoredRecord) GetKafka() *KafkaPosition {
+	if x != nil {
+		return x.Kafka
+	}
+	return nil
+}
+
+// KafkaPosition is where Kafka clients find a record.
+type KafkaPosition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     int32                  `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Offset        int64                  `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KafkaPosition) Reset() {
+	*x = KafkaPosition{}
+	mi := &file_quire_v1_records_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KafkaPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KafkaPosition) ProtoMessage() {}
+
+func (x *KafkaPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_records_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KafkaPosition.ProtoReflect.Descriptor instead.
+func (*KafkaPosition) Descriptor() ([]byte, []int) {
+	return file_quire_v1_records_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *KafkaPosition) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *KafkaPosition) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
 type StoredHeader struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -416,7 +478,7 @@ type StoredHeader struct {
 
 func (x *StoredHeader) Reset() {
 	*x = StoredHeader{}
-	mi := &file_quire_v1_records_proto_msgTypes[4]
+	mi := &file_quire_v1_records_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -428,7 +490,7 @@ func (x *StoredHeader) String() string {
 func (*StoredHeader) ProtoMessage() {}
 
 func (x *StoredHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_records_proto_msgTypes[4]
+	mi := &file_quire_v1_records_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -441,7 +503,7 @@ func (x *StoredHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredHeader.ProtoReflect.Descriptor instead.
 func (*StoredHeader) Descriptor() ([]byte, []int) {
-	return file_quire_v1_records_proto_rawDescGZIP(), []int{4}
+	return file_quire_v1_records_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StoredHeader) GetName() []byte {
@@ -469,7 +531,7 @@ type GetRecordRequest struct {
 
 func (x *GetRecordRequest) Reset() {
 	*x = GetRecordRequest{}
-	mi := &file_quire_v1_records_proto_msgTypes[5]
+	mi := &file_quire_v1_records_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -481,7 +543,7 @@ func (x *GetRecordRequest) String() string {
 func (*GetRecordRequest) ProtoMessage() {}
 
 func (x *GetRecordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_records_proto_msgTypes[5]
+	mi := &file_quire_v1_records_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -494,7 +556,7 @@ func (x *GetRecordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordRequest.ProtoReflect.Descriptor instead.
 func (*GetRecordRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_records_proto_rawDescGZIP(), []int{5}
+	return file_quire_v1_records_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetRecordRequest) GetTopic() string {
@@ -520,7 +582,7 @@ type GetRecordResponse struct {
 
 func (x *GetRecordResponse) Reset() {
 	*x = GetRecordResponse{}
-	mi := &file_quire_v1_records_proto_msgTypes[6]
+	mi := &file_quire_v1_records_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -532,7 +594,7 @@ func (x *GetRecordResponse) String() string {
 func (*GetRecordResponse) ProtoMessage() {}
 
 func (x *GetRecordResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_records_proto_msgTypes[6]
+	mi := &file_quire_v1_records_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -545,7 +607,7 @@ func (x *GetRecordResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRecordResponse.ProtoReflect.Descriptor instead.
 func (*GetRecordResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_records_proto_rawDescGZIP(), []int{6}
+	return file_quire_v1_records_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetRecordResponse) GetRecord() *StoredRecord {
@@ -571,7 +633,7 @@ type HistogramRequest struct {
 
 func (x *HistogramRequest) Reset() {
 	*x = HistogramRequest{}
-	mi := &file_quire_v1_records_proto_msgTypes[7]
+	mi := &file_quire_v1_records_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -583,7 +645,7 @@ func (x *HistogramRequest) String() string {
 func (*HistogramRequest) ProtoMessage() {}
 
 func (x *HistogramRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_records_proto_msgTypes[7]
+	mi := &file_quire_v1_records_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -596,7 +658,7 @@ func (x *HistogramRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistogramRequest.ProtoReflect.Descriptor instead.
 func (*HistogramRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_records_proto_rawDescGZIP(), []int{7}
+	return file_quire_v1_records_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *HistogramRequest) GetTopic() string {
@@ -639,7 +701,7 @@ type HistogramResponse struct {
 
 func (x *HistogramResponse) Reset() {
 	*x = HistogramResponse{}
-	mi := &file_quire_v1_records_proto_msgTypes[8]
+	mi := &file_quire_v1_records_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -651,7 +713,7 @@ func (x *HistogramResponse) String() string {
 func (*HistogramResponse) ProtoMessage() {}
 
 func (x *HistogramResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_records_proto_msgTypes[8]
+	mi := &file_quire_v1_records_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -664,7 +726,7 @@ func (x *HistogramResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistogramResponse.ProtoReflect.Descriptor instead.
 func (*HistogramResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_records_proto_rawDescGZIP(), []int{8}
+	return file_quire_v1_records_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *HistogramResponse) GetFromUs() int64 {
@@ -708,7 +770,7 @@ type TrimTopicRequest struct {
 
 func (x *TrimTopicRequest) Reset() {
 	*x = TrimTopicRequest{}
-	mi := &file_quire_v1_records_proto_msgTypes[9]
+	mi := &file_quire_v1_records_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -720,7 +782,7 @@ func (x *TrimTopicRequest) String() string {
 func (*TrimTopicRequest) ProtoMessage() {}
 
 func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_records_proto_msgTypes[9]
+	mi := &file_quire_v1_records_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -733,7 +795,7 @@ func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicRequest.ProtoReflect.Descriptor instead.
 func (*TrimTopicRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_records_proto_rawDescGZIP(), []int{9}
+	return file_quire_v1_records_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TrimTopicRequest) GetTopic() string {
@@ -772,7 +834,7 @@ type TrimTopicResponse struct {
 
 func (x *TrimTopicResponse) Reset() {
 	*x = TrimTopicResponse{}
-	mi := &file_quire_v1_records_proto_msgTypes[10]
+	mi := &file_quire_v1_records_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -784,7 +846,7 @@ func (x *TrimTopicResponse) String() string {
 func (*TrimTopicResponse) ProtoMessage() {}
 
 func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_records_proto_msgTypes[10]
+	mi := &file_quire_v1_records_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -797,7 +859,7 @@ func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicResponse.ProtoReflect.Descriptor instead.
 func (*TrimTopicResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_records_proto_rawDescGZIP(), []int{10}
+	return file_quire_v1_records_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TrimTopicResponse) GetBefore() string {
@@ -854,7 +916,7 @@ const file_quire_v1_records_proto_rawDesc = "" +
 	"\rscanned_to_us\x18\b \x01(\x03R\vscannedToUs\"[\n" +
 	"\bPageItem\x12.\n" +
 	"\x06record\x18\x01 \x01(\v2\x16.quire.v1.StoredRecordR\x06record\x12\x1f\n" +
-	"\x03gap\x18\x02 \x01(\v2\r.quire.v1.GapR\x03gap\"\xd3\x02\n" +
+	"\x03gap\x18\x02 \x01(\v2\r.quire.v1.GapR\x03gap\"\x82\x03\n" +
 	"\fStoredRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x18\n" +
@@ -868,8 +930,12 @@ const file_quire_v1_records_proto_rawDesc = "" +
 	"\rnot_before_us\x18\n" +
 	" \x01(\x03R\vnotBeforeUs\x12\x1d\n" +
 	"\n" +
-	"expires_us\x18\v \x01(\x03R\texpiresUsB\x06\n" +
-	"\x04_key\"8\n" +
+	"expires_us\x18\v \x01(\x03R\texpiresUs\x12-\n" +
+	"\x05kafka\x18\f \x01(\v2\x17.quire.v1.KafkaPositionR\x05kafkaB\x06\n" +
+	"\x04_key\"E\n" +
+	"\rKafkaPosition\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x03R\x06offset\"8\n" +
 	"\fStoredHeader\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\"8\n" +
@@ -910,40 +976,42 @@ func file_quire_v1_records_proto_rawDescGZIP() []byte {
 	return file_quire_v1_records_proto_rawDescData
 }
 
-var file_quire_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_quire_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_quire_v1_records_proto_goTypes = []any{
 	(*ReadBackwardRequest)(nil),  // 0: quire.v1.ReadBackwardRequest
 	(*ReadBackwardResponse)(nil), // 1: quire.v1.ReadBackwardResponse
 	(*PageItem)(nil),             // 2: quire.v1.PageItem
 	(*StoredRecord)(nil),         // 3: quire.v1.StoredRecord
-	(*StoredHeader)(nil),         // 4: quire.v1.StoredHeader
-	(*GetRecordRequest)(nil),     // 5: quire.v1.GetRecordRequest
-	(*GetRecordResponse)(nil),    // 6: quire.v1.GetRecordResponse
-	(*HistogramRequest)(nil),     // 7: quire.v1.HistogramRequest
-	(*HistogramResponse)(nil),    // 8: quire.v1.HistogramResponse
-	(*TrimTopicRequest)(nil),     // 9: quire.v1.TrimTopicRequest
-	(*TrimTopicResponse)(nil),    // 10: quire.v1.TrimTopicResponse
-	(*Start)(nil),                // 11: quire.v1.Start
-	(*Filter)(nil),               // 12: quire.v1.Filter
-	(*Gap)(nil),                  // 13: quire.v1.Gap
+	(*KafkaPosition)(nil),        // 4: quire.v1.KafkaPosition
+	(*StoredHeader)(nil),         // 5: quire.v1.StoredHeader
+	(*GetRecordRequest)(nil),     // 6: quire.v1.GetRecordRequest
+	(*GetRecordResponse)(nil),    // 7: quire.v1.GetRecordResponse
+	(*HistogramRequest)(nil),     // 8: quire.v1.HistogramRequest
+	(*HistogramResponse)(nil),    // 9: quire.v1.HistogramResponse
+	(*TrimTopicRequest)(nil),     // 10: quire.v1.TrimTopicRequest
+	(*TrimTopicResponse)(nil),    // 11: quire.v1.TrimTopicResponse
+	(*Start)(nil),                // 12: quire.v1.Start
+	(*Filter)(nil),               // 13: quire.v1.Filter
+	(*Gap)(nil),                  // 14: quire.v1.Gap
 }
 var file_quire_v1_records_proto_depIdxs = []int32{
-	11, // 0: quire.v1.ReadBackwardRequest.from:type_name -> quire.v1.Start
-	11, // 1: quire.v1.ReadBackwardRequest.before:type_name -> quire.v1.Start
-	12, // 2: quire.v1.ReadBackwardRequest.filter:type_name -> quire.v1.Filter
+	12, // 0: quire.v1.ReadBackwardRequest.from:type_name -> quire.v1.Start
+	12, // 1: quire.v1.ReadBackwardRequest.before:type_name -> quire.v1.Start
+	13, // 2: quire.v1.ReadBackwardRequest.filter:type_name -> quire.v1.Filter
 	2,  // 3: quire.v1.ReadBackwardResponse.items:type_name -> quire.v1.PageItem
 	3,  // 4: quire.v1.PageItem.record:type_name -> quire.v1.StoredRecord
-	13, // 5: quire.v1.PageItem.gap:type_name -> quire.v1.Gap
-	4,  // 6: quire.v1.StoredRecord.headers:type_name -> quire.v1.StoredHeader
-	3,  // 7: quire.v1.GetRecordResponse.record:type_name -> quire.v1.StoredRecord
-	11, // 8: quire.v1.HistogramRequest.from:type_name -> quire.v1.Start
-	11, // 9: quire.v1.HistogramRequest.to:type_name -> quire.v1.Start
-	11, // 10: quire.v1.TrimTopicRequest.before:type_name -> quire.v1.Start
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	14, // 5: quire.v1.PageItem.gap:type_name -> quire.v1.Gap
+	5,  // 6: quire.v1.StoredRecord.headers:type_name -> quire.v1.StoredHeader
+	4,  // 7: quire.v1.StoredRecord.kafka:type_name -> quire.v1.KafkaPosition
+	3,  // 8: quire.v1.GetRecordResponse.record:type_name -> quire.v1.StoredRecord
+	12, // 9: quire.v1.HistogramRequest.from:type_name -> quire.v1.Start
+	12, // 10: quire.v1.HistogramRequest.to:type_name -> quire.v1.Start
+	12, // 11: quire.v1.TrimTopicRequest.before:type_name -> quire.v1.Start
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_records_proto_init() }
@@ -959,7 +1027,7 @@ func file_quire_v1_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_records_proto_rawDesc), len(file_quire_v1_records_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

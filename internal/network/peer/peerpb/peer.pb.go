@@ -96,6 +96,8 @@ const (
 	QueuePartRequest_KIND_CLEAR_MISSED QueuePartRequest_Kind = 7
 	// Level 9: count the leased records, without loading the shard or keeping it loaded.
 	QueuePartRequest_KIND_COUNT_LEASES QueuePartRequest_Kind = 40
+	// Level 10: tell the first shard, which records the queue's history, that another shard has changed.
+	QueuePartRequest_KIND_NOTE_CHANGE QueuePartRequest_Kind = 41
 	// Level 9: report the use of the queue's limits.
 	QueuePartRequest_KIND_USAGE QueuePartRequest_Kind = 60
 	// Level 9: delete the pages of waiting jobs that hold trimmed records. Fails until that is done.
@@ -114,6 +116,7 @@ var (
 		6:  "KIND_RELEASE_DEAD",
 		7:  "KIND_CLEAR_MISSED",
 		40: "KIND_COUNT_LEASES",
+		41: "KIND_NOTE_CHANGE",
 		60: "KIND_USAGE",
 		20: "KIND_ERASE_TRIMMED",
 	}
@@ -127,6 +130,7 @@ var (
 		"KIND_RELEASE_DEAD":  6,
 		"KIND_CLEAR_MISSED":  7,
 		"KIND_COUNT_LEASES":  40,
+		"KIND_NOTE_CHANGE":   41,
 		"KIND_USAGE":         60,
 		"KIND_ERASE_TRIMMED": 20,
 	}
@@ -3622,12 +3626,12 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x04type\x18\x01 \x01(\rR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\x12\x12\n" +
 	"\x04part\x18\x03 \x01(\rR\x04part\x12\x14\n" +
-	"\x05parts\x18\x04 \x01(\rR\x05parts\"\x85\x03\n" +
+	"\x05parts\x18\x04 \x01(\rR\x05parts\"\x9b\x03\n" +
 	"\x10QueuePartRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x128\n" +
 	"\x04kind\x18\x03 \x01(\x0e2$.quire.peer.v1.QueuePartRequest.KindR\x04kind\x12!\n" +
-	"\fdead_letters\x18\x04 \x03(\tR\vdeadLetters\"\xe7\x01\n" +
+	"\fdead_letters\x18\x04 \x03(\tR\vdeadLetters\"\xfd\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_WAIT\x10\x01\x12\x0f\n" +
@@ -3637,7 +3641,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x0fKIND_COUNT_DEAD\x10\x05\x12\x15\n" +
 	"\x11KIND_RELEASE_DEAD\x10\x06\x12\x15\n" +
 	"\x11KIND_CLEAR_MISSED\x10\a\x12\x15\n" +
-	"\x11KIND_COUNT_LEASES\x10(\x12\x0e\n" +
+	"\x11KIND_COUNT_LEASES\x10(\x12\x14\n" +
+	"\x10KIND_NOTE_CHANGE\x10)\x12\x0e\n" +
 	"\n" +
 	"KIND_USAGE\x10<\x12\x16\n" +
 	"\x12KIND_ERASE_TRIMMED\x10\x14\"\xdd\x01\n" +
