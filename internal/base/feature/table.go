@@ -45,6 +45,10 @@ const (
 	KafkaForm
 	LargeHeaders
 	ShardPositions
+	EndClaims
+	FailureCommits
+	CanceledKeys
+	DuplicateFlags
 	Partitioners
 	TimeSummaries
 	KafkaConfigs
@@ -106,6 +110,10 @@ var table = [count]Row{
 	KafkaForm:       {10, "compressed Kafka batches that are stored and fetched as their producer sent them"},
 	LargeHeaders:    {10, "records with more than 16 KiB of headers"},
 	ShardPositions:  {10, "sharding a queue on a partitioned topic in key order"},
+	EndClaims:       {10, "ending the waiting claims of a worker that stops"},
+	FailureCommits:  {10, "transactions that nack, reject or snooze their jobs"},
+	CanceledKeys:    {10, "keeping the key of a canceled job blocked through a failover"},
+	DuplicateFlags:  {10, "reporting which records of a batch were duplicates"},
 	Partitioners:    {10, "`partitioner`"},
 	TimeSummaries:   {10, "the index for seeking by a Kafka record's time"},
 	KafkaConfigs:    {10, "storing the Kafka configs that have no setting"},

@@ -91,6 +91,9 @@ func refineCommit(m *quirev1.CommitRequest, t Traits) Traits {
 	if m.Queue != "" {
 		t.Shards = AnyShard
 	}
+	if m.Failure != nil { // an older broker would ignore it, and acknowledge the jobs
+		t.Feature, t.FeatureName = feature.FailureCommits, "committing effects with a nack, reject or snooze"
+	}
 	return t
 }
 

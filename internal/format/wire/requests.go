@@ -153,6 +153,12 @@ const (
 	TypeResetKafkaGroupResponse Type = 163
 )
 
+// Frame types that end the claims of a worker.
+const (
+	TypeEndClaimsRequest  Type = 170
+	TypeEndClaimsResponse Type = 171
+)
+
 // Frame types of jobs.proto.
 const (
 	TypeJobRequest  Type = 98
@@ -209,6 +215,9 @@ var requests = index(
 	row[quirev1.ClaimRequest, quirev1.ClaimResponse](TypeClaimRequest, Traits{
 		Class: Interruptible, Retry: RetryAlways, Cancels: true, Creates: true, Shards: AnyShard,
 	}).refinedBy(refineClaim),
+	row[quirev1.EndClaimsRequest, quirev1.EndClaimsResponse](TypeEndClaimsRequest, Traits{
+		Class: Interruptible, Feature: feature.EndClaims, FeatureName: "ending claims", Retry: RetryAlways,
+	}),
 	row[quirev1.SettleRequest, quirev1.SettleResponse](TypeSettleRequest, Traits{
 		Class: Interruptible, Retry: RetryBounded, Mutates: true, Shards: AnyShard,
 	}).refinedBy(refineSettle),

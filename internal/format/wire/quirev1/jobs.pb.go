@@ -28,7 +28,7 @@ type JobRequest_Action int32
 const (
 	// Only return the job's state.
 	JobRequest_ACTION_UNSPECIFIED JobRequest_Action = 0
-	// Finish the job without delivering it again. If it is leased, the lease ends.
+	// Finish the job without delivering it again. If it is leased, its receipt is refused from now on.
 	JobRequest_ACTION_CANCEL JobRequest_Action = 1
 	// End the job's delay. It still waits for earlier jobs of its key.
 	JobRequest_ACTION_RUN JobRequest_Action = 2
@@ -219,7 +219,7 @@ type JobResponse struct {
 	Unread   bool `protobuf:"varint,6,opt,name=unread,proto3" json:"unread,omitempty"`
 	Paused   bool `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
 	Redriven bool `protobuf:"varint,8,opt,name=redriven,proto3" json:"redriven,omitempty"`
-	// The holder of the lease, if it is known, and when the lease expires.
+	// The holder of the lease, if it is known, and when the lease expires. A canceled job has them until its worker has let go.
 	Consumer    string `protobuf:"bytes,9,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	LeaseEndsUs int64  `protobuf:"varint,10,opt,name=lease_ends_us,json=leaseEndsUs,proto3" json:"lease_ends_us,omitempty"`
 	// The job's transaction is being committed, so its lease does not expire.

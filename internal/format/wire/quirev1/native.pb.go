@@ -531,7 +531,7 @@ func (x SettleRequest_Verdict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SettleRequest_Verdict.Descriptor instead.
 func (SettleRequest_Verdict) EnumDescriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{80, 0}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82, 0}
 }
 
 // HelloRequest is the first frame of a connection, from the client.
@@ -4595,7 +4595,9 @@ type ProduceResponse struct {
 	// empty if that is no longer known.
 	Ids []string `protobuf:"bytes,7,rep,name=ids,proto3" json:"ids,omitempty"`
 	// The partitioner of a topic with partitions.
-	Partitioner   string `protobuf:"bytes,8,opt,name=partitioner,proto3" json:"partitioner,omitempty"`
+	Partitioner string `protobuf:"bytes,8,opt,name=partitioner,proto3" json:"partitioner,omitempty"`
+	// Level 10: the zero-based indexes of the records that were dropped because of their message IDs, in ascending order.
+	Duplicates    []uint32 `protobuf:"varint,9,rep,packed,name=duplicates,proto3" json:"duplicates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4684,6 +4686,13 @@ func (x *ProduceResponse) GetPartitioner() string {
 		return x.Partitioner
 	}
 	return ""
+}
+
+func (x *ProduceResponse) GetDuplicates() []uint32 {
+	if x != nil {
+		return x.Duplicates
+	}
+	return nil
 }
 
 // OpenProducerRequest starts a session for a named producer.
@@ -6355,7 +6364,11 @@ type QueueRecord struct {
 	// been delivered before it.
 	Redriven bool `protobuf:"varint,12,opt,name=redriven,proto3" json:"redriven,omitempty"`
 	// Level 10: the job's last failed attempts, oldest first. Absent in a claim.
-	Errors        []*JobError `protobuf:"bytes,20,rep,name=errors,proto3" json:"errors,omitempty"`
+	Errors []*JobError `protobuf:"bytes,20,rep,name=errors,proto3" json:"errors,omitempty"`
+	// Set only in a claim's response: the queue's max-attempts, or 0 if there is no limit, and whether a failure of this
+	// delivery makes the record a dead letter.
+	MaxAttempts   uint32 `protobuf:"varint,30,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
+	LastAttempt   bool   `protobuf:"varint,31,opt,name=last_attempt,json=lastAttempt,proto3" json:"last_attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6481,6 +6494,20 @@ func (x *QueueRecord) GetErrors() []*JobError {
 	return nil
 }
 
+func (x *QueueRecord) GetMaxAttempts() uint32 {
+	if x != nil {
+		return x.MaxAttempts
+	}
+	return 0
+}
+
+func (x *QueueRecord) GetLastAttempt() bool {
+	if x != nil {
+		return x.LastAttempt
+	}
+	return false
+}
+
 // JobError describes a failed attempt of a job.
 type JobError struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -6571,7 +6598,9 @@ type ClaimRequest struct {
 	// Used between brokers. If the ready records exceed max_bytes, return those that fit instead of needed_bytes.
 	AcceptFewer bool `protobuf:"varint,8,opt,name=accept_fewer,json=acceptFewer,proto3" json:"accept_fewer,omitempty"`
 	// Used between brokers; a client's value is ignored. How long the client's request has already waited.
-	WaitedMs      uint32 `protobuf:"varint,9,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
+	WaitedMs uint32 `protobuf:"varint,9,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
+	// Level 10: the ID by which EndClaimsRequest finds this claim; at most 64 bytes of printable ASCII. An older broker ignores it.
+	Worker        string `protobuf:"bytes,10,opt,name=worker,proto3" json:"worker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6669,6 +6698,13 @@ func (x *ClaimRequest) GetWaitedMs() uint32 {
 	return 0
 }
 
+func (x *ClaimRequest) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
+}
+
 type ClaimResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*QueueRecord         `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -6677,7 +6713,9 @@ type ClaimResponse struct {
 	NeededBytes uint32 `protobuf:"varint,2,opt,name=needed_bytes,json=neededBytes,proto3" json:"needed_bytes,omitempty"`
 	// The wait has ended early without records, and the client should claim again. Either the next record goes only to a new
 	// claim, which shows that its consumer is alive, or the broker has no contact with the control plane.
-	ClaimAgain    bool `protobuf:"varint,3,opt,name=claim_again,json=claimAgain,proto3" json:"claim_again,omitempty"`
+	ClaimAgain bool `protobuf:"varint,3,opt,name=claim_again,json=claimAgain,proto3" json:"claim_again,omitempty"`
+	// An EndClaimsRequest has ended the wait.
+	Ended         bool `protobuf:"varint,4,opt,name=ended,proto3" json:"ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6733,6 +6771,111 @@ func (x *ClaimResponse) GetClaimAgain() bool {
 	return false
 }
 
+func (x *ClaimResponse) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
+}
+
+// EndClaimsRequest makes the waiting claims of a worker return, on all nodes. It leases and releases nothing, and has no
+// effect on claims that arrive later. It needs feature level 10.
+type EndClaimsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	Worker        string                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndClaimsRequest) Reset() {
+	*x = EndClaimsRequest{}
+	mi := &file_quire_v1_native_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndClaimsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndClaimsRequest) ProtoMessage() {}
+
+func (x *EndClaimsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndClaimsRequest.ProtoReflect.Descriptor instead.
+func (*EndClaimsRequest) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *EndClaimsRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *EndClaimsRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *EndClaimsRequest) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
+}
+
+type EndClaimsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndClaimsResponse) Reset() {
+	*x = EndClaimsResponse{}
+	mi := &file_quire_v1_native_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndClaimsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndClaimsResponse) ProtoMessage() {}
+
+func (x *EndClaimsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_native_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndClaimsResponse.ProtoReflect.Descriptor instead.
+func (*EndClaimsResponse) Descriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+}
+
 // SettleRequest acknowledges, rejects or extends claimed records.
 type SettleRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -6755,7 +6898,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6767,7 +6910,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[80]
+	mi := &file_quire_v1_native_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6780,7 +6923,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{80}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SettleRequest) GetTopic() string {
@@ -6850,7 +6993,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6862,7 +7005,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[81]
+	mi := &file_quire_v1_native_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6875,7 +7018,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{81}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SettleResponse) GetRefused() []uint32 {
@@ -6895,7 +7038,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6907,7 +7050,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[82]
+	mi := &file_quire_v1_native_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6920,7 +7063,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{82}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *QueueSettings) GetValues() map[string]string {
@@ -6940,7 +7083,7 @@ type DescribeQueueRequest struct {
 
 func (x *DescribeQueueRequest) Reset() {
 	*x = DescribeQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6952,7 +7095,7 @@ func (x *DescribeQueueRequest) String() string {
 func (*DescribeQueueRequest) ProtoMessage() {}
 
 func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[83]
+	mi := &file_quire_v1_native_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6965,7 +7108,7 @@ func (x *DescribeQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueRequest.ProtoReflect.Descriptor instead.
 func (*DescribeQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{83}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *DescribeQueueRequest) GetTopic() string {
@@ -6996,7 +7139,7 @@ type QueueRates struct {
 
 func (x *QueueRates) Reset() {
 	*x = QueueRates{}
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7008,7 +7151,7 @@ func (x *QueueRates) String() string {
 func (*QueueRates) ProtoMessage() {}
 
 func (x *QueueRates) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[84]
+	mi := &file_quire_v1_native_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7021,7 +7164,7 @@ func (x *QueueRates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRates.ProtoReflect.Descriptor instead.
 func (*QueueRates) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{84}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *QueueRates) GetAcked() float64 {
@@ -7088,7 +7231,7 @@ type DescribeQueueResponse struct {
 
 func (x *DescribeQueueResponse) Reset() {
 	*x = DescribeQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7100,7 +7243,7 @@ func (x *DescribeQueueResponse) String() string {
 func (*DescribeQueueResponse) ProtoMessage() {}
 
 func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[85]
+	mi := &file_quire_v1_native_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7113,7 +7256,7 @@ func (x *DescribeQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeQueueResponse.ProtoReflect.Descriptor instead.
 func (*DescribeQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{85}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *DescribeQueueResponse) GetSettings() *QueueSettings {
@@ -7272,7 +7415,7 @@ type QueueHolds struct {
 
 func (x *QueueHolds) Reset() {
 	*x = QueueHolds{}
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7284,7 +7427,7 @@ func (x *QueueHolds) String() string {
 func (*QueueHolds) ProtoMessage() {}
 
 func (x *QueueHolds) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[86]
+	mi := &file_quire_v1_native_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7297,7 +7440,7 @@ func (x *QueueHolds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueHolds.ProtoReflect.Descriptor instead.
 func (*QueueHolds) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{86}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *QueueHolds) GetSuspects() uint64 {
@@ -7376,7 +7519,7 @@ type QueueCounts struct {
 
 func (x *QueueCounts) Reset() {
 	*x = QueueCounts{}
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7388,7 +7531,7 @@ func (x *QueueCounts) String() string {
 func (*QueueCounts) ProtoMessage() {}
 
 func (x *QueueCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[87]
+	mi := &file_quire_v1_native_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7401,7 +7544,7 @@ func (x *QueueCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueCounts.ProtoReflect.Descriptor instead.
 func (*QueueCounts) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{87}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *QueueCounts) GetReady() uint64 {
@@ -7460,7 +7603,7 @@ type RetentionRisk struct {
 
 func (x *RetentionRisk) Reset() {
 	*x = RetentionRisk{}
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7472,7 +7615,7 @@ func (x *RetentionRisk) String() string {
 func (*RetentionRisk) ProtoMessage() {}
 
 func (x *RetentionRisk) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[88]
+	mi := &file_quire_v1_native_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7485,7 +7628,7 @@ func (x *RetentionRisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionRisk.ProtoReflect.Descriptor instead.
 func (*RetentionRisk) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{88}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RetentionRisk) GetSetting() string {
@@ -7522,7 +7665,7 @@ type ExtendedLease struct {
 
 func (x *ExtendedLease) Reset() {
 	*x = ExtendedLease{}
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7534,7 +7677,7 @@ func (x *ExtendedLease) String() string {
 func (*ExtendedLease) ProtoMessage() {}
 
 func (x *ExtendedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[89]
+	mi := &file_quire_v1_native_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7547,7 +7690,7 @@ func (x *ExtendedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendedLease.ProtoReflect.Descriptor instead.
 func (*ExtendedLease) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{89}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ExtendedLease) GetConsumer() string {
@@ -7584,7 +7727,7 @@ type StuckTransactions struct {
 
 func (x *StuckTransactions) Reset() {
 	*x = StuckTransactions{}
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7596,7 +7739,7 @@ func (x *StuckTransactions) String() string {
 func (*StuckTransactions) ProtoMessage() {}
 
 func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[90]
+	mi := &file_quire_v1_native_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7609,7 +7752,7 @@ func (x *StuckTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckTransactions.ProtoReflect.Descriptor instead.
 func (*StuckTransactions) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{90}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *StuckTransactions) GetTopic() string {
@@ -7646,7 +7789,7 @@ type QueueConsumer struct {
 
 func (x *QueueConsumer) Reset() {
 	*x = QueueConsumer{}
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7658,7 +7801,7 @@ func (x *QueueConsumer) String() string {
 func (*QueueConsumer) ProtoMessage() {}
 
 func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[91]
+	mi := &file_quire_v1_native_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7671,7 +7814,7 @@ func (x *QueueConsumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueConsumer.ProtoReflect.Descriptor instead.
 func (*QueueConsumer) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{91}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *QueueConsumer) GetName() string {
@@ -7709,7 +7852,7 @@ type AlterQueueRequest struct {
 
 func (x *AlterQueueRequest) Reset() {
 	*x = AlterQueueRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7721,7 +7864,7 @@ func (x *AlterQueueRequest) String() string {
 func (*AlterQueueRequest) ProtoMessage() {}
 
 func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[92]
+	mi := &file_quire_v1_native_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7734,7 +7877,7 @@ func (x *AlterQueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueRequest.ProtoReflect.Descriptor instead.
 func (*AlterQueueRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{92}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *AlterQueueRequest) GetTopic() string {
@@ -7774,7 +7917,7 @@ type AlterQueueResponse struct {
 
 func (x *AlterQueueResponse) Reset() {
 	*x = AlterQueueResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7786,7 +7929,7 @@ func (x *AlterQueueResponse) String() string {
 func (*AlterQueueResponse) ProtoMessage() {}
 
 func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[93]
+	mi := &file_quire_v1_native_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7799,7 +7942,7 @@ func (x *AlterQueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueueResponse.ProtoReflect.Descriptor instead.
 func (*AlterQueueResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{93}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *AlterQueueResponse) GetSettings() *QueueSettings {
@@ -7824,7 +7967,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7836,7 +7979,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[94]
+	mi := &file_quire_v1_native_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7849,7 +7992,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{94}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -7894,7 +8037,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7906,7 +8049,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[95]
+	mi := &file_quire_v1_native_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7919,7 +8062,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{95}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ListDeadLettersRequest) GetTopic() string {
@@ -7962,7 +8105,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7974,7 +8117,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[96]
+	mi := &file_quire_v1_native_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7987,7 +8130,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{96}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ListDeadLettersResponse) GetLetters() []*DeadLetter {
@@ -8021,7 +8164,7 @@ type SettleDeadLettersRequest struct {
 
 func (x *SettleDeadLettersRequest) Reset() {
 	*x = SettleDeadLettersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8033,7 +8176,7 @@ func (x *SettleDeadLettersRequest) String() string {
 func (*SettleDeadLettersRequest) ProtoMessage() {}
 
 func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[97]
+	mi := &file_quire_v1_native_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8046,7 +8189,7 @@ func (x *SettleDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{97}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *SettleDeadLettersRequest) GetTopic() string {
@@ -8094,7 +8237,7 @@ type SettleDeadLettersResponse struct {
 
 func (x *SettleDeadLettersResponse) Reset() {
 	*x = SettleDeadLettersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8106,7 +8249,7 @@ func (x *SettleDeadLettersResponse) String() string {
 func (*SettleDeadLettersResponse) ProtoMessage() {}
 
 func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[98]
+	mi := &file_quire_v1_native_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8119,7 +8262,7 @@ func (x *SettleDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*SettleDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{98}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *SettleDeadLettersResponse) GetUnknown() []uint32 {
@@ -8163,7 +8306,7 @@ type SyncGroupRequest struct {
 
 func (x *SyncGroupRequest) Reset() {
 	*x = SyncGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8175,7 +8318,7 @@ func (x *SyncGroupRequest) String() string {
 func (*SyncGroupRequest) ProtoMessage() {}
 
 func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[99]
+	mi := &file_quire_v1_native_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8188,7 +8331,7 @@ func (x *SyncGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupRequest.ProtoReflect.Descriptor instead.
 func (*SyncGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{99}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *SyncGroupRequest) GetTopic() string {
@@ -8306,7 +8449,7 @@ type SyncGroupResponse struct {
 
 func (x *SyncGroupResponse) Reset() {
 	*x = SyncGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8318,7 +8461,7 @@ func (x *SyncGroupResponse) String() string {
 func (*SyncGroupResponse) ProtoMessage() {}
 
 func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[100]
+	mi := &file_quire_v1_native_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8331,7 +8474,7 @@ func (x *SyncGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncGroupResponse.ProtoReflect.Descriptor instead.
 func (*SyncGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{100}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SyncGroupResponse) GetTurn() uint64 {
@@ -8368,7 +8511,7 @@ type ListReadersRequest struct {
 
 func (x *ListReadersRequest) Reset() {
 	*x = ListReadersRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8380,7 +8523,7 @@ func (x *ListReadersRequest) String() string {
 func (*ListReadersRequest) ProtoMessage() {}
 
 func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[101]
+	mi := &file_quire_v1_native_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8393,7 +8536,7 @@ func (x *ListReadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersRequest.ProtoReflect.Descriptor instead.
 func (*ListReadersRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{101}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ListReadersRequest) GetTopic() string {
@@ -8427,7 +8570,7 @@ type ListReadersResponse struct {
 
 func (x *ListReadersResponse) Reset() {
 	*x = ListReadersResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8439,7 +8582,7 @@ func (x *ListReadersResponse) String() string {
 func (*ListReadersResponse) ProtoMessage() {}
 
 func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[102]
+	mi := &file_quire_v1_native_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8452,7 +8595,7 @@ func (x *ListReadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReadersResponse.ProtoReflect.Descriptor instead.
 func (*ListReadersResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{102}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ListReadersResponse) GetNames() []string {
@@ -8481,7 +8624,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8493,7 +8636,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[103]
+	mi := &file_quire_v1_native_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8506,7 +8649,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{103}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *DescribeGroupRequest) GetTopic() string {
@@ -8554,7 +8697,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[104]
+	mi := &file_quire_v1_native_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8566,7 +8709,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[104]
+	mi := &file_quire_v1_native_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8579,7 +8722,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{104}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *DescribeGroupResponse) GetCursor() string {
@@ -8671,7 +8814,7 @@ type KafkaPartitionLag struct {
 
 func (x *KafkaPartitionLag) Reset() {
 	*x = KafkaPartitionLag{}
-	mi := &file_quire_v1_native_proto_msgTypes[105]
+	mi := &file_quire_v1_native_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8683,7 +8826,7 @@ func (x *KafkaPartitionLag) String() string {
 func (*KafkaPartitionLag) ProtoMessage() {}
 
 func (x *KafkaPartitionLag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[105]
+	mi := &file_quire_v1_native_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8696,7 +8839,7 @@ func (x *KafkaPartitionLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaPartitionLag.ProtoReflect.Descriptor instead.
 func (*KafkaPartitionLag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{105}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *KafkaPartitionLag) GetPartition() int32 {
@@ -8755,7 +8898,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_quire_v1_native_proto_msgTypes[106]
+	mi := &file_quire_v1_native_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8767,7 +8910,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[106]
+	mi := &file_quire_v1_native_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8780,7 +8923,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{106}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Lag) GetRecords() uint64 {
@@ -8817,7 +8960,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_quire_v1_native_proto_msgTypes[107]
+	mi := &file_quire_v1_native_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8829,7 +8972,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[107]
+	mi := &file_quire_v1_native_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8842,7 +8985,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{107}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *GroupMember) GetMember() uint64 {
@@ -8885,7 +9028,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[108]
+	mi := &file_quire_v1_native_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8897,7 +9040,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[108]
+	mi := &file_quire_v1_native_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8910,7 +9053,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{108}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ResetGroupRequest) GetTopic() string {
@@ -8943,7 +9086,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[109]
+	mi := &file_quire_v1_native_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8955,7 +9098,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[109]
+	mi := &file_quire_v1_native_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8968,7 +9111,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{109}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ResetGroupResponse) GetCursor() string {
@@ -8991,7 +9134,7 @@ type DeleteReaderRequest struct {
 
 func (x *DeleteReaderRequest) Reset() {
 	*x = DeleteReaderRequest{}
-	mi := &file_quire_v1_native_proto_msgTypes[110]
+	mi := &file_quire_v1_native_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9003,7 +9146,7 @@ func (x *DeleteReaderRequest) String() string {
 func (*DeleteReaderRequest) ProtoMessage() {}
 
 func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[110]
+	mi := &file_quire_v1_native_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9016,7 +9159,7 @@ func (x *DeleteReaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReaderRequest) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{110}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *DeleteReaderRequest) GetTopic() string {
@@ -9048,7 +9191,7 @@ type DeleteReaderResponse struct {
 
 func (x *DeleteReaderResponse) Reset() {
 	*x = DeleteReaderResponse{}
-	mi := &file_quire_v1_native_proto_msgTypes[111]
+	mi := &file_quire_v1_native_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9060,7 +9203,7 @@ func (x *DeleteReaderResponse) String() string {
 func (*DeleteReaderResponse) ProtoMessage() {}
 
 func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quire_v1_native_proto_msgTypes[111]
+	mi := &file_quire_v1_native_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9073,7 +9216,7 @@ func (x *DeleteReaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReaderResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReaderResponse) Descriptor() ([]byte, []int) {
-	return file_quire_v1_native_proto_rawDescGZIP(), []int{111}
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{113}
 }
 
 var File_quire_v1_native_proto protoreflect.FileDescriptor
@@ -9459,7 +9602,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x06target\x18\x06 \x01(\v2\x17.quire.v1.RestoreTargetR\x06target\x12/\n" +
 	"\x13earlier_partitioner\x18\a \x01(\tR\x12earlierPartitioner\"-\n" +
 	"\rRestoreTarget\x12\x1c\n" +
-	"\tpartition\x18\x01 \x01(\rR\tpartition\"\xfe\x01\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\"\x9e\x02\n" +
 	"\x0fProduceResponse\x12$\n" +
 	"\x0eappend_time_us\x18\x01 \x01(\x03R\fappendTimeUs\x12\x12\n" +
 	"\x04cuts\x18\x02 \x03(\x06R\x04cuts\x12\x1a\n" +
@@ -9469,7 +9612,10 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"batchBytes\x12&\n" +
 	"\x0fshort_window_us\x18\x06 \x01(\x04R\rshortWindowUs\x12\x10\n" +
 	"\x03ids\x18\a \x03(\tR\x03ids\x12 \n" +
-	"\vpartitioner\x18\b \x01(\tR\vpartitioner\"?\n" +
+	"\vpartitioner\x18\b \x01(\tR\vpartitioner\x12\x1e\n" +
+	"\n" +
+	"duplicates\x18\t \x03(\rR\n" +
+	"duplicates\"?\n" +
 	"\x13OpenProducerRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"L\n" +
@@ -9605,7 +9751,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x03sum\x18\x06 \x01(\x12R\x03sum\"0\n" +
 	"\x06Header\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\x8c\x03\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xd2\x03\n" +
 	"\vQueueRecord\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\tR\areceipt\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x15\n" +
@@ -9621,13 +9767,15 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	" \x01(\x03R\texpiresUs\x12\x18\n" +
 	"\acounter\x18\v \x01(\bR\acounter\x12\x1a\n" +
 	"\bredriven\x18\f \x01(\bR\bredriven\x12*\n" +
-	"\x06errors\x18\x14 \x03(\v2\x12.quire.v1.JobErrorR\x06errorsB\x06\n" +
+	"\x06errors\x18\x14 \x03(\v2\x12.quire.v1.JobErrorR\x06errors\x12!\n" +
+	"\fmax_attempts\x18\x1e \x01(\rR\vmaxAttempts\x12!\n" +
+	"\flast_attempt\x18\x1f \x01(\bR\vlastAttemptB\x06\n" +
 	"\x04_key\"q\n" +
 	"\bJobError\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x03R\x06timeUs\x12\x1a\n" +
 	"\bconsumer\x18\x03 \x01(\tR\bconsumer\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xf9\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x91\x02\n" +
 	"\fClaimRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
@@ -9637,12 +9785,20 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\bconsumer\x18\x06 \x01(\tR\bconsumer\x12\x1b\n" +
 	"\tmax_bytes\x18\a \x01(\rR\bmaxBytes\x12!\n" +
 	"\faccept_fewer\x18\b \x01(\bR\vacceptFewer\x12\x1b\n" +
-	"\twaited_ms\x18\t \x01(\rR\bwaitedMs\"\x84\x01\n" +
+	"\twaited_ms\x18\t \x01(\rR\bwaitedMs\x12\x16\n" +
+	"\x06worker\x18\n" +
+	" \x01(\tR\x06worker\"\x9a\x01\n" +
 	"\rClaimResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.quire.v1.QueueRecordR\arecords\x12!\n" +
 	"\fneeded_bytes\x18\x02 \x01(\rR\vneededBytes\x12\x1f\n" +
 	"\vclaim_again\x18\x03 \x01(\bR\n" +
-	"claimAgain\"\xa3\x03\n" +
+	"claimAgain\x12\x14\n" +
+	"\x05ended\x18\x04 \x01(\bR\x05ended\"V\n" +
+	"\x10EndClaimsRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x16\n" +
+	"\x06worker\x18\x03 \x01(\tR\x06worker\"\x13\n" +
+	"\x11EndClaimsResponse\"\xa3\x03\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x129\n" +
@@ -9876,7 +10032,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 118)
+var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
 	(Overflow)(0),                     // 1: quire.v1.Overflow
@@ -9966,55 +10122,57 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(*JobError)(nil),                  // 85: quire.v1.JobError
 	(*ClaimRequest)(nil),              // 86: quire.v1.ClaimRequest
 	(*ClaimResponse)(nil),             // 87: quire.v1.ClaimResponse
-	(*SettleRequest)(nil),             // 88: quire.v1.SettleRequest
-	(*SettleResponse)(nil),            // 89: quire.v1.SettleResponse
-	(*QueueSettings)(nil),             // 90: quire.v1.QueueSettings
-	(*DescribeQueueRequest)(nil),      // 91: quire.v1.DescribeQueueRequest
-	(*QueueRates)(nil),                // 92: quire.v1.QueueRates
-	(*DescribeQueueResponse)(nil),     // 93: quire.v1.DescribeQueueResponse
-	(*QueueHolds)(nil),                // 94: quire.v1.QueueHolds
-	(*QueueCounts)(nil),               // 95: quire.v1.QueueCounts
-	(*RetentionRisk)(nil),             // 96: quire.v1.RetentionRisk
-	(*ExtendedLease)(nil),             // 97: quire.v1.ExtendedLease
-	(*StuckTransactions)(nil),         // 98: quire.v1.StuckTransactions
-	(*QueueConsumer)(nil),             // 99: quire.v1.QueueConsumer
-	(*AlterQueueRequest)(nil),         // 100: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 101: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 102: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 103: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 104: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 105: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 106: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 107: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 108: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 109: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 110: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 111: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 112: quire.v1.DescribeGroupResponse
-	(*KafkaPartitionLag)(nil),         // 113: quire.v1.KafkaPartitionLag
-	(*Lag)(nil),                       // 114: quire.v1.Lag
-	(*GroupMember)(nil),               // 115: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 116: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 117: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 118: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 119: quire.v1.DeleteReaderResponse
-	nil,                               // 120: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 121: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 122: quire.v1.Tenant.QuotaEntry
-	nil,                               // 123: quire.v1.Identity.QuotaEntry
-	nil,                               // 124: quire.v1.Node.AttributesEntry
-	nil,                               // 125: quire.v1.QueueSettings.ValuesEntry
-	(*RotationRequest)(nil),           // 126: quire.v1.RotationRequest
-	(*RotationStatus)(nil),            // 127: quire.v1.RotationStatus
-	(*Problem)(nil),                   // 128: quire.v1.Problem
-	(*NodeUsage)(nil),                 // 129: quire.v1.NodeUsage
-	(*BucketStatus)(nil),              // 130: quire.v1.BucketStatus
+	(*EndClaimsRequest)(nil),          // 88: quire.v1.EndClaimsRequest
+	(*EndClaimsResponse)(nil),         // 89: quire.v1.EndClaimsResponse
+	(*SettleRequest)(nil),             // 90: quire.v1.SettleRequest
+	(*SettleResponse)(nil),            // 91: quire.v1.SettleResponse
+	(*QueueSettings)(nil),             // 92: quire.v1.QueueSettings
+	(*DescribeQueueRequest)(nil),      // 93: quire.v1.DescribeQueueRequest
+	(*QueueRates)(nil),                // 94: quire.v1.QueueRates
+	(*DescribeQueueResponse)(nil),     // 95: quire.v1.DescribeQueueResponse
+	(*QueueHolds)(nil),                // 96: quire.v1.QueueHolds
+	(*QueueCounts)(nil),               // 97: quire.v1.QueueCounts
+	(*RetentionRisk)(nil),             // 98: quire.v1.RetentionRisk
+	(*ExtendedLease)(nil),             // 99: quire.v1.ExtendedLease
+	(*StuckTransactions)(nil),         // 100: quire.v1.StuckTransactions
+	(*QueueConsumer)(nil),             // 101: quire.v1.QueueConsumer
+	(*AlterQueueRequest)(nil),         // 102: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 103: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 104: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 105: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 106: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 107: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 108: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 109: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 110: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 111: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 112: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 113: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 114: quire.v1.DescribeGroupResponse
+	(*KafkaPartitionLag)(nil),         // 115: quire.v1.KafkaPartitionLag
+	(*Lag)(nil),                       // 116: quire.v1.Lag
+	(*GroupMember)(nil),               // 117: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 118: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 119: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 120: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 121: quire.v1.DeleteReaderResponse
+	nil,                               // 122: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 123: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 124: quire.v1.Tenant.QuotaEntry
+	nil,                               // 125: quire.v1.Identity.QuotaEntry
+	nil,                               // 126: quire.v1.Node.AttributesEntry
+	nil,                               // 127: quire.v1.QueueSettings.ValuesEntry
+	(*RotationRequest)(nil),           // 128: quire.v1.RotationRequest
+	(*RotationStatus)(nil),            // 129: quire.v1.RotationStatus
+	(*Problem)(nil),                   // 130: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 131: quire.v1.NodeUsage
+	(*BucketStatus)(nil),              // 132: quire.v1.BucketStatus
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
 	12,  // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
 	3,   // 1: quire.v1.Route.kind:type_name -> quire.v1.Route.Kind
 	11,  // 2: quire.v1.Route.nodes:type_name -> quire.v1.RouteNode
-	120, // 3: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	122, // 3: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
 	16,  // 4: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
 	16,  // 5: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
 	19,  // 6: quire.v1.CreateTopicRequest.layout:type_name -> quire.v1.RestoreLayout
@@ -10028,22 +10186,22 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	17,  // 14: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	4,   // 15: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	5,   // 16: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	121, // 17: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
-	126, // 18: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
+	123, // 17: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	128, // 18: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
 	47,  // 19: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
 	46,  // 20: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
 	48,  // 21: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	127, // 22: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
-	122, // 23: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	129, // 22: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
+	124, // 23: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
 	49,  // 24: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	123, // 25: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	125, // 25: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
 	57,  // 26: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
 	58,  // 27: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
 	56,  // 28: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	128, // 29: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
-	129, // 30: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	130, // 31: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
-	124, // 32: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	130, // 29: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	131, // 30: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	132, // 31: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
+	126, // 32: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
 	60,  // 33: quire.v1.ProduceRequest.target:type_name -> quire.v1.RestoreTarget
 	83,  // 34: quire.v1.Filter.headers:type_name -> quire.v1.Header
 	66,  // 35: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
@@ -10063,26 +10221,26 @@ var file_quire_v1_native_proto_depIdxs = []int32{
 	85,  // 49: quire.v1.QueueRecord.errors:type_name -> quire.v1.JobError
 	84,  // 50: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
 	7,   // 51: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	125, // 52: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
-	90,  // 53: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	92,  // 54: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
-	95,  // 55: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
-	99,  // 56: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	98,  // 57: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
-	96,  // 58: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
-	97,  // 59: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
-	94,  // 60: quire.v1.DescribeQueueResponse.holds:type_name -> quire.v1.QueueHolds
-	90,  // 61: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	90,  // 62: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	127, // 52: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	92,  // 53: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	94,  // 54: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
+	97,  // 55: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
+	101, // 56: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	100, // 57: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
+	98,  // 58: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
+	99,  // 59: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
+	96,  // 60: quire.v1.DescribeQueueResponse.holds:type_name -> quire.v1.QueueHolds
+	92,  // 61: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	92,  // 62: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
 	84,  // 63: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	102, // 64: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	104, // 64: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
 	66,  // 65: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	114, // 66: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	115, // 67: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	98,  // 68: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
-	96,  // 69: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
-	113, // 70: quire.v1.DescribeGroupResponse.partitions:type_name -> quire.v1.KafkaPartitionLag
-	114, // 71: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	116, // 66: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	117, // 67: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	100, // 68: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
+	98,  // 69: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
+	115, // 70: quire.v1.DescribeGroupResponse.partitions:type_name -> quire.v1.KafkaPartitionLag
+	116, // 71: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
 	66,  // 72: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
 	73,  // [73:73] is the sub-list for method output_type
 	73,  // [73:73] is the sub-list for method input_type
@@ -10113,14 +10271,14 @@ func file_quire_v1_native_proto_init() {
 	file_quire_v1_native_proto_msgTypes[72].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[73].OneofWrappers = []any{}
 	file_quire_v1_native_proto_msgTypes[76].OneofWrappers = []any{}
-	file_quire_v1_native_proto_msgTypes[105].OneofWrappers = []any{}
+	file_quire_v1_native_proto_msgTypes[107].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   118,
+			NumMessages:   120,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -102,7 +102,10 @@ type CommitRequest struct {
 	// The topics that the effects change; at most 100.
 	Targets []*Target `protobuf:"bytes,6,rep,name=targets,proto3" json:"targets,omitempty"`
 	// At most 10,000.
-	Effects       []*Effect `protobuf:"bytes,7,rep,name=effects,proto3" json:"effects,omitempty"`
+	Effects []*Effect `protobuf:"bytes,7,rep,name=effects,proto3" json:"effects,omitempty"`
+	// Level 10: nack, reject or snooze the jobs instead of acknowledging them. Its topic, queue and receipts are
+	// ignored. If the transaction's condition fails, this still happens, without the effects.
+	Failure       *SettleRequest `protobuf:"bytes,8,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -182,6 +185,13 @@ func (x *CommitRequest) GetTargets() []*Target {
 func (x *CommitRequest) GetEffects() []*Effect {
 	if x != nil {
 		return x.Effects
+	}
+	return nil
+}
+
+func (x *CommitRequest) GetFailure() *SettleRequest {
+	if x != nil {
+		return x.Failure
 	}
 	return nil
 }
@@ -455,7 +465,7 @@ var File_quire_v1_transactions_proto protoreflect.FileDescriptor
 
 const file_quire_v1_transactions_proto_rawDesc = "" +
 	"\n" +
-	"\x1bquire/v1/transactions.proto\x12\bquire.v1\x1a\x15quire/v1/native.proto\"\x82\x02\n" +
+	"\x1bquire/v1/transactions.proto\x12\bquire.v1\x1a\x15quire/v1/native.proto\"\xb5\x02\n" +
 	"\rCommitRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x1a\n" +
@@ -464,7 +474,8 @@ const file_quire_v1_transactions_proto_rawDesc = "" +
 	"\n" +
 	"message_id\x18\x05 \x01(\fR\tmessageId\x12*\n" +
 	"\atargets\x18\x06 \x03(\v2\x10.quire.v1.TargetR\atargets\x12*\n" +
-	"\aeffects\x18\a \x03(\v2\x10.quire.v1.EffectR\aeffects\"a\n" +
+	"\aeffects\x18\a \x03(\v2\x10.quire.v1.EffectR\aeffects\x121\n" +
+	"\afailure\x18\b \x01(\v2\x17.quire.v1.SettleRequestR\afailure\"a\n" +
 	"\x0eCommitResponse\x123\n" +
 	"\x06member\x18\x01 \x01(\v2\x1b.quire.v1.SyncGroupResponseR\x06member\x12\x1a\n" +
 	"\brepeated\x18\x02 \x01(\bR\brepeated\".\n" +
@@ -522,21 +533,23 @@ var file_quire_v1_transactions_proto_goTypes = []any{
 	(*Target)(nil),            // 3: quire.v1.Target
 	(*Effect)(nil),            // 4: quire.v1.Effect
 	(*SyncGroupRequest)(nil),  // 5: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil), // 6: quire.v1.SyncGroupResponse
-	(*Header)(nil),            // 7: quire.v1.Header
+	(*SettleRequest)(nil),     // 6: quire.v1.SettleRequest
+	(*SyncGroupResponse)(nil), // 7: quire.v1.SyncGroupResponse
+	(*Header)(nil),            // 8: quire.v1.Header
 }
 var file_quire_v1_transactions_proto_depIdxs = []int32{
 	5, // 0: quire.v1.CommitRequest.member:type_name -> quire.v1.SyncGroupRequest
 	3, // 1: quire.v1.CommitRequest.targets:type_name -> quire.v1.Target
 	4, // 2: quire.v1.CommitRequest.effects:type_name -> quire.v1.Effect
-	6, // 3: quire.v1.CommitResponse.member:type_name -> quire.v1.SyncGroupResponse
-	0, // 4: quire.v1.Effect.kind:type_name -> quire.v1.Effect.Kind
-	7, // 5: quire.v1.Effect.headers:type_name -> quire.v1.Header
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	6, // 3: quire.v1.CommitRequest.failure:type_name -> quire.v1.SettleRequest
+	7, // 4: quire.v1.CommitResponse.member:type_name -> quire.v1.SyncGroupResponse
+	0, // 5: quire.v1.Effect.kind:type_name -> quire.v1.Effect.Kind
+	8, // 6: quire.v1.Effect.headers:type_name -> quire.v1.Header
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_transactions_proto_init() }

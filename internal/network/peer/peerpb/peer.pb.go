@@ -304,7 +304,9 @@ type ProduceResponse struct {
 	Reason string   `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
 	Ids    []string `protobuf:"bytes,11,rep,name=ids,proto3" json:"ids,omitempty"`
 	// For the batch of a Kafka producer: the offset of its first record in the partition, or -1.
-	KafkaOffset   int64 `protobuf:"zigzag64,12,opt,name=kafka_offset,json=kafkaOffset,proto3" json:"kafka_offset,omitempty"`
+	KafkaOffset int64 `protobuf:"zigzag64,12,opt,name=kafka_offset,json=kafkaOffset,proto3" json:"kafka_offset,omitempty"`
+	// As in quire.v1.ProduceResponse.
+	Duplicates    []uint32 `protobuf:"varint,13,rep,packed,name=duplicates,proto3" json:"duplicates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -421,6 +423,13 @@ func (x *ProduceResponse) GetKafkaOffset() int64 {
 		return x.KafkaOffset
 	}
 	return 0
+}
+
+func (x *ProduceResponse) GetDuplicates() []uint32 {
+	if x != nil {
+		return x.Duplicates
+	}
+	return nil
 }
 
 // WriteKeyRequest forwards a key change to the leader of its range.
@@ -3389,7 +3398,7 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\bpriority\x18\b \x01(\rR\bpriority\x12\x19\n" +
 	"\bwant_ids\x18\t \x01(\bR\awantIds\x12\x14\n" +
 	"\x05after\x18\n" +
-	" \x01(\x04R\x05after\"\xd4\x02\n" +
+	" \x01(\x04R\x05after\"\xf4\x02\n" +
 	"\x0fProduceResponse\x12$\n" +
 	"\x0eappend_time_us\x18\x01 \x01(\x03R\fappendTimeUs\x12\x1a\n" +
 	"\brepeated\x18\x02 \x01(\bR\brepeated\x12\x12\n" +
@@ -3403,7 +3412,10 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x06reason\x18\n" +
 	" \x01(\tR\x06reason\x12\x10\n" +
 	"\x03ids\x18\v \x03(\tR\x03ids\x12!\n" +
-	"\fkafka_offset\x18\f \x01(\x12R\vkafkaOffset\"\x86\x04\n" +
+	"\fkafka_offset\x18\f \x01(\x12R\vkafkaOffset\x12\x1e\n" +
+	"\n" +
+	"duplicates\x18\r \x03(\rR\n" +
+	"duplicates\"\x86\x04\n" +
 	"\x0fWriteKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
 	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x10\n" +
