@@ -65,6 +65,7 @@ type claim struct {
 	lease, wait time.Duration
 	workers     int
 	consumer    string
+	workerID    string
 	worker      workerConfig
 }
 
@@ -130,7 +131,7 @@ func (q *Queue) Claim(ctx context.Context, n int, opts ...ClaimOption) ([]Job, e
 	}
 	m := &quirev1.ClaimRequest{
 		Topic: q.topic, Queue: q.name, Max: uint32(n), LeaseMs: millis(cfg.lease), WaitMs: uint32(min(millis(cfg.wait), 1<<31)),
-		Consumer: cmp.Or(cfg.consumer, defaultConsumer()),
+		Consumer: cmp.Or(cfg.consumer, defaultConsumer()), Worker: cfg.workerID,
 	}
 	var res quirev1.ClaimResponse
 	what, until := "claiming from queue "+q.name+" of "+q.topic, time.Now().Add(cfg.wait)

@@ -2,11 +2,15 @@ package coordhost
 
 import (
 	"context"
+	"sync"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/queue"
@@ -27,6 +31,10 @@ func messagesOf(t wire.Type) (request, answer wire.Message) {
 	return wire.New(t), wire.New(t + 1)
 }
 
+// claimGrace is how long a canceled claim waits for the coordinator's response. That may be on its way with leased jobs, which
+// would lose an attempt if it were dropped.
+const claimGrace = 500 * time.Millisecond
+
 // Forward sends a group or queue request to the broker that coordinates it and returns the response. part
 // selects the shard of a sharded queue. If ctx is done or the call times out, the request is canceled on the
 // other broker.
@@ -37,7 +45,11 @@ func (h *Host) Forward(ctx context.Context, to ident.StoreID, part queue.Part, t
 	}
 	_, answer := messagesOf(t)
 	q := &peerpb.CoordinateRequest{Type: uint32(t), Message: message, Part: uint32(part.Number), Parts: uint32(part.Of)}
-	res, err := rpc.Coordinate.Call(ctx, h.cfg.RPC, to, q)
+	var grace time.Duration
+	if t == wire.TypeClaimRequest {
+		grace = claimGrace
+	}
+	res, err := rpc.Coordinate.CallWithGrace(ctx, h.cfg.RPC, to, q, grace)
 	if err == nil {
 		err = answer.UnmarshalVT(*res)
 	}
@@ -69,4 +81,29 @@ func serveForwarded(ctx context.Context, handle Handler, q *peerpb.CoordinateReq
 	}
 	body, err := rpc.Marshal(res)
 	return (*rpc.Encoded)(&body), err
+}
+
+// callLivePeers calls f concurrently for each other node that does not seem to have failed, and waits for the calls.
+func (h *Host) callLivePeers(f func(*catalog.Node)) {
+	var calls sync.WaitGroup
+	for _, n := range h.cfg.Control.Nodes() {
+		if n.Store != h.cfg.Self && !n.Lost && h.cfg.Members.Alive(n.Store) && !h.cfg.Members.Silent(n.Store) {
+			calls.Go(func() { f(n) })
+		}
+	}
+	calls.Wait()
+}
+
+// EndRemoteClaims ends the waits of a worker's claims on the other nodes. A node that cannot be reached is no error: it probably
+// has none of them, and the worker repeats the request for as long as a claim waits.
+func (h *Host) EndRemoteClaims(ctx context.Context, m *quirev1.EndClaimsRequest) {
+	h.callLivePeers(func(n *catalog.Node) { _, _ = rpc.EndClaims.Call(ctx, h.cfg.RPC, n.Store, m) })
+}
+
+// ServeEndClaims passes the calls of EndRemoteClaims at other nodes to end. It may be called only once.
+func (h *Host) ServeEndClaims(end func(*quirev1.EndClaimsRequest)) {
+	rpc.EndClaims.Handle(h.cfg.RPC, func(_ context.Context, m *quirev1.EndClaimsRequest) (*peerpb.Done, error) {
+		end(m)
+		return &peerpb.Done{}, nil
+	})
 }

@@ -80,23 +80,15 @@ func (h *Host) giveAway(ctx context.Context, name string, to catalog.Owner) {
 // RecallSessions asks the other nodes to save the sessions that they still have in a state store, which this node now leads, and
 // waits for them. It leaves out the nodes that seem to have failed, so that it does not delay a failover.
 func (h *Host) RecallSessions(ctx context.Context, store int) {
-	members := h.cfg.Members
 	if !h.canRecall() {
 		return
 	}
-	var calls sync.WaitGroup
-	for _, n := range h.cfg.Control.Nodes() {
-		if n.Store == h.cfg.Self || n.Lost || !members.Alive(n.Store) || members.Silent(n.Store) {
-			continue
+	h.callLivePeers(func(n *catalog.Node) {
+		if _, err := rpc.RecallSessions.Call(ctx, h.cfg.RPC, n.Store, &peerpb.RecallSessionsRequest{Store: uint32(store)}); err != nil {
+			h.cfg.Log.Info("failed to recall the queues of a state store, so any leases that the peer holds will end",
+				"topic", statestore.StateTopics()[store], "peer", n.Name, "err", err)
 		}
-		calls.Go(func() {
-			if _, err := rpc.RecallSessions.Call(ctx, h.cfg.RPC, n.Store, &peerpb.RecallSessionsRequest{Store: uint32(store)}); err != nil {
-				h.cfg.Log.Info("failed to recall the queues of a state store, so any leases that the peer holds will end",
-					"topic", statestore.StateTopics()[store], "peer", n.Name, "err", err)
-			}
-		})
-	}
-	calls.Wait()
+	})
 }
 
 // ServeRecalls passes the calls of RecallSessions at other nodes to save. It may be called only once.

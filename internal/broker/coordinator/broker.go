@@ -14,6 +14,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator/queues"
 	"github.com/quirelog/quire/internal/broker/coordinator/session"
 	"github.com/quirelog/quire/internal/broker/coordinator/txn"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/planner"
 )
 
@@ -33,6 +34,8 @@ type Broker interface {
 	placer
 	// Deletions returns how many topics have been deleted.
 	Deletions() uint64
+	// EndRemoteClaims calls EndLocalClaims on the other brokers, as far as they can be reached.
+	EndRemoteClaims(context.Context, *quirev1.EndClaimsRequest)
 }
 
 // health tells whether the broker should fail requests early, so that clients try another one.

@@ -20,6 +20,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/planner"
 	"github.com/quirelog/quire/internal/replication/leader"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -85,6 +86,14 @@ func (n *clusterNode) Forward(ctx context.Context, to ident.StoreID, part rq.Par
 		return nil, errLost
 	}
 	return res, err
+}
+
+func (n *clusterNode) EndRemoteClaims(_ context.Context, m *quirev1.EndClaimsRequest) {
+	pass(latency)
+	n.cluster.EndLocalClaims(m)
+	for i := range n.cluster.nodes {
+		n.cluster.nodes[i].Load().coordinator.EndLocalClaims(m)
+	}
 }
 
 // execute passes an operation through the cluster's interceptor. start begins the operation on the real broker.

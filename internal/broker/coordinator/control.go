@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -10,6 +11,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/queuesettings"
 	"github.com/quirelog/quire/status"
 )
 
@@ -111,3 +113,19 @@ func (c *Coordinator) previewCreation(ctx context.Context, s *session.Target, st
 	e.Skipped, _, e.Estimated, err = c.backlog.Distance(ctx, s.Topic, from, to)
 	return &quirev1.PreviewResetResponse{Effect: e}, err
 }
+
+// endClaims ends the waits of a worker's claims on all brokers.
+func (c *Coordinator) endClaims(ctx context.Context, m *quirev1.EndClaimsRequest) error {
+	if err := cmp.Or(queuesettings.CheckName(m.Queue), c.queues.CheckEndClaims(m)); err != nil {
+		return err
+	}
+	if _, err := c.b.TopicID(m.Topic); err != nil {
+		return err
+	}
+	c.EndLocalClaims(m)
+	c.b.EndRemoteClaims(ctx, m)
+	return nil
+}
+
+// EndLocalClaims ends the waits of a worker's claims on this broker.
+func (c *Coordinator) EndLocalClaims(m *quirev1.EndClaimsRequest) { c.queues.EndClaims(m) }

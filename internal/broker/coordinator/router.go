@@ -98,6 +98,9 @@ func (c *Coordinator) Handle(ctx context.Context, t wire.Type, m wire.Message) (
 	if l, ok := m.(*quirev1.ListReadersRequest); ok {
 		return c.list(ctx, l)
 	}
+	if end, ok := m.(*quirev1.EndClaimsRequest); ok {
+		return &quirev1.EndClaimsResponse{}, c.endClaims(ctx, end)
+	}
 	if number, ok := txn.StoreOf(m); ok {
 		return c.relays.Handle(ctx, number, t, m)
 	}
@@ -164,7 +167,12 @@ func (c *Coordinator) sendWithRetries(
 		clock = queues.StartWaitClock(claim)
 		until = until.Add(time.Duration(claim.WaitMs) * time.Millisecond)
 	}
+	wait := c.queues.BeginWait(ctx, claim)
+	defer wait.Close()
 	for since, first := time.Now(), true; ; first = false {
+		if wait.Ended() {
+			return &quirev1.ClaimResponse{Ended: true}, interrupted, nil
+		}
 		if err := c.locate(ctx, s); err != nil {
 			return nil, interrupted, err
 		}

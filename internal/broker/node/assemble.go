@@ -69,6 +69,7 @@ func (b *Broker) assembleCoordinator(servers Servers) {
 	b.Coordinator = coordinator.New(host, cfg)
 	b.Host.Serve(b.Coordinator.HandleForwarded)
 	b.Host.ServeRecalls(b.Coordinator.Recall)
+	b.Host.ServeEndClaims(b.Coordinator.EndLocalClaims)
 }
 
 // assembleOperations builds the components that serve operators.

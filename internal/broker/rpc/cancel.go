@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"sync"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 )
@@ -13,6 +14,25 @@ const callIDSize = 8
 
 func (e *Endpoint) nextCallID() []byte {
 	return binary.LittleEndian.AppendUint64(nil, e.lastCall.Add(1))
+}
+
+// withGrace returns a context that is canceled grace after ctx is done. onDone is called at the start of that time.
+func withGrace(ctx context.Context, grace time.Duration, onDone func()) (_ context.Context, stop func()) {
+	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	unwatch := context.AfterFunc(ctx, func() {
+		onDone()
+		timer := time.NewTimer(grace)
+		defer timer.Stop()
+		select {
+		case <-timer.C:
+			cancel(context.Cause(ctx))
+		case <-longer.Done():
+		}
+	})
+	return longer, func() {
+		unwatch()
+		cancel(nil)
+	}
 }
 
 // cancelableCalls tracks the calls that this node is serving and that their callers can cancel.

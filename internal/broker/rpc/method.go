@@ -40,11 +40,19 @@ func (m *Method[Req, Res]) Call(ctx context.Context, e *Endpoint, to ident.Store
 // CallForPayload is like Call, but also returns the response's payload.
 func (m *Method[Req, Res]) CallForPayload(ctx context.Context, e *Endpoint, to ident.StoreID, req Req) (Res, []byte, error) {
 	res := m.newResponse()
-	payload, err := e.call(ctx, &m.Spec, to, req, res)
+	payload, err := e.call(ctx, &m.Spec, to, req, res, 0)
 	return res, payload, err
 }
 
-func (e *Endpoint) call(ctx context.Context, s *Spec, to ident.StoreID, req, res Message) (payload []byte, err error) {
+// CallWithGrace is like Call for a Cancelable method. If ctx is done, it cancels the handler, but waits for up to grace for the
+// response, which may still be a success.
+func (m *Method[Req, Res]) CallWithGrace(ctx context.Context, e *Endpoint, to ident.StoreID, req Req, grace time.Duration) (Res, error) {
+	res := m.newResponse()
+	_, err := e.call(ctx, &m.Spec, to, req, res, grace)
+	return res, err
+}
+
+func (e *Endpoint) call(ctx context.Context, s *Spec, to ident.StoreID, req, res Message, grace time.Duration) (payload []byte, err error) {
 	request, err := e.encodeRequest(s, req)
 	if err != nil {
 		return nil, err
@@ -52,12 +60,18 @@ func (e *Endpoint) call(ctx context.Context, s *Spec, to ident.StoreID, req, res
 	if s.Cancelable {
 		request.Payload = e.nextCallID()
 	}
+	// The cancellation uses the request's lane, so that it cannot overtake a request that has been sent.
+	cancelHandler := func() { e.transport.Send(to, s.Lane, peer.Message{Type: typeCancel, Body: request.Payload}) }
+	if grace > 0 && ctx.Err() == nil {
+		var stop func()
+		ctx, stop = withGrace(ctx, grace, cancelHandler)
+		defer stop()
+	}
 	ctx, cancel := s.withTimeout(ctx)
 	defer cancel()
 	response, err := e.transport.Call(ctx, to, s.Lane, request)
 	if s.Cancelable && ctx.Err() != nil {
-		// The cancellation uses the request's lane, so that it cannot overtake the request.
-		e.transport.Send(to, s.Lane, peer.Message{Type: typeCancel, Body: request.Payload})
+		cancelHandler()
 	}
 	if err != nil {
 		return nil, err

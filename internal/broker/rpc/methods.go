@@ -136,4 +136,6 @@ var (
 	RecallSessions = method[peerpb.RecallSessionsRequest, peerpb.Done](Spec{
 		Number: 35, Name: "recalling groups and queues", Timeout: 3 * time.Second, Idempotent: true,
 	})
+	// EndClaims ends the waits of a worker's claims on the node. Nodes at the floor do not serve it.
+	EndClaims = method[quirev1.EndClaimsRequest, peerpb.Done](Spec{Number: 36, Name: "ending claims", Timeout: time.Second, Idempotent: true})
 )

@@ -63,7 +63,7 @@ func TestMethodsKeepTheirNumbers(t *testing.T) {
 		ReadSegment.Number, SeekSegment.Number, CountRecords.Number, Reshape.Number, TakeOver.Number, 15, WriteKey.Number,
 		ReadKey.Number, ScanKeys.Number, Compact.Number, Coordinate.Number, typeCancel, MissingSegments.Number, WriteKeys.Number,
 		ReadKeys.Number, RefreshTopic.Number, Usage.Number, ListClients.Number, CloseClient.Number, Deliver.Number, WrittenTopics.Number,
-		EraseStep.Number, HoldAppends.Number, ReleaseAppends.Number, RedisTxn.Number, RecallSessions.Number,
+		EraseStep.Number, HoldAppends.Number, ReleaseAppends.Number, RedisTxn.Number, RecallSessions.Number, EndClaims.Number,
 	} {
 		if int(got) != i+1 {
 			t.Errorf("message %d has the number %d", i+1, got)
@@ -215,5 +215,26 @@ func TestOnLeaderFollowsRangeToItsSuccessor(t *testing.T) {
 	call.Resolve = func() (Range, error) { return nil, deleted }
 	if err := ReadKey.OnLeader(t.Context(), l.caller, call); !errors.Is(err, deleted) {
 		t.Errorf("got %v for a range without a successor", err)
+	}
+}
+
+func TestCanceledCallWithGraceReceivesResponse(t *testing.T) {
+	for delay, want := range map[time.Duration]string{time.Millisecond: "jobs", time.Minute: ""} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLink(t)
+			Coordinate.Handle(l.server, func(ctx context.Context, _ *peerpb.CoordinateRequest) (*Encoded, error) {
+				<-ctx.Done()
+				<-time.After(delay)
+				res := Encoded("jobs")
+				return &res, nil
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			began := time.Now()
+			res, _ := Coordinate.CallWithGrace(ctx, l.caller, serverStore, &peerpb.CoordinateRequest{}, time.Second)
+			if took := time.Since(began); string(*res) != want || took != time.Second+min(delay, time.Second) {
+				t.Errorf("a handler that responds %v after its cancellation: got %q after %v, want %q", delay, *res, took, want)
+			}
+		})
 	}
 }

@@ -97,6 +97,7 @@ func operations() []operation {
 		{name: "reset queue", needs: api.MayManage, audit: "reset queue", frame: wire.TypeResetQueueRequest, message: &quirev1.ResetQueueRequest{Queue: "q"}, route: "POST" + queue + "/reset", body: `{"to":"start"}`},
 		{name: "preview reset", needs: api.MayManage, frame: wire.TypePreviewResetRequest, message: &quirev1.PreviewResetRequest{Group: "g"}, route: "POST" + group + "/reset?dry-run", body: `{"to":"start"}`},
 		{name: "peek", needs: api.MayRead, frame: wire.TypePeekQueueRequest, message: &quirev1.PeekQueueRequest{Queue: "q"}, route: "GET" + queue + "/records?state=leased"},
+		{name: "end claims", needs: api.MayShare, frame: wire.TypeEndClaimsRequest, message: &quirev1.EndClaimsRequest{Queue: "q", Worker: "w"}, route: "POST" + queue + "/claims/end", body: `{"worker":"w"}`},
 		{name: "cancel job", needs: api.MayShare, audit: "cancel job", frame: wire.TypeJobRequest, message: &quirev1.JobRequest{Queue: "q", Id: "iAQAAAAAAAAAAAA", Action: quirev1.JobRequest_ACTION_CANCEL}, route: "POST" + queue + "/jobs/iAQAAAAAAAAAAAA/cancel"},
 		{name: "run job", needs: api.MayShare, audit: "run job", frame: wire.TypeJobRequest, message: &quirev1.JobRequest{Queue: "q", Id: "iAQAAAAAAAAAAAA", Action: quirev1.JobRequest_ACTION_RUN}, route: "POST" + queue + "/jobs/iAQAAAAAAAAAAAA/run"},
 		{name: "show job", needs: api.MayRead, frame: wire.TypeJobRequest, message: &quirev1.JobRequest{Queue: "q", Id: "iAQAAAAAAAAAAAA"}, route: "GET" + queue + "/jobs/iAQAAAAAAAAAAAA"},

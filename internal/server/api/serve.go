@@ -18,6 +18,8 @@ func (s *Session) Serve(ctx context.Context, req wire.Message) (wire.Message, er
 	switch m := req.(type) {
 	case *quirev1.SettleRequest:
 		return s.Queues().Settle(ctx, m)
+	case *quirev1.EndClaimsRequest:
+		return s.Queues().EndClaims(ctx, m)
 	case *quirev1.DescribeQueueRequest:
 		return s.Queues().Describe(ctx, m)
 	case *quirev1.PeekQueueRequest:

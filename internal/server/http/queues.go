@@ -40,7 +40,7 @@ func (q *request) claim() error {
 	memory := deliveryMemory{q}
 	res, reserved, err := q.session.Queues().Claim(ctx, &quirev1.ClaimRequest{
 		Topic: q.topic, Queue: q.pathValue("queue"), Max: uint32(most), LeaseMs: api.Millis(lease), WaitMs: uint32(api.Millis(min(wait, maxWait))),
-		Consumer: q.consumerName(),
+		Consumer: q.consumerName(), Worker: q.query.Get("worker"),
 	}, memory)
 	defer memory.Release(reserved)
 	if err = causeIfDone(ctx, err); err != nil && !errors.Is(err, errDraining) { // a shutdown only ends the wait
@@ -57,6 +57,23 @@ func (q *request) claim() error {
 		out.endLine()
 	}
 	return out.flush()
+}
+
+// endClaimsRequest is the body of a request that ends the waiting claims of a worker.
+type endClaimsRequest struct {
+	Worker string `json:"worker"`
+}
+
+func (q *request) endClaims() error {
+	var body endClaimsRequest
+	if err := q.decodeJSON(&body); err != nil {
+		return err
+	}
+	req := &quirev1.EndClaimsRequest{Topic: q.topic, Queue: q.pathValue("queue"), Worker: body.Worker}
+	if _, err := q.session.Queues().EndClaims(q.Context(), req); err != nil {
+		return err
+	}
+	return q.writeJSON(struct{}{})
 }
 
 // consumerName returns the name under which a queue lists the client. By default it is the client's identity, if it has

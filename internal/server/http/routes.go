@@ -176,8 +176,14 @@ func queueRoutes() []route {
 				{name: "max", description: "maximum number of records, up to 1000 (default: 1)"},
 				{name: "lease", description: "lease duration, from 1s to 12h (default: 30s)"},
 				{name: "consumer", description: "the name under which the queue lists the consumer (default: its identity and host)"},
+				{name: "worker", description: "a random ID of up to 64 ASCII characters, by which claims/end finds the claim"},
 				waitParam,
 			},
+		},
+		{
+			method: http.MethodPost, path: queuePath + "/claims/end", access: reads, serve: (*request).endClaims,
+			requestBodies: []any{endClaimsRequest{}}, responseBodies: []any{struct{}{}},
+			summary: "Make the waiting claims of a worker return at once, so that it can stop without losing a response",
 		},
 		{
 			method: http.MethodPost, path: queuePath + "/settle", access: reads, serve: (*request).settle, requestBodies: []any{settleRequest{}}, responseBodies: []any{settleResponse{}},

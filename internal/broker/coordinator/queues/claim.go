@@ -37,6 +37,9 @@ type claims struct {
 	inbox    *inbox
 	recaller *recaller
 	reader   *logReader
+
+	// undelivered holds the leases of the claims that have yet to respond.
+	undelivered map[*claimRequest][]rq.Lease
 }
 
 // claimRequest is a validated request, with the state of its wait.
@@ -66,6 +69,11 @@ func parseClaim(m *quirev1.ClaimRequest) (r claimRequest, err error) {
 		return r, status.New(status.InvalidArgument,
 			"consumer name must be at most %d bytes of UTF-8 without control characters, got %.300q", queuesettings.MaxNameBytes, m.Consumer)
 	}
+	if m.Worker != "" {
+		if err := checkWorker(m.Worker); err != nil {
+			return r, err
+		}
+	}
 	r.m, r.Max = m, int(max(m.Max, 1))
 	r.lease, err = leaseDuration(m.LeaseMs)
 	return r, err
@@ -81,12 +89,17 @@ func (c *claims) serve(ctx context.Context, m *quirev1.ClaimRequest) (*quirev1.C
 	c.q.mu.Lock()
 	r.Consumer = c.seeConsumer(m)
 	c.q.mu.Unlock()
+	wait := c.q.svc.BeginWait(ctx, m)
+	defer wait.Close()
 	for {
-		leases, out, empty, err := c.awaitLeases(ctx, &r)
+		leases, out, empty, err := c.awaitLeases(wait.Ctx, &r)
+		if err != nil && wait.Ended() {
+			return &quirev1.ClaimResponse{Ended: true}, nil
+		}
 		if len(leases) == 0 {
 			return empty, err
 		}
-		answer, err := c.deliver(ctx, m, leases, out)
+		answer, err := c.deliver(ctx, &r, leases, out)
 		if err != nil || ClaimIsDone(answer) {
 			return answer, err
 		}
@@ -193,7 +206,16 @@ func (c *claims) awaitLeases(ctx context.Context, r *claimRequest) ([]rq.Lease, 
 	if len(leases) == 0 {
 		return nil, nil, &quirev1.ClaimResponse{}, nil
 	}
+	c.undelivered[r] = leases
 	return leases, out, nil, nil
+}
+
+// undoUndelivered takes back the leases of the claims that have yet to respond, before the leases are handed over. The next
+// coordinator would otherwise wait for them to expire, and count attempts that no consumer has made. The caller must hold q.mu.
+func (c *claims) undoUndelivered() {
+	for _, leases := range c.undelivered {
+		c.q.state.Undo(leases)
+	}
 }
 
 // seeConsumer notes that the consumer named in a claim request is active, and returns its ID. The caller must
@@ -224,9 +246,9 @@ func (c *claims) takePayloads(r *claimRequest, leases []rq.Lease) []*quirev1.Que
 // are undone and do not count as attempts. If the first record cannot be read, the response is empty; see
 // postponeUnreadable.
 func (c *claims) deliver(
-	ctx context.Context, m *quirev1.ClaimRequest, leases []rq.Lease, out []*quirev1.QueueRecord,
+	ctx context.Context, claim *claimRequest, leases []rq.Lease, out []*quirev1.QueueRecord,
 ) (*quirev1.ClaimResponse, error) {
-	q := c.q
+	q, m := c.q, claim.m
 	if trimmed := q.b.TrimFilter(q.topic); trimmed != nil {
 		for i, l := range leases {
 			if trimmed(l.Place) {
@@ -244,7 +266,7 @@ func (c *claims) deliver(
 		}
 		out, err = c.payloads.fillMissing(ctx, places, out, min(cmp.Or(int(m.MaxBytes), maxClaimBytes), maxClaimBytes))
 		if isUnreadable(err) {
-			c.postponeUnreadable(leases, buffered, err)
+			c.postponeUnreadable(claim, leases, buffered, err)
 			return &quirev1.ClaimResponse{}, nil
 		}
 		out, needed = c.fitRecords(m, len(leases), out)
@@ -256,12 +278,15 @@ func (c *claims) deliver(
 	if err == nil && ctx.Err() != nil {
 		err = coord.Canceled(ctx) // leave the records for a consumer that is still connected
 	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if delete(c.undelivered, claim); err == nil && q.own.IsLast() {
+		err = coord.ErrNotCoordinator // see undoUndelivered
+	}
 	given := len(out)
 	if err != nil {
 		given = 0
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
 	if allowed := q.state.Redate(q.now(), leases[:given]); allowed < given {
 		given, out = allowed, out[:allowed]
 		answer = c.response(leases, out)
@@ -300,10 +325,11 @@ func (c *claims) confirm(ctx context.Context) error {
 
 // postponeUnreadable ends the leases of a claim whose first record has failed with cause. It sets that record aside, and
 // any others that are known to be unreadable.
-func (c *claims) postponeUnreadable(leases []rq.Lease, buffered []*quirev1.QueueRecord, cause error) {
+func (c *claims) postponeUnreadable(claim *claimRequest, leases []rq.Lease, buffered []*quirev1.QueueRecord, cause error) {
 	q := c.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	delete(c.undelivered, claim)
 	for i, l := range leases {
 		if buffered[i] == nil && c.payloads.outages.postpone(l.Place, cause, q.state.MarkReadable) {
 			q.state.SetAside(l)
@@ -317,6 +343,7 @@ func (c *claims) postponeUnreadable(leases []rq.Lease, buffered []*quirev1.Queue
 func (c *claims) giveBack(leases []rq.Lease, buffered []*quirev1.QueueRecord) {
 	q := c.q
 	q.state.Undo(leases)
+	q.own.MarkUnsaved() // a write in the meantime may have stored the attempts
 	for i, r := range buffered {
 		if r != nil && r.Receipt == "" && q.state.Has(leases[i].Place) && !q.prefetch.full() {
 			q.prefetch.adopt(leases[i].Place, r)

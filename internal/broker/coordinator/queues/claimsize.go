@@ -76,5 +76,5 @@ func (c *claims) fitRecords(m *quirev1.ClaimRequest, n int, read []*quirev1.Queu
 
 // ClaimIsDone reports whether a response ends the wait of a claim.
 func ClaimIsDone(r *quirev1.ClaimResponse) bool {
-	return len(r.Records) > 0 || r.NeededBytes > 0 || r.ClaimAgain
+	return len(r.Records) > 0 || r.NeededBytes > 0 || r.ClaimAgain || r.Ended
 }

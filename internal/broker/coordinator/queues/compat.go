@@ -50,3 +50,8 @@ func (q *instance) indexForOlderOwners(key []byte) []leader.KeyWrite {
 	}
 	return []leader.KeyWrite{{Key: indexEntryOf(key), Value: []byte{1}}}
 }
+
+// requireEndClaims returns an error unless all nodes can end the claims that wait there.
+func (svc *Service) requireEndClaims() error {
+	return svc.b.Level().Require(feature.EndClaims, "ending claims")
+}

@@ -34,7 +34,8 @@
 // deadLetters writes through a moveJob. storeKeys defines the keys of everything that a queue stores apart from its state,
 // and letterStore finds its dead letters. Work that is retried with backoff runs in a backgroundTask.
 //
-// A [Route] belongs to the broker of a client, and finds the shard for its requests.
+// A [Route] belongs to the broker of a client, and finds the shard for its requests. A [ClaimWait] lets a worker that stops end
+// the wait of its claim.
 //
 // # The path of a record
 //
@@ -55,7 +56,7 @@
 // Afterwards anything may have changed, and the session may be closed. A change that can let a waiting request proceed
 // must be followed by instance.notify.
 //
-// A requestLock serializes slow operations, and is taken before q.mu. Service.mu and Route.mu guard only routes, and are
+// A requestLock serializes slow operations, and is taken before q.mu. Service.mu, Route.mu and workerClaims.mu are
 // never held together with q.mu.
 //
 // # Ownership

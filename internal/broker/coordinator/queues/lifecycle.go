@@ -116,6 +116,9 @@ func (h *queue) Notify() { h.q.notify() }
 // Encode implements session.Handler. The last write of a planned handover includes the leases.
 func (h *queue) Encode(b []byte) []byte {
 	q := h.q
+	if q.own.IsLast() {
+		h.claims.undoUndelivered()
+	}
 	if h.sharder.parts > 0 && !q.state.Deleting {
 		return h.sharder.encode(b)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
+	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
 // storeMaintenanceInterval is how often a loaded queue checks its entries in the store of dead letters.
@@ -71,6 +72,7 @@ func (svc *Service) NewSession(own *session.Session) (session.Handler, session.O
 	h.dead = deadLetters{q: q, counter: &h.counter, payloads: &h.payloads}
 	h.dead.job = h.dead.newJob(h.reader.useFreedSlots)
 	h.claims = claims{q: q, recaller: &h.waiting.recaller, sharder: &h.sharder, payloads: &h.payloads, inbox: inbox, reader: &h.reader}
+	h.claims.undelivered = map[*claimRequest][]rq.Lease{}
 	h.settler = settler{q: q, dead: &h.dead}
 	h.transactions = transactions{q: q, reader: &h.reader, dead: &h.dead}
 	h.transactions.pending = svc.relays.NewPending(own, &h.transactions)

@@ -137,12 +137,17 @@ func (r *Route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Messag
 	until := time.Now().Add(time.Duration(m.WaitMs) * time.Millisecond)
 	now := &quirev1.ClaimRequest{
 		Topic: m.Topic, Queue: m.Queue, Max: m.Max, LeaseMs: m.LeaseMs, Consumer: m.Consumer,
-		MaxBytes: m.MaxBytes, AcceptFewer: m.AcceptFewer,
+		MaxBytes: m.MaxBytes, AcceptFewer: m.AcceptFewer, Worker: m.Worker,
 	}
 	clock := StartWaitClock(m)
+	wait := r.svc.BeginWait(ctx, m)
+	defer wait.Close()
 	var asked [rq.MaxParts]bool
 	var failed error
 	for ctx.Err() == nil {
+		if wait.Ended() {
+			return &quirev1.ClaimResponse{Ended: true}, nil
+		}
 		left := time.Until(until)
 		number, changed := r.choose(&asked, left <= 0)
 		switch {
@@ -164,7 +169,7 @@ func (r *Route) claim(ctx context.Context, m *quirev1.ClaimRequest) (wire.Messag
 		case r.svc.RouteOf(r.Key) != r:
 			return nil, errRerouted
 		default:
-			if err := r.svc.env.Await(ctx, changed, left); err != nil {
+			if err := r.svc.env.Await(wait.Ctx, changed, left); err != nil && !wait.Ended() {
 				return nil, err
 			}
 		}

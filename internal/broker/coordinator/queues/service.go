@@ -94,6 +94,7 @@ type Service struct {
 	cfg      Config
 	ahead    prefetchBudget
 	pages    pageCache
+	workers  workerClaims
 	// largeMerges is a semaphore with maxLargeMerges slots.
 	largeMerges requestLock
 	*metrics
@@ -109,7 +110,7 @@ func NewService(
 	env *coord.Env, b Broker, dir *directory.Directory, sessions *session.Table, relays *txn.Relays, meter *backlog.Meter, cfg Config,
 ) *Service {
 	svc := &Service{env: env, b: b, dir: dir, sessions: sessions, relays: relays, backlog: meter, cfg: cfg, routes: map[string]*Route{}}
-	svc.removing = map[string]int{}
+	svc.removing, svc.workers.waits = map[string]int{}, map[workerKey]map[*ClaimWait]struct{}{}
 	svc.ahead.limit, svc.ahead.perQueue = cfg.ReadAheadBytes, cfg.ReadAheadBytes/8
 	svc.pages.memory, svc.largeMerges = &svc.ahead, make(requestLock, maxLargeMerges)
 	svc.metrics = newMetrics(svc)
