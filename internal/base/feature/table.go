@@ -62,6 +62,7 @@ const (
 	RedriveInbox
 	RetryDelays
 	JobErrors
+	JobLists
 
 	count
 )
@@ -127,6 +128,7 @@ var table = [count]Row{
 	RedriveInbox:    {10, "redriven jobs that wait in runs, like retries"},
 	RetryDelays:     {10, "`max-backoff`, and a queue's `backoff` in place of a worker's own delay"},
 	JobErrors:       {10, "keeping the errors of a job's attempts"},
+	JobLists:        {10, "listing jobs by state, sorting and searching dead letters, and one ID for a job and its dead letter"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

@@ -230,10 +230,10 @@ var requests = index(
 	}).refinedBy(refineResetQueue),
 	row[quirev1.PeekQueueRequest, quirev1.PeekQueueResponse](TypePeekQueueRequest, Traits{
 		Class: Interruptible, Feature: feature.ReaderControl, Retry: RetryAlways, Paged: true,
-	}),
+	}).refinedBy(refinePeek),
 	row[quirev1.ListDeadLettersRequest, quirev1.ListDeadLettersResponse](TypeListDeadLettersRequest, Traits{
 		Class: Interruptible, Retry: RetryAlways, Paged: true,
-	}),
+	}).refinedBy(refineListDeadLetters),
 	row[quirev1.SettleDeadLettersRequest, quirev1.SettleDeadLettersResponse](TypeSettleDeadLettersRequest, Traits{
 		Class: Interruptible, Retry: RetryBounded, Mutates: true,
 	}),

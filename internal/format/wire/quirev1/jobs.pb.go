@@ -139,7 +139,7 @@ type JobRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	// The ID of the job's record.
+	// The ID of the job's record or, from level 10, of its dead letter. The response has the former.
 	Id            string            `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
 	Action        JobRequest_Action `protobuf:"varint,4,opt,name=action,proto3,enum=quire.v1.JobRequest_Action" json:"action,omitempty"`
 	unknownFields protoimpl.UnknownFields

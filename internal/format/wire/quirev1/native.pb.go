@@ -534,6 +534,56 @@ func (SettleRequest_Verdict) EnumDescriptor() ([]byte, []int) {
 	return file_quire_v1_native_proto_rawDescGZIP(), []int{82, 0}
 }
 
+type ListDeadLettersRequest_Order int32
+
+const (
+	// In a search, this means ORDER_OLDEST.
+	ListDeadLettersRequest_ORDER_UNSPECIFIED ListDeadLettersRequest_Order = 0
+	ListDeadLettersRequest_ORDER_OLDEST      ListDeadLettersRequest_Order = 1
+	ListDeadLettersRequest_ORDER_NEWEST      ListDeadLettersRequest_Order = 2
+)
+
+// Enum value maps for ListDeadLettersRequest_Order.
+var (
+	ListDeadLettersRequest_Order_name = map[int32]string{
+		0: "ORDER_UNSPECIFIED",
+		1: "ORDER_OLDEST",
+		2: "ORDER_NEWEST",
+	}
+	ListDeadLettersRequest_Order_value = map[string]int32{
+		"ORDER_UNSPECIFIED": 0,
+		"ORDER_OLDEST":      1,
+		"ORDER_NEWEST":      2,
+	}
+)
+
+func (x ListDeadLettersRequest_Order) Enum() *ListDeadLettersRequest_Order {
+	p := new(ListDeadLettersRequest_Order)
+	*p = x
+	return p
+}
+
+func (x ListDeadLettersRequest_Order) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ListDeadLettersRequest_Order) Descriptor() protoreflect.EnumDescriptor {
+	return file_quire_v1_native_proto_enumTypes[8].Descriptor()
+}
+
+func (ListDeadLettersRequest_Order) Type() protoreflect.EnumType {
+	return &file_quire_v1_native_proto_enumTypes[8]
+}
+
+func (x ListDeadLettersRequest_Order) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ListDeadLettersRequest_Order.Descriptor instead.
+func (ListDeadLettersRequest_Order) EnumDescriptor() ([]byte, []int) {
+	return file_quire_v1_native_proto_rawDescGZIP(), []int{97, 0}
+}
+
 // HelloRequest is the first frame of a connection, from the client.
 type HelloRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8023,14 +8073,22 @@ func (x *DeadLetter) GetReason() string {
 	return ""
 }
 
+// ListDeadLettersRequest lists dead letters in the order of their records in the topic. From level 10,
+// any of order, search, since_us and until_us makes it a search, which lists them by died_us.
 type ListDeadLettersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	// The last ID of the previous page; empty starts at the first.
+	// The `next` of the previous page or, except in a search, its last ID; empty starts at the first.
 	After string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
 	// The maximum number of dead letters, up to 1,000; 0 means 100.
-	Limit         uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32                       `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	Order ListDeadLettersRequest_Order `protobuf:"varint,5,opt,name=order,proto3,enum=quire.v1.ListDeadLettersRequest_Order" json:"order,omitempty"`
+	// At most 1,024 bytes that the reason, the key or the value must contain, without regard to case.
+	Search []byte `protobuf:"bytes,6,opt,name=search,proto3" json:"search,omitempty"`
+	// Unless 0: since_us <= died_us < until_us. The values of the first page apply to all.
+	SinceUs       int64 `protobuf:"varint,7,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`
+	UntilUs       int64 `protobuf:"varint,8,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8093,12 +8151,42 @@ func (x *ListDeadLettersRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *ListDeadLettersRequest) GetOrder() ListDeadLettersRequest_Order {
+	if x != nil {
+		return x.Order
+	}
+	return ListDeadLettersRequest_ORDER_UNSPECIFIED
+}
+
+func (x *ListDeadLettersRequest) GetSearch() []byte {
+	if x != nil {
+		return x.Search
+	}
+	return nil
+}
+
+func (x *ListDeadLettersRequest) GetSinceUs() int64 {
+	if x != nil {
+		return x.SinceUs
+	}
+	return 0
+}
+
+func (x *ListDeadLettersRequest) GetUntilUs() int64 {
+	if x != nil {
+		return x.UntilUs
+	}
+	return 0
+}
+
 type ListDeadLettersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A page may be short or empty even if more pages follow.
 	Letters []*DeadLetter `protobuf:"bytes,1,rep,name=letters,proto3" json:"letters,omitempty"`
 	// The `after` for the next page; empty after the last page.
-	Next          string `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
+	Next string `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
+	// Level 10: if the page is empty because the search has yet to read all dead letters, the number so far.
+	Scanned       uint64 `protobuf:"varint,3,opt,name=scanned,proto3" json:"scanned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8147,12 +8235,19 @@ func (x *ListDeadLettersResponse) GetNext() string {
 	return ""
 }
 
+func (x *ListDeadLettersResponse) GetScanned() uint64 {
+	if x != nil {
+		return x.Scanned
+	}
+	return 0
+}
+
 // SettleDeadLettersRequest redrives or discards dead letters.
 type SettleDeadLettersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	// At most 1,000.
+	// At most 1,000. From level 10, the ID of a job stands for that of its dead letter.
 	Ids []string `protobuf:"bytes,3,rep,name=ids,proto3" json:"ids,omitempty"`
 	// Deliver each dead letter to this queue again, once, instead of discarding it.
 	Redrive bool `protobuf:"varint,4,opt,name=redrive,proto3" json:"redrive,omitempty"`
@@ -9906,15 +10001,24 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12-\n" +
 	"\x06record\x18\x02 \x01(\v2\x15.quire.v1.QueueRecordR\x06record\x12\x17\n" +
 	"\adied_us\x18\x03 \x01(\x03R\x06diedUs\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"p\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xc0\x02\n" +
 	"\x16ListDeadLettersRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"]\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12<\n" +
+	"\x05order\x18\x05 \x01(\x0e2&.quire.v1.ListDeadLettersRequest.OrderR\x05order\x12\x16\n" +
+	"\x06search\x18\x06 \x01(\fR\x06search\x12\x19\n" +
+	"\bsince_us\x18\a \x01(\x03R\asinceUs\x12\x19\n" +
+	"\buntil_us\x18\b \x01(\x03R\auntilUs\"B\n" +
+	"\x05Order\x12\x15\n" +
+	"\x11ORDER_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fORDER_OLDEST\x10\x01\x12\x10\n" +
+	"\fORDER_NEWEST\x10\x02\"w\n" +
 	"\x17ListDeadLettersResponse\x12.\n" +
 	"\aletters\x18\x01 \x03(\v2\x14.quire.v1.DeadLetterR\aletters\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\tR\x04next\"\x93\x01\n" +
+	"\x04next\x18\x02 \x01(\tR\x04next\x12\x18\n" +
+	"\ascanned\x18\x03 \x01(\x04R\ascanned\"\x93\x01\n" +
 	"\x18SettleDeadLettersRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
@@ -10031,7 +10135,7 @@ func file_quire_v1_native_proto_rawDescGZIP() []byte {
 	return file_quire_v1_native_proto_rawDescData
 }
 
-var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_quire_v1_native_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
 var file_quire_v1_native_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
 var file_quire_v1_native_proto_goTypes = []any{
 	(GapReason)(0),                    // 0: quire.v1.GapReason
@@ -10042,211 +10146,213 @@ var file_quire_v1_native_proto_goTypes = []any{
 	(AccessRequest_Action)(0),         // 5: quire.v1.AccessRequest.Action
 	(WriteKeyRequest_Change)(0),       // 6: quire.v1.WriteKeyRequest.Change
 	(SettleRequest_Verdict)(0),        // 7: quire.v1.SettleRequest.Verdict
-	(*HelloRequest)(nil),              // 8: quire.v1.HelloRequest
-	(*HelloResponse)(nil),             // 9: quire.v1.HelloResponse
-	(*Route)(nil),                     // 10: quire.v1.Route
-	(*RouteNode)(nil),                 // 11: quire.v1.RouteNode
-	(*Brokers)(nil),                   // 12: quire.v1.Brokers
-	(*PingRequest)(nil),               // 13: quire.v1.PingRequest
-	(*PingResponse)(nil),              // 14: quire.v1.PingResponse
-	(*Error)(nil),                     // 15: quire.v1.Error
-	(*TopicSettings)(nil),             // 16: quire.v1.TopicSettings
-	(*Topic)(nil),                     // 17: quire.v1.Topic
-	(*CreateTopicRequest)(nil),        // 18: quire.v1.CreateTopicRequest
-	(*RestoreLayout)(nil),             // 19: quire.v1.RestoreLayout
-	(*CreateTopicResponse)(nil),       // 20: quire.v1.CreateTopicResponse
-	(*ListTopicsRequest)(nil),         // 21: quire.v1.ListTopicsRequest
-	(*ListTopicsResponse)(nil),        // 22: quire.v1.ListTopicsResponse
-	(*DescribeTopicRequest)(nil),      // 23: quire.v1.DescribeTopicRequest
-	(*DescribeTopicResponse)(nil),     // 24: quire.v1.DescribeTopicResponse
-	(*KeyUsage)(nil),                  // 25: quire.v1.KeyUsage
-	(*Range)(nil),                     // 26: quire.v1.Range
-	(*Segment)(nil),                   // 27: quire.v1.Segment
-	(*AlterTopicRequest)(nil),         // 28: quire.v1.AlterTopicRequest
-	(*AlterTopicResponse)(nil),        // 29: quire.v1.AlterTopicResponse
-	(*DeleteTopicRequest)(nil),        // 30: quire.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),       // 31: quire.v1.DeleteTopicResponse
-	(*SplitTopicRequest)(nil),         // 32: quire.v1.SplitTopicRequest
-	(*SplitTopicResponse)(nil),        // 33: quire.v1.SplitTopicResponse
-	(*MergeTopicRequest)(nil),         // 34: quire.v1.MergeTopicRequest
-	(*MergeTopicResponse)(nil),        // 35: quire.v1.MergeTopicResponse
-	(*RestripeTopicRequest)(nil),      // 36: quire.v1.RestripeTopicRequest
-	(*RestripeTopicResponse)(nil),     // 37: quire.v1.RestripeTopicResponse
-	(*CompactTopicRequest)(nil),       // 38: quire.v1.CompactTopicRequest
-	(*CompactTopicResponse)(nil),      // 39: quire.v1.CompactTopicResponse
-	(*RemoveNodeRequest)(nil),         // 40: quire.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),        // 41: quire.v1.RemoveNodeResponse
-	(*PlanRequest)(nil),               // 42: quire.v1.PlanRequest
-	(*PlanResponse)(nil),              // 43: quire.v1.PlanResponse
-	(*AccessRequest)(nil),             // 44: quire.v1.AccessRequest
-	(*AccessResponse)(nil),            // 45: quire.v1.AccessResponse
-	(*Tenant)(nil),                    // 46: quire.v1.Tenant
-	(*Identity)(nil),                  // 47: quire.v1.Identity
-	(*Share)(nil),                     // 48: quire.v1.Share
-	(*Token)(nil),                     // 49: quire.v1.Token
-	(*BackupCatalogRequest)(nil),      // 50: quire.v1.BackupCatalogRequest
-	(*BackupCatalogResponse)(nil),     // 51: quire.v1.BackupCatalogResponse
-	(*BackupRecordsRequest)(nil),      // 52: quire.v1.BackupRecordsRequest
-	(*BackupRecordsResponse)(nil),     // 53: quire.v1.BackupRecordsResponse
-	(*ClusterStatusRequest)(nil),      // 54: quire.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),     // 55: quire.v1.ClusterStatusResponse
-	(*Vnode)(nil),                     // 56: quire.v1.Vnode
-	(*Node)(nil),                      // 57: quire.v1.Node
-	(*TopicHealth)(nil),               // 58: quire.v1.TopicHealth
-	(*ProduceRequest)(nil),            // 59: quire.v1.ProduceRequest
-	(*RestoreTarget)(nil),             // 60: quire.v1.RestoreTarget
-	(*ProduceResponse)(nil),           // 61: quire.v1.ProduceResponse
-	(*OpenProducerRequest)(nil),       // 62: quire.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),      // 63: quire.v1.OpenProducerResponse
-	(*CloseProducerRequest)(nil),      // 64: quire.v1.CloseProducerRequest
-	(*CloseProducerResponse)(nil),     // 65: quire.v1.CloseProducerResponse
-	(*Start)(nil),                     // 66: quire.v1.Start
-	(*Filter)(nil),                    // 67: quire.v1.Filter
-	(*FetchRequest)(nil),              // 68: quire.v1.FetchRequest
-	(*Delivery)(nil),                  // 69: quire.v1.Delivery
-	(*Slice)(nil),                     // 70: quire.v1.Slice
-	(*Gap)(nil),                       // 71: quire.v1.Gap
-	(*SubscribeRequest)(nil),          // 72: quire.v1.SubscribeRequest
-	(*Credit)(nil),                    // 73: quire.v1.Credit
-	(*Cancel)(nil),                    // 74: quire.v1.Cancel
-	(*WriteKeyRequest)(nil),           // 75: quire.v1.WriteKeyRequest
-	(*WriteNumber)(nil),               // 76: quire.v1.WriteNumber
-	(*WriteKeyResponse)(nil),          // 77: quire.v1.WriteKeyResponse
-	(*ReadKeyRequest)(nil),            // 78: quire.v1.ReadKeyRequest
-	(*ReadKeyResponse)(nil),           // 79: quire.v1.ReadKeyResponse
-	(*ScanKeysRequest)(nil),           // 80: quire.v1.ScanKeysRequest
-	(*ScanKeysResponse)(nil),          // 81: quire.v1.ScanKeysResponse
-	(*KeyValue)(nil),                  // 82: quire.v1.KeyValue
-	(*Header)(nil),                    // 83: quire.v1.Header
-	(*QueueRecord)(nil),               // 84: quire.v1.QueueRecord
-	(*JobError)(nil),                  // 85: quire.v1.JobError
-	(*ClaimRequest)(nil),              // 86: quire.v1.ClaimRequest
-	(*ClaimResponse)(nil),             // 87: quire.v1.ClaimResponse
-	(*EndClaimsRequest)(nil),          // 88: quire.v1.EndClaimsRequest
-	(*EndClaimsResponse)(nil),         // 89: quire.v1.EndClaimsResponse
-	(*SettleRequest)(nil),             // 90: quire.v1.SettleRequest
-	(*SettleResponse)(nil),            // 91: quire.v1.SettleResponse
-	(*QueueSettings)(nil),             // 92: quire.v1.QueueSettings
-	(*DescribeQueueRequest)(nil),      // 93: quire.v1.DescribeQueueRequest
-	(*QueueRates)(nil),                // 94: quire.v1.QueueRates
-	(*DescribeQueueResponse)(nil),     // 95: quire.v1.DescribeQueueResponse
-	(*QueueHolds)(nil),                // 96: quire.v1.QueueHolds
-	(*QueueCounts)(nil),               // 97: quire.v1.QueueCounts
-	(*RetentionRisk)(nil),             // 98: quire.v1.RetentionRisk
-	(*ExtendedLease)(nil),             // 99: quire.v1.ExtendedLease
-	(*StuckTransactions)(nil),         // 100: quire.v1.StuckTransactions
-	(*QueueConsumer)(nil),             // 101: quire.v1.QueueConsumer
-	(*AlterQueueRequest)(nil),         // 102: quire.v1.AlterQueueRequest
-	(*AlterQueueResponse)(nil),        // 103: quire.v1.AlterQueueResponse
-	(*DeadLetter)(nil),                // 104: quire.v1.DeadLetter
-	(*ListDeadLettersRequest)(nil),    // 105: quire.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 106: quire.v1.ListDeadLettersResponse
-	(*SettleDeadLettersRequest)(nil),  // 107: quire.v1.SettleDeadLettersRequest
-	(*SettleDeadLettersResponse)(nil), // 108: quire.v1.SettleDeadLettersResponse
-	(*SyncGroupRequest)(nil),          // 109: quire.v1.SyncGroupRequest
-	(*SyncGroupResponse)(nil),         // 110: quire.v1.SyncGroupResponse
-	(*ListReadersRequest)(nil),        // 111: quire.v1.ListReadersRequest
-	(*ListReadersResponse)(nil),       // 112: quire.v1.ListReadersResponse
-	(*DescribeGroupRequest)(nil),      // 113: quire.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),     // 114: quire.v1.DescribeGroupResponse
-	(*KafkaPartitionLag)(nil),         // 115: quire.v1.KafkaPartitionLag
-	(*Lag)(nil),                       // 116: quire.v1.Lag
-	(*GroupMember)(nil),               // 117: quire.v1.GroupMember
-	(*ResetGroupRequest)(nil),         // 118: quire.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),        // 119: quire.v1.ResetGroupResponse
-	(*DeleteReaderRequest)(nil),       // 120: quire.v1.DeleteReaderRequest
-	(*DeleteReaderResponse)(nil),      // 121: quire.v1.DeleteReaderResponse
-	nil,                               // 122: quire.v1.TopicSettings.ValuesEntry
-	nil,                               // 123: quire.v1.AccessRequest.QuotaEntry
-	nil,                               // 124: quire.v1.Tenant.QuotaEntry
-	nil,                               // 125: quire.v1.Identity.QuotaEntry
-	nil,                               // 126: quire.v1.Node.AttributesEntry
-	nil,                               // 127: quire.v1.QueueSettings.ValuesEntry
-	(*RotationRequest)(nil),           // 128: quire.v1.RotationRequest
-	(*RotationStatus)(nil),            // 129: quire.v1.RotationStatus
-	(*Problem)(nil),                   // 130: quire.v1.Problem
-	(*NodeUsage)(nil),                 // 131: quire.v1.NodeUsage
-	(*BucketStatus)(nil),              // 132: quire.v1.BucketStatus
+	(ListDeadLettersRequest_Order)(0), // 8: quire.v1.ListDeadLettersRequest.Order
+	(*HelloRequest)(nil),              // 9: quire.v1.HelloRequest
+	(*HelloResponse)(nil),             // 10: quire.v1.HelloResponse
+	(*Route)(nil),                     // 11: quire.v1.Route
+	(*RouteNode)(nil),                 // 12: quire.v1.RouteNode
+	(*Brokers)(nil),                   // 13: quire.v1.Brokers
+	(*PingRequest)(nil),               // 14: quire.v1.PingRequest
+	(*PingResponse)(nil),              // 15: quire.v1.PingResponse
+	(*Error)(nil),                     // 16: quire.v1.Error
+	(*TopicSettings)(nil),             // 17: quire.v1.TopicSettings
+	(*Topic)(nil),                     // 18: quire.v1.Topic
+	(*CreateTopicRequest)(nil),        // 19: quire.v1.CreateTopicRequest
+	(*RestoreLayout)(nil),             // 20: quire.v1.RestoreLayout
+	(*CreateTopicResponse)(nil),       // 21: quire.v1.CreateTopicResponse
+	(*ListTopicsRequest)(nil),         // 22: quire.v1.ListTopicsRequest
+	(*ListTopicsResponse)(nil),        // 23: quire.v1.ListTopicsResponse
+	(*DescribeTopicRequest)(nil),      // 24: quire.v1.DescribeTopicRequest
+	(*DescribeTopicResponse)(nil),     // 25: quire.v1.DescribeTopicResponse
+	(*KeyUsage)(nil),                  // 26: quire.v1.KeyUsage
+	(*Range)(nil),                     // 27: quire.v1.Range
+	(*Segment)(nil),                   // 28: quire.v1.Segment
+	(*AlterTopicRequest)(nil),         // 29: quire.v1.AlterTopicRequest
+	(*AlterTopicResponse)(nil),        // 30: quire.v1.AlterTopicResponse
+	(*DeleteTopicRequest)(nil),        // 31: quire.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),       // 32: quire.v1.DeleteTopicResponse
+	(*SplitTopicRequest)(nil),         // 33: quire.v1.SplitTopicRequest
+	(*SplitTopicResponse)(nil),        // 34: quire.v1.SplitTopicResponse
+	(*MergeTopicRequest)(nil),         // 35: quire.v1.MergeTopicRequest
+	(*MergeTopicResponse)(nil),        // 36: quire.v1.MergeTopicResponse
+	(*RestripeTopicRequest)(nil),      // 37: quire.v1.RestripeTopicRequest
+	(*RestripeTopicResponse)(nil),     // 38: quire.v1.RestripeTopicResponse
+	(*CompactTopicRequest)(nil),       // 39: quire.v1.CompactTopicRequest
+	(*CompactTopicResponse)(nil),      // 40: quire.v1.CompactTopicResponse
+	(*RemoveNodeRequest)(nil),         // 41: quire.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),        // 42: quire.v1.RemoveNodeResponse
+	(*PlanRequest)(nil),               // 43: quire.v1.PlanRequest
+	(*PlanResponse)(nil),              // 44: quire.v1.PlanResponse
+	(*AccessRequest)(nil),             // 45: quire.v1.AccessRequest
+	(*AccessResponse)(nil),            // 46: quire.v1.AccessResponse
+	(*Tenant)(nil),                    // 47: quire.v1.Tenant
+	(*Identity)(nil),                  // 48: quire.v1.Identity
+	(*Share)(nil),                     // 49: quire.v1.Share
+	(*Token)(nil),                     // 50: quire.v1.Token
+	(*BackupCatalogRequest)(nil),      // 51: quire.v1.BackupCatalogRequest
+	(*BackupCatalogResponse)(nil),     // 52: quire.v1.BackupCatalogResponse
+	(*BackupRecordsRequest)(nil),      // 53: quire.v1.BackupRecordsRequest
+	(*BackupRecordsResponse)(nil),     // 54: quire.v1.BackupRecordsResponse
+	(*ClusterStatusRequest)(nil),      // 55: quire.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),     // 56: quire.v1.ClusterStatusResponse
+	(*Vnode)(nil),                     // 57: quire.v1.Vnode
+	(*Node)(nil),                      // 58: quire.v1.Node
+	(*TopicHealth)(nil),               // 59: quire.v1.TopicHealth
+	(*ProduceRequest)(nil),            // 60: quire.v1.ProduceRequest
+	(*RestoreTarget)(nil),             // 61: quire.v1.RestoreTarget
+	(*ProduceResponse)(nil),           // 62: quire.v1.ProduceResponse
+	(*OpenProducerRequest)(nil),       // 63: quire.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),      // 64: quire.v1.OpenProducerResponse
+	(*CloseProducerRequest)(nil),      // 65: quire.v1.CloseProducerRequest
+	(*CloseProducerResponse)(nil),     // 66: quire.v1.CloseProducerResponse
+	(*Start)(nil),                     // 67: quire.v1.Start
+	(*Filter)(nil),                    // 68: quire.v1.Filter
+	(*FetchRequest)(nil),              // 69: quire.v1.FetchRequest
+	(*Delivery)(nil),                  // 70: quire.v1.Delivery
+	(*Slice)(nil),                     // 71: quire.v1.Slice
+	(*Gap)(nil),                       // 72: quire.v1.Gap
+	(*SubscribeRequest)(nil),          // 73: quire.v1.SubscribeRequest
+	(*Credit)(nil),                    // 74: quire.v1.Credit
+	(*Cancel)(nil),                    // 75: quire.v1.Cancel
+	(*WriteKeyRequest)(nil),           // 76: quire.v1.WriteKeyRequest
+	(*WriteNumber)(nil),               // 77: quire.v1.WriteNumber
+	(*WriteKeyResponse)(nil),          // 78: quire.v1.WriteKeyResponse
+	(*ReadKeyRequest)(nil),            // 79: quire.v1.ReadKeyRequest
+	(*ReadKeyResponse)(nil),           // 80: quire.v1.ReadKeyResponse
+	(*ScanKeysRequest)(nil),           // 81: quire.v1.ScanKeysRequest
+	(*ScanKeysResponse)(nil),          // 82: quire.v1.ScanKeysResponse
+	(*KeyValue)(nil),                  // 83: quire.v1.KeyValue
+	(*Header)(nil),                    // 84: quire.v1.Header
+	(*QueueRecord)(nil),               // 85: quire.v1.QueueRecord
+	(*JobError)(nil),                  // 86: quire.v1.JobError
+	(*ClaimRequest)(nil),              // 87: quire.v1.ClaimRequest
+	(*ClaimResponse)(nil),             // 88: quire.v1.ClaimResponse
+	(*EndClaimsRequest)(nil),          // 89: quire.v1.EndClaimsRequest
+	(*EndClaimsResponse)(nil),         // 90: quire.v1.EndClaimsResponse
+	(*SettleRequest)(nil),             // 91: quire.v1.SettleRequest
+	(*SettleResponse)(nil),            // 92: quire.v1.SettleResponse
+	(*QueueSettings)(nil),             // 93: quire.v1.QueueSettings
+	(*DescribeQueueRequest)(nil),      // 94: quire.v1.DescribeQueueRequest
+	(*QueueRates)(nil),                // 95: quire.v1.QueueRates
+	(*DescribeQueueResponse)(nil),     // 96: quire.v1.DescribeQueueResponse
+	(*QueueHolds)(nil),                // 97: quire.v1.QueueHolds
+	(*QueueCounts)(nil),               // 98: quire.v1.QueueCounts
+	(*RetentionRisk)(nil),             // 99: quire.v1.RetentionRisk
+	(*ExtendedLease)(nil),             // 100: quire.v1.ExtendedLease
+	(*StuckTransactions)(nil),         // 101: quire.v1.StuckTransactions
+	(*QueueConsumer)(nil),             // 102: quire.v1.QueueConsumer
+	(*AlterQueueRequest)(nil),         // 103: quire.v1.AlterQueueRequest
+	(*AlterQueueResponse)(nil),        // 104: quire.v1.AlterQueueResponse
+	(*DeadLetter)(nil),                // 105: quire.v1.DeadLetter
+	(*ListDeadLettersRequest)(nil),    // 106: quire.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 107: quire.v1.ListDeadLettersResponse
+	(*SettleDeadLettersRequest)(nil),  // 108: quire.v1.SettleDeadLettersRequest
+	(*SettleDeadLettersResponse)(nil), // 109: quire.v1.SettleDeadLettersResponse
+	(*SyncGroupRequest)(nil),          // 110: quire.v1.SyncGroupRequest
+	(*SyncGroupResponse)(nil),         // 111: quire.v1.SyncGroupResponse
+	(*ListReadersRequest)(nil),        // 112: quire.v1.ListReadersRequest
+	(*ListReadersResponse)(nil),       // 113: quire.v1.ListReadersResponse
+	(*DescribeGroupRequest)(nil),      // 114: quire.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),     // 115: quire.v1.DescribeGroupResponse
+	(*KafkaPartitionLag)(nil),         // 116: quire.v1.KafkaPartitionLag
+	(*Lag)(nil),                       // 117: quire.v1.Lag
+	(*GroupMember)(nil),               // 118: quire.v1.GroupMember
+	(*ResetGroupRequest)(nil),         // 119: quire.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),        // 120: quire.v1.ResetGroupResponse
+	(*DeleteReaderRequest)(nil),       // 121: quire.v1.DeleteReaderRequest
+	(*DeleteReaderResponse)(nil),      // 122: quire.v1.DeleteReaderResponse
+	nil,                               // 123: quire.v1.TopicSettings.ValuesEntry
+	nil,                               // 124: quire.v1.AccessRequest.QuotaEntry
+	nil,                               // 125: quire.v1.Tenant.QuotaEntry
+	nil,                               // 126: quire.v1.Identity.QuotaEntry
+	nil,                               // 127: quire.v1.Node.AttributesEntry
+	nil,                               // 128: quire.v1.QueueSettings.ValuesEntry
+	(*RotationRequest)(nil),           // 129: quire.v1.RotationRequest
+	(*RotationStatus)(nil),            // 130: quire.v1.RotationStatus
+	(*Problem)(nil),                   // 131: quire.v1.Problem
+	(*NodeUsage)(nil),                 // 132: quire.v1.NodeUsage
+	(*BucketStatus)(nil),              // 133: quire.v1.BucketStatus
 }
 var file_quire_v1_native_proto_depIdxs = []int32{
-	12,  // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
+	13,  // 0: quire.v1.HelloResponse.brokers:type_name -> quire.v1.Brokers
 	3,   // 1: quire.v1.Route.kind:type_name -> quire.v1.Route.Kind
-	11,  // 2: quire.v1.Route.nodes:type_name -> quire.v1.RouteNode
-	122, // 3: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
-	16,  // 4: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
-	16,  // 5: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
-	19,  // 6: quire.v1.CreateTopicRequest.layout:type_name -> quire.v1.RestoreLayout
-	17,  // 7: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
-	17,  // 8: quire.v1.ListTopicsResponse.topics:type_name -> quire.v1.Topic
-	17,  // 9: quire.v1.DescribeTopicResponse.topic:type_name -> quire.v1.Topic
-	26,  // 10: quire.v1.DescribeTopicResponse.ranges:type_name -> quire.v1.Range
-	25,  // 11: quire.v1.DescribeTopicResponse.key_usage:type_name -> quire.v1.KeyUsage
-	27,  // 12: quire.v1.Range.segments:type_name -> quire.v1.Segment
-	16,  // 13: quire.v1.AlterTopicRequest.settings:type_name -> quire.v1.TopicSettings
-	17,  // 14: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
+	12,  // 2: quire.v1.Route.nodes:type_name -> quire.v1.RouteNode
+	123, // 3: quire.v1.TopicSettings.values:type_name -> quire.v1.TopicSettings.ValuesEntry
+	17,  // 4: quire.v1.Topic.settings:type_name -> quire.v1.TopicSettings
+	17,  // 5: quire.v1.CreateTopicRequest.settings:type_name -> quire.v1.TopicSettings
+	20,  // 6: quire.v1.CreateTopicRequest.layout:type_name -> quire.v1.RestoreLayout
+	18,  // 7: quire.v1.CreateTopicResponse.topic:type_name -> quire.v1.Topic
+	18,  // 8: quire.v1.ListTopicsResponse.topics:type_name -> quire.v1.Topic
+	18,  // 9: quire.v1.DescribeTopicResponse.topic:type_name -> quire.v1.Topic
+	27,  // 10: quire.v1.DescribeTopicResponse.ranges:type_name -> quire.v1.Range
+	26,  // 11: quire.v1.DescribeTopicResponse.key_usage:type_name -> quire.v1.KeyUsage
+	28,  // 12: quire.v1.Range.segments:type_name -> quire.v1.Segment
+	17,  // 13: quire.v1.AlterTopicRequest.settings:type_name -> quire.v1.TopicSettings
+	18,  // 14: quire.v1.AlterTopicResponse.topic:type_name -> quire.v1.Topic
 	4,   // 15: quire.v1.PlanRequest.plan:type_name -> quire.v1.PlanRequest.Plan
 	5,   // 16: quire.v1.AccessRequest.action:type_name -> quire.v1.AccessRequest.Action
-	123, // 17: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
-	128, // 18: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
-	47,  // 19: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
-	46,  // 20: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
-	48,  // 21: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
-	129, // 22: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
-	124, // 23: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
-	49,  // 24: quire.v1.Identity.tokens:type_name -> quire.v1.Token
-	125, // 25: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
-	57,  // 26: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
-	58,  // 27: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
-	56,  // 28: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
-	130, // 29: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
-	131, // 30: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
-	132, // 31: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
-	126, // 32: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
-	60,  // 33: quire.v1.ProduceRequest.target:type_name -> quire.v1.RestoreTarget
-	83,  // 34: quire.v1.Filter.headers:type_name -> quire.v1.Header
-	66,  // 35: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
-	67,  // 36: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
-	70,  // 37: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
-	71,  // 38: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
+	124, // 17: quire.v1.AccessRequest.quota:type_name -> quire.v1.AccessRequest.QuotaEntry
+	129, // 18: quire.v1.AccessRequest.rotation:type_name -> quire.v1.RotationRequest
+	48,  // 19: quire.v1.AccessResponse.identities:type_name -> quire.v1.Identity
+	47,  // 20: quire.v1.AccessResponse.tenants:type_name -> quire.v1.Tenant
+	49,  // 21: quire.v1.AccessResponse.shares:type_name -> quire.v1.Share
+	130, // 22: quire.v1.AccessResponse.rotation:type_name -> quire.v1.RotationStatus
+	125, // 23: quire.v1.Tenant.quota:type_name -> quire.v1.Tenant.QuotaEntry
+	50,  // 24: quire.v1.Identity.tokens:type_name -> quire.v1.Token
+	126, // 25: quire.v1.Identity.quota:type_name -> quire.v1.Identity.QuotaEntry
+	58,  // 26: quire.v1.ClusterStatusResponse.nodes:type_name -> quire.v1.Node
+	59,  // 27: quire.v1.ClusterStatusResponse.ailing:type_name -> quire.v1.TopicHealth
+	57,  // 28: quire.v1.ClusterStatusResponse.vnodes:type_name -> quire.v1.Vnode
+	131, // 29: quire.v1.ClusterStatusResponse.problems:type_name -> quire.v1.Problem
+	132, // 30: quire.v1.ClusterStatusResponse.usage:type_name -> quire.v1.NodeUsage
+	133, // 31: quire.v1.ClusterStatusResponse.bucket:type_name -> quire.v1.BucketStatus
+	127, // 32: quire.v1.Node.attributes:type_name -> quire.v1.Node.AttributesEntry
+	61,  // 33: quire.v1.ProduceRequest.target:type_name -> quire.v1.RestoreTarget
+	84,  // 34: quire.v1.Filter.headers:type_name -> quire.v1.Header
+	67,  // 35: quire.v1.FetchRequest.start:type_name -> quire.v1.Start
+	68,  // 36: quire.v1.FetchRequest.filter:type_name -> quire.v1.Filter
+	71,  // 37: quire.v1.Delivery.slices:type_name -> quire.v1.Slice
+	72,  // 38: quire.v1.Delivery.gap:type_name -> quire.v1.Gap
 	0,   // 39: quire.v1.Gap.reason:type_name -> quire.v1.GapReason
-	66,  // 40: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
-	67,  // 41: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
+	67,  // 40: quire.v1.SubscribeRequest.start:type_name -> quire.v1.Start
+	68,  // 41: quire.v1.SubscribeRequest.filter:type_name -> quire.v1.Filter
 	1,   // 42: quire.v1.SubscribeRequest.overflow:type_name -> quire.v1.Overflow
-	73,  // 43: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
+	74,  // 43: quire.v1.SubscribeRequest.credit:type_name -> quire.v1.Credit
 	6,   // 44: quire.v1.WriteKeyRequest.change:type_name -> quire.v1.WriteKeyRequest.Change
-	76,  // 45: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
+	77,  // 45: quire.v1.WriteKeyRequest.number:type_name -> quire.v1.WriteNumber
 	2,   // 46: quire.v1.ReadKeyRequest.by:type_name -> quire.v1.ReadBy
-	82,  // 47: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
-	83,  // 48: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
-	85,  // 49: quire.v1.QueueRecord.errors:type_name -> quire.v1.JobError
-	84,  // 50: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
+	83,  // 47: quire.v1.ScanKeysResponse.items:type_name -> quire.v1.KeyValue
+	84,  // 48: quire.v1.QueueRecord.headers:type_name -> quire.v1.Header
+	86,  // 49: quire.v1.QueueRecord.errors:type_name -> quire.v1.JobError
+	85,  // 50: quire.v1.ClaimResponse.records:type_name -> quire.v1.QueueRecord
 	7,   // 51: quire.v1.SettleRequest.verdict:type_name -> quire.v1.SettleRequest.Verdict
-	127, // 52: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
-	92,  // 53: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	94,  // 54: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
-	97,  // 55: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
-	101, // 56: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
-	100, // 57: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
-	98,  // 58: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
-	99,  // 59: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
-	96,  // 60: quire.v1.DescribeQueueResponse.holds:type_name -> quire.v1.QueueHolds
-	92,  // 61: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
-	92,  // 62: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
-	84,  // 63: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
-	104, // 64: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
-	66,  // 65: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
-	116, // 66: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
-	117, // 67: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
-	100, // 68: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
-	98,  // 69: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
-	115, // 70: quire.v1.DescribeGroupResponse.partitions:type_name -> quire.v1.KafkaPartitionLag
-	116, // 71: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
-	66,  // 72: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
-	73,  // [73:73] is the sub-list for method output_type
-	73,  // [73:73] is the sub-list for method input_type
-	73,  // [73:73] is the sub-list for extension type_name
-	73,  // [73:73] is the sub-list for extension extendee
-	0,   // [0:73] is the sub-list for field type_name
+	128, // 52: quire.v1.QueueSettings.values:type_name -> quire.v1.QueueSettings.ValuesEntry
+	93,  // 53: quire.v1.DescribeQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	95,  // 54: quire.v1.DescribeQueueResponse.rates:type_name -> quire.v1.QueueRates
+	98,  // 55: quire.v1.DescribeQueueResponse.counts:type_name -> quire.v1.QueueCounts
+	102, // 56: quire.v1.DescribeQueueResponse.consumers:type_name -> quire.v1.QueueConsumer
+	101, // 57: quire.v1.DescribeQueueResponse.stuck:type_name -> quire.v1.StuckTransactions
+	99,  // 58: quire.v1.DescribeQueueResponse.retention:type_name -> quire.v1.RetentionRisk
+	100, // 59: quire.v1.DescribeQueueResponse.longest_lease:type_name -> quire.v1.ExtendedLease
+	97,  // 60: quire.v1.DescribeQueueResponse.holds:type_name -> quire.v1.QueueHolds
+	93,  // 61: quire.v1.AlterQueueRequest.settings:type_name -> quire.v1.QueueSettings
+	93,  // 62: quire.v1.AlterQueueResponse.settings:type_name -> quire.v1.QueueSettings
+	85,  // 63: quire.v1.DeadLetter.record:type_name -> quire.v1.QueueRecord
+	8,   // 64: quire.v1.ListDeadLettersRequest.order:type_name -> quire.v1.ListDeadLettersRequest.Order
+	105, // 65: quire.v1.ListDeadLettersResponse.letters:type_name -> quire.v1.DeadLetter
+	67,  // 66: quire.v1.SyncGroupRequest.start:type_name -> quire.v1.Start
+	117, // 67: quire.v1.DescribeGroupResponse.lag:type_name -> quire.v1.Lag
+	118, // 68: quire.v1.DescribeGroupResponse.members:type_name -> quire.v1.GroupMember
+	101, // 69: quire.v1.DescribeGroupResponse.stuck:type_name -> quire.v1.StuckTransactions
+	99,  // 70: quire.v1.DescribeGroupResponse.retention:type_name -> quire.v1.RetentionRisk
+	116, // 71: quire.v1.DescribeGroupResponse.partitions:type_name -> quire.v1.KafkaPartitionLag
+	117, // 72: quire.v1.GroupMember.lag:type_name -> quire.v1.Lag
+	67,  // 73: quire.v1.ResetGroupRequest.start:type_name -> quire.v1.Start
+	74,  // [74:74] is the sub-list for method output_type
+	74,  // [74:74] is the sub-list for method input_type
+	74,  // [74:74] is the sub-list for extension type_name
+	74,  // [74:74] is the sub-list for extension extendee
+	0,   // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_native_proto_init() }
@@ -10277,7 +10383,7 @@ func file_quire_v1_native_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_native_proto_rawDesc), len(file_quire_v1_native_proto_rawDesc)),
-			NumEnums:      8,
+			NumEnums:      9,
 			NumMessages:   120,
 			NumExtensions: 0,
 			NumServices:   0,

@@ -24,6 +24,65 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// JobListState is one of the states that QueueCounts counts.
+type JobListState int32
+
+const (
+	JobListState_JOB_LIST_STATE_UNSPECIFIED JobListState = 0
+	JobListState_JOB_LIST_STATE_READY       JobListState = 1
+	JobListState_JOB_LIST_STATE_LEASED      JobListState = 2
+	JobListState_JOB_LIST_STATE_DELAYED     JobListState = 3
+	JobListState_JOB_LIST_STATE_RETRYING    JobListState = 4
+	JobListState_JOB_LIST_STATE_BLOCKED     JobListState = 5
+)
+
+// Enum value maps for JobListState.
+var (
+	JobListState_name = map[int32]string{
+		0: "JOB_LIST_STATE_UNSPECIFIED",
+		1: "JOB_LIST_STATE_READY",
+		2: "JOB_LIST_STATE_LEASED",
+		3: "JOB_LIST_STATE_DELAYED",
+		4: "JOB_LIST_STATE_RETRYING",
+		5: "JOB_LIST_STATE_BLOCKED",
+	}
+	JobListState_value = map[string]int32{
+		"JOB_LIST_STATE_UNSPECIFIED": 0,
+		"JOB_LIST_STATE_READY":       1,
+		"JOB_LIST_STATE_LEASED":      2,
+		"JOB_LIST_STATE_DELAYED":     3,
+		"JOB_LIST_STATE_RETRYING":    4,
+		"JOB_LIST_STATE_BLOCKED":     5,
+	}
+)
+
+func (x JobListState) Enum() *JobListState {
+	p := new(JobListState)
+	*p = x
+	return p
+}
+
+func (x JobListState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (JobListState) Descriptor() protoreflect.EnumDescriptor {
+	return file_quire_v1_readers_proto_enumTypes[0].Descriptor()
+}
+
+func (JobListState) Type() protoreflect.EnumType {
+	return &file_quire_v1_readers_proto_enumTypes[0]
+}
+
+func (x JobListState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use JobListState.Descriptor instead.
+func (JobListState) EnumDescriptor() ([]byte, []int) {
+	return file_quire_v1_readers_proto_rawDescGZIP(), []int{0}
+}
+
 // PauseRequest stops or restarts the delivery of records by a group or queue. It is idempotent.
 type PauseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -757,17 +816,19 @@ func (x *ReaderLag) GetKafkaState() string {
 	return ""
 }
 
-// PeekQueueRequest lists leased or delayed records without claiming them.
+// PeekQueueRequest lists jobs without claiming them.
 type PeekQueueRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	// List the delayed records instead of the leased ones.
+	// Without a state: list the delayed and retrying jobs that the queue has read, instead of the leased ones.
 	Delayed bool `protobuf:"varint,3,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	// The `next` of the previous page; empty starts at the first.
 	After string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
 	// The maximum number of records, up to 1,000; 0 means 100.
 	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Level 10: list the jobs in this state, including those that the queue has not read yet.
+	State JobListState `protobuf:"varint,6,opt,name=state,proto3,enum=quire.v1.JobListState" json:"state,omitempty"`
 	// Level 10: list only the jobs whose last error has this reason. It is empty for a job without errors.
 	Reason        *string `protobuf:"bytes,10,opt,name=reason,proto3,oneof" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -839,6 +900,13 @@ func (x *PeekQueueRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *PeekQueueRequest) GetState() JobListState {
+	if x != nil {
+		return x.State
+	}
+	return JobListState_JOB_LIST_STATE_UNSPECIFIED
+}
+
 func (x *PeekQueueRequest) GetReason() string {
 	if x != nil && x.Reason != nil {
 		return *x.Reason
@@ -904,12 +972,16 @@ type PeekedRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// It has no receipt, and its attempt is the number of deliveries so far.
 	Record *QueueRecord `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
-	// When the lease expires or the delay ends.
+	// When the lease expires or the delay ends. It is 0 for a job that is ready, blocked or being committed.
 	UntilUs int64 `protobuf:"varint,2,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"`
 	// The holder of the lease, if it is known.
 	Consumer string `protobuf:"bytes,3,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	// Level 9: why the record cannot be read now. It then has only its attempt.
-	Unreadable    string `protobuf:"bytes,4,opt,name=unreadable,proto3" json:"unreadable,omitempty"`
+	Unreadable string `protobuf:"bytes,4,opt,name=unreadable,proto3" json:"unreadable,omitempty"`
+	// Level 10: the queue has not read the job from the topic yet.
+	Unread bool `protobuf:"varint,10,opt,name=unread,proto3" json:"unread,omitempty"`
+	// Level 10: the job is listed as ready, although not all earlier jobs were checked for its key.
+	MayBeBlocked  bool `protobuf:"varint,11,opt,name=may_be_blocked,json=mayBeBlocked,proto3" json:"may_be_blocked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -970,6 +1042,20 @@ func (x *PeekedRecord) GetUnreadable() string {
 		return x.Unreadable
 	}
 	return ""
+}
+
+func (x *PeekedRecord) GetUnread() bool {
+	if x != nil {
+		return x.Unread
+	}
+	return false
+}
+
+func (x *PeekedRecord) GetMayBeBlocked() bool {
+	if x != nil {
+		return x.MayBeBlocked
+	}
+	return false
 }
 
 // CountDeadReasonsRequest counts dead letters by reason. One request works for about a second, and
@@ -1381,26 +1467,30 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"\tretention\x18\x15 \x01(\v2\x17.quire.v1.RetentionRiskR\tretention\x12-\n" +
 	"\x06counts\x18( \x01(\v2\x15.quire.v1.QueueCountsR\x06counts\x12\x1f\n" +
 	"\vkafka_state\x182 \x01(\tR\n" +
-	"kafkaState\"\xac\x01\n" +
+	"kafkaState\"\xda\x01\n" +
 	"\x10PeekQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x18\n" +
 	"\adelayed\x18\x03 \x01(\bR\adelayed\x12\x14\n" +
 	"\x05after\x18\x04 \x01(\tR\x05after\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x1b\n" +
+	"\x05limit\x18\x05 \x01(\rR\x05limit\x12,\n" +
+	"\x05state\x18\x06 \x01(\x0e2\x16.quire.v1.JobListStateR\x05state\x12\x1b\n" +
 	"\x06reason\x18\n" +
 	" \x01(\tH\x00R\x06reason\x88\x01\x01B\t\n" +
 	"\a_reason\"Y\n" +
 	"\x11PeekQueueResponse\x120\n" +
 	"\arecords\x18\x01 \x03(\v2\x16.quire.v1.PeekedRecordR\arecords\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\tR\x04next\"\x94\x01\n" +
+	"\x04next\x18\x02 \x01(\tR\x04next\"\xd2\x01\n" +
 	"\fPeekedRecord\x12-\n" +
 	"\x06record\x18\x01 \x01(\v2\x15.quire.v1.QueueRecordR\x06record\x12\x19\n" +
 	"\buntil_us\x18\x02 \x01(\x03R\auntilUs\x12\x1a\n" +
 	"\bconsumer\x18\x03 \x01(\tR\bconsumer\x12\x1e\n" +
 	"\n" +
 	"unreadable\x18\x04 \x01(\tR\n" +
-	"unreadable\"w\n" +
+	"unreadable\x12\x16\n" +
+	"\x06unread\x18\n" +
+	" \x01(\bR\x06unread\x12$\n" +
+	"\x0emay_be_blocked\x18\v \x01(\bR\fmayBeBlocked\"w\n" +
 	"\x17CountDeadReasonsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x14\n" +
@@ -1428,7 +1518,14 @@ const file_quire_v1_readers_proto_rawDesc = "" +
 	"allReaders\"J\n" +
 	"\x1aSettleDeadByReasonResponse\x12\x18\n" +
 	"\asettled\x18\x01 \x01(\x04R\asettled\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\tR\x04nextB@Z>github.com/quirelog/quire/internal/format/wire/quirev1;quirev1b\x06proto3"
+	"\x04next\x18\x02 \x01(\tR\x04next*\xb8\x01\n" +
+	"\fJobListState\x12\x1e\n" +
+	"\x1aJOB_LIST_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14JOB_LIST_STATE_READY\x10\x01\x12\x19\n" +
+	"\x15JOB_LIST_STATE_LEASED\x10\x02\x12\x1a\n" +
+	"\x16JOB_LIST_STATE_DELAYED\x10\x03\x12\x1b\n" +
+	"\x17JOB_LIST_STATE_RETRYING\x10\x04\x12\x1a\n" +
+	"\x16JOB_LIST_STATE_BLOCKED\x10\x05B@Z>github.com/quirelog/quire/internal/format/wire/quirev1;quirev1b\x06proto3"
 
 var (
 	file_quire_v1_readers_proto_rawDescOnce sync.Once
@@ -1442,49 +1539,52 @@ func file_quire_v1_readers_proto_rawDescGZIP() []byte {
 	return file_quire_v1_readers_proto_rawDescData
 }
 
+var file_quire_v1_readers_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_quire_v1_readers_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_quire_v1_readers_proto_goTypes = []any{
-	(*PauseRequest)(nil),               // 0: quire.v1.PauseRequest
-	(*PauseResponse)(nil),              // 1: quire.v1.PauseResponse
-	(*ResetQueueRequest)(nil),          // 2: quire.v1.ResetQueueRequest
-	(*ResetQueueResponse)(nil),         // 3: quire.v1.ResetQueueResponse
-	(*ResetEffect)(nil),                // 4: quire.v1.ResetEffect
-	(*PreviewResetRequest)(nil),        // 5: quire.v1.PreviewResetRequest
-	(*PreviewResetResponse)(nil),       // 6: quire.v1.PreviewResetResponse
-	(*ListReaderLagRequest)(nil),       // 7: quire.v1.ListReaderLagRequest
-	(*ListReaderLagResponse)(nil),      // 8: quire.v1.ListReaderLagResponse
-	(*ReaderLag)(nil),                  // 9: quire.v1.ReaderLag
-	(*PeekQueueRequest)(nil),           // 10: quire.v1.PeekQueueRequest
-	(*PeekQueueResponse)(nil),          // 11: quire.v1.PeekQueueResponse
-	(*PeekedRecord)(nil),               // 12: quire.v1.PeekedRecord
-	(*CountDeadReasonsRequest)(nil),    // 13: quire.v1.CountDeadReasonsRequest
-	(*CountDeadReasonsResponse)(nil),   // 14: quire.v1.CountDeadReasonsResponse
-	(*DeadReason)(nil),                 // 15: quire.v1.DeadReason
-	(*SettleDeadByReasonRequest)(nil),  // 16: quire.v1.SettleDeadByReasonRequest
-	(*SettleDeadByReasonResponse)(nil), // 17: quire.v1.SettleDeadByReasonResponse
-	(*Start)(nil),                      // 18: quire.v1.Start
-	(*Lag)(nil),                        // 19: quire.v1.Lag
-	(*RetentionRisk)(nil),              // 20: quire.v1.RetentionRisk
-	(*QueueCounts)(nil),                // 21: quire.v1.QueueCounts
-	(*QueueRecord)(nil),                // 22: quire.v1.QueueRecord
+	(JobListState)(0),                  // 0: quire.v1.JobListState
+	(*PauseRequest)(nil),               // 1: quire.v1.PauseRequest
+	(*PauseResponse)(nil),              // 2: quire.v1.PauseResponse
+	(*ResetQueueRequest)(nil),          // 3: quire.v1.ResetQueueRequest
+	(*ResetQueueResponse)(nil),         // 4: quire.v1.ResetQueueResponse
+	(*ResetEffect)(nil),                // 5: quire.v1.ResetEffect
+	(*PreviewResetRequest)(nil),        // 6: quire.v1.PreviewResetRequest
+	(*PreviewResetResponse)(nil),       // 7: quire.v1.PreviewResetResponse
+	(*ListReaderLagRequest)(nil),       // 8: quire.v1.ListReaderLagRequest
+	(*ListReaderLagResponse)(nil),      // 9: quire.v1.ListReaderLagResponse
+	(*ReaderLag)(nil),                  // 10: quire.v1.ReaderLag
+	(*PeekQueueRequest)(nil),           // 11: quire.v1.PeekQueueRequest
+	(*PeekQueueResponse)(nil),          // 12: quire.v1.PeekQueueResponse
+	(*PeekedRecord)(nil),               // 13: quire.v1.PeekedRecord
+	(*CountDeadReasonsRequest)(nil),    // 14: quire.v1.CountDeadReasonsRequest
+	(*CountDeadReasonsResponse)(nil),   // 15: quire.v1.CountDeadReasonsResponse
+	(*DeadReason)(nil),                 // 16: quire.v1.DeadReason
+	(*SettleDeadByReasonRequest)(nil),  // 17: quire.v1.SettleDeadByReasonRequest
+	(*SettleDeadByReasonResponse)(nil), // 18: quire.v1.SettleDeadByReasonResponse
+	(*Start)(nil),                      // 19: quire.v1.Start
+	(*Lag)(nil),                        // 20: quire.v1.Lag
+	(*RetentionRisk)(nil),              // 21: quire.v1.RetentionRisk
+	(*QueueCounts)(nil),                // 22: quire.v1.QueueCounts
+	(*QueueRecord)(nil),                // 23: quire.v1.QueueRecord
 }
 var file_quire_v1_readers_proto_depIdxs = []int32{
-	18, // 0: quire.v1.ResetQueueRequest.start:type_name -> quire.v1.Start
-	4,  // 1: quire.v1.ResetQueueResponse.effect:type_name -> quire.v1.ResetEffect
-	18, // 2: quire.v1.PreviewResetRequest.start:type_name -> quire.v1.Start
-	4,  // 3: quire.v1.PreviewResetResponse.effect:type_name -> quire.v1.ResetEffect
-	9,  // 4: quire.v1.ListReaderLagResponse.readers:type_name -> quire.v1.ReaderLag
-	19, // 5: quire.v1.ReaderLag.lag:type_name -> quire.v1.Lag
-	20, // 6: quire.v1.ReaderLag.retention:type_name -> quire.v1.RetentionRisk
-	21, // 7: quire.v1.ReaderLag.counts:type_name -> quire.v1.QueueCounts
-	12, // 8: quire.v1.PeekQueueResponse.records:type_name -> quire.v1.PeekedRecord
-	22, // 9: quire.v1.PeekedRecord.record:type_name -> quire.v1.QueueRecord
-	15, // 10: quire.v1.CountDeadReasonsResponse.reasons:type_name -> quire.v1.DeadReason
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	19, // 0: quire.v1.ResetQueueRequest.start:type_name -> quire.v1.Start
+	5,  // 1: quire.v1.ResetQueueResponse.effect:type_name -> quire.v1.ResetEffect
+	19, // 2: quire.v1.PreviewResetRequest.start:type_name -> quire.v1.Start
+	5,  // 3: quire.v1.PreviewResetResponse.effect:type_name -> quire.v1.ResetEffect
+	10, // 4: quire.v1.ListReaderLagResponse.readers:type_name -> quire.v1.ReaderLag
+	20, // 5: quire.v1.ReaderLag.lag:type_name -> quire.v1.Lag
+	21, // 6: quire.v1.ReaderLag.retention:type_name -> quire.v1.RetentionRisk
+	22, // 7: quire.v1.ReaderLag.counts:type_name -> quire.v1.QueueCounts
+	0,  // 8: quire.v1.PeekQueueRequest.state:type_name -> quire.v1.JobListState
+	13, // 9: quire.v1.PeekQueueResponse.records:type_name -> quire.v1.PeekedRecord
+	23, // 10: quire.v1.PeekedRecord.record:type_name -> quire.v1.QueueRecord
+	16, // 11: quire.v1.CountDeadReasonsResponse.reasons:type_name -> quire.v1.DeadReason
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_readers_proto_init() }
@@ -1499,13 +1599,14 @@ func file_quire_v1_readers_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_readers_proto_rawDesc), len(file_quire_v1_readers_proto_rawDesc)),
-			NumEnums:      0,
+			NumEnums:      1,
 			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_quire_v1_readers_proto_goTypes,
 		DependencyIndexes: file_quire_v1_readers_proto_depIdxs,
+		EnumInfos:         file_quire_v1_readers_proto_enumTypes,
 		MessageInfos:      file_quire_v1_readers_proto_msgTypes,
 	}.Build()
 	File_quire_v1_readers_proto = out.File
