@@ -219,7 +219,7 @@ func (p *processor) settle(ctx, held context.Context, job Job, err error) error 
 	if timeout, ok := errors.AsType[*status.Error](err); ok && errors.Is(timeout, ErrHandlerTimeout) {
 		reason = timeout.Message // the clients of all languages give the same reason
 	}
-	return p.q.NackWithReason(ctx, reason, backoff.Policy{Min: firstBackoff, Max: lastBackoff}.Delay(job.Attempt), job.Receipt)
+	return p.q.nackByDefault(ctx, reason, backoff.Policy{Min: firstBackoff, Max: lastBackoff}.Delay(job.Attempt), job.Receipt)
 }
 
 // release returns an unfinished job to the queue. With a broker that is too old to release it, that uses an attempt.

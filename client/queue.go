@@ -371,7 +371,10 @@ func (q *Queue) Describe(ctx context.Context) (QueueDescription, error) {
 //   - "order" is "none", or "key" to deliver the records of each key one at a
 //     time and in order.
 //   - "backoff" is the redelivery delay after the first failed attempt, such as
-//     "10s", or "0" for none. It doubles with each attempt, up to one hour.
+//     "10s", plus up to a fifth as jitter. It doubles with each attempt. With
+//     the default, "0", [Queue.Process] chooses the delay.
+//   - "max-backoff" is the longest delay before a retry, unless a nack names
+//     one. With the default, "0", the backoff grows to one hour.
 //   - "max-rate" limits the deliveries to all consumers in any period, such as
 //     "100/s" or "5/10m". The default, "0", means no limit.
 //   - "max-concurrency" limits the records that are leased at one time. The

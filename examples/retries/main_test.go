@@ -22,12 +22,12 @@ func TestPolicy(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
 		statuses []int // the last one repeats
-		pauses   []int // the seconds between the starts of the requests
+		pauses   []int // the seconds between the starts of the requests, to which jitter adds up to a fifth
 		dead     string
 	}{
 		{name: "success", statuses: []int{204}},
 		{name: "transient failure", statuses: []int{500, 408, 200}, pauses: []int{10, 20}},
-		{name: "lasting failure", statuses: []int{502}, pauses: []int{10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3600, 3600}, dead: "status 502"},
+		{name: "lasting failure", statuses: []int{502}, pauses: []int{10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3000, 3000}, dead: "status 502"},
 		{name: "permanent failure", statuses: []int{422}, dead: "record rejected: status 422"},
 		{name: "hung request", statuses: []int{hang, 200}, pauses: []int{30 + 10}},
 		{name: "more snoozes than attempts", statuses: append(slices.Repeat([]int{429}, 15), 200), pauses: slices.Repeat([]int{7}, 15)},
@@ -37,12 +37,12 @@ func TestPolicy(t *testing.T) {
 				r := &receiver{statuses: tc.statuses}
 				limit := 2 * time.Minute
 				for _, seconds := range tc.pauses {
-					limit += time.Duration(seconds) * time.Second
+					limit += time.Duration(seconds+seconds/5) * time.Second
 				}
 				if dead := deliver(t, r, limit); dead != tc.dead {
 					t.Errorf("the dead letter's reason is %q, want %q", dead, tc.dead)
 				}
-				if !slices.Equal(r.pauses, tc.pauses) {
+				if !slices.EqualFunc(r.pauses, tc.pauses, func(got, want int) bool { return got >= want && got <= want+want/5 }) {
 					t.Errorf("the pauses are %v, want %v", r.pauses, tc.pauses)
 				}
 				if keys := slices.Compact(r.keys); len(keys) != 1 || keys[0] == "" {

@@ -271,8 +271,11 @@ func (a *app) queueSetCommand() *cobra.Command {
 			"  max-attempts     number of deliveries before a record becomes a dead letter\n" +
 			"                   (default 5; 0 means no limit)\n" +
 			"  order            none, or key to deliver each key's records in order, one at a time\n" +
-			"  backoff          delay before an unacknowledged record is redelivered; doubles with\n" +
-			"                   each attempt, up to one hour (default 0)\n" +
+			"  backoff          delay after a record's first failed attempt, plus up to a fifth as\n" +
+			"                   jitter; doubles with each attempt. With the default, 0, the workers of\n" +
+			"                   the client libraries choose the delay, and a plain nack has none\n" +
+			"  max-backoff      longest delay before a retry, unless a handler names one\n" +
+			"                   (default 0, with which backoff grows to one hour)\n" +
 			"  max-rate         deliveries to all workers in any period, such as 100/s or 5/10m\n" +
 			"                   (default 0, no limit)\n" +
 			"  max-concurrency  records leased to all workers at one time (default 0, no limit)",

@@ -126,6 +126,9 @@ func TestErrorsNameTheLine(t *testing.T) {
 		first + "    queues:\n      \"\\t\":":                 "line 4: group or queue name must be",
 		first + "    queues:\n      q:\n      order: key":     "line 5: order is a setting, not a queue",
 		first + "    queues:\n      q:\n        backoff: 2h":  "line 5: backoff must be",
+
+		first + "    queues:\n      q: {backoff: 1m, max-backoff: 1s}": "line 4: queue q: max-backoff must be 0 or at least backoff",
+
 		first + "    queues:\n      q:\n        attempts: 10": `line 5: unknown key "attempts" in queue q`,
 	} {
 		topics, err := Parse([]byte(text))

@@ -126,5 +126,8 @@ func (t *Topic) parseQueue(name string, line int, fields *yaml.Node) error {
 		})
 	})
 	t.Queues = append(t.Queues, q)
+	if conflict := queuesettings.Check(q.Settings); err == nil && conflict != nil {
+		return yamlfile.Errorf(line, "queue %s: %s", name, yamlfile.Message(conflict))
+	}
 	return err
 }

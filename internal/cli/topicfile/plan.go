@@ -208,9 +208,11 @@ func (p *planner) addQueues(t *Topic, existing *Existing) error {
 		}
 		c := Change{Target: Target{t.Name, q.Name}, Line: q.Line, Create: !exists, Settings: queueDifferences(old.Settings, q.Settings), Stage: Queues}
 		backlog, reorders := existing.Backlogs[q.Name], exists && old.Settings.Ordered != q.Settings.Ordered
-		switch {
+		switch unsupported := queuesettings.CheckSupported(q.Settings, p.cluster.Level); {
 		case exists && len(c.Settings) == 0:
 			continue
+		case unsupported != nil:
+			return c.Explain(unsupported)
 		case !exists && existing.Groups[q.Name]:
 			return c.Explain(status.New(status.ConditionFailed, "a consumer group has this name: choose another"))
 		case !exists && count > queuesettings.MaxQueues:

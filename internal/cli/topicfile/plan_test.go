@@ -101,6 +101,7 @@ func TestPlanFailsWhereClusterWouldReject(t *testing.T) {
 		{"old: {local-age: 1h}", nil, status.NotSupported},
 		{"t: {spread-min: 2}", func(c *Cluster) { c.Nodes.Attributes = []map[string]string{{"zone": "a"}, {"zone": "a"}, {}} }, status.TooFewZones},
 		{"t: {type: cache, when-full: evict}", func(c *Cluster) { c.Level = 7 }, status.NotSupported},
+		{"t: {queues: {q: {max-backoff: 1m}}}", func(c *Cluster) { c.Level = 9 }, status.NotSupported},
 		{"t:", func(c *Cluster) { c.Quota, c.QuotaUsed = 2, 1 }, status.Quota},
 		{"old: {max-ranges: 1}", func(c *Cluster) { c.Unmanaged = map[catalog.Name]bool{old: true} }, status.NotPermitted},
 		{"old: {queues: {q: }}", func(c *Cluster) { c.Topics[old].QueuesHidden = true }, status.NotPermitted},

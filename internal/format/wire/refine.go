@@ -66,6 +66,10 @@ func refineSettle(m *quirev1.SettleRequest, t Traits) Traits {
 		t.Feature, t.FeatureName = feature.Release, "releasing jobs"
 	case quirev1.SettleRequest_VERDICT_SNOOZE:
 		t.Feature, t.FeatureName = feature.Snooze, "snoozing jobs"
+	case quirev1.SettleRequest_VERDICT_NACK:
+		if m.DefaultDelayMs > 0 {
+			t.Feature = feature.RetryDelays
+		}
 	}
 	return t
 }

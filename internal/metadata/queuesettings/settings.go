@@ -19,6 +19,7 @@ const (
 	MaxAttempts    = "max-attempts"
 	Order          = "order"
 	Backoff        = "backoff"
+	MaxBackoff     = "max-backoff"
 	MaxRate        = "max-rate"
 	MaxConcurrency = "max-concurrency"
 )
@@ -31,7 +32,7 @@ const (
 )
 
 // Names returns the names of all settings in documentation order.
-func Names() []string { return []string{MaxAttempts, Order, Backoff, MaxRate, MaxConcurrency} }
+func Names() []string { return []string{MaxAttempts, Order, Backoff, MaxBackoff, MaxRate, MaxConcurrency} }
 
 // Default returns the settings of a new queue.
 func Default() queue.Settings { return queue.Settings{MaxAttempts: queue.DefaultAttempts} }
@@ -40,7 +41,7 @@ func Default() queue.Settings { return queue.Settings{MaxAttempts: queue.Default
 func Values(s queue.Settings) map[string]string {
 	values := map[string]string{
 		MaxAttempts: strconv.FormatUint(uint64(s.MaxAttempts), 10), Order: "none", Backoff: formatDuration(s.Backoff),
-		MaxRate: formatRate(s.MaxRate), MaxConcurrency: strconv.FormatUint(uint64(s.MaxConcurrency), 10),
+		MaxBackoff: catalog.FormatDuration(s.BackoffCap), MaxRate: formatRate(s.MaxRate), MaxConcurrency: strconv.FormatUint(uint64(s.MaxConcurrency), 10),
 	}
 	if s.Ordered {
 		values[Order] = "key"
@@ -51,7 +52,7 @@ func Values(s queue.Settings) map[string]string {
 // Shown is like Values, but omits the settings that not all releases know, unless they are in use.
 func Shown(s queue.Settings) map[string]string {
 	values := Values(s)
-	for _, name := range []string{Backoff, MaxRate, MaxConcurrency} {
+	for _, name := range []string{Backoff, MaxBackoff, MaxRate, MaxConcurrency} {
 		if values[name] == "0" {
 			delete(values, name)
 		}
@@ -96,6 +97,13 @@ func Set(s *queue.Settings, name, value string) error {
 				"%s must be 0 or a duration between 1ms and %s, got %q", Backoff, formatDuration(queue.MaxBackoff), value)
 		}
 		s.Backoff = d
+	case MaxBackoff:
+		d, err := catalog.ParseDuration(value)
+		if err != nil || d > queue.MaxBackoffCap {
+			return status.New(status.InvalidArgument,
+				"%s must be 0 or a duration between 1ms and %s, got %q", MaxBackoff, catalog.FormatDuration(queue.MaxBackoffCap), value)
+		}
+		s.BackoffCap = d
 	case MaxRate:
 		rate, ok := parseRate(value)
 		if !ok {
@@ -113,7 +121,16 @@ func Set(s *queue.Settings, name, value string) error {
 		s.MaxConcurrency = uint32(n)
 	default:
 		return status.New(status.InvalidArgument,
-			"unknown queue setting %q: valid settings are %s, %s, %s, %s and %s", name, MaxAttempts, Order, Backoff, MaxRate, MaxConcurrency)
+			"unknown queue setting %q: valid settings are %s", name, strings.Join(Names(), ", "))
+	}
+	return nil
+}
+
+// Check returns an error if settings that are each valid contradict one another.
+func Check(s queue.Settings) error {
+	if s.BackoffCap > 0 && s.BackoffCap < s.Backoff {
+		return status.New(status.InvalidArgument, "%s must be 0 or at least %s, which is %s, got %s: change both at once",
+			MaxBackoff, Backoff, formatDuration(s.Backoff), formatDuration(s.BackoffCap))
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 
 func TestValuesParseToTheSameSettings(t *testing.T) {
 	limits := queue.Limits{MaxConcurrency: 8, MaxRate: queue.RateLimit{Count: 5, Period: time.Hour}}
-	for _, want := range []queue.Settings{Default(), {}, {MaxAttempts: 9, Ordered: true, Backoff: 90 * time.Second, Limits: limits}} {
+	for _, want := range []queue.Settings{Default(), {}, {MaxAttempts: 9, Ordered: true, Backoff: 90 * time.Second, BackoffCap: 72 * time.Hour, Limits: limits}} {
 		got := queue.Settings{MaxAttempts: 1, Ordered: !want.Ordered, Backoff: time.Hour}
 		for _, name := range Names() {
 			if err := Set(&got, name, Values(want)[name]); err != nil {

@@ -19,7 +19,11 @@ func Table() []catalog.Setting {
 		},
 		{
 			Name: Backoff, Default: defaults[Backoff], Allowed: "0, or 1ms to " + formatDuration(queue.MaxBackoff), Unit: "duration",
-			Meaning: "the delay before a failed record is delivered again; it doubles with each attempt, up to " + formatDuration(queue.MaxBackoff),
+			Meaning: "the delay after a record's first failed attempt, plus up to a fifth as jitter; it doubles with each attempt; 0 leaves the delay to the worker",
+		},
+		{
+			Name: MaxBackoff, Default: defaults[MaxBackoff], Allowed: "0, or from backoff to " + catalog.FormatDuration(queue.MaxBackoffCap), Unit: "duration",
+			Meaning: "the longest delay before a retry, unless a handler names one; with 0, backoff grows to " + formatDuration(queue.MaxBackoff),
 		},
 		{
 			Name: MaxRate, Default: defaults[MaxRate], Allowed: "0, or a number per period of up to " + formatDuration(queue.MaxRatePeriod) + ", such as 100/s or 5/10m",

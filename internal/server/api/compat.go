@@ -1,6 +1,18 @@
 package api
 
-import "github.com/quirelog/quire/internal/base/feature"
+import (
+	"cmp"
+
+	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+)
 
 // Supports reports whether all nodes of the cluster have a feature of the Kafka port.
 func (k Kafka) Supports(f feature.Feature) bool { return k.s.backend.State.Level().Has(f) }
+
+// nameDelayForOlderNodes turns the default delay of a nack into a named one if the queue's coordinator might ignore it.
+func (q Queues) nameDelayForOlderNodes(req *quirev1.SettleRequest) {
+	if req.Verdict == quirev1.SettleRequest_VERDICT_NACK && req.DefaultDelayMs > 0 && !q.s.backend.State.Level().Has(feature.RetryDelays) {
+		req.DelayMs, req.DefaultDelayMs = cmp.Or(req.DelayMs, req.DefaultDelayMs), 0
+	}
+}

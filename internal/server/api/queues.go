@@ -56,6 +56,7 @@ func ConsumerName(text string) string {
 
 // Settle acks, nacks, rejects or extends leases.
 func (q Queues) Settle(ctx context.Context, req *quirev1.SettleRequest) (*quirev1.SettleResponse, error) {
+	q.nameDelayForOlderNodes(req)
 	return share[*quirev1.SettleResponse](ctx, q.s, req, &req.Topic)
 }
 

@@ -13,7 +13,7 @@ import (
 var (
 	AlterQueue = bind(Operation{
 		Permission: MayManage, Audit: "alter queue", View: shownAs(view.QueueSettingsOf),
-		Route: "PATCH /v1/topics/{topic}/queues/{queue}", Summary: "Change queue settings: max_attempts, order, backoff, max_rate, max_concurrency",
+		Route: "PATCH /v1/topics/{topic}/queues/{queue}", Summary: "Change queue settings: max_attempts, order, backoff, max_backoff, max_rate, max_concurrency",
 	}, handler[*quirev1.AlterQueueRequest]{
 		target: func(m *quirev1.AlterQueueRequest) *string { return &m.Topic },
 		run:    toCoordinator[*quirev1.AlterQueueRequest],

@@ -115,6 +115,8 @@ type settleRequest struct {
 	Delay  string `json:"delay,omitempty"`
 	Lease  string `json:"lease,omitempty"`
 	Reason string `json:"reason,omitempty"`
+	// DefaultDelay is the delay of the records in Nack if there is no Delay and the queue has no backoff.
+	DefaultDelay string `json:"default_delay,omitempty"`
 }
 
 // settleResponse reports how many leased records or dead letters a request has processed.
@@ -133,9 +135,12 @@ func (q *request) settle() error {
 	if err != nil {
 		return err
 	}
-	var delay, lease time.Duration
+	var delay, defaultDelay, lease time.Duration
 	if s.Delay != "" {
 		delay, err = durationOf("delay", s.Delay)
+	}
+	if s.DefaultDelay != "" && err == nil {
+		defaultDelay, err = durationOf("default_delay", s.DefaultDelay)
 	}
 	if s.Lease != "" && err == nil {
 		lease, err = durationOf("lease", s.Lease)
@@ -164,7 +169,7 @@ func (q *request) settle() error {
 		}
 		res, err := q.session.Queues().Settle(q.Context(), &quirev1.SettleRequest{
 			Topic: q.topic, Queue: q.pathValue("queue"), Verdict: part.verdict, Receipts: part.receipts, DelayMs: api.Millis(delay), LeaseMs: api.Millis(lease),
-			Reason: s.Reason,
+			Reason: s.Reason, DefaultDelayMs: api.Millis(defaultDelay),
 		})
 		// The client will not retry after a permanent error, so still apply the request's remaining lists of
 		// receipts.

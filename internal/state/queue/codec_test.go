@@ -36,7 +36,7 @@ func example() *State {
 		l[i].Receipt = uint64(i+1) << 2
 	}
 	s.Ack(1, l[0])
-	s.Nack(1, l[1], time.Second, "tired")
+	s.Nack(1, l[1], Delay{Named: time.Second}, "tired")
 	s.Reject(1, l[2], "no such address")
 	s.Missed, s.Scheduled, s.Dead = 7, 8, 9
 	return s

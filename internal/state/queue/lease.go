@@ -122,9 +122,9 @@ func (s *State) Ack(now time.Duration, l Lease) AckResult {
 	return answer
 }
 
-// Nack returns a leased record to the queue for redelivery after delay or the backoff, whichever is longer. If
-// this was the last attempt, the record is marked for dead-lettering with the given reason.
-func (s *State) Nack(now time.Duration, l Lease, delay time.Duration, reason string) AckResult {
+// Nack returns a leased record to the queue for redelivery after a delay. If this was the last attempt, the record is
+// marked for dead-lettering with the given reason.
+func (s *State) Nack(now time.Duration, l Lease, delay Delay, reason string) AckResult {
 	r, answer := s.endLease(now, l, nacked)
 	if r != nil {
 		s.requeue(r, now, delay, reason)
@@ -136,10 +136,15 @@ func (s *State) Nack(now time.Duration, l Lease, delay time.Duration, reason str
 func (s *State) Reject(now time.Duration, l Lease, reason string) AckResult {
 	r, answer := s.endLease(now, l, rejected)
 	if r != nil {
-		s.outcomes.at(now).failed++
-		s.markDead(r, reason)
+		s.reject(r, now, reason)
 	}
 	return answer
+}
+
+// reject marks r for dead-lettering after a failed attempt.
+func (s *State) reject(r *record, now time.Duration, reason string) {
+	s.outcomes.at(now).failed++
+	s.markDead(r, reason)
 }
 
 // Release returns a leased record to the queue at once, and does not count the lease as an attempt.
@@ -181,21 +186,16 @@ func (s *State) stopTimer(r *record) {
 
 // requeue makes r available again after a failed attempt, or marks it for dead-lettering if it has no attempts
 // left and is not a suspect.
-func (s *State) requeue(r *record, now, delay time.Duration, reason string) {
+func (s *State) requeue(r *record, now time.Duration, delay Delay, reason string) {
 	s.outcomes.at(now).failed++
 	if s.MaxAttempts > 0 && r.usedAttempts() >= s.MaxAttempts && !r.isSuspect() {
 		s.markDead(r, reason)
 		return
 	}
-	if delay = max(delay, s.backoff(r.attempts)); delay > 0 {
-		r.until = now + delay
+	if wait := s.retryDelay(r, delay); wait > 0 {
+		r.until = now + wait
 	}
 	s.makeAvailable(r)
-}
-
-// backoff returns the redelivery delay after the given attempt.
-func (s *State) backoff(attempt uint32) time.Duration {
-	return min(s.Backoff<<min(attempt-1, 20), MaxBackoff)
 }
 
 func (s *State) markDead(r *record, reason string) {
@@ -219,7 +219,7 @@ func (s *State) Expire(now time.Duration) {
 			continue
 		}
 		s.suspects.judge(s, r, now, conclusive)
-		s.requeue(r, now, 0, LeaseEnded)
+		s.requeue(r, now, Delay{}, LeaseEnded)
 	}
 }
 

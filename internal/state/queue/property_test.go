@@ -57,12 +57,7 @@ func (n *naive) back(r *plain, now, delay time.Duration, reason string) {
 		r.dying, r.reason = true, reason
 		return
 	}
-	for wait, i := n.Backoff, uint32(1); i <= r.attempts; wait, i = min(2*wait, MaxBackoff), i+1 {
-		if i == r.attempts {
-			delay = max(delay, wait)
-		}
-	}
-	r.wait = now + delay
+	r.wait = now + n.retryDelay(&record{place: r.place, attempts: r.attempts}, Delay{Named: delay})
 }
 
 func (n *naive) lapse(now time.Duration) {
@@ -237,7 +232,7 @@ func TestQueueMatchesReferenceModel(t *testing.T) {
 				l, delay := lease(t), time.Duration(rapid.IntRange(0, 20).Draw(t, "delay"))*time.Microsecond
 				r := n.held(now, l)
 				reason := rapid.SampledFrom([]string{"", "tired", "ill"}).Draw(t, "reason")
-				told(t, nacked, l, s.Nack(now, l, delay, reason), r)
+				told(t, nacked, l, s.Nack(now, l, Delay{Named: delay}, reason), r)
 				if r != nil {
 					n.back(r, now, delay, reason)
 				}

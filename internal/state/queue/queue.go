@@ -78,14 +78,12 @@ type Settings struct {
 	MaxAttempts uint32
 	// Ordered makes the queue deliver the records of each key one at a time, in log order.
 	Ordered bool
-	// Backoff is the redelivery delay after the first failed attempt. It doubles with each further attempt, up
-	// to MaxBackoff.
+	// Backoff is the redelivery delay after the first failed attempt, without jitter. It doubles with each further attempt.
 	Backoff time.Duration
+	// BackoffCap limits every retry delay except one that a handler names. With 0, MaxBackoff limits the backoff.
+	BackoffCap time.Duration
 	Limits
 }
-
-// MaxBackoff is the upper limit of the exponential backoff.
-const MaxBackoff = time.Hour
 
 // LeaseEnded is the dead-letter reason of a record whose last lease expired.
 const LeaseEnded = "the lease ended, and the record was not settled"

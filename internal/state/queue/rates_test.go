@@ -24,7 +24,7 @@ func TestRatesCountEachOutcomeOnceAndExpire(t *testing.T) {
 	for range 2 { // retries do not count
 		s.Ack(now, leases[0])
 		s.Ack(now, leases[1])
-		s.Nack(now, leases[2], 0, "")
+		s.Nack(now, leases[2], Delay{}, "")
 		s.Reject(now, leases[3], "")
 	}
 	s.Reserve(now, leases[4:6])

@@ -37,7 +37,7 @@ func TestReleasedReceiptCannotEndNextLease(t *testing.T) {
 			t.Fatalf("Release = %v", got)
 		}
 		next = claimOne(t, s, now)
-		if s.Release(now, old) != AckApplied || s.Ack(now, old) != AckIgnored || s.Nack(now, old, 0, "") != AckIgnored || s.Extend(now, old, time.Hour) {
+		if s.Release(now, old) != AckApplied || s.Ack(now, old) != AckIgnored || s.Nack(now, old, Delay{}, "") != AckIgnored || s.Extend(now, old, time.Hour) {
 			t.Fatal("the released receipt is still valid, or a retry of the release failed")
 		}
 	}

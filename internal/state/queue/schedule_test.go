@@ -122,7 +122,7 @@ func (x *parkingModel) settle(delay func() time.Duration) {
 		if d := delay(); d < 0 {
 			j.acked, result = true, x.s.Ack(x.now, l)
 		} else {
-			j.notBefore, result = x.now+d, x.s.Nack(x.now, l, d, "")
+			j.notBefore, result = x.now+d, x.s.Nack(x.now, l, Delay{Named: d}, "")
 		}
 		if result != AckApplied {
 			x.t.Fatalf("the lease of job %d has ended", l.Place.Offset)
@@ -264,7 +264,7 @@ func TestWaitingJobsNeverFillWindow(t *testing.T) {
 				x.checkKeys()
 				x.checkKeys()
 				for _, l := range x.s.Claim(x.now, Window, time.Minute, anything) {
-					x.s.Nack(x.now, l, delay, "")
+					x.s.Nack(x.now, l, Delay{Named: delay}, "")
 				}
 				x.park()
 				x.park()

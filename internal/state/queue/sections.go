@@ -37,6 +37,7 @@ func sections() []section {
 		{tag: 5, append: appendLetterStores, load: loadLetterStores},
 		{tag: 6, append: appendDueTimes, load: loadDueTimes},
 		{tag: 7, append: appendDeletion, load: loadDeletion},
+		{tag: 8, append: appendBackoffCap, load: loadBackoffCap},
 	}
 }
 

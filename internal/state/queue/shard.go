@@ -219,7 +219,7 @@ func (s *State) PartState(number int, stored []byte) []byte {
 func (s *State) ApplySettings(first *State) {
 	s.FollowLetterStores(first)
 	if first.Revision >= s.Revision {
-		s.Revision, s.MaxAttempts, s.Backoff = first.Revision, first.MaxAttempts, first.Backoff
+		s.Revision, s.MaxAttempts, s.Backoff, s.BackoffCap = first.Revision, first.MaxAttempts, first.Backoff, first.BackoffCap
 		s.Paused, s.suspended = first.Paused, first.suspended
 		s.Limits, s.limiter.shares = first.Limits, first.limiter.shares
 		s.reordering = first.Ordered != s.Ordered

@@ -167,7 +167,7 @@ func TestAcquittedJobGetsItsAttemptsBack(t *testing.T) {
 	s.Forget(keyindex.Place{Range: 1, Offset: 1})
 	failures := 0
 	for ; len(s.DrainDying()) == 0; failures++ {
-		s.Nack(now, s.Claim(now, 1, time.Minute, anything)[0], 0, "")
+		s.Nack(now, s.Claim(now, 1, time.Minute, anything)[0], Delay{}, "")
 	}
 	if failures != 3 {
 		t.Errorf("a dead letter after %d failures, want 3", failures)
@@ -208,7 +208,7 @@ func TestFailuresAfterConflictsHaveAllAttempts(t *testing.T) {
 	}
 	failures := 0
 	for now += time.Second; len(s.DrainDying()) == 0; failures++ {
-		s.Nack(now, s.Claim(now, 1, time.Minute, anything)[0], 0, "")
+		s.Nack(now, s.Claim(now, 1, time.Minute, anything)[0], Delay{}, "")
 	}
 	if failures != 3 {
 		t.Errorf("a dead letter after %d failures, want 3", failures)

@@ -68,6 +68,9 @@ func (c *controls) alter(ctx context.Context, m *quirev1.AlterQueueRequest) (*qu
 func (c *controls) changedSettings(values map[string]string) (rq.Settings, error) {
 	q := c.q
 	next, err := applySettings(q.state.Settings, values)
+	if err == nil {
+		err = queuesettings.CheckSupported(next, q.b.Level())
+	}
 	if err == nil && next.Ordered != q.state.Ordered {
 		err = c.checkEmpty()
 	}
@@ -81,7 +84,7 @@ func applySettings(next rq.Settings, values map[string]string) (rq.Settings, err
 			return next, err
 		}
 	}
-	return next, nil
+	return next, queuesettings.Check(next)
 }
 
 // checkShardEmpty is checkEmpty for a request of the first shard.

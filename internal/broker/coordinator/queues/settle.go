@@ -32,7 +32,8 @@ type verdict struct {
 	kind   quirev1.SettleRequest_Verdict
 	reason string
 	// delay is for a nack or snooze, and lease for an extension.
-	delay, lease time.Duration
+	delay rq.Delay
+	lease time.Duration
 }
 
 // parseSettle validates m.
@@ -45,9 +46,9 @@ func parseSettle(m *quirev1.SettleRequest) (v verdict, err error) {
 	case quirev1.SettleRequest_VERDICT_NACK:
 		v.reason, v.delay = rq.SanitizeReason(m.Reason), delayOf(m)
 	case quirev1.SettleRequest_VERDICT_SNOOZE:
-		if v.delay = delayOf(m); v.delay == 0 {
+		if v.delay = delayOf(m); v.delay.Named == 0 {
 			err = status.New(status.InvalidArgument, "a snooze requires a positive delay")
-		} else if v.delay > maxSnooze {
+		} else if v.delay.Named > maxSnooze {
 			err = status.New(status.InvalidArgument, "a snooze must be at most %dh (30 years): use a shorter delay", maxSnooze/time.Hour)
 		}
 	case quirev1.SettleRequest_VERDICT_REJECT:
@@ -60,8 +61,11 @@ func parseSettle(m *quirev1.SettleRequest) (v verdict, err error) {
 	return v, err
 }
 
-func delayOf(m *quirev1.SettleRequest) time.Duration {
-	return time.Duration(min(m.DelayMs, 1<<40)) * time.Millisecond
+func delayOf(m *quirev1.SettleRequest) rq.Delay {
+	return rq.Delay{
+		Named:   time.Duration(min(m.DelayMs, 1<<40)) * time.Millisecond,
+		Default: time.Duration(min(m.DefaultDelayMs, 1<<40)) * time.Millisecond,
+	}
 }
 
 func (v *verdict) applyTo(s *rq.State, now time.Duration, l rq.Lease) rq.AckResult {
@@ -75,7 +79,7 @@ func (v *verdict) applyTo(s *rq.State, now time.Duration, l rq.Lease) rq.AckResu
 	case quirev1.SettleRequest_VERDICT_RELEASE:
 		return s.Release(now, l)
 	case quirev1.SettleRequest_VERDICT_SNOOZE:
-		return s.Snooze(now, l, v.delay)
+		return s.Snooze(now, l, v.delay.Named)
 	case quirev1.SettleRequest_VERDICT_EXTEND:
 		if s.Extend(now, l, v.lease) {
 			return rq.AckApplied
