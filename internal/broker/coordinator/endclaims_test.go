@@ -57,7 +57,7 @@ func TestEndClaimsEndsOnlyTheWaitsOfItsWorker(t *testing.T) {
 				later := c.startClaim("w")
 				pass(time.Second)
 				c.produce("t", "job")
-				c.want((<-later).GetRecords(), "job")
+				c.want((<-later).GetRecords(), "job/1")
 			})
 		})
 	}

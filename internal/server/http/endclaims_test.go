@@ -1,6 +1,6 @@
 //go:build ci
 
-package httpfront
+package httpfront_test
 
 import (
 	"testing"
