@@ -51,7 +51,7 @@ use_conda() {
 	PATH=$dir/bin:$PATH
 }
 
-use_python() { use_conda python=3.11 httpx pytest mypy ruff=0.16 hatchling python-build pip opentelemetry-sdk; }
+use_python() { use_conda python=3.11 httpx pytest mypy ruff=0.16 hatchling python-build pip opentelemetry-sdk pydantic; }
 
 # use_quire builds the program and exports its path as QUIRE.
 use_quire() {

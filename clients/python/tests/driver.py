@@ -7,16 +7,33 @@ import asyncio
 import base64
 import concurrent.futures
 import contextlib
+import dataclasses
 import json
+import logging
 import os
+import random
 import sys
 import threading
+import time
 import traceback
 from unittest import mock
 
 import quire
+from quire import jobs
 
 BLOCKING = sys.argv[1] == "blocking"
+
+quiet = logging.Logger("quiet", logging.CRITICAL)
+
+
+@dataclasses.dataclass
+class Mail:
+    to: str
+    copies: int
+
+
+def mails(topic):
+    return jobs.define(Mail, topic=topic, queue="q")
 
 
 async def call(function, *args, **kwargs):
@@ -69,10 +86,25 @@ def show(item):
             return {"key": encode(item.key), "sum": str(item.sum)}
         case quire.Record():
             headers = {name: encode(value) for name, value in item.headers.items()}
-            job = {name: getattr(item, name, None) for name in ("attempt", "receipt")}
+            job = {
+                name: getattr(item, name, None) for name in ("id", "attempt", "receipt", "max_attempts", "last_attempt")
+            }
+            if hasattr(item, "args"):
+                job |= {"value": item.args.to, "args": dataclasses.asdict(item.args)}
             change = {"deleted": item.deleted, "expires": item.expires is not None, "redriven": item.redriven}
             change |= {name: str(n) for name, n in (("delta", item.delta), ("sum", item.sum)) if n is not None}
             return {"key": encode(item.key), "value": encode(item.value), "headers": headers, **job, **change}
+
+
+def show_errors(job):
+    return [pick(vars(error), "attempt", "consumer", "reason") for error in job.errors]
+
+
+def value_of(record):
+    try:
+        return record.args.to
+    except (AttributeError, jobs.InvalidPayload):
+        return record.text
 
 
 def show_error(error):
@@ -92,23 +124,23 @@ class Stepper:
         self.current = await call(next if BLOCKING else anext, self.iterator, None)
         return self.current
 
-    def tx(self, value=None):
-        return self.current.tx
+    def record(self, value=None):
+        return self.current
 
-    async def finish(self, value, outcome):
-        await call(getattr(self.current, {"ok": "ack", "fail": "nack", "reject": "reject"}[outcome]))
+    async def finish(self, args):
+        await call(getattr(self.current, {"ok": "ack", "fail": "nack", "reject": "reject"}[args["outcome"]]))
 
     async def close(self):
         await call(self.loop.close)
 
 
-def failure(outcome):
-    if outcome == "overloaded":
+def failure(args):
+    if (outcome := args["outcome"]) == "overloaded":
         error = ValueError("failed")
         error.__cause__ = quire.QuireError("overloaded", "busy", again=True)
         return error
     return {
-        "fail": ValueError("failed"),
+        "fail": ValueError(args.get("message", "failed")),
         "reject": quire.Reject("rejected"),
         "panic": SystemExit("boom"),
         "retry_later": quire.RetryLater("later"),
@@ -116,46 +148,86 @@ def failure(outcome):
 
 
 class Processor:
-    """Runs `process` with a handler that ignores cancellation, and waits until the runner finishes its record."""
+    """Runs a worker with a handler that ignores cancellation, and waits until the runner finishes its record."""
 
-    def __init__(self, source, **options):
+    def __init__(self):
         self.stop = threading.Event() if BLOCKING else asyncio.Event()
-        self.running, self.started, self.waits, loop = {}, asyncio.Queue(), [], asyncio.get_running_loop()
+        self.running, self.started, self.loop = {}, asyncio.Queue(), asyncio.get_running_loop()
+        self.waits, self.failures, self.trace = [], [], []
+        self.handler = self.handle if BLOCKING else self.handle_async
 
-        def start(record):
-            outcome = concurrent.futures.Future()
-            self.running[record.text] = record, outcome
-            loop.call_soon_threadsafe(self.started.put_nowait, record)
-            return outcome
-
-        def handle(record):
-            if (outcome := start(record).result()) == "snooze":
-                record.snooze("1h")
-            elif outcome != "ok":
-                raise failure(outcome)
-
-        async def handle_async(record):
-            outcome = asyncio.wrap_future(start(record))
-            while not outcome.done():
-                with contextlib.suppress(asyncio.CancelledError):
-                    await asyncio.wait([outcome])
-            if outcome.result() == "snooze":
-                await record.snooze("1h")
-            elif outcome.result() != "ok":
-                raise failure(outcome.result())
-
-        options |= {"stop": self.stop, "on_wait": lambda e: self.waits.append(getattr(e, "code", "retry_later"))}
-        self.done = asyncio.create_task(call(source.process, handle if BLOCKING else handle_async, **options))
+    def run(self, function, *args, **options):
+        self.done = asyncio.create_task(call(function, *args, stop=self.stop, **options))
         self.done.add_done_callback(lambda _: self.started.put_nowait(None))
+        return self
+
+    def process(self, source, **options):
+        return self.run(source.process, self.handler, on_wait=self.on_wait, **{"on_error": self.on_error, **options})
+
+    def work(self, client, args):
+        options = {"logger": quiet, "on_error": self.on_error, "on_wait": self.on_wait}
+        options |= {"middleware": [self.middleware("outer"), self.middleware("inner")]}
+        options |= pick(args, "consumer", "shutdown_timeout")
+        worker = (jobs.Worker if BLOCKING else jobs.AsyncWorker)(client, **options)
+        for topic in args.get("topics", [args["topic"]]):
+            worker.handle(mails(topic), **pick(args, "lease", "concurrency", "timeout"))(self.handler)
+        return self.run(worker.run)
+
+    def on_wait(self, error):
+        self.waits.append(getattr(error, "code", "retry_later"))
+
+    def on_error(self, error, job):
+        self.failures.append({"value": value_of(job), "attempt": job.attempt, "message": str(error)})
+
+    def middleware(self, name):
+        @contextlib.contextmanager
+        def noted():
+            self.trace.append(f"{name} before")
+            try:
+                yield
+            finally:
+                self.trace.append(f"{name} after")
+
+        def wrap(job, call_next):
+            with noted():
+                call_next()
+
+        async def wrap_async(job, call_next):
+            with noted():
+                await call_next()
+
+        return wrap if BLOCKING else wrap_async
+
+    def start(self, record):
+        finish = concurrent.futures.Future()
+        self.running[value_of(record)] = record, finish
+        self.loop.call_soon_threadsafe(self.started.put_nowait, record)
+        return finish
+
+    def handle(self, record):
+        if (args := self.start(record).result())["outcome"] == "snooze":
+            record.snooze(args.get("delay", "1h"))
+        elif args["outcome"] != "ok":
+            raise failure(args)
+
+    async def handle_async(self, record):
+        finish = asyncio.wrap_future(self.start(record))
+        while not finish.done():
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.wait([finish])
+        if (args := finish.result())["outcome"] == "snooze":
+            await record.snooze(args.get("delay", "1h"))
+        elif args["outcome"] != "ok":
+            raise failure(args)
 
     async def next(self):
         return await self.started.get() or await self.done
 
-    def tx(self, value):
-        return self.running[value][0].tx
+    def record(self, value):
+        return self.running[value][0]
 
-    async def finish(self, value, outcome):
-        self.running[value][1].set_result(outcome)
+    async def finish(self, args):
+        self.running[args["value"]][1].set_result(args)
 
     async def lease_lost(self, value):
         record = self.running[value][0]
@@ -167,6 +239,31 @@ class Processor:
     async def close(self):
         self.stop.set()
         await self.done
+
+
+async def work(queue, args):
+    """Run a busy worker that one of its handlers stops, and return the values of the jobs that it handled."""
+    stop, values, lock = threading.Event() if BLOCKING else asyncio.Event(), [], threading.Lock()
+
+    @contextlib.contextmanager
+    def noted(job):
+        with lock:
+            values.append(job.text)
+            stops = len(values) == args["stop_after"]
+        yield random.uniform(0, args["work_ms"] / 1000)
+        if stops:
+            stop.set()
+
+    def handle(job):
+        with noted(job) as pause:
+            time.sleep(pause)
+
+    async def handle_async(job):
+        with noted(job) as pause:
+            await asyncio.sleep(pause)
+
+    await call(queue.process, handle if BLOCKING else handle_async, stop=stop, **pick(args, "concurrency"))
+    return values
 
 
 async def take(loop, count=None):
@@ -202,9 +299,11 @@ class Session:
             case "queue":
                 return Stepper(queue.jobs())
             case "process":
-                return Processor(queue, on_error=lambda *_: None, **limits, **pick(args, "concurrency"))
+                return Processor().process(queue, **limits, **pick(args, "concurrency"))
+            case "jobs":
+                return Processor().work(self.client, args)
             case "group_process":
-                return Processor(group, on_error=skip if "dead_letters" in args else None, **limits)
+                return Processor().process(group, on_error=skip if "dead_letters" in args else None, **limits)
         keys = (self.client.cache if args["kind"] == "watch" else self.client.counter)(topic.name)
         return Stepper(keys.watch(key=key, prefix=prefix, **pick(args, "retained")))
 
@@ -237,7 +336,19 @@ class Session:
                 return await call(topic.append_with_id, decode(record["value"]), **fields(record))
             case "job_status" | "cancel_job" | "run_job":
                 status = await call(getattr(topic.queue("q"), args["op"]), args["job"])
-                return pick(vars(status), "state", "attempts", "canceled")
+                return {**pick(vars(status), "state", "attempts", "canceled"), "errors": show_errors(status)}
+            case "dead_letters":
+                letters = await take(Stepper(topic.queue("q").dead_letters()))
+                return [{"id": d.id, "value": d.text, "reason": d.reason, "errors": show_errors(d)} for d in letters]
+            case "redrive":
+                await call(topic.queue("q").redrive, args["ids"])
+            case "enqueue":
+                options = pick(args, "key", "delay", "message_id")
+                return vars(await call(mails(name).enqueue, self.client, Mail(**args["args"]), **options))
+            case "enqueue_in":
+                mails(args["to_topic"]).enqueue_in(loop.record(args["value"]).tx, Mail(**args["args"]))
+            case "work":
+                return await work(topic.queue("q", **pick(args, "lease")), args)
             case "produce":
                 return await self.produce(topic, args)
             case "fan_out":
@@ -245,7 +356,7 @@ class Session:
                     for value in args["values"]:
                         await call(self.client.topic(args["to"]).append, value, key=read.key, headers=read.headers)
             case "get":
-                return show(await call(cache.get, key, tx=loop.tx() if args.get("in_tx") else None))
+                return show(await call(cache.get, key, tx=loop.record().tx if args.get("in_tx") else None))
             case "put":
                 return await call(cache.put, key, decode(args["value"]), **options)
             case "delete" | "touch":
@@ -271,7 +382,8 @@ class Session:
                 await call(queue.commit, add_effects(self.client.transaction(), args["effects"]), receipts)
                 return len(receipts)
             case "effects":
-                return add_effects(loop.tx(args.get("value")), args["effects"]).size
+                record = loop.record(args.get("value"))
+                return add_effects(record.failure_tx if args.get("failure") else record.tx, args["effects"]).size
             case "open":
                 self.loops[args.get("loop", "main")] = self.open(args)
             case "next":
@@ -283,11 +395,11 @@ class Session:
             case "fenced":
                 return [[show(record) for record in records] for records in loop.fenced]
             case "finish":
-                await loop.finish(args["value"], args["outcome"])
+                await loop.finish(args)
             case "lease_lost":
                 await loop.lease_lost(args["value"])
-            case "waits":
-                return loop.waits
+            case "waits" | "failures" | "trace":
+                return getattr(loop, args["op"])
             case op:
                 raise ValueError(f"unknown command {op}")
 

@@ -58,7 +58,7 @@ def test_counts_tell_kinds_of_waiting_apart(topic):
     topic.append("c", key="c", delay="1h")
     failed, job, _ = queue.claim(10)
     failed.nack(delay="1h")
-    assert error_of(job.snooze, 0).code == "invalid_argument"
+    assert error_of(job.snooze, "soon").code == "invalid_argument"
     queue.settle(snooze=[job.receipt], delay="1h")
     assert queue.claim(10) == []
     counts = queue.describe()["counts"]

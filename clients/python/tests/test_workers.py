@@ -81,7 +81,7 @@ def test_timeout_cancels_async_handler(broker, topic, queue):
         await AsyncQuire(broker.url).topic(topic.name).queue("q").process(handle, stop=stop, timeout=0.05)
 
     asyncio.run(work())
-    assert reason(queue) == "the handler timed out after 0.05s"
+    assert reason(queue) == "the handler timed out after 50ms"
 
 
 def test_timeout_waits_for_call_that_is_being_retried(queue, start_broker):

@@ -14,7 +14,7 @@ from ._options import Options
 from ._producer import AsyncProducer
 from ._queue import AsyncQueue
 from ._reading import AsyncReading
-from ._records import CacheItem, Change, DeadLetter, Gap, Record, Sum
+from ._records import CacheItem, Change, DeadLetter, Gap, JobError, Record, Sum
 from ._runner import Loop, Reading
 from ._supervisor import WorkerOptions
 from ._topic import AsyncTopic
@@ -42,6 +42,7 @@ __all__ = [
     "Group",
     "GroupRecord",
     "Job",
+    "JobError",
     "JobStatus",
     "Loop",
     "Options",

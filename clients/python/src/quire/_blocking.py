@@ -4,7 +4,7 @@ import concurrent.futures
 import inspect
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from typing import Self, Unpack
+from typing import Self, Unpack, cast
 
 from ._client import AsyncQuire
 from ._connection import Connection
@@ -25,7 +25,6 @@ from ._threadruntime import ThreadRuntime
 from ._topic import AsyncTopic
 from ._transaction import Transaction
 from ._values import Duration
-from ._worker import log_failure
 
 
 def _check_blocking(handler: Callable[..., object]) -> None:
@@ -43,10 +42,16 @@ class Job(Record, Wrapper[AsyncJob]):
         """Identifies this delivery."""
         self.attempt = inner.attempt
         """How many times the record has been delivered, including this time."""
+        self.max_attempts = inner.max_attempts
+        """The queue's limit, or None if it has none or the broker is too old to report it."""
+        self.last_attempt = inner.last_attempt
+        """Whether a failure now makes the job a dead letter. It is always False with an older broker."""
         self.lease_lost: threading.Event = inner._lost_for_threads
         """Set when the lease was lost or the handler ran out of time. Another worker may have the job by then."""
         self.tx = inner.tx
         """Collects effects that are committed with the acknowledgement. Any other verdict discards them."""
+        self.failure_tx = inner.failure_tx
+        """Collects effects that are committed with a nack, reject or snooze. It needs feature level 10."""
 
     @property
     def settled(self) -> bool:
@@ -88,22 +93,18 @@ class Queue(Wrapper[AsyncQueue]):
     ) -> None:
         """Run a handler on each job, in threads, until `stop` is set or Ctrl-C. Then wait for running handlers.
 
-        Returning acknowledges the job. An exception or the timeout retries it after a delay that doubles from one
-        second to a minute, and Reject makes it a dead letter. After RetryLater, a quota or an outage, the worker keeps
-        the job and tries again. Leases are extended while handlers run.
+        Returning acknowledges the job. An exception or the timeout retries it after the queue's backoff, and Reject
+        makes it a dead letter. Failures go to `on_error`, or else to the log. After RetryLater, a quota or an outage,
+        the worker keeps the job and tries again. Leases are extended while handlers run.
         """
         _check_blocking(handler)
 
         def handle(job: AsyncJob) -> object:
             return handler(Job(self._runtime, job))
 
-        def report(error: Exception, job: AsyncJob) -> None:
-            if on_error is None:
-                log_failure(error, job)
-            else:
-                on_error(error, Job(self._runtime, job))
-
-        self._runtime.run(self._inner._process(HandlerThreads(self._runtime), handle, concurrency, report, options))
+        report = None if on_error is None else lambda error, job: on_error(error, Job(self._runtime, job))
+        threads, traced = HandlerThreads(self._runtime), self._inner._traced(handle)
+        self._runtime.run(self._inner._process(threads, traced, concurrency, report, options))
 
     settle = blocking(AsyncQueue.settle)
     commit = blocking(AsyncQueue.commit)
@@ -112,7 +113,12 @@ class Queue(Wrapper[AsyncQueue]):
     cancel_job = blocking(AsyncQueue.cancel_job)
     run_job = blocking(AsyncQueue.run_job)
     configure = blocking(AsyncQueue.configure)
+    pause = blocking(AsyncQueue.pause)
+    resume = blocking(AsyncQueue.resume)
+    purge = blocking(AsyncQueue.purge)
+    why = blocking(AsyncQueue.why)
     delete = blocking(AsyncQueue.delete)
+    dead_reasons = blocking(AsyncQueue.dead_reasons)
     dead_letters = looping(AsyncQueue.dead_letters)
     redrive = blocking(AsyncQueue.redrive)
     discard = blocking(AsyncQueue.discard)
@@ -227,6 +233,12 @@ class Quire(Wrapper[AsyncQuire]):
     def __init__(self, addresses: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
         runtime = ThreadRuntime()
         super().__init__(runtime, AsyncQuire._on(Connection(runtime, addresses, options)))
+
+    @classmethod
+    def _on(cls, connection: Connection) -> Self:
+        client = cls.__new__(cls)
+        Wrapper.__init__(client, cast(ThreadRuntime, connection.runtime), AsyncQuire._on(connection))
+        return client
 
     topic = wrapping(AsyncQuire.topic, Topic)
     cache = wrapping(AsyncQuire.cache, Cache)

@@ -224,7 +224,8 @@ class Connection:
         if self._on_retry is not None:
             self._on_retry(error)
         before = time.time()  # the monotonic clock may stop while the machine is suspended
-        await self.runtime.sleep(pause)
+        if await self.runtime.wait(*filter(None, [request.until]), timeout=pause):
+            raise state.outcome(error)
         if request.write is not None and time.time() - before > remaining + self._request_timeout:
             raise state.outcome(error)  # the broker may have forgotten the message ID, so a retry could write twice
 

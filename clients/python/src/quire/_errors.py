@@ -48,7 +48,7 @@ class QuireError(Exception):
 
 
 class Reject(Exception):
-    """Raise this in the handler of Queue.process to dead-letter the job instead of retrying it."""
+    """Raise this in a job's handler to dead-letter the job instead of retrying it."""
 
 
 class RetryLater(Exception):
@@ -66,6 +66,17 @@ def describe(error: BaseException) -> str:
         return type(error).__name__
 
 
+def reason_of(error: BaseException) -> str:
+    """Return the reason of a failed attempt. It is the error's message alone, as in the other languages' clients."""
+    if isinstance(error, QuireError):
+        return error.detail
+    try:
+        # The text of a KeyError is only the key.
+        return (describe(error) if isinstance(error, KeyError) else str(error)) or type(error).__name__
+    except Exception:
+        return type(error).__name__
+
+
 def client_closed() -> QuireError:
     return QuireError("canceled", "the client is closed")
 
@@ -75,9 +86,9 @@ def invalid(message: str, hint: str = "") -> QuireError:
     return QuireError("invalid_argument", message, hint)
 
 
-def not_supported(feature: str) -> QuireError:
+def not_supported(feature: str, level: int = 9) -> QuireError:
     """Return the error for a feature that the broker is too old for."""
-    hint = "upgrade all brokers; this needs feature level 9"
+    hint = f"upgrade all brokers; this needs feature level {level}"
     return QuireError("not_supported", f"the broker does not support {feature}", hint)
 
 
@@ -89,7 +100,7 @@ def malformed() -> QuireError:
 def from_problem(problem: Mapping[str, Any]) -> QuireError:
     """Convert a broker's problem document (RFC 9457)."""
     if feature := missing_feature(problem["code"], problem.get("detail") or ""):
-        return not_supported(feature)
+        return not_supported(*feature)
     return QuireError(
         problem["code"],
         problem.get("detail") or problem.get("title") or "the request failed",

@@ -6,7 +6,7 @@ from typing import Literal
 
 import httpx
 
-from ._records import optional_time
+from ._records import JobError, decode_errors, optional_time
 from ._request import parse_object
 
 
@@ -41,6 +41,8 @@ class JobStatus:
     """Identifies a dead job in `redrive` and `discard`. It is empty until the dead letter is stored."""
     canceled: bool
     """Whether the job is done because it was canceled. The queue remembers that only for a limited time."""
+    errors: tuple[JobError, ...] = ()
+    """The last few failed attempts, oldest first. They need feature level 10."""
 
 
 def parse_job_status(response: httpx.Response) -> JobStatus:
@@ -61,4 +63,5 @@ def parse_job_status(response: httpx.Response) -> JobStatus:
         died=optional_time(job.get("died")),
         dead_letter=job.get("dead_letter", ""),
         canceled=job.get("canceled", False),
+        errors=decode_errors(job),
     )

@@ -2,18 +2,21 @@
 
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from ._connection import Connection
 from ._errors import QuireError, log
 from ._gate import Gate
+from ._log import Logger
 from ._request import Request, json_body
 from ._runtime import Signal
 from ._values import duration_text
 
 # With four extensions per lease, two in a row can be lost without losing the lease.
 _EXTENSIONS_PER_LEASE = 4
+# The longest time between two extensions, in seconds. A refused extension is how a worker learns of a canceled job.
+_MAX_EXTENSION_INTERVAL = 1
 # Each request in flight needs a connection.
 MAX_VERDICTS_IN_FLIGHT = 32
 # A worker logs at most this many lost leases in this many seconds.
@@ -23,7 +26,7 @@ _MAX_WARNINGS, _WARNING_INTERVAL = 10, 30
 async def settle(
     connection: Connection,
     queue_path: str,
-    verdicts: dict[str, object],
+    verdicts: Mapping[str, object],
     timeout: float = math.inf,
     retry_refusals: bool = True,
     gate: Gate | None = None,
@@ -33,6 +36,17 @@ async def settle(
     await connection.send(
         Request("POST", path, body, write="idempotent", timeout=timeout, retry_refusals=retry_refusals, gate=gate)
     )
+
+
+async def release(connection: Connection, queue_path: str, receipts: list[str], gate: Gate | None = None) -> None:
+    """Return jobs to the queue without using an attempt. An older broker counts one."""
+    try:
+        await settle(connection, queue_path, {"release": receipts}, gate=gate)
+    except QuireError as error:
+        if error.code not in ("invalid_argument", "not_supported"):  # the responses of older brokers
+            raise
+        verdicts = {"nack": receipts, "delay": "0ms", "reason": "the worker stopped"}
+        await settle(connection, queue_path, verdicts, gate=gate)
 
 
 @dataclass
@@ -45,8 +59,8 @@ class _Lease:
 class Leases:
     """Extends leases in one task, with one request for all that have the same duration. It is safe for threads."""
 
-    def __init__(self, connection: Connection, queue_path: str) -> None:
-        self._connection, self._path = connection, queue_path
+    def __init__(self, connection: Connection, queue_path: str, logger: Logger = log) -> None:
+        self._connection, self._path, self._logger = connection, queue_path, logger
         self._held: dict[str, _Lease] = {}
         self._changed, self._wakes_at = Signal(), math.inf
         self._closed = self._closes_when_empty = False
@@ -87,7 +101,8 @@ class Leases:
             self._warnings, self._warnings_since = 0, time.monotonic()
         self._warnings += 1
         if self._warnings <= _MAX_WARNINGS:
-            log.warning("attempt %d of job %s lost its lease: it was canceled, or will be redelivered", attempt, job_id)
+            text = "attempt %d of job %s lost its lease: it was canceled, or will be redelivered"
+            self._logger.warning(text, attempt, job_id)
 
     async def _keep_extending(self) -> None:
         runtime = self._connection.runtime
@@ -111,7 +126,7 @@ class Leases:
         # A stalled request for long leases must not cost the short ones more than one extension.
         timeout = min(lease.duration for lease in held.values()) / _EXTENSIONS_PER_LEASE
         try:
-            verdicts: dict[str, object] = {"extend": receipts, "lease": duration_text("lease", duration)}
+            verdicts = {"extend": receipts, "lease": duration_text("lease", duration)}
             await settle(self._connection, self._path, verdicts, timeout)
         except QuireError as error:  # the next extension follows
             for receipt in (error.refused or receipts) if error.code == "stale_receipt" else ():
@@ -120,4 +135,4 @@ class Leases:
 
 
 def _next_due(duration: float) -> float:
-    return time.monotonic() + duration / _EXTENSIONS_PER_LEASE
+    return time.monotonic() + min(duration / _EXTENSIONS_PER_LEASE, _MAX_EXTENSION_INTERVAL)

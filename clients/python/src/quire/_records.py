@@ -195,6 +195,24 @@ class Change(Generic[T]):
 
 
 @dataclass(frozen=True)
+class JobError:
+    """A failed attempt of a job."""
+
+    attempt: int
+    time: datetime
+    consumer: str
+    """The name of the worker, or "" if it is unknown."""
+    reason: str
+
+
+def decode_errors(line: Line) -> tuple[JobError, ...]:
+    return tuple(
+        JobError(e.get("attempt", 0), datetime.fromisoformat(e["time"]), e.get("consumer", ""), e.get("reason", ""))
+        for e in line.get("errors") or ()
+    )
+
+
+@dataclass(frozen=True)
 class DeadLetter:
     """A job that was rejected or has used up its attempts."""
 
@@ -203,8 +221,26 @@ class DeadLetter:
     reason: str
     died: datetime | None
     record: Record
+    errors: tuple[JobError, ...] = ()
+    """The last few failed attempts, oldest first. They need feature level 10."""
+
+    @property
+    def key(self) -> bytes | None:
+        return self.record.key
+
+    @property
+    def value(self) -> bytes:
+        return self.record.value
+
+    @property
+    def text(self) -> str:
+        """The value as UTF-8. Invalid bytes become U+FFFD."""
+        return self.record.text
+
+    def json(self) -> Any:
+        return self.record.json()
 
 
 def decode_dead_letter(line: Line) -> DeadLetter:
-    died = optional_time(line.get("died"))
-    return DeadLetter(line["id"], line.get("attempts", 0), line.get("reason", ""), died, Record(line))
+    attempts, reason, died = line.get("attempts", 0), line.get("reason", ""), optional_time(line.get("died"))
+    return DeadLetter(line["id"], attempts, reason, died, Record(line), decode_errors(line))

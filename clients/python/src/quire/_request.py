@@ -13,6 +13,7 @@ import httpx
 
 from ._errors import QuireError, invalid
 from ._gate import Gate
+from ._runtime import Signal
 from ._values import check_id
 
 Line = dict[str, Any]
@@ -44,6 +45,8 @@ class Request:
     """Whether to retry while the broker is overloaded or full. A worker does that itself, to report and stop it."""
     gate: Gate | None = None
     """Each attempt waits for its turn here."""
+    until: Signal | None = None
+    """Once it is set, a failed attempt is not retried. The attempt in flight continues."""
     anonymous: bool = False
     """Whether to leave out the token."""
 

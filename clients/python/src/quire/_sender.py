@@ -31,7 +31,7 @@ async def upload(
     def parse(response: httpx.Response) -> Line:
         if (result := parse_object(response))["records"] != len(lines):
             raise ValueError("the response does not acknowledge all records")
-        return result
+        return {"repeated": "Quire-Repeated" in response.headers, **result}
 
     headers = {"Content-Type": "application/x-ndjson", **identity}
     path = with_query(f"{topic_path(topic)}/records", query or {})
@@ -39,13 +39,13 @@ async def upload(
     return await connection.call(request, parse)
 
 
-async def upload_for_id(connection: Connection, topic: str, line: bytes) -> str:
-    """Append one encoded line, and return the record's ID."""
+async def upload_for_id(connection: Connection, topic: str, line: bytes) -> tuple[str, bool]:
+    """Append one encoded line. Return the record's ID, and whether it was a duplicate."""
     result = await upload(connection, topic, write_headers(), [line], {"ids": "true"})
     if not result.get("ids"):  # release 7867cce ignores the parameter
         error = not_supported("record IDs for appends")
         raise replace(error, detail=f"the record was appended, but {error.detail}", unknown=True, records=1)
-    return str(result["ids"][0])
+    return str(result["ids"][0]), result.get("duplicate", [result["repeated"]])[0]  # the list needs feature level 10
 
 
 class _Sequencer:

@@ -7,16 +7,19 @@ from contextlib import contextmanager
 from typing import Any, TypedDict
 
 from ._connection import Connection
-from ._errors import QuireError, invalid
+from ._errors import QuireError, invalid, log
 from ._handlers import Handlers, call_blocking
+from ._log import Logger
 from ._retry import retried_calls
 from ._runtime import Signal, Task
-from ._values import Duration, seconds
+from ._values import Duration, readable_duration, seconds
 from ._waiting import Waiter, WaitError
 from ._watchdog import Watchdog
 
 # How often a threading.Event is checked, in seconds. It offers no way to wait for it together with something else.
 _STOP_CHECK_INTERVAL = 0.05
+# Python runs signal handlers in the main thread, but does not wake it if the system gave the signal to another thread.
+_SIGNAL_CHECK_INTERVAL = 0.25
 # Seconds that a canceled handler has to end, before it is abandoned.
 _CANCEL_GRACE = 1
 # Seconds for returning jobs or leaving a group after the shutdown deadline.
@@ -38,6 +41,8 @@ class WorkerOptions(TypedDict, total=False):
     """How long running handlers may continue after the stop. Default: no limit."""
     on_wait: Callable[[WaitError], object] | None
     """Called before each pause for an error that is not the job's fault. Default: a warning in the log."""
+    logger: Logger | None
+    """Receives the worker's warnings, and a queue's failures even if there is `on_error`. Default: `quire`."""
 
 
 class HandlerTimeoutError(QuireError):
@@ -48,7 +53,7 @@ class ShutdownError(Exception):
     """A handler was still running at the shutdown deadline."""
 
 
-def _limit(name: str, duration: Duration | None) -> float | None:
+def time_limit(name: str, duration: Duration | None) -> float | None:
     if duration is None:
         return None
     if (value := seconds(name, duration)) == 0:
@@ -59,23 +64,31 @@ def _limit(name: str, duration: Duration | None) -> float | None:
 class Supervisor:
     """Runs one worker and its handlers."""
 
-    def __init__(self, connection: Connection, handlers: Handlers, concurrency: int, options: WorkerOptions) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        handlers: Handlers,
+        concurrency: int,
+        options: WorkerOptions,
+        stopping: Signal | None = None,
+    ) -> None:
         if unknown := options.keys() - WorkerOptions.__optional_keys__:
             raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
         self.runtime, self._handlers = connection.runtime, handlers
         self._stop, on_wait = options.get("stop"), options.get("on_wait")
         if self._stop is not None and not callable(getattr(self._stop, "is_set", None)):
             raise TypeError(f"stop must be an event, got {type(self._stop).__name__}")
-        self._timeout = _limit("timeout", options.get("timeout"))
-        self._shutdown_timeout = _limit("shutdown_timeout", options.get("shutdown_timeout"))
+        self._timeout = time_limit("timeout", options.get("timeout"))
+        self._shutdown_timeout = time_limit("shutdown_timeout", options.get("shutdown_timeout"))
         self._max_abandoned = _MAX_ABANDONED + concurrency
         self._abandoned: set[Task[None]] = set()
         self._failures: list[BaseException] = []
         self._overdue = Signal()
         self._watchdog = Watchdog(self.runtime, self._timeout, self._overdue)
-        self.stopping = Signal()
+        self.stopping, self.logger = stopping or Signal(), options.get("logger") or log
+        self.has_own_logger = options.get("logger") is not None
         report = None if on_wait is None else lambda error: self.callback(lambda: on_wait(error))
-        self.waiter = Waiter(connection, self.stopping, report)
+        self.waiter = Waiter(connection, self.stopping, report, self.logger)
 
     def should_stop(self) -> bool:
         if self._stop is not None and self._stop.is_set():
@@ -157,7 +170,7 @@ class Supervisor:
             self._abandon(task)
         if overdue:
             return ShutdownError()
-        return HandlerTimeoutError("timeout", f"the handler timed out after {self._timeout:g}s")
+        return HandlerTimeoutError("timeout", f"the handler timed out after {readable_duration(self._timeout or 0)}")
 
     async def callback(self, function: Callable[[], object]) -> None:
         """Call one of the program's callbacks where its handlers run."""
@@ -183,13 +196,15 @@ class Supervisor:
         if isinstance(self._stop, asyncio.Event) and not self.runtime.blocking:
             event = self.runtime.spawn(self._stop.wait())
             try:
-                await self.runtime.wait(worker.finished, self.stopping, event.finished)
+                ends = worker.finished, self.stopping, event.finished
+                while not await self.runtime.wait(*ends, timeout=_SIGNAL_CHECK_INTERVAL):
+                    pass
             finally:
                 event.cancel()
             if event.done:
                 event.result()
             return
-        interval = None if self._stop is None else _STOP_CHECK_INTERVAL
+        interval = _SIGNAL_CHECK_INTERVAL if self._stop is None else _STOP_CHECK_INTERVAL
         while not (self.should_stop() or worker.done):
             await self.runtime.wait(worker.finished, self.stopping, timeout=interval)
 

@@ -47,7 +47,7 @@ class AsyncTopic:
         For a duplicate message_id it returns the ID of the first record, or "" if that has been removed.
         """
         line = encode_line(value, fields, self.name, self._connection.tracing)
-        return await upload_for_id(self._connection, self.name, line)
+        return (await upload_for_id(self._connection, self.name, line))[0]
 
     async def append_if(
         self, value: object, *, if_version: str | None = None, if_absent: bool = False, **fields: Unpack[Fields]

@@ -1,9 +1,10 @@
 """The hooks through which a tracing library sees records."""
 
 import inspect
+import threading
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from ._records import Record
 
@@ -18,6 +19,16 @@ class Tracing(Protocol):
 
     def process(self, topic: str, record: Record) -> AbstractContextManager[object]:
         """Return a context manager that is active while a record is processed."""
+
+
+class TracingMiddleware:
+    """Runs each handler of a jobs.Worker or jobs.AsyncWorker in a span."""
+
+    def __init__(self, tracing: Tracing) -> None:
+        self._tracing = tracing
+
+    def __call__(self, job: Any, call_next: Callable[[], Any]) -> Any:
+        return traced(lambda _: call_next(), self._tracing, job.topic, isinstance(job.lease_lost, threading.Event))(job)
 
 
 def traced(

@@ -62,6 +62,15 @@ def duration_text(what: str, duration: Duration) -> str:
     return f"{math.ceil(round(seconds(what, duration) * 1000, 6))}ms"
 
 
+def readable_duration(duration: float) -> str:
+    """Format seconds as the broker and the other clients do: 200ms, 1.5s, 1m30s or 1h0m0s."""
+    if duration < 1:
+        return f"{duration * 1000:g}ms"
+    minutes, rest = divmod(round(duration, 3), 60)
+    hours, minutes = divmod(int(minutes), 60)
+    return f"{f'{hours}h' if hours else ''}{f'{minutes}m' if hours or minutes else ''}{rest:g}s"
+
+
 def time_text(moment: datetime) -> str:
     """Format a time for the broker. As in the standard library, a time without a zone is local."""
     return moment.astimezone().isoformat()

@@ -9,6 +9,7 @@ from typing import Any
 
 from ._connection import Connection
 from ._errors import QuireError, Reject, RetryLater, describe, log
+from ._log import Logger, printable
 from ._retry import REFUSALS
 from ._runtime import Signal
 
@@ -45,9 +46,13 @@ class Waiter:
     """Pauses between tries until a worker stops."""
 
     def __init__(
-        self, connection: Connection, stopping: Signal, report: Callable[[WaitError], Awaitable[object]] | None = None
+        self,
+        connection: Connection,
+        stopping: Signal,
+        report: Callable[[WaitError], Awaitable[object]] | None = None,
+        logger: Logger = log,
     ) -> None:
-        self._connection, self._stopping, self._report = connection, stopping, report
+        self._connection, self._stopping, self._report, self.logger = connection, stopping, report, logger
         self._logged = -math.inf
 
     async def pause(self, error: WaitError, retry: int, *ends: Signal) -> bool:
@@ -58,7 +63,7 @@ class Waiter:
             await self._report(error)
         elif time.monotonic() - self._logged >= _LOG_INTERVAL:
             self._logged = time.monotonic()
-            log.warning("the worker waits and then tries again: %s", describe(error))
+            self.logger.warning("the worker waits and then tries again: %s", printable(describe(error)))
         timeout = pause_before(retry, error, random.random())
         return not await self._connection.runtime.wait(self._stopping, *ends, timeout=timeout)
 

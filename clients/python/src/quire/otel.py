@@ -7,6 +7,7 @@ from opentelemetry.context import Context
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from ._records import Record
+from ._tracing import TracingMiddleware
 from ._version import __version__
 
 _propagator = TraceContextTextMapPropagator()
@@ -36,6 +37,10 @@ class OpenTelemetry:
             attributes=_attributes(topic),
             links=[trace.Link(producer)] if producer.is_valid else [],
         )
+
+    def middleware(self) -> TracingMiddleware:
+        """Return middleware for a worker of quire.jobs. If its client has `tracing`, this is the first by default."""
+        return TracingMiddleware(self)
 
 
 def _attributes(topic: str) -> dict[str, str]:
