@@ -75,6 +75,40 @@ def test_setting_limits_claims(topic, settings):
     assert queue.claim(10) == []
 
 
+def test_queue_can_be_paused_diagnosed_and_purged(topic):
+    queue = topic.queue("q")
+    queue.configure(max_attempts=5)
+    for value in "abc":
+        topic.append(value)
+    queue.pause()
+    assert (queue.claim(), "paused" in queue.why()["cause"]) == ([], True)
+    queue.resume()
+    queue.claim(wait=20)[0].ack()
+    assert [queue.purge(dry_run=True)["skipped"], queue.purge()["skipped"], queue.claim()] == [2, 2, []]
+
+
+def test_dead_letters_are_selected_by_reason(topic):
+    queue = topic.queue("q")
+    for reason in "abb":
+        topic.append({"reason": reason})
+        queue.claim(wait=20)[0].reject(reason)
+    while len(letters := list(queue.dead_letters())) < 3:
+        pass
+    assert [letter.json()["reason"] for letter in letters] == [letter.reason for letter in letters]
+    assert list(queue.dead_reasons().items()) == [("b", 2), ("a", 1)]
+    assert error_of(queue.discard).code == error_of(queue.redrive, [], all=True).code == "invalid_argument"
+    assert queue.redrive(reason="a") == 1
+    assert queue.claim(wait=20)[0].json() == {"reason": "a"}
+    assert queue.discard(all=True) == 2
+
+
+@pytest.mark.parametrize("delay", [0, -1, "0s", timedelta(hours=-1), datetime(2020, 1, 1, tzinfo=UTC)])
+def test_snooze_that_has_ended_uses_no_attempt(topic, delay):
+    topic.append("a")
+    topic.queue("q").claim(wait=20)[0].snooze(delay)
+    assert topic.queue("q").claim(wait=20)[0].attempt == 1
+
+
 @pytest.fixture
 def old_broker():
     """Return a topic on a server that responds with `respond(path, body)`. Text stands for an invalid_argument."""

@@ -1,5 +1,6 @@
 """Client for Quire. Use Quire in blocking code and AsyncQuire with asyncio."""
 
+from . import jobs
 from ._blocking import Cache, Counter, Group, Job, Producer, Queue, Quire, Topic
 from ._client import AsyncQuire
 from ._errors import QuireError, Reject, RetryLater
@@ -61,4 +62,5 @@ __all__ = [
     "Transaction",
     "WorkerOptions",
     "__version__",
+    "jobs",
 ]

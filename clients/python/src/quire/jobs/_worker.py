@@ -264,6 +264,8 @@ class AsyncWorker(_BaseWorker[AsyncJob[Any]]):
 
     async def _call(self, entry: _Entry, job: _jobs.AsyncJob) -> None:
         typed, task = _decode(job), cast(asyncio.Task[None], asyncio.current_task())
+        if job._lost.is_set:
+            return
         canceled = False
 
         def cancel() -> None:
