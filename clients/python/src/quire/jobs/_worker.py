@@ -30,6 +30,7 @@ from ._definition import AsyncJob, Definition, Job
 
 T = TypeVar("T")
 R = TypeVar("R")
+A = TypeVar("A", bound=Awaitable[object])
 J = TypeVar("J", Job[Any], AsyncJob[Any])
 
 Middleware = Callable[[Job[Any], Callable[[], None]], object]
@@ -246,10 +247,10 @@ class AsyncWorker(_BaseWorker[AsyncJob[Any]]):
 
     def handle(
         self, definition: Definition[T], **options: Unpack[HandlerOptions]
-    ) -> Callable[[Callable[[AsyncJob[T]], Awaitable[R]]], Callable[[AsyncJob[T]], Awaitable[R]]]:
+    ) -> Callable[[Callable[[AsyncJob[T]], A]], Callable[[AsyncJob[T]], A]]:
         """Return a decorator that makes a coroutine function the handler of a kind of job, and leaves it unchanged."""
 
-        def add(handler: Callable[[AsyncJob[T]], Awaitable[R]]) -> Callable[[AsyncJob[T]], Awaitable[R]]:
+        def add(handler: Callable[[AsyncJob[T]], A]) -> Callable[[AsyncJob[T]], A]:
             self._add(definition, handler, options)
             return handler
 
