@@ -7,7 +7,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from quire import Quire, QuireError
+from quire import Enqueued, Quire, QuireError
 
 
 def error_of(call, *args, **kwargs):
@@ -21,6 +21,7 @@ def test_job_can_be_followed_from_delayed_to_dead(topic):
     queue.configure(max_attempts=5)
     job_id = topic.append_with_id("a", delay=due, message_id="m")
     assert topic.append_with_id("again", message_id="m") == job_id
+    assert topic.enqueue("again", message_id="m") == Enqueued(job_id, duplicate=True)
     delayed = queue.job_status(job_id)
     assert (delayed.id, delayed.state, delayed.canceled) == (job_id, "delayed", False)
     assert abs(delayed.due - due) < timedelta(seconds=1)

@@ -46,11 +46,11 @@ class MockRequest(BaseHTTPRequestHandler):
     def do_POST(self):
         url, body = urlsplit(self.path), self.rfile.read(int(self.headers.get("Content-Length", 0)))
         route, fields = url.path.rpartition("/")[2], json.loads(body) if body else dict(parse_qsl(url.query))
-        lines = None
-        if "extend" not in fields:
-            if route in ("settle", "commit"):
-                self.server.verdicts.append(fields)
-            lines = self.server.routes.get(route, lambda _: None)(fields)
+        if "extend" in fields:
+            route = "extend"
+        elif route in ("settle", "commit"):
+            self.server.verdicts.append(fields)
+        lines = self.server.routes.get(route, lambda _: None)(fields)
         lines = [{"repeated": False}] if lines is None else lines
         self.send_response(400 if lines and "code" in lines[0] else 200)
         self.end_headers()
@@ -138,6 +138,12 @@ def test_stop_cancels_claim_of_older_broker(mock, work, knows_parameter):
     assert mock.verdicts == []
 
 
+def test_stop_cancels_claim_that_stays_unanswered(mock):
+    mock.routes = {"claim": lambda _: (mock.stop.set(), mock.ended.wait(TIMEOUT), job_lines("a"))[-1]}
+    Quire(mock.url, request_timeout=0.2).topic("t").queue("q").process(print, stop=mock.stop)
+    assert mock.verdicts == []
+
+
 @workers
 def test_stop_ends_retries_of_claim(mock, work):
     def claim(_):
@@ -208,6 +214,26 @@ def test_refused_ack_is_reported(mock, work):
     mock.unclaimed, mock.routes["settle"] = ["a"], lambda _: [{"code": "stale_receipt", "refused": ["a"]}]
     work(mock, lambda job: mock.stop.set(), on_error=lambda error, job: failed.append((error.code, job.id)))
     assert failed == [("stale_receipt", "a")]
+
+
+def test_leases_of_running_and_finished_jobs_are_extended_in_parts(mock):
+    async def work():
+        async def handle(job):
+            if int(job.receipt) >= 1000:
+                await extended
+
+        extended = asyncio.create_task(asyncio.to_thread(mock.stop.wait, TIMEOUT))
+        await open_queue(AsyncQuire, mock).process(handle, concurrency=1000, stop=mock.stop)
+
+    def extend(body):
+        sizes.append(len(body["extend"]))
+        if "1000" in body["extend"]:
+            mock.stop.set()
+
+    sizes, mock.unclaimed = [], [str(n) for n in range(1001)]
+    mock.routes |= {"extend": extend, "settle": lambda _: mock.stop.wait(TIMEOUT) and None}
+    asyncio.run(work())
+    assert max(sizes) == 1000
 
 
 def fail(mock, job):

@@ -18,7 +18,7 @@ from ._reading import AsyncReading
 from ._records import CacheItem, Change, DeadLetter, Gap, JobError, Record, Sum
 from ._runner import Loop, Reading
 from ._supervisor import WorkerOptions
-from ._topic import AsyncTopic
+from ._topic import AsyncTopic, Enqueued
 from ._tracing import Tracing
 from ._transaction import Transaction
 from ._version import __version__
@@ -39,6 +39,7 @@ __all__ = [
     "Change",
     "Counter",
     "DeadLetter",
+    "Enqueued",
     "Gap",
     "Group",
     "GroupRecord",

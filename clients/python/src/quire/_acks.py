@@ -6,12 +6,10 @@ from collections.abc import Awaitable, Callable
 
 from ._errors import QuireError
 from ._jobs import AsyncJob
-from ._leases import settle
+from ._leases import MAX_RECEIPTS_PER_REQUEST, settle
 from ._runtime import Signal
 from ._supervisor import Supervisor
 from ._verdicts import give_back
-
-_MAX_RECEIPTS_PER_REQUEST = 1000
 
 
 class Acks:
@@ -43,7 +41,7 @@ class Acks:
             self._changed = changed = Signal()
             if self._closed:
                 return
-            jobs = [self._queued.popleft() for _ in range(min(len(self._queued), _MAX_RECEIPTS_PER_REQUEST))]
+            jobs = [self._queued.popleft() for _ in range(min(len(self._queued), MAX_RECEIPTS_PER_REQUEST))]
             if not jobs:
                 await self._supervisor.runtime.wait(changed)
                 continue

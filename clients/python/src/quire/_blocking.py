@@ -192,6 +192,7 @@ class Topic(Wrapper[AsyncTopic]):
 
     append = blocking(AsyncTopic.append)
     append_with_id = blocking(AsyncTopic.append_with_id)
+    enqueue = blocking(AsyncTopic.enqueue)
     append_if = blocking(AsyncTopic.append_if)
     producer = wrapping(AsyncTopic.producer, Producer)
     read = wrapping(AsyncTopic.read, Reading)

@@ -96,11 +96,15 @@ class WorkerClaims:
             self._in_flight = False
 
     async def end(self, task: Task[list[AsyncJob]]) -> None:
-        """Wait for the task that calls `next`. The request is repeated, because it may overtake the claim."""
+        """Wait for the task that calls `next`. The request is repeated, because it may overtake the claim.
+
+        A claim that stays unanswered for request_timeout is canceled, like any other request to a silent broker.
+        """
         self.ended.set()
-        pause = _FIRST_END_PAUSE
+        pause, deadline = _FIRST_END_PAUSE, time.monotonic() + self._claimer.connection.request_timeout
         while not task.done:
-            if self._in_flight and not (self.can_end and await self._request_end(task.finished)):
+            possible = self.can_end and time.monotonic() < deadline
+            if self._in_flight and not (possible and await self._request_end(task.finished)):
                 await self._runtime.cancel_and_wait(task)
             await self._runtime.wait(task.finished, timeout=pause)
             pause = min(2 * pause, _MAX_END_PAUSE)

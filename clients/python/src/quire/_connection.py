@@ -40,17 +40,17 @@ class Connection:
     def __init__(self, runtime: Runtime, addresses: str | Sequence[str] | None, options: Options) -> None:
         if unknown := options.keys() - Options.__optional_keys__:
             raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
-        self._request_timeout = options.get("request_timeout", 20)
+        self.request_timeout = options.get("request_timeout", 20)
         self.retry_timeout = options.get("retry_timeout", 60)
         self.reconnect_timeout = options.get("reconnect_timeout", math.inf)
-        if not (self._request_timeout > 0 and self.retry_timeout >= 0 and self.reconnect_timeout >= 0):
+        if not (self.request_timeout > 0 and self.retry_timeout >= 0 and self.reconnect_timeout >= 0):
             raise invalid("request_timeout must be positive, and the other timeouts must not be negative")
         given = _addresses.from_environment() if addresses is None else addresses
         parsed = _addresses.parse(given, "token" in options, options.get("http_port"))
         self.tracing = options.get("tracing")
         self._on_retry = options.get("on_retry")
         self.runtime = runtime
-        self._transport = Transport(runtime, parsed, options, self._request_timeout)
+        self._transport = Transport(runtime, parsed, options, self.request_timeout)
         self._brokers = Brokers(parsed, self._transport.verifies_certificates)
         self._routing = parsed.routing and options.get("routing", True)
         own_tls = "ssl_context" in options  # it may hold a client certificate, and replaces the pin
@@ -109,7 +109,7 @@ class Connection:
             yield
             return
         with request.gate.turn() as admitted:
-            if not await self.runtime.wait(admitted, timeout=max(self.retry_timeout, self._request_timeout)):
+            if not await self.runtime.wait(admitted, timeout=max(self.retry_timeout, self.request_timeout)):
                 detail = "the request was not sent, because the broker has not responded to earlier ones"
                 raise state.outcome(QuireError("unavailable", detail, "check `quire cluster status`", again=True))
             yield
@@ -226,7 +226,7 @@ class Connection:
         before = time.time()  # the monotonic clock may stop while the machine is suspended
         if await self.runtime.wait(*filter(None, [request.until]), timeout=pause):
             raise state.outcome(error)
-        if request.write is not None and time.time() - before > remaining + self._request_timeout:
+        if request.write is not None and time.time() - before > remaining + self.request_timeout:
             raise state.outcome(error)  # the broker may have forgotten the message ID, so a retry could write twice
 
     def _check_duplicate_window(self, request: Request, response: httpx.Response) -> None:

@@ -17,6 +17,7 @@ from ._values import duration_text
 _EXTENSIONS_PER_LEASE = 4
 # The longest time between two extensions, in seconds. A refused extension is how a worker learns of a canceled job.
 _MAX_EXTENSION_INTERVAL = 1
+MAX_RECEIPTS_PER_REQUEST = 1000
 # Each request in flight needs a connection.
 MAX_VERDICTS_IN_FLIGHT = 32
 # A worker logs at most this many lost leases in this many seconds.
@@ -125,6 +126,10 @@ class Leases:
             held[receipt].due = due
         # A stalled request for long leases must not cost the short ones more than one extension.
         timeout = min(lease.duration for lease in held.values()) / _EXTENSIONS_PER_LEASE
+        for at in range(0, len(receipts), MAX_RECEIPTS_PER_REQUEST):
+            await self._send(receipts[at : at + MAX_RECEIPTS_PER_REQUEST], duration, timeout)
+
+    async def _send(self, receipts: list[str], duration: float, timeout: float) -> None:
         try:
             verdicts = {"extend": receipts, "lease": duration_text("lease", duration)}
             await settle(self._connection, self._path, verdicts, timeout)

@@ -1,6 +1,7 @@
 """Logs."""
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Unpack
 
 from ._connection import Connection
@@ -11,7 +12,7 @@ from ._newrecord import Fields, encode_line, encode_query, key_query
 from ._producer import AsyncProducer
 from ._queue import AsyncQueue
 from ._reading import AsyncReading, Stream
-from ._records import GapHandler, Record
+from ._records import MESSAGE_ID_HEADER, GapHandler, Record
 from ._request import (
     Request,
     json_body,
@@ -24,6 +25,19 @@ from ._request import (
 )
 from ._sender import upload, upload_for_id
 from ._values import Bytes, Duration, Start, duration_text, encode_value, seconds, start_text, to_bytes
+
+
+@dataclass(frozen=True)
+class Enqueued:
+    """The result of `enqueue`."""
+
+    id: str
+    """Identifies the job in `job_status`, `cancel_job` and the console. It is empty if a duplicate's job is gone."""
+    duplicate: bool
+    """Whether nothing was added, because a job with this message ID and key was already stored.
+
+    That job may have been canceled since. If a response was lost, an earlier attempt of this call may have stored it.
+    """
 
 
 class AsyncTopic:
@@ -46,8 +60,15 @@ class AsyncTopic:
 
         For a duplicate message_id it returns the ID of the first record, or "" if that has been removed.
         """
+        return (await self.enqueue(value, **fields)).id
+
+    async def enqueue(self, value: object, **fields: Unpack[Fields]) -> Enqueued:
+        """Like append_with_id, but also return whether the record was a duplicate."""
         line = encode_line(value, fields, self.name, self._connection.tracing)
-        return (await upload_for_id(self._connection, self.name, line))[0]
+        record_id, duplicate = await upload_for_id(self._connection, self.name, line)
+        # Without a message ID, the broker can only have recognized a retry of this call.
+        named = fields.get("message_id") is not None or MESSAGE_ID_HEADER in (fields.get("headers") or ())
+        return Enqueued(record_id, duplicate and named)
 
     async def append_if(
         self, value: object, *, if_version: str | None = None, if_absent: bool = False, **fields: Unpack[Fields]

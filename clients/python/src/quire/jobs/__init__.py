@@ -19,7 +19,8 @@ A job's value is plain JSON, so a program in any language can enqueue or handle 
 """
 
 from .._codec import InvalidPayload
-from ._definition import AsyncJob, Definition, Enqueued, Job, define
+from .._topic import Enqueued
+from ._definition import AsyncJob, Definition, Job, define
 from ._worker import AsyncMiddleware, AsyncWorker, HandlerOptions, Middleware, Worker
 
 __all__ = [

@@ -1,7 +1,6 @@
 """Kinds of jobs, and their typed deliveries."""
 
 from collections.abc import Coroutine
-from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Generic, TypeVar, Unpack, overload
 
@@ -11,23 +10,13 @@ from .._client import AsyncQuire
 from .._codec import Codec, InvalidPayload
 from .._connection import Connection
 from .._errors import invalid
-from .._newrecord import Fields, encode_line
+from .._newrecord import Fields
 from .._request import Line, segment
-from .._sender import upload_for_id
 from .._threadruntime import ThreadRuntime
+from .._topic import Enqueued
 from .._transaction import Transaction
 
 T = TypeVar("T")
-
-
-@dataclass(frozen=True)
-class Enqueued:
-    """The result of `enqueue`."""
-
-    id: str
-    """Identifies the job in `job_status`, `cancel_job` and the console. It is empty if a duplicate's job is gone."""
-    duplicate: bool
-    """Whether nothing was added, because a job with this message ID and key exists, even one that was canceled."""
 
 
 class Definition(Generic[T]):
@@ -49,10 +38,8 @@ class Definition(Generic[T]):
         self, client: Quire | AsyncQuire, args: T, **fields: Unpack[Fields]
     ) -> Enqueued | Coroutine[Any, Any, Enqueued]:
         """Add a job, with an optional key, delay and message_id. With an AsyncQuire, await the result."""
-        if isinstance(client, Quire):
-            return client._runtime.run(self._enqueue(client._inner._connection, self.encode(args), fields))
-        if isinstance(client, AsyncQuire):
-            return self._enqueue(client._connection, self.encode(args), fields)
+        if isinstance(client, Quire | AsyncQuire):
+            return client.topic(self.topic).enqueue(self.encode(args), **fields)
         raise TypeError(f"enqueue needs a client, got {type(client).__name__}; for a transaction use enqueue_in")
 
     def enqueue_in(self, tx: Transaction, args: T, **fields: Unpack[Fields]) -> None:
@@ -69,11 +56,6 @@ class Definition(Generic[T]):
     def decode(self, value: bytes) -> T:
         """Return the arguments in a record's value, or raise InvalidPayload."""
         return self._codec.decode(value)
-
-    async def _enqueue(self, connection: Connection, value: bytes, fields: Fields) -> Enqueued:
-        line = encode_line(value, fields, self.topic, connection.tracing)
-        job_id, duplicate = await upload_for_id(connection, self.topic, line)
-        return Enqueued(job_id, duplicate and fields.get("message_id") is not None)  # otherwise it was a retry
 
 
 def define(args: type[T], *, topic: str, queue: str) -> Definition[T]:
