@@ -56,6 +56,9 @@ type JobStatus struct {
 	DeadLetter string
 	// Canceled is set if the job is done because of a recent [Queue.CancelJob].
 	Canceled bool
+
+	// errors is encoded, because a slice would stop programs from comparing the type.
+	errors string
 }
 
 // JobStatus returns the state of the job with the given ID, which is a [Job.ID] or comes from [Client.ProduceIDs].
@@ -95,5 +98,6 @@ func (q *Queue) job(ctx context.Context, id string, action quirev1.JobRequest_Ac
 		Blocked: m.Blocked, Unread: m.Unread, Paused: m.Paused, Redriven: m.Redriven,
 		Consumer: m.Consumer, LeaseEnds: ident.Timestamp(m.LeaseEndsUs).Time(), Committing: m.Committing,
 		Reason: m.Reason, Died: ident.Timestamp(m.DiedUs).Time(), DeadLetter: m.DeadLetter, Canceled: m.Canceled,
+		errors: encodeErrors(m.Errors),
 	}, nil
 }

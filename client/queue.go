@@ -191,8 +191,8 @@ func (q *Queue) Nack(ctx context.Context, delay time.Duration, receipts ...strin
 	return q.NackWithReason(ctx, "", delay, receipts...)
 }
 
-// NackWithReason is like [Queue.Nack] but also gives a reason. The reason for the last attempt, truncated to
-// 1,024 bytes, is stored with the dead letter.
+// NackWithReason is like [Queue.Nack] but also gives a reason. It is truncated to 1,024 bytes and kept as a
+// [JobError], and that of the last attempt is the reason of the dead letter.
 func (q *Queue) NackWithReason(ctx context.Context, reason string, delay time.Duration, receipts ...string) error {
 	if delay < 0 {
 		return invalid("nack delay must not be negative, got %v", delay)

@@ -59,7 +59,7 @@ func (s *sweeper) sweepAll(ctx context.Context) (swept bool, err error) {
 			return false, err
 		}
 	}
-	err = s.dir.ScanStates(ctx, []byte{byte(directory.Queue)}, func(key, state []byte) error { return s.queues.EraseTrimmed(ctx, key, state) })
+	err = s.dir.ScanStates(ctx, []byte{byte(directory.Queue)}, func(key, state []byte) error { return s.queues.Erase(ctx, key, state) })
 	return err == nil, err
 }
 

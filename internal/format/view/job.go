@@ -22,15 +22,29 @@ type Job struct {
 	Died       string `json:"died,omitempty"`
 	DeadLetter string `json:"dead_letter,omitempty"`
 	Canceled   bool   `json:"canceled,omitempty"`
+
+	Errors []JobError `json:"errors,omitempty"`
+}
+
+// JobError is the JSON form of a failed attempt.
+type JobError struct {
+	Attempt  uint32 `json:"attempt"`
+	Time     string `json:"time"`
+	Consumer string `json:"consumer,omitempty"`
+	Reason   string `json:"reason"`
 }
 
 // JobOf renders the state of a job.
 func JobOf(m *quirev1.JobResponse) Job {
+	var errors []JobError
+	for _, e := range m.Errors {
+		errors = append(errors, JobError{e.Attempt, jsonl.Micros(e.TimeUs), e.Consumer, e.Reason})
+	}
 	return Job{
 		ID: m.Id, State: JobState(m.State), Attempts: m.Attempts, Due: jsonl.Micros(m.DueUs),
 		Blocked: m.Blocked, Unread: m.Unread, Paused: m.Paused, Redriven: m.Redriven,
 		Consumer: m.Consumer, LeaseEnds: jsonl.Micros(m.LeaseEndsUs), Committing: m.Committing,
-		Reason: m.Reason, Died: jsonl.Micros(m.DiedUs), DeadLetter: m.DeadLetter, Canceled: m.Canceled,
+		Reason: m.Reason, Died: jsonl.Micros(m.DiedUs), DeadLetter: m.DeadLetter, Canceled: m.Canceled, Errors: errors,
 	}
 }
 

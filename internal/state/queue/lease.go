@@ -143,7 +143,7 @@ func (s *State) Reject(now time.Duration, l Lease, reason string) AckResult {
 
 // reject marks r for dead-lettering after a failed attempt.
 func (s *State) reject(r *record, now time.Duration, reason string) {
-	s.outcomes.at(now).failed++
+	s.noteFailure(r, now, reason)
 	s.markDead(r, reason)
 }
 
@@ -187,7 +187,7 @@ func (s *State) stopTimer(r *record) {
 // requeue makes r available again after a failed attempt, or marks it for dead-lettering if it has no attempts
 // left and is not a suspect.
 func (s *State) requeue(r *record, now time.Duration, delay Delay, reason string) {
-	s.outcomes.at(now).failed++
+	s.noteFailure(r, now, reason)
 	if s.MaxAttempts > 0 && r.usedAttempts() >= s.MaxAttempts && !r.isSuspect() {
 		s.markDead(r, reason)
 		return

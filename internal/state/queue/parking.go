@@ -41,6 +41,8 @@ type Departure struct {
 	schedule.Entry
 	// OnlyInLog is true if the queue will find the payload, or notice its loss, without a copy in the run.
 	OnlyInLog bool
+	// Errors is the result of State.Errors. The caller adds them to the payload.
+	Errors []JobError
 
 	r *record
 	// head is the first open record of the key. It is r unless the job is blocked behind it. until is r's deadline.
@@ -57,7 +59,7 @@ func (d *Departure) CanFollow(prev *Departure) bool {
 // NeedsPark reports whether PlanPark may find records. If urgent is false, the caller can wait for more of them.
 func (w *Schedule) NeedsPark() (needed, urgent bool) {
 	needed = w.arrivals > 0
-	return needed, needed && (w.arrivals >= MaxWaitingInMemory || w.s.FreeSlots() == 0)
+	return needed, needed && (w.arrivals >= MaxWaitingInMemory || w.s.FreeSlots() == 0 || w.s.errors.texts.bytes >= urgentErrorBytes)
 }
 
 // PlanPark returns the records that should be parked now, with those of each key in order.
@@ -71,7 +73,7 @@ func (w *Schedule) PlanPark(now time.Duration, day ident.Timestamp) (list []Depa
 		}
 	}
 	shortest := MaxWaitInMemory
-	if waiting > MaxWaitingInMemory || s.FreeSlots() < MaxReadAhead {
+	if waiting > MaxWaitingInMemory || s.FreeSlots() < MaxReadAhead || s.errors.texts.bytes >= parkErrorBytes {
 		shortest = minParkedWait
 	}
 	for r := s.first; r != nil; r = r.next {
@@ -107,13 +109,14 @@ func (w *Schedule) departure(r, head *record, due ident.Timestamp) Departure {
 	case r.attempts > 0:
 		e.Kind = schedule.Retrying
 	}
-	return Departure{Entry: e, OnlyInLog: !r.hasCopy() && r.origin == 0, r: r, head: head, until: r.until}
+	return Departure{Entry: e, OnlyInLog: !r.hasCopy() && r.origin == 0, Errors: r.errors(), r: r, head: head, until: r.until}
 }
 
 // stillWaits reports whether nothing has happened to the job since PlanPark.
 func (w *Schedule) stillWaits(d *Departure) bool {
 	r := d.r
-	return w.s.records[r.place] == r && w.Waits(r.place) && r.until == d.until && r.attempts == d.Attempts && r.marks == d.Marks
+	return w.s.records[r.place] == r && w.Waits(r.place) && r.until == d.until && r.attempts == d.Attempts && r.marks == d.Marks &&
+		slices.Equal(r.errors(), d.Errors)
 }
 
 // CommitPark adds a run that was written with the given jobs, and removes their records from memory.

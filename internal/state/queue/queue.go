@@ -20,6 +20,8 @@
 // Records whose leases keep expiring together are tried one at a time; see suspects. Limits restricts the number and the
 // rate of leases.
 //
+// A record keeps the errors of its last attempts; see JobError.
+//
 // A dying record stays open until the caller has stored its dead letter and calls MarkDeadLettered. A lease is
 // identified by the record's location and attempt number, so a late ack from an expired lease cannot affect the
 // next one.
@@ -115,8 +117,10 @@ type record struct {
 	// turn orders the records of a key. Unlike seq, it stays the same while a record holds its key from disk.
 	turn uint64
 	// from is set if the record came from a run.
-	from  *provenance
-	until time.Duration // expiry of the lease or delay, or 0
+	from *provenance
+	// errorList is set if the record has failed since it was last copied.
+	errorList *errorList
+	until     time.Duration // expiry of the lease or delay, or 0
 	// due is the delivery time of a record that is parking, or the time in its key; see KeyedCopy.
 	due ident.Timestamp
 	// dueAt is when a delay in memory last ended or the record was redriven, or 0. Its age counts from then.
@@ -157,6 +161,7 @@ type State struct {
 	hasMarks bool
 	suspects suspects
 	limiter  limiter
+	errors   jobErrors
 	// reordering is true while a change of the Ordered setting is postponed until all records in memory have
 	// been acknowledged or dead-lettered.
 	reordering bool
@@ -382,6 +387,7 @@ func (s *State) add(r *record, now, delay time.Duration) {
 	}
 	s.last, s.records[r.place] = r, r
 	s.Schedule.opened(r)
+	s.errors.retain(r, slices.Clone(r.errors()), MaxReason)
 	s.Overrides.forget(r.place)
 	if s.Ordered && r.phase != parking { // a record with a long delay does not block its key
 		l := s.keyChains[r.key]
@@ -516,6 +522,7 @@ func (s *State) remove(r *record) {
 func (s *State) unlink(r *record) {
 	s.pinThrough(r)
 	s.Schedule.closed(r)
+	s.errors.release(r)
 	delete(s.records, r.place)
 	delete(s.reasons, r.place)
 	if r.prev != nil {

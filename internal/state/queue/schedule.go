@@ -96,6 +96,16 @@ func (w *Schedule) Copy(p keyindex.Place) (_ schedule.Ref, redriven bool) {
 	return schedule.Ref{}, false
 }
 
+// Copies returns the pages with the payloads of the open records that have failed before, except for former dead letters.
+func (w *Schedule) Copies() (places []keyindex.Place, pages []schedule.Ref) {
+	for r := w.s.first; r != nil; r = r.next {
+		if r.from != nil && r.from.ref != (schedule.Ref{}) && !r.from.redriven && r.attempts > 0 {
+			places, pages = append(places, r.place), append(pages, r.from.ref)
+		}
+	}
+	return places, pages
+}
+
 // DropCopies makes the matching open records read their payloads from the log, so that their pages can be deleted. A
 // former dead letter keeps its copy.
 func (w *Schedule) DropCopies(matches func(keyindex.Place) bool) {

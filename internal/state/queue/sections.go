@@ -38,6 +38,7 @@ func sections() []section {
 		{tag: 6, append: appendDueTimes, load: loadDueTimes},
 		{tag: 7, append: appendDeletion, load: loadDeletion},
 		{tag: 8, append: appendBackoffCap, load: loadBackoffCap},
+		{tag: 9, append: appendErrors, load: loadErrors},
 	}
 }
 

@@ -41,6 +41,9 @@ const (
 // ConditionFailed is the dead-letter reason of a record whose transactions kept failing their condition.
 const ConditionFailed = "the condition of its transaction failed on every attempt"
 
+// conflictReason is the reason for one such attempt.
+const conflictReason = "the condition of its transaction failed"
+
 // FindTransaction returns the outcome of a recently finished transaction, which is identified by a digest of its
 // content and receipts.
 func (s *State) FindTransaction(digest uint64) (_ TxResult, found bool) {
@@ -116,7 +119,7 @@ func (s *State) RefuseReserved(now time.Duration, digest uint64, places []keyind
 		}
 		r := s.records[p]
 		s.reserved--
-		s.outcomes.at(now).failed++
+		s.noteFailure(r, now, conflictReason)
 		conflictCount.add(r, 1)
 		s.hasMarks = true
 		conflicts := conflictCount.of(r)

@@ -51,10 +51,10 @@ func resolveValue(ctx context.Context, store *statestore.Store, key []byte, raw 
 	}
 }
 
-// removeUnusedBases deletes the unreferenced bases of the states whose keys have the given prefix. It keeps a base
+// RemoveUnusedBases deletes the unreferenced bases of the states whose keys have the given prefix. It keeps a base
 // whose first delta may still be in flight: that write can succeed as long as the state's key has the version recorded
 // in the base.
-func removeUnusedBases(ctx context.Context, store *statestore.Store, prefix []byte) error {
+func RemoveUnusedBases(ctx context.Context, store *statestore.Store, prefix []byte) error {
 	return store.Each(ctx, statestore.BasePrefix(prefix), func(base *kv.KeyValue) error {
 		key, id := statestore.SplitBaseKey(base.Key)
 		raw, err := store.Get(ctx, key)
@@ -74,6 +74,6 @@ func removeUnusedBases(ctx context.Context, store *statestore.Store, prefix []by
 func (d *Directory) RemoveBases(ctx context.Context, number int, keys ...[]byte) {
 	store, err := d.Store(ctx, number)
 	for i := 0; err == nil && i < len(keys); i++ {
-		err = removeUnusedBases(ctx, store, keys[i])
+		err = RemoveUnusedBases(ctx, store, keys[i])
 	}
 }

@@ -35,7 +35,7 @@ func (d *Directory) RemoveLeftovers(earlier Leftovers) (found Leftovers, err err
 		if !store.Home(nil).IsZero() {
 			continue
 		}
-		if err := removeUnusedBases(d.env.Ctx, store, nil); err != nil {
+		if err := RemoveUnusedBases(d.env.Ctx, store, nil); err != nil {
 			return earlier, err
 		}
 		err = store.Each(d.env.Ctx, statestore.HostedKey(nil), func(v *kv.KeyValue) error {

@@ -55,3 +55,10 @@ func (q *instance) indexForOlderOwners(key []byte) []leader.KeyWrite {
 func (svc *Service) requireEndClaims() error {
 	return svc.b.Level().Require(feature.EndClaims, "ending claims")
 }
+
+// keepErrors makes the state note the errors of jobs once all nodes can read them. The caller must hold q.mu.
+func (q *instance) keepErrors() {
+	if q.b.Level().Has(feature.JobErrors) {
+		q.state.KeepErrors(q.now(), q.b.Now())
+	}
+}

@@ -36,6 +36,8 @@ type sighting struct {
 	open bool
 	// check is set if only the runs can tell whether the job is blocked.
 	check *rq.KeyQuery
+	// errors holds those in the copy of the job's record.
+	errors []*quirev1.JobError
 }
 
 // serve performs r, and returns the job's state afterwards. That is unspecified if this shard does not have the job.
@@ -97,11 +99,14 @@ func (jc *jobControl) look(ctx context.Context, r *jobRequest, seen *sighting) (
 			return false, err
 		}
 		if found {
-			seen.parked, seen.inRun, records = &item, true, append(records, record)
+			seen.parked, seen.inRun, seen.errors, records = &item, true, record.GetErrors(), append(records, record)
 		}
 		if seen.open = jc.isOpen(r.Place); found || seen.open {
 			break
 		}
+	}
+	if seen.open && r.Action != quirev1.JobRequest_ACTION_CANCEL {
+		seen.errors = jc.payloads.copiedErrors(ctx, r.Place)
 	}
 	if r.missing == nil || jc.remembers(r) {
 		return true, nil
@@ -295,8 +300,9 @@ func (jc *jobControl) describe(r *jobRequest, seen *sighting) (*quirev1.JobRespo
 	switch p := seen.parked; {
 	case open:
 		describeOpenJob(&job, out)
-		seen.check = job.Check
+		seen.check, out.Errors = job.Check, joinErrors(seen.errors, q.state.Errors(r.Place))
 	case p != nil:
+		out.Errors = seen.errors
 		if out.Attempts, out.Redriven, out.Blocked = p.Attempts, p.Redriven, p.Kind == schedule.Blocked; !out.Blocked {
 			waitsUntil(p.Due)
 		}

@@ -163,6 +163,7 @@ func (js *jobs) findLetter(ctx context.Context, r *jobRequest) (*quirev1.JobResp
 	}
 	return &quirev1.JobResponse{
 		State: quirev1.JobResponse_STATE_DEAD, Attempts: letter.Record.Attempt, Reason: letter.Reason, DiedUs: letter.DiedUs, DeadLetter: letter.Id,
+		Errors: letter.Record.Errors,
 	}, nil
 }
 

@@ -81,6 +81,7 @@ func (q *instance) decodeState(stored []byte) (state *rq.State, repaired bool, e
 func (q *instance) adopt(state *rq.State) {
 	q.state, q.dispatcher = state, rq.NewDispatcher(state)
 	q.keys, q.receipts.generation = storeKeys{queue: q.key, generation: state.Generation}, state.Generation
+	q.keepErrors()
 }
 
 // Reconcile implements session.Handler.

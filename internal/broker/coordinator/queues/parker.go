@@ -137,7 +137,7 @@ func (pk *parker) fillPayloads(list []rq.Departure) (out []rq.Departure, more bo
 		for j := 0; j < len(read) && size < maxParkBytes; i, j = i+1, j+1 {
 			if read[j] == nil {
 				missing = append(missing, places[i])
-			} else if fillEntry(&list[i].Entry, read[j]) == nil {
+			} else if fillDeparture(&list[i], read[j]) == nil {
 				size += len(list[i].Payload)
 				keep(&list[i])
 			}
@@ -162,6 +162,12 @@ func (pk *parker) fillPayloads(list []rq.Departure) (out []rq.Departure, more bo
 		}
 	}
 	return out, i < len(list)
+}
+
+// fillDeparture is like fillEntry, and adds the job's latest errors to its record.
+func fillDeparture(d *rq.Departure, r *quirev1.QueueRecord) error {
+	r.Errors = joinErrors(r.Errors, d.Errors)
+	return fillEntry(&d.Entry, r)
 }
 
 // fillEntry sets the fields of e that come from its record.

@@ -151,7 +151,7 @@ func (h *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (out 
 	case peerpb.QueuePartRequest_KIND_RELEASE_DEAD:
 		err = h.redriver.release(ctx, m.DeadLetters)
 	case peerpb.QueuePartRequest_KIND_ERASE_TRIMMED:
-		err = h.waiting.keeper.eraseTrimmed(ctx)
+		err = h.erase(ctx)
 	default:
 		return nil, coord.ErrUnexpectedRequest
 	}
@@ -173,6 +173,7 @@ func (h *queue) Maintain() {
 	h.sharder.shardIfBusy()
 	h.balancer.maintain()
 	h.resetter.startSweep()
+	q.keepErrors()
 	q.state.ExpireConsumers(q.now())
 	if q.state.ExpireOverrides(q.b.Now()) {
 		q.own.MarkUnsaved()

@@ -1,6 +1,8 @@
 package session
 
 import (
+	"context"
+
 	"github.com/quirelog/quire/internal/broker/coordinator/directory"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
@@ -47,10 +49,10 @@ func (d *deltaWriter) takeBuffer(size int) []byte {
 }
 
 // shrink replaces the state in w with a delta from a base if that is worthwhile, and stores a new base first if
-// necessary. The session's last write always stores the full state. The caller must not hold s.mu.
-func (s *Session) shrink(w *ownership.Write) {
+// necessary. It does nothing if whole is set, or for the session's last write. The caller must not hold s.mu.
+func (s *Session) shrink(w *ownership.Write, whole bool) {
 	d, v, state := &s.delta, &w.Value, w.Value.State
-	if d.skip--; d.skip >= 0 || w.Last || len(state) < s.table.cfg.MinBaseBytes {
+	if d.skip--; d.skip >= 0 || w.Last || whole || len(state) < s.table.cfg.MinBaseBytes {
 		d.base = nil
 		return
 	}
@@ -81,7 +83,20 @@ func (s *Session) shrink(w *ownership.Write) {
 func (s *Session) releaseBase(current uint64) {
 	if previous := s.delta.stored; previous != 0 && previous != current {
 		gone := kv.Change{Key: statestore.BaseKey(s.storeKey, previous)}
-		s.env.Go(func() { _ = s.Store.Write(gone) }) // after a failure, removeUnusedBases deletes it
+		s.env.Go(func() { _ = s.Store.Write(gone) }) // after a failure, RemoveUnusedBases deletes it
 	}
 	s.delta.stored = current
+}
+
+// SaveWithoutBase stores the whole state and deletes the earlier bases, so that no key has bytes that the state has dropped.
+// The caller must not hold s.mu.
+func (s *Session) SaveWithoutBase(ctx context.Context) error {
+	s.mu.Lock()
+	s.writeWhole = true
+	done := s.Save()
+	s.mu.Unlock()
+	if err := s.AwaitSave(ctx, done); err != nil {
+		return err
+	}
+	return directory.RemoveUnusedBases(ctx, s.Store, s.storeKey)
 }

@@ -106,9 +106,11 @@ func (s *Session) saveOnce() (more bool) {
 		w.Value.State = s.handler.Encode(s.delta.takeBuffer(s.size))
 	}
 	s.size = len(w.Value.State)
-	withEntries := s.outbox.Take()
+	withEntries, whole := s.outbox.Take(), s.writeWhole
+	s.writeWhole = false
 
 	s.mu.Unlock()
+	s.shrink(&w, whole)
 	result := s.put(&w, withEntries)
 	s.mu.Lock()
 
@@ -129,7 +131,6 @@ func (s *Session) saveOnce() (more bool) {
 
 // put performs a write, together with the entries that the outbox has taken for it. The caller must not hold s.mu.
 func (s *Session) put(w *ownership.Write, withEntries bool) (r ownership.Result) {
-	s.shrink(w)
 	r.Epoch = s.Store.LeaderEpoch(s.Key) // read before the write, whose success then confirms ownership in this epoch
 	if withEntries {
 		r.Version, r.Err = s.outbox.Put(s.storeKey, w.Value.Append(nil), w.IfVersion)

@@ -41,6 +41,8 @@ type Session struct {
 	// uses it and delta.
 	size  int
 	delta deltaWriter
+	// writeWhole makes the next write store the whole state. It is guarded by mu.
+	writeWhole bool
 
 	// mu guards the fields below, and the state of the handler and the outbox.
 	mu    sync.Mutex

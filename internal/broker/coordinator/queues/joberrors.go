@@ -1,0 +1,44 @@
+package queues
+
+import (
+	"context"
+
+	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/keyindex"
+	rq "github.com/quirelog/quire/internal/state/queue"
+)
+
+// joinErrors returns a job's errors, given those in a copy of its record and those in the queue's state.
+func joinErrors(copied []*quirev1.JobError, recent []rq.JobError) (all []*quirev1.JobError) {
+	if len(recent) == 0 {
+		return copied
+	}
+	for _, e := range rq.JoinErrors(decodeErrors(copied), recent) {
+		all = append(all, &quirev1.JobError{Attempt: e.Attempt, TimeUs: int64(e.Time), Consumer: e.Consumer, Reason: e.Reason})
+	}
+	return all
+}
+
+func decodeErrors(list []*quirev1.JobError) (errors []rq.JobError) {
+	for _, e := range list {
+		errors = append(errors, rq.JobError{Attempt: e.Attempt, Time: ident.Timestamp(e.TimeUs), Consumer: e.Consumer, Reason: e.Reason})
+	}
+	return errors
+}
+
+// copiedErrors returns the errors in the copy of the open record at p. It returns none if there is no copy or that cannot be
+// read, because a job's status is most needed when something is broken.
+func (pl *payloads) copiedErrors(ctx context.Context, p keyindex.Place) []*quirev1.JobError {
+	pl.q.mu.Lock()
+	hasCopy := pl.q.state.HasCopy(p)
+	pl.q.mu.Unlock()
+	if !hasCopy {
+		return nil
+	}
+	records, err := pl.outages.read(ctx, []keyindex.Place{p}, 1)
+	if err != nil {
+		return nil
+	}
+	return records[0].GetErrors()
+}
