@@ -84,6 +84,7 @@ type Letter struct {
 	Record   *record.Record
 	Reason   string
 	RecordID string
+	Errors   []JobError
 	// Counter is set if the record is a change of a counter.
 	Counter bool
 }
@@ -94,7 +95,7 @@ func AppendLetter(dst []byte, l *Letter) []byte {
 	dst = strconv.AppendInt(append(dst, `,"attempts":`...), int64(l.Attempts), 10)
 	dst = AppendTime(append(dst, `,"died":`...), l.Died)
 	dst = appendMembers(dst, l.Record, l.Counter)
-	dst = AppendString(append(dst, `,"reason":`...), l.Reason)
+	dst = appendErrors(AppendString(append(dst, `,"reason":`...), l.Reason), l.Errors)
 	return append(AppendString(append(dst, `,"record_id":`...), l.RecordID), '}')
 }
 
