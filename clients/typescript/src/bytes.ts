@@ -45,11 +45,16 @@ export function requireBytes(what: string, value: unknown): Bytes {
 
 /** Returns the bytes to store for a value: text and binary data unchanged, and everything else as JSON. */
 export function encodeValue(value: unknown): Bytes {
-	const bytes = asBytes(value) ?? toJSON(value);
-	if (bytes === undefined) {
+	return asBytes(value) ?? encodeJSON(value);
+}
+
+/** Returns a value as JSON, even if it is a string. */
+export function encodeJSON(value: unknown): string {
+	const text = toJSON(value);
+	if (text === undefined) {
 		throw new TypeError(`a value of type ${typeof value} cannot be written`);
 	}
-	return bytes;
+	return text;
 }
 
 /** JSON.stringify returns undefined for undefined, functions and symbols, although its declared type says otherwise. */

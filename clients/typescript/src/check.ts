@@ -22,6 +22,10 @@ function isObject(value: unknown): boolean {
 	return typeof value === 'object' && !(Symbol.iterator in (value as object));
 }
 
+function hasMethod(name: string): (value: unknown) => boolean {
+	return (value) => typeof (value as Record<string, unknown> | undefined)?.[name] === 'function';
+}
+
 const kinds = {
 	boolean: { description: 'true or false', accepts: (value) => typeof value === 'boolean' },
 	flag: { description: 'true or false', accepts: (value) => typeof value === 'boolean' || value === 0 || value === 1 },
@@ -32,11 +36,20 @@ const kinds = {
 	name: { description: 'a string', accepts: (value) => typeof value === 'string' || typeof value === 'number' },
 	duration: { description: "a string with a unit, such as '500ms', '30s' or '7d'", accepts: isDuration },
 	delay: { description: "a Date or a string with a unit, such as '500ms' or '10m'", accepts: (value) => isDuration(value) || isTime(value) },
+	snooze: {
+		description: "a string with a unit such as '10m', a number of milliseconds or a Date",
+		accepts: (value) => typeof value === 'string' || Number.isFinite(value) || isTime(value),
+	},
 	time: { description: 'a valid Date', accepts: isTime },
 	position: { description: "a Date or a string, such as 'start', '90m' or a cursor", accepts: (value) => typeof value === 'string' || isTime(value) },
 	function: { description: 'a function', accepts: (value) => typeof value === 'function' },
+	functions: { description: 'an array of functions', accepts: (value) => Array.isArray(value) && value.every((item) => typeof item === 'function') },
 	signal: { description: 'an AbortSignal', accepts: (value) => typeof (value as Partial<AbortSignal>).addEventListener === 'function' },
-	transaction: { description: 'a Transaction', accepts: (value) => typeof (value as { ownWrite?: unknown }).ownWrite === 'function' },
+	transaction: { description: 'a Transaction', accepts: hasMethod('ownWrite') },
+	client: { description: 'a Quire client', accepts: hasMethod('topic') },
+	definition: { description: 'the result of defineJob', accepts: hasMethod('decode') },
+	schema: { description: 'a Standard Schema, such as one from zod or valibot', accepts: (value) => hasMethod('validate')((value as Record<string, unknown>)['~standard']) },
+	logger: { description: 'an object with the method warn', accepts: hasMethod('warn') },
 	object: { description: 'a plain object', accepts: isObject },
 } satisfies Record<string, Kind>;
 

@@ -3,6 +3,7 @@ import { Brokers } from './brokers.js';
 import { checkOptions } from './check.js';
 import { type Problem, problemError, QuireError, withOutcome } from './errors.js';
 import { Exchange, type Transport } from './exchange.js';
+import type { Logger } from './log.js';
 import type { Reply, Request } from './request.js';
 import { RetryState } from './retry.js';
 import { Router, type Routing } from './router.js';
@@ -19,6 +20,7 @@ export interface Config extends Transport {
 	/** Undefined if all requests go to the current broker. */
 	routing: Routing | undefined;
 	tracing: Tracing | undefined;
+	logger: Logger;
 	retryTimeout: number;
 	reconnectTimeout: number;
 	onRetry: ((error: QuireError) => void) | undefined;
@@ -72,6 +74,14 @@ export class Connection {
 
 	get tracing(): Tracing | undefined {
 		return this.#config.tracing;
+	}
+
+	get logger(): Logger {
+		return this.#config.logger;
+	}
+
+	get requestTimeout(): number {
+		return this.#config.requestTimeout;
 	}
 
 	get reconnectTimeout(): number {
@@ -235,8 +245,10 @@ export class Connection {
 			// The program may never have heard of a spare address.
 			throw state.outcome(error.code === 'unavailable' ? lastGivenError : error);
 		}
+		request.stopRetries?.throwIfAborted();
 		onRetry?.(error);
-		await sleep(pause, request.signal);
+		await sleep(pause, request.stopRetries ?? request.signal);
+		request.stopRetries?.throwIfAborted();
 		// After the machine was suspended, the broker may have forgotten the message ID, and a retry could write twice.
 		if (request.write !== undefined && Date.now() > deadline + this.#config.requestTimeout) {
 			throw state.outcome(error);

@@ -1,3 +1,4 @@
+import { decodeJobErrors, type JobError } from './joberror.js';
 import type { Line } from './ndjson.js';
 import { QuireRecord } from './records.js';
 
@@ -9,10 +10,13 @@ export interface DeadLetter {
 	/** The reason of the last `nack` or `reject`. */
 	reason: string;
 	died: Date;
+	/** The last failed attempts, oldest first. It is empty below feature level 10. */
+	errors: JobError[];
 	record: QuireRecord;
 }
 
 /** Converts a line of the dead-letter listing. */
 export function decodeDeadLetter(line: Line): DeadLetter {
-	return { id: line.id ?? '', attempts: line.attempts ?? 0, reason: line.reason ?? '', died: new Date(line.died ?? 0), record: new QuireRecord(line) };
+	const { id = '', attempts = 0, reason = '', died = 0 } = line;
+	return { id, attempts, reason, died: new Date(died), errors: decodeJobErrors(line.errors), record: new QuireRecord(line) };
 }

@@ -82,6 +82,14 @@ export function describeError(error: unknown): string {
 	}
 }
 
+/** The broker truncates a reason further, and marks the cut. */
+const maxReasonLength = 2048;
+
+/** Returns the reason that a job keeps for an error. The clients of all languages use the same words. */
+export function failureReason(error: unknown): string {
+	return (error instanceof QuireError ? error.detail : describeError(error)).slice(0, maxReasonLength);
+}
+
 /** Reports whether an error is a QuireError with one of the codes. */
 export function hasCode(error: unknown, ...codes: string[]): error is QuireError {
 	return error instanceof QuireError && codes.includes(error.code);
@@ -93,8 +101,8 @@ export function invalidArgument(message: string, hint = ''): QuireError {
 }
 
 /** Returns the error for a feature that the broker is too old for. */
-export function notSupported(feature: string): QuireError {
-	return new QuireError('not_supported', `the broker does not support ${feature}`, 'upgrade all brokers; this needs feature level 9');
+export function notSupported(feature: string, level = 9): QuireError {
+	return new QuireError('not_supported', `the broker does not support ${feature}`, `upgrade all brokers; this needs feature level ${level}`);
 }
 
 /** Returns a copy of an error with the given outcome. */
@@ -108,7 +116,7 @@ export function withOutcome(error: QuireError, unknown: boolean): QuireError {
 export function problemError(problem: Problem): QuireError {
 	const feature = missingFeature(problem.code ?? '', problem.detail ?? '');
 	if (feature !== undefined) {
-		return notSupported(feature);
+		return notSupported(feature.name, feature.level);
 	}
 	const error = new QuireError(
 		problem.code ?? 'internal',

@@ -6,9 +6,8 @@ import type { Settle } from './verdicts.js';
 const extensionsPerLease = 4;
 const maxReceiptsPerRequest = 1000;
 
-/** An extender logs at most this many lost leases in this many milliseconds. */
-const maxWarnings = 10;
-const warningInterval = 30_000;
+/** A worker learns from a refused extension that a job was canceled, so it extends at least this often. In milliseconds. */
+const maxExtensionInterval = 1000;
 
 interface HeldLease {
 	duration: number;
@@ -26,8 +25,6 @@ export class Extender {
 	readonly #send: Settle;
 	readonly #held = new Map<string, HeldLease>();
 	readonly #batches = new Map<number, Batch>();
-	#warnings = 0;
-	#warningsSince = -Infinity;
 
 	constructor(send: Settle) {
 		this.#send = send;
@@ -54,22 +51,21 @@ export class Extender {
 		}
 	}
 
-	warnLost(id: string, attempt: number): void {
-		if (performance.now() - this.#warningsSince >= warningInterval) {
-			this.#warnings = 0;
-			this.#warningsSince = performance.now();
-		}
-		if (++this.#warnings <= maxWarnings) {
-			console.warn(`quire: attempt ${attempt} of job ${id} lost its lease: it was canceled, or another worker may get it`);
-		}
-	}
-
 	#startBatch(duration: number): Set<string> {
 		const receipts = new Set<string>();
-		const stop = repeat(duration / extensionsPerLease, async (signal) => {
+		const interval = Math.min(duration / extensionsPerLease, maxExtensionInterval);
+		const ticksPerTimeout = Math.floor(duration / extensionsPerLease / interval);
+		let ticksToWait = 0;
+		const stop = repeat(interval, async (signal) => {
+			// Requests must not pile up at a slow broker, so the next one waits until this one has ended or is about to time out.
+			if (--ticksToWait > 0) {
+				return;
+			}
+			ticksToWait = ticksPerTimeout;
 			const all = [...receipts];
 			const parts = Array.from({ length: Math.ceil(all.length / maxReceiptsPerRequest) }, () => all.splice(0, maxReceiptsPerRequest));
 			await Promise.all(parts.map((part) => this.#extend(part, duration, signal)));
+			ticksToWait = 0;
 		});
 		this.#batches.set(duration, { receipts, stop });
 		return receipts;

@@ -4,6 +4,7 @@ import type { Connection } from './connection.js';
 import { hasCode } from './errors.js';
 import { type GroupProcessOptions, processRecord, type RecordHandler } from './groupprocess.js';
 import { GroupRecord } from './grouprecord.js';
+import { warn } from './log.js';
 import { Member } from './member.js';
 import { type Gap, type QuireRecord, reportGap } from './records.js';
 import type { CallOptions } from './request.js';
@@ -25,12 +26,12 @@ export interface GroupOptions {
 	session?: string;
 	/** Ends the loop, which throws the signal's reason, or makes `process` return. */
 	signal?: AbortSignal;
-	/** Called when records were deleted before they were read. Default: a warning on the console. */
+	/** Called when records were deleted before they were read. Default: a warning in the log. */
 	onGap?: (gap: Gap) => void;
 	/**
 	 * Called when the group has reassigned this member's keys, with the records that the loop received but could not
 	 * commit. They may be delivered again, to any member. The loop rejoins after the callback returns, and ends if it
-	 * throws. It is also called when a batch is delivered again because its transaction failed. Default: a warning on the console if there are such records.
+	 * throws. It is also called when a batch is delivered again because its transaction failed. Default: a warning in the log if there are such records.
 	 */
 	onFenced?: (uncommitted: QuireRecord[]) => unknown;
 }
@@ -133,12 +134,12 @@ export class Group implements AsyncIterable<GroupRecord> {
 			worker,
 		};
 		for (;;) {
-			yield* this.#consume(new Member(this.#connection, this.#path, config), signal);
+			yield* this.#consume(new Member(this.#connection, this.#path, config), worker, signal);
 		}
 	}
 
 	/** Yields records until the member is fenced or the loop ends, and then leaves the group. */
-	async *#consume(member: Member, signal: AbortSignal | undefined): AsyncGenerator<GroupRecord> {
+	async *#consume(member: Member, worker: Worker, signal: AbortSignal | undefined): AsyncGenerator<GroupRecord> {
 		const { onGap, onFenced } = this.#options;
 		let uncommitted: QuireRecord[] = [];
 		let batchFinished = true;
@@ -153,7 +154,7 @@ export class Group implements AsyncIterable<GroupRecord> {
 					if (member.fenced) {
 						return;
 					} else if (line.type === 'gap') {
-						reportGap(line, onGap);
+						reportGap(line, onGap, worker.logger);
 					} else if (line.type === 'record') {
 						const record = new GroupRecord(line, tx, member.lost);
 						uncommitted.push(record);
@@ -180,14 +181,14 @@ export class Group implements AsyncIterable<GroupRecord> {
 			stopHeartbeats?.();
 			await member.leave(batchFinished && !member.fenced);
 			if (member.fenced) {
-				await (onFenced ?? warnFenced)(uncommitted);
+				await (onFenced ?? warnFenced.bind(undefined, worker))(uncommitted);
 			}
 		}
 	}
 }
 
-function warnFenced(uncommitted: QuireRecord[]): void {
+function warnFenced({ logger }: Worker, uncommitted: QuireRecord[]): void {
 	if (uncommitted.length > 0) {
-		console.warn(`quire: the group reassigned this member's keys, or its transaction failed; ${uncommitted.length} uncommitted records may be delivered again`);
+		warn(logger, `the group reassigned this member's keys, or its transaction failed; ${uncommitted.length} uncommitted records may be delivered again`);
 	}
 }

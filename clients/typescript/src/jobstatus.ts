@@ -1,3 +1,4 @@
+import { decodeJobErrors, type JobError, type WireJobError } from './joberror.js';
 import { optionalDate, required } from './ndjson.js';
 import type { Reply } from './request.js';
 
@@ -32,10 +33,12 @@ export interface JobStatus {
 	deadLetter: string;
 	/** Whether the job is done because it was canceled. The queue remembers that only for a limited time. */
 	canceled: boolean;
+	/** The last failed attempts, oldest first. It is empty below feature level 10. */
+	errors: JobError[];
 }
 
-type Renamed = 'due' | 'leaseEnds' | 'died' | 'deadLetter';
-type WireStatus = Partial<Omit<JobStatus, Renamed> & Record<'due' | 'lease_ends' | 'died' | 'dead_letter', string>>;
+type Renamed = 'due' | 'leaseEnds' | 'died' | 'deadLetter' | 'errors';
+type WireStatus = Partial<Omit<JobStatus, Renamed> & Record<'due' | 'lease_ends' | 'died' | 'dead_letter', string> & { errors: WireJobError[] }>;
 
 /** Parses the response of a request for one job. */
 export function parseJobStatus(reply: Reply): JobStatus {
@@ -56,5 +59,6 @@ export function parseJobStatus(reply: Reply): JobStatus {
 		died: optionalDate(job.died),
 		deadLetter: job.dead_letter ?? '',
 		canceled: job.canceled ?? false,
+		errors: decodeJobErrors(job.errors),
 	};
 }

@@ -1,7 +1,8 @@
-import { hasCode, invalidArgument } from './errors.js';
+import { hasCode } from './errors.js';
 import type { Extender } from './extender.js';
 import type { RequestLimits } from './request.js';
 import { milliseconds } from './time.js';
+import { isRejectedCommit, isSetupError } from './transaction.js';
 import type { Settle, Verdicts } from './verdicts.js';
 import { isWaitError } from './worker.js';
 
@@ -11,6 +12,8 @@ export const defaultLease = 30_000;
 /** Lease is the claim on one job. An Extender can keep it alive. */
 export class Lease {
 	settled = false;
+	/** Set if the job's transaction failed as every other one would, for example because its topic is missing. */
+	setupError: unknown;
 	readonly #send: Settle;
 	readonly #lost = new AbortController();
 	/** In milliseconds. */
@@ -44,29 +47,46 @@ export class Lease {
 	}
 
 	/**
-	 * Sends an ack, or calls `commit` in its place. If that fails through no fault of the job, a lease that a loop extends stays
-	 * unsettled, so that the loop can try again.
+	 * Sends an ack, or calls `commit` in its place. If that fails through no fault of the job, or the broker rejects the
+	 * transaction, a lease that a loop extends stays unsettled, so that the loop can try again or return the job.
 	 */
 	async acknowledge(limits: RequestLimits, commit?: () => Promise<void>): Promise<void> {
-		await this.#trySettle(commit ?? (() => this.#send({ ack: [this.receipt] }, limits)));
-	}
-
-	/** Sends a snooze. The lease stays unsettled as in acknowledge, and also if the broker rejects the request itself. */
-	async snooze(delay: string): Promise<void> {
-		const duration = milliseconds('delay', delay);
-		if (duration === 0) {
-			throw invalidArgument(`the delay of a snooze must be positive, got ${JSON.stringify(delay)}`, 'use release to return the job at once');
+		try {
+			const send = commit ?? (() => this.#send({ ack: [this.receipt] }, limits));
+			await this.#trySettle(send, (error) => commit !== undefined && this.extending && isRejectedCommit(error));
+		} catch (error) {
+			this.setupError = commit && isSetupError(error) ? error : undefined;
+			throw error;
 		}
-		await this.#trySettle(() => this.#send({ snooze: [this.receipt], delay: `${duration}ms` }, {}), ['not_supported', 'invalid_argument']);
 	}
 
-	async #trySettle(send: () => Promise<void>, harmlessCodes: string[] = []): Promise<void> {
+	/**
+	 * Sends a nack, reject or snooze, or calls `commit` in its place. If the broker rejects that transaction, the verdict is
+	 * sent without it, and the rejection is thrown. A commit or a snooze that fails through no fault of the job leaves the
+	 * lease unsettled as in acknowledge, and so does a snooze that the broker rejects.
+	 */
+	async fail(verdicts: Verdicts, limits: RequestLimits, commit?: () => Promise<void>): Promise<void> {
+		if (commit) {
+			await this.#trySettle(commit, isRejectedCommit).catch(async (error: unknown) => {
+				if (isRejectedCommit(error)) {
+					await this.fail(verdicts, limits);
+				}
+				throw error;
+			});
+		} else if (verdicts.snooze) {
+			await this.#trySettle(() => this.#send(verdicts, limits), (error) => hasCode(error, 'not_supported', 'invalid_argument'));
+		} else {
+			await this.settle(verdicts, limits);
+		}
+	}
+
+	async #trySettle(send: () => Promise<void>, keepsLease: (error: unknown) => boolean): Promise<void> {
 		const settledBefore = this.settled;
 		this.settled = true;
 		try {
 			await send();
 		} catch (error) {
-			const stillHeld = (this.extending && isWaitError(error)) || hasCode(error, ...harmlessCodes);
+			const stillHeld = (this.extending && isWaitError(error)) || keepsLease(error);
 			this.settled = settledBefore || !stillHeld;
 			throw error;
 		} finally {

@@ -1,4 +1,5 @@
 import type { WireBytes } from './bytes.js';
+import type { WireJobError } from './joberror.js';
 import type { Reply } from './request.js';
 
 /** One line of a response: a record, a job, a dead letter, a key, a gap or a cursor. */
@@ -24,6 +25,10 @@ export interface Line {
 	receipt?: string;
 	attempt?: number;
 	attempts?: number;
+	max_attempts?: number;
+	last_attempt?: boolean;
+	errors?: WireJobError[];
+	duplicate?: boolean[];
 	cursor?: string;
 	at_end?: boolean;
 	reason?: string;

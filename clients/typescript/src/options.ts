@@ -3,6 +3,7 @@ import { checkArgument, checkOptions, show } from './check.js';
 import { ClusterPin } from './cluster.js';
 import type { Config } from './connection.js';
 import { invalidArgument, type QuireError } from './errors.js';
+import { type Logger, warn } from './log.js';
 import { fetchWithPin } from './pin.js';
 import type { Token } from './token.js';
 import type { Tracing } from './tracing.js';
@@ -28,9 +29,11 @@ export interface Options {
 	onRetry?: (error: QuireError) => void;
 	/**
 	 * Called after a write if the topic had to drop message IDs early, with the number of seconds for which it still
-	 * recognizes duplicates. Default: one warning on the console for each topic.
+	 * recognizes duplicates. Default: one warning for each topic.
 	 */
 	onShortDuplicateWindow?: (topic: string, seconds: number) => void;
+	/** Receives the client's warnings, such as those for failed jobs. Default: `console`. */
+	logger?: Logger;
 	/** Adds trace context to appended records, and wraps the handlers of `Queue.process`. */
 	tracing?: Tracing;
 	/** Replaces the global fetch, for example to use a proxy or a client certificate. */
@@ -42,7 +45,8 @@ export function resolveOptions(addresses: string | string[], options: Options): 
 	if (typeof addresses !== 'string') {
 		checkArgument('addresses that are not one string', addresses, 'strings');
 	}
-	checkOptions(options, { onRetry: 'function', onShortDuplicateWindow: 'function', fetch: 'function', tracing: 'object', routing: 'boolean' });
+	checkOptions(options, { onRetry: 'function', onShortDuplicateWindow: 'function', fetch: 'function', tracing: 'object', routing: 'boolean', logger: 'logger' });
+	const logger = options.logger ?? console;
 	const { patience, httpPort, requestTimeout = 20_000 } = options;
 	const { retryTimeout = patience ?? 60_000, reconnectTimeout = patience ?? Infinity } = options;
 	for (const [name, value] of Object.entries({ patience: patience ?? 0, retryTimeout, reconnectTimeout })) {
@@ -73,11 +77,12 @@ export function resolveOptions(addresses: string | string[], options: Options): 
 		token: options.token ?? token,
 		fetch: options.fetch ?? (pin === undefined ? undefined : fetchWithPin(pin)),
 		tracing: options.tracing,
+		logger,
 		requestTimeout,
 		retryTimeout,
 		reconnectTimeout,
 		onRetry: options.onRetry,
-		onShortDuplicateWindow: options.onShortDuplicateWindow ?? warnOncePerTopic(),
+		onShortDuplicateWindow: options.onShortDuplicateWindow ?? warnOncePerTopic(logger),
 	};
 }
 
@@ -87,7 +92,7 @@ function runtimeVerifiesCertificates(): boolean {
 
 const maxWarnedTopics = 1000;
 
-function warnOncePerTopic(): (topic: string, seconds: number) => void {
+function warnOncePerTopic(logger: Logger): (topic: string, seconds: number) => void {
 	const warned = new Set<string>();
 	return (topic, seconds) => {
 		if (warned.has(topic)) {
@@ -97,6 +102,6 @@ function warnOncePerTopic(): (topic: string, seconds: number) => void {
 			warned.clear();
 		}
 		warned.add(topic);
-		console.warn(`quire: topic ${topic} recognizes duplicate writes for only ${seconds} s, because it had to drop message IDs early`);
+		warn(logger, `topic ${topic} recognizes duplicate writes for only ${seconds} s, because it had to drop message IDs early`);
 	};
 }

@@ -1,9 +1,8 @@
 import { checkArgument, checkOptions, show } from './check.js';
-import type { Connection } from './connection.js';
-import { describeError, hasCode, invalidArgument, QuireError, RejectError } from './errors.js';
+import { invalidArgument } from './errors.js';
 import type { Job } from './job.js';
-import { isSetupError } from './transaction.js';
-import { isWaitError, type Outcome, Worker, type WorkerOptions } from './worker.js';
+import { releaseUnsettled, settleOutcome } from './settle.js';
+import { isWaitError, type Outcome, type Worker, type WorkerOptions } from './worker.js';
 
 /** Works on one job. Returning acknowledges the job, throwing retries it, and throwing a RejectError dead-letters it. */
 export type JobHandler = (job: Job) => unknown;
@@ -15,19 +14,16 @@ export interface ProcessOptions extends WorkerOptions {
 	/** Overrides the queue's `lease` option for this worker. */
 	lease?: string;
 	/**
-	 * Called when a handler throws or times out, or a job cannot be settled. If it throws, `process` fails. Default: a
-	 * warning on the console.
+	 * Called when a handler throws or times out, or a job cannot be settled. If it throws, `process` fails. It takes the
+	 * place of the warning in the log, unless these options also have a `logger`.
 	 */
 	onError?: (error: unknown, job: Job) => void;
 }
 
-/** Waits for up to `max` jobs, whose leases are extended until they are settled. */
-export type Claim = (max: number, signal: AbortSignal) => Promise<Job[]>;
+/** Waits for up to `max` jobs, whose leases are extended until they are settled. It returns none once the worker has stopped. */
+export type Claim = (max: number) => Promise<Job[]>;
 
 const maxConcurrency = 1000;
-const firstRetryDelay = 1000;
-const maxRetryDelay = 60_000;
-const maxReasonLength = 250;
 
 /** Checks the types of the arguments of `Queue.process`. */
 export function checkProcessArguments(handler: JobHandler, options: ProcessOptions): void {
@@ -39,59 +35,67 @@ export function checkProcessArguments(handler: JobHandler, options: ProcessOptio
 	}
 }
 
-/** Runs a handler on jobs until the signal aborts. It claims a job only when a handler can start on it at once. */
-export async function processJobs(connection: Connection, claim: Claim, handler: JobHandler, options: ProcessOptions): Promise<void> {
+/**
+ * Runs a handler on jobs until the worker stops. It claims a job only when a handler can start on it at once.
+ *
+ * A job gives up its slot as soon as it only needs a plain acknowledgement, so the next claim overlaps with that request. A
+ * job with effects keeps its slot until they have committed, because the next handler may read them.
+ */
+export async function processJobs(worker: Worker, claim: Claim, handler: JobHandler, options: ProcessOptions): Promise<void> {
 	const { concurrency = 1 } = options;
-	const worker = new Worker(connection, options, concurrency);
 	const failures: unknown[] = [];
 	const fail = (error: unknown) => {
 		failures.push(error);
 		worker.stop();
 	};
-	const running = new Set<Promise<void>>();
+	const held = new Set<Promise<void>>();
+	const withSlot = new Set<Job>();
 	let wake: (() => void) | undefined;
 	while (!worker.stopping.aborted) {
-		if (running.size >= concurrency) {
+		// The second limit keeps a worker from running through the queue while its acknowledgements do not get through.
+		const free = Math.min(concurrency - withSlot.size, 2 * concurrency - held.size);
+		if (free === 0) {
 			await new Promise<void>((resolve) => (wake = resolve));
 			continue;
 		}
-		const jobs = await claim(concurrency - running.size, worker.stopping).catch((error: unknown) => {
-			if (!worker.stopping.aborted) {
-				fail(error);
-			}
+		const jobs = await claim(free).catch((error: unknown) => {
+			fail(error);
 			return [];
 		});
 		for (const job of jobs) {
-			const run = runJob(worker, job, handler, options.onError ?? warnJobFailed).catch(fail).finally(() => {
-				job.lease.stopExtending();
-				running.delete(run);
+			const freeSlot = () => {
+				withSlot.delete(job);
 				wake?.();
+			};
+			withSlot.add(job);
+			const run = runJob(worker, job, handler, options, freeSlot).catch(fail).finally(() => {
+				job.lease.stopExtending();
+				held.delete(run);
+				freeSlot();
 			});
-			running.add(run);
+			held.add(run);
 		}
 	}
-	await Promise.all(running);
-	worker.close();
+	await Promise.all(held);
 	if (failures.length > 0) {
 		throw failures[0];
 	}
 }
 
-async function runJob(worker: Worker, claimed: Job, handler: JobHandler, onError: (error: unknown, job: Job) => void): Promise<void> {
+async function runJob(worker: Worker, claimed: Job, handler: JobHandler, { onError, logger }: ProcessOptions, freeSlot: () => void): Promise<void> {
 	const { job, outcome } = await handle(worker, claimed, handler);
 	const errors = 'error' in outcome ? [outcome.error] : [];
-	try {
-		if (!job.settled) {
-			await settle(worker, job, outcome);
-		}
-	} catch (error) {
-		if (outcome.type === 'returned' && job.tx.size > 0 && isSetupError(error)) {
-			throw error;
-		}
-		errors.push(error);
+	if (outcome.type === 'returned' && !job.settled && job.tx.size === 0 && !job.lease.lost.aborted) {
+		freeSlot();
 	}
+	await settleOutcome(worker, job, outcome).catch((error: unknown) => errors.push(error));
+	await releaseUnsettled(worker, job);
 	for (const error of errors) {
-		onError(error, job);
+		// A lost lease has been logged already.
+		if ((logger || !onError) && !(job.lease.lost.aborted && error === job.lease.lost.reason)) {
+			worker.log.failed(error, job);
+		}
+		onError?.(error, job);
 	}
 	worker.checkAbandoned();
 }
@@ -110,64 +114,4 @@ async function handle(worker: Worker, claimed: Job, handler: JobHandler): Promis
 			return { job, outcome: { type: 'stopped' } };
 		}
 	}
-}
-
-async function settle(worker: Worker, job: Job, outcome: Outcome): Promise<void> {
-	switch (outcome.type) {
-		case 'returned':
-			return ackOrNack(worker, job);
-		case 'stopped':
-			return release(worker, job);
-		case 'timeout':
-			return settleFailed(worker, job, (outcome.error as QuireError).detail);
-		default:
-			return settleFailed(worker, job, outcome.error);
-	}
-}
-
-/**
- * Acknowledges a job, and waits for as long as that fails through no fault of the job. A failed condition is not an error,
- * because the queue delivers the job again. If the broker rejects the job's transaction, the job is nacked with the error
- * as its reason, and the error is thrown.
- */
-export async function ackOrNack(worker: Worker, job: Job): Promise<void> {
-	try {
-		await worker.persist(() => job.acknowledge({ signal: worker.lastRequests, callerWaits: true }), job.lease.lost);
-	} catch (error) {
-		if (hasCode(error, 'condition_failed')) {
-			return;
-		}
-		// If the transaction did commit, the queue refuses the release or the nack. If they fail, the lease expires.
-		if (isWaitError(error) && worker.stopping.aborted) {
-			return release(worker, job);
-		}
-		if (job.tx.size > 0 && error instanceof QuireError && !error.again && !isWaitError(error) && error.code !== 'stale_receipt') {
-			await settleFailed(worker, job, error).catch(() => undefined);
-		}
-		throw error;
-	}
-}
-
-/** Returns an unfinished job to the queue. With a broker that is too old to release it, that uses an attempt. */
-async function release({ lastRequests: signal }: Worker, { lease, receipt }: Job): Promise<void> {
-	try {
-		await lease.settle({ release: [receipt] }, { signal });
-	} catch (error) {
-		if (hasCode(error, 'invalid_argument', 'not_supported')) {
-			await lease.settle({ nack: [receipt], reason: 'the worker stopped' }, { signal });
-		} else if (!hasCode(error, 'stale_receipt')) {
-			throw error;
-		}
-	}
-}
-
-async function settleFailed({ lastRequests: signal }: Worker, { lease, receipt, attempt }: Job, error: unknown): Promise<void> {
-	const reason = describeError(error).slice(0, maxReasonLength);
-	const delay = `${Math.min(firstRetryDelay * 2 ** (attempt - 1), maxRetryDelay)}ms`;
-	await lease.settle(error instanceof RejectError ? { reject: [receipt], reason } : { nack: [receipt], reason, delay }, { signal });
-}
-
-/** Logs that a job failed or could not be settled. */
-export function warnJobFailed(error: unknown, job: Job): void {
-	console.warn(`quire: attempt ${job.attempt} of job ${job.id} failed: ${describeError(error)}`);
 }

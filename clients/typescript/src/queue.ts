@@ -1,4 +1,7 @@
+import { onAbort } from './abort.js';
+import { BrokerFeature } from './brokerfeature.js';
 import { checkArgument, checkOptions } from './check.js';
+import { Claimer } from './claimer.js';
 import type { Connection } from './connection.js';
 import { type DeadLetter, decodeDeadLetter } from './deadletters.js';
 import { hasCode, QuireError } from './errors.js';
@@ -8,22 +11,25 @@ import { Job } from './job.js';
 import { type JobStatus, parseJobStatus } from './jobstatus.js';
 import { defaultLease, Lease } from './lease.js';
 import { listAll } from './listing.js';
-import { type Line, parseLines } from './ndjson.js';
-import { jobPath, withQuery } from './paths.js';
-import { ackOrNack, checkProcessArguments, type JobHandler, processJobs, type ProcessOptions, warnJobFailed } from './process.js';
-import { type CallOptions, pollWait, type RequestLimits } from './request.js';
+import { type Line, required } from './ndjson.js';
+import { jobPath, topicPath, withQuery } from './paths.js';
+import { checkProcessArguments, type JobHandler, processJobs, type ProcessOptions } from './process.js';
+import type { Diagnosis, PurgeResult, QueueInfo } from './queueinfo.js';
+import type { CallOptions, RequestLimits } from './request.js';
 import { encodeSettings, type TopicSettings } from './settings.js';
+import { release, releaseUnsettled, settleOutcome } from './settle.js';
 import { milliseconds } from './time.js';
-import type { Tracing } from './tracing.js';
+import { traceWork, type Tracing } from './tracing.js';
 import { sendCommit, type Transaction } from './transaction.js';
 import type { Settle, Verdicts } from './verdicts.js';
 import { Worker } from './worker.js';
-import { defaultWorkerName } from './workername.js';
+import { randomId } from './write.js';
 
 const firstAbandonDelay = 100;
 const maxAbandonDelay = 60_000;
 /** Each request in flight needs a connection. */
 const maxVerdictsInFlight = 32;
+const deadLetterScanTime = 10_000;
 
 /** How jobs are claimed from a queue. */
 export interface QueueOptions {
@@ -37,33 +43,10 @@ export interface QueueOptions {
 	signal?: AbortSignal;
 }
 
-/** The outstanding jobs of a queue. No job is in two counts. */
-export interface QueueCounts {
-	/** Jobs that are due. They also count while the queue is paused or at a limit. */
-	ready: number;
-	leased: number;
-	/** Jobs whose producer's delay has not ended, or that were snoozed before any attempt had failed. */
-	delayed: number;
-	/** Jobs that have failed, and wait for their next attempt. */
-	retrying: number;
-	/** Jobs that wait for an earlier job of their key. */
-	blocked: number;
-	/** Set if the counts are not exact. */
-	estimated?: boolean;
-}
-
-/** The state of a queue. */
-export interface QueueInfo {
-	depth: number;
-	in_flight: number;
-	/** The sum of the delayed and the retrying jobs. */
-	delayed: number;
-	/** Older brokers do not report these. */
-	counts?: QueueCounts;
-	dead: number;
-	missed: number;
-	oldest_seconds: number;
-	settings: Record<string, string>;
+/** The options of a redrive. */
+export interface RedriveOptions extends CallOptions {
+	/** Appends the dead letters as new records, so that the topic's other queues and groups process them again too. */
+	allReaders?: boolean;
 }
 
 /**
@@ -74,31 +57,37 @@ export class Queue implements AsyncIterable<Job> {
 	readonly #connection: Connection;
 	readonly #path: string;
 	readonly #topic: string;
+	readonly #name: string;
 	readonly #options: QueueOptions;
 	/** Limits the requests that settle and commit jobs. Automatic extensions do not wait behind them. */
 	readonly #verdicts = new Gate(maxVerdictsInFlight);
 	readonly #extender = new Extender((verdicts, limits) => this.#sendVerdicts(verdicts, limits));
-	#brokerTakesNames = true;
+	readonly #claimer: Claimer;
+	readonly #defaultDelays = new BrokerFeature();
 
-	constructor(connection: Connection, path: string, options: QueueOptions, topic = '') {
+	constructor(connection: Connection, path: string, options: QueueOptions, topic = '', name = '') {
 		checkOptions(options, { lease: 'duration', consumer: 'string', signal: 'signal' });
 		this.#topic = topic;
+		this.#name = name;
 		this.#connection = connection;
 		this.#path = path;
 		this.#options = options;
+		this.#claimer = new Claimer(connection, path, options.consumer);
 	}
 
 	/** Claims up to `max` jobs, waiting up to `waitSeconds` for the first. The caller must extend and settle them. */
 	async claim(max = 1, waitSeconds = 0): Promise<Job[]> {
 		checkArgument('max', max, 'number');
 		checkArgument('waitSeconds', waitSeconds, 'number');
-		return this.#claim(max, Math.round(waitSeconds * 1000), this.#options.signal, false);
+		const lease = this.#leaseDuration();
+		const lines = await this.#claimer.claim(max, lease, { wait: Math.round(waitSeconds * 1000), signal: this.#options.signal });
+		return lines.map((line) => this.#newJob(line, lease));
 	}
 
 	/** Settles or extends jobs by receipt. If some leases have ended, it applies the rest and throws `stale_receipt`. */
 	async settle(verdicts: Verdicts, { signal }: CallOptions = {}): Promise<void> {
 		const receipts = { ack: 'strings', nack: 'strings', reject: 'strings', release: 'strings', snooze: 'strings', extend: 'strings' } as const;
-		checkOptions(verdicts, { ...receipts, delay: 'duration', lease: 'duration', reason: 'string' }, 'the verdicts');
+		checkOptions(verdicts, { ...receipts, delay: 'duration', default_delay: 'duration', lease: 'duration', reason: 'string' }, 'the verdicts');
 		await this.#settle(verdicts, { signal });
 	}
 
@@ -108,12 +97,12 @@ export class Queue implements AsyncIterable<Job> {
 	 */
 	async commit(tx: Transaction, receipts: string[], { signal }: CallOptions = {}): Promise<void> {
 		checkArgument('receipts', receipts, 'strings');
-		await this.sendCommit(tx, receipts, { signal });
+		await this.sendCommit(tx, { ack: receipts }, { signal });
 	}
 
-	/** @internal Like commit, with limits on the request. */
-	async sendCommit(tx: Transaction, receipts: string[], limits: RequestLimits): Promise<void> {
-		await sendCommit(this.#connection, { path: `${this.#path}/commit`, gate: this.#verdicts, ...limits }, { ack: receipts, effects: tx });
+	/** @internal Commits effects with one kind of verdict. */
+	async sendCommit(tx: Transaction, verdicts: Verdicts, limits: RequestLimits): Promise<void> {
+		await sendCommit(this.#connection, { path: `${this.#path}/commit`, gate: this.#verdicts, ...limits }, { ...verdicts, effects: tx });
 	}
 
 	/** @internal The tracing for the transactions of the queue's jobs. */
@@ -123,19 +112,28 @@ export class Queue implements AsyncIterable<Job> {
 
 	/**
 	 * Runs a handler on each job until the signal aborts, and extends the leases while handlers run. A job whose handler
-	 * throws or times out is retried after a delay that doubles from one second to one minute. After a failure that is not
-	 * the job's fault, such as a quota, the worker keeps the job and tries again, which uses no attempt.
+	 * throws or times out is retried after the queue's retry delay. After a failure that is not the job's fault, such as
+	 * a quota, the worker keeps the job and tries again, which uses no attempt. Neither does stopping the worker.
 	 *
 	 * The promise rejects only if jobs can no longer be claimed, for example because the topic was deleted, if `job.tx` names
 	 * a topic that is missing, forbidden or of the wrong type, or if too many handlers have timed out and are still running.
 	 */
 	async process(handler: JobHandler, options: ProcessOptions = {}): Promise<void> {
+		await this.processUntilStopped(handler, options, () => undefined);
+	}
+
+	/** @internal Like process. It calls `onStop` when the worker starts to stop, for whatever cause. */
+	async processUntilStopped(handler: JobHandler, options: ProcessOptions, onStop: () => void): Promise<void> {
 		checkProcessArguments(handler, options);
 		const signal = options.signal ?? this.#options.signal;
-		const { tracing } = this.#connection;
-		const traced: JobHandler = tracing === undefined ? handler : (job) => tracing.process(this.#topic, job, () => handler(job));
-		const claim = (max: number, stopped: AbortSignal) => this.#claim(max, pollWait, stopped, true, options.lease);
-		await processJobs(this.#connection, claim, traced, signal ? { ...options, signal } : options);
+		const traced: JobHandler = (job) => traceWork(this.tracing, this.#topic, job, () => handler(job));
+		const worker = new Worker(this.#connection, signal ? { ...options, signal } : options, options.concurrency);
+		onAbort(worker.stopping, onStop);
+		try {
+			await processJobs(worker, (max) => this.#claimFor(worker, max, options.lease), traced, options);
+		} finally {
+			worker.close();
+		}
 	}
 
 	// Every claim uses up one of a job's attempts, even if the job is never started. Prefetching would let one job that
@@ -145,7 +143,8 @@ export class Queue implements AsyncIterable<Job> {
 		const worker = new Worker(this.#connection, signal ? { signal } : {});
 		try {
 			for (;;) {
-				for (const job of await this.#claim(1, pollWait, signal, true)) {
+				worker.stopping.throwIfAborted();
+				for (const job of await this.#claimFor(worker, 1)) {
 					let finished = false;
 					try {
 						yield job;
@@ -165,14 +164,39 @@ export class Queue implements AsyncIterable<Job> {
 		return this.#connection.call({ path: this.#path, signal }, (reply) => JSON.parse(reply.text) as QueueInfo);
 	}
 
+	/** Explains why the queue's workers get no jobs, and what to do about it. */
+	async why({ signal }: CallOptions = {}): Promise<Diagnosis> {
+		const path = withQuery(`${topicPath(this.#topic)}/why`, { queue: this.#name });
+		return this.#connection.call({ path, signal }, (reply) => JSON.parse(reply.text) as Diagnosis);
+	}
+
+	/** Stops deliveries to all workers. Running jobs continue. */
+	async pause({ signal }: CallOptions = {}): Promise<void> {
+		await this.#connection.send({ method: 'POST', path: `${this.#path}/pause`, write: 'idempotent', signal });
+	}
+
+	/** Restarts deliveries after `pause`. */
+	async resume({ signal }: CallOptions = {}): Promise<void> {
+		await this.#connection.send({ method: 'POST', path: `${this.#path}/resume`, write: 'idempotent', signal });
+	}
+
+	/** Removes all outstanding jobs from this queue, but not its dead letters. With `dryRun`, it only counts them. */
+	async purge(options: CallOptions & { dryRun?: boolean } = {}): Promise<PurgeResult> {
+		checkOptions(options, { dryRun: 'boolean' });
+		const path = `${this.#path}/purge${options.dryRun ? '?dry-run' : ''}`;
+		// The key keeps a retry from removing the jobs that have arrived since the first try.
+		const headers = { 'Idempotency-Key': randomId() };
+		return this.#connection.call({ method: 'POST', path, headers, write: 'idempotent', signal: options.signal }, (reply) => JSON.parse(reply.text) as PurgeResult);
+	}
+
 	/** Returns the state of the job with a record ID, such as `job.id` or the result of `appendWithId`. It needs feature level 9. */
 	async jobStatus(id: string, { signal }: CallOptions = {}): Promise<JobStatus> {
 		return this.#connection.call({ path: jobPath(this.#path, id), signal }, parseJobStatus);
 	}
 
 	/**
-	 * Removes a job from this queue, and returns its new state. A running job loses its lease, so its transaction cannot
-	 * commit. It throws `condition_failed` with the reason `job_done` or `job_dead` if it is too late.
+	 * Removes a job from this queue, and returns its new state. The `signal` of a running job aborts, and its transaction
+	 * cannot commit. It throws `condition_failed` with the reason `job_done` or `job_dead` if it is too late.
 	 */
 	async cancelJob(id: string, { signal }: CallOptions = {}): Promise<JobStatus> {
 		return this.#connection.call({ method: 'POST', path: `${jobPath(this.#path, id)}/cancel`, write: 'idempotent', signal }, parseJobStatus);
@@ -183,7 +207,7 @@ export class Queue implements AsyncIterable<Job> {
 		return this.#connection.call({ method: 'POST', path: `${jobPath(this.#path, id)}/run`, write: 'idempotent', signal }, parseJobStatus);
 	}
 
-	/** Changes the settings `max_attempts`, `backoff`, `order`, `max_rate` (such as `100/s`) or `max_concurrency`. */
+	/** Changes the settings `max_attempts`, `backoff`, `max_backoff`, `order`, `max_rate` (such as `100/s`) or `max_concurrency`. */
 	async configure(settings: TopicSettings, { signal }: CallOptions = {}): Promise<void> {
 		const body = JSON.stringify({ settings: encodeSettings(settings) });
 		await this.#connection.send({ method: 'PATCH', path: this.#path, body, write: 'idempotent', signal });
@@ -201,11 +225,8 @@ export class Queue implements AsyncIterable<Job> {
 		}
 	}
 
-	/**
-	 * Returns dead letters to this queue. With `allReaders`, they are appended as new records instead, so the topic's other
-	 * queues and groups process them again too.
-	 */
-	async redrive(ids: string[], { signal, allReaders = false }: CallOptions & { allReaders?: boolean } = {}): Promise<void> {
+	/** Returns dead letters to this queue. Each ID is that of a dead letter or of its job. */
+	async redrive(ids: string[], { signal, allReaders = false }: RedriveOptions = {}): Promise<void> {
 		checkArgument('allReaders', allReaders, 'boolean');
 		await this.#settleDeadLetters('redrive', allReaders ? { ids, all_readers: true } : { ids }, signal);
 	}
@@ -215,7 +236,25 @@ export class Queue implements AsyncIterable<Job> {
 		await this.#settleDeadLetters('discard', { ids }, signal);
 	}
 
-	readonly #settle: Settle = (verdicts, limits) => this.#sendVerdicts(verdicts, { ...limits, gate: this.#verdicts });
+	/** Returns the dead letters with exactly this reason to the queue, and returns their number. */
+	async redriveByReason(reason: string, { signal, allReaders = false }: RedriveOptions = {}): Promise<number> {
+		checkArgument('allReaders', allReaders, 'boolean');
+		return this.#settleByReason('redrive', allReaders ? { reason, all_readers: true } : { reason }, signal);
+	}
+
+	/** Deletes the dead letters with exactly this reason, and returns their number. */
+	async discardByReason(reason: string, { signal }: CallOptions = {}): Promise<number> {
+		return this.#settleByReason('discard', { reason }, signal);
+	}
+
+	/** An older broker gets the default delay as the delay. */
+	readonly #settle: Settle = ({ default_delay: defaultDelay, ...verdicts }, limits) => {
+		const send = (delays: Verdicts) => this.#sendVerdicts({ ...verdicts, ...delays }, { ...limits, gate: this.#verdicts });
+		if (defaultDelay === undefined || verdicts.delay !== undefined) {
+			return send({});
+		}
+		return this.#defaultDelays.use(() => send({ default_delay: defaultDelay }), () => send({ delay: defaultDelay }));
+	};
 
 	/** The broker recognizes a repeated verdict, so the request can be retried. */
 	async #sendVerdicts(verdicts: Verdicts, limits: RequestLimits): Promise<void> {
@@ -229,41 +268,52 @@ export class Queue implements AsyncIterable<Job> {
 		}
 	}
 
-	/** Claims jobs. For a loop, it also survives outages and starts extending the leases. */
-	async #claim(max: number, wait: number, signal: AbortSignal | undefined, forLoop: boolean, leaseOption?: string): Promise<Job[]> {
-		const duration = milliseconds('lease', leaseOption ?? this.#options.lease ?? '0') || defaultLease;
-		const lines = await this.#withConsumerName((consumer) => {
-			const path = withQuery(`${this.#path}/claim`, { max, wait: `${wait}ms`, lease: `${duration}ms`, consumer });
-			return this.#connection.call({ method: 'POST', path, signal, wait, longRunning: forLoop, waitsForQuota: forLoop }, parseLines);
-		});
-		return lines.map((line) => {
-			const lease = new Lease(this.#settle, line.receipt ?? '', duration);
-			const job = new Job(this, line, lease);
-			if (forLoop) {
-				lease.startExtending(this.#extender, () => {
-					this.#extender.warnLost(job.id, job.attempt);
-				});
-			}
-			return job;
-		});
+	/** The broker works for about 10 s on each request, and returns a cursor if dead letters remain. */
+	async #settleByReason(action: string, body: { reason: string; all_readers?: true }, signal: AbortSignal | undefined): Promise<number> {
+		checkArgument('the reason', body.reason, 'string');
+		const request = { method: 'POST', path: `${this.#path}/dead/${action}`, write: 'once', wait: deadLetterScanTime, signal } as const;
+		let total = 0;
+		let from: string | undefined;
+		do {
+			from = await this.#connection.call({ ...request, body: JSON.stringify({ ...body, from }) }, (reply) => {
+				const { settled, cursor } = JSON.parse(reply.text) as { settled?: number; cursor?: string };
+				total += required(settled);
+				return cursor;
+			});
+		} while (from !== undefined);
+		return total;
 	}
 
-	/** Sends a claim with the worker's name. Older brokers reject the parameter, so they do not get the default name. */
-	async #withConsumerName(claim: (consumer: string | undefined) => Promise<Line[]>): Promise<Line[]> {
-		const { consumer } = this.#options;
-		if (consumer || !this.#brokerTakesNames) {
-			return claim(consumer);
-		}
-		try {
-			return await claim(defaultWorkerName());
-		} catch (error) {
-			if (!hasCode(error, 'invalid_argument')) {
+	/** Claims jobs for a loop, and starts extending their leases. It releases the jobs that arrive after the worker has stopped. */
+	async #claimFor(worker: Worker, max: number, leaseOption?: string): Promise<Job[]> {
+		const lease = this.#leaseDuration(leaseOption);
+		const lines = await this.#claimer.claimFor(worker, max, lease).catch((error: unknown) => {
+			if (!worker.stopping.aborted) {
 				throw error;
 			}
+			return [];
+		});
+		const jobs = lines.map((line) => this.#newJob(line, lease));
+		if (worker.stopping.aborted) {
+			await Promise.all(jobs.map((job) => release(worker, job).catch((error: unknown) => {
+				worker.log.failed(error, job);
+			})));
+			return [];
 		}
-		const lines = await claim(undefined);
-		this.#brokerTakesNames = false;
-		return lines;
+		for (const job of jobs) {
+			job.lease.startExtending(this.#extender, () => {
+				worker.log.lostLease(job);
+			});
+		}
+		return jobs;
+	}
+
+	#leaseDuration(option?: string): number {
+		return milliseconds('lease', option ?? this.#options.lease ?? '0') || defaultLease;
+	}
+
+	#newJob(line: Line, lease: number): Job {
+		return new Job(this, line, new Lease(this.#settle, line.receipt ?? '', lease));
 	}
 }
 
@@ -281,14 +331,19 @@ async function settleAfterLoopBody(worker: Worker, job: Job, finished: boolean):
 		return;
 	}
 	try {
-		await (finished ? ackOrNack(worker, job) : job.nack({ delay: `${abandonDelay(job.attempt)}ms` }));
+		if (finished) {
+			await settleOutcome(worker, job, { type: 'returned' });
+		} else if (job.lease.setupError === undefined && !job.lease.lost.aborted) {
+			await job.fail({ nack: [job.receipt], default_delay: `${abandonDelay(job.attempt)}ms` });
+		}
 	} catch (error) {
 		const transient = (error instanceof QuireError && error.again) || hasCode(error, 'stale_receipt');
 		if (finished && !transient) {
 			throw error;
 		}
-		warnJobFailed(error, job);
+		worker.log.failed(error, job);
 	} finally {
 		job.lease.stopExtending();
+		await releaseUnsettled(worker, job);
 	}
 }

@@ -4,6 +4,7 @@ import { checkArgument } from './check.js';
 import { Connection } from './connection.js';
 import { Counter } from './counter.js';
 import { listAll } from './listing.js';
+import type { Logger } from './log.js';
 import { type Options, resolveOptions } from './options.js';
 import { topicPath, withQuery } from './paths.js';
 import type { CallOptions } from './request.js';
@@ -36,6 +37,11 @@ export class Quire {
 	 */
 	constructor(addresses: string | string[] = defaultAddress(), options: Options = {}) {
 		this.#connection = new Connection(resolveOptions(addresses, options));
+	}
+
+	/** @internal */
+	get logger(): Logger {
+		return this.#connection.logger;
 	}
 
 	/** Returns a handle for an existing log. */

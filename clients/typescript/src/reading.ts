@@ -19,7 +19,7 @@ export interface ReadOptions {
 	untilEnd?: boolean;
 	/** Ends the loop, which throws the signal's reason. */
 	signal?: AbortSignal;
-	/** Called when records were deleted before they were read. Default: a warning on the console. */
+	/** Called when records were deleted before they were read. Default: a warning in the log. */
 	onGap?: (gap: Gap) => void;
 }
 
@@ -60,7 +60,7 @@ export class TopicReading implements Reading {
 			for (const line of page.lines) {
 				signal?.throwIfAborted();
 				if (line.type === 'gap') {
-					reportGap(line, onGap);
+					reportGap(line, onGap, this.#connection.logger);
 				} else if (line.type === 'record') {
 					this.cursor = line === page.lines.at(-1) ? page.cursor : (line.cursor ?? this.cursor);
 					yield new QuireRecord(line);

@@ -1,4 +1,5 @@
 import { type Bytes, fromWire, toText } from './bytes.js';
+import { type Logger, warn } from './log.js';
 import { type Line, optionalDate } from './ndjson.js';
 import { messageIdHeader } from './write.js';
 
@@ -10,12 +11,12 @@ export interface Gap {
 }
 
 /** Passes a gap to the caller's handler, or logs a warning if there is none. */
-export function reportGap(line: Line, onGap: ((gap: Gap) => void) | undefined): void {
+export function reportGap(line: Line, onGap: ((gap: Gap) => void) | undefined, logger: Logger): void {
 	const gap = { reason: line.reason ?? '', records: line.records ?? null };
 	if (onGap) {
 		onGap(gap);
 	} else {
-		console.warn(`quire: ${gap.records ?? 'some'} records are missing: ${gap.reason}`);
+		warn(logger, `${gap.records ?? 'some'} records are missing: ${gap.reason}`);
 	}
 }
 

@@ -8,6 +8,8 @@ export interface Request {
 	headers?: Record<string, string>;
 	body?: string | Uint8Array;
 	signal?: AbortSignal | undefined;
+	/** Ends the retries but not the attempt in flight, whose result the caller needs. It must abort before `signal` does. */
+	stopRetries?: AbortSignal;
 	/** How long the broker may hold the request before it responds, in milliseconds. */
 	wait?: number;
 	/**

@@ -27,6 +27,15 @@ export function milliseconds(option: string, text: string): number {
 	return duration;
 }
 
+/** Formats whole milliseconds as Go does, such as `200ms` or `1m30s`, so that all clients report a duration in the same words. */
+export function formatDuration(ms: number): string {
+	if (ms < 1000) {
+		return `${ms}ms`;
+	}
+	const [hours, minutes, seconds] = [Math.floor(ms / 3_600_000), Math.floor(ms / 60_000) % 60, (ms % 60_000) / 1000];
+	return `${hours > 0 ? `${hours}h` : ''}${ms >= 60_000 ? `${minutes}m` : ''}${seconds}s`;
+}
+
 /** Waits for a number of milliseconds. It returns early, without an error, when the signal aborts. */
 export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
 	let wake!: () => void;

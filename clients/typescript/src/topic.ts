@@ -12,8 +12,8 @@ import { Queue, type QueueOptions } from './queue.js';
 import { type Reading, type ReadOptions, TopicReading } from './reading.js';
 import type { CallOptions } from './request.js';
 import { withTraceContext } from './tracing.js';
-import { upload, uploadForId } from './upload.js';
-import { type Condition, writeHeaders } from './write.js';
+import { type Enqueued, upload, uploadForId } from './upload.js';
+import { type Condition, messageIdHeader, writeHeaders } from './write.js';
 
 /** A log, which can be appended to and read as a stream, by a consumer group or as a work queue. */
 export class Topic {
@@ -41,7 +41,14 @@ export class Topic {
 	 * returns the ID of the first record, or '' if that has been removed. It needs feature level 9.
 	 */
 	async appendWithId(record: NewRecord, options: CallOptions = {}): Promise<string> {
-		return uploadForId(this.#connection, this.name, encodeLine(this.#traced(record)), options.signal);
+		return (await this.enqueue(record, options)).id;
+	}
+
+	/** Like `appendWithId`, but also returns whether the record was a duplicate. */
+	async enqueue(record: NewRecord, options: CallOptions = {}): Promise<Enqueued> {
+		const { id, duplicate } = await uploadForId(this.#connection, this.name, encodeLine(this.#traced(record)), options.signal);
+		// Without a message ID, the broker can only have recognized the client's own retry.
+		return { id, duplicate: duplicate && (record.messageId ?? record.headers?.[messageIdHeader]) !== undefined };
 	}
 
 	/** Appends one record if its key meets a condition, and returns the key's new version. The topic needs `key_index`. */
@@ -86,7 +93,7 @@ export class Topic {
 
 	/** Returns a work queue, which delivers each record to one worker at a time, under a lease. */
 	queue(name: string, options: QueueOptions = {}): Queue {
-		return new Queue(this.#connection, `${this.#path}/queues/${pathSegment(name)}`, options, this.name);
+		return new Queue(this.#connection, `${this.#path}/queues/${pathSegment(name)}`, options, this.name, name);
 	}
 
 	#traced(record: NewRecord): NewRecord {

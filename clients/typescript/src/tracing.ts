@@ -9,6 +9,17 @@ export interface Tracing {
 	process<T>(topic: string, record: QuireRecord, work: () => T | Promise<T>): Promise<T>;
 }
 
+const tracedRecords = new WeakSet<QuireRecord>();
+
+/** Runs the work on a record in a span, unless it is already in one because both the client and a middleware trace it. */
+export async function traceWork<T>(tracing: Tracing | undefined, topic: string, record: QuireRecord, work: () => T | Promise<T>): Promise<T> {
+	if (tracing === undefined || tracedRecords.has(record)) {
+		return work();
+	}
+	tracedRecords.add(record);
+	return tracing.process(topic, record, work);
+}
+
 /** Returns the record with the current trace context, unless it has its own. */
 export function withTraceContext(tracing: Tracing | undefined, topic: string, record: NewRecord): NewRecord {
 	if (tracing === undefined) {

@@ -7,6 +7,7 @@ import { required } from './ndjson.js';
 import { type NewRecord, recordFields } from './newrecord.js';
 import type { Request, RequestLimits } from './request.js';
 import { type Tracing, withTraceContext } from './tracing.js';
+import { isWaitError } from './worker.js';
 import type { Condition } from './write.js';
 
 /** The last write of a transaction to a key. `value` is undefined after a delete. */
@@ -152,6 +153,11 @@ export async function sendCommit(connection: Connection, request: Pick<Request, 
 		}
 		throw error;
 	}
+}
+
+/** Reports whether the broker rejected a job's transaction for good, and left the job with its worker. */
+export function isRejectedCommit(error: unknown): boolean {
+	return error instanceof QuireError && !error.again && !isWaitError(error) && !hasCode(error, 'stale_receipt', 'condition_failed', 'canceled');
 }
 
 /** Reports whether a transaction failed because of the broker's topics, permissions or version, as every other one would. */

@@ -17,7 +17,7 @@ export interface WatchOptions {
 	retained?: boolean;
 	/** Ends the loop, which throws the signal's reason. */
 	signal?: AbortSignal;
-	/** Called when changes were missed. Default: a warning on the console, unless `retained` is set. */
+	/** Called when changes were missed. Default: a warning in the log, unless `retained` is set. */
 	onGap?: (gap: Gap) => void;
 }
 
@@ -48,7 +48,7 @@ export async function* watchKeys<Item>(
 				yield decodeChange(parseLine(event.data), decode);
 			} else if (event.type === 'gap') {
 				if (onGap !== undefined || !retained) {
-					reportGap(parseLine(event.data), onGap);
+					reportGap(parseLine(event.data), onGap, connection.logger);
 				}
 				if (retained) {
 					break;

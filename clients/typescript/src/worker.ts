@@ -1,8 +1,10 @@
 import { onAbort } from './abort.js';
 import { checkOptions } from './check.js';
 import type { Connection } from './connection.js';
-import { describeError, hasCode, invalidArgument, QuireError, RejectError, RetryLaterError } from './errors.js';
-import { keepAliveUntil, milliseconds, sleep } from './time.js';
+import { hasCode, invalidArgument, QuireError, RejectError, RetryLaterError } from './errors.js';
+import { type Logger, WorkerLog } from './log.js';
+import { formatDuration, keepAliveUntil, milliseconds, sleep } from './time.js';
+import { randomId } from './write.js';
 
 /** The options that `Queue.process` and `Group.process` have in common. */
 export interface WorkerOptions {
@@ -20,9 +22,11 @@ export interface WorkerOptions {
 	shutdownTimeout?: string;
 	/**
 	 * Called before each pause that follows a failure which is not the record's fault, such as a quota or a RetryLaterError.
-	 * Default: a warning on the console, at most every 30 seconds.
+	 * Default: a warning, at most every 30 seconds.
 	 */
 	onWait?: (error: unknown) => void;
+	/** Receives this worker's warnings. Default: the client's logger. */
+	logger?: Logger;
 }
 
 /** How a call of a handler ended. After `timeout` and `stopped`, the handler may still be running. */
@@ -37,10 +41,13 @@ const spareAbandoned = 100;
 
 const firstPause = 250;
 const maxPause = 5000;
-const waitLogInterval = 30_000;
 
 /** Worker runs the handlers of one loop within their time limits, and pauses after failures that are not a record's fault. */
 export class Worker {
+	/** Identifies the worker's claims, so that it can end them. */
+	readonly id = randomId();
+	readonly logger: Logger;
+	readonly log: WorkerLog;
 	// A worker stops in three steps: it takes no more records, cancels the running handlers, and stops waiting for the broker.
 	// Without a shutdown timeout, only the first step happens.
 	readonly #stopping = new AbortController();
@@ -53,11 +60,12 @@ export class Worker {
 	readonly #shutdownTimeout: number | undefined;
 	readonly #maxAbandoned: number;
 	#abandoned = 0;
-	#loggedAt = -Infinity;
 
 	/** The caller must call close. */
 	constructor(connection: Connection, options: WorkerOptions, concurrency = 1) {
-		checkOptions(options, { signal: 'signal', timeout: 'duration', shutdownTimeout: 'duration', onWait: 'function' });
+		checkOptions(options, { signal: 'signal', timeout: 'duration', shutdownTimeout: 'duration', onWait: 'function', logger: 'logger' });
+		this.logger = options.logger ?? connection.logger;
+		this.log = new WorkerLog(this.logger);
 		this.#connection = connection;
 		this.#options = options;
 		this.#timeout = positiveDuration('timeout', options.timeout);
@@ -123,7 +131,7 @@ export class Worker {
 		const subscriptions = [this.stopping, lost].map((signal) => onAbort(signal, interrupted.abort.bind(interrupted)));
 		try {
 			if (!interrupted.signal.aborted) {
-				(this.#options.onWait ?? this.#logWait)(error);
+				(this.#options.onWait ?? this.log.waiting.bind(this.log))(error);
 				const backoff = Math.min(firstPause * 2 ** earlier, maxPause) * (0.5 + Math.random() / 2);
 				await sleep(Math.max(backoff, error instanceof QuireError ? Math.min(error.retryAfter, maxPause) : 0), interrupted.signal);
 			}
@@ -155,13 +163,6 @@ export class Worker {
 			}
 		}
 	}
-
-	readonly #logWait = (error: unknown): void => {
-		if (performance.now() - this.#loggedAt >= waitLogInterval) {
-			this.#loggedAt = performance.now();
-			console.warn(`quire: the worker is waiting and will try again: ${describeError(error)}`);
-		}
-	};
 
 	async #enforceShutdownTimeout(): Promise<void> {
 		if (this.#shutdownTimeout !== undefined) {
@@ -221,7 +222,7 @@ async function outcomeOf(handler: () => unknown): Promise<Outcome> {
 }
 
 function timeoutError(timeout: number): QuireError {
-	return new QuireError('timeout', `the handler timed out after ${timeout / 1000}s`);
+	return new QuireError('timeout', `the handler timed out after ${formatDuration(timeout)}`);
 }
 
 function positiveDuration(option: string, text: string | null | undefined): number | undefined {

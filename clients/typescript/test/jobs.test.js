@@ -52,11 +52,41 @@ test('the counts tell the kinds of waiting apart', async (t) => {
 	await topic.append({ key: 'c', value: 'c', delay: '1h' });
 	const [failed, job] = await queue.claim(10);
 	await failed.nack({ delay: '1h' });
-	await assert.rejects(job.snooze('0'), { code: 'invalid_argument' });
+	await assert.rejects(job.snooze('soon'), { code: 'invalid_argument' });
 	await queue.settle({ snooze: [job.receipt], delay: '1h' });
 	assert.deepEqual(await queue.claim(10), []);
 	const { ready, leased, delayed, retrying, blocked } = (await queue.describe()).counts;
 	assert.deepEqual({ ready, leased, delayed, retrying, blocked }, { ready: 0, leased: 1, delayed: 2, retrying: 1, blocked: 1 });
+});
+
+test('a queue can be paused, diagnosed, resumed and purged', async (t) => {
+	const { topic, queue } = await newQueue(t);
+	for (const value of ['a', 'b', 'c']) await topic.append({ value });
+	await queue.pause();
+	assert.deepEqual(await queue.claim(), []);
+	const { cause, what, do: remedy } = await queue.why();
+	assert.deepEqual([cause, typeof what, typeof remedy], ['paused', 'string', 'string']);
+	await queue.resume();
+	const [job] = await queue.claim(1, 20);
+	await job.ack();
+	assert.equal((await queue.purge({ dryRun: true })).skipped, 2);
+	assert.equal((await queue.purge()).skipped, 2);
+	assert.deepEqual(await queue.claim(), []);
+});
+
+test('dead letters can be redriven and discarded by reason', async (t) => {
+	const { topic, queue } = await newQueue(t);
+	for (const value of ['full', 'gone', 'full']) await topic.append({ value });
+	for (let i = 0; i < 3; i++) await queue.claim(1, 20).then(([job]) => job.reject(job.text));
+	while ((await collect(queue.deadLetters())).length < 3);
+	assert.deepEqual([await queue.redriveByReason('ful'), await queue.redriveByReason('full'), await queue.discardByReason('gone')], [0, 2, 1]);
+	assert.equal((await queue.claim(1, 20))[0].text, 'full');
+});
+
+test('a redrive by reason follows the cursor', async () => {
+	const { quire, requests } = mockClient((request, i) => lines(i === 0 ? { settled: 5, cursor: 'c' } : { settled: 2 }));
+	assert.equal(await quire.topic('t').queue('q').redriveByReason('x', { allReaders: true }), 7);
+	assert.deepEqual(JSON.parse(requests[1].body), { reason: 'x', all_readers: true, from: 'c' });
 });
 
 for (const settings of [{ max_concurrency: 2 }, { max_rate: '2/h' }]) {

@@ -7,26 +7,24 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 
 import { Quire } from '../dist/index.js';
+import { event } from './support.js';
 
 const maxInFlight = 32;
-
-function event() {
-	let fire;
-	const fired = new Promise((resolve) => (fire = resolve));
-	return Object.assign(fired, { fire });
-}
 
 /** Serves a queue that holds its commits until the leases have been extended twice more. */
 async function mockQueue(t, jobs, refused = []) {
 	const mock = { connections: 0, extensions: [], commits: [], agents: new Set(), extended: event(), stop: new AbortController() };
 	const commitsPass = event();
+	const waiting = [];
 	let unclaimed = jobs;
 	let extensionsDuringCommits = 0;
 	const server = createServer(async (request, response) => {
 		const { extend, ack, lease } = JSON.parse((await text(request)) || '{}');
 		mock.agents.add(request.headers['user-agent']);
-		if (request.url.includes('/claim')) {
-			if (unclaimed === 0) return;
+		if (request.url.endsWith('/claims/end')) {
+			for (const claim of waiting.splice(0)) claim.end();
+		} else if (request.url.includes('/claim')) {
+			if (unclaimed === 0) return waiting.push(response);
 			while (unclaimed > 0) response.write(`${JSON.stringify({ type: 'record', id: `j${unclaimed}`, receipt: `r${unclaimed--}` })}\n`);
 			return response.end();
 		}

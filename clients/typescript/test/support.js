@@ -29,6 +29,39 @@ export function mockClient(respond, options = {}, addresses = 'http://broker.tes
 	return { quire: new Quire(addresses, { ...options, fetch }), requests };
 }
 
+/**
+ * Returns a client of a mock queue with `count` jobs, and the verdicts that it sends. A claim on the empty queue waits until
+ * it is ended. `respond` can answer a request first.
+ */
+export function mockQueue(count, respond = () => undefined, options = {}) {
+	const verdicts = [];
+	const waiting = [];
+	const { quire, requests } = mockClient((request) => {
+		const response = respond(request);
+		if (response) return response;
+		if (/\/(settle|commit)$/.test(request.url.pathname)) {
+			const verdict = JSON.parse(request.body);
+			if (!verdict.extend) verdicts.push(verdict);
+			return lines({ settled: 1, repeated: false });
+		}
+		if (request.url.pathname.endsWith('/claims/end')) {
+			for (const end of waiting.splice(0)) end(lines());
+			return lines({});
+		}
+		const max = Math.min(count, Number(request.url.searchParams.get('max')));
+		if (max === 0) return new Promise((resolve) => waiting.push(resolve));
+		return lines(...Array.from({ length: max }, () => ({ type: 'record', id: `j${count}`, receipt: `r${count--}` })));
+	}, options);
+	return { quire, queue: quire.topic('t').queue('q'), verdicts, requests };
+}
+
+/** Returns a promise with the method `fire`, which resolves it. */
+export function event() {
+	let fire;
+	const fired = new Promise((resolve) => (fire = resolve));
+	return Object.assign(fired, { fire });
+}
+
 /** Returns a response with one line of JSON for each object. */
 export function lines(...objects) {
 	return new Response(objects.map((object) => `${JSON.stringify(object)}\n`).join(''));

@@ -5,25 +5,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 
 import { Quire } from '../dist/index.js';
-import { fetchFailure, lines, mockClient, problem, startBroker } from './support.js';
+import { fetchFailure, lines, mockQueue, problem, startBroker } from './support.js';
 
 const never = () => new Promise(() => {});
-
-/** Returns a client of a mock queue with `count` jobs, and the verdicts that it sends. `respond` can answer a request first. */
-function mockQueue(count, respond = () => undefined) {
-	const verdicts = [];
-	const { quire, requests } = mockClient((request) => {
-		const response = respond(request);
-		if (response) return response;
-		if (request.url.pathname.endsWith('/settle')) {
-			verdicts.push(JSON.parse(request.body));
-			return lines({ settled: 1 });
-		}
-		const max = Math.min(count, Number(request.url.searchParams.get('max')));
-		return max === 0 ? never() : lines(...Array.from({ length: max }, () => ({ type: 'record', receipt: `r${count--}` })));
-	});
-	return { quire, queue: quire.topic('t').queue('q'), verdicts, requests };
-}
 
 test('a full storage quota uses no attempt', { timeout: 60_000 }, async (t) => {
 	const broker = await startBroker(t, '--secure');
@@ -63,7 +47,7 @@ test('the time that a handler spends in retries does not time it out', async () 
 test('process fails when too many abandoned handlers are running', async () => {
 	const { queue, verdicts } = mockQueue(10_000);
 	await assert.rejects(queue.process(never, { concurrency: 200, timeout: '1ms', onError: () => {} }), { code: 'limit_reached' });
-	assert.ok(verdicts.length <= 501 && verdicts.every(({ reason }) => reason === 'the handler timed out after 0.001s'));
+	assert.ok(verdicts.length <= 501 && verdicts.every(({ reason }) => reason === 'the handler timed out after 1ms'));
 });
 
 test('a handler cannot settle its job after the timeout', async () => {

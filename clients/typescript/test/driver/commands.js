@@ -1,6 +1,6 @@
 // Implements the driver commands of ../../../scenarios/README.md. This module runs unchanged in Node and in a page.
 import { Quire, QuireError } from '../../dist/index.js';
-import { openLoop } from './loops.js';
+import { mails, openLoop } from './loops.js';
 import { addEffects, decodeBytes, encodeItem, encodeSum, toNewRecord, toOptions } from './values.js';
 
 const sessions = new Map();
@@ -20,6 +20,22 @@ const commands = {
 	job_status: async ({ quire }, { topic, job }) => encodeJobStatus(await quire.topic(topic).queue('q').jobStatus(job)),
 	cancel_job: async ({ quire }, { topic, job }) => encodeJobStatus(await quire.topic(topic).queue('q').cancelJob(job)),
 	run_job: async ({ quire }, { topic, job }) => encodeJobStatus(await quire.topic(topic).queue('q').runJob(job)),
+	dead_letters: ({ quire }, { topic }) =>
+		collect(quire.topic(topic).queue('q').deadLetters(), ({ id, record, reason, errors }) => ({ id, value: record.text, reason, errors })),
+	redrive: ({ quire }, { topic, ids }) => quire.topic(topic).queue('q').redrive(ids),
+	enqueue: ({ quire }, { topic, args, key, delay, message_id: messageId }) => mails(topic).enqueue(quire, args, { key, delay, messageId }),
+	enqueue_in: ({ loops }, { loop, value, to_topic: topic, args }) => mails(topic).enqueueIn(loops.get(loop).tx(value), args),
+	async work({ quire }, { topic, concurrency, lease, work_ms: workTime, stop_after: stopAfter }) {
+		const stop = new AbortController();
+		const values = [];
+		const handler = async (job) => {
+			const calls = values.push(job.text);
+			await new Promise((resolve) => setTimeout(resolve, Math.random() * workTime));
+			if (calls === stopAfter) stop.abort();
+		};
+		await quire.topic(topic).queue('q').process(handler, { concurrency, lease, signal: stop.signal });
+		return values;
+	},
 	append_if: ({ quire }, args) => quire.topic(args.topic).appendIf(toNewRecord(args.record), toOptions(args)),
 	produce({ quire, producers }, { topic, records, producer: handle = 'main', name }) {
 		if (!producers.has(handle)) producers.set(handle, quire.topic(topic).producer({ name }));
@@ -49,7 +65,7 @@ const commands = {
 		await queue.commit(addEffects(quire.transaction(), effects), receipts);
 		return receipts.length;
 	},
-	effects: ({ loops }, { loop, value, effects }) => addEffects(loops.get(loop).tx(value), effects).size,
+	effects: ({ loops }, { loop, value, effects, failure }) => addEffects(loops.get(loop).tx(value, failure), effects).size,
 	open({ quire, loops }, args) {
 		loops.set(args.loop, openLoop(quire, args));
 	},
@@ -66,12 +82,14 @@ const commands = {
 	cursor: ({ loops }, { loop }) => loops.get(loop).cursor(),
 	fenced: ({ loops }, { loop }) => loops.get(loop).fenced,
 	waits: ({ loops }, { loop }) => loops.get(loop).waits,
-	finish: ({ loops }, { loop, value, outcome }) => loops.get(loop).finish(value, outcome),
+	failures: ({ loops }, { loop }) => loops.get(loop).failures,
+	trace: ({ loops }, { loop }) => loops.get(loop).trace,
+	finish: ({ loops }, { loop, value, outcome, ...details }) => loops.get(loop).finish(value, outcome, details),
 	lease_lost: ({ loops }, { loop, value }) => loops.get(loop).leaseLost(value),
 };
 
-function encodeJobStatus({ state, attempts, canceled }) {
-	return { state, attempts, canceled };
+function encodeJobStatus({ state, attempts, canceled, errors }) {
+	return { state, attempts, canceled, errors };
 }
 
 function encodeError(error) {

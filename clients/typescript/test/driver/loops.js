@@ -1,5 +1,5 @@
 // Lets the runner step through the client's long-running loops.
-import { QuireError, RejectError, RetryLaterError } from '../../dist/index.js';
+import { defineJob, JobWorker, QuireError, RejectError, RetryLaterError } from '../../dist/index.js';
 import { decodeBytes, encodeItem, encodeRecord, encodeSum } from './values.js';
 
 /** Steps through an async iterable as a `for await` loop would. */
@@ -42,16 +42,35 @@ class IteratorLoop {
 }
 
 const failures = {
-	fail: () => new Error('failed'),
+	fail: (message = 'failed') => new Error(message),
 	reject: () => new RejectError('rejected'),
 	panic: () => ({ unusual: 'boom' }),
 	retry_later: () => new RetryLaterError('later'),
 	overloaded: () => new Error('failed', { cause: new QuireError('overloaded', 'busy', '', true) }),
 };
 
-/** Runs the process method of a queue or group with a handler that blocks until the runner finishes its record. */
+/** A Standard Schema written out, because a page cannot load a validator's package. */
+const mailSchema = {
+	'~standard': {
+		validate(mail) {
+			if (typeof mail !== 'object' || mail === null || Array.isArray(mail)) return { issues: [{ message: 'expected an object' }] };
+			if (typeof mail.to !== 'string') return { issues: [{ path: ['to'], message: 'expected a string' }] };
+			if (!Number.isInteger(mail.copies)) return { issues: [{ path: ['copies'], message: 'expected an integer' }] };
+			return { value: { to: mail.to, copies: mail.copies } };
+		},
+	},
+};
+
+export const mails = (topic) => defineJob(topic, 'q', mailSchema);
+
+/** Returns the text by which the runner names a job or record. */
+const valueOf = (job) => job.args?.to ?? job.text;
+
+/** Runs a worker with a handler that blocks until the runner finishes its record. */
 class ProcessLoop {
 	waits = [];
+	failures = [];
+	trace = [];
 	#stop = new AbortController();
 	#running = new Map();
 	#started = new TransformStream({}, undefined, { highWaterMark: Infinity });
@@ -59,14 +78,16 @@ class ProcessLoop {
 	#reader = this.#started.readable.getReader();
 	#done;
 
-	constructor(source, options) {
+	/** `run` starts the worker with a handler and the options that all workers have. */
+	constructor(run) {
 		const handler = (job) =>
 			new Promise((resolve, reject) => {
-				this.#running.set(job.text, { job, resolve, reject });
-				this.#writer.write(encodeRecord(job));
+				this.#running.set(valueOf(job), { job, resolve, reject });
+				this.#writer.write({ ...encodeRecord(job), ...(job.args && { value: job.args.to }) });
 			});
 		const onWait = (error) => this.waits.push((error.cause instanceof QuireError ? error.cause : error).code ?? 'retry_later');
-		this.#done = source.process(handler, { ...options, signal: this.#stop.signal, onWait });
+		const onError = (error, job) => this.failures.push({ value: valueOf(job), attempt: job.attempt, message: error.message });
+		this.#done = run(handler, { signal: this.#stop.signal, onWait, onError, logger: { warn() {} } }, this);
 		this.#done.catch(() => {}); // next and close report the error.
 	}
 
@@ -74,15 +95,16 @@ class ProcessLoop {
 		return (await Promise.race([this.#reader.read(), this.#done]))?.value;
 	}
 
-	tx(value) {
-		return this.#running.get(value).job.tx;
+	tx(value, failure) {
+		const { job } = this.#running.get(value);
+		return failure ? job.failureTx : job.tx;
 	}
 
-	finish(value, outcome) {
+	finish(value, outcome, { message, delay = '1h' }) {
 		const { job, resolve, reject } = this.#running.get(value);
 		if (outcome === 'ok') resolve();
-		else if (outcome === 'snooze') resolve(job.snooze('1h'));
-		else reject(failures[outcome]());
+		else if (outcome === 'snooze') resolve(job.snooze(delay));
+		else reject(failures[outcome](message));
 	}
 
 	async leaseLost(value) {
@@ -96,11 +118,23 @@ class ProcessLoop {
 	}
 }
 
+function runTypedWorker(quire, topics, workerOptions, handlerOptions) {
+	return (handler, { signal, ...options }, { trace }) => {
+		const middleware = ['outer', 'inner'].map((name) => (job, next) => {
+			trace.push(`${name} before`);
+			return next().finally(() => trace.push(`${name} after`));
+		});
+		const worker = new JobWorker(quire, { ...options, ...workerOptions, middleware });
+		for (const topic of topics) worker.handle(mails(topic), handler, handlerOptions);
+		return worker.run({ signal });
+	};
+}
+
 export function openLoop(quire, { kind, topic, from, until_end: untilEnd, max, session, lease, concurrency, retained, ...args }) {
 	const key = decodeBytes(args.key);
 	const prefix = decodeBytes(args.prefix);
 	const { consumer, member, dead_letters: deadLetters } = args;
-	const limits = { timeout: args.timeout, shutdownTimeout: args.shutdown_timeout };
+	const { timeout, shutdown_timeout: shutdownTimeout, topics = [topic] } = args;
 	const log = quire.topic(topic);
 	switch (kind) {
 		case 'read':
@@ -113,10 +147,13 @@ export function openLoop(quire, { kind, topic, from, until_end: untilEnd, max, s
 		case 'queue':
 			return new IteratorLoop((signal) => log.queue('q', { lease, consumer, signal }), encodeRecord);
 		case 'process':
-			return new ProcessLoop(log.queue('q', { lease, consumer }), { ...limits, concurrency, onError: () => {} });
+			return new ProcessLoop((handler, options) => log.queue('q', { lease, consumer }).process(handler, { ...options, timeout, shutdownTimeout, concurrency }));
+		case 'jobs':
+			return new ProcessLoop(runTypedWorker(quire, topics, { consumer, shutdownTimeout }, { lease, timeout, concurrency }));
 		case 'group_process': {
 			const skip = (error, { tx, value }) => tx.append(deadLetters, { value, headers: { reason: error.message ?? JSON.stringify(error) } });
-			return new ProcessLoop(log.group('g', { max, session, member, onFenced: () => {} }), { ...limits, onError: deadLetters && skip });
+			const group = log.group('g', { max, session, member, onFenced: () => {} });
+			return new ProcessLoop((handler, options) => group.process(handler, { ...options, timeout, shutdownTimeout, onError: deadLetters && skip }));
 		}
 		case 'watch':
 			return new IteratorLoop((signal) => quire.cache(topic).watch({ key, prefix, retained, signal }), encodeItem);

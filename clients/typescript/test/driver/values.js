@@ -25,9 +25,10 @@ export function toOptions(args) {
 	return { ifVersion: args.if_version, ifAbsent: args.if_absent, messageId: args.message_id, ttl: args.ttl, keepTtl: args.keep_ttl };
 }
 
-export function encodeRecord({ key, value, headers, id, attempt, receipt, deleted, expires, redriven = false, delta, sum }) {
+export function encodeRecord({ key, value, headers, id, deleted, expires, redriven = false, delta, sum, ...job }) {
+	const delivery = { attempt: job.attempt, receipt: job.receipt, max_attempts: job.maxAttempts, last_attempt: job.lastAttempt, args: job.args };
 	const change = { deleted, expires: expires !== undefined, redriven, delta: delta?.toString(), sum: sum?.toString() };
-	return { key: encodeBytes(key), value: encodeBytes(value), headers: mapValues(headers, encodeBytes), id, attempt, receipt, ...change };
+	return { key: encodeBytes(key), value: encodeBytes(value), headers: mapValues(headers, encodeBytes), id, ...delivery, ...change };
 }
 
 export function encodeItem({ type, key, value, version, expires }) {
