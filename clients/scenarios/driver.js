@@ -32,6 +32,18 @@ export class Driver {
 		return this.#response(id);
 	}
 
+	/** Connects a client straight to a broker, without a proxy. */
+	connect(client, broker) {
+		return this.must({ op: 'connect', client, addresses: [this.greeting.native ? broker.nativeAddress : broker.address] });
+	}
+
+	/** Sends a command and returns its result, or throws its error. */
+	async must(command) {
+		const { result, error } = await this.call(command);
+		if (error) throw new Error(`${command.op} failed: ${JSON.stringify(error)}`);
+		return result;
+	}
+
 	async close() {
 		this.#process.stdin.end();
 		await this.#exited;

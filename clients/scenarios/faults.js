@@ -76,6 +76,13 @@ export const faults = {
 		call.hold(() => applyOnly(call));
 		call.response.destroy();
 	},
+	async hold_response(call, rule, trigger) {
+		trigger();
+		const released = new Promise((resolve) => call.hold(resolve));
+		const upstream = await call.forward();
+		await released;
+		await pipeline(upstream, call.response.writeHead(upstream.statusCode, upstream.headers));
+	},
 	async reject(call, { status }, trigger) {
 		trigger();
 		respondAsProxy(call, status);
@@ -83,7 +90,7 @@ export const faults = {
 	async problem({ request, response }, { status, code }, trigger) {
 		trigger();
 		response.writeHead(status, { 'content-type': 'application/problem+json', 'access-control-allow-origin': request.headers.origin ?? '*' });
-		response.end(JSON.stringify({ status, code, detail: 'injected', again: code !== 'quota' || status !== 507 }));
+		response.end(JSON.stringify({ status, code, detail: 'injected', again: status !== 400 && (code !== 'quota' || status !== 507) }));
 	},
 	async replace_response(call, { status }, trigger) {
 		trigger();

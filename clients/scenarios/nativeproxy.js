@@ -1,19 +1,24 @@
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { connect, createServer } from 'node:net';
 
 // The framing of docs/reference/native-protocol.md.
 const prefaceSize = 8;
 const headerSize = 20;
 const errorType = 3;
-const commitType = 130;
 
-/** NativeProxy forwards the native protocol to one broker. Its only fault is `problem`, for the commits of transactions. */
+/** The types of the requests that a native scenario can match, by the match that selects them over HTTP. */
+const requestTypes = { '/claim\\?': 60, '/commit': 130, '/claims/end': 170 };
+
+/** NativeProxy forwards the native protocol to one broker. Its only faults are `problem` and `hold_response`. */
 export class NativeProxy {
 	address;
 	#target;
 	#server = createServer((client) => this.#serve(client));
 	#sockets = new Set();
 	#rules = [];
+	#held = [];
+	#requestCounts = new Map();
+	#events = new EventEmitter();
 
 	static async create(target) {
 		const proxy = new NativeProxy();
@@ -24,10 +29,20 @@ export class NativeProxy {
 	}
 
 	inject({ fault, match, times = 1, code }) {
-		if (fault !== 'problem' || match !== '/commit') {
-			throw new Error('a native scenario can only inject the fault problem with the match /commit');
+		if (fault !== 'problem' && fault !== 'hold_response') {
+			throw new Error('a native scenario can only inject the faults problem and hold_response');
 		}
-		this.#rules.push({ code, left: times === 'always' ? Infinity : times, triggered: false });
+		this.#rules.push({ fault, type: requestType(match), code, left: times === 'always' ? Infinity : times, triggered: false });
+	}
+
+	release() {
+		for (const deliver of this.#held.splice(0)) deliver();
+	}
+
+	async waitForRequests(match, count) {
+		while ((this.#requestCounts.get(requestType(match)) ?? 0) < count) {
+			await once(this.#events, 'request');
+		}
 	}
 
 	heal() {
@@ -35,7 +50,7 @@ export class NativeProxy {
 	}
 
 	unusedFaults() {
-		return this.#rules.filter((rule) => !rule.triggered).map(() => 'problem');
+		return this.#rules.filter((rule) => !rule.triggered).map((rule) => rule.fault);
 	}
 
 	close() {
@@ -49,16 +64,39 @@ export class NativeProxy {
 			this.#sockets.add(socket.setNoDelay());
 			socket.on('error', () => {}).on('close', () => other.destroy());
 		}
+		const releases = new Map(); // A promise for each request whose response is held, by its correlation ID.
 		// Responses are forwarded as whole frames, so that an injected one never lands inside another.
-		onFrames(broker, 0, (frame) => client.write(frame));
+		onFrames(broker, 0, (frame) => {
+			const released = frame.length >= headerSize && releases.get(frame.readBigUInt64LE(8));
+			if (!released) return client.write(frame);
+			released.then(() => client.write(frame));
+		});
 		onFrames(client, prefaceSize, (frame) => {
-			const rule = frame.readUInt16LE(4) === commitType && this.#rules.find(({ left }) => left > 0);
-			if (!rule) return broker.write(frame);
-			rule.triggered = true;
-			rule.left--;
-			client.write(errorFrame(frame, rule.code));
+			const rule = this.#match(frame.readUInt16LE(4));
+			if (rule?.fault === 'problem') return client.write(errorFrame(frame, rule.code));
+			if (rule) releases.set(frame.readBigUInt64LE(8), new Promise((resolve) => this.#held.push(resolve)));
+			broker.write(frame);
 		});
 	}
+
+	/** Counts a request, and returns the rule that applies to it, if any. */
+	#match(type) {
+		this.#requestCounts.set(type, (this.#requestCounts.get(type) ?? 0) + 1);
+		this.#events.emit('request');
+		const rule = this.#rules.find((candidate) => candidate.type === type && candidate.left > 0);
+		if (rule) {
+			rule.triggered = true;
+			rule.left--;
+		}
+		return rule;
+	}
+}
+
+function requestType(match) {
+	if (!Object.hasOwn(requestTypes, match)) {
+		throw new Error(`a native scenario can only match ${Object.keys(requestTypes).join(', ')}, got ${match}`);
+	}
+	return requestTypes[match];
 }
 
 /** Calls `receive` with the first `skip` bytes of a socket, if any, and then with each frame. */

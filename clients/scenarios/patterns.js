@@ -37,6 +37,9 @@ export function mismatch(actual, expected, path = 'result') {
 	if (expected?.$match) {
 		return typeof actual === 'string' && new RegExp(expected.$match).test(actual) ? undefined : `${path} is ${show(actual)}, expected /${expected.$match}/`;
 	}
+	if (expected?.$json) {
+		return mismatch(JSON.parse(actual), expected.$json, path);
+	}
 	if (Array.isArray(expected) && actual?.length !== expected.length) {
 		return `${path} has ${actual?.length} items, expected ${expected.length}: ${show(actual)}`;
 	}

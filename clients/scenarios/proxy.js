@@ -41,7 +41,7 @@ export class FaultProxy {
 		this.#server.closeAllConnections();
 	}
 
-	/** Delivers the requests that `hold_request` kept, and waits for the broker's responses. */
+	/** Delivers the held responses and the held requests, and waits for the broker's responses to the latter. */
 	async release() {
 		for (const deliver of this.#held.splice(0)) await deliver();
 	}

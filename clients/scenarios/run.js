@@ -1,4 +1,4 @@
-// Runs the scenarios against a client: QUIRE=BINARY node run.js [--only TEXT] -- DRIVER [ARGUMENT…]
+// Runs the scenarios against a client: QUIRE=BINARY node run.js [--only TEXT] [--peer 'DRIVER ARGUMENT…'] -- DRIVER [ARGUMENT…]
 import { readdir, readFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
 
@@ -21,13 +21,13 @@ async function loadScenarios(only) {
 }
 
 /** Returns the number of failed scenarios. */
-async function runAll(scenarios, broker, driver) {
+async function runAll(scenarios, environment) {
 	const remaining = scenarios.entries();
 	let failures = 0;
 	const work = async () => {
 		for (const [i, scenario] of remaining) {
 			try {
-				await runScenario(scenario, `scenario-${i}`, broker, driver);
+				await runScenario(scenario, `scenario-${i}`, environment);
 				console.log(`ok    ${scenario.name}`);
 			} catch (error) {
 				failures++;
@@ -39,24 +39,27 @@ async function runAll(scenarios, broker, driver) {
 	return failures;
 }
 
-const { values, positionals: command } = parseArgs({ allowPositionals: true, options: { only: { type: 'string', default: '' } } });
+const options = { only: { type: 'string', default: '' }, peer: { type: 'string' } };
+const { values, positionals: command } = parseArgs({ allowPositionals: true, options });
 const selected = await loadScenarios(values.only);
 if (command.length === 0 || selected.length === 0) {
-	console.error(command.length === 0 ? 'usage: node run.js [--only TEXT] -- DRIVER [ARGUMENT…]' : `no scenario name contains "${values.only}"`);
+	console.error(command.length === 0 ? 'usage: node run.js [--only TEXT] [--peer DRIVER] -- DRIVER [ARGUMENT…]' : `no scenario name contains "${values.only}"`);
 	process.exit(2);
 }
 
 const started = performance.now();
 const driver = await Driver.create(command);
-let broker;
+let broker, peer;
 try {
+	if (values.peer) peer = await Driver.create(values.peer.split(' '));
 	const { name, origin, native } = driver.greeting;
 	const scenarios = selected.filter((scenario) => !native || scenario.native);
 	broker = await Broker.create(...(origin ? ['--http-cors', origin] : []));
-	const failures = await runAll(scenarios, broker, driver);
+	const failures = await runAll(scenarios, { broker, driver, peer: peer ?? driver });
 	console.log(`${name}: ${scenarios.length - failures} passed, ${failures} failed in ${Math.round((performance.now() - started) / 1000)} s`);
 	process.exitCode = failures === 0 ? 0 : 1;
 } finally {
 	await broker?.remove();
 	await driver.close();
+	await peer?.close();
 }

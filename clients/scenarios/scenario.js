@@ -21,10 +21,10 @@ class InconclusiveError extends Error {}
 const maxAttempts = 3;
 
 /** Runs a scenario, and repeats it on a new topic if it was inconclusive. A step that fails is never repeated. */
-export async function runScenario(scenario, name, broker, driver) {
+export async function runScenario(scenario, name, environment) {
 	for (let attempt = 1; ; attempt++) {
 		try {
-			return await runOnce(scenario, `${name}-${attempt}`, broker, driver);
+			return await runOnce(scenario, `${name}-${attempt}`, environment);
 		} catch (error) {
 			if (!(error instanceof InconclusiveError) || attempt === maxAttempts) throw error;
 		}
@@ -32,10 +32,11 @@ export async function runScenario(scenario, name, broker, driver) {
 }
 
 /** Runs one scenario with its own topics, proxies and client. It throws an error that names the first failed step. */
-async function runOnce(scenario, name, broker, driver) {
+async function runOnce(scenario, name, environment) {
+	const { broker, driver } = environment;
 	const createProxy = () => (driver.greeting.native ? NativeProxy.create(broker.nativeAddress) : FaultProxy.create(broker.address));
 	const proxies = await Promise.all(Array.from({ length: scenario.addresses ?? 1 }, createProxy));
-	const run = new Run(name, broker, driver, proxies);
+	const run = new Run(name, environment, proxies);
 	const setup = [
 		{ http: 'PUT /v1/topics/${topic}', body: scenario.topic ?? {} },
 		{ do: 'connect', addresses: proxies.map((proxy) => proxy.address), ...scenario.client },
@@ -71,14 +72,16 @@ class Run {
 	#name;
 	#broker;
 	#driver;
+	#peer;
 	#proxies;
 	#variables;
 	#background = new Map();
 
-	constructor(name, broker, driver, proxies) {
+	constructor(name, { broker, driver, peer }, proxies) {
 		this.#name = name;
 		this.#broker = broker;
 		this.#driver = driver;
+		this.#peer = peer;
 		this.#proxies = proxies;
 		this.#variables = { topic: name };
 	}
@@ -102,6 +105,7 @@ class Run {
 	}
 
 	async #perform(step, proxy) {
+		if (step.peer) return this.#callPeer(step);
 		if (step.do) {
 			const { do: op, ...args } = step;
 			return this.#driver.call({ op, client: this.#name, topic: this.#name, ...args });
@@ -114,6 +118,13 @@ class Run {
 		if (step.wait_for_requests) return proxy.waitForRequests(step.wait_for_requests, step.count ?? 1);
 		if (['heal', 'disconnect', 'release'].includes(step.proxy)) return proxy[step.proxy]();
 		throw new Error('unknown kind of step');
+	}
+
+	/** Sends one command to the peer's driver, on a client of its own. */
+	async #callPeer({ peer: op, ...args }) {
+		const client = `${this.#name}-peer`;
+		await this.#peer.connect(client, this.#broker);
+		return this.#peer.call({ op, client, topic: this.#name, ...args }).finally(() => this.#peer.call({ op: 'disconnect', client }));
 	}
 
 	#seed(records) {
