@@ -22,6 +22,14 @@ type StoredRecord struct {
 	Cursor string
 	// Version can be passed to [IfVersion].
 	Version string
+	// Kafka is set for a record in a partition.
+	Kafka *KafkaPosition
+}
+
+// KafkaPosition is where Kafka clients find a record.
+type KafkaPosition struct {
+	Partition int32
+	Offset    int64
 }
 
 // PageItem is a gap or, if Gap is nil, a record.
@@ -160,6 +168,9 @@ func storedRecordOf(m *quirev1.StoredRecord) StoredRecord {
 		Time: time.UnixMicro(m.TimeUs).UTC(), AppendTime: ident.Timestamp(m.AppendTimeUs).Time(),
 		NotBefore: ident.Timestamp(m.NotBeforeUs).Time(), Expires: ident.Timestamp(m.ExpiresUs).Time(),
 	}}
+	if m.Kafka != nil {
+		r.Kafka = &KafkaPosition{m.Kafka.Partition, m.Kafka.Offset}
+	}
 	for _, h := range m.Headers {
 		r.Headers = append(r.Headers, record.Header{Key: string(h.Name), Value: h.Value})
 	}

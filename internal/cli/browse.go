@@ -70,6 +70,14 @@ func (r *storedReader) RecordID() string {
 	return r.items[r.yielded-1].ID
 }
 
+// kafkaPosition returns the partition and offset of the current record, or nil. A subscription does not report them.
+func (r *storedReader) kafkaPosition() *client.KafkaPosition {
+	if r.following {
+		return nil
+	}
+	return r.items[r.yielded-1].Kafka
+}
+
 // readLast fetches the newest f.last records between --from and --to, and with --follow subscribes after them.
 func readLast(ctx context.Context, c *client.Client, topic string, f consumeFlags) (recordReader, error) {
 	opts := []client.BackwardOption{client.BackwardTo(f.from)}

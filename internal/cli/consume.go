@@ -70,7 +70,7 @@ func (a *app) consumeCommand() *cobra.Command {
 	to := flags.String("to", "end", "stop at this position, which has the same forms as --from")
 	flags.IntVar(&f.last, "last", 0, "print only the newest N records, at most 100000")
 	flags.StringVar(&f.id, "id", "", "print only the record with this ID")
-	flags.BoolVar(&f.ids, "ids", false, "with --json, add each record's ID as record_id")
+	flags.BoolVar(&f.ids, "ids", false, "with --json, add each record's ID as record_id; with --last or --id, also its Kafka partition and offset")
 	headers := flags.StringArray("header", nil, "print only records with this header, as NAME=VALUE; repeatable")
 	flags.Uint64Var(&f.max, "max", 0, "stop after this many records; 0 means no limit")
 	flags.BoolVar(&f.follow, "follow", false, "keep waiting for new records at the end of the topic")
@@ -162,6 +162,9 @@ func (a *app) consume(ctx context.Context, topic string, f consumeFlags) error {
 	p.isCounter = a.counterDetector(reading, c, topic)
 	if f.ids {
 		p.recordID = r.RecordID
+		if stored, ok := r.(*storedReader); ok {
+			p.kafkaPosition = stored.kafkaPosition
+		}
 	}
 	err = p.print(r, f.max)
 	if e := p.flush(); e != nil {

@@ -16,6 +16,7 @@ type controlled interface {
 	Pause(context.Context) error
 	Resume(context.Context) error
 	PreviewReset(context.Context, client.From) (client.ResetEffect, error)
+	History(context.Context) (client.Backlog, error)
 	Delete(context.Context) error
 }
 
@@ -199,13 +200,15 @@ func (a *app) queueResetCommand() *cobra.Command {
 func (a *app) groupResetCommand() *cobra.Command {
 	cmd := groupKind.command("reset", "Move a consumer group's position forward or back",
 		"The members continue from the given position. A missing group is created there.")
-	return a.resetCommand(groupKind, cmd, toFlag(cmd), func(ctx context.Context, c *client.Client, args []string, to client.From) error {
+	to := toFlag(cmd)
+	a.resetCommand(groupKind, cmd, to, func(ctx context.Context, c *client.Client, args []string, to client.From) error {
 		cursor, err := c.Group(args[0], args[1]).Reset(ctx, to)
 		if err != nil {
 			return err
 		}
 		return a.printCursor(cursor)
 	})
+	return a.withKafkaReset(cmd, to)
 }
 
 // deleteReaderCommand returns the delete subcommand for groups or queues.

@@ -23,7 +23,7 @@ func (a *app) groupCommand() *cobra.Command {
 		GroupID: groupData,
 	}
 	for _, sub := range []*cobra.Command{
-		a.readersCommand("groups", (*client.Admin).Groups), a.groupDescribeCommand(), a.groupResetCommand(),
+		a.readersCommand("groups", (*client.Admin).Groups), a.groupDescribeCommand(), a.historyCommand(groupKind), a.groupResetCommand(),
 		a.pauseCommand(groupKind, true, "Each member commits the records that it has already received, and then stays in the\n"+
 			"group without reading."),
 		a.pauseCommand(groupKind, false, "The members continue from the group's position."),
@@ -71,7 +71,8 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "describe TOPIC GROUP",
 		Short:   "Show the members and lag of a consumer group",
-		Example: "  quire group describe orders billing",
+		Long:    "Show the members and lag of a consumer group. With --kafka, show the offsets and lag of a\nKafka group by partition.",
+		Example: "  quire group describe orders billing\n  quire group describe orders billing --kafka",
 		Args:    cobra.ExactArgs(2),
 	}
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
@@ -98,7 +99,7 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 			return err
 		})
 	})
-	return cmd
+	return withKafkaFlag(cmd, a.run(a.describeKafkaGroup))
 }
 
 // secondsSince returns the seconds elapsed since t, or 0 if t is zero or in the future.

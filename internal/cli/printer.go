@@ -28,6 +28,8 @@ type printer struct {
 	isCounter func(record.Record) bool
 	// recordID, if not nil, returns the ID of the record being printed. It requires --json.
 	recordID func() string
+	// kafkaPosition, if not nil, returns the partition and offset of that record, if it has them.
+	kafkaPosition func() *client.KafkaPosition
 	// reader tracks how much of the output has been read from the pipe. Only group members use it.
 	reader pipeReader
 	// stop cancels the read. It is called when a timed flush fails.
@@ -67,6 +69,11 @@ func (p *printer) record(rec record.Record, version string) error {
 		p.line = jsonl.AppendCounterText(p.line, &rec)
 	default:
 		p.line = p.appendData(p.line, rec.Value)
+	}
+	if p.kafkaPosition != nil {
+		if at := p.kafkaPosition(); at != nil {
+			p.line = jsonl.AddKafkaPosition(p.line, at.Partition, at.Offset)
+		}
 	}
 	if p.recordID != nil {
 		p.line = jsonl.AddField(p.line, "record_id", p.recordID())

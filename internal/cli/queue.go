@@ -40,7 +40,7 @@ func (a *app) queueCommand() *cobra.Command {
 		a.pauseCommand(queueKind, true, "Claims get no records until the queue is resumed. Leases continue, and their records can\n"+
 			"still be acknowledged."),
 		a.pauseCommand(queueKind, false, "Waiting claims continue at once."),
-		a.queuePurgeCommand(), a.queueResetCommand(), a.queueClearMissedCommand(),
+		a.historyCommand(queueKind), a.queuePurgeCommand(), a.queueResetCommand(), a.queueClearMissedCommand(),
 		a.deleteReaderCommand(queueKind, "Delete a queue and its dead letters"),
 	} {
 		cmd.AddCommand(a.withTopicCompletion(sub, cobra.ShellCompDirectiveNoFileComp))

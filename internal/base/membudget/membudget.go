@@ -58,6 +58,8 @@ type Shares struct {
 	// SharedReads limits the cache of decoded batches that the members of a consumer group share. ReadAhead
 	// limits the records that queues prefetch.
 	SharedReads, ReadAhead int64
+	// History limits the samples from the last hour of the groups and queues. It comes out of Values.
+	History int64
 	// BucketReads limits the cache of objects read from the bucket, and BucketUploads the buffers of uploads. See
 	// WithBucket.
 	BucketReads, BucketUploads int64
@@ -116,6 +118,8 @@ func divide(total int64, servers Servers) Shares {
 		Waiting:         part(32, 0, 64*mib),
 		PeerQueue:       part(8, 16*mib, 64*mib),
 	}
+	s.History = min(total/256, 8*mib)
+	s.Values -= s.History
 	if servers.HTTP {
 		s.HTTP = share(8, 24*mib, 512*mib)
 	}
@@ -191,6 +195,7 @@ func (s Shares) List() (list []Share) {
 		{"positions", s.Positions},
 		{"shared_reads", s.SharedReads},
 		{"read_ahead", s.ReadAhead},
+		{"history", s.History},
 		{"bucket_reads", s.BucketReads},
 		{"bucket_uploads", s.BucketUploads},
 		{"connections", s.Connections},

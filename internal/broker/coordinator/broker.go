@@ -32,6 +32,8 @@ type Broker interface {
 	kafkagroups.Broker
 	health
 	placer
+	// CountAppended counts the records of a topic in consecutive intervals of append time.
+	CountAppended(ctx context.Context, topic string, from, length ident.Timestamp, intervals int) ([]uint64, error)
 	// Deletions returns how many topics have been deleted.
 	Deletions() uint64
 	// EndRemoteClaims calls EndLocalClaims on the other brokers, as far as they can be reached.

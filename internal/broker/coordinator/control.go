@@ -25,6 +25,8 @@ func (c *Coordinator) validate(ctx context.Context, m wire.Message) error {
 		return c.groups.CheckJoin(ctx, m)
 	case *quirev1.AlterQueueRequest:
 		return queues.CheckSettings(m.GetSettings().GetValues())
+	case *quirev1.ReaderHistoryRequest:
+		return c.requireHistory()
 	case *quirev1.JobRequest:
 		return queues.CheckJob(m)
 	case *quirev1.ResetGroupRequest, *quirev1.ResetQueueRequest:

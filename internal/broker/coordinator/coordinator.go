@@ -9,6 +9,7 @@
 //
 //	coord      the lifetime, timeouts and errors that all of them share
 //	backlog    measuring the lag of a cursor
+//	trend      the last hour of those measurements
 //	directory  finding a stored state
 //	session    owning a stored state: takeover, fenced writes and handover
 //	txn        transactions
@@ -57,6 +58,8 @@ type Config struct {
 	ReadAheadBytes int64
 	// KafkaGroupBytes limits the memory of the loaded Kafka groups. Default 64 MiB.
 	KafkaGroupBytes int64
+	// HistoryBytes limits the memory for the last hour of the groups and queues. Default 8 MiB.
+	HistoryBytes int64
 	// RestAfter is how long a queue must be idle before it releases its prefetched records. Default 10 s.
 	RestAfter time.Duration
 	// MaxLine limits how many unacknowledged records with the same key an ordered queue holds in memory.
@@ -94,6 +97,7 @@ func (cfg Config) withDefaults() Config {
 	cfg.MaxReaders = cmp.Or(cfg.MaxReaders, queuesettings.MaxQueues)
 	cfg.MaxWaiting = cmp.Or(cfg.MaxWaiting, 20_000)
 	cfg.KafkaGroupBytes = cmp.Or(cfg.KafkaGroupBytes, 64<<20)
+	cfg.HistoryBytes = cmp.Or(cfg.HistoryBytes, 8<<20)
 	if cfg.OnLimit == nil {
 		cfg.OnLimit = func(string) {}
 	}
@@ -115,6 +119,7 @@ type Coordinator struct {
 	groups   *groups.Service
 	queues   *queues.Service
 	kafka    *kafkagroups.Service
+	history  *historian
 	// services holds the implementation of each kind of session that belongs to a topic.
 	services map[directory.Kind]service
 	waits    waitLimit
@@ -139,7 +144,8 @@ func New(b Broker, cfg Config) *Coordinator {
 	c.waits = waitLimit{max: cfg.MaxWaiting, waiting: map[waitKey]int{}}
 	c.env = coord.NewEnv(b.Log(), b.Registry(), cfg.Quotas)
 	c.dir = directory.New(c.env, b)
-	c.sessions = session.NewTable(c.env, b, c.dir, session.Config{
+	c.history = newHistorian(c)
+	c.sessions = session.NewTable(c.env, b, c.dir, c.history, session.Config{
 		MaintenanceEvery: cfg.MaintenanceEvery, MinBaseBytes: cfg.MinBaseBytes, MaxReaders: cfg.MaxReaders,
 	})
 	// Unfinished transactions may use as much memory as prefetched records, which have a share of the memory budget.
@@ -174,6 +180,7 @@ func (c *Coordinator) Start() {
 	c.env.Go(c.relays.Run)
 	c.env.Go(c.sessions.Run)
 	c.env.Go(c.kafka.Run)
+	c.env.Go(c.history.run)
 	c.env.Go(c.maintainTopics)
 	c.env.Go(c.placementLoop)
 	c.env.Go(c.spreadLoop)

@@ -15,6 +15,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/queuesettings"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 	rq "github.com/quirelog/quire/internal/state/queue"
@@ -39,6 +40,10 @@ func targetOf(m wire.Message) (s session.Target, ok bool) {
 		s = session.KafkaTarget(m.Tenant, m.Group)
 		s.Creates = kafkagroups.Creates(m)
 		return s, true
+	case *quirev1.ReaderHistoryRequest:
+		if name, err := catalog.ParseName(m.Topic); m.Kafka {
+			return session.KafkaTarget(name.Tenant, m.Group), err == nil
+		}
 	case *peerpb.MoveReaderRequest:
 		if m.KafkaGroup != "" {
 			return session.KafkaTarget(m.Tenant, m.KafkaGroup), true

@@ -3,10 +3,12 @@ package logreader
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/cursors"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/record"
@@ -28,6 +30,14 @@ type StoredRecord struct {
 	Cursor string
 	// Counter is set if the value is an encoded change of a counter.
 	Counter bool
+	// Kafka is set in a partitioned topic, except for the records from before it had partitions.
+	Kafka *KafkaPosition
+}
+
+// KafkaPosition is where Kafka clients find a record.
+type KafkaPosition struct {
+	Partition int32
+	Offset    int64
 }
 
 // Size returns the approximate size of the record in a response.
@@ -44,6 +54,11 @@ func (b *Browser) storedRecord(in ident.RangeID, h *batch.Header, v *batch.View,
 	r := StoredRecord{
 		Record: v.ToRecord(), ID: queue.RecordID(b.id, keyindex.Place{Range: in, Offset: v.Offset}, v.AppendTime),
 		Version: keyindex.VersionOf(h, v).String(), Counter: v.Kind == batch.Delta || v.Kind == batch.Checkpoint,
+	}
+	if state := b.topic.State(); state.Info.Partitioned() {
+		if i := slices.IndexFunc(state.ActiveRanges, func(cr *catalog.Range) bool { return cr.ID == in }); i >= 0 {
+			r.Kafka = &KafkaPosition{int32(i), int64(h.UserBefore) + int64(v.Offset-h.Base)}
+		}
 	}
 	if len(before.Entries) <= maxRecordCursorEntries {
 		if token := before.Encode(); len(token) <= maxRecordCursor {

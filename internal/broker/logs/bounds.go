@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -81,4 +82,17 @@ func (rd *Reader) PartitionedTopics() (ids []ident.TopicID) {
 		}
 	})
 	return ids
+}
+
+// CountAppended counts the readable records of a topic in consecutive intervals of append time, the first of which begins at from.
+func (rd *Reader) CountAppended(ctx context.Context, topic string, from, length ident.Timestamp, intervals int) ([]uint64, error) {
+	t, err := rd.cfg.Topics.Lookup(topic)
+	if err != nil {
+		return nil, err
+	}
+	to := from + length*ident.Timestamp(intervals)
+	h, err := t.Log().Browser().Histogram(ctx, logreader.HistogramRequest{
+		From: logreader.Start{Kind: logreader.StartTime, Time: from}, To: logreader.Start{Kind: logreader.StartTime, Time: to}, Steps: intervals,
+	}, to)
+	return h.Counts, err
 }

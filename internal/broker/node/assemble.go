@@ -63,6 +63,7 @@ func (b *Broker) assembleCoordinator(servers Servers) {
 	cfg := b.cfg.Coordinator
 	// A node without the Kafka port has no share for Kafka groups, but may have to coordinate some.
 	cfg.KafkaGroupBytes, cfg.OnLimit = cmp.Or(cfg.KafkaGroupBytes, b.cfg.Memory.KafkaGroups, b.cfg.Memory.Total/32), b.metrics.Limit
+	cfg.HistoryBytes = cmp.Or(cfg.HistoryBytes, b.cfg.Memory.History)
 	if servers.Quotas != nil {
 		cfg.Quotas = servers.Quotas
 	}

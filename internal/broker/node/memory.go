@@ -54,6 +54,7 @@ func (b *Broker) reportBudget() {
 	b.ReportMemory("key_index", b.Topics.KeyIndexBytes)
 	b.ReportMemory("values", b.Keys.ValueCacheBytes)
 	b.ReportMemory("read_ahead", b.Coordinator.ReadAheadBytes)
+	b.ReportMemory("history", b.Coordinator.HistoryBytes)
 	b.ReportMemory("kafka_groups", b.Coordinator.KafkaGroupBytes)
 	b.ReportMemory("tail", b.store.TailBytes)
 	b.ReportMemory("positions", b.Topics.ReadCache().PositionBytes)

@@ -1,5 +1,7 @@
 package jsonl
 
+import "strconv"
+
 // Histogram is the JSON form of a topic's record counts by append time.
 type Histogram struct {
 	From   string   `json:"from"`
@@ -28,4 +30,10 @@ func AddField(dst []byte, name, value string) []byte {
 	}
 	dst = append(AppendString(append(dst[:len(dst)-1], ','), name), ':')
 	return append(AppendString(dst, value), '}')
+}
+
+// AddKafkaPosition adds a record's partition and Kafka offset to the JSON object at the end of dst.
+func AddKafkaPosition(dst []byte, partition int32, offset int64) []byte {
+	dst = strconv.AppendInt(append(dst[:len(dst)-1], `,"kafka":{"partition":`...), int64(partition), 10)
+	return append(strconv.AppendInt(append(dst, `,"offset":`...), offset, 10), "}}"...)
 }

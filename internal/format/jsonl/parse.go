@@ -34,7 +34,7 @@ var (
 // records can be read back.
 var fields = []string{
 	"type", "key", "value", "headers", "time", "append_time", "deleted", "expires", "not_before", "version", "written", "record_id",
-	"delta", "sum",
+	"delta", "sum", "kafka",
 }
 
 // Parse decodes a JSON object into rec. Fields that are absent or null leave rec unchanged. The record may

@@ -44,6 +44,8 @@ type Group struct {
 	// State and UncommittedPartitions are set only for a Kafka group. The lag omits those partitions.
 	State                 string `json:"state,omitempty"`
 	UncommittedPartitions uint32 `json:"uncommitted_partitions,omitempty"`
+	// Partitions lists all partitions of a Kafka group's topic.
+	Partitions []PartitionLag `json:"partitions,omitempty"`
 }
 
 // Member is the JSON form of a member of a group.
@@ -59,7 +61,7 @@ func MemberName(id uint64, name string) string { return cmp.Or(name, strconv.For
 // GroupOf renders the description of a group.
 func GroupOf(m *quirev1.DescribeGroupResponse) Group {
 	out := Group{Lag: lagOf(m.Lag), Cursor: m.Cursor, Members: []Member{}, Paused: m.Paused, Missed: m.Missed, Retention: retentionRiskOf(m.Retention)}
-	out.State, out.UncommittedPartitions = m.KafkaState, m.UncommittedParts
+	out.State, out.UncommittedPartitions, out.Partitions = m.KafkaState, m.UncommittedParts, partitionLagsOf(m.Partitions)
 	for _, member := range m.Members {
 		out.Members = append(out.Members, Member{MemberName(member.Member, member.Name), member.Parts, lagOf(member.Lag)})
 	}

@@ -38,6 +38,10 @@ func (s *Session) Serve(ctx context.Context, req wire.Message) (wire.Message, er
 		return s.Groups().Sync(ctx, m)
 	case *quirev1.DescribeGroupRequest:
 		return s.Groups().Describe(ctx, m)
+	case *quirev1.ResetKafkaGroupRequest:
+		return s.Groups().ResetKafka(ctx, m)
+	case *quirev1.ReaderHistoryRequest:
+		return s.ReaderHistory(ctx, m)
 	case *quirev1.ListReadersRequest:
 		if m.Queues {
 			return s.Queues().List(ctx, m.Topic, m.After)

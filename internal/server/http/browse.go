@@ -149,6 +149,9 @@ func appendStoredRecord(dst []byte, r *api.StoredRecord, withVersion bool) []byt
 	} else {
 		dst = jsonl.AppendRecord(dst, &r.Record, version)
 	}
+	if r.Kafka != nil {
+		dst = jsonl.AddKafkaPosition(dst, r.Kafka.Partition, r.Kafka.Offset)
+	}
 	return jsonl.AddField(jsonl.AddField(dst, "record_id", r.ID), "cursor", r.Cursor)
 }
 

@@ -78,7 +78,7 @@ const (
 
 // table returns all routes of the client API.
 func table() []route {
-	all := slices.Concat(recordRoutes(), keyRoutes(), queueRoutes(), jobRoutes(), groupRoutes(), inspectionRoutes(), streamRoutes(), adminRoutes(),
+	all := slices.Concat(recordRoutes(), keyRoutes(), queueRoutes(), jobRoutes(), groupRoutes(), progressRoutes(), inspectionRoutes(), streamRoutes(), adminRoutes(),
 		helpRoutes(), accessRoutes(), loginRoutes(), diagnosisRoutes(), transactionRoutes())
 	for i := range all {
 		all[i].parts = strings.Split(all[i].path[1:], "/")
@@ -228,10 +228,6 @@ func groupRoutes() []route {
 		{
 			method: http.MethodGet, path: groupPath, access: reads, serve: (*request).describeGroup, responseBodies: []any{view.Group{}},
 			summary: "Describe a group, including its members and their lag",
-		},
-		{
-			method: http.MethodGet, path: topicPath + "/kafka-groups/{group}", access: reads, serve: (*request).describeKafkaGroup,
-			responseBodies: []any{view.Group{}}, summary: "Describe the progress of a Kafka consumer group in a topic",
 		},
 	}
 }

@@ -35,6 +35,9 @@ func storedRecord(r *api.StoredRecord) *quirev1.StoredRecord {
 		TimeUs: r.Time.UnixMicro(), AppendTimeUs: int64(ident.TimestampOf(r.AppendTime)),
 		NotBeforeUs: int64(ident.TimestampOf(r.NotBefore)), ExpiresUs: int64(ident.TimestampOf(r.Expires)),
 	}
+	if r.Kafka != nil {
+		m.Kafka = &quirev1.KafkaPosition{Partition: r.Kafka.Partition, Offset: r.Kafka.Offset}
+	}
 	for _, h := range r.Headers {
 		m.Headers = append(m.Headers, &quirev1.StoredHeader{Name: []byte(h.Key), Value: h.Value})
 	}

@@ -1,9 +1,13 @@
 package ownership
 
+import "github.com/quirelog/quire/internal/base/ident"
+
 // Stored is a decoded value of a state store, with its version. The version is empty if the key is absent.
 type Stored struct {
 	Value
 	Version string
+	// Written is when the value was stored.
+	Written ident.Timestamp
 }
 
 // Found reports whether the key exists.

@@ -32,7 +32,7 @@ const (
 )
 
 // cacheShares are the shares of the memory budget whose entries stay until newer ones evict them.
-var cacheShares = []string{"tail", "values", "positions", "shared_reads", "bucket_reads", "redis_streams", "kafka_groups"}
+var cacheShares = []string{"tail", "values", "positions", "shared_reads", "bucket_reads", "redis_streams", "kafka_groups", "history"}
 
 // residualBytes returns the memory of a share that the node's internal topics may keep. A key takes less memory in the
 // index than twice its record's size on disk.

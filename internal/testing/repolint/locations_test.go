@@ -22,6 +22,11 @@ var operatorTypes = []string{
 	"TopicHealth", "Vnode", "RestoreLayout", "RestoreTarget", // both
 }
 
+// mayExpose reports whether a name of a type or message may be a location term. Kafka's clients see partitions and offsets anyway.
+func mayExpose(owner, name string) bool {
+	return slices.Contains(operatorTypes, owner) || strings.Contains(owner, "Kafka") || owner == "DescribeGroupResponse" && name == "partitions"
+}
+
 // TestPublicNamesHideStorageLocations checks that names in the public packages and the protocol do not expose
 // storage locations.
 func TestPublicNamesHideStorageLocations(t *testing.T) {
@@ -31,7 +36,7 @@ func TestPublicNamesHideStorageLocations(t *testing.T) {
 func locationProblems(t *tree) (problems []string) {
 	for _, s := range t.public() {
 		check := func(n *ast.Ident, owner string) {
-			if word := locationTermIn(n.Name); n.IsExported() && word != "" && !slices.Contains(operatorTypes, owner) {
+			if word := locationTermIn(n.Name); n.IsExported() && word != "" && !mayExpose(owner, n.Name) {
 				problems = append(problems, fmt.Sprintf("%s: %s exposes a storage location (%s)", t.at(n.Pos()), n.Name, word))
 			}
 		}
@@ -96,7 +101,7 @@ func messageProblems(name, text string) (problems []string) {
 		} else if m := field.FindStringSubmatch(line); m != nil {
 			n = m[1]
 		}
-		if word := locationTermIn(n); word != "" && !slices.Contains(operatorTypes, owner) {
+		if word := locationTermIn(n); word != "" && !mayExpose(owner, n) {
 			problems = append(problems, fmt.Sprintf("%s:%d: %s exposes a storage location (%s)", name, i+1, n, word))
 		}
 	}

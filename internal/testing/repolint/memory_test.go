@@ -18,6 +18,7 @@ func TestSizingPageListsMemoryShares(t *testing.T) {
 		"positions":        "position index of logs with `key-index`, 2 bytes per record; in up to a quarter, the record times that Kafka seeks have read, 16 bytes per MiB | the least recently used are evicted",
 		"shared_reads":     "batches that the members of a group share | the oldest are evicted",
 		"read_ahead":       "prefetched records of queues | queues read on demand",
+		"history":          "the last hour of groups and queues, 8 KiB each | further ones are recorded once they are viewed",
 		"connections":      fmt.Sprintf("%d KiB for each connection to any port | new connections are rejected", membudget.ConnectionBytes>>10),
 		"native_requests":  "incoming batches | the broker stops reading",
 		"native_responses": "outgoing responses | reads wait",

@@ -74,7 +74,7 @@ func parseStored(v *kv.KeyValue) (ownership.Stored, error) {
 		return ownership.Stored{}, nil
 	}
 	value, err := ownership.ParseValue(v.Value)
-	return ownership.Stored{Value: value, Version: v.Version}, err
+	return ownership.Stored{Value: value, Version: v.Version, Written: v.Written}, err
 }
 
 // RandomSerial returns a random number for a stored value, which leaves room to count upwards.

@@ -92,24 +92,27 @@ func (svc *Service) describe(ctx context.Context, s *kafkagroup.State, t Topic) 
 	}
 	out := &quirev1.DescribeGroupResponse{
 		Cursor: p.at.Encode(), Lag: p.Lag, Missed: p.Missed, Retention: p.Retention,
-		KafkaState: s.Phase().String(), UncommittedParts: uint32(len(p.ends) - len(p.offsets)),
+		KafkaState: s.Phase().String(), UncommittedParts: uint32(len(p.ends) - len(p.offsets)), Partitions: p.partitions(),
 	}
 	for _, m := range s.Members() {
 		if !s.Reads(m, t.Name.Topic) {
 			continue
 		}
-		partitions := m.Partitions(t.Name.Topic)
+		name, partitions := strings.ToValidUTF8(m.ID, "?"), m.Partitions(t.Name.Topic)
 		offsets := map[int32]int64{}
 		for _, partition := range partitions {
 			if offset, ok := p.offsets[partition]; ok {
 				offsets[partition] = offset
+			}
+			if partition >= 0 && int(partition) < len(out.Partitions) { // the assignment is a client's
+				out.Partitions[partition].Member = name
 			}
 		}
 		lag, err := svc.lag(ctx, t, p.at.Share(keyRangesOf(p, offsets)), p.behind(offsets))
 		if err != nil {
 			return nil, err
 		}
-		out.Members = append(out.Members, &quirev1.GroupMember{Name: strings.ToValidUTF8(m.ID, "?"), Parts: uint32(len(partitions)), Lag: lag})
+		out.Members = append(out.Members, &quirev1.GroupMember{Name: name, Parts: uint32(len(partitions)), Lag: lag})
 	}
 	return out, nil
 }
@@ -131,9 +134,25 @@ type Progress struct {
 // behind returns the number of records from the given offsets on.
 func (p *Progress) behind(offsets map[int32]int64) (records uint64) {
 	for partition, offset := range offsets {
-		records += uint64(max(p.ends[partition]-max(offset, p.starts[partition]), 0))
+		records += p.behindIn(partition, offset)
 	}
 	return records
+}
+
+func (p *Progress) behindIn(partition int32, offset int64) uint64 {
+	return uint64(max(p.ends[partition]-max(offset, p.starts[partition]), 0))
+}
+
+// partitions returns the progress in each partition, without the members.
+func (p *Progress) partitions() []*quirev1.KafkaPartitionLag {
+	list := make([]*quirev1.KafkaPartitionLag, len(p.ends))
+	for i := range int32(len(list)) {
+		list[i] = &quirev1.KafkaPartitionLag{Partition: i, Start: p.starts[i], End: p.ends[i]}
+		if offset, ok := p.offsets[i]; ok {
+			list[i].Offset, list[i].Lag = &offset, p.behindIn(i, offset)
+		}
+	}
+	return list
 }
 
 // Measure returns the progress of a group in a topic.

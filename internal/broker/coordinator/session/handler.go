@@ -5,6 +5,8 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/ownership"
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
@@ -69,6 +71,21 @@ func (NoHooks) OnDurable()                        {}
 func (NoHooks) OnClose(error)                     {}
 func (NoHooks) Admit(rq.Part, wire.Message) error { return nil }
 func (NoHooks) Pinned() bool                      { return false }
+
+// Observer follows the stored states of all sessions, in order to record their history. Only History may block, or take a
+// session's lock.
+type Observer interface {
+	// OnLoad is called when a session has read its state, which is absent for a new group or queue.
+	OnLoad(s *Target, stored *ownership.Stored)
+	// OnWrite is called after each durable write. changed is false if the write only took ownership of the stored state.
+	OnWrite(s *Target, version string, changed bool)
+	// OnDelete is called when a session closes because its group or queue is being deleted.
+	OnDelete(s *Target)
+	// OnShardChange is called for the first shard of a queue when another one has changed.
+	OnShardChange(s *Target)
+	// History serves a request for a group or queue that this broker owns.
+	History(ctx context.Context, s *Target, m *quirev1.ReaderHistoryRequest) (*quirev1.ReaderHistoryResponse, error)
+}
 
 // Outbox holds a session's unfinished transactions, whose entries are stored atomically with its state. Take and
 // Abandon are called with the session's lock held, and the other methods without it.

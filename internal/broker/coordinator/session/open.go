@@ -41,6 +41,8 @@ func (s *Session) acquire() error {
 	if err != nil {
 		return err
 	}
+	s.table.observer.OnLoad(&s.Target, l.Current())
+	s.altered = isNew || s.restored || found.Repaired
 	var inherited []byte
 	if s.restored || found.Repaired {
 		// This takes time in proportion to the delayed jobs and dead letters, so a timeout could fail it for ever.

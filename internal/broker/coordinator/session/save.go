@@ -112,6 +112,9 @@ func (s *Session) saveOnce() (more bool) {
 	s.mu.Unlock()
 	s.shrink(&w, whole)
 	result := s.put(&w, withEntries)
+	if result.Err == nil {
+		s.table.observer.OnWrite(&s.Target, result.Version, s.altered || s.IsOpened())
+	}
 	s.mu.Lock()
 
 	c := s.owner.EndWrite(&w, result)

@@ -37,6 +37,8 @@ type Session struct {
 	takeoverEpoch ident.Epoch
 	// restored is true if the loaded state comes from a backup.
 	restored bool
+	// altered is true if the takeover stores another state than it has loaded.
+	altered bool
 	// size is the size of the last encoded state, used to preallocate the next. Only the goroutine that writes the state
 	// uses it and delta.
 	size  int
@@ -142,6 +144,9 @@ func (s *Session) Close(err error) {
 // onClose is called once, when the owner has closed. The caller must hold s.mu.
 func (s *Session) onClose() {
 	s.table.forget(s.id())
+	if s.Err() == error(coord.ErrDeleted) {
+		s.table.observer.OnDelete(&s.Target)
+	}
 	s.outbox.Abandon()
 	s.handler.OnClose(s.Err())
 	s.handler.Notify()

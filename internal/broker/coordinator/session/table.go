@@ -45,6 +45,7 @@ type Table struct {
 	env      *coord.Env
 	b        Broker
 	dir      *directory.Directory
+	observer Observer
 	cfg      Config
 	services map[directory.Kind]Service
 	writes   prometheus.Counter
@@ -65,9 +66,9 @@ type Table struct {
 }
 
 // NewTable returns an empty table. The caller must register a Service for each kind, and then call Run.
-func NewTable(env *coord.Env, b Broker, dir *directory.Directory, cfg Config) *Table {
+func NewTable(env *coord.Env, b Broker, dir *directory.Directory, observer Observer, cfg Config) *Table {
 	t := &Table{
-		env: env, b: b, dir: dir, cfg: cfg, services: map[directory.Kind]Service{},
+		env: env, b: b, dir: dir, observer: observer, cfg: cfg, services: map[directory.Kind]Service{},
 		sessions: map[sessionID]*Session{}, readerCounts: map[string]readerCount{},
 		writes: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "quire_reader_writes_total", Help: "Total number of writes of group and queue state.",
@@ -121,6 +122,13 @@ func (t *Table) Serve(ctx context.Context, to *Target, m wire.Message) (wire.Mes
 	}
 	if _, ok := m.(*quirev1.DeleteReaderRequest); ok {
 		return &quirev1.DeleteReaderResponse{}, s.handler.Delete(ctx)
+	}
+	if history, ok := m.(*quirev1.ReaderHistoryRequest); ok {
+		return t.observer.History(ctx, &s.Target, history)
+	}
+	if part, ok := m.(*peerpb.QueuePartRequest); ok && part.Kind == peerpb.QueuePartRequest_KIND_NOTE_CHANGE {
+		t.observer.OnShardChange(&s.Target)
+		return &peerpb.QueuePartResponse{}, nil
 	}
 	if err := s.handler.Admit(to.Part, m); err != nil {
 		return nil, err

@@ -54,11 +54,17 @@ func (s stores) StateStore(context.Context, string) (*statestore.Store, error) {
 	return statestore.New(s.keys), nil
 }
 
+type noObserver struct{ Observer }
+
+func (noObserver) OnLoad(*Target, *ownership.Stored) {}
+func (noObserver) OnWrite(*Target, string, bool)     {}
+func (noObserver) OnDelete(*Target)                  {}
+
 func newTestBroker(t *testing.T, keys *sharedKeys) *testBroker {
 	b := &testBroker{keys: keys}
 	env := coord.NewEnv(slog.Default(), prometheus.NewRegistry(), nil)
 	t.Cleanup(env.Close)
-	b.table = NewTable(env, b, directory.New(env, stores{keys: b}), Config{MinBaseBytes: 1 << 20, MaxReaders: 1})
+	b.table = NewTable(env, b, directory.New(env, stores{keys: b}), noObserver{}, Config{MinBaseBytes: 1 << 20, MaxReaders: 1})
 	b.table.Register(directory.Group, b)
 	return b
 }
