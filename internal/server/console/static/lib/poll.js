@@ -79,7 +79,10 @@ export function useDebounced(value) {
 	return settled;
 }
 
-/** @typedef {{time: number, values: number[]}} Sample */
+/**
+ * `joined` is set if the time since the previous sample is known, however long it is.
+ * @typedef {{time: number, values: number[], joined?: boolean, estimated?: boolean}} Sample
+ */
 
 /** The time that charts of sampled figures cover, in milliseconds. */
 const historyLength = 300_000;

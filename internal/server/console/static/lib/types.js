@@ -46,6 +46,7 @@
  * @typedef {{
  *   key: Bytes, value: Bytes, headers: Record<string, Bytes | Bytes[]>, time: string, append_time: string,
  *   record_id: string, cursor?: string, deleted?: boolean, delta?: Int, sum?: Int, expires?: string, not_before?: string,
+ *   kafka?: {partition: number, offset: Int},
  * }} LogRecord
  * @typedef {LogRecord & {id: string, attempts?: number, attempt?: number, died?: string, reason?: string,
  *   until?: string, consumer?: string}} Job
@@ -60,7 +61,11 @@
  * @typedef {Lag & {topic: string, kind: string, name: string, paused?: boolean, members?: number, dead?: Int, state?: string,
  *   error?: string, counts?: Counts, missed?: Int, retention?: {setting: string, limit: string, percent: number}}} Reader
  * @typedef {{readers: Reader[], cursor?: string, partial?: boolean}} ReaderPage
- * @typedef {Lag & {paused?: boolean, state?: string, uncommitted_partitions?: number, members: (Lag & {member: string, parts: number})[]}} Group
+ * @typedef {{partition: number, offset?: Int, start_offset: Int, end_offset: Int, lag_records?: Int, member?: string}} PartitionLag
+ * @typedef {Lag & {paused?: boolean, state?: string, uncommitted_partitions?: number, members: (Lag & {member: string, parts: number})[],
+ *   partitions?: PartitionLag[]}} Group
+ * @typedef {{time: string, lag_records: Int, ready?: Int, leased?: Int, retrying?: Int, estimated?: boolean, after_gap?: boolean}} HistoryPoint
+ * @typedef {{from: string, to: string, points: HistoryPoint[], limited?: boolean}} History
  * @typedef {{
  *   depth: Int, in_flight: Int, delayed: Int, dead: Int, missed: Int, oldest_seconds: number, paused?: boolean,
  *   settings: Record<string, string>, consumers?: {name: string, in_flight: Int, idle_seconds: number}[],

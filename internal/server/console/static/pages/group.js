@@ -1,31 +1,35 @@
 import { get } from '../lib/api.js';
-import { count, duration, plural, rate } from '../lib/format.js';
-import { usePoll, useSamples } from '../lib/poll.js';
+import { count, duration, plural } from '../lib/format.js';
+import { usePoll } from '../lib/poll.js';
 import { lagThreshold } from '../lib/problems.js';
 import { topicLink } from '../lib/router.js';
 import { usePermissions } from '../lib/session.js';
 import { command } from '../lib/shell.js';
 import { html } from '../lib/view.js';
-import { LineChart } from '../ui/chart.js';
 import { Command } from '../ui/command.js';
+import { HistoryChart } from '../ui/history.js';
 import { Badge, Card, Header, Stat } from '../ui/page.js';
 import { Diagnosis } from '../ui/problem.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { table } from '../ui/table.js';
+import { Inline } from '../ui/value.js';
+import { KafkaReset, Partitions } from './kafkagroup.js';
 import { ReaderActions, readerRoute } from './readeractions.js';
 import { lagRecords, secondsCell } from './readers.js';
 
-/** @import {Group} from '../lib/types.js' */
+/** @import {Group, HistoryPoint} from '../lib/types.js' */
 
 /** @param {Group} g */
 const offsetsNote = ({ uncommitted_partitions: n }) => (n ? `no offset in ${plural(n, 'partition')}` : 'every partition has an offset');
+
+/** @param {Group | HistoryPoint} of */
+const lagOf = (of) => [Number(of.lag_records)];
 
 /** @param {{topic: string, name: string, kafka?: boolean}} props */
 export function GroupPage({ topic, name, kafka }) {
 	const reader = { topic, kind: kafka ? 'kafka-group' : 'group', name };
 	/** @type {import('../lib/poll.js').Polled<Group>} */
 	const group = usePoll((signal) => get(readerRoute(reader), { signal }), [topic, name, kafka], 1000);
-	const samples = useSamples(group, (g) => [Number(g.lag_records)]);
 	const may = usePermissions(topic).data;
 	const render = (/** @type {Group} */ g) => html`
 		<div class="stats">
@@ -35,12 +39,13 @@ export function GroupPage({ topic, name, kafka }) {
 			${kafka && html`<${Stat} label="State" value=${g.state?.endsWith('Rebalance') ? 'Rebalancing' : g.state} note=${offsetsNote(g)} />`}
 		</div>
 		<div class="columns">
-			<${Card} title="Lag over time"><${LineChart} samples=${samples} names=${['Records']} format=${rate} /><//>
+			<${HistoryChart} title="Lag over time" route=${readerRoute(reader)} names=${['Records']} live=${group} measure=${lagOf} pick=${lagOf} />
 			<${Diagnosis} ...${reader} seconds=${g.lag_seconds} />
 		</div>
+		${g.partitions && html`<${Partitions} of=${g.partitions} />`}
 		<${Card} title="Members">
 			${table(g.members.map((member, i) => ({ ...member, i })), [
-				['Name', (m) => m.member, 'fill'],
+				['Name', (m) => html`<${Inline} of=${m.member} />`, 'fill'],
 				[kafka ? 'Partitions' : 'Parts', (m) => count(m.parts), 'number wide'],
 				['Lag', lagRecords, 'number'],
 				['Behind', secondsCell(g.members), 'number'],
@@ -52,8 +57,9 @@ export function GroupPage({ topic, name, kafka }) {
 	return html`
 		<${Header} title=${name} crumbs=${[['Groups', '#/groups']]} badges=${group.data?.paused && html`<${Badge} tone="warning">paused<//>`}
 			lead=${html`${kafka ? 'Kafka consumer group' : 'Consumer group'} of <a href=${topicLink(topic)}>${topic}</a>`}>
+			${may && group.data?.partitions && html`<${KafkaReset} reader=${reader} partitions=${group.data.partitions} permission=${may.share} />`}
 			${!kafka && may && group.data && html`<${ReaderActions} reader=${reader} paused=${group.data.paused} permission=${may.manage} />`}
 		<//>
 		<${Loaded} from=${group}>${render}<//>
-		<${Command} line=${kafka ? command('readers', [topic]) : command('group describe', [topic, name])} />`;
+		<${Command} line=${command('group describe', [topic, name], { kafka })} />`;
 }

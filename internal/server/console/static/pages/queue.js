@@ -1,14 +1,14 @@
 import { get, request } from '../lib/api.js';
 import { count, duration, plural, rate } from '../lib/format.js';
-import { usePoll, useSamples } from '../lib/poll.js';
+import { usePoll } from '../lib/poll.js';
 import { lagThreshold } from '../lib/problems.js';
 import { readerLink, topicLink, useRoute } from '../lib/router.js';
 import { usePermissions } from '../lib/session.js';
 import { command } from '../lib/shell.js';
 import { html } from '../lib/view.js';
 import { Action, Form } from '../ui/action.js';
-import { LineChart } from '../ui/chart.js';
 import { Command } from '../ui/command.js';
+import { HistoryChart } from '../ui/history.js';
 import { Badge, Card, Header, Stat, Tabs } from '../ui/page.js';
 import { Diagnosis } from '../ui/problem.js';
 import { Settings } from '../ui/settings.js';
@@ -21,7 +21,7 @@ import { ReaderActions, readerRoute } from './readeractions.js';
 import { jobCount } from './readers.js';
 
 /**
- * @import {Queue, TopicPermissions} from '../lib/types.js'
+ * @import {HistoryPoint, Queue, TopicPermissions} from '../lib/types.js'
  * @import {Name} from './readeractions.js'
  */
 
@@ -33,7 +33,6 @@ export function QueuePage({ topic, name }) {
 	const reader = { topic, kind: 'queue', name };
 	/** @type {import('../lib/poll.js').Polled<Queue>} */
 	const queue = usePoll((signal) => get(readerRoute(reader), { signal }), [topic, name], 1000);
-	const samples = useSamples(queue, (q) => [Number(q.counts?.ready ?? q.depth), Number(q.in_flight)]);
 	const may = usePermissions(topic).data;
 	const render = (/** @type {Queue} */ q) => html`
 		<div class="stats sixths">
@@ -52,7 +51,9 @@ export function QueuePage({ topic, name }) {
 			<${Stat} label="Limits" ...${limits(q)} />
 		</div>
 		<div class="columns">
-			<${Card} title="Jobs over time"><${LineChart} samples=${samples} names=${[q.counts ? 'Ready' : 'Depth', 'In flight']} format=${rate} /><//>
+			<${HistoryChart} title="Jobs over time" route=${readerRoute(reader)} live=${queue} names=${[q.counts ? 'Ready' : 'Depth', 'In flight', 'Retrying']}
+				measure=${(/** @type {Queue} */ { counts, depth, in_flight }) => [counts?.ready ?? depth, in_flight, counts?.retrying ?? 0].map(Number)}
+				pick=${(/** @type {HistoryPoint} */ p) => [p.ready, p.leased, p.retrying]} />
 			<${Diagnosis} ...${reader} seconds=${q.oldest_seconds} />
 		</div>
 		<${Tabs} tabs=${tabs.map(([id, label]) => [id, label, `${readerLink(reader)}?tab=${id}`])} current=${tab} />

@@ -43,7 +43,7 @@ export function ReaderActions({ reader, paused, dead = 0, permission }) {
 }
 
 /** @param {Preview} preview */
-function describe({ skipped, repeated, leased = 0, estimated }) {
+export function describeReset({ skipped, repeated, leased = 0, estimated }) {
 	const records = (/** @type {Int} */ n) => `${estimated && Number(n) > 0 ? 'about ' : ''}${plural(n, 'record')}`;
 	const leases = Number(leased) > 0 ? ` It ends ${plural(leased, 'lease')}.` : '';
 	return `This skips ${records(skipped)} and delivers ${records(repeated)} again.${leases}`;
@@ -56,7 +56,7 @@ function ResetForm({ reader }) {
 	const { fields, position, preview } = usePosition('Move to', presets, (to, signal) => post(route, { query: { 'dry-run': true }, json: { to }, signal }));
 	const headers = useMemo(idempotencyKey, [position]);
 	return html`
-		<${Form} submit="Reset" ready=${Boolean(preview)} loses=${preview && describe(preview)}
+		<${Form} submit="Reset" ready=${Boolean(preview)} loses=${preview && describeReset(preview)}
 			command=${command(`${reader.kind} reset`, [reader.topic, reader.name], { to: position })}
 			run=${() => post(route, { json: { to: position }, headers }).then(() => `Reset ${reader.name}`)}>
 			${fields}

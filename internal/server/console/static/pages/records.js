@@ -115,8 +115,11 @@ function recordTable({ rows, older }, filtered, openID) {
 	const empty = filtered
 		? html`<${Empty} title="No matching records${older ? ' so far' : ''}">${older ? 'Older records may match.' : 'Try a different filter.'}<//>`
 		: html`<${Empty} title="No records">Write a test record, or start the live tail to wait for the first one.<//>`;
+	/** @type {import('../ui/table.js').Column<Row>[]} */
+	const kafka = [['Partition', cell((r) => r.kafka?.partition), 'number wide'], ['Offset', cell((r) => r.kafka && String(r.kafka.offset)), 'number wide']];
 	return table(rows, [
 		['Appended', cell(link)],
+		...(rows.some((row) => row.type === 'record' && row.kafka) ? kafka : []),
 		['Key', cell((r) => html`<${Inline} of=${r.key} limit=${60} />`), 'clip'],
 		['Value', cell((r) => html`<${Summary} of=${r} />`), 'fill'],
 	], { id: (row) => row.row, banner, empty });
@@ -130,7 +133,7 @@ function RecordDrawer({ topic, id }) {
 			<${Loaded} from=${record}>${(/** @type {LogRecord} */ data) => html`<${RecordDetails} of=${data} />`}<//>
 			${record.data && html`<${RecordAsJob} topic=${topic} id=${id} />`}
 			<${Command} label="Link to this record" line=${new URL(topicLink(topic, 'records', { id }), location.href).href} />
-			<${Command} line=${command('consume', [topic], { id })} />
+			<${Command} line=${command('consume', [topic], { id, ...(record.data?.kafka && { json: true, ids: true }) })} />
 		<//>`;
 }
 

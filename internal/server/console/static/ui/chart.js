@@ -29,9 +29,9 @@ const minSpan = 30_000;
 /**
  * Draws sampled figures over time. The legend shows the latest values, or those under the pointer.
  * @param {{samples: import('../lib/poll.js').Sample[], names: string[], format: (n: number) => string,
- *   binary?: boolean}} props With `binary`, the axis ends at a power of two.
+ *   binary?: boolean, note?: string}} props With `binary`, the axis ends at a power of two. `note` names the period.
  */
-export function LineChart({ samples, names, format, binary }) {
+export function LineChart({ samples, names, format, binary, note = 'sampled while the console is open' }) {
 	const [ref, width] = useWidth();
 	const [pointer, setPointer] = useState(/** @type {number | null} */ (null));
 	const end = samples.at(-1)?.time ?? Date.now();
@@ -45,22 +45,27 @@ export function LineChart({ samples, names, format, binary }) {
 
 	/** @type {(typeof samples)[]} */
 	const runs = [];
-	samples.forEach((s, i) => (s.time - (samples[i - 1]?.time ?? 0) > maxSampleGap ? runs.push([s]) : runs.at(-1)?.push(s)));
+	samples.forEach((s, i) => (i === 0 || (!s.joined && s.time - (samples[i - 1]?.time ?? 0) > maxSampleGap) ? runs.push([s]) : runs.at(-1)?.push(s)));
 	const series = (/** @type {number} */ i) =>
 		runs.map((run) => {
 			const points = run.map((s) => `${x(s.time).toFixed(1)},${y(s.values[i] ?? 0).toFixed(1)}`).join(' ');
 			const base = `${x(run.at(-1)?.time ?? end)},${bottom} ${x(run[0]?.time ?? end)},${bottom}`;
 			return html`<polygon points="${points} ${base}" /><polyline points=${points} />`;
 		});
+	const gaps = runs.slice(1).map((run, i) => {
+		const [from, to] = [x(runs[i]?.at(-1)?.time ?? end), x(run[0]?.time ?? end)];
+		return html`<rect class="gap" x=${from} y=${top} width=${Math.max(to - from, 0)} height=${bottom - top}><title>No data</title></rect>`;
+	});
 	return html`
 		<div class="chart">
 			<div class="legend">
-				${names.map((name, i) => html`<span class="series-${i}"><i />${name} <b>${shown ? format(shown.values[i] ?? 0) : '–'}</b></span>`)}
-				<span class="faint">${pointer !== null && shown ? clock(shown.time) : 'sampled while the console is open'}</span>
+				${names.map((name, i) => html`<span class="series-${i}"><i />${name} <b>${shown ? `${shown.estimated && shown.values[i] ? '~' : ''}${format(shown.values[i] ?? 0)}` : '–'}</b></span>`)}
+				<span class="faint">${pointer !== null && shown ? clock(shown.time) : note}</span>
 			</div>
 			<div ref=${ref}>
 				<svg height="148" width="100%" role="img" aria-label="${names.join(' and ')} over time"
 					onPointerMove=${(/** @type {PointerEvent} */ e) => setPointer(e.offsetX)} onPointerLeave=${() => setPointer(null)}>
+					${gaps}
 					${[0, max / 2, max].map((v) => html`
 						<line class="grid" x1=${left} x2=${width} y1=${y(v)} y2=${y(v)} />
 						<text x=${left - 8} y=${y(v) + 4} text-anchor="end">${format(v)}</text>`)}

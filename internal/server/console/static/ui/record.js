@@ -27,6 +27,8 @@ export function RecordDetails({ of: record, facts = [] }) {
 		<${Facts} of=${[
 			['Key', html`<${Inline} of=${record.key} limit=${Infinity} />`],
 			...facts,
+			['Partition', record.kafka?.partition],
+			['Offset', record.kafka && String(record.kafka.offset)],
 			['Appended', record.append_time],
 			['Event time', record.time],
 			['Not before', record.not_before],
