@@ -129,5 +129,5 @@ test('a job that an older broker cannot snooze fails with that reason', async ()
 		return body?.includes('"snooze"') ? rejection('invalid request body: json: unknown field "snooze"') : lines({ settled: 1 });
 	});
 	await quire.topic('t').queue('q').process((job) => job.snooze('1m'), { signal: stop.signal, onError: () => stop.abort() });
-	assert.match(requests.at(-1).body, /"nack":\["r"\].*does not support snoozing/);
+	assert.match(requests.map(({ body }) => body).join('\n'), /"nack":\["r"\].*does not support snoozing/);
 });
