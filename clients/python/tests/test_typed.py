@@ -198,7 +198,7 @@ def test_lost_lease_cancels_async_handler(broker, topic):
 
     async def work():
         async with AsyncQuire(broker.url) as client:
-            worker = jobs.AsyncWorker(client, on_error=lambda error, job: errors.append(error))
+            worker = jobs.AsyncWorker(client, on_error=lambda error, job: errors.append(error.code))
 
             @worker.handle(definition)
             async def send(job):
@@ -212,7 +212,7 @@ def test_lost_lease_cancels_async_handler(broker, topic):
             await worker.run(stop)
 
     asyncio.run(work())
-    assert (errors, topic.queue("q").describe()["in_flight"]) == ([], 0)
+    assert (errors, topic.queue("q").describe()["in_flight"]) == (["stale_receipt"], 0)
 
 
 def test_misuse_is_rejected_before_any_claim(client):

@@ -25,6 +25,10 @@ from ._watchdog import HandedOver
 MAX_CONCURRENCY = 1000
 
 
+class _LeaseLostError(QuireError):
+    """A handler's work was not acknowledged. The loss of its lease is already in the log."""
+
+
 def check_concurrency(concurrency: int) -> None:
     if not 1 <= concurrency <= MAX_CONCURRENCY:
         raise invalid(f"concurrency must be between 1 and {MAX_CONCURRENCY}, got {concurrency}")
@@ -143,7 +147,7 @@ class Pool:
 
     async def _report(self, error: Exception, job: AsyncJob) -> None:
         job._stop_extending()
-        if self._on_error is None or self._supervisor.has_own_logger:
+        if (self._on_error is None or self._supervisor.has_own_logger) and not isinstance(error, _LeaseLostError):
             log_failure(self._logger, error, job.id, job.attempt)
         if (on_error := self._on_error) is not None:
             await self._supervisor.callback(lambda: on_error(error, job))
@@ -162,6 +166,8 @@ class Pool:
             return errors
         if isinstance(failure, ShutdownError) or job._lost.is_set:
             await give_back([job], self._logger)
+            if failure is None:
+                errors.append(_LeaseLostError("stale_receipt", "the job was canceled or its lease was lost"))
         elif failure is None and job.tx.size == 0:
             self._succeeded.add(job.receipt)
         else:
