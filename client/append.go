@@ -44,6 +44,6 @@ func (c *Client) AppendIf(ctx context.Context, topic string, recs []record.Recor
 		call.to.at = batchPosition(recs)
 		return call, nil
 	})
-	c.reportShortWindow(topic, resp.ShortWindowUs)
+	c.reportAppend(topic, &resp, len(recs), true)
 	return resp.Version, err
 }

@@ -51,6 +51,8 @@ type config struct {
 	produceRetries   int
 	// onShortWindow is the callback set by [OnShortDuplicateWindow], or nil.
 	onShortWindow func(topic string, covered time.Duration)
+	// onDuplicates is the callback set by [OnDuplicates], or nil.
+	onDuplicates func(topic string, records int)
 }
 
 // reconnectTimeout holds the limits on waiting for an available broker. Zero means that only the caller's

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -37,7 +38,7 @@ var builders = sync.Pool{New: func() any { return batch.NewBuilder(batch.Options
 // have been written. Produce does not resend such a batch unless [WithProduceRetries] is set.
 func (c *Client) Produce(ctx context.Context, topic string, recs ...record.Record) (time.Time, error) {
 	var resp quirev1.ProduceResponse
-	err := c.produce(ctx, &quirev1.ProduceRequest{Topic: topic}, recs, &resp)
+	err := c.produce(ctx, &quirev1.ProduceRequest{Topic: topic}, recs, &resp, featureOfRecords(recs))
 	return ident.Timestamp(resp.AppendTimeUs).Time(), err
 }
 
@@ -46,22 +47,25 @@ func (c *Client) Produce(ctx context.Context, topic string, recs ...record.Recor
 // has that. ProduceIDs always waits for a majority of replicas, and needs feature level 9.
 func (c *Client) ProduceIDs(ctx context.Context, topic string, recs ...record.Record) ([]string, error) {
 	var resp quirev1.ProduceResponse
-	err := c.produce(ctx, &quirev1.ProduceRequest{Topic: topic, WantIds: true}, recs, &resp)
+	err := c.produce(ctx, &quirev1.ProduceRequest{Topic: topic, WantIds: true}, recs, &resp, feature.AppendIDs)
 	return resp.Ids, err
 }
 
-func (c *Client) produce(ctx context.Context, req *quirev1.ProduceRequest, recs []record.Record, resp *quirev1.ProduceResponse) error {
+// produce sends recs as one batch to a broker that has the given feature.
+func (c *Client) produce(
+	ctx context.Context, req *quirev1.ProduceRequest, recs []record.Record, resp *quirev1.ProduceResponse, needs feature.Feature,
+) error {
 	payload, err := encode(recs, nil)
 	if err != nil {
 		return err
 	}
 	call := newCall(req, resp, "writing to "+req.Topic+"; the records may have been written")
-	if call.payload, call.retries = payload, c.cfg.produceRetries; !req.WantIds { // IDs are newer than any feature of a record
-		call.traits.Feature = featureOfRecords(recs)
+	if call.payload, call.retries = payload, c.cfg.produceRetries; needs != call.traits.Feature {
+		call.traits.Feature, call.traits.FeatureName = needs, ""
 	}
 	call.to.at = batchPosition(recs)
 	_, err = c.do(ctx, call)
-	c.reportShortWindow(req.Topic, resp.ShortWindowUs)
+	c.reportAppend(req.Topic, resp, len(recs), false)
 	return err
 }
 

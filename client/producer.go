@@ -130,7 +130,7 @@ func (c *Client) NewProducer(topic string, opts ...ProducerOption) *Producer {
 // Callbacks run sequentially, in Send order, on one of the producer's goroutines. They should return quickly,
 // and must not call Send, Flush or Close on the same producer, or Close on its client.
 func (p *Producer) Send(ctx context.Context, rec record.Record, done func(error)) error {
-	return p.accept(ctx, &rec, done, nil)
+	return p.accept(ctx, &rec, done, nil, feature.Initial)
 }
 
 // SendWithID is like [Producer.Send], but also passes the record's ID to done; see [Client.ProduceIDs].
@@ -138,12 +138,13 @@ func (p *Producer) SendWithID(ctx context.Context, rec record.Record, done func(
 	if done == nil {
 		return p.Send(ctx, rec, nil)
 	}
-	id := new(string)
-	return p.accept(ctx, &rec, func(err error) { done(*id, err) }, id)
+	res := new(ProduceResult)
+	return p.accept(ctx, &rec, func(err error) { done(res.ID, err) }, res, feature.AppendIDs)
 }
 
-// accept buffers a record. If id is not nil, the record's ID is stored there before done is called.
-func (p *Producer) accept(ctx context.Context, rec *record.Record, done func(error), id *string) error {
+// accept buffers a record. If res is not nil, the record's result is stored there before done is called, which needs the given
+// feature.
+func (p *Producer) accept(ctx context.Context, rec *record.Record, done func(error), res *ProduceResult, needs feature.Feature) error {
 	if rec.Time.IsZero() {
 		rec.Time = time.Now()
 	}
@@ -156,9 +157,10 @@ func (p *Producer) accept(ctx context.Context, rec *record.Record, done func(err
 		}
 	}
 	err := p.add(rec, size, done)
-	if err == nil && id != nil {
+	if err == nil && res != nil {
 		k := p.order[len(p.order)-1].k
-		k.wantID(k.records-1, id)
+		k.wantID(k.records-1, res)
+		k.needs = max(k.needs, needs)
 		k.bytes, p.buffered = k.bytes+idSize, p.buffered+idSize
 	}
 	return err

@@ -39,8 +39,8 @@ type producerBatch struct {
 	// whose callbacks have run or are about to run.
 	dones     []func(error)
 	completed int
-	// ids holds the destinations of the records' IDs in order, omitting trailing nils.
-	ids []*string
+	// ids holds the destinations of the records' IDs and results in order, omitting trailing nils.
+	ids []*ProduceResult
 
 	// keyRange is the part of the keyspace that contains the batch's records. routingEpoch identifies the
 	// version of the topic's key range boundaries from which keyRange was taken.
@@ -82,9 +82,9 @@ func (k *producerBatch) handleFrame(f wire.Frame) (bool, error) {
 	if err := expect(f, wire.TypeProduceResponse, &resp); err != nil {
 		return false, err
 	}
-	k.p.c.reportShortWindow(k.p.topic.Topic, resp.ShortWindowUs)
+	k.p.c.reportAppend(k.p.topic.Topic, &resp, k.records, resp.Repeated && k.wasResent())
 	if len(resp.Ids) > 0 {
-		k.storeIDs(resp.Ids)
+		k.storeIDs(&resp)
 	}
 	k.p.completeBatch(k, nil)
 	if len(resp.Cuts) > 0 || resp.BatchBytes > 0 || resp.Partitioner != "" {
@@ -98,18 +98,24 @@ func (k *producerBatch) handleFrame(f wire.Frame) (bool, error) {
 }
 
 // wantID makes the batch request IDs, and store that of its record i in id. Calls must come in the order of the records.
-func (k *producerBatch) wantID(i int, id *string) {
-	k.ids = append(append(k.ids, make([]*string, i-len(k.ids))...), id)
-	k.needs = feature.AppendIDs
+func (k *producerBatch) wantID(i int, id *ProduceResult) {
+	k.ids = append(append(k.ids, make([]*ProduceResult, i-len(k.ids))...), id)
+}
+
+// wasResent reports whether an earlier attempt may have stored the batch.
+func (k *producerBatch) wasResent() bool {
+	k.p.mu.Lock()
+	defer k.p.mu.Unlock()
+	return !k.ambiguousSince.IsZero()
 }
 
 // storeIDs passes the IDs of a response to the records that want them, unless their callbacks may already be running.
-func (k *producerBatch) storeIDs(ids []string) {
+func (k *producerBatch) storeIDs(resp *quirev1.ProduceResponse) {
 	k.p.mu.Lock()
 	defer k.p.mu.Unlock()
-	for i := 0; i < min(len(ids), len(k.ids)) && k.state != batchDone; i++ {
+	for i := 0; i < min(len(resp.Ids), len(k.ids)) && k.state != batchDone; i++ {
 		if k.ids[i] != nil {
-			*k.ids[i] = ids[i]
+			*k.ids[i] = resultOf(resp, i)
 		}
 	}
 }

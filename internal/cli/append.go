@@ -41,10 +41,11 @@ func (a *app) append(ctx context.Context, topic string, in *input, with *extras,
 		}
 		took := time.Since(begin)
 		if a.json {
-			return a.printJSON(map[string]any{
+			return a.printJSON(a.withDuplicates(map[string]any{
 				"produced": len(recs), "bytes": bytes, "seconds": took.Seconds(), "failed": 0, "version": version,
-			})
+			}))
 		}
+		a.noteDuplicates(uint64(len(recs)))
 		_, err = fmt.Fprintf(a.stdout, "produced=%d bytes=%d seconds=%.3f version=%s\n", len(recs), bytes, took.Seconds(), version)
 		return err
 	})

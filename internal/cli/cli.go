@@ -14,6 +14,7 @@ import (
 	"io"
 	"os/signal"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -30,6 +31,8 @@ type app struct {
 	environ []string
 	// terminal reports whether stdout is a terminal.
 	terminal bool
+	// duplicates counts the appended records that the broker has dropped because of their message IDs.
+	duplicates atomic.Uint64
 
 	addr string
 	// fromEnvironment is the value of QUIRE_ADDR.

@@ -84,6 +84,7 @@ func (a *app) connect(ctx context.Context, opts ...client.Option) (*client.Clien
 		return nil, usage("QUIRE_ROUTING must be on or off, got %q", routing)
 	}
 	c, err := client.Dial(ctx, addr, append(opts, client.OnShortDuplicateWindow(a.warnShortWindow()),
+		client.OnDuplicates(func(_ string, records int) { a.duplicates.Add(uint64(records)) }),
 		client.WithName("quire/"+buildVersion().Version), client.WithDialTimeout(a.timeout))...)
 	if status.CodeOf(err) == status.Unavailable {
 		err = withHint(err, "start a broker with `quire serve`, or set another address with --addr or QUIRE_ADDR")

@@ -11,6 +11,7 @@ import (
 	"github.com/vbauerster/mpb/v8/decor"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/state/producers"
 	"github.com/quirelog/quire/record"
 	"github.com/quirelog/quire/status"
@@ -70,9 +71,11 @@ func (a *app) produceCommand() *cobra.Command {
 			"reported on stderr, and the exit status is then 1.\n\n" +
 			fmt.Sprintf("With --id-field or --message-id, a record with the same key and ID is stored once within\n"+
 				"the topic's duplicate-window (2 minutes by default), even if the input is loaded again.\n"+
-				"A range keeps %d IDs; the command warns when it has to drop some early.\n\n", producers.MaxMessages) +
+				"A range keeps %d IDs; the command warns when it has to drop some early.\n", producers.MaxMessages) +
+			"Duplicates count as produced. Their number is reported on stderr, or as \"duplicates\" with --json.\n\n" +
 			"With --ids, stdout has one line for each acknowledged record: the ID that `quire queue job`\n" +
-			"takes. A duplicate has the ID of its original. --json adds the number of the input line.\n\n" +
+			"takes. A duplicate has the ID of its original. --json adds the number of the input line,\n" +
+			"and \"duplicate\":true for a duplicate.\n\n" +
 			"With --if-absent or --if-version, all records must have the same key and are written as\n" +
 			"one atomic batch, and the last line ends with version=V. The topic must have been\n" +
 			"created with --key-index.",
@@ -142,7 +145,7 @@ func (a *app) produce(ctx context.Context, args []string, f produceFlags) error 
 
 	p := newProduceRun(c, topic, with, a.timeout)
 	if f.ids {
-		p.ids = &idPrinter{out: a.stdout, json: a.json}
+		p.ids = &idPrinter{out: a.stdout, json: a.json, flagsDuplicates: a.json && flagsDuplicates(ctx, c, a.timeout)}
 	}
 	begin := time.Now()
 	bar := a.meter("", in.size, decor.SizeB1024(0))
@@ -178,12 +181,37 @@ func (a *app) printProduced(r result, took time.Duration, ids *idPrinter) error 
 		}
 	}
 	if a.json {
-		return a.printJSON(map[string]any{
+		return a.printJSON(a.withDuplicates(map[string]any{
 			"produced": r.acked, "bytes": r.bytes, "seconds": took.Seconds(), "failed": r.unacked(),
-		})
+		}))
 	}
+	a.noteDuplicates(r.acked)
 	_, err := fmt.Fprintf(out, "produced=%d bytes=%d seconds=%.3f\n", r.acked, r.bytes, took.Seconds())
 	return err
+}
+
+// withDuplicates adds the number of duplicates to a JSON summary, if there were any.
+func (a *app) withDuplicates(summary map[string]any) map[string]any {
+	if n := a.duplicates.Load(); n > 0 {
+		summary["duplicates"] = n
+	}
+	return summary
+}
+
+// noteDuplicates reports duplicates among the produced records. It uses stderr, because scripts parse the summary line.
+func (a *app) noteDuplicates(produced uint64) {
+	if n := a.duplicates.Load(); n > 0 {
+		fmt.Fprintf(a.stderr, "quire: dropped %s of %s: the topic already has the same key and message ID\n",
+			plural(n, "duplicate"), plural(produced, "record"))
+	}
+}
+
+// flagsDuplicates reports whether the cluster says which records of a batch were duplicates.
+func flagsDuplicates(ctx context.Context, c *client.Client, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	login, err := c.Admin().Whoami(ctx)
+	return err == nil && feature.Level(login.FeatureLevel).Has(feature.DuplicateFlags)
 }
 
 // parseHeaders parses the k=v values of --header.
@@ -203,13 +231,17 @@ func parseHeaders(pairs []string) ([]record.Header, error) {
 type idPrinter struct {
 	out  io.Writer
 	json bool
+	// flagsDuplicates is set if the lines say whether each record was a duplicate.
+	flagsDuplicates bool
 	// err is the first error of a write.
 	err error
 }
 
-func (p *idPrinter) print(line uint64, id string) {
-	switch {
+func (p *idPrinter) print(line uint64, res client.ProduceResult) {
+	switch id := res.ID; {
 	case p.err != nil:
+	case res.Duplicate:
+		_, p.err = fmt.Fprintf(p.out, "{\"line\":%d,\"id\":%q,\"duplicate\":true}\n", line, id)
 	case p.json:
 		_, p.err = fmt.Fprintf(p.out, "{\"line\":%d,\"id\":%q}\n", line, id)
 	default:

@@ -149,12 +149,17 @@ func (p *produceRun) send(ctx context.Context, it item) error {
 	case uint64(len(rec.Value)) > p.maxValue:
 		err = status.New(status.RecordTooLarge, "the value is %d bytes, which exceeds the topic's limit of %d", len(rec.Value), p.maxValue)
 	case p.ids != nil:
-		err = p.producer.SendWithID(ctx, rec, func(id string, err error) {
+		done := func(res client.ProduceResult, err error) {
 			if err == nil {
-				p.ids.print(it.line, id)
+				p.ids.print(it.line, res)
 			}
 			p.recordOutcome(it.line, size, err)
-		})
+		}
+		if p.ids.flagsDuplicates {
+			err = p.producer.SendWithResult(ctx, rec, done)
+		} else {
+			err = p.producer.SendWithID(ctx, rec, func(id string, err error) { done(client.ProduceResult{ID: id}, err) })
+		}
 	default:
 		err = p.producer.Send(ctx, rec, func(err error) { p.recordOutcome(it.line, size, err) })
 	}

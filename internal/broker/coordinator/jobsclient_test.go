@@ -167,3 +167,37 @@ func TestProcessSnoozesWithoutAttemptAndLosesCanceledJob(t *testing.T) {
 		}
 	})
 }
+
+func TestAppendReportsEachDuplicate(t *testing.T) {
+	withChanges(t, client.TopicLog, func(t *testing.T, x *changes) {
+		ctx, seen := t.Context(), map[string]bool{}
+		producer := x.c.NewProducer("t", client.ProducerLinger(time.Second))
+		// batchOf returns old and new messages, one of them twice, and which of them are duplicates.
+		batchOf := func(from int) (recs []record.Record, want []bool) {
+			for i := range 12 {
+				text := fmt.Sprint(from + i%11)
+				recs, want, seen[text] = append(recs, message(text)), append(want, seen[text]), true
+			}
+			return append(recs, record.Record{Key: []byte("no ID")}), append(want, false)
+		}
+		for round := range 3 { // with one, two and three ranges
+			recs, want := batchOf(10 * round)
+			results, err := x.c.ProduceResults(ctx, "t", recs...)
+			x.check(err)
+			recs, wantSent := batchOf(10*round + 5)
+			for _, r := range recs {
+				x.check(producer.SendWithResult(ctx, r, func(res client.ProduceResult, _ error) { results = append(results, res) }))
+			}
+			x.check(x.c.Admin().SplitTopic(ctx, "t", nil))
+			x.check(producer.Flush(ctx))
+			var got []bool
+			for _, res := range results {
+				got = append(got, res.Duplicate)
+			}
+			if want = append(want, wantSent...); !slices.Equal(got, want) {
+				t.Fatalf("round %d: the duplicates are %v, want %v", round, got, want)
+			}
+		}
+		x.check(producer.Close(ctx))
+	})
+}

@@ -84,7 +84,7 @@ func parseForwardResponse(a *leader.Append, m *peer.Message) (leader.Result, err
 	}
 	version := keyindex.Version{Epoch: ident.Epoch(res.Epoch), Offset: ident.Offset(res.Offset)}
 	return leader.Result{
-		AppendTime: ident.Timestamp(res.AppendTimeUs), Duplicate: res.Repeated, Version: version, IDs: res.Ids,
+		AppendTime: ident.Timestamp(res.AppendTimeUs), Duplicate: res.Repeated, Version: version, IDs: res.Ids, Dropped: res.Duplicates,
 		ShortWindow: time.Duration(res.ShortWindowUs) * time.Microsecond, KafkaOffset: res.KafkaOffset,
 	}, err
 }

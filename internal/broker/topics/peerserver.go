@@ -114,6 +114,7 @@ func (s peerServer) handleProduce(m peer.Message, reply rpc.Reply) {
 			reply.Send(&peerpb.ProduceResponse{
 				AppendTimeUs: int64(res.AppendTime), Repeated: res.Duplicate, ShortWindowUs: res.ShortWindow.Microseconds(),
 				Epoch: uint64(res.Version.Epoch), Offset: uint64(res.Version.Offset), Ids: res.IDs, KafkaOffset: res.KafkaOffset,
+				Duplicates: res.Dropped,
 			}, nil)
 		case leader.AsRejection(err) != nil:
 			reply.Send(rejectionToPB(err), nil)

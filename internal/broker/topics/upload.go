@@ -38,15 +38,20 @@ type Upload struct {
 	// IDs were evicted early, or zero if none has.
 	ShortWindow time.Duration
 	// IDs holds the IDs of the records of all successful calls of Append, in order, if Request.WantIDs is set.
-	IDs []string
+	// Duplicate tells for each of them whether it was already in the log.
+	IDs       []string
+	Duplicate []bool
+	// Duplicates counts the acknowledged records that were already in the log.
+	Duplicates int
 	// received holds the IDs of the current batch.
 	received []sequencedID
 }
 
 // sequencedID is a record's ID and its sequence number, by which the IDs of a divided batch are put back in order.
 type sequencedID struct {
-	sequence uint64
-	id       string
+	sequence  uint64
+	id        string
+	duplicate bool
 }
 
 // maxUploadRounds limits how often one batch of an upload is split up and resent after a rejection. Each resend
@@ -59,6 +64,15 @@ type uploadPart struct {
 	batch []byte
 	res   leader.Result
 	err   error
+}
+
+// duplicates returns how many records of an acknowledged portion were already in the log.
+func (p *uploadPart) duplicates() int {
+	var in batch.Reader
+	if p.res.Duplicate && in.Reset(p.batch) == nil {
+		return int(in.Header().Count)
+	}
+	return len(p.res.Dropped)
 }
 
 // Append returns once all records of a batch are in the log. After an error the upload must stop; the
@@ -97,7 +111,8 @@ func (u *Upload) receiveIDs(p *uploadPart) error {
 		return leader.InvalidBatch(err)
 	}
 	for i := 0; i < len(p.res.IDs) && in.Next(); i++ {
-		u.received = append(u.received, sequencedID{in.Record().Sequence, p.res.IDs[i]})
+		_, dropped := slices.BinarySearch(p.res.Dropped, uint32(i))
+		u.received = append(u.received, sequencedID{in.Record().Sequence, p.res.IDs[i], dropped || p.res.Duplicate})
 	}
 	return in.Err()
 }
@@ -106,7 +121,7 @@ func (u *Upload) receiveIDs(p *uploadPart) error {
 func (u *Upload) collectIDs() {
 	slices.SortStableFunc(u.received, func(a, b sequencedID) int { return cmp.Compare(a.sequence, b.sequence) })
 	for _, r := range u.received {
-		u.IDs = append(u.IDs, r.id)
+		u.IDs, u.Duplicate = append(u.IDs, r.id), append(u.Duplicate, r.duplicate)
 	}
 	u.received = u.received[:0]
 }
@@ -154,7 +169,7 @@ func (u *Upload) handleOutcome(p *uploadPart) (retry [][]byte, err error) {
 	case p.err == nil:
 		u.Appended = u.Appended || !p.res.Duplicate
 		u.ShortWindow = leader.MinShortWindow(u.ShortWindow, p.res.ShortWindow)
-		if !u.Request.WantIDs {
+		if u.Duplicates += p.duplicates(); !u.Request.WantIDs {
 			return nil, nil
 		}
 		return nil, u.receiveIDs(p)
@@ -183,6 +198,7 @@ func (u *Upload) divide(b []byte, skip []uint64) ([][]byte, error) {
 		v := in.Record()
 		_, known := slices.BinarySearch(skip, v.Sequence)
 		if known && !u.Request.WantIDs {
+			u.Duplicates++
 			continue
 		}
 		i, atCut := slices.BinarySearch(u.Cuts, u.Position(&fields, v))

@@ -115,6 +115,8 @@ type Result struct {
 	// IDs holds the ID of each record if Append.WantIDs is set. A duplicate has the ID of its original, or "" if that is
 	// no longer known.
 	IDs []string
+	// Dropped holds the sorted indexes of the records that were not stored because of their message IDs.
+	Dropped []uint32
 	// KafkaOffset is the number of user records in the range before the first record of an AppendKafka. It is -1 if
 	// other records lie between the batch's pieces.
 	KafkaOffset int64

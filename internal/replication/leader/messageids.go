@@ -54,28 +54,31 @@ func (r *Leader) messagesToCheck(a *Append) []producers.Message {
 	return messages
 }
 
-// dropDuplicateMessages returns an append without the records whose message IDs are already in the log. If all
-// records are duplicates, it returns answered as true, and the append completes as a duplicate once the
+// dropDuplicateMessages returns an append without the records whose message IDs are already in the log, and their
+// indexes. If all records are duplicates, it returns answered as true, and the append completes as a duplicate once the
 // originals are committed, with the given record IDs.
-func (r *Leader) dropDuplicateMessages(a *Append, at ident.Timestamp, ids []string) (rest *Append, answered bool) {
+func (r *Leader) dropDuplicateMessages(a *Append, at ident.Timestamp, ids []string) (rest *Append, dropped []uint32, answered bool) {
 	messages := r.messagesToCheck(a)
 	if len(messages) == 0 {
-		return a, false
+		return a, nil, false
 	}
 	repeated, last := r.producers.Duplicates(messages, at)
 	if len(repeated) == 0 {
-		return a, false
+		return a, nil, false
+	}
+	for _, i := range repeated {
+		dropped = append(dropped, uint32(i))
 	}
 	if len(repeated) == a.Records {
-		r.completeDuplicate(a, last, at, ids)
-		return a, true
+		r.completeDuplicate(a, last, at, Result{IDs: ids, Dropped: dropped})
+		return a, nil, true
 	}
 	rest, err := a.without(repeated)
 	if err != nil {
 		r.complete(a, Result{}, InvalidBatch(err))
-		return a, true
+		return a, nil, true
 	}
-	return rest, false
+	return rest, dropped, false
 }
 
 // without returns a copy of the append without the records at the given sorted indices.
@@ -147,9 +150,9 @@ func (a *Append) lineMessages() []producers.Message {
 }
 
 // completeDuplicate completes an append with the result of its first attempt, once that is committed.
-func (r *Leader) completeDuplicate(a *Append, first producers.Place, at ident.Timestamp, ids []string) {
+func (r *Leader) completeDuplicate(a *Append, first producers.Place, at ident.Timestamp, records Result) {
 	r.completeAfterCommit(pending{a: *a, needsQuorum: a.WantIDs, res: Result{
-		Duplicate: true, IDs: ids, AppendTime: first.AppendTime, Sum: first.Sum,
+		Duplicate: true, IDs: records.IDs, Dropped: records.Dropped, AppendTime: first.AppendTime, Sum: first.Sum,
 		Version:     keyindex.Version{Epoch: first.Epoch, Offset: first.Offset},
 		ShortWindow: r.shortWindow(a, at),
 	}}, ruleEarlyAnswer)

@@ -112,7 +112,7 @@ func (s *Routes) buildParts(a *Append, whole *batch.Producer) (parts []*sequence
 			return nil, err
 		}
 		p.sequenced.records = append(p.sequenced.records, producers.RecordOf(&p.sequenced.fields, v))
-		if p.noteRecord(v); a.WantIDs {
+		if p.noteRecord(v); a.reportsRecords() {
 			p.indexes = append(p.indexes, i)
 		}
 	}

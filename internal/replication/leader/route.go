@@ -174,7 +174,7 @@ func (s *Routes) splitBatch(a *Append) ([]Part, error) {
 		if err := to.builder.AddView(rec); err != nil {
 			return nil, InvalidBatch(err)
 		}
-		if to.a.noteRecord(rec); a.WantIDs {
+		if to.a.noteRecord(rec); a.reportsRecords() {
 			to.indexes = append(to.indexes, i)
 		}
 	}
@@ -196,18 +196,22 @@ func (s *Routes) splitBatch(a *Append) ([]Part, error) {
 	return parts, nil
 }
 
+// reportsRecords reports whether the result may refer to single records, so that the parts of a split must know their indexes.
+func (a *Append) reportsRecords() bool { return a.WantIDs || len(a.messages) > 0 }
+
 // splitCompletion completes a split batch once all of its parts have completed, with the first error or else
 // the latest append time. Each part is atomic, but the batch as a whole is not.
 type splitCompletion struct {
-	mu    sync.Mutex
-	left  int
-	made  bool // at least one part is in the log, or may be
-	fresh bool // at least one part was not a duplicate
-	last  ident.Timestamp
-	short time.Duration
-	ids   []string
-	first error
-	done  func(Result, error)
+	mu      sync.Mutex
+	left    int
+	made    bool // at least one part is in the log, or may be
+	fresh   bool // at least one part was not a duplicate
+	last    ident.Timestamp
+	short   time.Duration
+	ids     []string
+	dropped []uint32
+	first   error
+	done    func(Result, error)
 }
 
 func newSplitCompletion(a *Append, parts int) *splitCompletion {
@@ -222,6 +226,11 @@ func (j *splitCompletion) partDone(indexes []int, res Result, err error) {
 	j.mu.Lock()
 	for i := range min(len(indexes), len(res.IDs)) {
 		j.ids[indexes[i]] = res.IDs[i]
+	}
+	for _, i := range res.Dropped {
+		if int(i) < len(indexes) {
+			j.dropped = append(j.dropped, uint32(indexes[i]))
+		}
 	}
 	j.left--
 	j.made = j.made || err == nil || status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied
@@ -242,7 +251,8 @@ func (j *splitCompletion) partDone(indexes []int, res Result, err error) {
 		j.done(Result{}, j.first)
 		return
 	}
-	j.done(Result{AppendTime: j.last, Duplicate: !j.fresh, ShortWindow: j.short, IDs: j.ids}, nil)
+	slices.Sort(j.dropped)
+	j.done(Result{AppendTime: j.last, Duplicate: !j.fresh, ShortWindow: j.short, IDs: j.ids, Dropped: j.dropped}, nil)
 }
 
 // markAmbiguous returns the error to report for an append that failed with err. If an earlier attempt got no

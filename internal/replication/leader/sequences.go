@@ -110,6 +110,9 @@ func (r *Leader) checkSequences(a *Append, at ident.Timestamp) (answered bool) {
 		p.res.Duplicate, p.res.ShortWindow = true, r.shortWindow(a, at)
 		p.res.IDs, p.needsQuorum = r.originalIDs(a, v.Results), a.WantIDs
 		for i := range v.Results {
+			if v.Decision != producers.Duplicate && v.Results[i].Status == producers.NotKnown { // see findDroppedMessages
+				p.res.Dropped = append(p.res.Dropped, uint32(i))
+			}
 			place := &v.Results[i].Place
 			p.res.AppendTime = max(p.res.AppendTime, place.AppendTime)
 			p.res.Version = keyindex.Version{Epoch: place.Epoch, Offset: place.Offset}

@@ -120,7 +120,7 @@ func (r *Leader) tryAppend(a *Append) bool {
 		return true
 	}
 	ids := r.assignIDs(a, at)
-	a, answered := r.dropDuplicateMessages(a, at, ids)
+	a, dropped, answered := r.dropDuplicateMessages(a, at, ids)
 	if answered {
 		return true
 	}
@@ -129,7 +129,8 @@ func (r *Leader) tryAppend(a *Append) bool {
 		return err == nil || r.handleAppendError(a, err)
 	}
 	// The result carries the version of the batch's last record.
-	res := Result{Version: keyindex.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End + ident.Offset(a.Records) - 1}, IDs: ids}
+	res := Result{Version: keyindex.Version{Epoch: r.log.Epoch(), Offset: r.log.Tail().End + ident.Offset(a.Records) - 1}}
+	res.IDs, res.Dropped = ids, dropped
 	b, err := r.batchInLogTime(a.Batch)
 	if err != nil {
 		return r.handleAppendError(a, InvalidBatch(err))

@@ -16,3 +16,6 @@ func (q Queues) nameDelayForOlderNodes(req *quirev1.SettleRequest) {
 		req.DelayMs, req.DefaultDelayMs = cmp.Or(req.DelayMs, req.DefaultDelayMs), 0
 	}
 }
+
+// reportsDuplicates reports whether the leader of every range says which records of a batch were duplicates.
+func (l Log) reportsDuplicates() bool { return l.s.backend.State.Level().Has(feature.DuplicateFlags) }

@@ -66,7 +66,7 @@ func (q *request) appendValue(maxBytes int, indexed bool) error {
 		line = jsonl.AppendString(append(line, `,"id":`...), res.IDs[0])
 	}
 	if res.Duplicate {
-		line = append(line, `,"repeated":true`...)
+		line = append(line, `,"repeated":true,"duplicate":true`...)
 	}
 	if indexed && res.Version.Epoch > 0 {
 		version := res.Version.String()

@@ -82,3 +82,36 @@ func TestFailedUploadReturnsIDsOfStoredRecords(t *testing.T) {
 		}
 	}
 }
+
+func TestAppendReportsDuplicates(t *testing.T) {
+	s := open(t)
+	s.must("POST", "/v1/topics/log/split", "")
+	lines := func(ids ...int) (body string) {
+		for _, id := range ids {
+			body += fmt.Sprintf(`{"key":"k%d","value":"v","headers":{"quire-message-id":"m"}}`+"\n", id)
+		}
+		return body
+	}
+	const records = "/v1/topics/log/records"
+	for _, c := range []struct {
+		query, body, key, want string
+	}{
+		{"?ids=true", lines(1, 2, 3), "", "[false false false] <nil>"},
+		{"?ids=true", lines(4, 3, 5, 1, 5), "", "[false true false true true] 3"},
+		{"", lines(6, 1, 2), "", "<nil> 2"},
+		{"", lines(7, 8), "u", "<nil> <nil>"},
+		{"", lines(7, 8, 9, 10, 11), "u", "<nil> 2"},
+		{"?ids=true", lines(12, 13), "v", "[false false] <nil>"},
+		{"?ids=true", lines(12, 13, 14, 1), "v", "[true true false true] 3"},
+	} {
+		got := s.must("POST", records+c.query, c.body, "Content-Type", linesType, "Idempotency-Key", c.key).objects(t)[0]
+		if text := fmt.Sprint(got["duplicate"], " ", got["duplicates"]); text != c.want {
+			t.Errorf("upload of\n%s: got %s, want %s", c.body, text, c.want)
+		}
+	}
+	for _, want := range []any{nil, true} {
+		if got := s.must("POST", records, "v", "Idempotency-Key", "one").objects(t)[0]; got["duplicate"] != want {
+			t.Errorf("append = %v, want duplicate to be %v", got, want)
+		}
+	}
+}

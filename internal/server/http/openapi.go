@@ -29,6 +29,9 @@ type (
 		Version    string   `json:"version,omitempty"`
 		ID         string   `json:"id,omitempty"`
 		IDs        []string `json:"ids,omitempty"`
+		// Duplicate is a boolean for one record, and a list of them for an upload.
+		Duplicate  any `json:"duplicate,omitempty"`
+		Duplicates int `json:"duplicates,omitempty"`
 	}
 	versionResponse struct {
 		Version string `json:"version"`

@@ -77,6 +77,9 @@ func (q *request) appendLines() error {
 		failure := uploadError(err, cmp.Or(res.FailedLine, u.line), res.Records)
 		if req.WantIDs {
 			failure.extra["ids"] = append([]string{}, res.IDs...)
+			if res.Duplicate != nil {
+				failure.extra["duplicate"] = res.Duplicate
+			}
 		}
 		return failure
 	}
@@ -85,6 +88,13 @@ func (q *request) appendLines() error {
 	if req.WantIDs {
 		ids, _ := json.Marshal(append([]string{}, res.IDs...)) // strings always encode
 		body = append(append(body, `,"ids":`...), ids...)
+	}
+	if req.WantIDs && res.Duplicate != nil {
+		flags, _ := json.Marshal(res.Duplicate) // booleans always encode
+		body = append(append(body, `,"duplicate":`...), flags...)
+	}
+	if res.Duplicates > 0 {
+		body = fmt.Appendf(body, `,"duplicates":%d`, res.Duplicates)
 	}
 	return q.writeJSONBytes(append(appendWindowWarning(body, res.ShortWindow), '}', '\n'))
 }

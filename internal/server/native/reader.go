@@ -194,7 +194,7 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 			return
 		}
 		m := &quirev1.ProduceResponse{
-			AppendTimeUs: int64(res.AppendTime), Cuts: positions(res.Cuts), Repeated: res.Duplicate, Ids: res.IDs,
+			AppendTimeUs: int64(res.AppendTime), Cuts: positions(res.Cuts), Repeated: res.Duplicate, Ids: res.IDs, Duplicates: res.Dropped,
 			BatchBytes: uint32(res.BatchBytes), ShortWindowUs: uint64(res.ShortWindow.Microseconds()), Partitioner: res.Partitioner,
 		}
 		if conditional {
