@@ -45,7 +45,8 @@ type JobStatus struct {
 	// Redriven is as in [Job].
 	Redriven bool
 	// Consumer names the holder of the lease, if it is known, and LeaseEnds is when the lease expires. Committing is set
-	// instead of LeaseEnds while the job's transaction is being committed.
+	// instead of LeaseEnds while the job's transaction is being committed. A canceled job has them while it
+	// keeps its key or its share of max-concurrency.
 	Consumer   string
 	LeaseEnds  time.Time
 	Committing bool

@@ -87,3 +87,19 @@ func TestCancelWaitsForFetchThatHasReadRemovedJob(t *testing.T) {
 		c.wantAll()
 	})
 }
+
+func TestLeasedJobCanBeCanceledAfterRetention(t *testing.T) {
+	withExpiringLog(t, func(_ *testing.T, c *cluster) {
+		id := c.enqueue(0, "a")[0]
+		job := c.claim(1, time.Hour)
+		c.expireLog(id)
+		p, _ := rq.PlaceOfID(id)
+		c.wantJob(cancelJob, rq.RecordID(ident.TopicID{}, p, 1), "record_not_found")
+		c.wantJob(showJob, id, "leased")
+		c.wantJob(cancelJob, id, "done canceled")
+		c.wantJob(cancelJob, id, "done canceled")
+		if c.settle(ack, job...) != 1 {
+			t.Error("the canceled job was acknowledged")
+		}
+	})
+}

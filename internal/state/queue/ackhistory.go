@@ -119,7 +119,7 @@ func (s *State) endLease(now time.Duration, l Lease, v ackKind) (*record, AckRes
 		}
 		return r, AckApplied
 	}
-	s.limiter.endOrphan(l.Place, l.Attempt)
+	s.endOrphan(l)
 	switch {
 	case v == acked && l.Due > 0 && l.Since == 0 && s.acks.contains(l, v):
 		// An older release deletes the job's key after it has stored the ack. If it has crashed in between, the job has been

@@ -22,7 +22,7 @@ func censusExample() *State {
 		{Place: placeAt(4), Key: 4, Due: censusDay.Add(time.Hour)},
 	}})
 	leases := s.Claim(1, 2, 24*time.Hour, anything)
-	s.Nack(1, leases[0], Delay{Named: 5*time.Second-1}, "")
+	s.Nack(1, leases[0], Delay{Named: 5*time.Second - 1}, "")
 	return s
 }
 

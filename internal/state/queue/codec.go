@@ -101,7 +101,7 @@ func (s *State) store(b []byte, now time.Duration, day ident.Timestamp) []byte {
 func (s *State) MarkDurable() (any bool) {
 	for _, r := range s.ackedWriting {
 		any = any || r.nextInKey != nil
-		s.unlinkFromKey(r)
+		s.releaseKey(r)
 	}
 	s.ackedWriting = nil
 	return any

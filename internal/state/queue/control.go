@@ -149,7 +149,7 @@ func (s *State) ApplyReset(first *State) error {
 	s.Scheduled, s.deferred, s.deferredInexact, s.acks = 0, 0, false, ackHistory{}
 	s.Schedule.reset()
 	s.Overrides = Overrides{}
-	s.limiter.orphans = nil
+	s.dropOrphans(func(*orphan) bool { return true })
 	clear(s.lagging)
 	s.findLagging()
 	return nil

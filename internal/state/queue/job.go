@@ -76,7 +76,7 @@ func (s *State) consumerName(id ConsumerID) string {
 	return ""
 }
 
-// Cancel finishes the open record at p without an acknowledgement, and ends its lease if it has one. It reports false, and
+// Cancel finishes the open record at p without an acknowledgement, and makes an orphan of its lease. It reports false, and
 // changes nothing, if the record is not open, is dying, or is reserved. A reservation and a cancellation thus exclude each
 // other, so a job is never both committed and canceled.
 func (s *State) Cancel(day ident.Timestamp, p keyindex.Place) bool {
@@ -84,7 +84,15 @@ func (s *State) Cancel(day ident.Timestamp, p keyindex.Place) bool {
 	if r == nil || r.phase == dying || r.phase == reserved {
 		return false
 	}
+	l := &s.limiter
+	if r.phase == leased && (s.Ordered || s.MaxConcurrency > 0) {
+		l.addOrphan(orphan{place: p, attempt: r.attempts, until: r.until, holder: r.holder, releasedAt: r.releasedAt})
+	}
 	if s.Ordered && r.phase != blocked && r.phase != parking {
+		if o := l.findOrphan(p, r.attempts); o != nil && o.blocker == nil {
+			o.blocker, r.blocksTwice = r, true
+			l.blockers++
+		}
 		// As after an ack, the key stays blocked until the change is durable.
 		s.withdraw(r)
 		s.unlink(r)
@@ -94,6 +102,22 @@ func (s *State) Cancel(day ident.Timestamp, p keyindex.Place) bool {
 	}
 	s.Overrides.remember(day, p)
 	return true
+}
+
+// NoteAppendTime remembers the append time of an open record that is being delivered. That completes its ID, by which the
+// job can then be canceled after the log has lost it.
+func (s *State) NoteAppendTime(p keyindex.Place, at ident.Timestamp) {
+	if r := s.records[p]; r != nil {
+		r.appended = at
+	}
+}
+
+// AppendTime returns the time that NoteAppendTime has noted for an open record, or 0.
+func (s *State) AppendTime(p keyindex.Place) ident.Timestamp {
+	if r := s.records[p]; r != nil {
+		return r.appended
+	}
+	return 0
 }
 
 // RunNow ends the delay of the open record at p, if it has one. In an ordered queue, a retry keeps its place at the head

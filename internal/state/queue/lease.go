@@ -75,6 +75,8 @@ func (s *State) Undo(leases []Lease) {
 	for _, l := range leases {
 		if r := s.cancelLease(l); r != nil {
 			s.makeAvailable(r)
+		} else {
+			s.endOrphan(l) // its job may have been canceled
 		}
 	}
 }
@@ -169,7 +171,9 @@ func (s *State) Extend(now time.Duration, l Lease, lease time.Duration) bool {
 	if r == nil {
 		return s.isReserved(l.Place) && s.Attempts(l.Place) == l.Attempt // a reserved record does not expire
 	}
+	stored := r.storedDeadline()
 	r.until, r.leasedAt, r.extensions = now+lease, l.Since, r.extensions+1
+	s.limiter.unstored = s.limiter.unstored || s.MaxConcurrency > 0 && r.storedDeadline() != stored
 	s.timed.fix(r)
 	return true
 }
@@ -208,6 +212,7 @@ func (s *State) markDead(r *record, reason string) {
 
 // Expire requeues the records whose leases have expired, and makes ready those whose delays have elapsed.
 func (s *State) Expire(now time.Duration) {
+	s.expireOrphans(now)
 	for len(s.timed) > 0 && s.timed[0].until <= now {
 		r := s.timed[0]
 		conclusive := s.suspects.isConclusive(r, s.MaxAttempts)

@@ -47,6 +47,9 @@ const (
 	windowSlots = 64
 	// limitMemory is how long a limit is reported after it has held a claim back, although it has room again.
 	limitMemory = time.Second
+	// deadlineStep is the step to which the deadline of an extended lease is rounded up in the stored state. Workers extend
+	// every second, to learn of cancellations, and most of those extensions then need no write.
+	deadlineStep = 5 * time.Second
 )
 
 // limiter counts what a queue or shard has used of its limits.
@@ -54,9 +57,11 @@ type limiter struct {
 	// window lists the deliveries of the last period, oldest first, and delivered is their sum.
 	window    []windowSlot
 	delivered int
-	// orphans lists the leases that ended with an earlier coordinator, by expiry. Their consumers do not know that, and go on
-	// working, so each counts until it expires or its consumer reports a result.
-	orphans []orphan
+	// orphans is sorted by expiry, and blockers counts those that block a key.
+	orphans  []orphan
+	blockers int
+	// unstored is set if the stored deadlines of the leases and orphans are out of date.
+	unstored bool
 	// shares divides the limits among the shards; see Balancer. It is nil until the first division.
 	shares []Share
 	// heldBy is the limit that last held a claim back, at the time heldAt.
@@ -67,12 +72,6 @@ type limiter struct {
 type windowSlot struct {
 	first, last time.Duration
 	n           int
-}
-
-type orphan struct {
-	place   keyindex.Place
-	attempt uint32
-	until   time.Duration
 }
 
 // IsLimited reports whether any limit is set.
@@ -91,9 +90,7 @@ func (l *limiter) share(s *State) Share {
 
 // used returns what s is using of each limit.
 func (l *limiter) used(s *State, now time.Duration) Share {
-	for len(l.orphans) > 0 && l.orphans[0].until <= now {
-		l.orphans = l.orphans[1:]
-	}
+	s.expireOrphans(now)
 	for len(l.window) > 0 && l.window[0].last+s.MaxRate.Period <= now {
 		l.delivered, l.window = l.delivered-l.window[0].n, l.window[1:]
 	}
@@ -167,23 +164,22 @@ func (s *State) Redate(now time.Duration, leases []Lease) int {
 	return n
 }
 
-// endOrphan stops counting a lease of an earlier coordinator.
-func (l *limiter) endOrphan(p keyindex.Place, attempt uint32) {
-	if len(l.orphans) > 0 {
-		l.orphans = slices.DeleteFunc(l.orphans, func(o orphan) bool { return o.place == p && o.attempt == attempt })
+// storedDeadline returns the time until which the next coordinator counts r's lease after a failover.
+func (r *record) storedDeadline() time.Duration {
+	if r.extensions == 0 {
+		return r.until
 	}
+	return (r.until + deadlineStep - 1).Truncate(deadlineStep)
 }
 
-// nextEvent returns the earliest time, up to limit, at which the passing of time makes room, apart from the expiry of s's
+// nextEvent returns the earliest time, up to limit, at which the passing of time makes room or frees a key, apart from the expiry of s's
 // own leases.
 func (l *limiter) nextEvent(s *State, now, limit time.Duration) time.Duration {
-	if n, _ := l.room(s, now); n > 0 {
-		return limit
-	}
-	if len(l.orphans) > 0 {
+	n, _ := l.room(s, now)
+	if len(l.orphans) > 0 && (n == 0 || l.blockers > 0) {
 		limit = min(limit, l.orphans[0].until)
 	}
-	if len(l.window) > 0 {
+	if n == 0 && len(l.window) > 0 {
 		limit = min(limit, l.window[0].last+s.MaxRate.Period)
 	}
 	return limit
@@ -191,10 +187,10 @@ func (l *limiter) nextEvent(s *State, now, limit time.Duration) time.Duration {
 
 // appendLimits encodes the limits and their use.
 func appendLimits(b []byte, s *State, at moment) []byte {
-	if !s.IsLimited() {
+	l := &s.limiter
+	if l.unstored = false; !s.IsLimited() {
 		return b
 	}
-	l := &s.limiter
 	put := func(values ...uint64) {
 		for _, v := range values {
 			b = binary.AppendUvarint(b, v)
@@ -217,7 +213,7 @@ func appendLimits(b []byte, s *State, at moment) []byte {
 	}
 	for _, r := range s.timed {
 		if r.phase == leased {
-			put(uint64(r.place.Range), uint64(r.place.Offset), uint64(r.attempts), stamp(r.until))
+			put(uint64(r.place.Range), uint64(r.place.Offset), uint64(r.attempts), stamp(r.storedDeadline()))
 		}
 	}
 	return b
@@ -242,7 +238,7 @@ func loadLimits(in *varint.Scanner, s *State, at moment) {
 		l.window, l.delivered = append(l.window, windowSlot{last - s.MaxRate.Period, last, n}), l.delivered+n
 	}
 	for len(in.Rest) > 0 && !in.Bad {
-		o := orphan{keyindex.Place{Range: ident.RangeID(in.Uvarint()), Offset: ident.Offset(in.Uvarint())}, count(), instant()}
+		o := orphan{place: keyindex.Place{Range: ident.RangeID(in.Uvarint()), Offset: ident.Offset(in.Uvarint())}, attempt: count(), until: instant()}
 		if r := s.records[o.place]; r == nil || r.phase != leased || r.attempts != o.attempt { // otherwise it was handed over
 			l.orphans = append(l.orphans, o)
 		}

@@ -15,7 +15,7 @@
 //     any delay or backoff. After the last attempt it becomes dying instead.
 //   - Reject makes the record dying at once.
 //   - Release makes the record ready and does not count the attempt. Snooze does so after a delay.
-//   - Cancel removes the record, at the request of another client.
+//   - Cancel removes the record, at the request of another client. Its lease becomes an orphan.
 //
 // Records whose leases keep expiring together are tried one at a time; see suspects. Limits restricts the number and the
 // rate of leases.
@@ -123,6 +123,8 @@ type record struct {
 	until     time.Duration // expiry of the lease or delay, or 0
 	// due is the delivery time of a record that is parking, or the time in its key; see KeyedCopy.
 	due ident.Timestamp
+	// appended is the record's append time if this coordinator has delivered it, and otherwise 0.
+	appended ident.Timestamp
 	// dueAt is when a delay in memory last ended or the record was redriven, or 0. Its age counts from then.
 	dueAt time.Duration
 	// releasedAt is when a consumer last released the record, or 0. Leases granted until then have ended.
@@ -140,6 +142,8 @@ type record struct {
 	slotNamed bool
 	// boundForRun is only used while a state is loaded; see Schedule.redirectParking.
 	boundForRun bool
+	// blocksTwice is true for a canceled record that blocks its key both for its orphan and until the cancellation is durable.
+	blocksTwice bool
 	// untried is true for a recalled record that has been ready ever since.
 	untried   bool
 	gate      keyGate
@@ -162,6 +166,8 @@ type State struct {
 	suspects suspects
 	limiter  limiter
 	errors   jobErrors
+	// StoresHeldKeys must be set once all nodes can load the keys that orphans block.
+	StoresHeldKeys bool
 	// reordering is true while a change of the Ordered setting is postponed until all records in memory have
 	// been acknowledged or dead-lettered.
 	reordering bool
@@ -242,7 +248,7 @@ func (s *State) FreeSlots() int {
 	if s.reordering {
 		return 0
 	}
-	return max(Window-len(s.records)-s.Schedule.reserve(), 0)
+	return max(Window-len(s.records)-s.limiter.blockers-s.Schedule.reserve(), 0)
 }
 
 // Ready returns the number of records that can be claimed now.

@@ -39,6 +39,7 @@ func sections() []section {
 		{tag: 7, append: appendDeletion, load: loadDeletion},
 		{tag: 8, append: appendBackoffCap, load: loadBackoffCap},
 		{tag: 9, append: appendErrors, load: loadErrors},
+		{tag: 10, append: appendHeldKeys, load: loadHeldKeys},
 	}
 }
 

@@ -184,6 +184,7 @@ func (s *State) narrow(l Layout) {
 			s.Forget(r.place)
 		}
 	}
+	s.dropOrphans(func(o *orphan) bool { return o.blocker != nil && !s.inherits(o.place, o.blocker.key) })
 	s.Schedule.narrow(l)
 	s.narrowOverrides()
 	switch {

@@ -58,7 +58,7 @@ func (s *State) FindTransaction(digest uint64) (_ TxResult, found bool) {
 func (s *State) Reserve(now time.Duration, leases []Lease) TxResult {
 	if slices.ContainsFunc(leases, func(l Lease) bool { return s.activeLease(now, l) == nil }) {
 		for _, l := range leases {
-			s.limiter.endOrphan(l.Place, l.Attempt)
+			s.endOrphan(l)
 		}
 		// A committed transaction has removed all of its records.
 		for _, l := range leases {
@@ -91,7 +91,7 @@ func (s *State) ReserveStored(p keyindex.Place) bool {
 		return false
 	}
 	s.suspects.acquit(r)
-	s.limiter.endOrphan(p, r.attempts)
+	s.endOrphan(Lease{Place: p, Attempt: r.attempts})
 	r.phase = reserved
 	s.reserved++
 	return true

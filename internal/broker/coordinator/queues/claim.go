@@ -9,6 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -366,6 +367,11 @@ func (c *claims) response(leases []rq.Lease, out []*quirev1.QueueRecord) *quirev
 
 // recordDelivery updates the metrics after a delivery and marks the state unsaved. The caller must hold q.mu.
 func (c *claims) recordDelivery(leases []rq.Lease, out []*quirev1.QueueRecord, answer *quirev1.ClaimResponse) {
+	for i, r := range out {
+		if r != nil {
+			c.q.state.NoteAppendTime(leases[i].Place, ident.Timestamp(r.AppendTimeUs))
+		}
+	}
 	c.q.own.MarkUnsaved()
 	c.sharder.measure(leases, out)
 	c.q.svc.records.WithLabelValues("claimed").Add(float64(len(answer.Records)))

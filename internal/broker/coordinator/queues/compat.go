@@ -62,3 +62,7 @@ func (q *instance) keepErrors() {
 		q.state.KeepErrors(q.now(), q.b.Now())
 	}
 }
+
+// canStoreHeldKeys reports whether all nodes can read the keys that canceled jobs hold. Without that, the next coordinator frees
+// such a key at once.
+func (q *instance) canStoreHeldKeys() bool { return q.b.Level().Has(feature.CanceledKeys) }

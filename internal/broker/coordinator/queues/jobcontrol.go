@@ -121,11 +121,14 @@ func (jc *jobControl) look(ctx context.Context, r *jobRequest, seen *sighting) (
 	return slices.ContainsFunc(records, func(held *quirev1.QueueRecord) bool { return held != nil && q.recordID(r.Place, held) == r.Id }), nil
 }
 
-// readOpen returns the payload of an open record that the log does not have, or nil if the queue has lost it too.
+// readOpen returns enough of an open record that the log does not have to compute its ID, or nil if the queue has lost that too.
 func (jc *jobControl) readOpen(ctx context.Context, r *jobRequest) (*quirev1.QueueRecord, error) {
 	q := jc.q
 	q.mu.Lock()
 	buffered := q.prefetch.identity(r.Place)
+	if at := q.state.AppendTime(r.Place); at != 0 {
+		buffered = &quirev1.QueueRecord{AppendTimeUs: int64(at)}
+	}
 	q.mu.Unlock()
 	if buffered != nil {
 		return buffered, nil
@@ -316,7 +319,8 @@ func (jc *jobControl) describe(r *jobRequest, seen *sighting) (*quirev1.JobRespo
 			out.Blocked, seen.check = q.state.Schedule.BlocksUnread(r.keyHash)
 		}
 	case unread || q.state.Overrides.WasCanceled(r.Place):
-		return &quirev1.JobResponse{State: quirev1.JobResponse_STATE_DONE, Canceled: true}, nil
+		consumer, until := q.state.CanceledLease(q.now(), now, r.Place)
+		return &quirev1.JobResponse{State: quirev1.JobResponse_STATE_DONE, Canceled: true, Consumer: consumer, LeaseEndsUs: int64(until)}, nil
 	default:
 		return &quirev1.JobResponse{}, nil
 	}

@@ -117,6 +117,7 @@ func (h *queue) Notify() { h.q.notify() }
 // Encode implements session.Handler. The last write of a planned handover includes the leases.
 func (h *queue) Encode(b []byte) []byte {
 	q := h.q
+	q.state.StoresHeldKeys = q.canStoreHeldKeys()
 	if q.own.IsLast() {
 		h.claims.undoUndelivered()
 	}

@@ -189,7 +189,7 @@ func (h *queue) Maintain() {
 	h.mover.maintain()
 	h.counter.maintain()
 	h.maintainStores()
-	if q.own.Unsaved() || q.state.HasUnstoredExpiry() {
+	if q.own.Unsaved() || q.state.HasUnstoredExpiry() || q.state.HasUnstoredLeases() {
 		_ = q.own.Save()
 		return
 	}

@@ -283,7 +283,9 @@ func (r *Route) settle(ctx context.Context, m *quirev1.SettleRequest) (wire.Mess
 // settleSome sends the receipts at the given indexes to one queue shard and returns the indexes of those that
 // it rejects. It retries internally, so that the other shards do not receive their receipts twice.
 func (r *Route) settleSome(ctx context.Context, number int, m *quirev1.SettleRequest, indexes []uint32) (refused []uint32, err error) {
-	some := &quirev1.SettleRequest{Topic: m.Topic, Queue: m.Queue, Verdict: m.Verdict, DelayMs: m.DelayMs, LeaseMs: m.LeaseMs, Reason: m.Reason}
+	some := &quirev1.SettleRequest{
+		Topic: m.Topic, Queue: m.Queue, Verdict: m.Verdict, DelayMs: m.DelayMs, DefaultDelayMs: m.DefaultDelayMs, LeaseMs: m.LeaseMs, Reason: m.Reason,
+	}
 	for _, i := range indexes {
 		some.Receipts = append(some.Receipts, m.Receipts[i])
 	}

@@ -161,9 +161,6 @@ func (st *settler) apply(v *verdict, receipts []string, save func() <-chan error
 	taken := len(receipts) - len(s.refused) - s.unknown
 	q.svc.count(v.kind, taken, len(receipts)-taken)
 	if v.kind == quirev1.SettleRequest_VERDICT_EXTEND {
-		if q.state.MaxConcurrency > 0 {
-			q.own.MarkUnsaved() // the next coordinator counts the leases until their stored deadlines
-		}
 		if q.own.IsLast() {
 			s.saved = save() // fails if the handover has already encoded the leases, so that the next coordinator extends them
 		}
