@@ -36,6 +36,10 @@ type Job struct {
 	Receipt string
 	// Attempt is the delivery count, starting at 1.
 	Attempt int
+	// MaxAttempts is the queue's limit, or 0 if it has none. LastAttempt is set if a nack makes the job a dead letter. Use it instead of
+	// comparing the numbers, because some deliveries do not count. An older broker sets neither.
+	MaxAttempts int  `json:",omitempty"`
+	LastAttempt bool `json:",omitempty"`
 	// ID identifies the record. It is the same for every delivery and in every queue, and is empty if the
 	// broker is too old to provide it.
 	//
@@ -144,6 +148,7 @@ func (q *Queue) Claim(ctx context.Context, n int, opts ...ClaimOption) ([]Job, e
 	jobs := make([]Job, len(res.Records))
 	for i, r := range res.Records {
 		jobs[i] = Job{Record: recordOf(r), Receipt: r.Receipt, Attempt: int(r.Attempt), ID: r.Id, Counter: counterChangeOf(r), Redriven: r.Redriven, queue: q}
+		jobs[i].MaxAttempts, jobs[i].LastAttempt = int(r.MaxAttempts), r.LastAttempt
 	}
 	return jobs, err
 }

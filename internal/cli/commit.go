@@ -29,16 +29,43 @@ func (a *app) queueCommitCommand() *cobra.Command {
 		Use:   "commit TOPIC QUEUE RECEIPT...",
 		Short: "Acknowledge records and write their results, all or nothing",
 		Long: "Acknowledge the records of one claim and apply effects in one transaction. If a lease has\n" +
-			"expired, nothing is committed and the exit status is 4.\n\n" + effectsHelp,
-		Example: "  quire queue commit orders shipping RECEIPT < effects.jsonl",
-		Args:    cobra.MinimumNArgs(3),
+			"expired, nothing is committed and the exit status is 4.\n\n" +
+			"With --nack, --reject or --snooze, the records are not acknowledged but fail in that way.\n" +
+			"They do so even if the transaction's condition does not hold.\n\n" + effectsHelp,
+		Example: "  quire queue commit orders shipping RECEIPT < effects.jsonl\n" +
+			"  quire queue commit orders shipping RECEIPT --reject --reason 'no such address' < failed.jsonl",
+		Args: cobra.MinimumNArgs(3),
 	}
+	var failure client.Failure
+	nack := cmd.Flags().Bool("nack", false, "nack the records instead of acknowledging them")
+	reject := cmd.Flags().Bool("reject", false, "move the records to the dead letters instead")
+	snooze := cmd.Flags().Bool("snooze", false, "redeliver the records after --delay instead, without using an attempt")
+	durationVar(cmd.Flags(), &failure.Delay, "delay", 0, "with --nack or --snooze: how long to wait before redelivery")
+	reasonVar(cmd, &failure.Reason)
+	cmd.MarkFlagsMutuallyExclusive("nack", "reject", "snooze")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		switch {
+		case failure.Delay != 0 && !*nack && !*snooze:
+			return usage("--delay needs --nack or --snooze")
+		case failure.Reason != "" && !*nack && !*reject:
+			return usage("--reason needs --nack or --reject")
+		case *snooze && failure.Delay <= 0:
+			return usage("--snooze needs a positive --delay")
+		case *reject:
+			failure.Kind = client.FailureReject
+		case *snooze:
+			failure.Kind = client.FailureSnooze
+		}
 		tx, err := a.readEffects()
 		if err != nil {
 			return err
 		}
-		return a.withQueue(ctx, args, func(ctx context.Context, q *client.Queue) error { return q.Commit(ctx, tx, args[2:]...) })
+		return a.withQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
+			if *nack || *reject || *snooze {
+				return q.CommitFailure(ctx, tx, failure, args[2:]...)
+			}
+			return q.Commit(ctx, tx, args[2:]...)
+		})
 	})
 	return cmd
 }

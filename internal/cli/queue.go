@@ -97,6 +97,7 @@ func (a *app) printJob(out *bufio.Writer, job *client.Job) error {
 	if a.json {
 		line = jsonl.AppendJob(nil, &jsonl.Job{
 			Receipt: job.Receipt, Attempt: job.Attempt, Record: &job.Record, ID: job.ID, Counter: job.Counter != nil, Redriven: job.Redriven,
+			MaxAttempts: job.MaxAttempts, LastAttempt: job.LastAttempt,
 		})
 	} else {
 		line = a.appendPair(nil, []byte(job.Receipt), jobText(&job.Record, job.Counter))

@@ -27,6 +27,8 @@ func (c *Coordinator) validate(ctx context.Context, m wire.Message) error {
 		return queues.CheckSettings(m.GetSettings().GetValues())
 	case *quirev1.ReaderHistoryRequest:
 		return c.requireHistory()
+	case *quirev1.CommitRequest:
+		return c.queues.CheckCommit(m)
 	case *quirev1.JobRequest:
 		return queues.CheckJob(m)
 	case *quirev1.ResetGroupRequest, *quirev1.ResetQueueRequest:

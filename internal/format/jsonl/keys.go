@@ -64,6 +64,9 @@ type Job struct {
 	ID      string
 	// Counter is set if the record is a change of a counter. Redriven is set for a dead letter that has returned to its queue.
 	Counter, Redriven bool
+	// MaxAttempts is 0 if there is no limit.
+	MaxAttempts int
+	LastAttempt bool
 }
 
 // AppendJob appends a job as a JSON object, which includes all fields of its record.
@@ -72,6 +75,12 @@ func AppendJob(dst []byte, j *Job) []byte {
 	dst = strconv.AppendInt(append(dst, `,"attempt":`...), int64(j.Attempt), 10)
 	if dst = appendMembers(dst, j.Record, j.Counter); j.Redriven {
 		dst = append(dst, `,"redriven":true`...)
+	}
+	if j.MaxAttempts > 0 {
+		dst = strconv.AppendInt(append(dst, `,"max_attempts":`...), int64(j.MaxAttempts), 10)
+	}
+	if j.LastAttempt {
+		dst = append(dst, `,"last_attempt":true`...)
 	}
 	return append(AppendString(append(dst, `,"id":`...), j.ID), '}')
 }

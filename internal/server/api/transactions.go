@@ -69,6 +69,8 @@ func checkInput(req *quirev1.CommitRequest) error {
 		return invalid("a transaction has only one input: receipts of a queue, a group member's cursor, or a message ID")
 	case jobs && len(req.Receipts) == 0:
 		return invalid("a transaction of queue %q needs at least one receipt", req.Queue)
+	case req.Failure != nil && !jobs:
+		return invalid("only a transaction with receipts of a queue can nack, reject or snooze")
 	case member && (req.Member.Join || req.Member.WaitMs > 0 || req.Member.Cursor == ""):
 		return invalid("a group member's transaction must have a cursor, and cannot join or wait")
 	case len(req.MessageId) > MaxIDBytes:

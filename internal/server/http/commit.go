@@ -26,7 +26,7 @@ func transactionRoutes() []route {
 	all := []route{
 		{
 			path: queuePath + "/commit", serve: (*request).commitJobs, requestBodies: []any{commitJobsRequest{}},
-			summary: "Acknowledge claimed records and apply effects, all or nothing",
+			summary: "Acknowledge, nack, reject or snooze claimed records and apply effects, all or nothing",
 		},
 		{
 			path: groupPath + "/commit", serve: (*request).commitBatch, requestBodies: []any{commitBatchRequest{}},
@@ -49,8 +49,14 @@ type (
 		Effects []effectObject `json:"effects"`
 	}
 	commitJobsRequest struct {
-		Ack     []string       `json:"ack"`
-		Effects []effectObject `json:"effects,omitempty"`
+		Ack          []string       `json:"ack,omitempty"`
+		Nack         []string       `json:"nack,omitempty"`
+		Reject       []string       `json:"reject,omitempty"`
+		Snooze       []string       `json:"snooze,omitempty"`
+		Delay        string         `json:"delay,omitempty"`
+		DefaultDelay string         `json:"default_delay,omitempty"`
+		Reason       string         `json:"reason,omitempty"`
+		Effects      []effectObject `json:"effects,omitempty"`
 	}
 	commitBatchRequest struct {
 		Done    string         `json:"done"`
@@ -85,11 +91,11 @@ type commitResponse struct {
 	Cursor string `json:"cursor,omitempty"`
 }
 
-// commitJobs commits a transaction that acknowledges records claimed from a queue.
+// commitJobs commits a transaction that ends the leases of records claimed from a queue.
 func (q *request) commitJobs() error {
 	return q.commit("ack", func(req *quirev1.CommitRequest, _ batchInput) (commitResponse, error) {
 		if len(req.Receipts) == 0 {
-			return commitResponse{}, invalid(`request body has no receipts: list them in "ack"`)
+			return commitResponse{}, invalid(`request body has no receipts: list them in "ack", "nack", "reject" or "snooze"`)
 		}
 		req.Topic, req.Queue = q.topic, q.pathValue("queue")
 		res, err := q.session.Transactions().Commit(q.Context(), req)
@@ -189,18 +195,19 @@ func (q *request) commit(input string, send func(*quirev1.CommitRequest, batchIn
 }
 
 // parseCommit decodes the request body of a transaction. input names the field that is allowed besides "effects":
-// "ack", "done" (which also allows "mixed"), or "" for none. req refers to the memory of body. in is returned even if an
+// "ack" (which also allows the fields of jobsInput), "done" (which also allows "mixed"), or "" for none. req refers to the memory of body. in is returned even if an
 // effect is invalid, so that the caller can abandon the batch.
 func parseCommit(body []byte, input string) (req *quirev1.CommitRequest, in batchInput, err error) {
 	req = &quirev1.CommitRequest{}
 	var effectErr error
+	jobs := jobsInput{req: req}
 	err = jsonl.Members(body, func(name string, raw []byte) (err error) {
 		switch {
 		case name == "effects":
 			effectErr = cmp.Or(effectErr, jsonl.Elements(raw, func(object []byte) error { return addEffect(req, object) }))
 			return nil
-		case name == "ack" && input == "ack":
-			return jsonl.Elements(raw, func(receipt []byte) error { return addReceipt(req, receipt) })
+		case input == "ack":
+			return jobs.parseField(name, raw)
 		case name == "done" && input == "done":
 			in.done, err = jsonl.String(name, raw)
 			return err
@@ -212,7 +219,7 @@ func parseCommit(body []byte, input string) (req *quirev1.CommitRequest, in batc
 		}
 		return fmt.Errorf("unknown field %.40q", name)
 	})
-	err = cmp.Or(effectErr, err)
+	err = cmp.Or(effectErr, err, jobs.finish())
 	switch code := status.CodeOf(err); code {
 	case "":
 	case status.Internal: // the error has no code
@@ -221,15 +228,6 @@ func parseCommit(body []byte, input string) (req *quirev1.CommitRequest, in batc
 		err = status.New(code, "%w", err)
 	}
 	return req, in, err
-}
-
-func addReceipt(req *quirev1.CommitRequest, raw []byte) error {
-	if len(req.Receipts) == maxClaim {
-		return fmt.Errorf(`"ack" must have at most %d receipts`, maxClaim)
-	}
-	receipt, err := jsonl.String("ack", raw)
-	req.Receipts = append(req.Receipts, receipt)
-	return err
 }
 
 var effectKinds = map[string]quirev1.Effect_Kind{

@@ -115,3 +115,32 @@ func TestAppendReportsDuplicates(t *testing.T) {
 		}
 	}
 }
+
+func TestCommitCanNackJob(t *testing.T) {
+	s := open(t)
+	const mail = "/v1/topics/log/queues/mail"
+	s.must("PATCH", mail, `{"settings":{"max_attempts":"1"}}`)
+	s.must("PUT", "/v1/topics/failures", "")
+	s.must("POST", "/v1/topics/log/records", "order")
+	job := s.must("POST", mail+"/claim?wait=20s", "").objects(t)[0]
+	if job["max_attempts"] != 1.0 || job["last_attempt"] != true {
+		t.Errorf("claimed %v, want the last of 1 attempts", job)
+	}
+	body := func(fields string) string {
+		return strings.ReplaceAll(`{`+fields+`,"effects":[{"append":"failures","value":"failed"}]}`, "[R]", fmt.Sprintf("[%q]", job["receipt"]))
+	}
+	for _, fields := range []string{`"ack":[R],"nack":[R]`, `"ack":[R],"reason":"x"`, `"snooze":[R]`, `"nack":[R],"delay":"soon"`, `"nack":[]`} {
+		s.expectProblem(400, "invalid_argument", "POST", mail+"/commit", body(fields))
+	}
+	for _, repeated := range []bool{false, true} {
+		if got := s.must("POST", mail+"/commit", body(`"nack":[R],"default_delay":"1s","reason":"broken"`)).objects(t)[0]; got["repeated"] != repeated {
+			t.Errorf("commit = %v, want repeated to be %v", got, repeated)
+		}
+	}
+	if got := s.must("GET", fmt.Sprint(mail, "/jobs/", job["id"]), "").objects(t)[0]; got["state"] != "dead" || got["reason"] != "broken" {
+		t.Errorf("the job is %v", got)
+	}
+	if got := s.must("GET", "/v1/topics/failures/records?last=5", "").text; strings.Count(got, `"failed"`) != 1 {
+		t.Errorf("the effects are %s", got)
+	}
+}

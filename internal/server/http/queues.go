@@ -53,6 +53,7 @@ func (q *request) claim() error {
 		rec := recordOf(r)
 		out.buf = jsonl.AppendJob(out.buf, &jsonl.Job{
 			Receipt: r.Receipt, Attempt: int(r.Attempt), Record: &rec, ID: r.Id, Counter: r.Counter, Redriven: r.Redriven,
+			MaxAttempts: int(r.MaxAttempts), LastAttempt: r.LastAttempt,
 		})
 		out.endLine()
 	}

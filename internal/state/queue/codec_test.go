@@ -134,6 +134,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add(limitedExample(f))
 	f.Add(deletingExample())
 	f.Add(failedExample().Store(nil, 3*time.Second, day))
+	f.Add(heldKeyExample())
 	for _, version := range []int{1, 2, 5} {
 		if text, err := os.ReadFile(fmt.Sprintf("testdata/version%d.hex", version)); err == nil {
 			state, _ := hex.DecodeString(strings.TrimSpace(string(text)))

@@ -104,6 +104,13 @@ func (s *State) Cancel(day ident.Timestamp, p keyindex.Place) bool {
 	return true
 }
 
+// isLastAttempt reports whether a nack of r's lease would make it a dead letter. A nack acquits a suspect first.
+func (s *State) isLastAttempt(r *record) bool {
+	acquitted := record{attempts: r.attempts, marks: r.marks}
+	acquitted.excuseCrashes()
+	return s.MaxAttempts > 0 && acquitted.usedAttempts() >= s.MaxAttempts
+}
+
 // NoteAppendTime remembers the append time of an open record that is being delivered. That completes its ID, by which the
 // job can then be canceled after the log has lost it.
 func (s *State) NoteAppendTime(p keyindex.Place, at ident.Timestamp) {

@@ -21,6 +21,9 @@ type Lease struct {
 	Receipt uint64
 	// Slot is the byte of the receipt that routes an ack to the right shard of a sharded queue.
 	Slot Slot
+	// MaxAttempts is the queue's setting, and Last is true if a nack would make the record a dead letter. Only a claim sets them.
+	MaxAttempts uint32
+	Last        bool
 }
 
 // Claim leases up to n ready records, oldest first, for the given duration. It stops at the first record that
@@ -55,7 +58,10 @@ func (s *State) ClaimFor(holder ConsumerID, now time.Duration, n int, lease time
 		} else {
 			s.suspects.noteLease(holder)
 		}
-		out = append(out, Lease{Place: r.place, Attempt: r.attempts, Since: r.leaseStart(now), Due: r.due, Slot: s.slot(r)})
+		out = append(out, Lease{
+			Place: r.place, Attempt: r.attempts, Since: r.leaseStart(now), Due: r.due, Slot: s.slot(r),
+			MaxAttempts: s.MaxAttempts, Last: s.isLastAttempt(r),
+		})
 	}
 	s.limiter.count(s.MaxRate, now, len(out))
 	return out

@@ -7,7 +7,7 @@ import (
 )
 
 // canceledRunning returns a queue whose first job was canceled during a lease that ends after a minute. The cancellation is durable.
-func canceledRunning(t *testing.T, settings Settings) (*State, Lease) {
+func canceledRunning(settings Settings) (*State, Lease) {
 	s := emptyQueue(false)
 	s.Settings, s.StoresHeldKeys = settings, true
 	ingestNext(s, 3, 0)
@@ -32,7 +32,7 @@ func TestCanceledJobKeepsSlotAndKeyUntilWorkerLetsGo(t *testing.T) {
 	} {
 		for _, settings := range []Settings{{Ordered: true}, {Limits: one}, {Ordered: true, Limits: one}} {
 			for moves := range 3 { // none, a handover, and then a failover
-				s, l := canceledRunning(t, settings)
+				s, l := canceledRunning(settings)
 				for i := range moves {
 					s = reload(t, s, now, i == 0)
 				}
@@ -82,7 +82,7 @@ func TestKeyOfCanceledJobBlocksJobsThatAreReadLater(t *testing.T) {
 }
 
 func TestHeldKeysKeepTheirStoredForm(t *testing.T) {
-	s, _ := canceledRunning(t, Settings{Ordered: true})
+	s, _ := canceledRunning(Settings{Ordered: true})
 	s.limiter.orphans[0].blocker.key = 0x0102
 	if got, want := hex.EncodeToString(appendHeldKeys(nil, s, moment{time.Minute, 300})), "010001ac020201000000000000"; got != want {
 		t.Errorf("the section is %s, want %s", got, want)
@@ -108,4 +108,17 @@ func TestFrequentExtensionsNeedFewWrites(t *testing.T) {
 	if writes > 13 {
 		t.Errorf("59 extensions needed %d writes", writes)
 	}
+}
+
+// heldKeyExample returns a stored state with the key of a canceled job, and a job that a failure transaction has reserved.
+func heldKeyExample() []byte {
+	s := emptyQueue(true)
+	s.StoresHeldKeys = true
+	s.Ingest(1, FetchResult{Next: s.Cursor(), Records: []FetchedRecord{
+		{Place: logRecordAt(0).Place, Key: 1}, {Place: logRecordAt(1).Place, Key: 2}, {Place: logRecordAt(2).Place, Key: 1},
+	}})
+	leases := s.Claim(1, 2, time.Minute, anything)
+	s.Cancel(day, leases[0].Place)
+	s.ReserveFailure(1, 4, leases[1:])
+	return s.Store(nil, 1, day)
 }

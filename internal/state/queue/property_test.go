@@ -82,7 +82,8 @@ func (n *naive) claim(now time.Duration, most int, lease time.Duration) (out []L
 		}
 		r.attempts++
 		r.lease = now + lease
-		out = append(out, Lease{Place: r.place, Attempt: r.attempts, Since: now, Due: r.due})
+		last := n.MaxAttempts > 0 && r.attempts >= n.MaxAttempts
+		out = append(out, Lease{Place: r.place, Attempt: r.attempts, Since: now, Due: r.due, MaxAttempts: n.MaxAttempts, Last: last})
 	}
 	return out
 }

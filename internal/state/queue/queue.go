@@ -213,6 +213,9 @@ type State struct {
 	consumers    map[string]*Consumer
 	lastConsumer ConsumerID
 
+	// failing holds the records that failure transactions have reserved.
+	failing map[keyindex.Place]failingJob
+
 	leased, reserved int
 	acks             ackHistory
 	outcomes         outcomeHistory

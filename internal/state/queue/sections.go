@@ -40,6 +40,7 @@ func sections() []section {
 		{tag: 8, append: appendBackoffCap, load: loadBackoffCap},
 		{tag: 9, append: appendErrors, load: loadErrors},
 		{tag: 10, append: appendHeldKeys, load: loadHeldKeys},
+		{tag: 11, append: appendFailing, load: loadFailing},
 	}
 }
 

@@ -154,6 +154,13 @@ func (t *suspects) start(s *State, r *record, now time.Duration, final bool) {
 	}
 }
 
+// leaseResumed undoes leaseEnded for a record that is not a suspect.
+func (t *suspects) leaseResumed(r *record) {
+	if iso := &t.isolation; iso.draining && iso.consumer == r.holder {
+		iso.leases++
+	}
+}
+
 // leaseEnded must be called whenever a lease ends.
 func (t *suspects) leaseEnded(r *record) {
 	if iso := &t.isolation; iso.draining && iso.consumer == r.holder {
@@ -174,10 +181,17 @@ func (t *suspects) leaseEnded(r *record) {
 // acquit clears the suspicion of a record whose consumer has survived it. The lease must have ended.
 func (t *suspects) acquit(r *record) {
 	if r.isSuspect() {
-		excusedCount.add(r, crashCount.of(r))
-		crashCount.set(r, 0)
+		r.excuseCrashes()
 		suspectMark.set(r, 0)
 		t.convictions = 0
+	}
+}
+
+// excuseCrashes stops counting the expired leases of a suspect as attempts.
+func (r *record) excuseCrashes() {
+	if r.isSuspect() {
+		excusedCount.add(r, crashCount.of(r))
+		crashCount.set(r, 0)
 	}
 }
 

@@ -11,7 +11,8 @@ import (
 // are reserved: they do not expire, and accept no ack, nack or reject, so no other consumer can process them.
 //
 // Reservations are not part of the stored state, in which a reserved record is simply open. The stored transaction
-// names its records, and the next coordinator reserves them again before it serves any request.
+// names its records, and the next coordinator reserves them again before it serves any request. See failingJob for
+// transactions that do not acknowledge.
 
 // TxResult is the outcome of Reserve.
 type TxResult uint8

@@ -359,6 +359,7 @@ func (c *claims) response(leases []rq.Lease, out []*quirev1.QueueRecord) *quirev
 		if r != nil {
 			r.Receipt, r.Attempt, r.Id = c.q.receipts.encode(leases[i]), leases[i].Attempt, c.q.recordID(leases[i].Place, r)
 			r.Errors = nil // a copy from a run has only the earlier ones
+			r.MaxAttempts, r.LastAttempt = leases[i].MaxAttempts, leases[i].Last
 			answer.Records = append(answer.Records, r)
 		}
 	}

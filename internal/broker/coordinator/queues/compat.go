@@ -66,3 +66,8 @@ func (q *instance) keepErrors() {
 // canStoreHeldKeys reports whether all nodes can read the keys that canceled jobs hold. Without that, the next coordinator frees
 // such a key at once.
 func (q *instance) canStoreHeldKeys() bool { return q.b.Level().Has(feature.CanceledKeys) }
+
+// requireFailureCommits returns an error if the coordinator of a queue might ignore a transaction's failure, and acknowledge its jobs.
+func (svc *Service) requireFailureCommits() error {
+	return svc.b.Level().Require(feature.FailureCommits, "committing effects with a nack, reject or snooze")
+}

@@ -41,6 +41,11 @@ func parseSettle(m *quirev1.SettleRequest) (v verdict, err error) {
 	if err := checkReceipts(m); err != nil {
 		return v, err
 	}
+	return parseVerdict(m)
+}
+
+// parseVerdict validates m, except for its receipts.
+func parseVerdict(m *quirev1.SettleRequest) (v verdict, err error) {
 	switch v.kind = m.Verdict; v.kind {
 	case quirev1.SettleRequest_VERDICT_ACK, quirev1.SettleRequest_VERDICT_RELEASE:
 	case quirev1.SettleRequest_VERDICT_NACK:

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
@@ -21,7 +22,28 @@ func TestInputKeepsItsStoredForm(t *testing.T) {
 	}
 }
 
+func sampleFailureInput(t testing.TB) queueInput {
+	in := sampleQueueInput
+	var err error
+	if in.failure, err = encodeFailure(&quirev1.SettleRequest{Topic: "t", Verdict: quirev1.SettleRequest_VERDICT_NACK, DelayMs: 3, Reason: "no"}); err != nil {
+		t.Fatal(err)
+	}
+	return in
+}
+
+func TestFailureInputKeepsItsStoredForm(t *testing.T) {
+	in := sampleFailureInput(t)
+	if got, want := hex.EncodeToString(in.encode()), "7f08180228033a026e6f0103040506ac0200070809"; got != want {
+		t.Errorf("input is encoded as %s, want %s", got, want)
+	}
+	if PartOfInput(in.encode()) != in.part {
+		t.Error("the relay would not find the input's shard")
+	}
+}
+
 func FuzzQueueInput(f *testing.F) {
+	failure := sampleFailureInput(f)
+	f.Add(failure.encode())
 	f.Add(sampleQueueInput.encode())
 	f.Fuzz(func(t *testing.T, input []byte) {
 		in := decodeQueueInput(input)
