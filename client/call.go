@@ -172,6 +172,9 @@ func (call *call) roundTrip(ctx context.Context, cn *conn) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if call.traits.LongPoll {
+		ctx = responseContext(ctx)
+	}
 	if cn.await(ctx, r) {
 		return cn.takeResult(r)
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -60,6 +61,11 @@ func MemberOnWait(f func(error)) MemberOption {
 	return func(cfg *memberConfig) { cfg.worker.setOnWait(f) }
 }
 
+// MemberLogger is like [ProcessLogger], for [Group.Process].
+func MemberLogger(logger *slog.Logger) MemberOption {
+	return func(cfg *memberConfig) { cfg.worker.logger = logger }
+}
+
 // Process joins the group and calls handle for each record assigned to this member, until ctx is done. It handles
 // one record at a time, in order for each key. For parallelism, call Process from several goroutines or programs:
 // each call is a member with its own share of the keys.
@@ -67,7 +73,7 @@ func MemberOnWait(f func(error)) MemberOption {
 // A record is committed only after handle has returned nil for it. If handle returns an error, Process commits the
 // earlier records, leaves the group and returns that error. The group then delivers the failed record again. Use
 // [OnFailure] to continue instead. A panic or [runtime.Goexit] in handle counts as an error, whose text has the
-// panic's value and source line.
+// panic's value and source line. Every failure is logged; see [MemberLogger].
 //
 // After a failure that is not the record's fault, such as a quota, a full disk or an outage, Process pauses and repeats
 // the step that failed: the commit, or the call of handle. See [ErrRetryLater].
@@ -94,7 +100,7 @@ func (g *Group) Process(
 	for _, o := range opts {
 		o(&cfg)
 	}
-	w, err := newWorker(ctx, cfg.worker, 1)
+	w, err := newWorker(ctx, cfg.worker, 1, "topic", g.topic, "group", g.name)
 	if err != nil {
 		return err
 	}
@@ -182,6 +188,7 @@ func (m *Member) handleBatchGuarded(
 	}, func(cause error) { aborted <- cause })
 	if cause := <-aborted; cause != nil {
 		m.tx.rollBack(before)
+		m.worker.log.recordFailed(m.RecordID(handled), cause)
 		return handled, cause
 	}
 	return handled, err
@@ -210,6 +217,9 @@ func (m *Member) handleBatch(ctx context.Context, n int, handle func(held contex
 		if keep, more, err := m.admitRecord(before, i == 0); !more {
 			if keep {
 				i++
+			}
+			if err != nil {
+				m.worker.log.transactionRejected(err)
 			}
 			m.txRecords = max(i, 1)
 			return i, err

@@ -28,15 +28,14 @@ func (m *Member) handleRecord(held context.Context, rec GroupRecord, first bool,
 			return errTxFull
 		}
 		m.tx.rollBack(before)
-		switch {
-		case isWaitError(err):
-			if !m.worker.pause(held, err, pauses) {
-				return errWorkerStopped
+		if !isWaitError(err) {
+			if m.worker.log.recordFailed(rec.ID, err); m.cfg.onFailure != nil {
+				return (*m.cfg.onFailure)(held, rec, err)
 			}
-		case m.cfg.onFailure != nil:
-			return (*m.cfg.onFailure)(held, rec, err)
-		default:
 			return err
+		}
+		if !m.worker.pause(held, err, pauses) {
+			return errWorkerStopped
 		}
 	}
 }

@@ -4,8 +4,17 @@ import (
 	"fmt"
 	"path"
 	"runtime"
+	"runtime/debug"
 	"strings"
 )
+
+// panicError is the error of a handler that did not return. The stack trace is only for the log.
+type panicError struct {
+	text  string
+	stack []byte
+}
+
+func (e *panicError) Error() string { return e.text }
 
 // guardHandler calls run and passes its error to finish. If run panics or calls runtime.Goexit, finish receives an error
 // that describes this instead. Goexit cannot be stopped, so the goroutine then ends once finish has returned.
@@ -14,9 +23,9 @@ func guardHandler(run func() error, finish func(error)) {
 	returned := false
 	defer func() {
 		if value := recover(); value != nil {
-			err = fmt.Errorf("handler panicked: %v (at %s)", value, panicSite())
+			err = &panicError{fmt.Sprintf("handler panicked: %v (at %s)", value, panicSite()), debug.Stack()}
 		} else if !returned {
-			err = fmt.Errorf("handler called runtime.Goexit (at %s)", panicSite())
+			err = &panicError{fmt.Sprintf("handler called runtime.Goexit (at %s)", panicSite()), debug.Stack()}
 		}
 		finish(err)
 	}()
@@ -32,9 +41,14 @@ func panicSite() string {
 	var lines []string
 	frames := runtime.CallersFrames(callers[:runtime.Callers(skippedFrames, callers[:])])
 	for f, more := frames.Next(); more && len(lines) < maxLines; f, more = frames.Next() {
-		if !strings.HasPrefix(f.Function, "runtime.") && !strings.HasPrefix(f.Function, "github.com/quirelog/quire/client.") {
+		if !isLibraryFunction(f.Function) {
 			lines = append(lines, fmt.Sprintf("%s:%d", path.Base(f.File), f.Line))
 		}
 	}
 	return strings.Join(lines, ", ")
+}
+
+func isLibraryFunction(name string) bool {
+	const module = "github.com/quirelog/quire/"
+	return strings.HasPrefix(name, "runtime.") || strings.HasPrefix(name, module+"client.") || strings.HasPrefix(name, module+"jobs.")
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"slices"
 	"sync"
 
@@ -36,4 +37,21 @@ func (w *longPollPool) acquire() (l *link, leave func()) {
 		defer w.mu.Unlock()
 		w.taken[i]--
 	}
+}
+
+// responseContextKey is the context key for withResponseContext.
+type responseContextKey struct{}
+
+// withResponseContext lets a long poll that has been sent wait for its response until awaiting is done, even if ctx is done
+// before. ctx still prevents any further attempt.
+func withResponseContext(ctx, awaiting context.Context) context.Context {
+	return context.WithValue(ctx, responseContextKey{}, awaiting)
+}
+
+// responseContext returns the context that limits the wait for the response to a long poll.
+func responseContext(ctx context.Context) context.Context {
+	if awaiting, ok := ctx.Value(responseContextKey{}).(context.Context); ok {
+		return awaiting
+	}
+	return ctx
 }

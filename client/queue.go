@@ -48,12 +48,16 @@ type Job struct {
 	ID string
 	// Counter is the change that a job on a counter topic made. It is nil for a deletion, and in other topics.
 	Counter *CounterChange `json:",omitempty"`
-	// Redriven is set if the job was a dead letter of a cache, a counter or a log with a key index. Later changes of its
-	// key may have been delivered before it.
+	// Redriven is set if the job was a dead letter, and has come back with [Queue.Redrive]. Later records of its key may have
+	// been delivered before it.
 	Redriven bool `json:",omitempty"`
 	// Tx collects effects that [Queue.Process] commits together with the acknowledgement. It is nil for a job from
 	// [Queue.Claim]; see [Queue.Commit].
 	Tx *Tx `json:"-"`
+	// FailureTx collects effects that Process commits together with the nack, reject or snooze that ends this attempt, also
+	// after a panic or timeout. They are discarded if the job succeeds, is released or loses its lease. If the broker rejects
+	// them, as it does before feature level 10, that is logged and the attempt ends without them. It is nil like Tx.
+	FailureTx *Tx `json:"-"`
 
 	queue *Queue // the queue that delivered the job, or nil
 }
@@ -62,7 +66,7 @@ type Job struct {
 // Extend.
 const MaxClaim = 1000
 
-// ClaimOption configures [Queue.Claim] and [Queue.Process].
+// ClaimOption configures [Queue.Claim]. See also [ProcessOption].
 type ClaimOption func(*claim)
 
 type claim struct {
@@ -71,6 +75,8 @@ type claim struct {
 	consumer    string
 	workerID    string
 	worker      workerConfig
+	untilIdle   bool
+	onFailure   *func(context.Context, Job, error) // a pointer keeps the struct comparable
 }
 
 // ClaimConsumer sets the name under which [Queue.Describe] lists the consumer, of up to 249 bytes. The default is the

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -26,7 +27,11 @@ import (
 //
 // The zero value is an empty transaction. The methods copy their arguments. An invalid argument makes the commit
 // fail; see [Tx.Err]. A Tx is not safe for concurrent use, and must not be copied after its first use.
-type Tx struct{ buf *txBuffer }
+type Tx struct {
+	buf *txBuffer
+	// mu is set in a Job.FailureTx, of which the worker takes a snapshot while an abandoned handler may still be writing it.
+	mu *sync.Mutex
+}
 
 // txBuffer holds the contents of a Tx. It is allocated when the first effect is added.
 type txBuffer struct {
@@ -84,14 +89,50 @@ func presentKey(key []byte) []byte {
 	return key
 }
 
-func (tx *Tx) add(topic string, e *quirev1.Effect, opts []WriteOption) {
+// Fail makes the commit fail with err, unless the transaction already has an error. It is for a function that adds effects
+// and, like the methods of Tx, returns no error of its own.
+func (tx *Tx) Fail(err error) {
+	b := tx.beginWrite()
+	defer tx.endWrite()
+	if b.err == nil {
+		b.err = err
+	}
+}
+
+// beginWrite returns the buffer for a change. The caller must call endWrite.
+func (tx *Tx) beginWrite() *txBuffer {
 	if tx == nil {
 		panic("quire: Tx is nil: only the jobs and records of Process have one; after Claim, pass your own Tx to Queue.Commit")
+	}
+	if tx.mu != nil {
+		tx.mu.Lock()
 	}
 	if tx.buf == nil {
 		tx.buf = &txBuffer{payload: make([]byte, 0, 256)}
 	}
-	b := tx.buf
+	return tx.buf
+}
+
+func (tx *Tx) endWrite() {
+	if tx.mu != nil {
+		tx.mu.Unlock()
+	}
+}
+
+// snapshot returns an independent copy of a Tx that has a mutex.
+func (tx *Tx) snapshot() *Tx {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	out := &Tx{mu: new(sync.Mutex)}
+	if b := tx.buf; b != nil {
+		out.buf = &txBuffer{txMark: b.txMark, payload: slices.Clone(b.payload), topics: slices.Clone(b.topics)}
+	}
+	return out
+}
+
+func (tx *Tx) add(topic string, e *quirev1.Effect, opts []WriteOption) {
+	b := tx.beginWrite()
+	defer tx.endWrite()
 	if b.err != nil {
 		return
 	}
@@ -189,7 +230,7 @@ func (tx *Tx) Err() error { return tx.mark().err }
 func (tx *Tx) Reset() { tx.rollBack(txMark{}) }
 
 // empty reports whether tx has no effects and no error, so that a plain acknowledgement can replace its commit.
-func (tx *Tx) empty() bool { return tx.mark() == txMark{} }
+func (tx *Tx) empty() bool { return tx.Len() == 0 && tx.Err() == nil }
 
 func (tx *Tx) mark() txMark {
 	if tx == nil || tx.buf == nil {
@@ -203,7 +244,8 @@ func (tx *Tx) rollBack(m txMark) {
 	if tx == nil || tx.buf == nil {
 		return
 	}
-	b := tx.buf
+	b := tx.beginWrite()
+	defer tx.endWrite()
 	b.txMark, b.payload, b.topics, b.indexed = m, b.payload[:m.payloadBytes], b.topics[:m.targets], 0
 	clear(b.writes)
 }

@@ -47,6 +47,8 @@ func (m *Member) commitTx(ctx context.Context) error {
 		if code == status.BatchTooLarge && m.uncommitted > 1 {
 			m.txRecords = m.uncommitted / 2
 			err = &shrinkError{err}
+		} else if m.worker != nil && ctx.Err() == nil && !isWaitError(err) {
+			m.worker.log.transactionRejected(err)
 		}
 		m.rewind()
 	}

@@ -14,20 +14,6 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// ErrRetryLater can be returned or wrapped by a handler of [Queue.Process] or [Group.Process] to report a failure that
-// is not the record's fault, such as an outage of a database. The worker keeps the record, pauses for up to 5 seconds and
-// calls the handler again. That uses no attempt, and has no limit.
-//
-// The errors of a [Client] that mean a quota, overload, an outage, a full disk or full key memory have the same effect.
-var ErrRetryLater = errors.New("retry later")
-
-// ErrHandlerTimeout is wrapped by the error of a handler that has exceeded [ProcessTimeout] or [MemberTimeout], and by the
-// [context.Cause] of its context.
-var ErrHandlerTimeout = errors.New("the handler timed out")
-
-// errWorkerStopped is the result for a record that the worker did not finish, through no fault of the record.
-var errWorkerStopped = errors.New("the worker stopped")
-
 const (
 	// cancelGrace is how long a canceled handler may take to return before it is abandoned.
 	cancelGrace = time.Second
@@ -36,15 +22,15 @@ const (
 	// spareAbandoned is the number of abandoned handlers that may be running, in addition to one for each concurrent call.
 	spareAbandoned = 100
 
-	firstWaitPause  = 250 * time.Millisecond
-	maxWaitPause    = 5 * time.Second
-	waitLogInterval = 30 * time.Second
+	firstWaitPause = 250 * time.Millisecond
+	maxWaitPause   = 5 * time.Second
 )
 
 // workerConfig holds the options that Queue.Process and Group.Process have in common.
 type workerConfig struct {
 	timeout, shutdownTimeout time.Duration
 	onWait                   *func(error) // a pointer keeps the struct comparable
+	logger                   *slog.Logger
 }
 
 func (cfg *workerConfig) setOnWait(f func(error)) {
@@ -59,6 +45,9 @@ func (cfg *workerConfig) hasTimeouts() bool { return cfg.timeout > 0 || cfg.shut
 // fault. It is safe for concurrent use.
 type worker struct {
 	cfg workerConfig
+	log *workerLog
+	// timedOut is the error of a handler that has exceeded the timeout.
+	timedOut error
 	// A worker stops in three steps. Once stopping is done, it takes no more records. Once handling is done, it cancels
 	// the running handlers. Once lastRequests is done, it stops waiting for the broker. Without a shutdown timeout, only
 	// the first step happens.
@@ -68,11 +57,11 @@ type worker struct {
 
 	abandoned    atomic.Int64 // handlers that were given up and are still running
 	maxAbandoned int64
-	loggedAt     atomic.Int64 // in Unix nanoseconds
 }
 
-// newWorker returns a worker that starts to stop when ctx is done. The caller must call its close function.
-func newWorker(ctx context.Context, cfg workerConfig, concurrency int) (*worker, error) {
+// newWorker returns a worker that starts to stop when ctx is done. logAttrs are added to all that it logs. The caller
+// must call its close function.
+func newWorker(ctx context.Context, cfg workerConfig, concurrency int, logAttrs ...any) (*worker, error) {
 	if cfg.timeout < 0 {
 		return nil, invalid("handler timeout must not be negative, got %v", cfg.timeout)
 	}
@@ -94,9 +83,11 @@ func newWorker(ctx context.Context, cfg workerConfig, concurrency int) (*worker,
 			cancelRequests()
 		})
 	}
+	log := &workerLog{logger: cfg.logger, attrs: logAttrs}
 	return &worker{
-		cfg: cfg, stopping: ctx, handling: handling, lastRequests: lastRequests, maxAbandoned: int64(spareAbandoned + concurrency),
-		close: func() { cancelHandlers(); cancelRequests(); shutdown.Wait() },
+		cfg: cfg, log: log, stopping: ctx, handling: handling, lastRequests: lastRequests, maxAbandoned: int64(spareAbandoned + concurrency),
+		timedOut: status.NewPermanent(status.Timeout, "%w after %v", ErrHandlerTimeout, cfg.timeout),
+		close:    func() { cancelHandlers(); cancelRequests(); shutdown.Wait(); log.close() },
 	}, nil
 }
 
@@ -106,13 +97,11 @@ func newWorker(ctx context.Context, cfg workerConfig, concurrency int) (*worker,
 func (w *worker) call(held context.Context, handle func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(held)
 	defer cancel(nil)
-	var timedOut error
 	expiry, began := deadlineIn(w.cfg.timeout), time.Now()
 	defer expiry.stop()
 	if w.cfg.timeout > 0 {
-		timedOut = status.NewPermanent(status.Timeout, "%w after %gs", ErrHandlerTimeout, w.cfg.timeout.Seconds())
 		var release context.CancelFunc
-		ctx, release = context.WithDeadlineCause(ctx, began.Add(w.cfg.timeout), timedOut)
+		ctx, release = context.WithDeadlineCause(ctx, began.Add(w.cfg.timeout), w.timedOut)
 		defer release()
 	}
 	result := make(chan error, 1)
@@ -121,7 +110,7 @@ func (w *worker) call(held context.Context, handle func(context.Context) error) 
 	var err error
 	select {
 	case err = <-result:
-		if timedOut == nil || time.Since(began) < w.cfg.timeout {
+		if w.cfg.timeout == 0 || time.Since(began) < w.cfg.timeout {
 			return err
 		}
 	case <-expiry.c:
@@ -134,7 +123,7 @@ func (w *worker) call(held context.Context, handle func(context.Context) error) 
 	if _, fromClient := errors.AsType[*status.Error](err); fromClient && isWaitError(err) {
 		return err // the handler spent its time waiting for the cluster
 	}
-	return timedOut
+	return w.timedOut
 }
 
 // awaitCanceled returns the result of a canceled handler, or abandons the handler after cancelGrace and returns nil.
@@ -192,28 +181,5 @@ func (w *worker) reportWait(cause error) {
 		(*w.cfg.onWait)(cause)
 		return
 	}
-	now, last := time.Now().UnixNano(), w.loggedAt.Load()
-	if time.Duration(now-last) >= waitLogInterval && w.loggedAt.CompareAndSwap(last, now) {
-		slog.Warn("quire: the worker is waiting and will try again", "error", cause)
-	}
-}
-
-// isWaitError reports whether err is a failure that is not the record's fault, so that the worker should wait.
-func isWaitError(err error) bool {
-	if _, snoozes := errors.AsType[*SnoozeError](err); err == nil || snoozes || errors.Is(err, ErrReject) {
-		return false
-	}
-	if errors.Is(err, ErrRetryLater) {
-		return true
-	}
-	switch status.CodeOf(err) {
-	case status.Timeout:
-		// The handler's own deadline is no sign of an outage: it may have been waiting for a record that never comes.
-		_, disconnected := errors.AsType[*noConnectionError](err)
-		return disconnected || !status.IsPermanent(err) && !errors.Is(err, context.DeadlineExceeded)
-	case status.Quota, status.Overloaded, status.Unavailable, status.NoQuorum, status.Unknown, status.DiskFull,
-		status.LimitReached, status.RangeMoved, status.StoreFailed:
-		return !status.IsPermanent(err)
-	}
-	return false
+	w.log.waiting(cause)
 }
