@@ -8,8 +8,8 @@
 //	}
 //
 // It is the same broker that `quire serve` runs, but its disk and its connections are in memory. It can therefore
-// run inside a [testing/synctest] bubble, where leases, sessions and TTLs expire without real waiting. Like any
-// embedded broker, it has no tenants or identities.
+// run inside a [testing/synctest] bubble, where leases, sessions and TTLs expire without real waiting, and
+// [Broker.Advance] skips days. Like any embedded broker, it has no tenants or identities.
 package quiretest
 
 import (
@@ -18,6 +18,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -34,6 +35,8 @@ type Broker struct {
 	disk    vfs.FS
 	running atomic.Pointer[embedded.Broker] // nil while stopped
 	client  *client.Client
+	// advanced is set during Advance, and closed at its end.
+	advanced atomic.Pointer[chan struct{}]
 }
 
 // New starts an empty broker. The broker and its clients are closed when the test ends.
@@ -63,6 +66,9 @@ func (b *Broker) NewClient(opts ...client.Option) *client.Client {
 }
 
 func (b *Broker) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	if advanced := b.advanced.Load(); advanced != nil {
+		<-*advanced // without a timeout, because redialing for days would cost as much CPU time as a running broker
+	}
 	running := b.running.Load()
 	if running == nil {
 		return nil, errors.New("the test broker is stopped")
@@ -110,4 +116,22 @@ func (b *Broker) Restart() {
 	b.t.Helper()
 	b.Stop()
 	b.Start()
+}
+
+// Advance lets d pass inside a [testing/synctest] bubble, at a cost that does not depend on d. A plain [time.Sleep] works too, but
+// the broker's periodic work then takes a few seconds of CPU time for each virtual day.
+//
+// The broker is stopped meanwhile, so clients see an outage and leases end. Delayed jobs and retries that become due are delivered
+// afterwards. A stopped broker stays stopped. Outside a bubble, Advance really waits for d.
+func (b *Broker) Advance(d time.Duration) {
+	b.t.Helper()
+	advanced := make(chan struct{})
+	b.advanced.Store(&advanced)
+	defer close(advanced)
+	defer b.advanced.Store(nil)
+	if b.running.Load() != nil {
+		b.Stop()
+		defer b.Start()
+	}
+	<-time.After(d)
 }

@@ -2,6 +2,7 @@ package quiretest_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -63,4 +64,30 @@ func TestBrokersAreIsolatedAndCleanedUp(t *testing.T) {
 	if _, err := first.Admin().DescribeTopic(t.Context(), "orders"); !errors.Is(err, client.ErrClosed) {
 		t.Errorf("call after the test ended: %v, want ErrClosed", err)
 	}
+}
+
+func TestAdvanceSkipsDaysBesideRunningWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broker := quiretest.New(t)
+		broker.CreateTopic("mails", client.TopicConfig{})
+		due := time.Now().Add(1000 * 24 * time.Hour) // a running broker would take an hour of CPU time to get there
+		if _, err := broker.Client().Produce(t.Context(), "mails", record.Record{Value: []byte("a"), NotBefore: due}); err != nil {
+			t.Fatal(err)
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		var ran time.Time
+		ended := make(chan error)
+		go func() {
+			ended <- broker.Client().Queue("mails", "q").Process(ctx, func(context.Context, client.Job) error {
+				ran = time.Now()
+				stop()
+				return nil
+			})
+		}()
+		<-time.After(time.Second)
+		broker.Advance(time.Until(due) - time.Minute)
+		if err := <-ended; err != nil || ran.Before(due) || ran.After(due.Add(time.Minute)) {
+			t.Errorf("Process = %v; the job was due at %v and ran at %v", err, due, ran)
+		}
+	})
 }
