@@ -29,7 +29,7 @@ var groups = []group{
 	{"replication", []string{"internal/replication"}},
 	{"broker", []string{"internal/broker"}},
 	{"server", []string{"internal/server"}},
-	{"public", []string{"client", ".", "quiretest"}},
+	{"public", []string{"client", "jobs", ".", "quiretest"}},
 	{"cli", []string{"internal/cli", "cmd"}},
 	{"testing", []string{"internal/testing"}},
 }
@@ -186,7 +186,7 @@ func clientProblems(t *tree) (problems []string) {
 // kafkaProblems finds franz-go in the packages that users' programs link, and in the request API and below.
 func kafkaProblems(t *tree) (problems []string) {
 	pkgs := t.packages()
-	for _, pkg := range []string{".", "client", "quiretest", "internal/server/api"} {
+	for _, pkg := range []string{".", "client", "jobs", "quiretest", "internal/server/api"} {
 		for _, dep := range reachable(pkgs, pkg) {
 			for _, s := range pkgs[dep] {
 				if !s.test && slices.ContainsFunc(s.imports(), func(imp string) bool { return within(imp, "github.com/twmb/franz-go") }) {
