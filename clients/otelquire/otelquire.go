@@ -1,9 +1,10 @@
 // Package otelquire connects Quire's Go client to OpenTelemetry. It is a separate module, so that programs without
 // tracing do not depend on OpenTelemetry.
 //
-// A producer calls [Tracer.Inject] on each record. A consumer wraps its handler with [Tracer.Jobs] or
-// [Tracer.GroupRecords], or calls [Tracer.StartProcess]. The consumer's span links to the producer's instead of
-// becoming its child, because a record may be processed days later, and more than once.
+// With package jobs, pass [Tracer.Trace] when you enqueue, and give the worker [Middleware]. Otherwise, a producer calls
+// [Tracer.Inject] on each record, and a consumer wraps its handler with [Tracer.Jobs] or [Tracer.GroupRecords], or calls
+// [Tracer.StartProcess]. The consumer's span links to the producer's instead of becoming its child, because a record may be
+// processed days later, and more than once.
 package otelquire
 
 import (
