@@ -117,6 +117,7 @@ func queueComparisons() (all []comparison) {
 		all = append(all,
 			comparison{Shape: shape, Fsync: fsyncAlways, Quire: prefetching, Peer: nats},
 			comparison{Shape: shape, Fsync: fsyncInterval, Quire: prefetching, Peer: nats},
+			comparison{Shape: "typed-" + shape, Fsync: fsyncInterval, Quire: append(slices.Clip(quire), "--typed"), Peer: nats},
 			comparison{Shape: shape, Fsync: fsyncAlways, Quire: quire, Peer: rabbit})
 	}
 	return all

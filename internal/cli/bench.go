@@ -189,6 +189,7 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 		flags.IntVar(&s.Workers, "workers", s.Workers, "number of workers, each with one claim at a time")
 		flags.IntVar(&s.Batch, "batch", s.Batch, "number of records per claim and acknowledgement")
 		flags.BoolVar(&s.Prefetch, "prefetch", false, "claim the next records while acknowledging the previous ones")
+		flags.BoolVar(&s.Typed, "typed", false, "run workers of the Go package jobs, each with --batch concurrent handlers")
 		flags.BoolVar(&s.Direct, "direct", s.Direct, "with --nodes: connect the workers to the queue's coordinator instead of to all nodes")
 	case bench.Group:
 		flags.IntVar(&s.Members, "members", s.Members, "number of members in the consumer group")
@@ -287,9 +288,10 @@ func (a *app) printBench(r *bench.Result) error {
 	rows := [][]string{
 		{"operations", fmt.Sprintf("%d in %.2f s", r.Operations, r.Seconds)},
 		{"per second", fmt.Sprintf("%.0f, %.1f MiB", r.PerSecond, r.BytesPerSecond/(1<<20))},
-		{"p50, p99", us(r.P50) + ", " + us(r.P99)},
-		{"p99.9, max", us(r.P999) + ", " + us(r.Max)},
-		{"measured", r.Latency},
+	}
+	if !r.Settings.Typed {
+		rows = append(rows,
+			[]string{"p50, p99", us(r.P50) + ", " + us(r.P99)}, []string{"p99.9, max", us(r.P999) + ", " + us(r.Max)}, []string{"measured", r.Latency})
 	}
 	rows = append(rows, delayRows(r)...)
 	if r.CPU != nil {

@@ -47,19 +47,25 @@ func (r *run) queue(ctx context.Context) error {
 	r.progressf("claiming and acknowledging")
 	var took time.Duration
 	spent, err := r.measureUsage(ctx, func() (err error) {
-		took, err = q.Work(ctx)
+		if r.Typed {
+			took, err = q.workTyped(ctx, r.clients, r.names[0])
+		} else {
+			took, err = q.Work(ctx)
+		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	r.count(q.Acked(), took)
-	r.result.Latency = "from claiming records until they are acknowledged"
-	if r.Prefetch {
-		r.result.Latency = "acknowledging records while claiming the next ones"
+	if !r.Typed { // a handler sees neither claims nor acknowledgements
+		r.result.Latency = "from claiming records until they are acknowledged"
+		if r.Prefetch {
+			r.result.Latency = "acknowledging records while claiming the next ones"
+		}
+		r.result.Quantiles = q.Cycles.Quantiles()
+		r.result.QueueTimes = q.Times()
 	}
-	r.result.Quantiles = q.Cycles.Quantiles()
-	r.result.QueueTimes = q.Times()
 	r.result.Verified = true
 	spent()
 	return r.floorAfter(ctx)
@@ -183,6 +189,11 @@ type QueueLoad struct {
 // Work runs the workers until the queue is empty or Duration has passed, and returns the elapsed time.
 func (l *QueueLoad) Work(ctx context.Context) (time.Duration, error) {
 	l.Cycles, l.Claims = NewLatencies(), NewLatencies()
+	return l.runWorkers(ctx, l.work)
+}
+
+// runWorkers calls work for each worker, and checks the queue's depth before and after.
+func (l *QueueLoad) runWorkers(ctx context.Context, work func(ctx context.Context, worker int) error) (time.Duration, error) {
 	l.delivered, l.acked = make([]bitmap, l.Content.plan.Workers), make([]bitmap, l.Content.plan.Workers)
 	if err := l.checkDepth(ctx); err != nil {
 		return 0, err
@@ -194,7 +205,7 @@ func (l *QueueLoad) Work(ctx context.Context) (time.Duration, error) {
 	l.over = l.began
 	for i := range l.Queues {
 		workers.Go(func() {
-			if err := l.work(working, i); err != nil {
+			if err := work(working, i); err != nil {
 				cancel(err)
 			}
 		})
@@ -285,16 +296,24 @@ func (l *QueueLoad) take(recs []record.Record) ([]ID, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, id := range ids {
-		switch {
-		case l.acked[id.Worker].has(id.N):
-			return nil, violation("record %d of worker %d was delivered after it was acknowledged", id.N, id.Worker)
-		case l.delivered[id.Worker].has(id.N):
-			return nil, violation("record %d of worker %d was delivered to two consumers", id.N, id.Worker)
+		if err := l.markDelivered(id); err != nil {
+			return nil, err
 		}
-		l.delivered[id.Worker].set(id.N)
-		l.nDelivered++
 	}
 	return ids, nil
+}
+
+// markDelivered returns an error if the record was delivered before. The caller must hold l.mu.
+func (l *QueueLoad) markDelivered(id ID) error {
+	switch {
+	case l.acked[id.Worker].has(id.N):
+		return violation("record %d of worker %d was delivered after it was acknowledged", id.N, id.Worker)
+	case l.delivered[id.Worker].has(id.N):
+		return violation("record %d of worker %d was delivered to two consumers", id.N, id.Worker)
+	}
+	l.delivered[id.Worker].set(id.N)
+	l.nDelivered++
+	return nil
 }
 
 // markAcked marks records as acknowledged and returns the current time.

@@ -80,6 +80,8 @@ type Settings struct {
 	Direct bool `json:"direct,omitempty"`
 	// Prefetch makes each worker claim its next records while it acknowledges the previous ones.
 	Prefetch bool `json:"prefetch,omitempty"`
+	// Typed makes each worker a jobs.Worker that runs Batch handlers at a time.
+	Typed bool `json:"typed,omitempty"`
 	// Members is the size of the consumer group, and Joins is how many times an extra member joins it.
 	Members int `json:"members,omitempty"`
 	Joins   int `json:"joins,omitempty"`

@@ -107,10 +107,13 @@ func workloads() []workload {
 		{name: Queue, run: (*run).queue, defaults: func(s *Settings) {
 			s.Records, s.Connections, s.Workers, s.Batch = 1_000_000, 8, 8, 1
 		}, needs: func(s *Settings) (string, bool) {
+			if s.Typed && (s.Prefetch || s.Rate > 0) {
+				return "neither --prefetch nor --rate with --typed", false
+			}
 			return "one topic, and --workers, --batch and --records of at least 1",
 				s.Workers > 0 && s.Batch > 0 && s.Records > 0 && s.Topics == 1
 		}, exchanges: func(r *run, f *Floor, measure measureExchange) {
-			if r.Prefetch {
+			if r.Prefetch || r.Typed {
 				return // the baseline's requests cannot overlap
 			}
 			claim := request{responseBytes: r.Batch * (r.KeySize + r.Payload)}
