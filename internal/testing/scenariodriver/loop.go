@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,25 +33,49 @@ type loop struct {
 	mu    sync.Mutex
 	calls map[string]*handlerCall // the latest for each value
 	waits []status.Code
+	// failures holds the calls of the failure hook, and trace the notes of the middleware.
+	failures []failure
+	trace    []string
+}
+
+// failure is one call of a loop's failure hook.
+type failure struct {
+	Value   string `json:"value"`
+	Attempt int    `json:"attempt"`
+	Message string `json:"message"`
 }
 
 // handlerCall is one call of a loop's handler.
 type handlerCall struct {
-	Value   string `json:"value"`
-	Attempt int    `json:"attempt"`
+	Value       string `json:"value"`
+	ID          string `json:"id"`
+	Attempt     int    `json:"attempt"`
+	MaxAttempts int    `json:"max_attempts"`
+	LastAttempt bool   `json:"last_attempt"`
+	Args        *mail  `json:"args"`
 
-	canceled <-chan struct{}
-	tx       *client.Tx
-	outcome  chan string
+	canceled      <-chan struct{}
+	tx, failureTx *client.Tx
+	finish        chan *command
 }
 
-// outcomeErrors maps the outcomes of the command finish to the handler's results.
-var outcomeErrors = map[string]error{
-	"fail":        errors.New("failed"),
-	"reject":      client.ErrReject,
-	"retry_later": client.ErrRetryLater,
-	"snooze":      client.Snooze(time.Hour),
-	"overloaded":  fmt.Errorf("failed: %w", status.New(status.Overloaded, "busy")),
+// handlerResult returns the handler's result for the command finish.
+func handlerResult(cmd *command) error {
+	switch cmd.Outcome {
+	case "fail":
+		return errors.New(cmp.Or(cmd.Message, "failed"))
+	case "reject":
+		return client.Reject(errors.New("rejected"))
+	case "retry_later":
+		return client.ErrRetryLater
+	case "snooze":
+		return client.Snooze(cmp.Or(cmd.Delay, &duration{time.Hour}).Duration)
+	case "overloaded":
+		return fmt.Errorf("failed: %w", status.New(status.Overloaded, "busy"))
+	case "panic":
+		panic("boom")
+	}
+	return nil
 }
 
 func openLoop(c *client.Client, cmd *command) *loop {
@@ -59,9 +84,12 @@ func openLoop(c *client.Client, cmd *command) *loop {
 	l := &loop{stop: stop, started: make(chan *handlerCall, maxUnreadCalls), done: make(chan struct{}), calls: map[string]*handlerCall{}}
 	go func() {
 		defer close(l.done)
-		if cmd.Kind == "group_process" {
+		switch cmd.Kind {
+		case "group_process":
 			l.err = l.processGroup(ctx, c.Group(cmd.Topic, "g"), cmd)
-		} else {
+		case "jobs":
+			l.err = l.runTyped(ctx, c, cmd)
+		default:
 			l.err = l.processQueue(ctx, c.Queue(cmd.Topic, "q"), cmd)
 		}
 	}()
@@ -69,15 +97,19 @@ func openLoop(c *client.Client, cmd *command) *loop {
 }
 
 func (l *loop) processQueue(ctx context.Context, q *client.Queue, cmd *command) error {
-	opts := []client.ClaimOption{
-		client.ClaimConsumer(cmd.Consumer), client.ProcessOnWait(l.noteWait),
+	opts := []client.ProcessOption{
+		client.ClaimConsumer(cmd.Consumer), client.ProcessOnWait(l.noteWait), client.ProcessWorkers(max(cmd.Concurrency, 1)),
+		client.ProcessOnFailure(func(_ context.Context, job client.Job, err error) { l.noteFailure(string(job.Value), job.Attempt, err) }),
 		client.ProcessTimeout(cmd.Timeout.Duration), client.ProcessShutdownTimeout(cmd.ShutdownTimeout.Duration),
 	}
 	if cmd.Lease.Duration > 0 {
 		opts = append(opts, client.ClaimLease(cmd.Lease.Duration))
 	}
 	return q.Process(ctx, func(ctx context.Context, job client.Job) error {
-		return l.handle(ctx, &handlerCall{Value: string(job.Value), Attempt: job.Attempt, tx: job.Tx})
+		return l.handle(ctx, &handlerCall{
+			Value: string(job.Value), ID: job.ID, Attempt: job.Attempt, MaxAttempts: job.MaxAttempts, LastAttempt: job.LastAttempt,
+			tx: job.Tx, failureTx: job.FailureTx,
+		})
 	}, opts...)
 }
 
@@ -98,16 +130,18 @@ func (l *loop) processGroup(ctx context.Context, g *client.Group, cmd *command) 
 }
 
 func (l *loop) handle(ctx context.Context, call *handlerCall) error {
-	call.canceled, call.outcome = ctx.Done(), make(chan string, 1)
+	call.canceled, call.finish = ctx.Done(), make(chan *command, 1)
 	l.mu.Lock()
 	l.calls[call.Value] = call
 	l.mu.Unlock()
 	l.started <- call
-	outcome := <-call.outcome
-	if outcome == "panic" {
-		panic("boom")
-	}
-	return outcomeErrors[outcome]
+	return handlerResult(<-call.finish)
+}
+
+func (l *loop) noteFailure(value string, attempt int, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failures = append(l.failures, failure{value, attempt, err.Error()})
 }
 
 func (l *loop) noteWait(err error) {
@@ -123,6 +157,7 @@ func (l *loop) noteWait(err error) {
 func (l *loop) execute(cmd *command) (any, error) {
 	l.mu.Lock()
 	call, waits := l.calls[cmd.Value], slices.Clone(l.waits)
+	failures, trace := append([]failure{}, l.failures...), append([]string{}, l.trace...) // never null in JSON
 	l.mu.Unlock()
 	switch cmd.Op {
 	case "next":
@@ -131,12 +166,22 @@ func (l *loop) execute(cmd *command) (any, error) {
 		return nil, l.close()
 	case "waits":
 		return waits, nil
+	case "failures":
+		return failures, nil
+	case "trace":
+		return trace, nil
 	case "effects":
-		for _, e := range cmd.Effects {
-			call.tx.Append(e.Append, record.Record{Value: []byte(e.Value)})
+		tx := call.tx
+		if cmd.Failure {
+			tx = call.failureTx
 		}
+		for _, e := range cmd.Effects {
+			tx.Append(e.Append, record.Record{Value: []byte(e.Value)})
+		}
+	case "enqueue_in":
+		mailsOf(cmd.ToTopic).EnqueueIn(call.tx, cmd.Args)
 	case "finish":
-		call.outcome <- cmd.Outcome
+		call.finish <- cmd
 	case "lease_lost":
 		<-call.canceled
 	default:

@@ -24,9 +24,24 @@ type command struct {
 	Value, Outcome          string
 	Effects                 []struct{ Append, Value string }
 	Record                  struct{ Value string }
-	Job                     string
+	Job, Message            string
+	IDs                     []string
+	Failure                 bool
+	Delay                   *duration
+
+	// The arguments of enqueue and enqueue_in.
+	Args      mail
+	Key       string
+	MessageID string `json:"message_id"`
+	ToTopic   string `json:"to_topic"`
+
+	// The arguments of work.
+	WorkMs    int `json:"work_ms"`
+	StopAfter int `json:"stop_after"`
 
 	// The arguments of open.
+	Topics                 []string
+	Concurrency            int
 	Kind, Consumer, Member string
 	Lease, Timeout         duration
 	ShutdownTimeout        duration `json:"shutdown_timeout"`
@@ -92,6 +107,14 @@ func (d *driver) execute(cmd *command) (any, error) {
 		return jobResult(c.Queue(cmd.Topic, "q").CancelJob(context.Background(), cmd.Job))
 	case "run_job":
 		return jobResult(c.Queue(cmd.Topic, "q").RunJob(context.Background(), cmd.Job))
+	case "dead_letters":
+		return deadLetters(c.Queue(cmd.Topic, "q"))
+	case "redrive":
+		return nil, c.Queue(cmd.Topic, "q").Redrive(context.Background(), cmd.IDs...)
+	case "enqueue":
+		return enqueue(c, cmd)
+	case "work":
+		return work(c.Queue(cmd.Topic, "q"), cmd)
 	case "open":
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -102,7 +125,24 @@ func (d *driver) execute(cmd *command) (any, error) {
 }
 
 func jobResult(job client.JobStatus, err error) (any, error) {
-	return map[string]any{"state": job.State, "attempts": job.Attempts, "canceled": job.Canceled}, err
+	return map[string]any{"state": job.State, "attempts": job.Attempts, "canceled": job.Canceled, "errors": errorsResult(job.Errors())}, err
+}
+
+func errorsResult(errs []client.JobError) []any {
+	out := []any{}
+	for _, e := range errs {
+		out = append(out, map[string]any{"attempt": e.Attempt, "consumer": e.Consumer, "reason": e.Reason})
+	}
+	return out
+}
+
+func deadLetters(q *client.Queue) (any, error) {
+	letters, err := client.Collect(q.DeadLetters(context.Background()))
+	out := []any{}
+	for _, l := range letters {
+		out = append(out, map[string]any{"id": l.ID, "value": string(l.Value), "reason": l.Reason})
+	}
+	return out, err
 }
 
 func (d *driver) connect(cmd *command) error {
