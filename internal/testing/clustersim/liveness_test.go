@@ -138,7 +138,7 @@ func (h leaderHistory) observe(ctx context.Context, witness, faulty *machine) {
 }
 
 func (h leaderHistory) restartStateStores(list []*catalog.Topic) {
-	list = slices.DeleteFunc(slices.Clone(list), func(t *catalog.Topic) bool { return !strings.HasPrefix(t.Name, "_quire.readers") })
+	list = slices.DeleteFunc(slices.Clone(list), func(t *catalog.Topic) bool { return !strings.HasPrefix(t.Name.Topic, "_quire.readers") })
 	for _, r := range rangesOf(list) {
 		delete(h, fmt.Sprint("range ", r.ID))
 	}
