@@ -68,6 +68,8 @@ type Config struct {
 	// MaxStored is the size above which a dead letter or delayed record is stored as two entries, with the
 	// record's value under a separate key. The default and maximum is record.MaxValueBound.
 	MaxStored int
+	// MaxSortedLetters is how many dead letters one scan puts in time order. Default 65,536.
+	MaxSortedLetters int
 	// MinBaseBytes is the size from which the state of a group or queue is stored as a delta from an earlier snapshot,
 	// called its base. Default 8 KiB.
 	MinBaseBytes int
@@ -91,6 +93,7 @@ func (cfg Config) withDefaults() Config {
 	cfg.ReadAheadBytes = cmp.Or(cfg.ReadAheadBytes, 64<<20)
 	cfg.RestAfter = cmp.Or(cfg.RestAfter, 10*time.Second)
 	cfg.MaxLine = cmp.Or(cfg.MaxLine, 100)
+	cfg.MaxSortedLetters = cmp.Or(cfg.MaxSortedLetters, 1<<16)
 	cfg.MaxStored = cmp.Or(cfg.MaxStored, record.MaxValueBound)
 	cfg.MinBaseBytes = cmp.Or(cfg.MinBaseBytes, 8<<10)
 	cfg.BusyFor = cmp.Or(cfg.BusyFor, 10*time.Second)
@@ -157,6 +160,7 @@ func New(b Broker, cfg Config) *Coordinator {
 	})
 	c.queues = queues.NewService(c.env, b, c.dir, c.sessions, c.relays, c.backlog, queues.Config{
 		ReadAheadBytes: cfg.ReadAheadBytes, MaxLine: cfg.MaxLine, MaxStored: cfg.MaxStored, RestAfter: cfg.RestAfter, BusyFor: cfg.BusyFor,
+		MaxSortedLetters: cfg.MaxSortedLetters,
 		Retry: c.Handle,
 	})
 	c.services = map[directory.Kind]service{directory.Group: c.groups, directory.Queue: c.queues}

@@ -110,10 +110,19 @@ func (b *Browser) Visit(ctx context.Context, id string, f func(keyindex.Place, *
 		return status.New(status.DataCorrupt, "corrupt batch: %w", r.Err())
 	}
 	h, v := r.Header(), r.Record()
-	if h.Kind == batch.Control || queue.RecordID(b.id, p, v.AppendTime) != id {
+	if h.Kind == batch.Control || !b.hasID(p, h, v, id) {
 		return notFound
 	}
 	return f(p, h, v)
+}
+
+// hasID reports whether id is the ID of the record at p, or of a dead letter of it.
+func (b *Browser) hasID(p keyindex.Place, h *batch.Header, v *batch.View, id string) bool {
+	if _, appended, ok := queue.ParseLetterID(id); ok {
+		// A record that was appended after a restore may have the location of a lost one.
+		return appended == v.AppendTime || appended == 0 && h.Epoch < catalog.MinRestoreEpochs
+	}
+	return queue.RecordID(b.id, p, v.AppendTime) == id
 }
 
 // cursorBefore returns a cursor that is just before the given record in that record's range, and at the given

@@ -24,6 +24,12 @@ func (s ValueSearch) check() error {
 	return nil
 }
 
+// Matcher returns a function that reports whether a value is selected. The function is not safe for concurrent use.
+func (s ValueSearch) Matcher() (func(value []byte) bool, error) {
+	m := newValueMatcher(s)
+	return m.matches, s.check()
+}
+
 // valueMatcher evaluates a ValueSearch. It is not safe for concurrent use.
 type valueMatcher struct {
 	ValueSearch

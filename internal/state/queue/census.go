@@ -97,32 +97,27 @@ func TakeCensus(s *State, now time.Duration, day ident.Timestamp, lost Loss) Cen
 func (c *Census) CountDyingAsDead() { c.Dead, c.Dying = c.Dead+c.Dying, 0 }
 
 func (c *Census) count(r *record, at moment) {
-	// In a state that has just been loaded, every undelivered record of an ordered queue with parked jobs awaits its check.
-	unchecked := r.awaitsCheck()
-	waits := r.phase == delayed || unchecked && r.until > 0
-	switch {
-	case r.phase == dying:
-		c.Dying++
-	case unchecked && !waits:
+	switch r.class(at) {
+	case ClassDue:
 		due, _ := r.dueTime(at)
 		c.unchecked = append(c.unchecked, uncheckedRecord{r.place, r.key, r.turn, due})
-	case r.phase == blocked && !waits:
+	case ClassBlocked:
 		c.Blocked++
-	case r.phase == parking && r.due > at.day:
+	case ClassDelayed:
 		c.Delayed++
-	case waits && r.until > at.now && r.attempts == 0:
-		c.Delayed++
-	case waits && r.until > at.now:
+	case ClassRetrying:
 		c.Retrying++
-	case waits:
-		c.Ready++
-		c.NoteDue(at.clusterTime(r.until))
-	case r.phase == leased || r.phase == reserved:
+	case ClassLeased:
 		c.Leased++
 		c.noteAge(r, at)
+	case ClassReady:
+		if c.Ready++; r.waitsInMemory() {
+			c.NoteDue(at.clusterTime(r.until))
+		} else {
+			c.noteAge(r, at)
+		}
 	default:
-		c.Ready++
-		c.noteAge(r, at)
+		c.Dying++
 	}
 }
 

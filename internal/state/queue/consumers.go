@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
@@ -80,42 +79,6 @@ func (s *State) Consumers() (list []Consumer) {
 		c.Leases = leases[c.id]
 		list = append(list, c)
 	}
-	return list
-}
-
-// TimedRecord describes an unacknowledged record that is leased or delayed.
-type TimedRecord struct {
-	Place    keyindex.Place
-	Attempts uint32
-	// Until is when the lease or the delay ends.
-	Until time.Duration
-	// Consumer is the holder of the lease, if it is known.
-	Consumer string
-}
-
-// Peek lists the unacknowledged records that are leased, or those that are delayed if wantDelayed is set. It
-// returns only records after the given log location, sorted by location, and changes nothing.
-func (s *State) Peek(now time.Duration, day ident.Timestamp, wantDelayed bool, after keyindex.Place) (list []TimedRecord) {
-	names := map[ConsumerID]string{}
-	for name, c := range s.consumers {
-		names[c.id] = name
-	}
-	for _, r := range s.timed {
-		if (r.phase == delayed) != wantDelayed || r.until <= now || comparePlaces(r.place, after) <= 0 {
-			continue
-		}
-		t := TimedRecord{Place: r.place, Attempts: r.attempts, Until: r.until}
-		if r.phase == leased {
-			t.Consumer = names[r.holder]
-		}
-		list = append(list, t)
-	}
-	for r := s.first; r != nil && wantDelayed && s.Schedule.parking > 0; r = r.next {
-		if r.phase == parking && r.due > day && comparePlaces(r.place, after) > 0 {
-			list = append(list, TimedRecord{Place: r.place, Until: now + r.due.Sub(day)})
-		}
-	}
-	slices.SortFunc(list, func(a, b TimedRecord) int { return comparePlaces(a.Place, b.Place) })
 	return list
 }
 

@@ -30,9 +30,38 @@ func RecordID(topic ident.TopicID, p keyindex.Place, appended ident.Timestamp) s
 	return "i" + base64.RawURLEncoding.EncodeToString(b)
 }
 
-// PlaceOfID returns the location that an ID from RecordID encodes, or invalid_argument. The caller must check the rest of
-// the ID against the record at that location.
+// LetterID returns the ID of the dead letter of the record at p. A restored cluster gives the locations after the backup to
+// other records, so the letters that it writes have the record's append time in their ID as well. For others, appended is 0.
+func LetterID(p keyindex.Place, appended ident.Timestamp) string {
+	b := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(p.Range)), uint64(p.Offset))
+	if appended != 0 {
+		b = binary.BigEndian.AppendUint64(b, uint64(appended))
+	}
+	return "d" + base64.RawURLEncoding.EncodeToString(b)
+}
+
+// ParseLetterID is the inverse of LetterID.
+func ParseLetterID(id string) (p keyindex.Place, appended ident.Timestamp, ok bool) {
+	text, prefixed := strings.CutPrefix(id, "d")
+	if !prefixed {
+		return p, 0, false
+	}
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	if err != nil || len(b) != 16 && len(b) != 24 {
+		return p, 0, false
+	}
+	if len(b) == 24 {
+		appended = ident.Timestamp(binary.BigEndian.Uint64(b[16:]))
+	}
+	return keyindex.Place{Range: ident.RangeID(binary.BigEndian.Uint64(b)), Offset: ident.Offset(binary.BigEndian.Uint64(b[8:]))}, appended, true
+}
+
+// PlaceOfID returns the location that an ID from RecordID or LetterID encodes, or invalid_argument. The caller must check the
+// rest of the ID against the record at that location.
 func PlaceOfID(id string) (keyindex.Place, error) {
+	if p, _, ok := ParseLetterID(id); ok {
+		return p, nil
+	}
 	const hashBytes = 8
 	text, prefixed := strings.CutPrefix(id, "i")
 	b, err := base64.RawURLEncoding.DecodeString(text)

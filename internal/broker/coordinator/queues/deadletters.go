@@ -6,6 +6,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/broker/statestore"
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	"github.com/quirelog/quire/status"
@@ -74,10 +75,13 @@ func (dl *deadLetters) write(places []keyindex.Place, reserve reserveFunc) (int,
 	return len(places), nil
 }
 
-// list returns a page of dead letters, ordered by range and offset. Before the first page, it waits briefly
-// for pending dead letters to be written, so that earlier rejects are included.
+// list returns a page of dead letters, ordered by range and offset unless m is a search. Before the first page, it waits
+// briefly for pending dead letters to be written, so that earlier rejects are included.
 func (dl *deadLetters) list(ctx context.Context, m *quirev1.ListDeadLettersRequest) (*quirev1.ListDeadLettersResponse, error) {
 	q := dl.q
+	if wire.SearchesLetters(m) {
+		return dl.search(ctx, m)
+	}
 	limit := coord.PageLimit(m.Limit)
 	var after []byte
 	var elsewhere uint64

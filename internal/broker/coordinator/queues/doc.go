@@ -17,7 +17,7 @@
 //	logReader      reads the log ahead of the claims
 //	letterMover    moves dead letters to the side store of the queue's node
 //	letterCounter  corrects the count of dead letters
-//	deadLetters    writes and lists dead letters
+//	deadLetters    writes, lists and searches dead letters
 //	claims         leases records to consumers
 //	settler        acks, nacks, rejects, releases, snoozes and extends leases
 //	transactions   acks records together with other writes
@@ -26,7 +26,7 @@
 //	jobs           finds the shard or the dead letter for a request about one job
 //	missedRecords  counts the records that retention has removed
 //	describer      reports counts and ages
-//	peeker         lists leased and delayed records
+//	peeker         lists jobs by their state
 //	controls       changes settings, pauses and resumes
 //	resetter       purges the queue or moves its cursor
 //	remover        deletes the queue, with an eraser

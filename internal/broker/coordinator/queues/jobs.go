@@ -44,12 +44,20 @@ func CheckJob(m *quirev1.JobRequest) error {
 }
 
 func (js *jobs) serve(ctx context.Context, m *quirev1.JobRequest) (*quirev1.JobResponse, error) {
+	m, err := js.withRecordID(ctx, m)
+	if err != nil {
+		return nil, err
+	}
 	r, err := js.readRecord(ctx, m)
 	if err != nil {
 		return nil, err
 	}
 	if js.q.state.Number > 0 {
-		return js.shard.serve(ctx, r)
+		out, err := js.shard.serve(ctx, r)
+		if err == nil {
+			out.Id = m.Id
+		}
+		return out, err
 	}
 	quiet := js.redriver.watch()
 	out, err := js.search(ctx, r)
@@ -84,16 +92,23 @@ func (js *jobs) readRecord(ctx context.Context, m *quirev1.JobRequest) (*jobRequ
 		return nil, err
 	}
 	r.missing = q.b.RecordByID(ctx, q.topic, m.Id, func(h *batch.Header, v *batch.View) {
-		keyRange, _ := q.keyRangeOf(r.Place.Range)
-		r.Epoch, r.Position, r.isCopy = h.Epoch, cursors.Position(keyRange, v.Key, r.Place.Offset), h.Kind == batch.Restated
-		if r.keyHash, r.notBefore = hashOf(v.Key, r.Place), v.NotBefore; q.compacted {
-			r.Origin = originOf(h, v)
-		}
+		r.LogRecord, r.isCopy = q.logRecord(r.Place, h, v), h.Kind == batch.Restated
+		r.keyHash, r.notBefore = hashOf(v.Key, r.Place), v.NotBefore
 	})
 	if r.isCopy && !q.compacted {
 		return nil, copyError(m.Id)
 	}
 	return r, nil
+}
+
+// logRecord returns what identifies the record at p to the queue's state.
+func (q *instance) logRecord(p keyindex.Place, h *batch.Header, v *batch.View) rq.LogRecord {
+	keyRange, _ := q.keyRangeOf(p.Range)
+	r := rq.LogRecord{Place: p, Epoch: h.Epoch, Position: cursors.Position(keyRange, v.Key, p.Offset)}
+	if q.compacted {
+		r.Origin = originOf(h, v)
+	}
+	return r
 }
 
 func copyError(id string) error {

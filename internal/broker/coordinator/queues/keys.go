@@ -1,7 +1,6 @@
 package queues
 
 import (
-	"encoding/base64"
 	"encoding/binary"
 	"slices"
 
@@ -46,16 +45,10 @@ type storeKeys struct {
 // letter returns the key of the dead letter of the record at p.
 func (k storeKeys) letter(p keyindex.Place) []byte { return appendPlace(queuePrefix(k.queue), p) }
 
-// letterOfID returns the key of the dead letter at the location that an ID names.
+// letterOfID returns the key of the dead letter at the location that a letter's or a job's ID names.
 func (k storeKeys) letterOfID(id string) ([]byte, bool) {
-	if id == "" || id[0] != 'd' {
-		return nil, false
-	}
-	b, err := base64.RawURLEncoding.DecodeString(id[1:])
-	if err != nil || len(b) != placeSize && len(b) != placeSize+letterTimeSize {
-		return nil, false
-	}
-	return append(queuePrefix(k.queue), b[:placeSize]...), true
+	p, err := rq.PlaceOfID(id)
+	return k.letter(p), err == nil
 }
 
 // schedulePrefix returns the key prefix under which the queue's delayed records are stored. Each reset of the

@@ -2,26 +2,19 @@ package queues
 
 import (
 	"bytes"
-	"encoding/base64"
-	"encoding/binary"
 	"slices"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/kv"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/record"
 )
 
-// The ID of a dead letter encodes its record's location. A restored cluster gives the locations after the backup to
-// other records, so the letters that it writes have the record's append time in their ID as well.
-
-const letterTimeSize = 8
-
-func encodeLetterID(b []byte) string { return "d" + base64.RawURLEncoding.EncodeToString(b) }
-
 // letterPosition returns an ID from which a listing can continue after the dead letter at key.
-func letterPosition(key []byte) string { return encodeLetterID(key[len(key)-placeSize:]) }
+func letterPosition(key []byte) string { return rq.LetterID(placeOf(key), 0) }
 
 // letterID returns the user-visible ID of a stored dead letter.
 func letterID(stored *kv.KeyValue) string {
@@ -33,8 +26,27 @@ func letterID(stored *kv.KeyValue) string {
 	if letter.Id != "" {
 		return letter.Id
 	}
-	id := appendPlace(nil, placeOf(stored.Key))
-	return encodeLetterID(binary.BigEndian.AppendUint64(id, uint64(letter.GetRecord().GetAppendTimeUs())))
+	return rq.LetterID(placeOf(stored.Key), ident.Timestamp(letter.GetRecord().GetAppendTimeUs()))
+}
+
+// letterHasID reports whether id is the ID of a stored dead letter or of its job.
+func (q *instance) letterHasID(stored *kv.KeyValue, id string) bool {
+	if _, _, ok := rq.ParseLetterID(id); ok {
+		return letterID(stored) == id
+	}
+	letter := &quirev1.DeadLetter{}
+	return decodeStored(stored.Value, letter) == nil && letter.Record != nil && q.recordID(placeOf(stored.Key), letter.Record) == id
+}
+
+// letterPositions returns the IDs of the locations that the given IDs name. Nodes of all releases understand them.
+func letterPositions(ids []string) []string {
+	out := slices.Clone(ids)
+	for i, id := range ids {
+		if p, err := rq.PlaceOfID(id); err == nil {
+			out[i] = rq.LetterID(p, 0)
+		}
+	}
+	return out
 }
 
 func writtenAfterRestore(stored *kv.KeyValue) bool {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/binary"
+	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/coordinator/coord"
@@ -14,9 +15,11 @@ import (
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/internal/state/schedule"
+	"github.com/quirelog/quire/status"
 )
 
-// peeker lists a queue's leased and delayed records without changing them.
+// peeker lists a queue's jobs by their state, without changing them. For each shard, a listing covers the open records, then
+// the runs, and then the unread part of the log. A job that moves between these meanwhile may be missed or repeated.
 type peeker struct {
 	q        *instance
 	inbox    *inbox
@@ -24,21 +27,23 @@ type peeker struct {
 	runs     *runStore
 }
 
-// peekPosition is the position in a paged listing of a queue's leased or delayed records. For each shard, the
-// listing covers the records in memory and then those in runs.
+// peekPosition is the position in a paged listing of a queue's jobs.
 type peekPosition struct {
-	// source is the number of the shard whose memory is being listed, inRuns plus that number for its runs, or inSchedule.
+	// source is the number of the shard whose memory is being listed, inRuns or inLog plus that number, or inSchedule.
 	source int
 	// due and place are the delivery time and log location of the last record that was listed. due is set only
 	// for records on disk. In runs, the offset is the next sequence number instead.
 	due   uint64
 	place keyindex.Place
+	// cursor is the position in the log. It is empty for the queue's own.
+	cursor string
 }
 
 const (
 	// inSchedule is the last source of older releases, which listed the inbox.
 	inSchedule = rq.MaxParts
 	inRuns     = 2 * rq.MaxParts
+	inLog      = 3 * rq.MaxParts
 )
 
 // shard returns the number of the shard that serves p.
@@ -46,59 +51,111 @@ func (p peekPosition) shard() int { return p.source % rq.MaxParts }
 
 func (p peekPosition) encode() string {
 	b := binary.BigEndian.AppendUint64([]byte{byte(p.source)}, p.due)
-	return "p" + base64.RawURLEncoding.EncodeToString(appendPlace(b, p.place))
+	return "p" + base64.RawURLEncoding.EncodeToString(appendPlace(b, p.place)) + p.cursor
 }
 
 func decodePeekPosition(token string) (p peekPosition, err error) {
 	if token == "" {
 		return p, nil
 	}
-	b, err := base64.RawURLEncoding.DecodeString(token[1:])
-	if err != nil || token[0] != 'p' || len(b) != 1+dueSize+placeSize || b[0] > inSchedule && b[0]/rq.MaxParts != inRuns/rq.MaxParts {
+	const size = 1 + dueSize + placeSize
+	end := min(1+base64.RawURLEncoding.EncodedLen(size), len(token))
+	b, err := base64.RawURLEncoding.DecodeString(token[1:end])
+	if err != nil || token[0] != 'p' || len(b) != size || b[0] > inSchedule && b[0] < inRuns || b[0] >= inLog+rq.MaxParts ||
+		b[0] < inLog && end < len(token) {
 		return p, coord.PageTokenError(token)
 	}
-	return peekPosition{int(b[0]), uint64(dueOf(b)), placeOf(b)}, nil
+	return peekPosition{int(b[0]), uint64(dueOf(b)), placeOf(b), token[end:]}, nil
 }
 
-// peek returns a page of a queue's leased or delayed records. If the page belongs to another shard of the
-// queue, the first shard forwards the request there.
+// peekQuery is a request for one page.
+type peekQuery struct {
+	at    peekPosition
+	want  rq.Class
+	limit int
+	// timedOnly is set for a request without a state. It lists the jobs whose lease or delay has an end that is still to come,
+	// and does not read the log.
+	timedOnly bool
+}
+
+func parsePeek(m *quirev1.PeekQueueRequest) (pq peekQuery, err error) {
+	switch m.State {
+	case quirev1.JobListState_JOB_LIST_STATE_UNSPECIFIED:
+		if pq.want, pq.timedOnly = rq.ClassLeased, true; m.Delayed {
+			pq.want = rq.ClassDelayed | rq.ClassRetrying
+		}
+	case quirev1.JobListState_JOB_LIST_STATE_READY:
+		pq.want = rq.ClassReady
+	case quirev1.JobListState_JOB_LIST_STATE_LEASED:
+		pq.want = rq.ClassLeased
+	case quirev1.JobListState_JOB_LIST_STATE_DELAYED:
+		pq.want = rq.ClassDelayed
+	case quirev1.JobListState_JOB_LIST_STATE_RETRYING:
+		pq.want = rq.ClassRetrying
+	case quirev1.JobListState_JOB_LIST_STATE_BLOCKED:
+		pq.want = rq.ClassBlocked
+	default:
+		return pq, status.New(status.InvalidArgument, "unknown job state %d", m.State)
+	}
+	if m.Delayed && !pq.timedOnly {
+		return pq, status.New(status.InvalidArgument, "set either state or delayed")
+	}
+	pq.limit = coord.PageLimit(m.Limit)
+	pq.at, err = decodePeekPosition(m.After)
+	return pq, err
+}
+
+// peek returns a page of a queue's jobs. If the page belongs to another shard of the queue, the first shard forwards the
+// request there.
 func (pk *peeker) peek(ctx context.Context, m *quirev1.PeekQueueRequest) (*quirev1.PeekQueueResponse, error) {
 	q := pk.q
-	at, err := decodePeekPosition(m.After)
-	switch {
+	pq, err := parsePeek(m)
+	switch at := pq.at; {
 	case err != nil:
 		return nil, err
 	case at.source == inSchedule:
 		return &quirev1.PeekQueueResponse{}, nil
 	case at.source == q.state.Number:
-		return pk.peekOpen(ctx, at, m.Delayed, coord.PageLimit(m.Limit))
+		return pk.peekOpen(ctx, pq)
 	case at.source == inRuns+q.state.Number:
-		return pk.peekRuns(ctx, at, coord.PageLimit(m.Limit))
+		return pk.peekRuns(ctx, pq)
+	case at.source == inLog+q.state.Number:
+		return pk.peekLog(ctx, pq)
 	case q.state.Number > 0 || at.shard() >= q.state.Of:
 		return nil, coord.PageTokenError(m.After)
 	}
-	res, err := q.svc.callPart(ctx, q.own.Target, rq.Part{Number: at.shard(), Of: q.state.Of}, wire.TypePeekQueueRequest, m)
+	res, err := q.svc.callPart(ctx, q.own.Target, rq.Part{Number: pq.at.shard(), Of: q.state.Of}, wire.TypePeekQueueRequest, m)
 	if err != nil {
 		return nil, err
 	}
 	return res.(*quirev1.PeekQueueResponse), nil
 }
 
-// peekOpen returns a page of the leased or delayed records that this queue shard tracks in memory.
-func (pk *peeker) peekOpen(ctx context.Context, at peekPosition, delayed bool, limit int) (*quirev1.PeekQueueResponse, error) {
-	q := pk.q
-	if delayed {
-		if err := pk.inbox.awaitDelayed(ctx); err != nil {
-			return nil, err
-		}
+// nextSource returns the token of the next source that may have jobs for pq, or "" if there is none.
+func (pk *peeker) nextSource(pq peekQuery) string {
+	pk.q.mu.Lock()
+	defer pk.q.mu.Unlock()
+	s := pk.q.state
+	unread := pq.want.Overlaps(rq.ClassReady|rq.ClassDelayed) || pq.want.Overlaps(rq.ClassBlocked) && s.Ordered
+	switch {
+	case pq.at.source < inRuns && rq.MayHaveParked(s.Schedule.Manifest(), pq.want):
+		return peekPosition{source: inRuns + s.Number}.encode()
+	case pq.at.source < inLog && unread && !pq.timedOnly:
+		return peekPosition{source: inLog + s.Number}.encode()
+	case s.Number+1 < s.Of:
+		return peekPosition{source: s.Number + 1}.encode()
 	}
-	q.mu.Lock()
-	all, hasRuns := q.state.Peek(q.now(), q.b.Now(), delayed, at.place), q.state.Schedule.Manifest().Runs() > 0
-	q.mu.Unlock()
-	if err := q.own.ConfirmOwnership(ctx); err != nil {
+	return ""
+}
+
+// peekOpen returns a page of the jobs that this shard tracks in memory.
+func (pk *peeker) peekOpen(ctx context.Context, pq peekQuery) (*quirev1.PeekQueueResponse, error) {
+	q := pk.q
+	all, err := pk.selectOpen(ctx, pq)
+	if err != nil {
 		return nil, err
 	}
-	places := make([]keyindex.Place, min(len(all), limit))
+	places := make([]keyindex.Place, min(len(all), pq.limit))
 	for i := range places {
 		places[i] = all[i].Place
 	}
@@ -108,25 +165,52 @@ func (pk *peeker) peekOpen(ctx context.Context, at peekPosition, delayed bool, l
 	}
 	out := &quirev1.PeekQueueResponse{}
 	for i, r := range records {
-		if at.place = places[i]; r == nil {
+		if pq.at.place = places[i]; r == nil {
 			continue
 		}
 		if r.Attempt = all[i].Attempts; unreadable[i] == "" {
 			r.Id = q.recordID(places[i], r)
 		}
 		out.Records = append(out.Records, &quirev1.PeekedRecord{
-			Record: r, UntilUs: q.wallClockMicros(all[i].Until), Consumer: all[i].Consumer, Unreadable: unreadable[i],
+			Record: r, UntilUs: int64(all[i].Until), Consumer: all[i].Consumer, Unreadable: unreadable[i],
 		})
 	}
-	switch {
-	case len(records) < len(all):
-		out.Next = at.encode()
-	case delayed && hasRuns:
-		out.Next = peekPosition{source: inRuns + at.source}.encode()
-	default:
-		out.Next = pk.afterShard()
+	if out.Next = pq.at.encode(); len(records) == len(all) {
+		out.Next = pk.nextSource(pq)
 	}
 	return out, nil
+}
+
+// selectOpen returns the open records that remain to be listed.
+func (pk *peeker) selectOpen(ctx context.Context, pq peekQuery) (_ []rq.PeekedRecord, err error) {
+	q := pk.q
+	if pq.want.Overlaps(rq.ClassReady | rq.ClassDelayed) {
+		err = pk.inbox.awaitDelayed(ctx)
+	}
+	if err == nil && pq.want.Overlaps(rq.ClassDue) && pq.at.place == (keyindex.Place{}) {
+		err = pk.inbox.awaitRedriven(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	q.mu.Lock()
+	now := q.b.Now()
+	all := q.state.Peek(q.now(), now, pq.want, pq.at.place)
+	q.mu.Unlock()
+	if err := q.own.ConfirmOwnership(ctx); err != nil {
+		return nil, err
+	}
+	if pq.timedOnly {
+		return slices.DeleteFunc(all, func(r rq.PeekedRecord) bool { return r.Until <= now }), nil
+	}
+	if !slices.ContainsFunc(all, func(r rq.PeekedRecord) bool { return r.Check != nil }) {
+		return all, nil
+	}
+	err = pk.runs.withManifest(ctx, func(m schedule.Manifest, src schedule.Source) error {
+		all = slices.DeleteFunc(all, func(r rq.PeekedRecord) bool { return r.Check != nil && r.Check.IsHeld(m, src) != (pq.want == rq.ClassBlocked) })
+		return nil
+	})
+	return all, err
 }
 
 // read returns the first of the records, as many as fit in a page. One that cannot be read now is empty, and unreadable has
@@ -147,37 +231,38 @@ func (pk *peeker) read(ctx context.Context, places []keyindex.Place) (records []
 	return records, unreadable, nil
 }
 
-// afterShard returns the token of the page that follows those of this shard.
-func (pk *peeker) afterShard() string {
-	if s := pk.q.state; s.Number+1 < s.Of {
-		return peekPosition{source: s.Number + 1}.encode()
-	}
-	return ""
-}
+// maxPeekedEntries limits the entries of runs that one page of a listing reads.
+const maxPeekedEntries = 50_000
 
-// peekRuns returns a page of this shard's jobs in runs that are not due yet, earliest first.
-func (pk *peeker) peekRuns(ctx context.Context, at peekPosition, limit int) (*quirev1.PeekQueueResponse, error) {
-	q := pk.q
-	from := schedule.Position{Due: ident.Timestamp(at.due), Seq: uint64(at.place.Offset)}
-	if now := q.b.Now(); from.Due <= now {
+// peekRuns returns a page of this shard's jobs in runs, by their due times.
+func (pk *peeker) peekRuns(ctx context.Context, pq peekQuery) (*quirev1.PeekQueueResponse, error) {
+	q, now := pk.q, pk.q.b.Now()
+	from := schedule.Position{Due: ident.Timestamp(pq.at.due), Seq: uint64(pq.at.place.Offset)}
+	if from.Due <= now && !pq.want.Overlaps(rq.ClassDue) {
 		from = schedule.Position{Due: now + 1}
 	}
-	out, trimmed, size := &quirev1.PeekQueueResponse{Next: pk.afterShard()}, q.b.TrimFilter(q.topic), 0
+	out, trimmed, size := &quirev1.PeekQueueResponse{Next: pk.nextSource(pq)}, q.b.TrimFilter(q.topic), 0
 	err := pk.runs.withManifest(ctx, func(m schedule.Manifest, src schedule.Source) (failed error) {
 		seen := 0
 		err := m.List(src, from, func(item schedule.Item) bool {
-			// Skipped jobs count too, because no job is recalled while the listing runs.
-			if seen++; len(out.Records) == limit || size+int(item.Size) > statestore.PageBytes && size > 0 || seen > maxPeekedEntries {
-				out.Next = peekPosition{at.source, uint64(item.Due), keyindex.Place{Offset: ident.Offset(item.Seq)}}.encode()
+			if pq.want == rq.ClassReady && item.Due > now {
 				return false
 			}
-			if item.Kind == schedule.Blocked || trimmed != nil && trimmed(item.Place) && !item.Redriven {
+			// Skipped jobs count too, because no job is recalled while the listing runs.
+			if seen++; len(out.Records) == pq.limit || size+int(item.Size) > statestore.PageBytes && size > 0 || seen > maxPeekedEntries {
+				out.Next = peekPosition{source: pq.at.source, due: uint64(item.Due), place: keyindex.Place{Offset: ident.Offset(item.Seq)}}.encode()
+				return false
+			}
+			class := rq.ClassOfParked(&item.Entry, now)
+			if !class.Overlaps(pq.want) || trimmed != nil && trimmed(item.Place) && !item.Redriven {
 				return true
 			}
-			var r *quirev1.QueueRecord
-			if r, failed = readItem(src, &item); r != nil {
-				r.Attempt, r.Id, size = item.Attempts, q.recordID(item.Place, r), size+int(item.Size)
-				out.Records = append(out.Records, &quirev1.PeekedRecord{Record: r, UntilUs: int64(item.Due)})
+			var p *quirev1.PeekedRecord
+			if p, failed = pk.readParked(ctx, src, &item); p != nil {
+				if !class.Overlaps(rq.ClassDue) {
+					p.UntilUs = int64(item.Due)
+				}
+				out.Records, size = append(out.Records, p), size+p.SizeVT()
 			}
 			return failed == nil
 		})
@@ -189,5 +274,21 @@ func (pk *peeker) peekRuns(ctx context.Context, at peekPosition, limit int) (*qu
 	return out, nil
 }
 
-// maxPeekedEntries limits the entries of runs that one page of a listing reads.
-const maxPeekedEntries = 50_000
+// readParked returns a job in a run, or nil if its record no longer exists.
+func (pk *peeker) readParked(ctx context.Context, src schedule.Source, item *schedule.Item) (_ *quirev1.PeekedRecord, err error) {
+	p := &quirev1.PeekedRecord{}
+	if p.Record, err = readItem(src, item); p.Record == nil && err == nil { // it was parked while the log could not be read
+		records, unreadable, err := pk.read(ctx, []keyindex.Place{item.Place})
+		if err != nil {
+			return nil, err
+		}
+		p.Record, p.Unreadable = records[0], unreadable[0]
+	}
+	if p.Record == nil {
+		return nil, err
+	}
+	if p.Record.Attempt = item.Attempts; p.Unreadable == "" {
+		p.Record.Id = pk.q.recordID(item.Place, p.Record)
+	}
+	return p, nil
+}

@@ -49,7 +49,7 @@ func (rd *redriver) settle(ctx context.Context, m *quirev1.SettleDeadLettersRequ
 		return nil, err
 	}
 	release := q.partRequest(peerpb.QueuePartRequest_KIND_RELEASE_DEAD)
-	release.DeadLetters = m.Ids
+	release.DeadLetters = letterPositions(m.Ids)
 	if _, err := rd.shards.callOthers(ctx, release); err != nil {
 		return nil, err
 	}
@@ -135,7 +135,7 @@ func (rd *redriver) settleLetters(ctx context.Context, m *quirev1.SettleDeadLett
 // loadLetter returns the dead letter at key, with its record if decode is set, or nil if there is none with that ID.
 func (rd *redriver) loadLetter(ctx context.Context, id string, key []byte, decode bool) (*storedLetter, error) {
 	v, err := rd.q.letters.Get(ctx, key)
-	if v.Key = key; err != nil || !v.Found || letterID(&v) != id {
+	if v.Key = key; err != nil || !v.Found || !rd.q.letterHasID(&v, id) {
 		return nil, err
 	}
 	l := &storedLetter{key: key, version: v.Version, overflowed: hasOverflow(v.Value)}

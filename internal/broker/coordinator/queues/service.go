@@ -77,6 +77,7 @@ type Log interface {
 type Config struct {
 	ReadAheadBytes     int64
 	MaxLine, MaxStored int
+	MaxSortedLetters   int
 	RestAfter, BusyFor time.Duration
 	// Retry sends a request to its coordinator after Begin has failed to serve it here.
 	Retry func(ctx context.Context, t wire.Type, m wire.Message) (wire.Message, error)
@@ -95,6 +96,7 @@ type Service struct {
 	ahead    prefetchBudget
 	pages    pageCache
 	workers  workerClaims
+	searches letterSearches
 	// largeMerges is a semaphore with maxLargeMerges slots.
 	largeMerges requestLock
 	*metrics
