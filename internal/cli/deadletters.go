@@ -37,36 +37,6 @@ func (a *app) queueDeadCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) deadListCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "list TOPIC QUEUE",
-		Short: "List dead letters with their reasons",
-		Long: "List dead letters, each as its ID, a tab and its value. On a terminal, a second line shows\n" +
-			"the attempts and the reason. In a script, get those with --json.",
-		Example: "  quire queue dead list mails sender --json",
-		Args:    cobra.ExactArgs(2),
-	}
-	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
-		return a.withQueue(ctx, args, func(ctx context.Context, q *client.Queue) error {
-			out := bufio.NewWriter(a.stdout)
-			empty := true
-			for letter, err := range q.DeadLetters(ctx) {
-				if empty = false; err == nil {
-					err = a.printLetter(out, &letter)
-				}
-				if err != nil {
-					return err
-				}
-			}
-			if empty {
-				a.note("%s has no dead letters", queueKind.describe(args))
-			}
-			return out.Flush()
-		})
-	})
-	return cmd
-}
-
 // noReason stands for an empty reason on a terminal.
 const noReason = "(no reason given)"
 
@@ -77,7 +47,7 @@ func (a *app) printLetter(out *bufio.Writer, l *client.DeadLetter) error {
 			ID: l.ID, Attempts: l.Attempts, Died: l.Died, Record: &l.Record, Reason: l.Reason, RecordID: l.RecordID, Counter: l.Counter != nil,
 		})
 	} else {
-		line = a.appendPair(nil, []byte(l.ID), jobText(&l.Record, l.Counter))
+		line = a.appendPair(nil, []byte(a.either(cmp.Or(l.RecordID, l.ID), l.ID)), jobText(&l.Record, l.Counter))
 	}
 	if a.terminal && !a.json {
 		line = fmt.Appendf(line, "\n    failed at %s after %s: %s", a.moment(l.Died), plural(l.Attempts, "attempt"), printable(cmp.Or(l.Reason, noReason)))

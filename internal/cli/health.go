@@ -241,6 +241,9 @@ func (a *app) printHealth(s *client.ClusterStatus, out view.ClusterSummary) erro
 		})
 	}
 	err := a.table("TOPIC COPIES ZONES RANGES BLOCKED UNDER-REPLICATED OLD-SEGMENTS", rows)
+	if err == nil && a.terminal {
+		_, err = fmt.Fprintln(a.stdout, "\nUNDER-REPLICATED: ranges that lack copies. OLD-SEGMENTS: sealed segments that lack copies, of all sealed segments.")
+	}
 	if more := s.UnhealthyTopics - len(rows); err == nil && more > 0 {
 		_, err = fmt.Fprintf(a.stdout, "and %d more; --json lists the worst %d\n", more, len(s.Unhealthy))
 	}

@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -26,6 +27,7 @@ func TestOnlyTerminalGetsOutputForPeople(t *testing.T) {
 	})
 	describe := func(a *app) error { return a.printDescription(shown, &topic) }
 	cluster := client.ClusterStatus{Cluster: "c", Led: true, VotersWanted: 1}
+	degraded := client.ClusterStatus{Cluster: "c", Topics: 1, UnhealthyTopics: 1, Unhealthy: []client.TopicHealth{{Segments: 3, UnderReplicatedSegments: 2}}}
 	for _, tc := range []struct {
 		print           func(*app) error
 		terminal, piped string
@@ -40,8 +42,17 @@ func TestOnlyTerminalGetsOutputForPeople(t *testing.T) {
 		{func(a *app) error {
 			out := bufio.NewWriter(a.stdout)
 			defer out.Flush()
-			return a.printLetter(out, &client.DeadLetter{ID: "id", Record: record.Record{Value: []byte("v")}, Attempts: 1, Died: at, Reason: "bad\n"})
-		}, `id v failed at 2026-01-02T03:04:05Z after 1 attempt: bad\n $`, "id v $"},
+			return a.printLetter(out, &client.DeadLetter{ID: "id", RecordID: "job", Record: record.Record{Value: []byte("v")}, Attempts: 1, Died: at, Reason: "bad\n"})
+		}, `job v failed at 2026-01-02T03:04:05Z after 1 attempt: bad\n $`, "id v $"},
+		{func(a *app) error {
+			_, err := a.stdout.Write(a.peekedLine(&client.PeekedJob{ID: "job", Record: record.Record{Value: []byte("v")}, Attempts: 1}, a.terminal))
+			return err
+		}, "job - - 1 v $", "- - 1 v $"},
+		{func(a *app) error {
+			_, err := fmt.Fprint(a.stdout, a.jobStatusText(&client.JobStatus{ID: "job", State: client.JobDelayed, Attempts: 1}))
+			return err
+		}, "id job state retrying", "state delayed"},
+		{func(a *app) error { return a.printStatus(&degraded, &view.Cluster{}) }, "OLD-SEGMENTS: sealed segments that lack copies", "2 of 3 $"},
 	} {
 		for terminal, want := range map[bool]string{true: tc.terminal, false: tc.piped} {
 			var out bytes.Buffer

@@ -18,13 +18,15 @@ import (
 func (a *app) queueJobCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "job",
-		Short: "Show, cancel or run one job by its ID",
-		Long: "Show, cancel or run one job of a queue. The ID is printed by `quire produce --ids`, and\n" +
-			"by `quire queue claim` and `quire queue peek` with --json.",
+		Short: "List jobs, and show, cancel or run one by its ID",
+		Long: "List the jobs of a queue, and show, cancel or run one. The ID is printed by `quire queue job\n" +
+			"list`, `quire queue dead list` and `quire produce --ids`.",
 		Example: "  quire queue job show mails sender ID\n  quire queue job cancel mails sender ID",
 	}
 	cmd.AddCommand(
-		a.jobCommand("show", "Show the state of a job", "The state is waiting, delayed, leased, dead or done.", (*client.Queue).JobStatus),
+		a.jobListCommand(),
+		a.jobCommand("show", "Show the state of a job", "The state is ready, leased, delayed, retrying, blocked, dead or done. In a script, ready\n"+
+			"and blocked are called waiting, and retrying is called delayed.", (*client.Queue).JobStatus),
 		a.jobCommand("cancel", "Cancel a job", "The queue does not deliver the job again, and its transaction cannot commit. If it is\n"+
 			"leased, the lease ends. If it is already done or dead, the exit status is 4.", (*client.Queue).CancelJob),
 		a.jobCommand("run", "End the delay of a job", "The job no longer waits for its delay, backoff or snooze, but still for earlier jobs of\n"+
@@ -70,7 +72,7 @@ func (a *app) jobStatusText(job *client.JobStatus) string {
 			line(name, a.moment(t))
 		}
 	}
-	state := string(job.State)
+	state := a.either(countedState(job), string(job.State))
 	for _, note := range []struct {
 		applies bool
 		text    string
@@ -86,6 +88,9 @@ func (a *app) jobStatusText(job *client.JobStatus) string {
 			state += ", " + note.text
 		}
 	}
+	if a.terminal {
+		line("id", job.ID)
+	}
 	line("state", cmp.Or(state, "unknown"))
 	if job.State != client.JobDone || job.Attempts > 0 {
 		line("attempts", fmt.Sprint(job.Attempts))
@@ -95,8 +100,21 @@ func (a *app) jobStatusText(job *client.JobStatus) string {
 	at("lease ends", job.LeaseEnds)
 	line("reason", job.Reason)
 	at("died", job.Died)
-	line("dead letter", job.DeadLetter)
+	line("dead letter", a.either("", job.DeadLetter))
 	return out.String()
+}
+
+// countedState returns the name under which a job is counted and listed.
+func countedState(job *client.JobStatus) string {
+	switch {
+	case job.State == client.JobWaiting && job.Blocked:
+		return string(client.ListBlocked)
+	case job.State == client.JobWaiting:
+		return string(client.ListReady)
+	case job.State == client.JobDelayed && job.Attempts > 0:
+		return string(client.ListRetrying)
+	}
+	return string(job.State)
 }
 
 func (a *app) queueSnoozeCommand() *cobra.Command {

@@ -2,11 +2,9 @@ package httpfront
 
 import (
 	"net/http"
-	"time"
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/quirelog/quire/internal/format/jsonl"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
 	"github.com/quirelog/quire/internal/server/api"
 )
@@ -38,8 +36,13 @@ func inspectionRoutes() []route {
 		},
 		{
 			method: http.MethodGet, path: queuePath + "/records", access: reads, serve: (*request).peek, responseBodies: []any{lineOf},
-			summary: "List the leased or delayed records of a queue without claiming them",
-			query:   append([]param{{name: "state", description: "leased or delayed"}}, pageParams...),
+			summary: "List the jobs of a queue as /jobs does, but with retrying ones among the delayed",
+			query:   append([]param{{name: "state", description: "as for /jobs, but delayed includes retrying jobs and omits unread ones"}}, pageParams...),
+		},
+		{
+			method: http.MethodGet, path: queuePath + "/jobs", access: reads, serve: (*request).listJobs, responseBodies: []any{lineOf},
+			summary: "List the jobs of a queue that are in one state, without claiming them",
+			query:   append([]param{{name: "state", description: "ready, leased, delayed, retrying or blocked"}}, pageParams...),
 		},
 		{
 			method: http.MethodGet, path: deadLettersPath + "/reasons", access: reads, serve: (*request).deadReasons, responseBodies: []any{reasonPage{}},
@@ -116,60 +119,4 @@ func (q *request) moveQueue(to *quirev1.Start, purge bool) error {
 		req.Id = xxh3.HashString(q.route.path+"\x00"+identity.MessageID) | 1
 	}
 	return q.run(req)
-}
-
-// peek responds with one page of a queue's leased or delayed records.
-func (q *request) peek() error {
-	most, err := q.number("max", 100, maxClaim)
-	if err != nil {
-		return err
-	}
-	state := q.query.Get("state")
-	if state != "leased" && state != "delayed" {
-		return invalid("state must be leased or delayed, got %q", state)
-	}
-	release, err := q.reserveMemory(5 * peekBytes) // the last page may have four times as much
-	if err != nil {
-		return err
-	}
-	defer release()
-	var records []*quirev1.PeekedRecord
-	next := q.query.Get("from")
-	// A sharded queue ends a page at each shard boundary, so combine pages until the response is full.
-	for size := 0; ; {
-		page, err := q.session.Queues().Peek(q.Context(), &quirev1.PeekQueueRequest{
-			Topic: q.topic, Queue: q.pathValue("queue"), Delayed: state == "delayed", After: next, Limit: uint32(most - len(records)),
-		})
-		if err != nil {
-			return err
-		}
-		records, next, size = append(records, page.Records...), page.Next, size+page.SizeVT()
-		if next == "" || len(records) >= most || size > peekBytes {
-			return q.writePeeked(records, next)
-		}
-	}
-}
-
-// peekBytes is the approximate size limit of a response that lists leased or delayed records.
-const peekBytes = 1 << 20
-
-func (q *request) writePeeked(records []*quirev1.PeekedRecord, next string) error {
-	q.w.Header().Set("Content-Type", linesType)
-	if next != "" {
-		q.setCursorHeader(next)
-	}
-	out := newLineWriter(q.w)
-	defer out.release()
-	for _, p := range records {
-		rec := recordOf(p.Record)
-		out.buf = jsonl.AppendPeeked(out.buf, &jsonl.Peeked{
-			ID: p.Record.Id, Attempt: int(p.Record.Attempt), Until: time.UnixMicro(p.UntilUs), Consumer: p.Consumer, Record: &rec, Counter: p.Record.Counter,
-			Unreadable: p.Unreadable,
-		})
-		out.endLine()
-	}
-	if next != "" {
-		out.cursor(next, false)
-	}
-	return out.flush()
 }

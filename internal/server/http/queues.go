@@ -257,49 +257,8 @@ func (q *request) listNames(page func(ctx context.Context, topic, after string) 
 	})
 }
 
-// deadLetters responds with one page of a queue's dead letters.
-func (q *request) deadLetters() error {
-	most, err := q.number("max", 100, maxClaim)
-	if err != nil {
-		return err
-	}
-	release, err := q.reserveMemory(maxDeadPageBytes)
-	if err != nil {
-		return err
-	}
-	defer release()
-	ctx, cancel := context.WithTimeout(q.Context(), searchTimeout)
-	defer cancel()
-	req := &quirev1.ListDeadLettersRequest{Topic: q.topic, Queue: q.pathValue("queue"), After: q.query.Get("from"), Limit: uint32(most)}
-	res, err := q.session.Queues().DeadLetters(ctx, req)
-	for err == nil && len(res.Letters) == 0 && res.Next != "" {
-		req.After = res.Next
-		res, err = q.session.Queues().DeadLetters(ctx, req)
-	}
-	if err != nil {
-		return causeIfDone(ctx, err)
-	}
-	q.w.Header().Set("Content-Type", linesType)
-	if res.Next != "" {
-		q.setCursorHeader(res.Next)
-	}
-	out := newLineWriter(q.w)
-	defer out.release()
-	for _, l := range res.Letters {
-		rec := recordOf(l.Record)
-		out.buf = jsonl.AppendLetter(out.buf, &jsonl.Letter{
-			ID: l.Id, Attempts: int(l.Record.Attempt), Died: time.UnixMicro(l.DiedUs), Record: &rec, Reason: l.Reason, RecordID: l.Record.Id,
-			Counter: l.Record.Counter,
-		})
-		out.endLine()
-	}
-	if res.Next != "" {
-		out.cursor(res.Next, false)
-	}
-	return out.flush()
-}
-
-// deadLetterIDs is the body of a redrive or discard request. It has one of IDs, Reason and All.
+// deadLetterIDs is the body of a redrive or discard request. It has one of IDs, Reason and All. An ID is that of a
+// job or of its dead letter.
 type deadLetterIDs struct {
 	IDs    []string `json:"ids,omitempty"`
 	Reason *string  `json:"reason,omitempty"`

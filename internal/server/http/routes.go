@@ -193,11 +193,7 @@ func queueRoutes() []route {
 		{method: http.MethodGet, path: queuePath, access: reads, serve: (*request).describeQueue, responseBodies: []any{view.Queue{}}, summary: "Describe a queue"},
 		{
 			method: http.MethodGet, path: deadLettersPath, access: reads, serve: (*request).deadLetters, responseBodies: []any{lineOf},
-			summary: "List the dead letters of a queue",
-			query: []param{
-				{name: "max", description: "maximum number of dead letters, up to 1000 (default: 100)"},
-				{name: "from", description: "cursor from the previous page"},
-			},
+			summary: "List, sort and search the dead letters of a queue", query: letterListParams,
 		},
 		{
 			method: http.MethodPost, path: deadLettersPath + "/redrive", access: writes, serve: (*request).redrive, requestBodies: []any{deadLetterIDs{}}, responseBodies: []any{settleResponse{}},

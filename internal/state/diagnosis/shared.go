@@ -187,7 +187,8 @@ func delayedResult(reader readerName, q QueueState) Result {
 	}
 	r.What = fmt.Sprintf("no record is ready: %d waiting for a retry, %d delayed, %d blocked behind their key and %d claimed by consumers",
 		c.Retrying, c.Delayed, c.Blocked, q.InFlight)
-	r.Do += "; " + reader.command("peek") + " with --state delayed lists the jobs, and `quire queue job run` retries one now"
+	r.Do += "; " + command("queue job list --state retrying", reader.topic, reader.name) +
+		" lists the jobs with their IDs, and `quire queue job run` retries one now"
 	return r
 }
 

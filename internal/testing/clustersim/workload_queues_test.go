@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"slices"
 	"time"
 
 	"github.com/quirelog/quire/client"
@@ -47,6 +48,35 @@ func queueWorkload(w *world) {
 		}
 		return err
 	})
+	operator := w.client("letters").Queue(l.topic, "q")
+	w.writers.Go(func() {
+		for sleep(w.writing, between(2*time.Second, 20*time.Second)) {
+			ctx, cancel := context.WithTimeout(w.writing, 10*time.Second)
+			w.compareLetterListings(ctx, operator)
+			_, _ = client.Collect(operator.Jobs(ctx, pick(client.ListReady, client.ListRetrying, client.ListBlocked))) // must not disturb the queue
+			cancel()
+		}
+	})
+}
+
+// compareLetterListings checks that a search is in time order and has all earlier dead letters, in a queue that keeps them all.
+func (w *world) compareLetterListings(ctx context.Context, q *client.Queue) {
+	earlier, _ := client.Collect(q.DeadLetters(ctx))
+	sorted, err := client.Collect(q.SearchDeadLetters(ctx, client.DeadLetterQuery{}))
+	if err != nil {
+		return // a fault or an older node
+	}
+	if !slices.IsSortedFunc(sorted, func(a, b client.DeadLetter) int { return a.Died.Compare(b.Died) }) {
+		w.failf("dead-letters", "a search is not in time order: %v", sorted)
+	}
+	for _, letter := range earlier {
+		// A letter that is written again after a failover gets a later time, and a search that has read it before skips it.
+		job, err := q.JobStatus(ctx, letter.ID)
+		listed := slices.ContainsFunc(sorted, func(l client.DeadLetter) bool { return l.ID == letter.ID })
+		if err == nil && (job.ID != letter.RecordID || !listed && job.Died.Equal(letter.Died)) {
+			w.failf("dead-letters", "dead letter %s of job %s is %+v; listed in a search: %v", letter.ID, letter.RecordID, job, listed)
+		}
+	}
 }
 
 func (m *queueModel) claim(ctx context.Context, q *client.Queue) []client.Job {

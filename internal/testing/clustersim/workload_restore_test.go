@@ -113,7 +113,7 @@ func (s *shop) billOrders() {
 func redriveAll(ctx context.Context, q *client.Queue) error {
 	letters, err := client.Collect(q.DeadLetters(ctx))
 	for _, letter := range letters {
-		err = errors.Join(err, q.Redrive(ctx, letter.ID))
+		err = errors.Join(err, q.Redrive(ctx, pick(letter.ID, letter.RecordID)))
 	}
 	return err
 }
