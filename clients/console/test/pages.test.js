@@ -235,10 +235,10 @@ scenario('a dialog stays open while its row moves', async () => {
 	await cluster.send('DELETE', 'topics/moving?confirm=moving');
 });
 
-scenario('a queue shows leased and delayed records', async () => {
+scenario('a queue shows leased and retrying jobs', async () => {
 	const [first] = await claim(2);
 	await cluster.send('POST', 'topics/jobs/queues/mail/settle', { nack: [first.receipt], delay: '10m' });
-	await tab.link('Delayed').click();
+	await tab.link('Retrying').click();
 	await tab.row('job-10.').getByRole('link').click();
 	await tab.collectCommands();
 	await tab.link('Show in jobs').click();
@@ -364,7 +364,7 @@ scenario('viewing changes nothing, in a narrow dark window too', async () => {
 	await tab.page.setViewportSize({ width: 380, height: 700 });
 	await tab.button('Switch between light and dark').click();
 	const topic = ['records', 'ranges', 'readers', 'settings'].map((name) => `/topics/jobs/${name}`);
-	const jobs = ['dead', 'leased', 'delayed', 'workers', 'settings'].map((name) => `/topics/jobs/queues/mail?tab=${name}`);
+	const jobs = ['dead', 'ready', 'leased', 'delayed', 'retrying', 'blocked', 'workers', 'settings'].map((name) => `/topics/jobs/queues/mail?tab=${name}`);
 	const access = ['identities', 'roles', 'tenants', 'shares'].map((name) => `/access?tab=${name}`);
 	const others = ['/topics/events/groups/audit', '/topics/sessions', '/topics?prefix=j', '/queues?topic=jobs', '/groups', '/nodes', '/clients?protocol=http', '/'];
 	for (const route of [...topic, ...jobs, ...access, ...others]) {

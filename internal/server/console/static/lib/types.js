@@ -49,7 +49,7 @@
  *   kafka?: {partition: number, offset: Int},
  * }} LogRecord
  * @typedef {LogRecord & {id: string, attempts?: number, attempt?: number, died?: string, reason?: string,
- *   until?: string, consumer?: string}} Job
+ *   until?: string, consumer?: string, may_be_blocked?: boolean}} Job
  * @typedef {{
  *   state: string, attempts: number, due?: string, blocked?: boolean, paused?: boolean, redriven?: boolean, consumer?: string,
  *   lease_ends?: string, committing?: boolean, reason?: string, died?: string, canceled?: boolean,

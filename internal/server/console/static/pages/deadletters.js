@@ -1,14 +1,16 @@
-// A queue's dead letters, grouped by reason.
+// A queue's dead letters, grouped by reason, and listed by the time of their failure.
 import { get, post } from '../lib/api.js';
 import { count, plural, relative } from '../lib/format.js';
 import { usePoll } from '../lib/poll.js';
+import { useRoute, withParams } from '../lib/router.js';
 import { command } from '../lib/shell.js';
 import { html, useState } from '../lib/view.js';
 import { Action, Field, Form } from '../ui/action.js';
-import { Bar, Card } from '../ui/page.js';
+import { Filter } from '../ui/filter.js';
+import { Bar, Card, Tabs } from '../ui/page.js';
 import { Loaded } from '../ui/states.js';
 import { table } from '../ui/table.js';
-import { closeJob, Jobs } from './jobs.js';
+import { closeJob, jobID, Jobs } from './jobs.js';
 import { readerRoute } from './readeractions.js';
 
 /**
@@ -18,14 +20,14 @@ import { readerRoute } from './readeractions.js';
  * @typedef {{reasons: {reason: string, count: Int, last_died: string}[], other: Int, cursor?: string}} Reasons
  * @typedef {(verb: string, allReaders?: boolean) => string} Line
  * @typedef {(verb: string, done: string, allReaders?: boolean) => Promise<string>} Settle
- * @typedef {{ids?: string[], reason?: string, all?: boolean}} Selection
+ * @typedef {{job?: Job, reason?: string, all?: boolean}} Selection
  */
 
 const maxReasons = 20;
 
 /** @param {{reader: Name, total: Int, permission: Permission}} props */
 export function DeadLetters({ reader, total, permission }) {
-	// Counting reads every dead letter, so it is repeated less often in a large queue.
+	// Counting and sorting read every dead letter, so they are repeated less often in a large queue.
 	const interval = Number(total) > 10_000 ? 60_000 : 3000;
 	const reasons = usePoll((signal) => get(`${readerRoute(reader)}/dead/reasons`, { signal }), [reader], interval);
 	const actions = (/** @type {Selection} */ selection, /** @type {string} */ what, suffix = '') =>
@@ -42,17 +44,29 @@ export function DeadLetters({ reader, total, permission }) {
 			], { id: (r) => r.reason })}
 			${rest > 0n && html`<p class="pager muted">${count(rest)} more have other reasons.</p>`}`;
 	};
+	const { order = 'newest', search, since, until } = useRoute().params;
+	const orders = [['newest', 'Newest first'], ['oldest', 'Oldest first']].map(([id, label]) => [id, label, withParams({ order: id, from: undefined })]);
 	return html`
 		${Number(total) > 0 && html`
 			<${Card} title="By reason" actions=${actions({ all: true }, plural(total, 'dead letter'), ' all')}>
 				<${Loaded} from=${reasons}>${render}<//>
 			<//>`}
-		<${Jobs} reader=${reader} state="dead" actions=${(/** @type {Job} */ job) => actions({ ids: [job.id] }, 'this dead letter')} />`;
+		${(Number(total) > 0 || (search ?? since ?? until)) && html`
+			<div class="toolbar">
+				<${Filter} param="search" label="Search dead letters" placeholder="Reason, key or value" onEnter=${Number(total) > 10_000} />
+				<${Filter} param="since" label="Failed since" placeholder="Since: 2h or a time" onEnter />
+				<${Filter} param="until" label="Failed before" placeholder="Before: 1h or a time" onEnter />
+				<div class="actions"><${Tabs} compact tabs=${orders} current=${order} /></div>
+			</div>`}
+		<${Jobs} reader=${reader} state="dead" query=${{ order, search, since, until }} interval=${interval}
+			actions=${(/** @type {Job} */ job) => actions({ job }, 'this dead letter')} />`;
 }
 
 /** @param {{reader: Name, permission: Permission, selection: Selection, what: string, suffix: string}} props */
 function SettleActions({ reader, permission, selection, what, suffix }) {
-	const { ids = [], reason, all } = selection;
+	const { job, reason, all } = selection;
+	const ids = job ? [jobID(job)] : [];
+	const chosen = { ids: job && [job.id], reason, all }; // older nodes know only the dead letter's own ID
 	/** @type {Line} */
 	const line = (verb, allReaders) => command(`queue dead ${verb}`, [reader.topic, reader.name, ...ids], { reason, all, 'all-readers': allReaders });
 	/** @type {Settle} */
@@ -60,7 +74,7 @@ function SettleActions({ reader, permission, selection, what, suffix }) {
 		let settled = 0n;
 		let from;
 		do {
-			const result = await post(`${readerRoute(reader)}/dead/${verb}`, { json: { ...selection, from, all_readers: allReaders || undefined } });
+			const result = await post(`${readerRoute(reader)}/dead/${verb}`, { json: { ...chosen, from, all_readers: allReaders || undefined } });
 			settled += BigInt(result.settled);
 			from = result.cursor;
 		} while (from);

@@ -15,7 +15,7 @@ import { Settings } from '../ui/settings.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { table } from '../ui/table.js';
 import { DeadLetters } from './deadletters.js';
-import { Jobs } from './jobs.js';
+import { isJobState, Jobs } from './jobs.js';
 import { JobFinder } from './jobstatus.js';
 import { ReaderActions, readerRoute } from './readeractions.js';
 import { jobCount } from './readers.js';
@@ -25,7 +25,10 @@ import { jobCount } from './readers.js';
  * @import {Name} from './readeractions.js'
  */
 
-const tabs = [['dead', 'Dead letters'], ['leased', 'In flight'], ['delayed', 'Delayed'], ['job', 'Find a job'], ['workers', 'Workers'], ['settings', 'Settings']];
+const tabs = [
+	['dead', 'Dead letters'], ['ready', 'Ready'], ['leased', 'In flight'], ['delayed', 'Delayed'], ['retrying', 'Retrying'], ['blocked', 'Blocked'],
+	['job', 'Find a job'], ['workers', 'Workers'], ['settings', 'Settings'],
+];
 
 /** @param {{topic: string, name: string}} props */
 export function QueuePage({ topic, name }) {
@@ -106,7 +109,7 @@ function failureNote(queue) {
 /** @param {string} tab @param {Name} reader @param {Queue} queue @param {TopicPermissions} may */
 function renderTab(tab, reader, queue, may) {
 	const args = [reader.topic, reader.name];
-	if (tab === 'leased' || tab === 'delayed') return html`<${Jobs} reader=${reader} state=${tab} />`;
+	if (tab !== 'dead' && isJobState(tab)) return html`<${Jobs} reader=${reader} state=${tab} />`;
 	if (tab === 'job') return html`<${JobFinder} reader=${reader} />`;
 	if (tab !== 'workers' && tab !== 'settings') return html`<${DeadLetters} reader=${reader} total=${queue.dead} permission=${may.share} />`;
 	const target = { route: readerRoute(reader), subcommand: 'queue set', args };
