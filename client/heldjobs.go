@@ -16,7 +16,17 @@ type heldJob struct {
 	cancel context.CancelFunc
 	// settling is set once the result may have reached the queue. From then on, a refused extension proves no loss.
 	settling atomic.Bool
-	batch    *ackBatch
+	// call is the latest call of the handler. Its context is not derived from ctx, which would cost more than a short handler.
+	call  atomic.Pointer[handlerCall]
+	batch *claimBatch
+}
+
+// markLost records that the lease has ended, and cancels the handler.
+func (j *heldJob) markLost() {
+	j.cancel()
+	if c := j.call.Load(); c != nil {
+		c.cancel()
+	}
 }
 
 // heldJobs tracks the jobs of one Process call, and decides how many more it may claim. It is safe for concurrent use.

@@ -87,6 +87,7 @@ func TestProcessSurvivesOutage(t *testing.T) {
 		s.away.Store(false)
 		s.serve()
 		want(t, <-began, "b ib")
+		synctest.Wait() // the next job does not wait for the acknowledgement
 		want(t, len(s.said), 1)
 		stop()
 		finish <- errors.New("no such address")

@@ -17,10 +17,33 @@ type handlerTxs struct {
 	failureMu     sync.Mutex
 }
 
-// handle runs the handler for one job and reports the result to the queue.
-func (p *processor) handle(j *heldJob) {
-	defer j.cancel()
-	txs, err := p.callHandler(j)
+// handle calls the handler of a job until it succeeds or fails through the job's fault, and settles the job. That may continue
+// on another goroutine. pauses is the number of earlier calls.
+func (p *processor) handle(j *heldJob, pauses int) {
+	txs := new(handlerTxs)
+	txs.failureTx.mu = &txs.failureMu
+	call := p.worker.newCall(p.values, func(err error) {
+		switch {
+		case !isWaitError(err):
+			p.settle(j, txs, err)
+		case p.worker.pause(j.ctx, err, pauses):
+			go p.handle(j, pauses+1)
+		default:
+			p.settle(j, txs, errWorkerStopped)
+		}
+	})
+	if j.call.Store(call); j.ctx.Err() != nil {
+		call.cancel()
+	}
+	call.run(func(ctx context.Context) error {
+		job := j.Job
+		job.Tx, job.FailureTx = &txs.tx, &txs.failureTx
+		return p.handler(ctx, job)
+	})
+}
+
+// settle reports the result of a job's handler to the queue.
+func (p *processor) settle(j *heldJob, txs *handlerTxs, err error) {
 	j.settling.Store(true)
 	lost := j.ctx.Err() != nil
 	if err == nil && !lost && txs.tx.empty() {
@@ -47,25 +70,6 @@ func (p *processor) handle(j *heldJob) {
 	}
 	p.held.freeWorkers(1)
 	p.forget(j.Receipt)
-}
-
-// callHandler calls the handler until it succeeds or fails through the job's fault.
-func (p *processor) callHandler(j *heldJob) (*handlerTxs, error) {
-	for pauses := 0; ; pauses++ {
-		txs := new(handlerTxs)
-		txs.failureTx.mu = &txs.failureMu
-		err := p.worker.call(j.ctx, func(ctx context.Context) error {
-			job := j.Job
-			job.Tx, job.FailureTx = &txs.tx, &txs.failureTx
-			return p.handler(ctx, job)
-		})
-		if !isWaitError(err) {
-			return txs, err
-		}
-		if !p.worker.pause(j.ctx, err, pauses) {
-			return txs, errWorkerStopped
-		}
-	}
 }
 
 // ack acknowledges jobs that have no effects. Their workers can take the next jobs meanwhile.

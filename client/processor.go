@@ -23,8 +23,8 @@ const (
 	claimGrace = 250 * time.Millisecond
 )
 
-// processor holds the state of one Queue.Process call. It claims jobs and extends their leases. Each job has a goroutine,
-// which runs its handler and settles it.
+// processor holds the state of one Queue.Process call. It claims jobs, runs their handlers, extends their leases and
+// settles them.
 type processor struct {
 	q       *Queue
 	cfg     claim
@@ -33,6 +33,10 @@ type processor struct {
 	held    *heldJobs
 	// stop cancels worker.stopping.
 	stop context.CancelFunc
+	// values is the parent of the handlers' contexts. It is never done.
+	values context.Context
+	// idle passes a batch to a goroutine that has finished another one. Reusing it saves growing a new stack.
+	idle chan *claimBatch
 	// unsettled counts the held jobs.
 	unsettled sync.WaitGroup
 
@@ -43,6 +47,8 @@ type processor struct {
 
 // run processes jobs until the worker stops, and returns when all of them are settled.
 func (p *processor) run() error {
+	p.values, p.idle = context.WithoutCancel(p.worker.stopping), make(chan *claimBatch)
+	defer close(p.idle)
 	var background sync.WaitGroup
 	extending, stopExtending := context.WithCancel(context.Background())
 	background.Go(func() { p.extendLeases(extending) })
@@ -116,17 +122,38 @@ func (p *processor) endClaims(awaiting context.Context, workerID string) {
 
 // start runs the handlers for the jobs of one claim.
 func (p *processor) start(claimed []Job) {
-	batch := &ackBatch{flush: p.ack, running: len(claimed), receipts: make([]string, 0, len(claimed))}
-	jobs, values := make([]heldJob, len(claimed)), context.WithoutCancel(p.worker.stopping)
+	jobs := make([]heldJob, len(claimed))
+	batch := &claimBatch{flush: p.ack, unstarted: jobs, receipts: make([]string, 0, len(jobs))}
 	for i := range jobs {
 		j := &jobs[i]
 		j.Job, j.batch = claimed[i], batch
-		j.ctx, j.cancel = context.WithCancel(values)
+		j.ctx, j.cancel = context.WithCancel(p.values)
 	}
 	p.held.add(jobs)
 	p.unsettled.Add(len(jobs))
-	for i := range jobs {
-		go p.handle(&jobs[i])
+	p.addGoroutine(batch)
+}
+
+// addGoroutine makes one more goroutine work on a batch. It stays for later batches until Process returns.
+func (p *processor) addGoroutine(batch *claimBatch) {
+	select {
+	case p.idle <- batch:
+	default:
+		go func() {
+			for b := batch; b != nil; b = <-p.idle {
+				p.work(b)
+			}
+		}()
+	}
+}
+
+func (p *processor) work(batch *claimBatch) {
+	j, more := batch.take()
+	if more {
+		p.addGoroutine(batch)
+	}
+	for ; j != nil; j, _ = batch.take() {
+		p.handle(j, 0)
 	}
 }
 
@@ -170,7 +197,7 @@ func (p *processor) extend(ctx context.Context, receipts []string) {
 	for _, receipt := range refused.Receipts {
 		if j := p.held.find(receipt); j != nil && j.ctx.Err() == nil {
 			settling := j.settling.Load()
-			if j.cancel(); !settling {
+			if j.markLost(); !settling {
 				p.worker.log.lostLease(&j.Job)
 			}
 		}

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -89,58 +88,6 @@ func newWorker(ctx context.Context, cfg workerConfig, concurrency int, logAttrs 
 		timedOut: status.NewPermanent(status.Timeout, "%w after %v", ErrHandlerTimeout, cfg.timeout),
 		close:    func() { cancelHandlers(); cancelRequests(); shutdown.Wait(); log.close() },
 	}, nil
-}
-
-// call runs a handler on its own goroutine, with a context derived from held, and returns its error. If the handler's
-// time is up first, call returns ErrHandlerTimeout or errWorkerStopped, and the handler may still be running. A nil from
-// such a handler is ignored, because it may only mean that the handler noticed the cancellation.
-func (w *worker) call(held context.Context, handle func(context.Context) error) error {
-	ctx, cancel := context.WithCancelCause(held)
-	defer cancel(nil)
-	expiry, began := deadlineIn(w.cfg.timeout), time.Now()
-	defer expiry.stop()
-	if w.cfg.timeout > 0 {
-		var release context.CancelFunc
-		ctx, release = context.WithDeadlineCause(ctx, began.Add(w.cfg.timeout), w.timedOut)
-		defer release()
-	}
-	result := make(chan error, 1)
-	go guardHandler(func() error { return handle(ctx) }, func(err error) { result <- err })
-
-	var err error
-	select {
-	case err = <-result:
-		if w.cfg.timeout == 0 || time.Since(began) < w.cfg.timeout {
-			return err
-		}
-	case <-expiry.c:
-		err = w.awaitCanceled(result)
-	case <-w.handling.Done():
-		cancel(errWorkerStopped)
-		_ = w.awaitCanceled(result)
-		return errWorkerStopped
-	}
-	if _, fromClient := errors.AsType[*status.Error](err); fromClient && isWaitError(err) {
-		return err // the handler spent its time waiting for the cluster
-	}
-	return w.timedOut
-}
-
-// awaitCanceled returns the result of a canceled handler, or abandons the handler after cancelGrace and returns nil.
-func (w *worker) awaitCanceled(result <-chan error) error {
-	grace := deadlineIn(cancelGrace)
-	defer grace.stop()
-	select {
-	case err := <-result:
-		return err
-	case <-grace.c:
-	}
-	w.abandoned.Add(1)
-	go func() {
-		<-result
-		w.abandoned.Add(-1)
-	}()
-	return nil
 }
 
 // checkAbandoned returns an error if the worker must stop. Only a restart frees the resources of handlers that never return.
