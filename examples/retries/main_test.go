@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"os"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -68,6 +70,9 @@ func deliver(t *testing.T, r *receiver, limit time.Duration) (dead string) {
 		t.Fatal(err)
 	}
 	q := broker.Client().Queue("webhooks", "sender")
+	if _, err := q.Alter(t.Context(), documentedSettings(t)); err != nil {
+		t.Fatal(err)
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	if err := work(ctx, q, r, "http://receiver.test"); err != nil {
@@ -83,6 +88,22 @@ func deliver(t *testing.T, r *receiver, limit time.Duration) (dead string) {
 		dead = letter.Reason
 	}
 	return dead
+}
+
+// documentedSettings returns the queue's settings from the command in the program's comment.
+func documentedSettings(t *testing.T) map[string]string {
+	source, err := os.ReadFile("main.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := strings.Cut(string(source), "quire queue set webhooks sender ")
+	line, _, _ := strings.Cut(rest, "\n")
+	settings := map[string]string{}
+	for setting := range strings.FieldsSeq(line) {
+		name, value, _ := strings.Cut(setting, "=")
+		settings[name] = value
+	}
+	return settings
 }
 
 // A receiver is an [http.RoundTripper] that responds with the given statuses, and records the requests.
