@@ -23,8 +23,10 @@ after(async () => {
 const claim = async (topic, max, wait = '20s') => parseLines(await cluster.send('POST', `topics/${topic}/queues/q/claim?max=${max}&wait=${wait}&lease=10m`));
 const settle = (topic, body) => cluster.send('POST', `topics/${topic}/queues/q/settle`, body);
 
+const shown = () => tab.page.locator('td.fill').allInnerTexts();
+
 /** Waits until the list shows exactly these values, in this order. */
-const listed = (...values) => eventually(`the values ${values}`, async () => (await tab.page.locator('td.fill').allInnerTexts()).join() === values.join());
+const listed = (...values) => eventually(`the values ${values}`, async () => (assert.deepEqual(await shown(), values), true));
 
 async function screenshot(name) {
 	if (process.env.SCREENSHOTS) await tab.page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}.png`), fullPage: true });
@@ -41,7 +43,8 @@ test('each state that is counted has a list', async () => {
 	await tab.go('/topics/states/queues/q');
 	for (const [name, values] of Object.entries({ Ready: ['c1'], 'In flight': ['b1'], Delayed: ['later'], Blocked: ['a2', 'c2'], Retrying: ['a1'] })) {
 		await tab.link(name).click();
-		await listed(...values);
+		// The order depends on which jobs are in memory, on disk or unread.
+		await eventually(`the list ${name}`, async () => (assert.deepEqual((await shown()).sort(), values), true));
 		await screenshot(name);
 	}
 	await tab.sees(failing.id);
