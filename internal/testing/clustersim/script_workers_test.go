@@ -5,6 +5,8 @@ package clustersim
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -58,6 +60,38 @@ func TestWorkersWaitForFullDisksWithoutUsingAttempts(t *testing.T) {
 		w.must(err)
 		if d.Dead != 0 || results.Records() != jobs || waits[status.DiskFull] == 0 {
 			w.must(fmt.Errorf("%d dead letters and %d results of %d jobs, after the waits %v", d.Dead, results.Records(), jobs, waits))
+		}
+	})
+}
+
+// With a network between the worker and the queue, most stops find a claim or an acknowledgement in flight.
+func TestStopsOfBusyWorkersThroughAnyNodeCostNoJob(t *testing.T) {
+	scenario(t, func(w *world, n1, n2, n3 *machine) {
+		const stops, jobsPerStop = 30, 40
+		w.createAt(n1, "t", client.TopicLog)
+		clients := []*client.Client{w.via(n1), w.via(n2), w.via(n3)}
+		_, err := clients[0].Queue("t", "q").Alter(w.ctx, map[string]string{"max-attempts": "1"})
+		w.must(err)
+		runs := map[string]int{}
+		for range stops {
+			c := pick(clients...)
+			_, err := c.Produce(w.ctx, "t", make([]record.Record, jobsPerStop)...)
+			w.must(err)
+			ctx, stop := context.WithTimeout(w.ctx, between(time.Millisecond, 100*time.Millisecond))
+			w.must(c.Queue("t", "q").Process(ctx, func(_ context.Context, job client.Job) error {
+				runs[job.ID]++
+				time.Sleep(between(100*time.Microsecond, 10*time.Millisecond))
+				return nil
+			}, client.ProcessWorkers(4)))
+			stop()
+			if d, err := c.Queue("t", "q").Describe(w.ctx); err != nil || d.InFlight > 0 {
+				w.failf("stranded", "%d jobs stay leased after a stop, error %v", d.InFlight, err)
+			}
+		}
+		w.must(clients[2].Queue("t", "q").Process(w.ctx, func(_ context.Context, job client.Job) error { runs[job.ID]++; return nil },
+			client.ProcessWorkers(100), client.ProcessUntilIdle()))
+		if most := slices.Max(slices.Collect(maps.Values(runs))); len(runs) != stops*jobsPerStop || most > 1 {
+			w.failf("stranded", "%d of %d jobs ran, up to %d times", len(runs), stops*jobsPerStop, most)
 		}
 	})
 }
