@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"slices"
 	"time"
 
 	"github.com/quirelog/quire/client"
