@@ -284,3 +284,16 @@ func TestWaitingClaimWakesForAnyPart(t *testing.T) {
 		}
 	})
 }
+
+func TestNackAcrossShardsKeepsDefaultDelay(t *testing.T) {
+	withCluster(t, func(_ *testing.T, c *cluster) {
+		newWorker(c).shardQueue()
+		c.produce("t", oneEach('A', "")...)
+		m := &quirev1.SettleRequest{Topic: "t", Queue: "q", Verdict: nack, DefaultDelayMs: 3_600_000}
+		for _, r := range c.all() {
+			m.Receipts = append(m.Receipts, r.Receipt)
+		}
+		ask[*quirev1.SettleResponse](c.session, wire.TypeSettleRequest, m)
+		c.wantAll()
+	})
+}
