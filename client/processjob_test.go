@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"sync"
@@ -48,19 +47,19 @@ func TestStopsOfBusyWorkersCostNoJob(t *testing.T) {
 	testGroup(t, jobsPerStop, func(t *testing.T, f *groupFixture) {
 		q, produced := f.queueWithOneAttempt(), jobsPerStop
 		runs := make([]atomic.Int32, (stops+1)*jobsPerStop)
-		run := func(job client.Job) {
+		run := func(job client.Job) int {
 			i, _ := strconv.Atoi(string(job.Value))
 			runs[i].Add(1)
+			return i
 		}
 		for i := range stops {
 			f.produce(produced, produced+jobsPerStop)
 			produced += jobsPerStop
 			ctx, stop := context.WithCancel(t.Context())
 			var left atomic.Int32
-			left.Store(1 + rand.Int32N(jobsPerStop))
+			left.Store(int32(1 + 7*i%jobsPerStop))
 			err := q.Process(ctx, func(_ context.Context, job client.Job) error {
-				run(job)
-				<-time.After(rand.N[time.Duration](3) * time.Millisecond) // whole milliseconds, so that the stop races with claims
+				<-time.After(time.Duration(run(job)%3) * time.Millisecond) // whole milliseconds, so that the stop races with claims
 				if left.Add(-1) == 0 {
 					go stop()
 				}
@@ -260,7 +259,7 @@ func TestClaimingAheadKeepsConcurrencyAndKeyOrder(t *testing.T) {
 			}
 			running[key], last[key] = true, i
 			mu.Unlock()
-			<-time.After(rand.N(3 * time.Millisecond))
+			<-time.After(time.Duration(i%7) * 500 * time.Microsecond)
 			mu.Lock()
 			defer mu.Unlock()
 			delete(running, key)

@@ -19,12 +19,13 @@ func work(q *client.Queue, cmd *command) ([]string, error) {
 	}
 	var mu sync.Mutex
 	var values []string
+	random := rand.New(rand.NewPCG(uint64(cmd.ID), 0))
 	err := q.Process(ctx, func(_ context.Context, job client.Job) error {
 		mu.Lock()
 		values = append(values, string(job.Value))
-		stops := len(values) == cmd.StopAfter
+		stops, work := len(values) == cmd.StopAfter, time.Duration(random.Float64()*float64(cmd.WorkMs)*float64(time.Millisecond))
 		mu.Unlock()
-		if <-time.After(rand.N(time.Duration(cmd.WorkMs)*time.Millisecond + 1)); stops {
+		if <-time.After(work); stops {
 			stop()
 		}
 		return nil
