@@ -21,7 +21,7 @@ type claimBatch struct {
 	flush func(receipts []string)
 
 	mu        sync.Mutex
-	unstarted []heldJob
+	unstarted []*heldJob
 	running   int // handlers that have started and not returned
 	receipts  []string
 	linger    *time.Timer
@@ -34,7 +34,8 @@ func (b *claimBatch) take() (j *heldJob, more bool) {
 	if len(b.unstarted) == 0 {
 		return nil, false
 	}
-	j, b.unstarted = &b.unstarted[0], b.unstarted[1:]
+	j, b.unstarted[0] = b.unstarted[0], nil // so that one long job does not keep the payloads of all
+	b.unstarted = b.unstarted[1:]
 	b.running++
 	b.startLinger()
 	return j, len(b.unstarted) > 0

@@ -71,12 +71,12 @@ func (h *heldJobs) awaitChange(ctx context.Context) {
 	}
 }
 
-func (h *heldJobs) add(jobs []heldJob) {
+func (h *heldJobs) add(jobs []*heldJob) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.busy += len(jobs)
-	for i := range jobs {
-		h.jobs[jobs[i].Receipt] = &jobs[i]
+	for _, j := range jobs {
+		h.jobs[j.Receipt] = j
 	}
 	signal(h.added)
 }

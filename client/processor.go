@@ -122,12 +122,12 @@ func (p *processor) endClaims(awaiting context.Context, workerID string) {
 
 // start runs the handlers for the jobs of one claim.
 func (p *processor) start(claimed []Job) {
-	jobs := make([]heldJob, len(claimed))
+	jobs := make([]*heldJob, len(claimed))
 	batch := &claimBatch{flush: p.ack, unstarted: jobs, receipts: make([]string, 0, len(jobs))}
 	for i := range jobs {
-		j := &jobs[i]
-		j.Job, j.batch = claimed[i], batch
+		j := &heldJob{Job: claimed[i], batch: batch}
 		j.ctx, j.cancel = context.WithCancel(p.values)
+		jobs[i] = j
 	}
 	p.held.add(jobs)
 	p.unsettled.Add(len(jobs))
