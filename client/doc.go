@@ -12,6 +12,8 @@
 // ([Group]) divide the keys among themselves and read each key in order. A [Queue] delivers records
 // individually, under leases. [Cache] and [Counter] read and write by key.
 //
+// For background jobs, start with package [github.com/quirelog/quire/jobs], which is smaller and typed.
+//
 // [Client.Admin] manages topics, nodes, identities, tenants and backups. For tests, package
 // [github.com/quirelog/quire/quiretest] provides an in-memory broker.
 //

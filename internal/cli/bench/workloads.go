@@ -108,7 +108,7 @@ func workloads() []workload {
 			s.Records, s.Connections, s.Workers, s.Batch = 1_000_000, 8, 8, 1
 		}, needs: func(s *Settings) (string, bool) {
 			if s.Typed && (s.Prefetch || s.Rate > 0) {
-				return "neither --prefetch nor --rate with --typed", false
+				return "--typed to be used without --prefetch and --rate", false
 			}
 			return "one topic, and --workers, --batch and --records of at least 1",
 				s.Workers > 0 && s.Batch > 0 && s.Records > 0 && s.Topics == 1
