@@ -15,17 +15,16 @@ check_tutorial() {
 
 # follow_tutorial LANGUAGE ROOT calls prepare_LANGUAGE, which installs the client, runs the page's test and sets worker.
 follow_tutorial() (
-	local root=$2 worker=() pids=() ready listen http id
+	local root=$2 worker=() pids=() listen http id
 	mkdir "$scratch/$1" && cd "$scratch/$1" || exit
 	trap 'kill "${pids[@]}" 2>/dev/null || true' EXIT
 	extract_files quire.topics.yaml
 	"prepare_$1"
 
-	"$QUIRE" serve --data data --listen 127.0.0.1:0 --http 127.0.0.1:0 >serve.out 2>serve.log &
+	"$QUIRE" serve --data data --listen 127.0.0.1:0 --http 127.0.0.1:0 >serve.log 2>&1 &
 	pids+=($!)
-	await_output 'quire ready' cat serve.out
-	read -r _ ready listen http <serve.out
-	[[ $ready == ready ]]
+	await_output '^quire ready' cat serve.log
+	read -r _ _ listen http < <(grep '^quire ready' serve.log)
 	export QUIRE_ADDR=${listen#listen=} QUIRE_URL=http://${http#http=}
 	"$QUIRE" apply quire.topics.yaml
 
