@@ -186,6 +186,8 @@ func addBenchFlags(flags *pflag.FlagSet, shape string, s *bench.Settings, f *ben
 		flags.DurationVar(&s.Duration, "duration", s.Duration,
 			"maximum run time; if only --records is set, run until the queue is empty")
 		flags.Float64Var(&s.Rate, "rate", s.Rate, "total records claimed per second; 0 means unthrottled")
+		flags.Uint64Var(&s.Retries, "retries", 0, "first leave this many jobs waiting for a retry, each with another error of 1 KiB")
+		flags.StringVar(&s.MemoryBudget, "memory", "", "memory budget of each broker, such as 256MiB")
 		flags.IntVar(&s.Workers, "workers", s.Workers, "number of workers, each with one claim at a time")
 		flags.IntVar(&s.Batch, "batch", s.Batch, "number of records per claim and acknowledgement")
 		flags.BoolVar(&s.Prefetch, "prefetch", false, "claim the next records while acknowledging the previous ones")
@@ -260,6 +262,9 @@ func (a *app) bench(ctx context.Context, shape string, s bench.Settings, opts be
 			return status.New(status.Internal, "locate the quire executable to start a broker: %w", err)
 		}
 		opts.Program, opts.Env = bench.BrokerCommand(program, s.SyncDelay), withoutSettings(a.environ)
+		if s.MemoryBudget != "" {
+			opts.Env = append(opts.Env, envPrefix+"MEMORY="+s.MemoryBudget)
+		}
 		opts.Refuser = []string{program, "bench", "refuser"}
 	}
 	result, err := bench.Run(ctx, shape, s, opts)

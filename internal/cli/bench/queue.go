@@ -17,6 +17,9 @@ import (
 
 // queue writes all records first, and then measures workers that claim and acknowledge them from a queue.
 func (r *run) queue(ctx context.Context) error {
+	if err := r.failJobs(ctx); err != nil {
+		return err
+	}
 	if err := r.floorBefore(ctx); err != nil {
 		return err
 	}
@@ -234,7 +237,7 @@ func (l *QueueLoad) Times() *QueueTimes {
 // may be in flight.
 func (l *QueueLoad) checkDepth(ctx context.Context) error {
 	depth, err := l.Queues[0].Depth(ctx)
-	if want := l.Ledger.Acked() - l.Acked(); err == nil && depth != want {
+	if want := l.Ledger.Acked() - l.Acked() + l.Retries; err == nil && depth != want {
 		err = violation("the queue has %d records, want %d", depth, want)
 	}
 	return err

@@ -89,6 +89,7 @@ func TestRunsCountAndVerifyRecords(t *testing.T) {
 		}), 1000},
 		{"queue", Queue, shortSettings(Queue, func(s *Settings) { s.Workers, s.Connections = 3, 2 }), 500},
 		{"queue, many at a time", Queue, shortSettings(Queue, func(s *Settings) { s.Batch, s.Ranges = 30, 3 }), 500},
+		{"queue, beside retries", Queue, shortSettings(Queue, func(s *Settings) { s.Batch, s.Retries = 30, 100 }), 500},
 		{"queue, not to its end", Queue, shortSettings(Queue, func(s *Settings) { s.Rate, s.Duration = 1000, 100*time.Millisecond }), 100},
 		{"group", Group, shortSettings(Group, func(s *Settings) {
 			s.Records, s.Duration, s.Rate, s.Ranges, s.Members, s.Joins = 0, 300*time.Millisecond, 1000, 4, 2, 1

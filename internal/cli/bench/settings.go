@@ -76,6 +76,10 @@ type Settings struct {
 	// Workers is the number of queue consumers, and Batch the records per claim.
 	Workers int `json:"workers,omitempty"`
 	Batch   int `json:"batch,omitempty"`
+	// Retries is the number of jobs that wait for a retry while the queue is measured.
+	Retries uint64 `json:"retries,omitempty"`
+	// MemoryBudget is the setting memory of the brokers that the benchmark starts, or empty for their default.
+	MemoryBudget string `json:"memory_budget,omitempty"`
 	// Direct connects the workers to the node that coordinates the queue, if the benchmark starts a cluster.
 	Direct bool `json:"direct,omitempty"`
 	// Prefetch makes each worker claim its next records while it acknowledges the previous ones.
@@ -172,6 +176,7 @@ func (s *Settings) complete(x *workload) error {
 		{"nodes", int64(s.Nodes), 1, devcluster.MaxNodes},
 		{"ranges", int64(s.Ranges), 1, catalog.MaxRanges},
 		{"records", int64(min(s.Records, math.MaxInt64)), 0, maxRecords},
+		{"retries", int64(min(s.Retries, math.MaxInt64)), 0, maxRecords},
 		{"duration", int64(s.Duration), 0, int64(maxDuration)},
 		{"connections", int64(s.Connections), 1, maxConnections},
 		{"in-flight", int64(s.InFlight), 1, s.topInFlight()},
@@ -198,6 +203,9 @@ func (s *Settings) complete(x *workload) error {
 		if b.value < b.least || b.value > b.top {
 			return status.New(status.UsageError, "--%s must be between %d and %d, got %d", b.name, b.least, b.top, b.value)
 		}
+	}
+	if s.MemoryBudget != "" && !s.OwnBroker {
+		return status.New(status.UsageError, "--memory applies to the brokers that the benchmark starts, and cannot be used with --addr")
 	}
 	if _, err := compressionOf(s.Compression); err != nil {
 		return err
