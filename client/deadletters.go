@@ -25,6 +25,8 @@ type DeadLetter struct {
 	// Reason is the reason given by the last consumer, or a note that the lease expired. It is empty if no
 	// reason was given.
 	Reason string
+	// Errors holds the last failed attempts, oldest first.
+	Errors []JobError `json:",omitempty"`
 	// RecordID is the [Job.ID] under which the record was delivered.
 	RecordID string
 	// Counter is as in [Job].
@@ -66,7 +68,7 @@ func (q *Queue) listDead(ctx context.Context, query *quirev1.ListDeadLettersRequ
 		for _, m := range page.Letters {
 			letters = append(letters, DeadLetter{
 				Record: recordOf(m.Record), ID: m.Id, Attempts: int(m.Record.Attempt), Died: ident.Timestamp(m.DiedUs).Time(),
-				Reason: m.Reason, RecordID: m.Record.Id, Counter: counterChangeOf(m.Record),
+				Reason: m.Reason, RecordID: m.Record.Id, Counter: counterChangeOf(m.Record), Errors: jobErrorsOf(m.Record.Errors),
 			})
 		}
 		return letters, page.Next, err

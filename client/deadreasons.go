@@ -21,22 +21,45 @@ type DeadReason struct {
 // the first 1,000 reasons that it finds; other is the number of the remaining dead letters. The broker reads all dead
 // letters to count them.
 func (q *Queue) DeadReasons(ctx context.Context) (reasons []DeadReason, other uint64, err error) {
-	var tally queue.ReasonTally
-	m := &quirev1.CountDeadReasonsRequest{Topic: q.topic, Queue: q.name}
+	tally, err := q.countReasons(ctx, false, "counting dead letters")
+	for _, c := range tally.Counts() {
+		reasons = append(reasons, DeadReason{c.Reason, c.Count, c.Latest.Time()})
+	}
+	return reasons, tally.Other, err
+}
+
+// RetryReason is the number of a queue's retrying jobs whose last [JobError] has one reason.
+type RetryReason struct {
+	Reason string
+	Count  uint64
+	// LastFailed is the latest [JobError.Time] among them.
+	LastFailed time.Time
+}
+
+// RetryReasons is like [Queue.DeadReasons] for the jobs that wait for a retry. [Queue.JobsWithReason] lists those of one
+// reason. It needs feature level 10.
+func (q *Queue) RetryReasons(ctx context.Context) (reasons []RetryReason, other uint64, err error) {
+	tally, err := q.countReasons(ctx, true, "counting retries")
+	for _, c := range tally.Counts() {
+		reasons = append(reasons, RetryReason{c.Reason, c.Count, c.Latest.Time()})
+	}
+	return reasons, tally.Other, err
+}
+
+// countReasons adds up the pages of a count. The tally is empty after an error.
+func (q *Queue) countReasons(ctx context.Context, retrying bool, doing string) (tally queue.ReasonTally, _ error) {
+	m := &quirev1.CountDeadReasonsRequest{Topic: q.topic, Queue: q.name, Retrying: retrying}
 	for more := true; more; more = m.After != "" {
 		var page quirev1.CountDeadReasonsResponse
-		if err := q.c.request(ctx, m, &page, "counting dead letters of queue "+q.name+" of "+q.topic); err != nil {
-			return nil, 0, err
+		if err := q.c.request(ctx, m, &page, doing+" of queue "+q.name+" of "+q.topic); err != nil {
+			return queue.ReasonTally{}, err
 		}
 		for _, r := range page.Reasons {
-			tally.Add(queue.ReasonCount{Reason: r.Reason, Count: r.Count, LastDied: ident.Timestamp(r.LastDiedUs)})
+			tally.Add(queue.ReasonCount{Reason: r.Reason, Count: r.Count, Latest: ident.Timestamp(r.LastDiedUs)})
 		}
 		tally.Other, m.After = tally.Other+page.Other, page.Next
 	}
-	for _, c := range tally.Counts() {
-		reasons = append(reasons, DeadReason{c.Reason, c.Count, c.LastDied.Time()})
-	}
-	return reasons, tally.Other, nil
+	return tally, nil
 }
 
 // RedriveByReason is like [Queue.Redrive] for the dead letters whose reason equals the given one, which may be empty.

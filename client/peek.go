@@ -8,6 +8,7 @@ import (
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/state/queue"
 	"github.com/quirelog/quire/record"
 )
 
@@ -23,6 +24,8 @@ type PeekedJob struct {
 	// Consumer names the holder of the lease. It is empty in other states, and for a lease that was granted
 	// before the queue moved to its current broker.
 	Consumer string
+	// Errors holds the last failed attempts, oldest first.
+	Errors []JobError `json:",omitempty"`
 	// Counter is as in [Job].
 	Counter *CounterChange `json:",omitempty"`
 	// Unreadable says why the broker cannot read the record now, as in an outage of the bucket. If it is not empty, Record
@@ -56,27 +59,42 @@ const (
 //
 // Ready, delayed and blocked jobs need feature level 10.
 func (q *Queue) Jobs(ctx context.Context, state ListState) iter.Seq2[PeekedJob, error] {
+	return q.listJobs(ctx, state, nil)
+}
+
+// JobsWithReason is like [Queue.Jobs] for the jobs whose last error has exactly the given reason. An empty one also selects the
+// jobs without errors. It needs feature level 10.
+func (q *Queue) JobsWithReason(ctx context.Context, state ListState, reason string) iter.Seq2[PeekedJob, error] {
+	return q.listJobs(ctx, state, new(queue.SanitizeReason(reason)))
+}
+
+func (q *Queue) listJobs(ctx context.Context, state ListState, reason *string) iter.Seq2[PeekedJob, error] {
 	number, err := wire.JobListState(string(state))
 	if err != nil {
 		return func(yield func(PeekedJob, error) bool) { yield(PeekedJob{}, err) }
 	}
-	return q.peek(ctx, false, number)
+	return q.peek(ctx, false, number, reason)
 }
 
 // Leased returns an iterator over the records that are leased to consumers. The iteration stops after an error.
-func (q *Queue) Leased(ctx context.Context) iter.Seq2[PeekedJob, error] { return q.peek(ctx, false, 0) }
+func (q *Queue) Leased(ctx context.Context) iter.Seq2[PeekedJob, error] {
+	return q.peek(ctx, false, 0, nil)
+}
 
 // Delayed returns an iterator over the records that wait for a retry or for their delivery time. It omits delayed
 // records that the queue has not read yet, unlike [Queue.Jobs]. The iteration stops after an error.
-func (q *Queue) Delayed(ctx context.Context) iter.Seq2[PeekedJob, error] { return q.peek(ctx, true, 0) }
+func (q *Queue) Delayed(ctx context.Context) iter.Seq2[PeekedJob, error] {
+	return q.peek(ctx, true, 0, nil)
+}
 
-func (q *Queue) peek(ctx context.Context, delayed bool, state quirev1.JobListState) iter.Seq2[PeekedJob, error] {
+func (q *Queue) peek(ctx context.Context, delayed bool, state quirev1.JobListState, reason *string) iter.Seq2[PeekedJob, error] {
 	return paged(func(after string) (jobs []PeekedJob, next string, err error) {
-		page, err := q.peekPage(ctx, &quirev1.PeekQueueRequest{Topic: q.topic, Queue: q.name, Delayed: delayed, State: state, After: after})
+		page, err := q.peekPage(ctx, &quirev1.PeekQueueRequest{Topic: q.topic, Queue: q.name, Delayed: delayed, State: state, Reason: reason, After: after})
 		for _, p := range page.Records {
 			jobs = append(jobs, PeekedJob{
 				Record: recordOf(p.Record), ID: p.Record.Id, Attempts: int(p.Record.Attempt), Until: ident.Timestamp(p.UntilUs).Time(),
 				Consumer: p.Consumer, Counter: counterChangeOf(p.Record), Unreadable: p.Unreadable, Unread: p.Unread, MayBeBlocked: p.MayBeBlocked,
+				Errors: jobErrorsOf(p.Record.Errors),
 			})
 		}
 		return jobs, page.Next, err

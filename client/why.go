@@ -166,3 +166,9 @@ func (f topicFacts) read(from From) diagnosis.Read {
 		return diagnosis.Next{}, err
 	}
 }
+
+// Peek implements diagnosis.JobSource.
+func (f topicFacts) Peek(ctx context.Context, m *quirev1.PeekQueueRequest) (*quirev1.PeekQueueResponse, error) {
+	page := new(quirev1.PeekQueueResponse)
+	return page, f.c.request(ctx, m, page, "diagnosing queue "+m.Queue+" of "+f.topic)
+}

@@ -45,12 +45,16 @@ func (a *app) printLetter(out *bufio.Writer, l *client.DeadLetter) error {
 	if a.json {
 		line = jsonl.AppendLetter(nil, &jsonl.Letter{
 			ID: l.ID, Attempts: l.Attempts, Died: l.Died, Record: &l.Record, Reason: l.Reason, RecordID: l.RecordID, Counter: l.Counter != nil,
+			Errors: jsonErrors(l.Errors),
 		})
 	} else {
 		line = a.appendPair(nil, []byte(a.either(cmp.Or(l.RecordID, l.ID), l.ID)), jobText(&l.Record, l.Counter))
 	}
 	if a.terminal && !a.json {
 		line = fmt.Appendf(line, "\n    failed at %s after %s: %s", a.moment(l.Died), plural(l.Attempts, "attempt"), printable(cmp.Or(l.Reason, noReason)))
+	}
+	if len(l.Errors) > 1 { // a single one would repeat that line
+		line = a.appendErrorLines(line, l.Errors)
 	}
 	_, err := out.Write(append(line, '\n'))
 	return err
@@ -69,18 +73,11 @@ func (a *app) deadReasonsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			objects, rows := []map[string]any{}, [][]string{}
-			for _, r := range reasons {
-				objects = append(objects, map[string]any{"reason": r.Reason, "count": r.Count, "last_died": jsonTime(r.LastDied)})
-				rows = append(rows, []string{number(r.Count), a.moment(r.LastDied), cmp.Or(r.Reason, a.either(noReason, ""))})
+			counts := make([]client.RetryReason, len(reasons))
+			for i, r := range reasons {
+				counts[i] = client.RetryReason{Reason: r.Reason, Count: r.Count, LastFailed: r.LastDied}
 			}
-			if a.json {
-				return a.printJSON(map[string]any{"reasons": objects, "other": other})
-			}
-			if other > 0 {
-				rows = append(rows, []string{number(other), "", "(further reasons)"})
-			}
-			return a.table("COUNT LATEST REASON", rows)
+			return a.printReasons(counts, other, "last_died")
 		})
 	})
 	return cmd

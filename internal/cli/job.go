@@ -25,6 +25,7 @@ func (a *app) queueJobCommand() *cobra.Command {
 	}
 	cmd.AddCommand(
 		a.jobListCommand(),
+		a.jobReasonsCommand(),
 		a.jobCommand("show", "Show the state of a job", "The state is ready, leased, delayed, retrying, blocked, dead or done. In a script, ready\n"+
 			"and blocked are called waiting, and retrying is called delayed.", (*client.Queue).JobStatus),
 		a.jobCommand("cancel", "Cancel a job", "The queue does not deliver the job again, and its transaction cannot commit. If it is\n"+
@@ -101,6 +102,9 @@ func (a *app) jobStatusText(job *client.JobStatus) string {
 	line("reason", job.Reason)
 	at("died", job.Died)
 	line("dead letter", a.either("", job.DeadLetter))
+	for _, e := range job.Errors() {
+		line("error", a.jobErrorText(e))
+	}
 	return out.String()
 }
 

@@ -42,14 +42,19 @@ func (a *app) queuePeekCommand() *cobra.Command {
 func (a *app) jobListCommand() *cobra.Command {
 	cmd := queueKind.command("list", "List the jobs in one state without claiming them",
 		"The states are those that `quire queue describe` counts. Each line has the job's ID, the end\n"+
-			"of its lease or delay, the consumer, the number of attempts and the value, separated by tabs.")
+			"of its lease or delay, the consumer, the number of attempts and the value, separated by tabs.\n"+
+			"On a terminal, a second line has the last error. --json has all that the job keeps.")
 	cmd.Example = "  quire queue job list mails sender --state retrying\n  quire queue job list mails sender --state blocked --json"
 	state := cmd.Flags().String("state", "ready", "which jobs to list: "+statesHelp)
+	reason := cmd.Flags().String("reason", "", "list only the jobs whose last error has exactly this reason")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		if _, err := wire.JobListState(*state); err != nil {
 			return usage("--state must be %s, got %q", statesHelp, *state)
 		}
 		return a.listJobs(ctx, args, *state, true, func(q *client.Queue, ctx context.Context) iter.Seq2[client.PeekedJob, error] {
+			if cmd.Flags().Changed("reason") {
+				return q.JobsWithReason(ctx, client.ListState(*state), *reason)
+			}
 			return q.Jobs(ctx, client.ListState(*state))
 		})
 	})
@@ -68,7 +73,7 @@ func (a *app) listJobs(
 				_, err = fmt.Fprintf(out, peekColumns+"VALUE\n", "ID", "UNTIL", "CONSUMER", "ATTEMPTS")
 			}
 			if empty = false; err == nil {
-				_, err = out.Write(append(a.peekedLine(&job, withIDs), '\n'))
+				_, err = out.Write(append(a.appendErrorLines(a.peekedLine(&job, withIDs), job.Errors[max(len(job.Errors)-1, 0):]), '\n'))
 			}
 			if err != nil {
 				return err
@@ -91,7 +96,7 @@ func (a *app) peekedLine(job *client.PeekedJob, withID bool) []byte {
 	if a.json {
 		return jsonl.AppendPeeked(nil, &jsonl.Peeked{
 			ID: job.ID, Attempt: job.Attempts, Until: job.Until, Consumer: job.Consumer, Record: &job.Record, Counter: job.Counter != nil,
-			Unreadable: job.Unreadable, Unread: job.Unread, MayBeBlocked: job.MayBeBlocked,
+			Unreadable: job.Unreadable, Unread: job.Unread, MayBeBlocked: job.MayBeBlocked, Errors: jsonErrors(job.Errors),
 		})
 	}
 	until := "-"

@@ -31,6 +31,8 @@ func (c *Coordinator) validate(ctx context.Context, m wire.Message) error {
 		return c.queues.CheckCommit(m)
 	case *quirev1.JobRequest:
 		return queues.CheckJob(m)
+	case *quirev1.PeekQueueRequest, *quirev1.ListDeadLettersRequest, *quirev1.CountDeadReasonsRequest:
+		return c.requireListing(m)
 	case *quirev1.ResetGroupRequest, *quirev1.ResetQueueRequest:
 		return nil // their only argument is a position: a new group resolves it first, and prepareReset does so for a queue
 	}

@@ -3,6 +3,7 @@ package coordinator_test
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -109,6 +110,10 @@ func TestOlderClusterStoresNeitherErrorsNorMaxBackoff(t *testing.T) {
 		if _, err := d.Handle(t.Context(), wire.TypeAlterQueueRequest, alterRequest("max-backoff", "1m")); status.CodeOf(err) != status.NotSupported {
 			t.Errorf("setting max-backoff: %v", err)
 		}
+		retries := &quirev1.CountDeadReasonsRequest{Topic: "t", Queue: "q", Retrying: true}
+		if _, err := d.Handle(t.Context(), wire.TypeCountDeadReasonsRequest, retries); status.CodeOf(err) != status.NotSupported {
+			t.Errorf("counting retries: %v", err)
+		}
 	})
 }
 
@@ -163,5 +168,53 @@ func TestErasureRemovesErrorsOfTrimmedJobsOnly(t *testing.T) {
 			t.Errorf("after the erasure, a secret is in a state: %t, and in a run: %t", d.statesHave("secret"), d.stores("secret"))
 		}
 		d.wantErrors(id, "1 unnamed kept")
+	})
+}
+
+func (d *session) retryReasons() map[string]uint64 {
+	d.t.Helper()
+	counts, m := map[string]uint64{}, &quirev1.CountDeadReasonsRequest{Topic: "t", Queue: "q", Retrying: true}
+	for more := true; more; more = m.After != "" {
+		page := ask[*quirev1.CountDeadReasonsResponse](d, wire.TypeCountDeadReasonsRequest, m)
+		for _, r := range page.Reasons {
+			counts[r.Reason] += r.Count
+		}
+		m.After = page.Next
+	}
+	return counts
+}
+
+func TestRetriesOfAllShardsAreGroupedByReason(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := openTrio(t, vfs.NewMem(), 0)
+		d.create("t")
+		d.produce("t", "before")
+		d.failWith("down", time.Hour, d.await(1)...)
+		d.cut()
+		d.enqueue(time.Hour, "delayed")
+		d.produce("t", oneEach('a', "")...)
+		jobs := d.wantAll(oneEach('a', "")...)
+		for i, job := range jobs {
+			d.failWith([]string{"down", "slow"}[i%2], []time.Duration{time.Hour, 9 * time.Second, time.Hour}[i%3], job)
+		}
+		pass(time.Second)
+		want := map[string]uint64{"down": uint64(len(jobs)+1)/2 + 1, "slow": uint64(len(jobs)) / 2}
+		if got := d.retryReasons(); !maps.Equal(got, want) {
+			t.Errorf("the reasons are %v, want %v", got, want)
+		}
+		listed := uint64(0)
+		m := &quirev1.PeekQueueRequest{Topic: "t", Queue: "q", State: quirev1.JobListState_JOB_LIST_STATE_RETRYING, Reason: new("slow"), Limit: 2}
+		for more := true; more; more = m.After != "" {
+			page := ask[*quirev1.PeekQueueResponse](d, wire.TypePeekQueueRequest, m)
+			for _, p := range page.Records {
+				if listed++; errorsText(p.Record.Errors) != "1 unnamed slow" {
+					t.Errorf("listed %v", p)
+				}
+			}
+			m.After = page.Next
+		}
+		if listed != want["slow"] {
+			t.Errorf("listed %d jobs, want %d", listed, want["slow"])
+		}
 	})
 }

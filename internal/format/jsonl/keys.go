@@ -104,7 +104,7 @@ func AppendLetter(dst []byte, l *Letter) []byte {
 	dst = strconv.AppendInt(append(dst, `,"attempts":`...), int64(l.Attempts), 10)
 	dst = AppendTime(append(dst, `,"died":`...), l.Died)
 	dst = appendMembers(dst, l.Record, l.Counter)
-	dst = appendErrors(AppendString(append(dst, `,"reason":`...), l.Reason), l.Errors)
+	dst = AppendString(append(appendErrors(dst, l.Errors), `,"reason":`...), l.Reason)
 	return append(AppendString(append(dst, `,"record_id":`...), l.RecordID), '}')
 }
 

@@ -14,6 +14,7 @@ type Peeked struct {
 	Attempt  int
 	Until    time.Time
 	Consumer string
+	Errors   []JobError
 	Record   *record.Record
 	// Counter is set if the record is a change of a counter.
 	Counter bool
@@ -39,7 +40,7 @@ func AppendPeeked(dst []byte, p *Peeked) []byte {
 	if p.Consumer != "" {
 		dst = AppendString(append(dst, `,"consumer":`...), p.Consumer)
 	}
-	if p.Unreadable != "" {
+	if dst = appendErrors(dst, p.Errors); p.Unreadable != "" {
 		return append(AppendString(append(dst, `,"unreadable":`...), p.Unreadable), '}')
 	}
 	return append(appendMembers(dst, p.Record, p.Counter), '}')

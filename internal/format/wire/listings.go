@@ -45,5 +45,15 @@ func refinePeek(m *quirev1.PeekQueueRequest, t Traits) Traits {
 	if m.State != quirev1.JobListState_JOB_LIST_STATE_UNSPECIFIED {
 		t.Feature, t.FeatureName = feature.JobLists, "listing jobs by their state"
 	}
+	if m.Reason != nil {
+		t.Feature, t.FeatureName = feature.JobErrors, "listing jobs by reason"
+	}
+	return t
+}
+
+func refineCountReasons(m *quirev1.CountDeadReasonsRequest, t Traits) Traits {
+	if m.Retrying {
+		t.Feature, t.FeatureName = feature.JobErrors, "counting retries by reason"
+	}
 	return t
 }

@@ -239,7 +239,7 @@ var requests = index(
 	}),
 	row[quirev1.CountDeadReasonsRequest, quirev1.CountDeadReasonsResponse](TypeCountDeadReasonsRequest, Traits{
 		Class: Interruptible, Feature: feature.ReaderControl, Retry: RetryAlways,
-	}),
+	}).refinedBy(refineCountReasons),
 	row[quirev1.SettleDeadByReasonRequest, quirev1.SettleDeadByReasonResponse](TypeSettleDeadByReasonRequest, Traits{
 		Class: Interruptible, Feature: feature.ReaderControl, Retry: RetryBounded, Mutates: true,
 	}),

@@ -113,3 +113,8 @@ func (f topicFacts) read(from Start) diagnosis.Read {
 		return f.s.Log().next(ctx, FetchRequest{Topic: f.topic, Start: from, MaxRecords: 1, MaxBytes: 1})
 	}
 }
+
+// Peek implements diagnosis.JobSource.
+func (f topicFacts) Peek(ctx context.Context, m *quirev1.PeekQueueRequest) (*quirev1.PeekQueueResponse, error) {
+	return f.s.Queues().Peek(ctx, m)
+}

@@ -42,7 +42,7 @@ func TestReaderViewsGroupsAndQueuesOfOwnTenantOnly(t *testing.T) {
 	b.expect(200, guest, "GET", shared+"/records", "")
 	for _, view := range []string{
 		"/queues", "/queues/billing", "/queues/billing/dead", "/queues/billing/dead/reasons", "/queues/billing/records?state=leased",
-		"/groups", "/groups/audit",
+		"/queues/billing/retries/reasons", "/groups", "/groups/audit",
 	} {
 		b.expect(200, reader, "GET", orders+view, "")
 		b.expect(403, guest, "GET", shared+view, "")

@@ -12,7 +12,7 @@ import (
 // deadScanTimeout is how long a request works through a queue's dead letters before it responds with a cursor.
 const deadScanTimeout = 10 * time.Second
 
-// reasonPage holds the numbers of dead letters by reason. If it has a cursor, the count is not finished.
+// reasonPage holds the numbers of dead letters or retries by reason. If it has a cursor, the count is not finished.
 type reasonPage struct {
 	Reasons []reasonCount `json:"reasons"`
 	Other   uint64        `json:"other"`
@@ -20,29 +20,41 @@ type reasonPage struct {
 }
 
 type reasonCount struct {
-	Reason   string `json:"reason"`
-	Count    uint64 `json:"count"`
-	LastDied string `json:"last_died"`
+	Reason string `json:"reason"`
+	Count  uint64 `json:"count"`
+	// LastDied is set for dead letters, and LastFailed for retries with a known error.
+	LastDied   *string `json:"last_died,omitempty"`
+	LastFailed string  `json:"last_failed,omitempty"`
 }
 
-func (q *request) deadReasons() error {
+func (q *request) deadReasons() error { return q.countReasons(false) }
+
+func (q *request) retryReasons() error { return q.countReasons(true) }
+
+func (q *request) countReasons(retrying bool) error {
 	var tally api.ReasonTally
 	next := q.query.Get("from")
 	for began, more := time.Now(), true; more; more = next != "" && time.Since(began) < deadScanTimeout {
 		page, err := q.session.Queues().CountDeadReasons(q.Context(), &quirev1.CountDeadReasonsRequest{
-			Topic: q.topic, Queue: q.pathValue("queue"), After: next,
+			Topic: q.topic, Queue: q.pathValue("queue"), After: next, Retrying: retrying,
 		})
 		if err != nil {
 			return err
 		}
 		for _, r := range page.Reasons {
-			tally.Add(api.ReasonCount{Reason: r.Reason, Count: r.Count, LastDied: ident.Timestamp(r.LastDiedUs)})
+			tally.Add(api.ReasonCount{Reason: r.Reason, Count: r.Count, Latest: ident.Timestamp(r.LastDiedUs)})
 		}
 		tally.Other, next = tally.Other+page.Other, page.Next
 	}
 	out := reasonPage{Reasons: []reasonCount{}, Other: tally.Other, Cursor: next}
 	for _, c := range tally.Counts() {
-		out.Reasons = append(out.Reasons, reasonCount{c.Reason, c.Count, jsonl.Time(c.LastDied.Time())})
+		count := reasonCount{Reason: c.Reason, Count: c.Count}
+		if retrying {
+			count.LastFailed = jsonl.Micros(int64(c.Latest))
+		} else {
+			count.LastDied = new(jsonl.Time(c.Latest.Time()))
+		}
+		out.Reasons = append(out.Reasons, count)
 	}
 	return q.writeJSON(out)
 }

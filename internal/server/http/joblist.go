@@ -2,6 +2,7 @@ package httpfront
 
 import (
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -47,7 +48,9 @@ func (q *request) peekPages(req *quirev1.PeekQueueRequest) error {
 	}
 	defer release()
 	var records []*quirev1.PeekedRecord
-	req.After = q.query.Get("from")
+	if req.After = q.query.Get("from"); q.query.Has("reason") {
+		req.Reason = new(strings.ToValidUTF8(q.query.Get("reason"), "?"))
+	}
 	for size, began := 0, time.Now(); ; {
 		req.Topic, req.Queue, req.Limit = q.topic, q.pathValue("queue"), uint32(most-len(records))
 		page, err := q.session.Queues().Peek(q.Context(), req)
@@ -68,11 +71,18 @@ func (q *request) writePeeked(records []*quirev1.PeekedRecord, next string, inco
 		rec := recordOf(p.Record)
 		out.buf = jsonl.AppendPeeked(out.buf, &jsonl.Peeked{
 			ID: p.Record.Id, Attempt: int(p.Record.Attempt), Until: ident.Timestamp(p.UntilUs).Time(), Consumer: p.Consumer, Record: &rec,
-			Counter: p.Record.Counter, Unreadable: p.Unreadable, Unread: p.Unread, MayBeBlocked: p.MayBeBlocked,
+			Counter: p.Record.Counter, Unreadable: p.Unreadable, Unread: p.Unread, MayBeBlocked: p.MayBeBlocked, Errors: jobErrorsOf(p.Record),
 		})
 		out.endLine()
 	}
 	return out.endListing(next, incomplete, 0)
+}
+
+func jobErrorsOf(r *quirev1.QueueRecord) (errors []jsonl.JobError) {
+	for _, e := range r.Errors {
+		errors = append(errors, jsonl.JobError{Attempt: int(e.Attempt), Time: time.UnixMicro(e.TimeUs), Consumer: e.Consumer, Reason: e.Reason})
+	}
+	return errors
 }
 
 // startListing sets the headers of a page of jobs or dead letters. next is empty for the last page.

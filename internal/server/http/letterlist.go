@@ -95,7 +95,7 @@ func (q *request) writeLetters(res *quirev1.ListDeadLettersResponse) error {
 		rec := recordOf(l.Record)
 		out.buf = jsonl.AppendLetter(out.buf, &jsonl.Letter{
 			ID: l.Id, Attempts: int(l.Record.Attempt), Died: time.UnixMicro(l.DiedUs), Record: &rec, Reason: l.Reason, RecordID: l.Record.Id,
-			Counter: l.Record.Counter,
+			Counter: l.Record.Counter, Errors: jobErrorsOf(l.Record),
 		})
 		out.endLine()
 	}

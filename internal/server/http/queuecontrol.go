@@ -11,6 +11,7 @@ import (
 
 var (
 	dryRunParam = param{name: "dry-run", description: "change nothing, and return how many records would be skipped and repeated"}
+	reasonParam = param{name: "reason", description: "list only the jobs whose last error has exactly this reason"}
 	pageParams  = []param{
 		{name: "max", description: "maximum number of entries, up to 1000 (default: 100)"},
 		{name: "from", description: "cursor from the previous page"},
@@ -37,16 +38,20 @@ func inspectionRoutes() []route {
 		{
 			method: http.MethodGet, path: queuePath + "/records", access: reads, serve: (*request).peek, responseBodies: []any{lineOf},
 			summary: "List the jobs of a queue as /jobs does, but with retrying ones among the delayed",
-			query:   append([]param{{name: "state", description: "as for /jobs, but delayed includes retrying jobs and omits unread ones"}}, pageParams...),
+			query:   append([]param{{name: "state", description: "as for /jobs, but delayed includes retrying jobs and omits unread ones"}, reasonParam}, pageParams...),
 		},
 		{
 			method: http.MethodGet, path: queuePath + "/jobs", access: reads, serve: (*request).listJobs, responseBodies: []any{lineOf},
 			summary: "List the jobs of a queue that are in one state, without claiming them",
-			query:   append([]param{{name: "state", description: "ready, leased, delayed, retrying or blocked"}}, pageParams...),
+			query:   append([]param{{name: "state", description: "ready, leased, delayed, retrying or blocked"}, reasonParam}, pageParams...),
 		},
 		{
 			method: http.MethodGet, path: deadLettersPath + "/reasons", access: reads, serve: (*request).deadReasons, responseBodies: []any{reasonPage{}},
 			summary: "Count the dead letters of a queue by reason", query: pageParams[1:],
+		},
+		{
+			method: http.MethodGet, path: queuePath + "/retries/reasons", access: reads, serve: (*request).retryReasons, responseBodies: []any{reasonPage{}},
+			summary: "Count the retrying jobs of a queue by the reason of their last error", query: pageParams[1:],
 		},
 	}
 }

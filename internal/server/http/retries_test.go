@@ -3,6 +3,7 @@ package httpfront
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -35,4 +36,26 @@ func TestQueueDecidesRetryDelayOverHTTP(t *testing.T) {
 	s.expectProblem(400, "invalid_argument", "PATCH", "/v1/topics/log/queues/q1", `{"settings":{"max_backoff":"31d"}}`)
 	s.expectProblem(400, "invalid_argument", "PATCH", "/v1/topics/log/queues/q2", `{"settings":{"max_backoff":"1m"}}`)
 	s.expectProblem(400, "invalid_argument", "POST", "/v1/topics/log/queues/q1/settle", `{"nack":["r"],"default_delay":"-1s"}`)
+}
+
+func TestErrorsOfRetryAreShownOverHTTP(t *testing.T) {
+	s := open(t)
+	const queue = "/v1/topics/log/queues/q"
+	s.must("POST", "/v1/topics/log/records", "job")
+	job := s.must("POST", queue+"/claim?wait=1m&lease=10m&consumer=w1", "").objects(t)[0]
+	s.must("POST", queue+"/settle", fmt.Sprintf(`{"nack":[%q],"delay":"1h","reason":"\u001b[2J%s"}`, job["receipt"], strings.Repeat("x", 2000)))
+	reason := `"reason":"\u001b[2J` + strings.Repeat("x", 1017) + `…"`
+	for path, want := range map[string]string{
+		fmt.Sprint(queue, "/jobs/", job["id"]): `"consumer":"w1",` + reason + `}]`,
+		queue + "/records?state=delayed":       `"consumer":"w1",` + reason + `}]`,
+		queue + "/retries/reasons":             reason + `,"count":1,`,
+		"/v1/topics/log/why?queue=q":           `the last error of each retrying job is \"\\x1b[2Jxxx`,
+	} {
+		if got := s.must("GET", path, "").text; !strings.Contains(got, want) {
+			t.Errorf("GET %s = %s, want %s", path, got, want)
+		}
+	}
+	if got := s.must("GET", queue+"/jobs?state=retrying&reason=", "").text; got != "" {
+		t.Errorf("the jobs without a reason are %s", got)
+	}
 }

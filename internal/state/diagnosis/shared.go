@@ -97,7 +97,7 @@ func Queue(ctx context.Context, topic, queue string, src Source, describe func()
 			return Result{}, err
 		}
 		reader := readerName{"queue", topic, queue}
-		r := unlessLimited(reader, q, queueResult(reader, q))
+		r := withRetryReason(ctx, src, reader, q, unlessLimited(reader, q, queueResult(reader, q)))
 		if q.InFlight+q.Delayed == 0 { // otherwise the oldest pending record may not be the next one
 			r = unlessBucketFails(ctx, src, h, r, func(p Prober) Read { return p.AtTime(time.UnixMicro(q.OldestUs)) })
 		}

@@ -88,6 +88,8 @@ type PeekedRecord struct {
 	Until ident.Timestamp
 	// Consumer is the holder of the lease, if it is known.
 	Consumer string
+	// Errors is the result of State.Errors.
+	Errors []JobError
 	// Check is set if the record is of ClassDue.
 	Check *KeyQuery
 }
@@ -104,7 +106,7 @@ func (s *State) Peek(now time.Duration, day ident.Timestamp, want Class, after k
 		if !class.Overlaps(want) || comparePlaces(r.place, after) <= 0 {
 			continue
 		}
-		p := PeekedRecord{Place: r.place, Attempts: r.attempts}
+		p := PeekedRecord{Place: r.place, Attempts: r.attempts, Errors: r.errors()}
 		switch {
 		case class == ClassDue:
 			p.Check = &KeyQuery{r.key, r.turn}

@@ -10,16 +10,16 @@ import (
 // MaxTalliedReasons limits the distinct reasons in a ReasonTally.
 const MaxTalliedReasons = 1000
 
-// ReasonCount is the number of dead letters with one reason, and the time at which the latest was written.
+// ReasonCount is the number of jobs with one reason, and the time of the latest failure among them.
 type ReasonCount struct {
-	Reason   string
-	Count    uint64
-	LastDied ident.Timestamp
+	Reason string
+	Count  uint64
+	Latest ident.Timestamp
 }
 
-// ReasonTally counts dead letters by reason in bounded memory. The zero value is ready to use.
+// ReasonTally counts dead letters or retries by reason in bounded memory. The zero value is ready to use.
 type ReasonTally struct {
-	// Other counts the dead letters whose reasons first occurred when the tally was full.
+	// Other counts the jobs whose reasons first occurred when the tally was full.
 	Other  uint64
 	counts []ReasonCount
 	index  map[string]int
@@ -30,7 +30,7 @@ func (t *ReasonTally) Add(c ReasonCount) {
 	switch i, known := t.index[c.Reason]; {
 	case known:
 		t.counts[i].Count += c.Count
-		t.counts[i].LastDied = max(t.counts[i].LastDied, c.LastDied)
+		t.counts[i].Latest = max(t.counts[i].Latest, c.Latest)
 	case len(t.counts) == MaxTalliedReasons:
 		t.Other += c.Count
 	default:

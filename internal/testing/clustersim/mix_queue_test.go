@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/base/feature"
+	"github.com/quirelog/quire/internal/state/queue"
 )
 
 const (
@@ -30,6 +32,8 @@ type mixQueue struct {
 	// finished holds the jobs for which an ack or a rejection has been sent, and done only the former.
 	finished, done map[int]bool
 	ackedAt        map[int]time.Time
+	// nacked holds the jobs with a confirmed nack.
+	nacked map[int]bool
 
 	// pausedAt is the time of a confirmed pause, and limitedAt that of the confirmed limits. They are zero otherwise.
 	pausedAt, limitedAt time.Time
@@ -42,6 +46,7 @@ type delivery struct{ requested, until time.Time }
 
 func (m *mix) newQueue(name string) *mixQueue {
 	q := &mixQueue{mix: m, started: m.view(name), running: map[line]int{}, finished: map[int]bool{}, done: map[int]bool{}, ackedAt: map[int]time.Time{}}
+	q.nacked = map[int]bool{}
 	q.started.unordered = !m.has("ordered-jobs")
 	return q
 }
@@ -132,6 +137,9 @@ func (q *mixQueue) work(ctx context.Context, worker *client.Queue) bool {
 	for _, job := range jobs {
 		q.checkOrder(job)
 		d := q.checkDelivery(job, requested)
+		if q.nacked[number(job.Value)] {
+			handlers.Go(func() { q.checkErrors(ctx, worker, job) })
+		}
 		handlers.Go(func() {
 			if q.w.phase == "storm" && q.has("sharded-jobs") {
 				sleep(ctx, between(10*time.Millisecond, 2*time.Second)) // so that keys have waiting jobs when the queue is sharded
@@ -158,6 +166,20 @@ func (q *mixQueue) checkOrder(job client.Job) {
 		q.w.failf("order", "job %d of %v was delivered before job %d was finished", n, at, other)
 	}
 	q.running[at] = n
+}
+
+// checkErrors checks that a job has the error of its confirmed nack, unless it is done or later errors have replaced that one.
+func (q *mixQueue) checkErrors(ctx context.Context, worker *client.Queue, job client.Job) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	s, err := worker.JobStatus(ctx, job.ID)
+	if err != nil || s.State == client.JobDone || len(s.Errors()) == queue.MaxErrors || q.w.firstLevel() < feature.Latest {
+		return
+	}
+	want := fmt.Sprint("job ", number(job.Value), " failed")
+	if !slices.ContainsFunc(s.Errors(), func(e client.JobError) bool { return e.Reason == want }) {
+		q.w.failf("job-errors", "the %s job has the errors %v, and not %q", s.State, s.Errors(), want)
+	}
 }
 
 // checkDelivery checks that no ack, pause or limit forbids the delivery.
@@ -192,7 +214,9 @@ func (q *mixQueue) checkDelivery(job client.Job, requested time.Time) *delivery 
 func (q *mixQueue) settle(ctx context.Context, worker *client.Queue, job client.Job) (err error) {
 	n, mayFail := number(job.Value), job.Attempt == 1 && !q.w.steady
 	if mayFail && q.has("backoff") && chance(30) {
-		return job.Nack(ctx, "later", 0)
+		err = job.Nack(ctx, fmt.Sprint("job ", n, " failed"), 0)
+		q.nacked[n] = q.nacked[n] || err == nil
+		return err
 	}
 	if q.finished[n] = true; mayFail && q.has("redriven-jobs") && !q.done[n] && chance(15) {
 		return job.Reject(ctx, "poison")

@@ -106,7 +106,9 @@ func (jc *jobControl) look(ctx context.Context, r *jobRequest, seen *sighting) (
 		}
 	}
 	if seen.open && r.Action != quirev1.JobRequest_ACTION_CANCEL {
-		seen.errors = jc.payloads.copiedErrors(ctx, r.Place)
+		if seen.errors, err = jc.payloads.copiedErrors(ctx, r.Place); err != nil {
+			return false, err
+		}
 	}
 	if r.missing == nil || jc.remembers(r) {
 		return true, nil

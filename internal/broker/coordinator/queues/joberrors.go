@@ -27,18 +27,22 @@ func decodeErrors(list []*quirev1.JobError) (errors []rq.JobError) {
 	return errors
 }
 
-// copiedErrors returns the errors in the copy of the open record at p. It returns none if there is no copy or that cannot be
-// read, because a job's status is most needed when something is broken.
-func (pl *payloads) copiedErrors(ctx context.Context, p keyindex.Place) []*quirev1.JobError {
-	pl.q.mu.Lock()
-	hasCopy := pl.q.state.HasCopy(p)
-	pl.q.mu.Unlock()
-	if !hasCopy {
-		return nil
+// copiedErrors returns the errors in the copy of the open record at p, if it has one that is not damaged.
+func (pl *payloads) copiedErrors(ctx context.Context, p keyindex.Place) ([]*quirev1.JobError, error) {
+	q := pl.q
+	q.mu.Lock()
+	job, _ := q.state.Job(q.now(), q.b.Now(), p)
+	mayHave := q.state.HasCopy(p) && (job.Attempts > 0 || job.Redriven)
+	q.mu.Unlock()
+	if !mayHave {
+		return nil, nil
 	}
-	records, err := pl.outages.read(ctx, []keyindex.Place{p}, 1)
-	if err != nil {
-		return nil
+	records, err := pl.read(ctx, []keyindex.Place{p}, 1)
+	switch {
+	case isLostPage(err):
+		return nil, nil
+	case err != nil:
+		return nil, err
 	}
-	return records[0].GetErrors()
+	return records[0].GetErrors(), nil
 }

@@ -168,7 +168,7 @@ func (pk *peeker) peekOpen(ctx context.Context, pq peekQuery) (*quirev1.PeekQueu
 		if pq.at.place = places[i]; r == nil {
 			continue
 		}
-		if r.Attempt = all[i].Attempts; unreadable[i] == "" {
+		if r.Attempt, r.Errors = all[i].Attempts, joinErrors(r.Errors, all[i].Errors); unreadable[i] == "" {
 			r.Id = q.recordID(places[i], r)
 		}
 		out.Records = append(out.Records, &quirev1.PeekedRecord{
@@ -207,7 +207,9 @@ func (pk *peeker) selectOpen(ctx context.Context, pq peekQuery) (_ []rq.PeekedRe
 		return all, nil
 	}
 	err = pk.runs.withManifest(ctx, func(m schedule.Manifest, src schedule.Source) error {
-		all = slices.DeleteFunc(all, func(r rq.PeekedRecord) bool { return r.Check != nil && r.Check.IsHeld(m, src) != (pq.want == rq.ClassBlocked) })
+		all = slices.DeleteFunc(all, func(r rq.PeekedRecord) bool {
+			return r.Check != nil && r.Check.IsHeld(m, src) != (pq.want == rq.ClassBlocked)
+		})
 		return nil
 	})
 	return all, err

@@ -104,7 +104,7 @@ func (h *queue) Serve(ctx context.Context, m wire.Message) (wire.Message, error)
 		h.counter.awaitFirst(ctx)
 		return h.describer.describe(ctx)
 	case *quirev1.PeekQueueRequest:
-		return h.peeker.peek(ctx, m)
+		return h.peeker.peekByReason(ctx, m)
 	case *quirev1.JobRequest:
 		return h.jobs.serve(ctx, m)
 	case *quirev1.AlterQueueRequest:
@@ -118,6 +118,9 @@ func (h *queue) Serve(ctx context.Context, m wire.Message) (wire.Message, error)
 	case *quirev1.ListDeadLettersRequest:
 		return h.dead.list(ctx, m)
 	case *quirev1.CountDeadReasonsRequest:
+		if m.Retrying {
+			return h.peeker.countReasons(ctx, m)
+		}
 		return h.dead.countReasons(ctx, m)
 	case *quirev1.SettleDeadLettersRequest:
 		return h.redriver.settle(ctx, m)

@@ -62,15 +62,19 @@ func (dl *deadLetters) countReasons(ctx context.Context, m *quirev1.CountDeadRea
 	var tally rq.ReasonTally
 	next, err := dl.scan(ctx, m.After, func(letters []*quirev1.DeadLetter) error {
 		for _, l := range letters {
-			tally.Add(rq.ReasonCount{Reason: l.Reason, Count: 1, LastDied: ident.Timestamp(l.DiedUs)})
+			tally.Add(rq.ReasonCount{Reason: l.Reason, Count: 1, Latest: ident.Timestamp(l.DiedUs)})
 		}
 		return nil
 	})
+	return reasonsResponse(&tally, next), err
+}
+
+func reasonsResponse(tally *rq.ReasonTally, next string) *quirev1.CountDeadReasonsResponse {
 	out := &quirev1.CountDeadReasonsResponse{Other: tally.Other, Next: next}
 	for _, c := range tally.Counts() {
-		out.Reasons = append(out.Reasons, &quirev1.DeadReason{Reason: c.Reason, Count: c.Count, LastDiedUs: int64(c.LastDied)})
+		out.Reasons = append(out.Reasons, &quirev1.DeadReason{Reason: c.Reason, Count: c.Count, LastDiedUs: int64(c.Latest)})
 	}
-	return out, err
+	return out
 }
 
 // settleByReason redrives or discards some of the dead letters that match m.
