@@ -140,7 +140,7 @@ func deadLetters(q *client.Queue) (any, error) {
 	letters, err := client.Collect(q.DeadLetters(context.Background()))
 	out := []any{}
 	for _, l := range letters {
-		out = append(out, map[string]any{"id": l.ID, "value": string(l.Value), "reason": l.Reason})
+		out = append(out, map[string]any{"id": l.ID, "value": string(l.Value), "reason": l.Reason, "errors": errorsResult(l.Errors)})
 	}
 	return out, err
 }
