@@ -29,7 +29,7 @@ func TestPolicy(t *testing.T) {
 	}{
 		{name: "success", statuses: []int{204}},
 		{name: "transient failure", statuses: []int{500, 408, 200}, pauses: []int{10, 20}},
-		{name: "lasting failure", statuses: []int{502}, pauses: []int{10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3000, 3000}, dead: "status 502"},
+		{name: "lasting failure", statuses: []int{502}, pauses: []int{10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3600, 3600}, dead: "status 502"},
 		{name: "permanent failure", statuses: []int{422}, dead: "record rejected: status 422"},
 		{name: "hung request", statuses: []int{hang, 200}, pauses: []int{30 + 10}},
 		{name: "more snoozes than attempts", statuses: append(slices.Repeat([]int{429}, 15), 200), pauses: slices.Repeat([]int{7}, 15)},

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// MaxBackoff is the upper limit of Settings.Backoff, and the default of Settings.BackoffCap.
+	// MaxBackoff is the upper limit of Settings.Backoff, and where it stops doubling without a Settings.BackoffCap.
 	MaxBackoff = time.Hour
 	// MaxBackoffCap is the upper limit of Settings.BackoffCap.
 	MaxBackoffCap = 30 * 24 * time.Hour
@@ -31,12 +31,14 @@ type Delay struct {
 
 // retryDelay returns how long r waits after its current attempt has failed.
 func (s *Settings) retryDelay(r *record, d Delay) time.Duration {
+	// Without a cap, jitter may exceed MaxBackoff, so that no retry comes earlier than its backoff.
+	limit := cmp.Or(s.BackoffCap, math.MaxInt64)
 	switch {
 	case s.Backoff > 0:
 		policy := backoff.Policy{Min: s.Backoff, Max: cmp.Or(s.BackoffCap, MaxBackoff)}
-		return max(d.Named, r.addJitter(policy.Delay(int(min(r.attempts, math.MaxInt32))), policy.Max))
+		return max(d.Named, r.addJitter(policy.Delay(int(min(r.attempts, math.MaxInt32))), limit))
 	case d.Named == 0 && d.Default > 0:
-		return r.addJitter(d.Default, cmp.Or(s.BackoffCap, math.MaxInt64))
+		return r.addJitter(d.Default, limit)
 	}
 	return d.Named
 }

@@ -25,7 +25,7 @@ func TestRetryDelaysSpreadOverTheirInterval(t *testing.T) {
 		"default":                     {attempt: 3, delay: Delay{Default: 5 * h}, shortest: 5 * h, longest: 6 * h},
 		"default above the limit":     {limit: 6 * s, attempt: 1, delay: Delay{Default: m}, shortest: 5 * s, longest: 6 * s},
 		"backoff below the default":   {backoff: 5 * s, attempt: 3, delay: Delay{Default: m}, shortest: 20 * s, longest: 24 * s},
-		"backoff at an hour":          {backoff: s, attempt: 50, shortest: 50 * m, longest: h},
+		"backoff at an hour":          {backoff: s, attempt: 50, shortest: h, longest: 72 * m},
 		"backoff equal to the limit":  {backoff: m, limit: m, attempt: 1, shortest: 50 * s, longest: m},
 		"backoff after many attempts": {backoff: time.Millisecond, limit: 6 * h, attempt: math.MaxUint32, shortest: 5 * h, longest: 6 * h},
 	} {
