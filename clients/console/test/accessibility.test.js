@@ -18,11 +18,12 @@ before(async () => {
 		'cache put sessions ada {"cart":[1,true,"x"]}', 'counter add visits home 3', 'access role auditors --allow read:*',
 		'tenant share default/default/orders acme', 'group reset orders audit --to start',
 		...[1, 2, 3, 4].map((id) => `produce orders --key k${id} --value {"id":${id},"note":"\u202e"} --header region=eu`),
+		'topic create events --partitions 2', 'produce events --key k --value v', 'group reset events mirror --kafka --to start',
 		'topic split orders', 'group pause orders audit',
 	]) await run(line);
 	const claim = async () => (await cluster.json('queue', 'claim', 'orders', 'billing', '--wait', '20s', '--lease', '1h'))[0].receipt;
 	await run(`queue reject orders billing ${await claim()} --reason timeout`);
-	await run(`queue nack orders billing ${await claim()} --delay 1h`);
+	await run(`queue nack orders billing ${await claim()} --delay 1h --reason busy`);
 	await claim();
 	tab = await Tab.open(browser, cluster.nodes[0].url);
 });
@@ -65,15 +66,16 @@ const views = [
 	['/topics/visits', 'home'],
 	['/topics/missing', 'There is no topic'],
 	['/queues', 'billing'],
-	[queue, 'timeout', click('Redrive all'), click('Reset')],
+	[queue, 'timeout', () => open('"id"')().then(() => tab.sees('Failed attempts')), click('Redrive all'), click('Reset')],
 	[`${queue}?tab=leased`, 'Lease ends'],
 	[`${queue}?tab=ready`, 'k4'],
-	[`${queue}?tab=retrying`, 'Attempts', () => open('in ')().then(() => tab.sees('It waits for a retry'))],
+	[`${queue}?tab=retrying&reason=busy`, 'Attempts', () => open('"id"')().then(() => tab.sees('It waits for a retry'))],
 	[`${queue}?tab=job`, 'Enter the ID of a record'],
 	[`${queue}?tab=workers`, 'Last claim'],
 	[`${queue}?tab=settings`, 'backoff'],
 	['/groups', 'audit'],
 	['/topics/orders/groups/audit', 'No members'],
+	['/topics/events/kafka-groups/mirror', 'Committed', () => click('Reset')().then(() => tab.sees('New offset'))],
 	['/nodes', 'n3'],
 	['/clients', 'Disconnect'],
 	['/access', 'New token', click('Create identity')],

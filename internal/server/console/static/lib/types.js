@@ -48,11 +48,12 @@
  *   record_id: string, cursor?: string, deleted?: boolean, delta?: Int, sum?: Int, expires?: string, not_before?: string,
  *   kafka?: {partition: number, offset: Int},
  * }} LogRecord
- * @typedef {LogRecord & {id: string, attempts?: number, attempt?: number, died?: string, reason?: string,
+ * @typedef {{attempt: number, time: string, consumer?: string, reason: string}} JobError
+ * @typedef {LogRecord & {id: string, errors?: JobError[], attempts?: number, attempt?: number, died?: string, reason?: string,
  *   until?: string, consumer?: string, may_be_blocked?: boolean}} Job
  * @typedef {{
  *   state: string, attempts: number, due?: string, blocked?: boolean, paused?: boolean, redriven?: boolean, consumer?: string,
- *   lease_ends?: string, committing?: boolean, reason?: string, died?: string, canceled?: boolean,
+ *   lease_ends?: string, committing?: boolean, reason?: string, died?: string, canceled?: boolean, errors?: JobError[],
  * }} JobStatus
  * @typedef {{key: Bytes, value?: Bytes, sum?: Int, version?: string, expires?: string | null, written?: string}} Item
  *

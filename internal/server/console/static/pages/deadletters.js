@@ -1,56 +1,40 @@
 // A queue's dead letters, grouped by reason, and listed by the time of their failure.
-import { get, post } from '../lib/api.js';
-import { count, plural, relative } from '../lib/format.js';
-import { usePoll } from '../lib/poll.js';
+import { post } from '../lib/api.js';
+import { plural } from '../lib/format.js';
 import { useRoute, withParams } from '../lib/router.js';
 import { command } from '../lib/shell.js';
 import { html, useState } from '../lib/view.js';
 import { Action, Field, Form } from '../ui/action.js';
+import { Reason } from '../ui/attempts.js';
 import { Filter } from '../ui/filter.js';
-import { Bar, Card, Tabs } from '../ui/page.js';
-import { Loaded } from '../ui/states.js';
-import { table } from '../ui/table.js';
+import { Tabs } from '../ui/page.js';
 import { closeJob, jobID, Jobs } from './jobs.js';
 import { readerRoute } from './readeractions.js';
+import { Reasons, scanInterval } from './reasons.js';
 
 /**
  * @import {Int} from '../lib/json.js'
  * @import {Job, Permission} from '../lib/types.js'
  * @import {Name} from './readeractions.js'
- * @typedef {{reasons: {reason: string, count: Int, last_died: string}[], other: Int, cursor?: string}} Reasons
+ * @import {ReasonCount} from './reasons.js'
  * @typedef {(verb: string, allReaders?: boolean) => string} Line
  * @typedef {(verb: string, done: string, allReaders?: boolean) => Promise<string>} Settle
  * @typedef {{job?: Job, reason?: string, all?: boolean}} Selection
  */
 
-const maxReasons = 20;
-
 /** @param {{reader: Name, total: Int, permission: Permission}} props */
 export function DeadLetters({ reader, total, permission }) {
-	// Counting and sorting read every dead letter, so they are repeated less often in a large queue.
-	const interval = Number(total) > 10_000 ? 60_000 : 3000;
-	const reasons = usePoll((signal) => get(`${readerRoute(reader)}/dead/reasons`, { signal }), [reader], interval);
 	const actions = (/** @type {Selection} */ selection, /** @type {string} */ what, suffix = '') =>
 		html`<${SettleActions} reader=${reader} permission=${permission} selection=${selection} what=${what} suffix=${suffix} />`;
-	const render = (/** @type {Reasons} */ { reasons: all, other, cursor }) => {
-		const rest = all.slice(maxReasons).reduce((sum, r) => sum + BigInt(r.count), BigInt(other));
-		const least = cursor ? 'at least ' : '';
-		return html`
-			${table(all.slice(0, maxReasons), [
-				['Reason', (r) => html`<bdi>${r.reason || html`<span class="faint">no reason given</span>`}</bdi>`, 'wrap'],
-				['Latest', (r) => html`<span class="muted">${relative(r.last_died)}</span>`, 'number wide'],
-				['Records', (r) => html`${least}${count(r.count)}<span class="wide"><${Bar} value=${Number(r.count)} max=${Number(all[0]?.count)} tone="warning" /></span>`, 'number'],
-				['', (r) => actions({ reason: r.reason }, `${least}${plural(r.count, 'dead letter')} with this reason`)],
-			], { id: (r) => r.reason })}
-			${rest > 0n && html`<p class="pager muted">${count(rest)} more have other reasons.</p>`}`;
-	};
+	const renderReason = (/** @type {string} */ reason) => html`<${Reason} of=${reason} />`;
+	const rowActions = (/** @type {ReasonCount} */ r, /** @type {string} */ least) =>
+		actions({ reason: r.reason }, `${least}${plural(r.count, 'dead letter')} with this reason`);
 	const { order = 'newest', search, since, until } = useRoute().params;
 	const orders = [['newest', 'Newest first'], ['oldest', 'Oldest first']].map(([id, label]) => [id, label, withParams({ order: id, from: undefined })]);
 	return html`
 		${Number(total) > 0 && html`
-			<${Card} title="By reason" actions=${actions({ all: true }, plural(total, 'dead letter'), ' all')}>
-				<${Loaded} from=${reasons}>${render}<//>
-			<//>`}
+			<${Reasons} route="${readerRoute(reader)}/dead/reasons" total=${total} label=${renderReason} rowActions=${rowActions}
+				actions=${actions({ all: true }, plural(total, 'dead letter'), ' all')} />`}
 		${(Number(total) > 0 || (search ?? since ?? until)) && html`
 			<div class="toolbar">
 				<${Filter} param="search" label="Search dead letters" placeholder="Reason, key or value" onEnter=${Number(total) > 10_000} />
@@ -58,7 +42,7 @@ export function DeadLetters({ reader, total, permission }) {
 				<${Filter} param="until" label="Failed before" placeholder="Before: 1h or a time" onEnter />
 				<div class="actions"><${Tabs} compact tabs=${orders} current=${order} /></div>
 			</div>`}
-		<${Jobs} reader=${reader} state="dead" query=${{ order, search, since, until }} interval=${interval}
+		<${Jobs} reader=${reader} state="dead" query=${{ order, search, since, until }} interval=${scanInterval(total)}
 			actions=${(/** @type {Job} */ job) => actions({ job }, 'this dead letter')} />`;
 }
 
@@ -81,7 +65,7 @@ function SettleActions({ reader, permission, selection, what, suffix }) {
 		if (ids.length > 0) closeJob();
 		return `${done} ${plural(settled, 'dead letter')}`;
 	};
-	const quoted = reason && html`<p>Reason: <bdi>${reason}</bdi></p>`;
+	const quoted = reason && html`<p class="selection">Reason: <${Reason} of=${reason} limit=${Infinity} /></p>`;
 	return html`
 		<div class="actions">
 			<${Action} label="Redrive${suffix}" title="Redrive ${what}" permission=${permission}>

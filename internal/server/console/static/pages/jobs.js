@@ -5,6 +5,7 @@ import { usePoll } from '../lib/poll.js';
 import { navigate, topicLink, useRoute, withParams } from '../lib/router.js';
 import { command } from '../lib/shell.js';
 import { html, useRef, useState } from '../lib/view.js';
+import { Attempts, Reason } from '../ui/attempts.js';
 import { Command } from '../ui/command.js';
 import { Dialog } from '../ui/dialog.js';
 import { Card } from '../ui/page.js';
@@ -12,7 +13,7 @@ import { RecordDetails, Summary } from '../ui/record.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Pager, table } from '../ui/table.js';
 import { Inline } from '../ui/value.js';
-import { JobState } from './jobstatus.js';
+import { JobState, separateReason } from './jobstatus.js';
 import { readerRoute } from './readeractions.js';
 
 /**
@@ -65,36 +66,37 @@ async function loadLetters(route, query, signal, onProgress) {
 	}
 }
 
-/** @param {string} route @param {string} state @param {string | undefined} from @param {AbortSignal} signal */
-async function loadJobs(route, state, from, signal) {
+/** @param {string} route @param {{state: string, reason?: string, from?: string}} query @param {AbortSignal} signal */
+async function loadJobs(route, { state, reason, from }, signal) {
 	try {
-		return await list(`${route}/jobs`, { query: { state, from, max: pageSize }, signal });
+		return await list(`${route}/jobs`, { query: { state, reason, from, max: pageSize }, signal });
 	} catch (error) {
-		if (!needsUpgrade(error) || state === 'ready' || state === 'blocked') throw error;
+		if (!needsUpgrade(error) || state === 'ready' || state === 'blocked' || reason !== undefined) throw error;
 		// Older nodes list delayed and retrying jobs together.
 		const page = await list(`${route}/records`, { query: { state: state === 'leased' ? state : 'delayed', from, max: pageSize }, signal });
 		return { ...page, items: page.items.filter((job) => state === 'leased' || job.attempt > 0 === (state === 'retrying')) };
 	}
 }
 
-/** @param {{reader: Name, state: keyof states, query?: LetterQuery, interval?: number, actions?: (job: Job) => unknown}} props */
-export function Jobs({ reader, state, query, interval = 3000, actions }) {
+/** @param {{reader: Name, state: keyof states, reason?: string, query?: LetterQuery, interval?: number, actions?: (job: Job) => unknown}} props */
+export function Jobs({ reader, state, reason, query, interval = 3000, actions }) {
 	const { from, id } = useRoute().params;
 	const route = readerRoute(reader);
 	const [scanned, setScanned] = useState(0);
 	const load = (/** @type {AbortSignal} */ signal) => {
 		setScanned(0);
-		return query ? loadLetters(route, { ...query, from }, signal, setScanned) : loadJobs(route, state, from, signal);
+		return query ? loadLetters(route, { ...query, from }, signal, setScanned) : loadJobs(route, { state, reason, from }, signal);
 	};
 	/** @type {import('../lib/poll.js').Polled<Page<Job> & {unsorted?: boolean}>} */
-	const page = usePoll(load, [route, state, query, from], interval);
+	const page = usePoll(load, [route, state, reason, query, from], interval);
 	// An open job stays open after it has left the list.
 	const open = useRef(/** @type {Job | undefined} */ (undefined));
 	const isOpen = (/** @type {Job=} */ job) => job !== undefined && (jobID(job) === id || job.id === id);
 	if (!isOpen(open.current)) open.current = page.data?.items.find(isOpen);
 	const text = states[state];
 	const incomplete = page.data?.last?.incomplete;
-	const empty = filters(query) ? html`<${Empty} title="No dead letter matches" />` : html`<${Empty} title=${text.empty}>${text.help}<//>`;
+	const noMatch = filters(query) ? 'No dead letter matches' : reason !== undefined && 'No retrying job has this error';
+	const empty = noMatch ? html`<${Empty} title=${noMatch} />` : html`<${Empty} title=${text.empty}>${text.help}<//>`;
 	const render = () => html`
 		${table(page.data?.items ?? [], columns(state), { id: (job) => job.id, empty: page.data?.next ? null : empty })}
 		${incomplete && html`<p class="pager muted" role="status">The search has covered only a part of the queue.</p>`}
@@ -106,11 +108,13 @@ export function Jobs({ reader, state, query, interval = 3000, actions }) {
 			<${Loaded} from=${page}>${render}<//>
 			${scanned > 0 && !page.data && !page.error && html`<p class="pager muted" role="status">Still searching: read ${plural(scanned, 'dead letter')}.</p>`}
 		<//>
-		<${Command} line=${query ? command('queue dead list', args, query) : command('queue job list', args, { state })} />
+		<${Command} line=${query ? command('queue dead list', args, query) : command('queue job list', args, { state, reason })} />
 		${id !== undefined && page.data && html`
 			<${Dialog} title=${text.title} kind="drawer" onClose=${closeJob}>
+				${state === 'dead' && open.current
+					? html`<${Attempts} of=${open.current.errors} />`
+					: html`<${JobState} reader=${reader} id=${id} brief=${Boolean(open.current)} />`}
 				${open.current ? renderJob(open.current, reader.topic, text.time) : html`<${Empty} title="This job has left the list" />`}
-				${state !== 'dead' && html`<${JobState} reader=${reader} id=${id} brief=${Boolean(open.current)} />`}
 				${open.current && actions?.(open.current)}
 			<//>`}`;
 }
@@ -121,13 +125,15 @@ function columns(state) {
 		const at = job.died ?? job.until ?? (state === 'leased' ? undefined : job.append_time);
 		return at ? html`<time>${relative(at)}</time>` : state === 'leased' ? 'committing' : 'unknown';
 	};
+	/** @type {import('../ui/table.js').Column<Job>} */
+	const lastError = ['Last error', (job) => job.errors && html`<${Reason} of=${job.errors.at(-1)?.reason} />`, 'clip wide'];
 	const note = (/** @type {Job} */ job) => job.reason ?? job.consumer ?? (job.may_be_blocked ? 'may be blocked' : '');
 	return [
 		[states[state].time, (job) => html`<a class="row-link" href=${withParams({ id: jobID(job) })}>${when(job)}</a>`],
 		['Job', (job) => html`<code>${jobID(job)}</code>`, 'wide'],
 		['Key', (job) => html`<${Inline} of=${job.key} limit=${60} />`, 'clip wide'],
 		['Value', (job) => html`<${Summary} of=${job} />`, 'fill'],
-		[state === 'dead' ? 'Reason' : state === 'leased' ? 'Worker' : '', (job) => note(job) && html`<${Inline} of=${note(job)} />`, 'clip wide'],
+		state === 'retrying' ? lastError : [state === 'dead' ? 'Reason' : state === 'leased' ? 'Worker' : '', (job) => note(job) && html`<${Inline} of=${note(job)} />`, 'clip wide'],
 		['Attempts', (job) => count(job.attempts ?? job.attempt ?? 0), 'number wide'],
 	];
 }
@@ -136,8 +142,8 @@ function columns(state) {
 const renderJob = (job, topic, timeLabel) => html`
 	<${RecordDetails} of=${{ ...job, record_id: undefined }} facts=${[
 		['Job', html`<code>${jobID(job)}</code>`],
-		['Reason', job.reason && html`<${Inline} of=${job.reason} limit=${Infinity} />`],
-		['Worker', job.consumer],
+		['Reason', separateReason(job)],
+		['Worker', job.consumer && html`<${Inline} of=${job.consumer} />`],
 		['Attempts', count(job.attempts ?? job.attempt ?? 0)],
 		[timeLabel, job.died ?? job.until],
 		['Topic', html`<a href=${topicLink(topic, 'records', { id: jobID(job) })}>Show in ${topic}</a>`],

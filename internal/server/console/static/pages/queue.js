@@ -19,6 +19,7 @@ import { isJobState, Jobs } from './jobs.js';
 import { JobFinder } from './jobstatus.js';
 import { ReaderActions, readerRoute } from './readeractions.js';
 import { jobCount } from './readers.js';
+import { Retries } from './retries.js';
 
 /**
  * @import {HistoryPoint, Queue, TopicPermissions} from '../lib/types.js'
@@ -109,6 +110,7 @@ function failureNote(queue) {
 /** @param {string} tab @param {Name} reader @param {Queue} queue @param {TopicPermissions} may */
 function renderTab(tab, reader, queue, may) {
 	const args = [reader.topic, reader.name];
+	if (tab === 'retrying') return html`<${Retries} reader=${reader} total=${queue.counts?.retrying ?? 0} />`;
 	if (tab !== 'dead' && isJobState(tab)) return html`<${Jobs} reader=${reader} state=${tab} />`;
 	if (tab === 'job') return html`<${JobFinder} reader=${reader} />`;
 	if (tab !== 'workers' && tab !== 'settings') return html`<${DeadLetters} reader=${reader} total=${queue.dead} permission=${may.share} />`;

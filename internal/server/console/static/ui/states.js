@@ -8,8 +8,9 @@ import { Icon } from './icon.js';
  * @import {ApiError} from '../lib/api.js'
  */
 
-/** Formats a message of the broker, in which backticks mark commands. @param {string} text */
-export const prose = (text) => sentence(text).split(/`([^`]*)`/).map((part, i) => (i % 2 ? html`<code>${part}</code>` : part));
+/** Formats a message of the broker, in which backticks mark commands, except in quoted text, which may be a user's. @param {string} text */
+export const prose = (text) =>
+	sentence(text).split(/("(?:[^"\\]|\\.)*"|`[^`]*`)/).map((part, i) => (i % 2 && part.startsWith('`') ? html`<code>${part.slice(1, -1)}</code>` : part));
 
 /** @param {{tone: 'ok' | 'info' | 'warning' | 'critical', title: Content, children?: Content}} props */
 export const Notice = ({ tone, title, children }) => html`

@@ -19,6 +19,9 @@ export function Inline({ of: data, limit = 240 }) {
 	return html`<bdi class="data"><mark>hex</mark> ${toHex(toBytes({ base64 }))}${base64 !== data.base64 && '…'}</bdi>`;
 }
 
+/** Shows text in full, with its line breaks. @param {{of: string}} props */
+export const Text = ({ of: text }) => html`<bdi class="data">${marked(text, '\n\t')}</bdi>`;
+
 /** Rendering more than this at once would block the page. */
 const pageBytes = 64 * 1024;
 
