@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/status"
 )
 
 // jobFate is where a job of countsWorkload ends up, however often it is delivered.
@@ -113,5 +114,29 @@ func (m *countsModel) expectCounts() {
 			return err
 		}
 		return compare("the description", d.Counts, d.Depth, d.Dead)
+	})
+	m.expectHistory(client.BacklogPoint{Lag: depth, Ready: want.Ready, Retrying: want.Retrying})
+}
+
+// expectHistory checks that the queue's history is in order, never has more jobs than were written, and ends with the wanted numbers.
+func (m *countsModel) expectHistory(want client.BacklogPoint) {
+	m.w.eventually("history", func(ctx context.Context) error {
+		h, err := m.w.admin.Queue(m.topic, "q").History(ctx)
+		if status.CodeOf(err) == status.NotSupported {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		var last client.BacklogPoint
+		for _, p := range h.Points {
+			if !p.Time.After(last.Time) || p.Time.After(h.To) || !p.Estimated && p.Lag > uint64(len(m.fates)) {
+				return fmt.Errorf("the history of %d jobs has %+v after %+v", len(m.fates), p, last)
+			}
+			last = p
+		}
+		if last.Time, last.AfterGap = (time.Time{}), false; last != want {
+			return fmt.Errorf("the history ends with %+v, want %+v", last, want)
+		}
+		return nil
 	})
 }
