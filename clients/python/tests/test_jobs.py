@@ -76,6 +76,31 @@ def test_setting_limits_claims(topic, settings):
     assert queue.claim(10) == []
 
 
+def test_failures_are_kept_and_the_last_one_commits_its_effects(client, topic):
+    out, queue, stop, seen = f"{topic.name}-out", topic.queue("q", consumer="w1"), threading.Event(), []
+    client.create(out)
+    queue.configure(max_attempts=2, backoff="1ms")
+    job_id = topic.append_with_id("a")
+
+    def handle(job):
+        seen.append((job.max_attempts, job.last_attempt))
+        job.tx.append(out, "paid")
+        if job.last_attempt:
+            job.failure_tx.append(out, "failed")
+        if job.attempt == 2:
+            stop.set()
+        raise ValueError(f"status 50{job.attempt}")
+
+    queue.process(handle, stop=stop)
+    assert seen == [(2, False), (2, True)]
+    assert next(iter(client.topic(out).read())).text == "failed"
+    while not (letters := list(queue.dead_letters())):
+        pass
+    errors = letters[0].errors
+    assert [(e.attempt, e.consumer, e.reason) for e in errors] == [(1, "w1", "status 501"), (2, "w1", "status 502")]
+    assert queue.job_status(job_id).errors == errors
+
+
 def test_queue_can_be_paused_diagnosed_and_purged(topic):
     queue = topic.queue("q")
     queue.configure(max_attempts=5)
