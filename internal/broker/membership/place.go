@@ -46,7 +46,7 @@ func (m *Members) CanTakeLeaders(s ident.StoreID) bool {
 }
 
 // PlacementWouldImprove reports whether rolling the open segment would give a better replica set: more live
-// replicas, more of the required zones, or no draining node.
+// replicas, more of the required zones, no draining node, or no surplus slot without a live replica, which only raises the quorum.
 func (m *Members) PlacementWouldImprove(nodes []*catalog.Node, t *catalog.Topic, id ident.RangeID, cr *catalog.Range) bool {
 	if cr.Open == nil {
 		return false
@@ -57,12 +57,14 @@ func (m *Members) PlacementWouldImprove(nodes []*catalog.Node, t *catalog.Topic,
 		return !drained(nodes, m.Place(nodes, t, id, cr.Version, cr.KeyRange.First, m.self))
 	}
 	narrow := zones < int(t.Settings.SpreadMin)
-	if stores >= copies && !narrow {
+	surplus := len(cr.Open.Replicas) > max(copies, stores)
+	if stores >= copies && !narrow && !surplus {
 		return false
 	}
 	next := m.Place(nodes, t, id, cr.Version, cr.KeyRange.First, m.self)
 	then, wider := m.countLive(t, nodes, next)
-	return then > stores || len(next) > len(cr.Open.Replicas) && then == len(next) || then == stores && narrow && wider > zones
+	return then > stores || then == stores && narrow && wider > zones ||
+		then == len(next) && (then > len(cr.Open.Replicas) || surplus && then > 0)
 }
 
 // countLive returns how many stores of a replica set are alive. If the topic requires a minimum number of zones

@@ -116,8 +116,8 @@ func Remaining(nodes []*catalog.Node) (n int) {
 	return n
 }
 
-// UnderReplicated reports whether a replica set includes a draining node, or has fewer surviving stores than
-// the topic currently requires.
+// UnderReplicated reports whether an open segment's replica set includes a draining node, or has fewer surviving stores than
+// the topic currently requires or than it has slots.
 func UnderReplicated(nodes []*catalog.Node, s catalog.Settings, have []ident.StoreID) bool {
 	left := 0
 	for _, n := range nodes {
@@ -129,7 +129,7 @@ func UnderReplicated(nodes []*catalog.Node, s catalog.Settings, have []ident.Sto
 			left++
 		}
 	}
-	return left < Replicas(s.Replicas, max(Remaining(nodes), 1))
+	return left < max(len(have), Replicas(s.Replicas, max(Remaining(nodes), 1)))
 }
 
 // fill adds stores to a partial replica list until it has the required length, following the zone rules
