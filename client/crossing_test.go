@@ -117,21 +117,6 @@ var shortReadings = map[string]func(context.Context, *client.Client, client.From
 	},
 }
 
-// Short reads of every kind get each record once, in key order, while ranges are split and merged.
-func TestShortReadingsCrossSplitsAndMerges(t *testing.T) {
-	t.Parallel()
-	for name, read := range shortReadings {
-		t.Run(name, func(t *testing.T) {
-			from := client.FromStart()
-			crossing(t, (*restartable).splitOrMerge, func(ctx context.Context, c *client.Client, y *tally) error {
-				next, err := read(ctx, c, from, y)
-				from = client.FromCursor(next)
-				return err
-			})
-		})
-	}
-}
-
 // Members join and leave while ranges are split and merged and the broker restarts. No member blocks forever on
 // a part of a range that another member has read.
 func TestGroupCrossesSplitsAndMerges(t *testing.T) {

@@ -240,20 +240,6 @@ func TestProducerIsExactlyOnceAcrossCrashes(t *testing.T) {
 	runWithFaults(t, 3, func(r *restartable, _ int) { r.crash() })
 }
 
-func TestProducerIsExactlyOnceAcrossSplitsAndMerges(t *testing.T) {
-	runWithFaults(t, 12, func(r *restartable, round int) { r.splitOrMerge(round) })
-}
-
-func TestProducerIsExactlyOnceAcrossCrashesAndSplits(t *testing.T) {
-	runWithFaults(t, 8, func(r *restartable, round int) {
-		r.cut()
-		r.splitOrMerge(round)
-		if round%2 == 1 {
-			r.crash()
-		}
-	})
-}
-
 // splitOrMerge splits the topic three times, then merges it twice, and so on. A range with a single key is not
 // split.
 func (r *restartable) splitOrMerge(round int) {

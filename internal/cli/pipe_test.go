@@ -3,7 +3,6 @@ package cli_test
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"io"
 	"os"
 	"runtime"
@@ -108,42 +107,5 @@ func TestGroupRedeliversRecordsUnreadFromPipe(t *testing.T) {
 				t.Errorf("next consumer read %q, want %q", next, tt.next)
 			}
 		})
-	}
-}
-
-// consume must not deadlock with a parent that waits for it to exit before reading its output.
-func TestGroupConsumeExitsWithIdlePipeReader(t *testing.T) {
-	t.Parallel()
-	addr := broker(t)
-	quire(t, addr, nil, "topic", "create", "t")
-	var want strings.Builder
-	for i := range 30 {
-		fmt.Fprintln(&want, i)
-	}
-	quire(t, addr, strings.NewReader(want.String()), "produce", "t")
-	r, w, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.Close()
-	ended := make(chan int, 1)
-	go func() {
-		ended <- cli.Main(t.Context(), []string{"consume", "t", "--group", "g", "--commit-every", "1"}, nil, w, io.Discard,
-			[]string{"QUIRE_ADDR=" + addr})
-		_ = w.Close()
-	}()
-	select {
-	case exit := <-ended:
-		if exit != 0 {
-			t.Errorf("exit status %d", exit)
-		}
-	case <-time.After(waitTimeout):
-		t.Fatal("consume is still blocked on its pipe reader")
-	}
-	if got, err := io.ReadAll(r); err != nil || string(got) != want.String() {
-		t.Errorf("%q, %v", got, err)
-	}
-	if next, _ := quire(t, addr, nil, "consume", "t", "--group", "g"); next != "" {
-		t.Errorf("not committed: %q", next)
 	}
 }

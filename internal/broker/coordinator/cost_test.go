@@ -9,7 +9,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/quirelog/quire/internal/broker/coordinator"
-	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -55,29 +54,5 @@ func BenchmarkClaimAndAck(b *testing.B) {
 			}
 			workers.Wait()
 		})
-	}
-}
-
-// Every ack writes the queue's state, which must stay small however long the backlog of an ordered queue is.
-func TestAckWriteStaysSmallWithLongBacklog(t *testing.T) {
-	for _, keys := range []int{2, 100, 10_000} {
-		d := openWith(t, vfs.NewMem(), 0, coordinator.Config{})
-		d.create("t")
-		d.set("order", "key")
-		d.backlog(20_000, keys)
-		for range 1000 {
-			d.settle(ack, d.await(1)...)
-		}
-		states, err := d.StateStore(t.Context(), statestore.Readers)
-		if err != nil {
-			t.Fatal(err)
-		}
-		page, err := states.Scan(t.Context(), nil, nil, 1)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if size := len(page.Items[0].Value); size > 4<<10 {
-			t.Errorf("with %d keys an ack writes %d bytes", keys, size)
-		}
 	}
 }

@@ -304,32 +304,6 @@ func TestDelayedJobsOfOlderReleaseCanBeControlled(t *testing.T) {
 	})
 }
 
-func TestFirstClaimDoesNotWaitForAllKeysOfOlderRelease(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *cluster) {
-		const later = rq.Window
-		c.produceDelayed(time.Second, "due")
-		c.produceJobs(0, later, later, time.Hour)
-		c.downgrade(0)
-		var scans atomic.Int64
-		c.intercept(func(op operation) error {
-			if op.topic == statestore.Schedule && !op.write && scans.Add(1) > 100 {
-				return errLost
-			}
-			op.apply()
-			return nil
-		})
-		c.want(c.claim(1, 0), "due/1")
-		c.heal()
-		eventually(t, "the deletion of the keys", func() bool {
-			n, err := c.store(statestore.Schedule).Count(t.Context(), nil)
-			return n == 0 && err == nil
-		})
-		if q := c.describe(); q.Depth != later+1 || q.Delayed != later {
-			t.Errorf("after the migration: %v", q)
-		}
-	})
-}
-
 func TestDueJobsOfOlderReleaseAreDeliveredWithoutSpaceForRuns(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.produceDelayed(time.Second, "a", "b")

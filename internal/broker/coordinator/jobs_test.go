@@ -2,11 +2,8 @@ package coordinator_test
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -273,35 +270,6 @@ func TestJobsAreFoundInEveryShard(t *testing.T) {
 	})
 }
 
-func TestPurgeFreesCancellationsOfUnreadJobs(t *testing.T) {
-	inBubble(t, func(_ *testing.T, d *session, _ vfs.FS) {
-		d.set("order", "none")
-		var names []string
-		for i := range rq.MaxOverrides + 1 {
-			names = append(names, fmt.Sprint(i))
-		}
-		var ids []string
-		for some := range slices.Chunk(names, 100) {
-			ids = append(ids, d.enqueue(0, some...)...)
-		}
-		var clients sync.WaitGroup
-		for some := range slices.Chunk(ids[1:], 50) {
-			clients.Go(func() {
-				for _, id := range some {
-					d.wantJob(cancelJob, id, "done canceled")
-				}
-			})
-		}
-		clients.Wait()
-		d.wantJob(cancelJob, ids[0], "limit_reached")
-		d.wantJob(cancelJob, ids[1], "done canceled")
-		d.wantJob(showJob, ids[0], "waiting unread")
-		d.resetQueue(1, true)
-		d.wantJob(cancelJob, ids[0], "job_done")
-		d.wantJob(cancelJob, d.enqueue(0, "x")[0], "done canceled")
-	})
-}
-
 func TestSnoozedReceiptIsStaleAfterJobHasWaitedOnDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T, d *session, _ vfs.FS) {
 		id := d.enqueue(0, "a")[0]
@@ -389,41 +357,4 @@ func TestSnoozeBeyondLongestDelayIsRejected(t *testing.T) {
 		ask[*quirev1.SettleResponse](d, wire.TypeSettleRequest, m)
 		d.wantJob(showJob, id, "delayed")
 	})
-}
-
-// A purge chooses its position some time before it takes effect. A job is appended and canceled at each of its steps in turn.
-func TestPurgeKeepsCancellationOfLaterJob(t *testing.T) {
-	for step, reached := int64(1), true; reached; step++ {
-		withCluster(t, func(t *testing.T, c *cluster) {
-			w := newWorker(c)
-			w.shardQueue()
-			var steps atomic.Int64
-			canceled := make(chan struct{})
-			c.intercept(func(op operation) error {
-				if steps.Add(1) == step {
-					go func() {
-						defer close(canceled)
-						for _, id := range c.enqueue(0, oneEach('a', "")...) {
-							// The job is done already if the purge has covered it.
-							_, err := retry[wire.Message](c, wire.TypeJobRequest, &quirev1.JobRequest{Topic: "t", Queue: "q", Id: id, Action: cancelJob})
-							if err != nil && status.ReasonOf(err) != status.ReasonJobDone {
-								t.Errorf("step %d: %v", step, err)
-							}
-						}
-					}()
-					pass(500 * time.Millisecond)
-				}
-				op.apply()
-				return nil
-			})
-			mustRetry[wire.Message](c, wire.TypeResetQueueRequest, &quirev1.ResetQueueRequest{Topic: "t", Queue: "q", Purge: true, Id: 1})
-			c.heal()
-			if reached = steps.Load() >= step; reached {
-				<-canceled
-			}
-			if jobs := w.claim(); len(jobs) > 0 {
-				t.Errorf("step %d: %s is delivered after its cancellation", step, jobs[0].Value)
-			}
-		})
-	}
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/statestore"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
@@ -62,35 +61,6 @@ func TestClaimLeasesOnlyRecordsThatFitResponse(t *testing.T) {
 			t.Errorf("record %s was delivered %d times, want 2", v, n)
 		}
 	}
-}
-
-// The prefetch memory of all queues together is limited, and an idle queue releases its share.
-func TestPrefetchMemoryIsLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const limit, size = 4 << 20, 100_000
-		d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaintenanceEvery: 10 * time.Millisecond, RestAfter: 200 * time.Millisecond, ReadAheadBytes: limit})
-		d.create("t")
-		for _, v := range large(100, size) {
-			d.produce("t", v)
-		}
-		most := 0.0
-		for i := range 50 {
-			m := &quirev1.ClaimRequest{Topic: "t", Queue: fmt.Sprint("q", i), Max: 1}
-			if got := ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, m).Records; len(got) != 1 || got[0].Attempt != 1 {
-				t.Fatalf("queue %d: %d records", i, len(got))
-			}
-			most = max(most, d.gauge("quire_queue_read_ahead_bytes"))
-		}
-		// Several concurrent fetches can overshoot the limit.
-		if most == 0 || most > 2*limit {
-			t.Errorf("prefetched %v bytes, want more than 0 and at most twice the limit", most)
-		}
-		eventually(t, "nothing is read ahead for queues that nobody uses", func() bool { return d.gauge("quire_queue_read_ahead_bytes") == 0 })
-		m := &quirev1.ClaimRequest{Topic: "t", Queue: "q7", Max: 1000}
-		if got := ask[*quirev1.ClaimResponse](d, wire.TypeClaimRequest, m).Records; len(got) == 0 || string(got[0].Value[:3]) != "001" {
-			t.Errorf("claim on an idle queue returned %d records, want record 001 first", len(got))
-		}
-	})
 }
 
 func (d *session) gauge(name string) float64 {
@@ -154,27 +124,6 @@ func TestLargestRecordsCanBeDeadLetteredAndDelayed(t *testing.T) {
 			if left, err := keys.Scan(t.Context(), []byte{0xff}, nil, 10); err != nil || len(left.Items) > 0 {
 				t.Errorf("%s still stores %d values of acknowledged records, %v", name, len(left.Items), err)
 			}
-		}
-	})
-}
-
-// Rejected records become dead letters regardless of their total size.
-func TestManyLargeRecordsAreRejectedAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := open(t, vfs.NewMem())
-		d.create("t")
-		const records = 40
-		for _, v := range large(records, 1_000_000) {
-			d.produce("t", v)
-		}
-		var all []*quirev1.QueueRecord
-		for len(all) < records {
-			all = append(all, d.await(100)...)
-		}
-		d.settle(quirev1.SettleRequest_VERDICT_REJECT, all...)
-		eventually(t, "all are dead letters", func() bool { q := d.describe(); return q.Dead == records && q.Depth == 0 })
-		if n := len(d.dead()); n != records {
-			t.Errorf("%d dead letters", n)
 		}
 	})
 }

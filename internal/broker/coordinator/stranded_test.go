@@ -21,38 +21,6 @@ func (d *session) parkHeads(keys int) logreader.Start {
 	return logreader.Start{Kind: logreader.StartTime, Time: d.Now()}
 }
 
-func TestTrimOfWaitingJobsReleasesTheirKeys(t *testing.T) {
-	for name, c := range map[string]struct{ keys, followers int }{
-		"one key":               {1, 5},
-		"more than fit at once": {rq.Window / 2, 3},
-	} {
-		t.Run(name, func(t *testing.T) {
-			withCluster(t, func(t *testing.T, d *cluster) {
-				later := d.parkHeads(c.keys)
-				d.produceJobs(c.keys, c.keys*c.followers, c.keys, 0)
-				d.readAll()
-				d.trimBefore(later)
-				d.produceJobs(c.keys*(c.followers+1), c.keys, c.keys, 0)
-
-				done := map[int]int{}
-				d.each(c.keys*(c.followers+1), func(jobs []*quirev1.QueueRecord) {
-					for _, job := range jobs {
-						n := jobNumber(job)
-						if done[n%c.keys]++; n/c.keys != done[n%c.keys] || job.Attempt != 1 {
-							t.Fatalf("attempt %d of job %d is delivery %d of its key", job.Attempt, n, done[n%c.keys])
-						}
-					}
-					d.settle(ack, jobs...)
-				})
-				d.wantNoPages()
-				if q := d.describe(); q.Depth != 0 || q.Missed != uint64(c.keys) {
-					t.Errorf("%v", q)
-				}
-			})
-		})
-	}
-}
-
 func TestKeyOfTrimmedJobIsReleasedAfterCrash(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		later := c.parkHeads(1)

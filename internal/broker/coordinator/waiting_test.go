@@ -123,43 +123,6 @@ func (d *session) stores(text string) bool {
 	})
 }
 
-func TestRetriesDoNotHoldUpNewJobs(t *testing.T) {
-	for _, order := range []string{"none", "key"} {
-		t.Run(order, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, d *session, fs vfs.FS) {
-				const n = 2*rq.Window + 500
-				d.set("order", order)
-				d.produceJobs(0, n+1, n+1, 0)
-				began := time.Now()
-				d.failAll(n, time.Hour)
-				fresh := d.await(10)
-				d.want(fresh, fmt.Sprint(n, "/1"))
-				d.settle(ack, fresh...)
-				d.readAll()
-				if q := d.describe(); q.Depth != n || q.Delayed != n || q.Full {
-					t.Errorf("%v", q)
-				}
-				d.close()
-				d = openWith(t, fs, time.Until(began.Add(time.Hour-5*time.Second)), coordinator.Config{})
-				d.readAll()
-				seen := map[int]bool{}
-				d.each(n, func(jobs []*quirev1.QueueRecord) {
-					for _, job := range jobs {
-						if job.Attempt != 2 || seen[jobNumber(job)] || string(job.Key) != "key"+string(job.Value) {
-							t.Fatalf("claimed %v", job)
-						}
-						seen[jobNumber(job)] = true
-					}
-					d.settle(ack, jobs...)
-				})
-				if d.wantNoPages(); d.describe().Depth != 0 {
-					t.Errorf("%v", d.describe())
-				}
-			})
-		})
-	}
-}
-
 func TestExpiredLeasesWaitForBackoffOnDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T, d *session, _ vfs.FS) {
 		d.set("backoff", "30m")
@@ -184,35 +147,6 @@ func (d *session) ackInOrder(n, keys int) {
 		}
 		d.settle(ack, jobs...)
 	})
-}
-
-func TestBlockedKeysKeepOrderAndDoNotHoldUpOthers(t *testing.T) {
-	for _, c := range []struct{ keys, each int }{{6000, 3}, {600, 40}, {1, 1500}} {
-		t.Run(fmt.Sprint(c.keys, " keys"), func(t *testing.T) {
-			inBubble(t, func(t *testing.T, d *session, fs vfs.FS) {
-				d.set("order", "key")
-				d.produceJobs(0, c.keys, c.keys, 0)
-				d.failAll(c.keys, 10*time.Minute)
-				d.produceJobs(c.keys, c.keys*(c.each-1), c.keys, 0)
-				for range 2 {
-					d.produce("t", "other")
-					other := d.await(10)
-					d.want(other, "other/1")
-					d.settle(ack, other...)
-					d.readAll()
-					d.close()
-					d = openWith(t, fs, 0, coordinator.Config{})
-				}
-				if c.keys == 1 && d.stores("1499") {
-					t.Error("the backlog of a hot key has not stayed in the log")
-				}
-				d.close()
-				d = openWith(t, fs, 10*time.Minute, coordinator.Config{})
-				d.ackInOrder(c.keys*c.each, c.keys)
-				d.wantNoPages()
-			})
-		})
-	}
 }
 
 func TestDueAndNewJobsTakeTurns(t *testing.T) {

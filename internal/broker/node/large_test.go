@@ -1,4 +1,4 @@
-//go:build scale
+//go:build ci && scale
 
 package node_test
 

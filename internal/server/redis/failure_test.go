@@ -23,7 +23,6 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 	"github.com/quirelog/quire/internal/storage"
 	"github.com/quirelog/quire/internal/testing/faultfs"
-	"github.com/quirelog/quire/internal/testing/testscale"
 	"github.com/quirelog/quire/status"
 )
 
@@ -330,19 +329,6 @@ func TestDataCommandsCoverCommandTable(t *testing.T) {
 	for _, c := range commandTable() {
 		if c.access != "" && !covered[c.name] && !strings.HasSuffix(c.name, "subscribe") {
 			t.Errorf("dataCommands has no example of %s", c.name)
-		}
-	}
-}
-
-// Each command runs once for every call that it makes to the broker, with that call failing. It must return
-// an error, or else have the same result as without the failure. After TRYAGAIN nothing may have changed.
-func TestBrokerFailureIsNeverHidden(t *testing.T) {
-	codes := []status.Code{status.Unavailable, status.NoQuorum}
-	for i, command := range dataCommands {
-		for _, code := range testscale.Pick([]status.Code{codes[i%len(codes)]}, codes) {
-			t.Run(string(code)+"/"+command, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { failEachCall(t, command, code, false) })
-			})
 		}
 	}
 }

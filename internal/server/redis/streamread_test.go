@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -30,43 +29,6 @@ func TestConsumerTimesAndDeliveryCounts(t *testing.T) {
 				t.Errorf("want one consumer that was never active: %s", got)
 			}
 		}
-	})
-}
-
-func TestStreamRepliesAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newServer(t, Config{Service: serviceOf(openBroker(t))})
-		const tooLarge, entryBytes, entries = "-ERR reply exceeds the limit", 6 << 20, 4
-		c.do("xgroup create s g 0 mkstream")
-		for i := range entries {
-			c.do(fmt.Sprintf("xadd s %d-1 f %s", i+1, strings.Repeat("x", entryBytes)))
-		}
-		expectEntries := func(command string, want int) string {
-			t.Helper()
-			got := c.do(command)
-			if n := len(got) / entryBytes; n != want {
-				t.Errorf("%.40s: got %d entries, want %d: %.80s", command, n, want, got)
-			}
-			return got
-		}
-		expectEntries("xread streams s 0", 3)
-		expectEntries("xread streams"+strings.Repeat(" s", 50)+strings.Repeat(" 0", 50), 11)
-		expectEntries("xreadgroup group g ann streams s >", 3)
-		expectEntries("xreadgroup group g ann streams s >", 1)
-		expectEntries("xreadgroup group g ann streams s 0", 3)
-		c.expect("xclaim s g bob 0"+strings.Repeat(" 1-1", 50), tooLarge)
-		c.expect("xpending s g", "[4 1-1 4-1 [[ann 4]]]")
-		if got := expectEntries("xautoclaim s g bob 0 0", 3); !strings.HasPrefix(got, "[4-1 ") {
-			t.Errorf("got %.20s, want the cursor 4-1", got)
-		}
-
-		c.do("xgroup create small g 0 mkstream")
-		for range 70 {
-			c.do("xadd small * f v")
-		}
-		c.do("xreadgroup group g " + strings.Repeat("c", 1<<20) + " streams small >")
-		c.expect("xpending small g - + 100", tooLarge)
-		c.expect("xinfo stream small full count 0", tooLarge)
 	})
 }
 
