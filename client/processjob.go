@@ -120,6 +120,8 @@ func (p *processor) settleFailure(j *heldJob, txs *handlerTxs, cause error) erro
 			return err
 		case isWaitError(err):
 			return p.release(j.Receipt) // the attempt is repeated, so that the failure does not lose its effects
+		case code == status.Unknown: // the lease has ended, so a plain failure would be refused too
+			return err
 		default:
 			p.worker.log.jobError(slog.LevelError, "quire: a job's failure transaction was rejected, so its effects are discarded", &j.Job, err)
 			if code == status.ConditionFailed { // the queue has applied the failure itself

@@ -1,6 +1,7 @@
 package httpfront
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -30,7 +31,10 @@ func (in *jobsInput) parseField(name string, raw []byte) (err error) {
 	case "default_delay":
 		in.failure.DefaultDelayMs, err = millisField(name, raw)
 	case "reason":
-		in.failure.Reason, err = jsonl.String(name, raw)
+		// As in a settle request, invalid characters are replaced: the text of an error must not cost a failure its effects.
+		if json.Unmarshal(raw, &in.failure.Reason) != nil {
+			err = errors.New(`"reason" must be a string`)
+		}
 	default:
 		err = fmt.Errorf("unknown field %.40q", name)
 	}

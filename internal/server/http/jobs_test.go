@@ -132,12 +132,13 @@ func TestCommitCanNackJob(t *testing.T) {
 	for _, fields := range []string{`"ack":[R],"nack":[R]`, `"ack":[R],"reason":"x"`, `"snooze":[R]`, `"nack":[R],"delay":"soon"`, `"nack":[]`} {
 		s.expectProblem(400, "invalid_argument", "POST", mail+"/commit", body(fields))
 	}
+	// The reason ends with half of a character, as it does if a client has cut it.
 	for _, repeated := range []bool{false, true} {
-		if got := s.must("POST", mail+"/commit", body(`"nack":[R],"default_delay":"1s","reason":"broken"`)).objects(t)[0]; got["repeated"] != repeated {
+		if got := s.must("POST", mail+"/commit", body(`"nack":[R],"default_delay":"1s","reason":"broken \ud83d"`)).objects(t)[0]; got["repeated"] != repeated {
 			t.Errorf("commit = %v, want repeated to be %v", got, repeated)
 		}
 	}
-	if got := s.must("GET", fmt.Sprint(mail, "/jobs/", job["id"]), "").objects(t)[0]; got["state"] != "dead" || got["reason"] != "broken" {
+	if got := s.must("GET", fmt.Sprint(mail, "/jobs/", job["id"]), "").objects(t)[0]; got["state"] != "dead" || got["reason"] != "broken \ufffd" {
 		t.Errorf("the job is %v", got)
 	}
 	if got := s.must("GET", "/v1/topics/failures/records?last=5", "").text; strings.Count(got, `"failed"`) != 1 {
