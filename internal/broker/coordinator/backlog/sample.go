@@ -22,11 +22,11 @@ type sample struct {
 	// records counts all records, and due those that were due when they were added.
 	records, due uint64
 	// keys holds the due time of the first due record of each key in an ordered queue, and repeats counts the further ones.
-	// otherSince is the earliest due time of the remaining due records. tooManyKeys is set if those may share keys.
-	keys        map[uint64]ident.Timestamp
-	repeats     uint64
-	otherSince  ident.Timestamp
-	tooManyKeys bool
+	// otherSince is the earliest due time of the remaining due records. Those that have a key are in otherKeys.
+	keys       map[uint64]ident.Timestamp
+	repeats    uint64
+	otherSince ident.Timestamp
+	otherKeys  keySketch
 	// later is a histogram of the other records' due times.
 	later map[int]span
 }
@@ -64,7 +64,9 @@ func (s *sample) addDue(due ident.Timestamp, key []byte) {
 	case chained && len(s.keys) < maxSampleKeys:
 		s.keys[hash] = due
 	default:
-		s.otherSince, s.tooManyKeys = Earlier(s.otherSince, due), s.tooManyKeys || chained
+		if s.otherSince = Earlier(s.otherSince, due); chained {
+			s.otherKeys.add(hash)
+		}
 	}
 }
 
@@ -78,7 +80,7 @@ func bucketOf(wait uint64) int {
 func (s *sample) counts(now ident.Timestamp, lookUp HeldKeys) rq.Counts {
 	keys := slices.Sorted(maps.Keys(s.keys))
 	held, exact := lookUp(keys)
-	c := rq.Counts{Blocked: s.repeats, Since: s.otherSince, Estimated: s.tooManyKeys || !exact}
+	c := rq.Counts{Blocked: s.repeats + s.otherKeys.repeats(), Since: s.otherSince, Estimated: s.otherKeys.records > 0 || !exact}
 	for i, key := range keys {
 		if held[i] {
 			c.Blocked++

@@ -60,3 +60,16 @@ func TestScanCacheIsBounded(t *testing.T) {
 		t.Errorf("the cache has %d scans, want %d", len(c.scans), maxScans)
 	}
 }
+
+func TestSampleEstimatesReadyJobsOfManyKeys(t *testing.T) {
+	for _, c := range []struct{ keys, records, ready int }{{2000, 20_000, 2000}, {40_000, 200_000, 40_000}, {30_000, 30_000, 30_000}} {
+		s := newSample(true, day)
+		for i := range c.records {
+			s.add(day, 0, []byte(strconv.Itoa(i%c.keys)))
+		}
+		got := s.counts(day, noKey)
+		if ready := int(got.Ready); ready < c.ready*95/100 || ready > c.ready*105/100 || int(got.Ready+got.Blocked) != c.records || !got.Estimated {
+			t.Errorf("%d records of %d keys: got %+v, want about %d ready", c.records, c.keys, got, c.ready)
+		}
+	}
+}
