@@ -206,7 +206,7 @@ func (s *sim) peek(store int) Stored {
 	if err != nil {
 		s.failf("store %d: %v", store, err)
 	}
-	return Stored{v, s.stores[store].version}
+	return Stored{Value: v, Version: s.stores[store].version}
 }
 
 func (s *sim) read(store int) Stored {
