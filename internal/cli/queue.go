@@ -167,7 +167,7 @@ func (a *app) queueRejectCommand() *cobra.Command {
 }
 
 func reasonVar(cmd *cobra.Command, reason *string) {
-	cmd.Flags().StringVar(reason, "reason", "", "reason to store with records that become dead letters")
+	cmd.Flags().StringVar(reason, "reason", "", "error to store with each job, and with its dead letter")
 }
 
 func (a *app) queueExtendCommand() *cobra.Command {

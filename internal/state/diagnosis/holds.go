@@ -35,7 +35,7 @@ func unlessLimited(reader readerName, q QueueState, r Result) Result {
 		r.Cause = ConcurrencyLimited
 		r.What = fmt.Sprintf("the queue has reached its setting %s=%s, and further records wait for a running job to end", limit, value)
 		if q.InFlight == 0 {
-			r.What += "; jobs that were claimed before a broker failed count until their leases expire"
+			r.What += "; a job that was canceled, or claimed before a broker failed, counts until its worker lets go or its lease expires"
 		}
 	}
 	return r
