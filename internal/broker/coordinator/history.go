@@ -18,6 +18,9 @@ import (
 	"github.com/quirelog/quire/internal/state/ownership"
 )
 
+// verifiedPerRound is the number of recorded readers whose existence one round checks.
+const verifiedPerRound = 64
+
 // historian drives a trend.Recorder, and implements session.Observer. It measures a reader as a listing does, from its stored
 // state. The first shard of a queue records the whole queue, and the others notify it of their changes.
 type historian struct {
@@ -116,10 +119,22 @@ func (h *historian) recordChanged() {
 	for _, m := range h.takeChangedShards() {
 		start(func(ctx context.Context) { _, _ = h.c.Handle(ctx, coord.TypeQueuePart, m) })
 	}
-	for _, key := range h.recorder.TakeDue() {
+	due := h.recorder.TakeDue()
+	for _, key := range due {
 		start(func(ctx context.Context) { h.record(ctx, []byte(key)) })
 	}
+	for _, key := range h.recorder.NextToVerify(verifiedPerRound) {
+		if !slices.Contains(due, key) {
+			start(func(ctx context.Context) { h.forgetIfDeleted(ctx, []byte(key)) })
+		}
+	}
 	_ = round.Wait() // the goroutines always return nil
+}
+
+func (h *historian) forgetIfDeleted(ctx context.Context, key []byte) {
+	if l, err := h.c.dir.LookUp(ctx, key); err == nil && l.State() == nil {
+		h.recorder.Forget(key)
+	}
 }
 
 func (h *historian) takeChangedShards() (notices []*peerpb.QueuePartRequest) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/broker/coordinator/trend"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
@@ -39,7 +40,8 @@ var noise = map[string]int{
 	// A node's Raft log takes up to twice the size of its snapshot, which includes the IDs of the last 4,096 commands.
 	"raft-bytes":    3 * 2 * 80 << 10,
 	"restart-bytes": 2 * 80 << 10,
-	"share-bytes":   8 << 10,
+	// Each of the two other nodes can keep the history of the lasting group and queue, if it has coordinated them.
+	"share-bytes": 8<<10 + 2*2*int(trend.SeriesBytes),
 	// An era sees only one or two cycles of each log, and the first also sees some logs being created.
 	"peak-segments":    30,
 	"peak-topic-bytes": 256 << 10,

@@ -8,6 +8,7 @@
 package trend
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -86,6 +87,8 @@ type Recorder struct {
 	tracks map[string]*track
 	slots  int
 	due    []string
+	// nextToVerify is the key with which NextToVerify continues.
+	nextToVerify string
 	// fullUntil is the earliest time at which a track can give way, and limited is when a reader was last left out or displaced.
 	fullUntil, limited ident.Timestamp
 }
@@ -162,6 +165,21 @@ func (r *Recorder) TakeDue() []string {
 	}
 	r.due = nil
 	return due
+}
+
+// NextToVerify returns the keys of up to n readers, going through all of them in turn. The caller must Forget those that no longer
+// exist, because a reader can be deleted on another broker, or while it is not loaded.
+func (r *Recorder) NextToVerify(n int) []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	keys := slices.Sorted(maps.Keys(r.tracks))
+	if len(keys) <= n {
+		return keys
+	}
+	i, _ := slices.BinarySearch(keys, r.nextToVerify)
+	keys = slices.Concat(keys[i:], keys[:i])
+	r.nextToVerify = keys[n]
+	return keys[:n]
 }
 
 // Add records the result of a measurement that began at the given time.
