@@ -161,7 +161,7 @@ func New(b Broker, cfg Config) *Coordinator {
 	c.queues = queues.NewService(c.env, b, c.dir, c.sessions, c.relays, c.backlog, queues.Config{
 		ReadAheadBytes: cfg.ReadAheadBytes, MaxLine: cfg.MaxLine, MaxStored: cfg.MaxStored, RestAfter: cfg.RestAfter, BusyFor: cfg.BusyFor,
 		MaxSortedLetters: cfg.MaxSortedLetters,
-		Retry: c.Handle,
+		Retry:            c.Handle,
 	})
 	c.services = map[directory.Kind]service{directory.Group: c.groups, directory.Queue: c.queues}
 	for kind, s := range c.services {

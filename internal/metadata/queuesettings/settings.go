@@ -32,7 +32,9 @@ const (
 )
 
 // Names returns the names of all settings in documentation order.
-func Names() []string { return []string{MaxAttempts, Order, Backoff, MaxBackoff, MaxRate, MaxConcurrency} }
+func Names() []string {
+	return []string{MaxAttempts, Order, Backoff, MaxBackoff, MaxRate, MaxConcurrency}
+}
 
 // Default returns the settings of a new queue.
 func Default() queue.Settings { return queue.Settings{MaxAttempts: queue.DefaultAttempts} }
