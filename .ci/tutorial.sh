@@ -6,16 +6,16 @@ declare scratch # each stage sets it
 
 # check_tutorial LANGUAGE... needs QUIRE, and Python's tools on PATH.
 check_tutorial() {
-	local language
+	local language root=$PWD
 	for language in "$@"; do
 		echo "the tutorial in $language"
-		follow_tutorial "$language" "$PWD"
+		follow_tutorial "$language"
 	done
 }
 
-# follow_tutorial LANGUAGE ROOT calls prepare_LANGUAGE, which installs the client, runs the page's test and sets worker.
+# follow_tutorial LANGUAGE calls prepare_LANGUAGE, which installs the client, runs the page's test and sets worker.
 follow_tutorial() (
-	local root=$2 worker=() pids=() listen http id
+	local worker=() pids=() listen http id
 	mkdir "$scratch/$1" && cd "$scratch/$1" || exit
 	trap 'kill "${pids[@]}" 2>/dev/null || true' EXIT
 	extract_files quire.topics.yaml
