@@ -73,7 +73,8 @@ func kafkaTrimWorkload(w *world) {
 				return err
 			}
 		}
-		if int(sum) != len(m.acked) || int(sum) != m.sent {
+		// A client can give up on a record, for example if a broker crashes during its handshake.
+		if int(sum) < len(m.acked) || int(sum) > m.sent {
 			return fmt.Errorf("the ends add up to %d; %d records were sent and %d acknowledged", sum, m.sent, len(m.acked))
 		}
 		return nil
