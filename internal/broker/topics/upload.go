@@ -41,8 +41,6 @@ type Upload struct {
 	// Duplicate tells for each of them whether it was already in the log.
 	IDs       []string
 	Duplicate []bool
-	// Duplicates counts the acknowledged records that were already in the log.
-	Duplicates int
 	// received holds the IDs of the current batch.
 	received []sequencedID
 }
@@ -64,15 +62,6 @@ type uploadPart struct {
 	batch []byte
 	res   leader.Result
 	err   error
-}
-
-// duplicates returns how many records of an acknowledged portion were already in the log.
-func (p *uploadPart) duplicates() int {
-	var in batch.Reader
-	if p.res.Duplicate && in.Reset(p.batch) == nil {
-		return int(in.Header().Count)
-	}
-	return len(p.res.Dropped)
 }
 
 // Append returns once all records of a batch are in the log. After an error the upload must stop; the
@@ -169,7 +158,7 @@ func (u *Upload) handleOutcome(p *uploadPart) (retry [][]byte, err error) {
 	case p.err == nil:
 		u.Appended = u.Appended || !p.res.Duplicate
 		u.ShortWindow = leader.MinShortWindow(u.ShortWindow, p.res.ShortWindow)
-		if u.Duplicates += p.duplicates(); !u.Request.WantIDs {
+		if !u.Request.WantIDs {
 			return nil, nil
 		}
 		return nil, u.receiveIDs(p)
@@ -198,7 +187,6 @@ func (u *Upload) divide(b []byte, skip []uint64) ([][]byte, error) {
 		v := in.Record()
 		_, known := slices.BinarySearch(skip, v.Sequence)
 		if known && !u.Request.WantIDs {
-			u.Duplicates++
 			continue
 		}
 		i, atCut := slices.BinarySearch(u.Cuts, u.Position(&fields, v))

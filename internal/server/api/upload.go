@@ -50,8 +50,8 @@ type Upload struct {
 	// wantIDs is UploadRequest.WantIDs, and added counts the records.
 	wantIDs bool
 	added   int
-	// countsDuplicates is set if all nodes report duplicates.
-	countsDuplicates bool
+	// reportsDuplicates is set if all nodes report duplicates.
+	reportsDuplicates bool
 	// firstSequence is the producer sequence number of the record on the first line of the input.
 	firstSequence uint64
 
@@ -67,10 +67,9 @@ type UploadResult struct {
 	Records int
 	// IDs holds the IDs of those records, if they were requested.
 	IDs []string
-	// Duplicate has a flag for each ID, and Duplicates counts the records that were already in the log. They are not set while
-	// some node would not report duplicates.
-	Duplicate  []bool
-	Duplicates int
+	// Duplicate tells for each ID whether its record was already in the log. It is not set while some node
+	// would not report duplicates.
+	Duplicate []bool
 	// FailedLine is the first line of the batch that was rejected, or 0.
 	FailedLine int
 	// Repeated is set if all records were duplicates. ShortWindow is the effective deduplication window if
@@ -95,7 +94,7 @@ func (l Log) Upload(ctx context.Context, req UploadRequest) (*Upload, error) {
 		return nil, err
 	}
 	u := &Upload{s: s, sent: make(chan error, 1), maxValue: int(topic.Settings.MaxValueBytes), firstSequence: 1, wantIDs: req.WantIDs}
-	u.countsDuplicates = l.reportsDuplicates()
+	u.reportsDuplicates = l.reportsDuplicates()
 	routes := leader.RoutesOf(topic)
 	u.sender = topics.Upload{
 		Request: topics.ProduceRequest{Topic: req.Topic, WantIDs: req.WantIDs}, Produce: s.produce, Cuts: leader.Cuts(topic), Position: routes.SequencedPosition,
@@ -148,8 +147,8 @@ func (u *Upload) Close() (UploadResult, error) {
 	err := <-u.sent
 	builders.Put(u.queue.builder)
 	u.result.Repeated, u.result.ShortWindow = u.result.Records > 0 && !u.sender.Appended, u.sender.ShortWindow
-	if u.result.IDs = u.sender.IDs; u.countsDuplicates {
-		u.result.Duplicate, u.result.Duplicates = append([]bool{}, u.sender.Duplicate...), u.sender.Duplicates
+	if u.result.IDs = u.sender.IDs; u.reportsDuplicates {
+		u.result.Duplicate = append([]bool{}, u.sender.Duplicate...)
 	}
 	return u.result, err
 }

@@ -96,16 +96,16 @@ func TestAppendReportsDuplicates(t *testing.T) {
 	for _, c := range []struct {
 		query, body, key, want string
 	}{
-		{"?ids=true", lines(1, 2, 3), "", "[false false false] <nil>"},
-		{"?ids=true", lines(4, 3, 5, 1, 5), "", "[false true false true true] 3"},
-		{"", lines(6, 1, 2), "", "<nil> 2"},
-		{"", lines(7, 8), "u", "<nil> <nil>"},
-		{"", lines(7, 8, 9, 10, 11), "u", "<nil> 2"},
-		{"?ids=true", lines(12, 13), "v", "[false false] <nil>"},
-		{"?ids=true", lines(12, 13, 14, 1), "v", "[true true false true] 3"},
+		{"?ids=true", lines(1, 2, 3), "", "[false false false]"},
+		{"?ids=true", lines(4, 3, 5, 1, 5), "", "[false true false true true]"},
+		{"", lines(6, 1, 2), "", "<nil>"},
+		{"", lines(7, 8), "u", "<nil>"},
+		{"", lines(7, 8, 9, 10, 11), "u", "<nil>"},
+		{"?ids=true", lines(12, 13), "v", "[false false]"},
+		{"?ids=true", lines(12, 13, 14, 1), "v", "[true true false true]"},
 	} {
 		got := s.must("POST", records+c.query, c.body, "Content-Type", linesType, "Idempotency-Key", c.key).objects(t)[0]
-		if text := fmt.Sprint(got["duplicate"], " ", got["duplicates"]); text != c.want {
+		if text := fmt.Sprint(got["duplicate"]); text != c.want {
 			t.Errorf("upload of\n%s: got %s, want %s", c.body, text, c.want)
 		}
 	}

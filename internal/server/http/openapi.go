@@ -30,8 +30,7 @@ type (
 		ID         string   `json:"id,omitempty"`
 		IDs        []string `json:"ids,omitempty"`
 		// Duplicate is a boolean for one record, and a list of them for an upload.
-		Duplicate  any `json:"duplicate,omitempty"`
-		Duplicates int `json:"duplicates,omitempty"`
+		Duplicate any `json:"duplicate,omitempty"`
 	}
 	versionResponse struct {
 		Version string `json:"version"`

@@ -93,9 +93,6 @@ func (q *request) appendLines() error {
 		flags, _ := json.Marshal(res.Duplicate) // booleans always encode
 		body = append(append(body, `,"duplicate":`...), flags...)
 	}
-	if res.Duplicates > 0 {
-		body = fmt.Appendf(body, `,"duplicates":%d`, res.Duplicates)
-	}
 	return q.writeJSONBytes(append(appendWindowWarning(body, res.ShortWindow), '}', '\n'))
 }
 

@@ -70,14 +70,12 @@ func TestUploadRetryIsDeduplicatedAcrossSplitsAndMerges(t *testing.T) {
 	for i, identity := range [][]string{{"Idempotency-Key", "import"}, {"Producer-Id", "loader", "Producer-Seq", "40"}} {
 		topic := fmt.Sprint("t", i)
 		s.create(topic, catalog.Log, nil)
-		stored := 0
 		for _, step := range []struct {
 			lines int
 			then  string
 		}{{3, "split"}, {10_000, "split"}, {9000, "merge"}, {30_000, "split"}, {30_000, "merge"}, {30_001, "split"}} {
 			r := s.must("POST", "/v1/topics/"+topic+"/records", numberedLines(step.lines), append(identity, "Content-Type", linesType)...)
-			want := fmt.Sprintf(`{"records":%d,"duplicates":%d}`+"\n", step.lines, min(stored, step.lines))
-			if want, stored = strings.Replace(want, `,"duplicates":0`, "", 1), max(stored, step.lines); r.text != want {
+			if want := fmt.Sprintf(`{"records":%d}`+"\n", step.lines); r.text != want {
 				t.Fatalf("%s: the response is %q, want %q", identity[0], r.text, want)
 			}
 			s.must("POST", "/v1/topics/"+topic+"/"+step.then, "")
