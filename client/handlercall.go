@@ -15,22 +15,19 @@ import (
 // returned but passed to finish: by that goroutine or, if the handler is abandoned, by the goroutine of a timer.
 type handlerCall struct {
 	w      *worker
-	ctx    context.Context
-	cancel context.CancelFunc
-	began  time.Time
+	ctx    lazyContext
 	finish func(error)
 	// stopped is set if the worker's shutdown has canceled the handler, and finished once finish is called.
 	stopped, finished atomic.Bool
+	// older and newer belong to runningCalls.
+	older, newer *handlerCall
 }
 
 // newCall returns a call whose context is derived from parent. The caller must run it.
 func (w *worker) newCall(parent context.Context, finish func(error)) *handlerCall {
-	c := &handlerCall{w: w, finish: finish}
+	c := &handlerCall{w: w, finish: finish, ctx: lazyContext{parent: parent, cause: w.timedOut}}
 	if w.cfg.timeout > 0 {
-		c.began = time.Now()
-		c.ctx, c.cancel = context.WithDeadlineCause(parent, c.began.Add(w.cfg.timeout), w.timedOut)
-	} else {
-		c.ctx, c.cancel = context.WithCancel(parent)
+		c.ctx.deadline = time.Now().Add(w.cfg.timeout)
 	}
 	return c
 }
@@ -45,14 +42,15 @@ func (w *worker) call(parent context.Context, handle func(context.Context) error
 
 // run calls handle, and then finish unless the handler was abandoned.
 func (c *handlerCall) run(handle func(context.Context) error) {
-	if c.w.cfg.timeout > 0 {
-		defer time.AfterFunc(max(c.w.cfg.timeout+cancelGrace, c.w.cfg.timeout), c.abandon).Stop() // the sum can overflow
+	limited := c.w.cfg.hasTimeouts()
+	if limited {
+		c.w.calls.add(c)
 	}
-	if c.w.cfg.shutdownTimeout > 0 {
-		defer context.AfterFunc(c.w.handling, c.stop)()
-	}
-	guardHandler(func() error { return handle(c.ctx) }, func(err error) {
-		if c.cancel(); c.finished.CompareAndSwap(false, true) {
+	guardHandler(func() error { return handle(&c.ctx) }, func(err error) {
+		if limited {
+			c.w.calls.remove(c)
+		}
+		if c.ctx.cancel(); c.finished.CompareAndSwap(false, true) {
 			c.finish(c.resultOf(err))
 		} else {
 			c.w.abandoned.Add(-1)
@@ -62,8 +60,8 @@ func (c *handlerCall) run(handle func(context.Context) error) {
 
 // stop cancels the handler at the worker's shutdown deadline.
 func (c *handlerCall) stop() {
-	c.stopped.Store(!c.late())
-	c.cancel()
+	c.stopped.Store(!c.ctx.expired())
+	c.ctx.cancel()
 	time.AfterFunc(cancelGrace, c.abandon)
 }
 
@@ -75,8 +73,9 @@ func (c *handlerCall) abandon() {
 	}
 }
 
-func (c *handlerCall) late() bool {
-	return c.w.cfg.timeout > 0 && time.Since(c.began) >= c.w.cfg.timeout
+// untilAbandoned returns how much longer a handler with a timeout may take to return.
+func (c *handlerCall) untilAbandoned() time.Duration {
+	return time.Until(c.ctx.deadline.Add(cancelGrace))
 }
 
 // resultOf returns the result of a call whose handler has returned err. A nil from a handler whose time is up is ignored, because
@@ -85,7 +84,7 @@ func (c *handlerCall) resultOf(err error) error {
 	switch {
 	case c.stopped.Load():
 		return errWorkerStopped
-	case !c.late():
+	case !c.ctx.expired():
 		return err
 	}
 	if _, fromClient := errors.AsType[*status.Error](err); fromClient && isWaitError(err) {

@@ -12,8 +12,7 @@ import (
 type heldJob struct {
 	Job
 	// ctx is canceled when the lease is found to have ended.
-	ctx    context.Context
-	cancel context.CancelFunc
+	ctx lazyContext
 	// settling is set once the result may have reached the queue. From then on, a refused extension proves no loss.
 	settling atomic.Bool
 	// call is the latest call of the handler. Its context is not derived from ctx, which would cost more than a short handler.
@@ -23,9 +22,9 @@ type heldJob struct {
 
 // markLost records that the lease has ended, and cancels the handler.
 func (j *heldJob) markLost() {
-	j.cancel()
+	j.ctx.cancel()
 	if c := j.call.Load(); c != nil {
-		c.cancel()
+		c.ctx.cancel()
 	}
 }
 

@@ -26,14 +26,14 @@ func (p *processor) handle(j *heldJob, pauses int) {
 		switch {
 		case !isWaitError(err):
 			p.settle(j, txs, err)
-		case p.worker.pause(j.ctx, err, pauses):
+		case p.worker.pause(&j.ctx, err, pauses):
 			go p.handle(j, pauses+1)
 		default:
 			p.settle(j, txs, errWorkerStopped)
 		}
 	})
 	if j.call.Store(call); j.ctx.Err() != nil {
-		call.cancel()
+		call.ctx.cancel()
 	}
 	call.run(func(ctx context.Context) error {
 		job := j.Job
@@ -86,7 +86,7 @@ func (p *processor) ack(receipts []string) {
 // commit commits the transaction of a handler that has succeeded. A nack or release afterwards is safe even if the
 // transaction's outcome is unknown: if it did commit, the queue refuses them.
 func (p *processor) commit(j *heldJob, txs *handlerTxs) error {
-	err := p.send(j.ctx, func(ctx context.Context) error { return p.q.Commit(asSingleCall(ctx), &txs.tx, j.Receipt) })
+	err := p.send(&j.ctx, func(ctx context.Context) error { return p.q.Commit(asSingleCall(ctx), &txs.tx, j.Receipt) })
 	switch code := status.CodeOf(err); {
 	case err == nil, code == status.StaleReceipt, p.worker.lastRequests.Err() != nil:
 		return err
@@ -110,11 +110,11 @@ func (p *processor) settleFailure(j *heldJob, txs *handlerTxs, cause error) erro
 		job := j.Job
 		job.Tx, job.FailureTx, job.LastAttempt = tx, tx, job.LastAttempt || f.Kind == FailureReject
 		p.worker.log.jobFailed(&job, cause)
-		p.callFailureHook(j.ctx, job, cause)
+		p.callFailureHook(&j.ctx, job, cause)
 		tx = tx.snapshot()
 	}
 	if !tx.empty() {
-		err := p.send(j.ctx, func(ctx context.Context) error { return p.q.CommitFailure(asSingleCall(ctx), tx, f, j.Receipt) })
+		err := p.send(&j.ctx, func(ctx context.Context) error { return p.q.CommitFailure(asSingleCall(ctx), tx, f, j.Receipt) })
 		switch code := status.CodeOf(err); {
 		case err == nil, code == status.StaleReceipt, p.worker.lastRequests.Err() != nil:
 			return err
@@ -129,7 +129,7 @@ func (p *processor) settleFailure(j *heldJob, txs *handlerTxs, cause error) erro
 			}
 		}
 	}
-	return p.send(j.ctx, func(ctx context.Context) error { return p.sendFailure(ctx, f, j.Receipt) })
+	return p.send(&j.ctx, func(ctx context.Context) error { return p.sendFailure(ctx, f, j.Receipt) })
 }
 
 // failureOf returns what a handler's error asks of the queue.

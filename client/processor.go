@@ -125,9 +125,7 @@ func (p *processor) start(claimed []Job) {
 	jobs := make([]*heldJob, len(claimed))
 	batch := &claimBatch{flush: p.ack, unstarted: jobs, receipts: make([]string, 0, len(jobs))}
 	for i := range jobs {
-		j := &heldJob{Job: claimed[i], batch: batch}
-		j.ctx, j.cancel = context.WithCancel(p.values)
-		jobs[i] = j
+		jobs[i] = &heldJob{Job: claimed[i], batch: batch, ctx: lazyContext{parent: p.values}}
 	}
 	p.held.add(jobs)
 	p.unsettled.Add(len(jobs))

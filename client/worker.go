@@ -47,13 +47,14 @@ type worker struct {
 	log *workerLog
 	// timedOut is the error of a handler that has exceeded the timeout.
 	timedOut error
-	// A worker stops in three steps. Once stopping is done, it takes no more records. Once handling is done, it cancels
+	// A worker stops in three steps. Once stopping is done, it takes no more records. At the shutdown timeout, it cancels
 	// the running handlers. Once lastRequests is done, it stops waiting for the broker. Without a shutdown timeout, only
 	// the first step happens.
-	stopping, handling, lastRequests context.Context
+	stopping, lastRequests context.Context
 	// close releases the worker's goroutine.
 	close func()
 
+	calls        *runningCalls
 	abandoned    atomic.Int64 // handlers that were given up and are still running
 	maxAbandoned int64
 }
@@ -68,7 +69,7 @@ func newWorker(ctx context.Context, cfg workerConfig, concurrency int, logAttrs 
 		return nil, invalid("shutdown timeout must not be negative, got %v", cfg.shutdownTimeout)
 	}
 	lastRequests, cancelRequests := context.WithCancel(context.WithoutCancel(ctx))
-	handling, cancelHandlers := context.WithCancel(lastRequests)
+	calls := new(runningCalls)
 	var shutdown sync.WaitGroup
 	if cfg.shutdownTimeout > 0 {
 		shutdown.Go(func() {
@@ -77,16 +78,17 @@ func newWorker(ctx context.Context, cfg workerConfig, concurrency int, logAttrs 
 			case <-lastRequests.Done():
 			}
 			tasks.Pause(lastRequests, cfg.shutdownTimeout)
-			cancelHandlers()
+			calls.stop()
 			tasks.Pause(lastRequests, cancelGrace+lastRequestTimeout)
 			cancelRequests()
 		})
 	}
 	log := &workerLog{logger: cfg.logger, attrs: logAttrs}
 	return &worker{
-		cfg: cfg, log: log, stopping: ctx, handling: handling, lastRequests: lastRequests, maxAbandoned: int64(spareAbandoned + concurrency),
+		cfg: cfg, log: log, stopping: ctx, lastRequests: lastRequests, maxAbandoned: int64(spareAbandoned + concurrency),
 		timedOut: status.NewPermanent(status.Timeout, "%w after %v", ErrHandlerTimeout, cfg.timeout),
-		close:    func() { cancelHandlers(); cancelRequests(); shutdown.Wait(); log.close() },
+		calls:    calls,
+		close:    func() { cancelRequests(); shutdown.Wait(); calls.close(); log.close() },
 	}, nil
 }
 
