@@ -358,3 +358,21 @@ func TestSnoozeBeyondLongestDelayIsRejected(t *testing.T) {
 		d.wantJob(showJob, id, "delayed")
 	})
 }
+
+func TestRepeatedCancelKeepsAttempts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		d := openCounted(t, fs)
+		id := jobSituations["retry on disk"].prepare(d)
+		for i := range 3 {
+			if i == 2 {
+				d.close()
+				d = open(t, fs)
+			}
+			job := ask[*quirev1.JobResponse](d, wire.TypeJobRequest, &quirev1.JobRequest{Topic: "t", Queue: "q", Id: id, Action: cancelJob})
+			if !job.Canceled || job.Attempts != 1 {
+				t.Errorf("cancellation %d returned %v", i+1, job)
+			}
+		}
+	})
+}

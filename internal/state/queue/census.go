@@ -92,8 +92,8 @@ func TakeCensus(s *State, now time.Duration, day ident.Timestamp, lost Loss) Cen
 	return c
 }
 
-// CountDyingAsDead counts the dying records as the dead letters that they will be. It suits the state of a queue that may not be
-// loaded: their letters are stored only when it is, which may be long after a restart.
+// CountDyingAsDead counts the dying records as the dead letters that they will be. The letters of a queue that is not
+// loaded are stored only when it is, which may be long after a restart.
 func (c *Census) CountDyingAsDead() { c.Dead, c.Dying = c.Dead+c.Dying, 0 }
 
 func (c *Census) count(r *record, at moment) {

@@ -63,6 +63,8 @@ type Overrides struct {
 	recent     deltalist.List[cancellation]
 	canceled   map[keyindex.Place]cancellation
 	lastCancel ident.Timestamp
+	// attempts has an entry for each of those whose job had been delivered.
+	attempts deltalist.List[canceledAttempts]
 	// cancels is the highest cancellation.number so far.
 	cancels uint64
 }
@@ -198,6 +200,9 @@ func (o *Overrides) forget(p keyindex.Place) {
 	if c, ok := o.canceled[p]; ok {
 		delete(o.canceled, p)
 		o.recent = o.recent.Without(c)
+		if a, ok := o.attempts.Find(canceledAttempts{place: p}); ok {
+			o.attempts = o.attempts.Without(a)
+		}
 	}
 }
 
@@ -241,6 +246,7 @@ func (s *State) ExpireOverrides(day ident.Timestamp) (changed bool) {
 		return true
 	case day.Sub(o.lastCancel) >= cancelMemory:
 		o.recent, o.canceled, o.lastCancel = deltalist.List[cancellation]{}, nil, 0
+		o.attempts = deltalist.List[canceledAttempts]{}
 	}
 	return o.unread.Len() != unread || o.recent.Len() != recent
 }

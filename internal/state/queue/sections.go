@@ -41,6 +41,7 @@ func sections() []section {
 		{tag: 9, append: appendErrors, load: loadErrors},
 		{tag: 10, append: appendHeldKeys, load: loadHeldKeys},
 		{tag: 11, append: appendFailing, load: loadFailing},
+		{tag: 12, append: appendCanceledAttempts, load: loadCanceledAttempts},
 	}
 }
 

@@ -71,3 +71,7 @@ func (q *instance) canStoreHeldKeys() bool { return q.b.Level().Has(feature.Canc
 func (svc *Service) requireFailureCommits() error {
 	return svc.b.Level().Require(feature.FailureCommits, "committing effects with a nack, reject or snooze")
 }
+
+// canStoreCanceledAttempts reports whether all nodes can read the attempts of canceled jobs. Without that, only the response to
+// the cancellation has them.
+func (q *instance) canStoreCanceledAttempts() bool { return q.b.Level().Has(feature.CanceledKeys) }

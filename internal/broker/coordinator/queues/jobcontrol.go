@@ -267,11 +267,14 @@ func (jc *jobControl) decide(r *jobRequest, seen *sighting) (*quirev1.JobRespons
 		if jc.cancel(r.Place); r.missing != nil {
 			q.state.Overrides.RememberID(r.Place, r.Id)
 		}
+		if q.canStoreCanceledAttempts() {
+			q.state.Overrides.RememberAttempts(r.Place, job.Attempts)
+		}
 	} else {
 		jc.run(r.Place)
 	}
 	out, err := jc.describe(r, seen)
-	if err == nil && out.Canceled {
+	if err == nil && out.Canceled && open {
 		out.Attempts = job.Attempts
 	}
 	return out, err
@@ -322,7 +325,10 @@ func (jc *jobControl) describe(r *jobRequest, seen *sighting) (*quirev1.JobRespo
 		}
 	case unread || q.state.Overrides.WasCanceled(r.Place):
 		consumer, until := q.state.CanceledLease(q.now(), now, r.Place)
-		return &quirev1.JobResponse{State: quirev1.JobResponse_STATE_DONE, Canceled: true, Consumer: consumer, LeaseEndsUs: int64(until)}, nil
+		return &quirev1.JobResponse{
+			State: quirev1.JobResponse_STATE_DONE, Canceled: true, Attempts: q.state.Overrides.Attempts(r.Place),
+			Consumer: consumer, LeaseEndsUs: int64(until),
+		}, nil
 	default:
 		return &quirev1.JobResponse{}, nil
 	}
