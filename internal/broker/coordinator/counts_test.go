@@ -350,3 +350,28 @@ func TestJobRejectedJustBeforeStopIsListedAsDead(t *testing.T) {
 		}
 	})
 }
+
+func TestFirstCountOfIdleQueueFindsDelayedJobsBehindReadyOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := openCounted(t, vfs.NewMem())
+		d.manyLater(30_000, 0)
+		d.manyLater(5, time.Hour)
+		d.wantCounts(jobCounts{ready: 30_000, delayed: 5})
+	})
+}
+
+func TestUnstoredDeadLetterIsListedAsDescribed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := openCounted(t, vfs.NewMem())
+		d.produce("t", "a")
+		quota := d.fillQuota()
+		d.settle(quirev1.SettleRequest_VERDICT_REJECT, d.await(1)...)
+		synctest.Wait()
+		for _, depth := range []uint64{1, 0} {
+			quota.full.Store(depth == 1)
+			if listed, q := d.listed(true), d.describe(); listed.Lag.GetRecords() != depth || q.Depth != depth || q.Dead != 1-depth {
+				t.Errorf("listed as %v and described as %v, want a depth of %d", listed, q, depth)
+			}
+		}
+	})
+}

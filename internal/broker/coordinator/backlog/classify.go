@@ -40,6 +40,8 @@ type UnreadJobs struct {
 	Lag     logreader.Lag
 	Ordered bool
 	Held    HeldKeys
+	// Busy reports whether workers are moving From, so that a long scan could not be resumed.
+	Busy func() bool
 	// OmitsHeldKeys is set if Lag includes blocked records that a fetch at From does not return.
 	OmitsHeldKeys bool
 	// Overrides lists the records that are canceled, or whose delay no longer applies.
@@ -74,9 +76,12 @@ func (m *Meter) Classify(ctx context.Context, u *UnreadJobs, now ident.Timestamp
 	}
 	s.sample.now = max(s.sample.now, now)
 	atEnd := false
-	for reads := 0; !atEnd && reads < maxScanReads && s.dueBytes < maxScanDueBytes; reads++ {
+	for reads := 0; reads < maxScanReads && s.dueBytes < maxScanDueBytes; reads++ {
 		var err error
-		if atEnd, err = s.read(ctx, m.b, u); err != nil || fresh && s.sample.due == s.sample.records && s.sample.due > 0 {
+		if atEnd, err = s.read(ctx, m.b, u); err != nil || atEnd {
+			break
+		}
+		if fresh && s.sample.due == s.sample.records && s.sample.due > 0 && u.Busy() {
 			break
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -36,17 +37,24 @@ type jobCounter struct {
 	// generation is the queue's rq.Control.Generation.
 	generation uint64
 	shards     []rq.Census
+	// busy reports whether the queue has leases.
+	busy func() bool
 }
 
 // CountJobs returns the numbers of a queue, given its stored position and the lag of that. It does not load the queue.
 func (svc *Service) CountJobs(ctx context.Context, key []byte, topic string, p *backlog.Position, unread logreader.Lag) rq.Totals {
-	jc := jobCounter{svc, key, topic, p.Generation, p.Shards}
+	jc := jobCounter{svc: svc, key: key, topic: topic, generation: p.Generation, shards: p.Shards}
+	askLeases := sync.OnceValues(func() (uint64, bool) { return jc.askLeases(ctx) })
+	jc.busy = func() bool {
+		leases, _ := askLeases()
+		return leases > 0
+	}
 	onDisk := jc.count(ctx, unread)
 	t := rq.Tally(p.Shards, onDisk, 0)
 	if t.Due() == 0 {
 		return t
 	}
-	leases, ok := jc.askLeases(ctx)
+	leases, ok := askLeases()
 	onDisk.Estimated = onDisk.Estimated || !ok
 	t = rq.Tally(p.Shards, onDisk, leases)
 	t.Since = cmp.Or(t.Since, p.StoredAt) // a job whose time is unknown was most likely due by then
@@ -170,7 +178,7 @@ func (jc *jobCounter) countUnread(ctx context.Context, now ident.Timestamp, lag 
 	first := &jc.shards[0]
 	u := backlog.UnreadJobs{Topic: jc.topic, From: first.Unread.From, Lag: lag, Ordered: first.Ordered, OmitsHeldKeys: first.OmitsHeldKeys}
 	u.Held = func(keys []uint64) ([]bool, bool) { return jc.heldKeys(ctx, keys) }
-	u.Overrides = map[keyindex.Place]rq.Override{}
+	u.Overrides, u.Busy = map[keyindex.Place]rq.Override{}, jc.busy
 	canceled := uint64(0)
 	for i := range jc.shards {
 		s := &jc.shards[i]

@@ -29,6 +29,11 @@ type describer struct {
 // describe returns the description of the whole queue.
 func (ds *describer) describe(ctx context.Context) (*quirev1.DescribeQueueResponse, error) {
 	q := ds.q
+	storing, cancel := countStep(ctx)
+	defer cancel()
+	if err := ds.toDead.await(storing); err != nil { // so that the letters that it counts are normally stored
+		return nil, err
+	}
 	out, p, err := ds.describeParts(ctx)
 	if err != nil {
 		return nil, err
@@ -41,7 +46,7 @@ func (ds *describer) describe(ctx context.Context) (*quirev1.DescribeQueueRespon
 	if err != nil {
 		return nil, err
 	}
-	jc := jobCounter{q.svc, q.key, q.topic, p.Generation, p.Shards}
+	jc := jobCounter{q.svc, q.key, q.topic, p.Generation, p.Shards, func() bool { return out.InFlight > 0 }}
 	t := rq.Tally(p.Shards, jc.count(ctx, lag), out.InFlight)
 	out.Depth, out.Delayed, out.Missed, out.Dead = t.Depth, t.Waiting(), t.Missed, t.Dead
 	out.Counts, out.OldestUs, out.Retention = CountsMessage(t.Counts), int64(t.Since), ds.retentionRisk(ctx, &p, lag.Oldest)

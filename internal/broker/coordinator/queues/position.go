@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/state/keyindex"
 	rq "github.com/quirelog/quire/internal/state/queue"
+	"github.com/quirelog/quire/status"
 )
 
 // surveyor builds the position of a queue from the states of its shards, each of which is loaded or stored. Acknowledgements are
@@ -42,9 +43,7 @@ func (svc *Service) Position(ctx context.Context, key, state []byte) (backlog.Po
 	topic, _ := svc.b.TopicName(ident.TopicID(key[1:]))
 	sv := svc.newSurveyor(topic)
 	sv.addStored(parts)
-	for i := range sv.shards {
-		sv.shards[i].census.CountDyingAsDead()
-	}
+	sv.countDying(ctx)
 	p := sv.position(ctx)
 	p.Paused, p.Generation, p.StoredAt = parts[0].Paused, parts[0].Generation, parts[0].StoredAt
 	return p, nil
@@ -64,6 +63,7 @@ func (ds *describer) position(ctx context.Context) (backlog.Position, error) {
 		}
 		sv.addStored(parts[1:])
 	}
+	sv.countDying(ctx)
 	p := sv.position(ctx)
 	p.Generation = q.keys.generation
 	return p, nil
@@ -88,6 +88,21 @@ func (sv *surveyor) addStored(parts []*rq.State) {
 
 func (sv *surveyor) add(s *rq.State, now time.Duration, day ident.Timestamp, lost rq.Loss) {
 	sv.shards = append(sv.shards, shardSnapshot{rq.TakeCensus(s, now, day, lost), s.Skipped(), s.LogLocations()})
+}
+
+// countDying counts the jobs whose dead letters are not stored yet as dead, unless the storage quota keeps them in the queue.
+func (sv *surveyor) countDying(ctx context.Context) {
+	if !slices.ContainsFunc(sv.shards, func(s shardSnapshot) bool { return s.census.Dying > 0 }) {
+		return
+	}
+	ctx, cancel := countStep(ctx)
+	defer cancel()
+	if status.CodeOf(sv.svc.env.Quotas.ReserveStorage(ctx, sv.topic, 0, sv.shards[0].census.Ordered)) == status.Quota {
+		return
+	}
+	for i := range sv.shards {
+		sv.shards[i].census.CountDyingAsDead()
+	}
 }
 
 // position combines the shards. It may read the log, to find what is left of the records that an ordered queue has skipped.
