@@ -122,6 +122,10 @@ func (a *app) deadLetterActionCommand(action deadAction) *cobra.Command {
 		}
 		return a.withPagedClient(ctx, func(c *client.Client) error {
 			q := c.Queue(args[0], args[1])
+			var err error
+			if *reason, err = resolveDeadReason(ctx, q, *reason); err != nil {
+				return err
+			}
 			if a.willAsk(*yes) {
 				loss, err := chosen.describe(ctx, q)
 				if err == nil {

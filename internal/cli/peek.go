@@ -53,7 +53,7 @@ func (a *app) jobListCommand() *cobra.Command {
 		}
 		return a.listJobs(ctx, args, *state, true, func(q *client.Queue, ctx context.Context) iter.Seq2[client.PeekedJob, error] {
 			if cmd.Flags().Changed("reason") {
-				return q.JobsWithReason(ctx, client.ListState(*state), *reason)
+				return jobsWithReason(ctx, q, client.ListState(*state), *reason)
 			}
 			return q.Jobs(ctx, client.ListState(*state))
 		})
