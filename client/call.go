@@ -172,7 +172,7 @@ func (call *call) roundTrip(ctx context.Context, cn *conn) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if call.traits.LongPoll {
+	if call.traits.LongPoll || call.row.Type == wire.TypeClaimRequest { // a claim that does not wait leases jobs too
 		ctx = responseContext(ctx)
 	}
 	if cn.await(ctx, r) {

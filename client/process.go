@@ -91,8 +91,8 @@ const (
 //
 // When ctx is done, Process stops claiming records, releases the jobs that are pausing or that a claim in flight returns,
 // waits for the running handlers and returns nil. It returns an error if claiming fails permanently, for example because the
-// topic was deleted, or if too many abandoned handlers are still running. It also does so, and releases the job, if a
-// transaction names a topic that is missing, forbidden or of the wrong type, or the broker does not support transactions.
+// topic or the queue was deleted, or if too many abandoned handlers are still running. It also does so, and releases the job,
+// if a transaction names a topic that is missing, forbidden or of the wrong type, or the broker does not support transactions.
 func (q *Queue) Process(ctx context.Context, handle func(context.Context, Job) error, opts ...ProcessOption) error {
 	cfg := claim{lease: defaultLease, wait: processWait, workers: 1}
 	for _, o := range opts {

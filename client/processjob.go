@@ -94,13 +94,18 @@ func (p *processor) commit(j *heldJob, txs *handlerTxs) error {
 		p.worker.log.jobError(slog.LevelDebug, "quire: the condition of a job's transaction failed", &j.Job, err)
 		return nil
 	case isSetupError(err):
-		p.worker.log.jobError(slog.LevelError, "quire: a transaction was rejected, so the worker stops and releases its job", &j.Job, err)
-		p.fail(err) // first, so that this worker does not get the job again
-		return p.release(j.Receipt)
+		return p.stopForSetup(j, err)
 	case isWaitError(err):
 		return p.release(j.Receipt)
 	}
 	return p.settleFailure(j, txs, err)
+}
+
+// stopForSetup stops the worker and releases a job whose transaction was rejected as every other one would be.
+func (p *processor) stopForSetup(j *heldJob, err error) error {
+	p.worker.log.jobError(slog.LevelError, "quire: a transaction was rejected, so the worker stops and releases its job", &j.Job, err)
+	p.fail(err) // first, so that this worker does not get the job again
+	return p.release(j.Receipt)
 }
 
 // settleFailure nacks, rejects or snoozes a job according to its error, together with the effects of its FailureTx.
@@ -122,14 +127,27 @@ func (p *processor) settleFailure(j *heldJob, txs *handlerTxs, cause error) erro
 			return p.release(j.Receipt) // the attempt is repeated, so that the failure does not lose its effects
 		case code == status.Unknown: // the lease has ended, so a plain failure would be refused too
 			return err
+		case isSetupError(err) && code != status.NotSupported: // workers keep running during an upgrade
+			return p.stopForSetup(j, err)
 		default:
 			p.worker.log.jobError(slog.LevelError, "quire: a job's failure transaction was rejected, so its effects are discarded", &j.Job, err)
 			if code == status.ConditionFailed { // the queue has applied the failure itself
 				return nil
 			}
+			f = withRejection(f, err, j.Attempt)
 		}
 	}
 	return p.send(&j.ctx, func(ctx context.Context) error { return p.sendFailure(ctx, f, j.Receipt) })
+}
+
+// withRejection returns the failure that replaces f after its effects were rejected. A snooze becomes a nack, because only
+// a failed attempt leaves an error on the job. The rejection comes first, so that truncation keeps it.
+func withRejection(f Failure, rejection error, attempt int) Failure {
+	if f.Kind == FailureSnooze {
+		f = failureOf(errors.New("snoozed"), attempt)
+	}
+	f.Reason = "the failure transaction was rejected (" + reasonOf(rejection) + "): " + f.Reason
+	return f
 }
 
 // failureOf returns what a handler's error asks of the queue.

@@ -179,15 +179,15 @@ func TestFailureTxCommitsWithEachKindOfFailure(t *testing.T) {
 	})
 }
 
-func TestRejectedFailureTxKeepsReasonOfJob(t *testing.T) {
+func TestFailureTxForMissingTopicStopsWorkerAndKeepsJob(t *testing.T) {
 	testGroup(t, 1, func(t *testing.T, f *groupFixture) {
 		q := f.queueWithOneAttempt()
 		err := q.Process(stopAfter(t, 5*time.Second), func(_ context.Context, job client.Job) error {
 			job.FailureTx.Append("missing", job.Record)
 			return errors.New("status 500")
 		}, quiet)
-		if dead, _ := client.Collect(q.DeadLetters(t.Context())); err != nil || len(dead) != 1 || dead[0].Reason != "status 500" {
-			t.Errorf("Process = %v with the dead letters %+v", err, dead)
+		if jobs, _ := q.Claim(t.Context(), 1); status.CodeOf(err) != status.TopicNotFound || len(jobs) != 1 || jobs[0].Attempt != 1 {
+			t.Errorf("Process = %v and left the jobs %+v", err, jobs)
 		}
 	})
 }

@@ -78,13 +78,22 @@ func (p *processor) fail(err error) {
 
 // claimJobs claims jobs for idle workers until ctx is done.
 func (p *processor) claimJobs(ctx context.Context, workerID string) error {
-	opts := []ClaimOption{ClaimLease(p.cfg.lease), ClaimMaxWait(p.cfg.wait), ClaimConsumer(p.cfg.consumer), ClaimWorker(workerID)}
+	opts := []ClaimOption{ClaimLease(p.cfg.lease), ClaimConsumer(p.cfg.consumer), ClaimWorker(workerID)}
+	// Only the first claim may create the queue, and it does not wait. A claim that outlived a deletion would create the queue
+	// again, and finished jobs would run again.
+	opened := false
+	opts = append(opts, func(c *claim) {
+		if opened {
+			c.existing, c.wait = true, p.cfg.wait
+		}
+	})
 	for {
 		capacity, held := p.held.awaitCapacity(ctx)
 		if capacity == 0 {
 			return nil
 		}
 		jobs, err := p.q.Claim(ctx, capacity, opts...)
+		opened = opened || err == nil
 		switch {
 		case ctx.Err() != nil:
 			p.releaseUnstarted(jobs)

@@ -56,7 +56,7 @@ type Job struct {
 	Tx *Tx `json:"-"`
 	// FailureTx collects effects that Process commits together with the nack, reject or snooze that ends this attempt, also
 	// after a panic or timeout. They are discarded if the job succeeds, is released or loses its lease. If the broker rejects
-	// them, as it does before feature level 10, that is logged and the attempt ends without them. It is nil like Tx.
+	// them, the worker stops or the attempt fails as for Tx, and the job's error has both causes. It is nil like Tx.
 	FailureTx *Tx `json:"-"`
 
 	queue *Queue // the queue that delivered the job, or nil
@@ -76,6 +76,7 @@ type claim struct {
 	workerID    string
 	worker      workerConfig
 	untilIdle   bool
+	existing    bool
 	onFailure   *func(context.Context, Job, error) // a pointer keeps the struct comparable
 }
 
@@ -141,7 +142,7 @@ func (q *Queue) Claim(ctx context.Context, n int, opts ...ClaimOption) ([]Job, e
 	}
 	m := &quirev1.ClaimRequest{
 		Topic: q.topic, Queue: q.name, Max: uint32(n), LeaseMs: millis(cfg.lease), WaitMs: uint32(min(millis(cfg.wait), 1<<31)),
-		Consumer: cmp.Or(cfg.consumer, defaultConsumer()), Worker: cfg.workerID,
+		Consumer: cmp.Or(cfg.consumer, defaultConsumer()), Worker: cfg.workerID, Existing: cfg.existing,
 	}
 	var res quirev1.ClaimResponse
 	what, until := "claiming from queue "+q.name+" of "+q.topic, time.Now().Add(cfg.wait)

@@ -178,6 +178,8 @@ class Processor:
 
     def on_error(self, error, job):
         self.failures.append({"value": value_of(job), "attempt": job.attempt, "message": str(error)})
+        if str(error).startswith("report to "):
+            job.failure_tx.append(str(error).removeprefix("report to "), "reported")
 
     def middleware(self, name):
         @contextlib.contextmanager

@@ -259,7 +259,7 @@ def test_older_broker_gets_default_delay_as_delay(mock, work):
     ("rejection", "reported", "requests"),
     [
         (problem("invalid_argument", 'invalid request body: json: unknown field "nack"'), ["not_supported"], 2),
-        (problem("topic_not_found"), ["topic_not_found"], 2),
+        (problem("invalid_argument"), ["invalid_argument"], 2),
         (problem("condition_failed"), [], 1),
     ],
 )

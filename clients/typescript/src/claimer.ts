@@ -22,6 +22,11 @@ export class Claimer {
 	readonly #consumer: string | undefined;
 	readonly #names = new BrokerFeature();
 	readonly #workerIds = new BrokerFeature();
+	/**
+	 * The workers that have seen the queue. Only a worker's first claim may create it, and that one does not wait. A claim that
+	 * outlived a deletion would create the queue again, and finished jobs would run again.
+	 */
+	readonly #opened = new WeakSet<Worker>();
 
 	constructor(connection: Connection, path: string, consumer: string | undefined) {
 		this.#connection = connection;
@@ -48,8 +53,11 @@ export class Claimer {
 			const cancel = new AbortController();
 			const unsubscribe = onAbort(worker.stopping, () => void this.#end(worker, cancel));
 			try {
-				const query = { max, consumer: this.#consumer ? this.#consumer : defaultWorkerName(), worker: worker.id };
-				return await this.#send(query, lease, { ...limits, signal: cancel.signal, stopRetries: worker.stopping });
+				const opened = this.#opened.has(worker);
+				const query = { max, consumer: this.#consumer ? this.#consumer : defaultWorkerName(), worker: worker.id, existing: opened ? 'true' : undefined };
+				const lines = await this.#send(query, lease, { ...limits, wait: opened ? pollWait : 0, signal: cancel.signal, stopRetries: worker.stopping });
+				this.#opened.add(worker);
+				return lines;
 			} finally {
 				unsubscribe();
 				cancel.abort();

@@ -73,8 +73,8 @@ export class Job extends QuireRecord {
 
 	/**
 	 * Collects effects that are committed with the nack, reject or snooze that ends this attempt, also after a timeout. An
-	 * acknowledgement or a release discards them. If the broker rejects them, the attempt ends without them, and the
-	 * rejection is reported as an error. It needs feature level 10.
+	 * acknowledgement or a release discards them. If the broker rejects them, the worker stops or the attempt fails
+	 * as for `tx`, and the job's error has both causes. It needs feature level 10.
 	 */
 	get failureTx(): Transaction {
 		return (this.#failureTx = this.#open(this.#failureTx));

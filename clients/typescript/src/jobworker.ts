@@ -14,10 +14,10 @@ export interface JobWorkerOptions extends Pick<ProcessOptions, 'shutdownTimeout'
 	/** Wraps every handler. The first middleware is the outermost. */
 	middleware?: Middleware[];
 	/**
-	 * Called after a job has failed, or could not be settled, in addition to the warning in the log. It gets jobs whose payload
-	 * does not decode too. If it throws, the worker stops.
+	 * Called when an attempt fails, before the queue is told, so it can add to `job.failureTx`. It has a handler's time limit. It
+	 * also gets jobs that do not decode or could not be settled. The warning is logged too. If it throws, the worker stops.
 	 */
-	onError?: (error: unknown, job: Job, source: { topic: string; queue: string }) => void;
+	onError?: (error: unknown, job: Job, source: { topic: string; queue: string }) => unknown;
 }
 
 /** The options of one queue's handler. */
@@ -96,6 +96,6 @@ export class JobWorker {
 			onError: (error: unknown, job: Job) => onError?.(error, job, { topic, queue }),
 		};
 		const { consumer = '' } = this.#options;
-		await this.#quire.topic(topic).queue(queue, { consumer }).processUntilStopped(handler, processOptions, stop);
+		await this.#quire.topic(topic).queue(queue, { consumer }).processUntilStopped(handler, processOptions, stop, true);
 	}
 }

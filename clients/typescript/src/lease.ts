@@ -1,4 +1,4 @@
-import { hasCode } from './errors.js';
+import { failureReason, hasCode } from './errors.js';
 import type { Extender } from './extender.js';
 import type { RequestLimits } from './request.js';
 import { milliseconds } from './time.js';
@@ -63,13 +63,16 @@ export class Lease {
 	/**
 	 * Sends a nack, reject or snooze, or calls `commit` in its place. If the broker rejects that transaction, the verdict is
 	 * sent without it, and the rejection is thrown. A commit or a snooze that fails through no fault of the job leaves the
-	 * lease unsettled as in acknowledge, and so does a snooze that the broker rejects.
+	 * lease unsettled as in acknowledge, and so does a snooze that the broker rejects, or a setup error in a loop.
 	 */
 	async fail(verdicts: Verdicts, limits: RequestLimits, commit?: () => Promise<void>): Promise<void> {
 		if (commit) {
 			await this.#trySettle(commit, isRejectedCommit).catch(async (error: unknown) => {
-				if (isRejectedCommit(error)) {
-					await this.fail(verdicts, limits);
+				// Workers keep running during an upgrade.
+				if (this.extending && isSetupError(error) && !hasCode(error, 'not_supported')) {
+					this.setupError = error;
+				} else if (isRejectedCommit(error)) {
+					await this.fail(withRejection(verdicts, error), limits);
 				}
 				throw error;
 			});
@@ -137,4 +140,13 @@ export class Lease {
 			this.#lost.abort(error);
 		}
 	};
+}
+
+/**
+ * Returns the verdict that replaces one whose effects were rejected. A snooze becomes a nack, because only a failed attempt
+ * leaves an error on the job. The rejection comes first, so that truncation keeps it.
+ */
+function withRejection(verdicts: Verdicts, rejection: unknown): Verdicts {
+	const failed: Verdicts = verdicts.snooze ? { nack: verdicts.snooze, default_delay: '1s', reason: 'snoozed' } : verdicts;
+	return { ...failed, reason: `the failure transaction was rejected (${failureReason(rejection)}): ${failed.reason ?? ''}` };
 }

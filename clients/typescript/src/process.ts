@@ -40,8 +40,10 @@ export function checkProcessArguments(handler: JobHandler, options: ProcessOptio
  *
  * A job gives up its slot as soon as it only needs a plain acknowledgement, so the next claim overlaps with that request. A
  * job with effects keeps its slot until they have committed, because the next handler may read them.
+ *
+ * With `reportsFirst`, `onError` gets a failure before the queue does.
  */
-export async function processJobs(worker: Worker, claim: Claim, handler: JobHandler, options: ProcessOptions): Promise<void> {
+export async function processJobs(worker: Worker, claim: Claim, handler: JobHandler, options: ProcessOptions, reportsFirst: boolean): Promise<void> {
 	const { concurrency = 1 } = options;
 	const failures: unknown[] = [];
 	const fail = (error: unknown) => {
@@ -68,7 +70,7 @@ export async function processJobs(worker: Worker, claim: Claim, handler: JobHand
 				wake?.();
 			};
 			withSlot.add(job);
-			const run = runJob(worker, job, handler, options, freeSlot).catch(fail).finally(() => {
+			const run = runJob(worker, job, handler, options, freeSlot, reportsFirst).catch(fail).finally(() => {
 				job.lease.stopExtending();
 				held.delete(run);
 				freeSlot();
@@ -82,20 +84,32 @@ export async function processJobs(worker: Worker, claim: Claim, handler: JobHand
 	}
 }
 
-async function runJob(worker: Worker, claimed: Job, handler: JobHandler, { onError, logger }: ProcessOptions, freeSlot: () => void): Promise<void> {
+async function runJob(worker: Worker, claimed: Job, handler: JobHandler, options: ProcessOptions, freeSlot: () => void, reportsFirst: boolean): Promise<void> {
+	const { onError, logger } = options;
 	const { job, outcome } = await handle(worker, claimed, handler);
 	const errors = 'error' in outcome ? [outcome.error] : [];
 	if (outcome.type === 'returned' && !job.settled && job.tx.size === 0 && !job.lease.lost.aborted) {
 		freeSlot();
 	}
-	await settleOutcome(worker, job, outcome).catch((error: unknown) => errors.push(error));
+	const reported = new Map<unknown, Outcome>();
+	const report = async (error: unknown) => {
+		reported.set(error, await worker.call(() => onError?.(error, job), new AbortController()));
+	};
+	await settleOutcome(worker, job, outcome, reportsFirst ? report : undefined).catch((error: unknown) => errors.push(error));
 	await releaseUnsettled(worker, job);
 	for (const error of errors) {
 		// A lost lease has been logged already.
 		if ((logger || !onError) && !(job.lease.lost.aborted && error === job.lease.lost.reason)) {
 			worker.log.failed(error, job);
 		}
-		onError?.(error, job);
+		const hook = reported.get(error);
+		if (hook === undefined) {
+			onError?.(error, job);
+		} else if (hook.type === 'threw') {
+			throw hook.error;
+		} else if (hook.type === 'timeout') {
+			worker.log.failed(hook.error, job);
+		}
 	}
 	worker.checkAbandoned();
 }

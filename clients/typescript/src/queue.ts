@@ -115,22 +115,22 @@ export class Queue implements AsyncIterable<Job> {
 	 * throws or times out is retried after the queue's retry delay. After a failure that is not the job's fault, such as
 	 * a quota, the worker keeps the job and tries again, which uses no attempt. Neither does stopping the worker.
 	 *
-	 * The promise rejects only if jobs can no longer be claimed, for example because the topic was deleted, if `job.tx` names
+	 * The promise rejects only if jobs can no longer be claimed, for example because the queue was deleted, if a transaction names
 	 * a topic that is missing, forbidden or of the wrong type, or if too many handlers have timed out and are still running.
 	 */
 	async process(handler: JobHandler, options: ProcessOptions = {}): Promise<void> {
 		await this.processUntilStopped(handler, options, () => undefined);
 	}
 
-	/** @internal Like process. It calls `onStop` when the worker starts to stop, for whatever cause. */
-	async processUntilStopped(handler: JobHandler, options: ProcessOptions, onStop: () => void): Promise<void> {
+	/** @internal Like process. It calls `onStop` when the worker starts to stop, for whatever cause. See processJobs for `reportsFirst`. */
+	async processUntilStopped(handler: JobHandler, options: ProcessOptions, onStop: () => void, reportsFirst = false): Promise<void> {
 		checkProcessArguments(handler, options);
 		const signal = options.signal ?? this.#options.signal;
 		const traced: JobHandler = (job) => traceWork(this.tracing, this.#topic, job, () => handler(job));
 		const worker = new Worker(this.#connection, signal ? { ...options, signal } : options, options.concurrency);
 		onAbort(worker.stopping, onStop);
 		try {
-			await processJobs(worker, (max) => this.#claimFor(worker, max, options.lease), traced, options);
+			await processJobs(worker, (max) => this.#claimFor(worker, max, options.lease), traced, options, reportsFirst);
 		} finally {
 			worker.close();
 		}

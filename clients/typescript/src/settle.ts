@@ -9,8 +9,11 @@ import { isWaitError, type Outcome, type Worker } from './worker.js';
 const firstRetryDelay = 1000;
 const maxRetryDelay = 60_000;
 
+/** Runs before a failure is sent to the queue. It must not throw. */
+type BeforeFailure = (error: unknown) => Promise<void>;
+
 /** Settles a job by the outcome of its handler. Afterwards, the caller must call releaseUnsettled. */
-export async function settleOutcome(worker: Worker, job: Job, outcome: Outcome): Promise<void> {
+export async function settleOutcome(worker: Worker, job: Job, outcome: Outcome, before?: BeforeFailure): Promise<void> {
 	if (job.settled || job.lease.setupError !== undefined) {
 		return;
 	}
@@ -19,11 +22,11 @@ export async function settleOutcome(worker: Worker, job: Job, outcome: Outcome):
 			throw job.lease.lost.reason; // The program must learn that the work was not acknowledged.
 		}
 	} else if (outcome.type === 'returned') {
-		await ackOrNack(worker, job);
+		await ackOrNack(worker, job, before);
 	} else if (outcome.type === 'stopped') {
 		await release(worker, job);
 	} else {
-		await settleFailed(worker, job, outcome.error);
+		await settleFailed(worker, job, outcome.error, before);
 	}
 }
 
@@ -61,13 +64,13 @@ export async function release({ lastRequests: signal }: Worker, { lease, receipt
 }
 
 /** Acknowledges a job. If the broker rejects the content of its transaction, the job is nacked, and the error is thrown. */
-async function ackOrNack(worker: Worker, job: Job): Promise<void> {
+async function ackOrNack(worker: Worker, job: Job, before?: BeforeFailure): Promise<void> {
 	try {
 		await persist(worker, job, (limits) => job.acknowledge(limits));
 	} catch (error) {
 		// If the transaction did commit, the queue refuses the nack. If the nack fails, the lease expires.
 		if (!job.settled && job.lease.setupError === undefined && isRejectedCommit(error)) {
-			await settleFailed(worker, job, error).catch((nackError: unknown) => {
+			await settleFailed(worker, job, error, before).catch((nackError: unknown) => {
 				worker.log.failed(nackError, job);
 			});
 		}
@@ -75,7 +78,11 @@ async function ackOrNack(worker: Worker, job: Job): Promise<void> {
 	}
 }
 
-async function settleFailed(worker: Worker, job: Job, error: unknown): Promise<void> {
+async function settleFailed(worker: Worker, job: Job, error: unknown, before?: BeforeFailure): Promise<void> {
+	await before?.(error);
+	if (job.settled) {
+		return;
+	}
 	const [receipts, reason] = [[job.receipt], failureReason(error)];
 	const delay = `${Math.min(firstRetryDelay * 2 ** (job.attempt - 1), maxRetryDelay)}ms`;
 	const verdicts = error instanceof RejectError ? { reject: receipts, reason } : { nack: receipts, reason, default_delay: delay };

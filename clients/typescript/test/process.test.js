@@ -150,7 +150,8 @@ test('a failure whose effects are rejected is sent without them, and reported', 
 	const older = (request) => isCommit(request) && rejection('invalid request body: json: unknown field "reject"');
 	for (const finish of [() => Promise.reject(new RejectError('bad')), (job) => job.reject('bad')]) {
 		const { verdicts, errors } = await processOne(withEffects(finish), older);
-		assert.deepEqual([verdicts, errors.at(-1).code], [[{ reject: ['r1'], reason: 'bad' }], 'not_supported']);
+		const reason = `the failure transaction was rejected (${errors.at(-1).detail}): bad`;
+		assert.deepEqual([verdicts, errors.at(-1).code], [[{ reject: ['r1'], reason }], 'not_supported']);
 	}
 });
 

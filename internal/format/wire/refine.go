@@ -58,7 +58,10 @@ func refineWriteKey(m *quirev1.WriteKeyRequest, t Traits) Traits {
 	return t
 }
 
-func refineClaim(m *quirev1.ClaimRequest, t Traits) Traits { return t.waiting(m.WaitMs) }
+func refineClaim(m *quirev1.ClaimRequest, t Traits) Traits {
+	t.Creates = !m.Existing
+	return t.waiting(m.WaitMs)
+}
 
 func refineSettle(m *quirev1.SettleRequest, t Traits) Traits {
 	switch m.Verdict {

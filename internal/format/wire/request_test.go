@@ -37,6 +37,7 @@ func TestTraitsDependOnMessage(t *testing.T) {
 		{&quirev1.FetchRequest{WaitMs: 1000, Filter: headers}, func(t *Traits) { t.LongPoll, t.Wait, t.Feature = true, time.Second, feature.Browsing }},
 		{&quirev1.WriteKeyRequest{KeepTtl: true}, func(t *Traits) { t.Feature = feature.KeepTTL }},
 		{&quirev1.AlterQueueRequest{ClearMissed: true}, func(t *Traits) { t.Feature, t.Creates = feature.ClearMissed, false }},
+		{&quirev1.ClaimRequest{Existing: true}, func(t *Traits) { t.Creates = false }},
 		{&quirev1.ResetQueueRequest{Purge: true}, func(t *Traits) { t.Creates = false }},
 		{&quirev1.SyncGroupRequest{Join: true, Cursor: "c"}, func(t *Traits) { t.Creates, t.SavesPosition = true, true }},
 		{&quirev1.CommitRequest{Queue: "q"}, func(t *Traits) { t.Shards = AnyShard }},

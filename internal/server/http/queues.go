@@ -35,15 +35,21 @@ func (q *request) claim() error {
 	if err != nil {
 		return err
 	}
+	existing, err := q.flag("existing")
+	if err != nil {
+		return err
+	}
 	ctx, cancel := q.waitContext()
 	defer cancel()
 	memory := deliveryMemory{q}
 	res, reserved, err := q.session.Queues().Claim(ctx, &quirev1.ClaimRequest{
 		Topic: q.topic, Queue: q.pathValue("queue"), Max: uint32(most), LeaseMs: api.Millis(lease), WaitMs: uint32(api.Millis(min(wait, maxWait))),
-		Consumer: q.consumerName(), Worker: q.query.Get("worker"),
+		Consumer: q.consumerName(), Worker: q.query.Get("worker"), Existing: existing,
 	}, memory)
 	defer memory.Release(reserved)
-	if err = causeIfDone(ctx, err); err != nil && !errors.Is(err, errDraining) { // a shutdown only ends the wait
+	// A shutdown only ends the wait. But a worker takes the success of its first claim as proof that the queue exists.
+	opens := q.query.Has("worker") && !existing && wait == 0
+	if err = causeIfDone(ctx, err); err != nil && (opens || !errors.Is(err, errDraining)) {
 		return err
 	}
 	q.w.Header().Set("Content-Type", linesType)

@@ -177,6 +177,7 @@ func queueRoutes() []route {
 				{name: "lease", description: "lease duration, from 1s to 12h (default: 30s)"},
 				{name: "consumer", description: "the name under which the queue lists the consumer (default: its identity and host)"},
 				{name: "worker", description: "a random ID of up to 64 ASCII characters, by which claims/end finds the claim"},
+				{name: "existing", description: "fail with reader_not_found instead of creating the queue"},
 				waitParam,
 			},
 		},

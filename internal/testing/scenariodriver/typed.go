@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"strings"
 
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/jobs"
+	"github.com/quirelog/quire/record"
 )
 
 // mail is the type of the scenarios' typed jobs.
@@ -39,6 +41,9 @@ func (l *loop) runTyped(ctx context.Context, c *client.Client, cmd *command) err
 			var args mail
 			_ = json.Unmarshal(job.Record.Value, &args) // an invalid payload has no value
 			l.noteFailure(args.To, job.Attempt, err)
+			if topic, ok := strings.CutPrefix(err.Error(), "report to "); ok {
+				job.FailureTx.Append(topic, record.Record{Value: []byte("reported")})
+			}
 		},
 	}
 	topics := cmd.Topics

@@ -35,7 +35,7 @@ class Claimer:
     async def claim(self, max_jobs: int, wait: float, worker: "WorkerClaims | None" = None) -> list[AsyncJob]:
         named: Query = {"consumer": default_worker_name() if self._consumer is None else self._consumer}
         choices: list[Query] = [
-            {**named, "worker": None if worker is None else worker.id},
+            named if worker is None else {**named, "worker": worker.id, "existing": "true" if worker.opened else None},
             named,
             {"consumer": self._consumer},
         ]
@@ -82,12 +82,19 @@ class WorkerClaims:
         self.ended = Signal()
         self.can_end = True
         """Whether the claim in flight carries the ID."""
+        self.opened = False
+        """Whether a claim has succeeded. Only the first may create the queue, and it does not wait. A claim that
+        outlived a deletion would create the queue again, and finished jobs would run again."""
 
     async def next(self, max_jobs: int) -> list[AsyncJob]:
         """Wait for up to a number of jobs."""
         self._in_flight = True
         try:
-            return [] if self.ended.is_set else await self._claimer.claim(max_jobs, POLL_WAIT, self)
+            if self.ended.is_set:
+                return []
+            jobs = await self._claimer.claim(max_jobs, POLL_WAIT if self.opened else 0, self)
+            self.opened = True
+            return jobs
         except QuireError as error:
             if self.ended.is_set and (error.again or error.code in ("quota", "store_failed")):  # it is not retried
                 return []

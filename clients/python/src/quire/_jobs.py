@@ -48,6 +48,15 @@ class Verdict:
         texts = {name: duration_text(name, delay) for name, delay in delays.items() if delay is not None}
         return {self.kind: [receipt], **texts, "reason": self.reason and self.reason[:_MAX_REASON_LENGTH]}
 
+    def with_rejection(self, rejection: QuireError) -> "Verdict":
+        """Return the verdict that replaces this one after its effects were rejected.
+
+        A snooze becomes a nack, because only a failed attempt leaves an error on the job.
+        """
+        failed = Verdict("nack", default_delay=_LOOP_NACK_DELAY, reason="snoozed") if self.kind == "snooze" else self
+        reason = f"the failure transaction was rejected ({rejection.detail}): {failed.reason or ''}"
+        return replace(failed, reason=reason)
+
 
 def rejects_effects(error: QuireError) -> bool:
     """Report whether a commit failed for its effects, so that the job is still leased and a retry would not help."""
@@ -174,10 +183,10 @@ class AsyncJob(Record):
         with self._sending_verdict():
             if verdict.kind == "release":
                 await release(self._connection, self._path, [self.receipt], self._gate)
-            elif (tx := self._effects_of(verdict)) is None or (
-                rejection := await self._commit(verdict, tx, retry_refusals)
-            ):
+            elif (tx := self._effects_of(verdict)) is None:
                 await self._settle(verdict, retry_refusals)
+            elif rejection := await self._commit(verdict, tx, retry_refusals):
+                await self._settle(verdict.with_rejection(rejection), retry_refusals)
         if rejection is not None:
             raise rejection
 
@@ -196,8 +205,11 @@ class AsyncJob(Record):
         try:
             await send_commit(self._connection, path, tx, retry_refusals=retry_refusals, gate=self._gate, **fields)
         except QuireError as error:
-            if verdict.kind == "ack" and error.code in SETUP_ERRORS:
+            # A worker whose failures have effects keeps running during an upgrade.
+            stops = verdict.kind == "ack" or (self._leases is not None and error.code != "not_supported")
+            if stops and error.code in SETUP_ERRORS:
                 self._setup_error = error
+                raise
             if verdict.kind == "ack" or not rejects_effects(error) or wait_error(error) is not None:
                 raise
             too_old = error.code == "not_supported" or rejects_field(error.code, error.detail)
@@ -255,6 +267,11 @@ class AsyncJob(Record):
 
     def _end_transactions(self, ended: bool = True) -> None:
         self.tx._ended = self.failure_tx._ended = ended
+
+    def _reopen_failure_tx(self) -> None:
+        """Replace failure_tx with an open copy. The one that the handler has used stays ended."""
+        ended, self.failure_tx = self.failure_tx, self.failure_tx._begin_nested()
+        self.failure_tx._effects += ended._effects
 
     def _reopen(self) -> bool:
         """Prepare the job for another call of its handler. Return False if the handler has settled it."""

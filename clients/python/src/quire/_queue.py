@@ -79,10 +79,11 @@ class AsyncQueue:
         on_error: Callable[[Exception, AsyncJob], object] | None,
         options: WorkerOptions,
         stopping: Signal | None = None,
+        reports_first: bool = False,
     ) -> None:
         check_concurrency(concurrency)
         supervisor = Supervisor(self._connection, handlers, concurrency, options, stopping)
-        await supervisor.run(Pool(supervisor, self._claimer, handler, concurrency, on_error).run())
+        await supervisor.run(Pool(supervisor, self._claimer, handler, concurrency, on_error, reports_first).run())
 
     def _traced(self, handler: Callable[[AsyncJob], object]) -> Callable[[AsyncJob], object]:
         return traced(handler, self._connection.tracing, self._topic, self._connection.runtime.blocking)

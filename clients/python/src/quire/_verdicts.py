@@ -1,7 +1,7 @@
 """How a worker settles a job once its handler or loop body has ended."""
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 from ._errors import QuireError, Reject, reason_of
 from ._jobs import AsyncJob, Verdict, rejects_effects
@@ -39,7 +39,9 @@ async def give_back(jobs: Sequence[AsyncJob], logger: Logger) -> None:
             log_failure(logger, error, jobs[0].id, jobs[0].attempt)
 
 
-async def conclude(job: AsyncJob, verdict: Verdict, waiter: Waiter) -> None:
+async def conclude(
+    job: AsyncJob, verdict: Verdict, waiter: Waiter, on_rejected: Callable[[Exception], Awaitable[None]] | None = None
+) -> None:
     """Send a verdict with its transaction, and wait out quotas and outages.
 
     If the broker rejects the transaction, the error is raised after the attempt has failed without it. After a setup
@@ -59,6 +61,8 @@ async def conclude(job: AsyncJob, verdict: Verdict, waiter: Waiter) -> None:
         if job._setup_error is not None:
             await give_back([job], waiter.logger)
         elif verdict.kind == "ack" and has_effects and rejects_effects(error):
+            if on_rejected is not None:
+                await on_rejected(error)
             with contextlib.suppress(QuireError):  # otherwise the lease expires
                 await conclude(job, failure_verdict(job, error), waiter)
         raise

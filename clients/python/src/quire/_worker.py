@@ -39,6 +39,8 @@ class Pool:
 
     A job that succeeded without effects frees its slot before it is acknowledged, so that the next claim overlaps the
     acknowledgement. Any other job keeps its slot until it is settled, so that the next handler sees its effects.
+
+    With `reports_first`, `on_error` gets a failure before the queue does, and can add to its transaction.
     """
 
     def __init__(
@@ -48,7 +50,9 @@ class Pool:
         handler: Callable[[AsyncJob], object],
         concurrency: int,
         on_error: Callable[[Exception, AsyncJob], object] | None,
+        reports_first: bool = False,
     ) -> None:
+        self._reports_first = reports_first
         self._supervisor, self._runtime, self._logger = supervisor, supervisor.runtime, supervisor.logger
         self._claimer, self._handler, self._concurrency, self._on_error = claimer, handler, concurrency, on_error
         self._claims = WorkerClaims(claimer)
@@ -152,6 +156,14 @@ class Pool:
         if (on_error := self._on_error) is not None:
             await self._supervisor.callback(lambda: on_error(error, job))
 
+    async def _report_first(self, error: Exception, job: AsyncJob) -> None:
+        """Report a failure while the job is still leased. The hook therefore has a handler's time limit."""
+        log_failure(self._logger, error, job.id, job.attempt)
+        if self._on_error is not None:
+            job._reopen_failure_tx()
+            if late := await self._supervisor.call(partial(self._on_error, error, job), job._revoke):
+                log_failure(self._logger, late, job.id, job.attempt, "on_error for attempt")
+
     async def _settle(self, job: AsyncJob, failure: Exception | None) -> list[Exception]:
         """Settle a job according to its handler's outcome. Return the errors to report, or raise one to stop."""
         errors = [] if failure is None or isinstance(failure, ShutdownError) else [failure]
@@ -171,15 +183,31 @@ class Pool:
         elif failure is None and job.tx.size == 0:
             self._succeeded.add(job.receipt)
         else:
-            try:
-                verdict = Verdict("ack") if failure is None else failure_verdict(job, failure)
-                await conclude(job, verdict, self._supervisor.waiter)
-            except QuireError as error:
-                if job._setup_error is not None:
-                    self._supervisor.fail(job._setup_error)
-                elif not (was_settled and error.code == "stale_receipt"):
-                    errors.append(error)
+            return await self._conclude(job, failure, was_settled)
         return errors
+
+    async def _conclude(self, job: AsyncJob, failure: Exception | None, was_settled: bool) -> list[Exception]:
+        """Send the verdict for a handler's outcome, and return the errors that have yet to be reported."""
+        errors: list[Exception] = []
+        reported: list[Exception] = []
+
+        async def before_failure(error: Exception) -> None:
+            if self._reports_first:
+                reported.append(error)
+                await self._report_first(error, job)
+
+        if failure is not None:
+            errors.append(failure)
+            await before_failure(failure)
+        try:
+            verdict = Verdict("ack") if failure is None else failure_verdict(job, failure)
+            await conclude(job, verdict, self._supervisor.waiter, before_failure)
+        except QuireError as error:
+            if job._setup_error is not None:
+                self._supervisor.fail(job._setup_error)
+            elif not (was_settled and error.code == "stale_receipt"):
+                errors.append(error)
+        return [error for error in errors if error not in reported]
 
     async def _call_handler(self, job: AsyncJob, late: LateCall | None) -> Exception | None:
         """Call the handler until it ends with something other than a wait error."""

@@ -86,7 +86,12 @@ class ProcessLoop {
 				this.#writer.write({ ...encodeRecord(job), ...(job.args && { value: job.args.to }) });
 			});
 		const onWait = (error) => this.waits.push((error.cause instanceof QuireError ? error.cause : error).code ?? 'retry_later');
-		const onError = (error, job) => this.failures.push({ value: valueOf(job), attempt: job.attempt, message: error.message });
+		const onError = (error, job) => {
+			this.failures.push({ value: valueOf(job), attempt: job.attempt, message: error.message });
+			if (error.message?.startsWith('report to ')) {
+				job.failureTx.append(error.message.slice('report to '.length), { value: 'reported' });
+			}
+		};
 		this.#done = run(handler, { signal: this.#stop.signal, onWait, onError, logger: { warn() {} } }, this);
 		this.#done.catch(() => {}); // next and close report the error.
 	}

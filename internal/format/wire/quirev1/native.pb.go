@@ -6650,7 +6650,9 @@ type ClaimRequest struct {
 	// Used between brokers; a client's value is ignored. How long the client's request has already waited.
 	WaitedMs uint32 `protobuf:"varint,9,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`
 	// Level 10: the ID by which EndClaimsRequest finds this claim; at most 64 bytes of printable ASCII. An older broker ignores it.
-	Worker        string `protobuf:"bytes,10,opt,name=worker,proto3" json:"worker,omitempty"`
+	Worker string `protobuf:"bytes,10,opt,name=worker,proto3" json:"worker,omitempty"`
+	// Fail with reader_not_found instead of creating the queue. An older broker ignores it.
+	Existing      bool `protobuf:"varint,11,opt,name=existing,proto3" json:"existing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6753,6 +6755,13 @@ func (x *ClaimRequest) GetWorker() string {
 		return x.Worker
 	}
 	return ""
+}
+
+func (x *ClaimRequest) GetExisting() bool {
+	if x != nil {
+		return x.Existing
+	}
+	return false
 }
 
 type ClaimResponse struct {
@@ -9870,7 +9879,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x03R\x06timeUs\x12\x1a\n" +
 	"\bconsumer\x18\x03 \x01(\tR\bconsumer\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x91\x02\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xad\x02\n" +
 	"\fClaimRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x10\n" +
@@ -9882,7 +9891,8 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\faccept_fewer\x18\b \x01(\bR\vacceptFewer\x12\x1b\n" +
 	"\twaited_ms\x18\t \x01(\rR\bwaitedMs\x12\x16\n" +
 	"\x06worker\x18\n" +
-	" \x01(\tR\x06worker\"\x9a\x01\n" +
+	" \x01(\tR\x06worker\x12\x1a\n" +
+	"\bexisting\x18\v \x01(\bR\bexisting\"\x9a\x01\n" +
 	"\rClaimResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.quire.v1.QueueRecordR\arecords\x12!\n" +
 	"\fneeded_bytes\x18\x02 \x01(\rR\vneededBytes\x12\x1f\n" +

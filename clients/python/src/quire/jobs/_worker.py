@@ -141,7 +141,9 @@ class _BaseWorker(ABC, Generic[J]):
                 options = self._options | {"stop": stop, "logger": logger, "timeout": entry.options.get("timeout")}
                 call, report = partial(self._call, entry), partial(self._report, logger)
                 concurrency = entry.options.get("concurrency", 1)
-                work = entry.queue._process(self._new_handlers(), call, concurrency, report, options, stopping)
+                work = entry.queue._process(
+                    self._new_handlers(), call, concurrency, report, options, stopping, reports_first=True
+                )
                 tasks.append(runtime.spawn(work))
             for task in tasks:
                 await runtime.wait(task.finished)
