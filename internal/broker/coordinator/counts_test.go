@@ -369,6 +369,7 @@ func TestUnstoredDeadLetterIsListedAsDescribed(t *testing.T) {
 		synctest.Wait()
 		for _, depth := range []uint64{1, 0} {
 			quota.full.Store(depth == 1)
+			eventually(t, "the dead letters", func() bool { return uint64(len(d.dead())) == 1-depth })
 			if listed, q := d.listed(true), d.describe(); listed.Lag.GetRecords() != depth || q.Depth != depth || q.Dead != 1-depth {
 				t.Errorf("listed as %v and described as %v, want a depth of %d", listed, q, depth)
 			}

@@ -31,7 +31,7 @@ func (ds *describer) describe(ctx context.Context) (*quirev1.DescribeQueueRespon
 	q := ds.q
 	storing, cancel := countStep(ctx)
 	defer cancel()
-	if err := ds.toDead.await(storing); err != nil { // so that the letters that it counts are normally stored
+	if err := ds.toDead.await(storing); err != nil { // listings already count these jobs as dead
 		return nil, err
 	}
 	out, p, err := ds.describeParts(ctx)

@@ -63,7 +63,6 @@ func (ds *describer) position(ctx context.Context) (backlog.Position, error) {
 		}
 		sv.addStored(parts[1:])
 	}
-	sv.countDying(ctx)
 	p := sv.position(ctx)
 	p.Generation = q.keys.generation
 	return p, nil
@@ -91,6 +90,7 @@ func (sv *surveyor) add(s *rq.State, now time.Duration, day ident.Timestamp, los
 }
 
 // countDying counts the jobs whose dead letters are not stored yet as dead, unless the storage quota keeps them in the queue.
+// That predicts a description, which loads the queue and waits for the letters.
 func (sv *surveyor) countDying(ctx context.Context) {
 	if !slices.ContainsFunc(sv.shards, func(s shardSnapshot) bool { return s.census.Dying > 0 }) {
 		return
