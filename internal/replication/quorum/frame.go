@@ -47,11 +47,14 @@ func (m *Message) parts() (p parts) {
 	return p
 }
 
+// typicalMessageBytes is enough for an Append to three replicas, or for its response.
+const typicalMessageBytes = 160
+
 // AppendMessage appends the encoding of m to b, without the batches. The caller sends those after it,
 // concatenated and unchanged. FORMAT.md describes the layout.
 func AppendMessage(b []byte, m *Message) []byte {
 	p := m.parts()
-	w := frameWriter{b: append(b, FrameVersion, byte(m.Kind), byte(p))}
+	w := frameWriter{b: append(slices.Grow(b, typicalMessageBytes), FrameVersion, byte(m.Kind), byte(p))}
 	w.identity(m.From)
 	w.identity(m.To)
 	w.owner(m.Owner)

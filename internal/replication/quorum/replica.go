@@ -55,6 +55,9 @@ func (c *replica) mark(t Tail) {
 // chainMatches reports whether the replica's running checksum at an earlier batch boundary equals the given
 // one. It returns true if the boundary is too old to be remembered.
 func (c *replica) chainMatches(at ident.Offset, chain uint64) bool {
+	if n := len(c.marks); n > 0 && c.marks[n-1].end == at {
+		return c.marks[n-1].chain == chain
+	}
 	i, ok := slices.BinarySearchFunc(c.marks, at, func(m mark, at ident.Offset) int { return cmp.Compare(m.end, at) })
 	return !ok || c.marks[i].chain == chain
 }

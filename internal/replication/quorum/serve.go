@@ -145,12 +145,21 @@ func (r *Range) advanceCommit(s *stream) {
 		return
 	}
 	s.commit = t
+	r.commitLocally(s)
 	for s.completed < s.entries.len() && s.entries.at(s.completed).tail.End <= end {
 		e := s.entries.at(s.completed)
 		r.emitResult(e, Committed, s.before(s.completed).End)
 		s.completed++
 	}
 	s.shrink(r.cfg.MaxRetainedBytes)
+}
+
+// commitLocally passes the commit offset to the leader's own replica. Otherwise that would take a heartbeat, and even a range
+// without followers would need ticks after each append.
+func (r *Range) commitLocally(s *stream) {
+	if c, p := r.replicas[s.seg.ID], s.peer(r.cfg.Self.Store); c != nil && p != nil && !p.excluded && p.durable.End >= s.commit.End {
+		c.commit, p.commit = max(c.commit, s.commit.End), s.commit.End
+	}
 }
 
 func (r *Range) emitResult(e *entry, f AppendOutcome, base ident.Offset) {

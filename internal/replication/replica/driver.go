@@ -44,6 +44,8 @@ type Driver struct {
 	disk    disk
 	primary Primary
 	ticks   *tickSet // the set that the range is in, or nil
+	// quiescent is set if the range needed no ticks at its last flush.
+	quiescent bool
 	// flushDeferred is set if the range's pending writes and messages will be sent when a running Host.Coalesce
 	// call ends.
 	flushDeferred bool

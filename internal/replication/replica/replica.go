@@ -68,7 +68,7 @@ type Host struct {
 	mu       sync.Mutex
 	unsealed map[ident.RangeID][]storage.Info
 
-	// busy and backedOff hold the ranges that need ticks. A quiescent range is in neither.
+	// busy and backedOff hold the ranges that need ticks. A quiescent range leaves at its next tick.
 	busy, backedOff *tickSet
 
 	flushBatch flushBatch

@@ -51,11 +51,22 @@ func (s *tickSet) tick() bool {
 	due := slices.Collect(maps.Keys(s.ranges))
 	s.mu.Unlock()
 	for _, r := range due {
-		r.Lock()
-		r.core.Tick(r.h.now())
-		r.FlushAndUnlock()
+		r.tick()
 	}
 	return len(due) > 0
+}
+
+// tick ticks the range, or removes it from its tick set if it is quiescent.
+func (r *Driver) tick() {
+	r.Lock()
+	if r.quiescent {
+		r.ticks.remove(r)
+		r.ticks = nil
+		r.Unlock()
+		return
+	}
+	r.core.Tick(r.h.now())
+	r.FlushAndUnlock()
 }
 
 func (s *tickSet) add(r *Driver) {
@@ -82,11 +93,11 @@ func (s *tickSet) remove(r *Driver) {
 
 // scheduleTicks moves the range to the tick set that its state requires. The caller must hold the range's lock.
 func (r *Driver) scheduleTicks() {
+	if r.quiescent = r.core.Quiescent(); r.quiescent {
+		return // it leaves at the next tick, so that a series of appends does not add and remove it each time
+	}
 	next := r.h.busy
-	switch {
-	case r.core.Quiescent():
-		next = nil
-	case r.core.BackedOff():
+	if r.core.BackedOff() {
 		next = r.h.backedOff
 	}
 	if next != r.ticks {
