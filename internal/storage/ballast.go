@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -13,7 +14,7 @@ import (
 // is the journal's capacity plus a margin, because crash recovery may have to copy the whole journal to the
 // segment files.
 //
-// The file is deleted to make space for journal replay, for the manifest and for critical segments such as the
+// The file is deleted to make space for journal replay, deferred writes, the manifest and critical segments such as the
 // catalog's log. The remaining space is reserved again immediately, before another program can take it, because
 // the next startup needs some too.
 type ballast struct {
@@ -34,6 +35,8 @@ type ballast struct {
 	// lent is set while a group commit uses the reserved space. The file is not recreated until that commit
 	// ends.
 	lent bool
+	// complete is set while the file has its target size. It may be read without mu.
+	complete atomic.Bool
 }
 
 func newBallast(fs vfs.FS, path string, minFree, reserve int64) *ballast {
@@ -71,6 +74,7 @@ const minBallastBytes = 64 << 10
 // Config.MinFreeBytes for other writes. It always tries to reserve a small amount, without which the store
 // could not be opened on a full disk. The caller must hold b.mu.
 func (b *ballast) fill() error {
+	defer func() { b.complete.Store(b.reserve >= 0 && b.held >= b.size) }()
 	if b.reserve < 0 || b.lent || b.held >= b.size {
 		return nil
 	}
@@ -150,5 +154,6 @@ func (b *ballast) remove() bool {
 		return false
 	}
 	b.exists, b.held, b.released = false, 0, true
+	b.complete.Store(false)
 	return true
 }

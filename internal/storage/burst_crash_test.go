@@ -69,8 +69,17 @@ func (w *world) burst() error {
 			<-time.After(time.Duration(w.rng.IntN(150)) * time.Microsecond)
 		}
 	}
+	return b.finish()
+}
+
+// finish waits for the results, and checks the store against them.
+func (b *burst) finish() error {
+	w := b.w
 	if err := b.wait(); err != nil {
 		return err
+	}
+	if w.store.DeferredBytes() > 0 {
+		w.tally.count("deferred write")
 	}
 	for _, a := range b.attempts {
 		w.tracef("  %v %v%s: %v%s", a.step.kind, a.t.id, describe(a.step), a.outcome, ending(a.err))

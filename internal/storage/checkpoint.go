@@ -26,8 +26,8 @@ type checkpointRequest struct {
 
 // checkpointer runs checkpoints in the background so that journal files can be reused.
 //
-// The writer requests a checkpoint each time it moves to a new journal file. A checkpoint has three steps, and
-// their order matters:
+// The writer requests a checkpoint when it moves to a new journal file, or to every second one if many segments are busy. A
+// checkpoint has three steps, and their order matters:
 //
 //  1. Sync every segment file that has unsynced data from the requested generations.
 //  2. Write a manifest that records the synced length of each segment and the first round to replay.
@@ -174,7 +174,32 @@ var errStopped = errors.New("the store is closing")
 // checkpointSegments syncs the segment files that have unsynced data from the given journal generation or an
 // earlier one.
 func (s *Store) checkpointSegments(through uint64, rest func(took time.Duration) bool) error {
-	return s.syncSegments(s.dirtySegments(through), rest)
+	dirty := s.dirtySegments(through)
+	if !s.manyFiles(len(dirty)) {
+		return s.syncSegments(dirty, rest)
+	}
+	for group := range slices.Chunk(dirty, s.cfg.SyncWorkers*filesPerWorker) {
+		if err := startWriteback(group); err != nil {
+			return err
+		}
+		if err := s.syncSegments(group, rest); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// filesPerWorker times Config.SyncWorkers is the number of files whose writeback a checkpoint starts together.
+const filesPerWorker = 8
+
+// manyFiles reports whether a checkpoint of n files is dominated by the number of its syncs, and not by their bytes.
+func (s *Store) manyFiles(n int) bool { return n > s.cfg.SyncWorkers*filesPerWorker }
+
+// postponesCheckpoint reports whether the journal file that has just filled up should share a checkpoint with the next one. That
+// halves the syncs of a store with many busy segments. The checkpoint then still has two files' time to complete, provided that
+// there is space for the journal to grow.
+func (s *Store) postponesCheckpoint(generation uint64) bool {
+	return s.files.unused() >= 3 && s.ballast.complete.Load() && s.manyFiles(len(s.dirtySegments(generation)))
 }
 
 // syncIdle syncs some idle, dirty segment files so that they can be closed.
@@ -233,9 +258,11 @@ func (s *Store) dirtySegments(through uint64) []*Segment {
 			dirty = append(dirty, g)
 		}
 	}
-	slices.SortFunc(dirty, func(a, b *Segment) int { return cmp.Compare(a.instance, b.instance) })
+	slices.SortFunc(dirty, byCreation)
 	return dirty
 }
+
+func byCreation(a, b *Segment) int { return cmp.Compare(a.instance, b.instance) }
 
 // isDirtyThrough reports whether the segment's file has unsynced data from the given journal generation or an
 // earlier one. Data counts as unsynced until the sync has finished.
@@ -272,11 +299,18 @@ func (s *Store) checkpointSegment(g *Segment, kind SyncKind) error {
 }
 
 // checkpointFile implements checkpointSegment for the open file f. The caller must hold g.syncMu.
-func (s *Store) checkpointFile(g *Segment, f vfs.File, kind SyncKind) error {
-	g.mu.Lock()
-	snap, cuts := checkpointed{g.durable, g.sealed}, g.truncations
-	g.syncingFrom = g.dirtyFrom.Swap(0)
-	g.mu.Unlock()
+func (s *Store) checkpointFile(g *Segment, f *segmentFile, kind SyncKind) error {
+	var snap checkpointed
+	var cuts uint64
+	err := s.behind.flush(f, func() { // the file now has every published batch
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		snap, cuts = checkpointed{g.durable, g.sealed}, g.truncations
+		g.syncingFrom = g.dirtyFrom.Swap(0)
+	})
+	if err != nil {
+		return err
+	}
 	if err := s.syncFile(f, kind); err != nil {
 		return err
 	}

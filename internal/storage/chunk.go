@@ -34,7 +34,7 @@ type chunk struct{ bytes atomic.Pointer[[]byte] }
 // minChunkBits and maxChunkBits bound the sizes of pooled chunks, with one pool per power of two. Chunks are
 // pooled because allocating one costs as much as filling it from the page cache.
 const (
-	minChunkBits = 18
+	minChunkBits = 12
 	maxChunkBits = 24
 )
 

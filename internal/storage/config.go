@@ -33,7 +33,7 @@ type Config struct {
 	// MiB.
 	QueueBytes int64
 	// TailCacheBytes is the size of the cache of recent batches that serves tailing readers. All segments share
-	// it. Default 64 MiB.
+	// it. It also limits the batches whose write to a segment file is deferred. Default 64 MiB.
 	TailCacheBytes int64
 	// OpenFiles limits how many segment files are kept open while idle. Default 4,096, minimum 16, capped at
 	// FileLimit.

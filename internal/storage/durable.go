@@ -154,7 +154,7 @@ const maxEntryOverhead = 128
 // waits for the checkpoint. It returns errStarved if the checkpoint runs out of resources, or if the store is
 // closing and closeTimeout expires.
 func (w *writer) rotate() error {
-	if w.cur != nil {
+	if w.cur != nil && !w.s.postponesCheckpoint(w.generation) {
 		w.s.checkpoints.request(checkpointRequest{through: w.generation, seq: w.seq})
 	}
 	waited := false

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -26,7 +27,7 @@ type handleCache struct {
 }
 
 type handle struct {
-	f    vfs.File
+	f    segmentFile
 	uses int
 	elem *list.Element
 	// gone is set if the segment was deleted while the file was in use.
@@ -42,13 +43,13 @@ func newHandleCache(s *Store, limit, most int) *handleCache {
 
 // get returns the file of g and keeps it open until put is called. It creates the file if the segment has never
 // been written.
-func (h *handleCache) get(g *Segment) (vfs.File, error) { return h.getWithin(g, math.MaxInt) }
+func (h *handleCache) get(g *Segment) (*segmentFile, error) { return h.getWithin(g, math.MaxInt) }
 
 // errTooManyOpen means that dirty files must be synced and closed before another file is opened.
 var errTooManyOpen = errors.New("too many segment files are open")
 
 // getWithin is like get, but returns errTooManyOpen if the number of open files would exceed the given limit.
-func (h *handleCache) getWithin(g *Segment, most int) (vfs.File, error) {
+func (h *handleCache) getWithin(g *Segment, most int) (*segmentFile, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if o := h.open[g]; o != nil {
@@ -57,7 +58,7 @@ func (h *handleCache) getWithin(g *Segment, most int) (vfs.File, error) {
 			o.elem = nil
 		}
 		o.uses++
-		return o.f, nil
+		return &o.f, nil
 	}
 	if g.removed.Load() {
 		return nil, errSegmentRemoved
@@ -78,8 +79,9 @@ func (h *handleCache) getWithin(g *Segment, most int) (vfs.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", g.path, err)
 	}
-	h.open[g] = &handle{f: f, uses: 1}
-	return f, nil
+	o := &handle{f: segmentFile{File: f, total: &h.s.behind.bytes}, uses: 1}
+	h.open[g] = o
+	return &o.f, nil
 }
 
 // spareFiles is the number of idle files to close when the process runs out of descriptors: one for the caller,
@@ -108,7 +110,7 @@ func (h *handleCache) put(g *Segment) {
 const maxIdleScan = 64
 
 // closeIdle closes up to n idle files and returns the number closed. Dirty files stay open, because closing the
-// descriptor could lose a writeback error. The caller must hold h.mu.
+// descriptor would lose their deferred batches and could lose a writeback error. The caller must hold h.mu.
 func (h *handleCache) closeIdle(n int) (closed int) {
 	e := h.idle.Front()
 	for look := 0; e != nil && look < maxIdleScan && closed < n; look++ {
@@ -137,6 +139,19 @@ func (h *handleCache) dirtyIdle() (dirty []*Segment) {
 		e = e.Next()
 	}
 	return dirty
+}
+
+// withDeferred returns, in creation order, the segments whose files have deferred batches.
+func (h *handleCache) withDeferred() (segments []*Segment) {
+	h.mu.Lock()
+	for g, o := range h.open {
+		if o.f.bytes.Load() > 0 {
+			segments = append(segments, g)
+		}
+	}
+	h.mu.Unlock()
+	slices.SortFunc(segments, byCreation)
+	return segments
 }
 
 // drop closes the file of the deleted segment g, either now or when its last user calls put.

@@ -224,6 +224,16 @@ func (j *journalFiles) releaseThrough(g uint64) {
 	}
 }
 
+// unused returns the number of files that are free or may still be created, or 0 if none is free yet.
+func (j *journalFiles) unused() int {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if len(j.free) == 0 {
+		return 0
+	}
+	return len(j.free) + max(j.limit-len(j.all), 0)
+}
+
 // wantsSpare reports whether another journal file should be created before the writer needs it. If it returns
 // true, the caller must create the file and then call spareMade.
 func (j *journalFiles) wantsSpare() bool {

@@ -26,7 +26,7 @@ type part struct {
 	// priority is the lowest priority of the batches.
 	priority batch.Priority
 	// file is the segment's file, which stays open from the write until closePart.
-	file vfs.File
+	file *segmentFile
 	err  error
 	// cached is a buffer for Segment.publish.
 	cached []cachedBatch
@@ -62,12 +62,20 @@ func (w *writer) newPart(g *Segment) *part {
 	return p
 }
 
-// writePart writes one segment's batches of a group commit to the segment file, without syncing it. It also
+// writePart writes one segment's batches of a group commit to the segment file, or defers that write. It also
 // copies them to the journal, unless the file will be synced directly or the segment has weak durability. A returned
 // error is fatal to the store.
 func (w *writer) writePart(p *part) error {
 	p.direct = w.useDirectSync(p)
-	if err := w.admitAndWrite(p); err != nil || p.err != nil {
+	var deferred bool
+	var err error
+	if len(w.parts) > 1 { // beside the sync, a single write costs little
+		deferred, err = w.s.behind.tryDefer(p)
+	}
+	if err == nil && !deferred {
+		err = w.admitAndWrite(p)
+	}
+	if err != nil || p.err != nil {
 		return err
 	}
 	if !p.direct {
@@ -113,6 +121,9 @@ func (s *Store) writeToFile(p *part, scratch *[]byte) (err error) {
 			return err
 		}
 	}
+	if err := s.behind.flush(p.file, nil); err != nil {
+		return err
+	}
 	if *scratch, err = s.writeBatches(p, (*scratch)[:0]); err == nil {
 		p.seg.written = p.end
 	}
@@ -141,7 +152,7 @@ func (w *writer) borrowFor(p *part) bool {
 
 // openForWrite opens the file of g; the caller must release it with handleCache.put. If too many files are
 // open, it first syncs some idle ones so that they can be closed.
-func (s *Store) openForWrite(g *Segment) (vfs.File, error) {
+func (s *Store) openForWrite(g *Segment) (*segmentFile, error) {
 	h := s.handles
 	f, err := h.getWithin(g, h.hardLimit)
 	if errors.Is(err, errTooManyOpen) || syserr.IsExhausted(err) {
@@ -223,7 +234,7 @@ func (w *writer) journalBatches(p *part) {
 // rejectPart fails all of one segment's operations in a group commit, for lack of space, descriptors or memory.
 // If the caller passes a partly written file, the partial write is first zeroed and synced, because a rejected
 // batch must never appear after a crash.
-func (w *writer) rejectPart(p *part, cause error, wrote vfs.File) error {
+func (w *writer) rejectPart(p *part, cause error, wrote *segmentFile) error {
 	g := p.seg
 	if wrote != nil {
 		if err := w.wipe(g, wrote, p.start.length, p.end.length+footerSize); err != nil {

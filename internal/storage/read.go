@@ -127,11 +127,14 @@ type collector struct {
 // offset, and verifies and collects the rest until it reaches the read's limit or the given end position.
 func (c *collector) collect(pos, end int64) error {
 	for pos < end && !c.full {
-		n, err := c.chunkSize(pos, end)
+		h, err := c.readHeader(pos, end)
 		if err != nil {
 			return err
 		}
-		used, err := c.readChunk(pos, n)
+		if c.exceedsLimit(&h) {
+			break
+		}
+		used, err := c.readChunk(pos, int(min(int64(c.chunkSize(&h)), end-pos)))
 		if err != nil {
 			return err
 		}
@@ -170,21 +173,44 @@ func (c *collector) readChunk(pos int64, n int) (int, error) {
 	return used, err
 }
 
-// chunkSize returns the number of bytes to read at pos: enough for one large batch, or a minimum-size chunk of
-// small ones.
-func (c *collector) chunkSize(pos, end int64) (int, error) {
-	const least = 1 << minChunkBits
+// readHeader returns the header of the batch at pos.
+func (c *collector) readHeader(pos, end int64) (batch.Header, error) {
 	if err := readInto(c.header[:], c.f, c.g.path, pos); err != nil {
-		return 0, err
+		return batch.Header{}, err
 	}
 	h, err := batch.ParseHeader(c.header[:])
 	if err != nil {
-		return 0, corrupt(c.g.path, pos, "%v", err)
+		return h, corrupt(c.g.path, pos, "%v", err)
 	}
 	if int64(h.Size) > end-pos {
-		return 0, corrupt(c.g.path, pos, "batch extends past the durable end of the segment")
+		return h, corrupt(c.g.path, pos, "batch extends past the durable end of the segment")
 	}
-	return int(min(max(int64(h.Size), least), end-pos)), nil
+	return h, nil
+}
+
+// exceedsLimit reports whether the batch with header h is too large to be added to the read.
+func (c *collector) exceedsLimit(h *batch.Header) bool {
+	return len(c.out.List) > 0 && c.bytes+int(h.Size) > c.limit.Bytes
+}
+
+const (
+	// readAheadBytes is how much is read at a time where batches are small.
+	readAheadBytes = 256 << 10
+	// readAloneBytes is the size from which a batch is read by itself. Reading ahead would end within another large batch,
+	// whose start would then be read twice.
+	readAloneBytes = 32 << 10
+)
+
+// chunkSize returns the number of bytes to read from the start of the batch with header h.
+func (c *collector) chunkSize(h *batch.Header) int {
+	switch size := int(h.Size); {
+	case size >= readAloneBytes:
+		return size
+	case h.End() <= c.from:
+		return readAheadBytes
+	default:
+		return max(size, min(c.limit.Bytes-c.bytes, readAheadBytes))
+	}
 }
 
 // consume processes the complete batches in buf, which was read at file position pos, and collects those that
@@ -204,7 +230,7 @@ func (c *collector) consume(buf []byte, pos int64) (int, error) {
 				return 0, corrupt(c.g.path, at, "batch size changed during the read")
 			}
 			return used, nil
-		case len(c.out.List) > 0 && c.bytes+size > c.limit.Bytes:
+		case c.exceedsLimit(&h):
 			c.full = true
 			return used, nil
 		}

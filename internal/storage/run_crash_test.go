@@ -109,7 +109,7 @@ func checkCoverage(t *testing.T, tally *tally) {
 		"create unknown", "delete unknown", "seal unknown", "cut unknown",
 		"power cut", "kill", "close", "stopped for ever", "doubt resolved", "failed open",
 		"failed write", "failed syncdata", "failed sync", "failed syncdir", "failed rename", "failed create",
-		"failed read",
+		"failed read", "deferred write",
 		"journal round", "direct round", "round of both ways", "disk_full", "journal_files", "checkpoint sync",
 	} {
 		if tally.counts[what] < 5 {

@@ -3,8 +3,8 @@
 //
 // A data directory contains one file per segment, a journal (a write-ahead log shared by all segments), a
 // manifest that lists the segments as of the last checkpoint, and a ballast file that reserves space in case
-// the disk fills up. FORMAT.md describes the files. The comments on writer, largeWriter, checkpointer and
-// recoverer explain group commit, large writes, checkpoints and crash recovery.
+// the disk fills up. FORMAT.md describes the files. The comments on writer, largeWriter, writeBehind, checkpointer
+// and recoverer explain group commit, large and deferred writes, checkpoints and crash recovery.
 //
 // The store guarantees the following (see D1 to D7 in internal/testing/repolint/GUARANTEES.md):
 //

@@ -25,6 +25,8 @@ type spaceMonitor struct {
 	min     int64
 	ballast *ballast
 	file    *reserveFile
+	// deferred is the size of the admitted appends that are still to be written; see writeBehind.
+	deferred *atomic.Int64
 
 	// scarce is set while ordinary appends are rejected. It is written with mu held.
 	scarce atomic.Bool
@@ -43,7 +45,10 @@ const spaceInterval = 250 * time.Millisecond
 const unlimited = math.MaxInt64 / 2
 
 func newSpaceMonitor(s *Store) *spaceMonitor {
-	return &spaceMonitor{fs: s.fs, dir: s.dir, min: s.cfg.MinFreeBytes, ballast: s.ballast, file: s.reserve, free: unlimited, reserve: unlimited}
+	return &spaceMonitor{
+		fs: s.fs, dir: s.dir, min: s.cfg.MinFreeBytes, ballast: s.ballast, file: s.reserve, deferred: &s.behind.bytes,
+		free: unlimited, reserve: unlimited,
+	}
 }
 
 // refresh measures the disk unless the last measurement is recent. A full disk stays full until 25% more than the minimum is
@@ -66,7 +71,7 @@ func (s *spaceMonitor) refresh() {
 	}
 	s.checked, s.free, s.reserve = time.Now(), unlimited, unlimited
 	if usage, err := s.fs.GetDiskUsage(s.dir); err == nil {
-		free := int64(min(usage.AvailBytes, unlimited))
+		free := max(int64(min(usage.AvailBytes, unlimited))-s.deferred.Load(), 0)
 		s.free, s.reserve = free+min(s.file.held, s.file.base), free+s.file.held-s.min/16 // critical segments get the rest
 	}
 	need := s.min

@@ -40,6 +40,7 @@ type Store struct {
 	queue   queue
 	handles *handleCache
 	tail    *tailCache
+	behind  writeBehind
 	// largeReads is a semaphore that limits concurrent reads of large batches from files, to about as many
 	// bytes as the tail cache holds. Readers cannot reserve the memory in advance, because they learn the size
 	// of a batch only by reading it.
@@ -110,6 +111,7 @@ func Open(under vfs.FS, dir string, cfg Config) (*Store, error) {
 	}
 	s.remover = newRemover(s)
 	s.intervals = newIntervalSyncer(s)
+	s.behind.s, s.behind.rescueMu = s, make(chanMutex, 1)
 	s.wipes.init()
 	s.files = newJournalFiles(fsys, dir, &cfg, s.remover)
 	s.handles = newHandleCache(s, cfg.OpenFiles, cfg.FileLimit)

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"slices"
 	"sort"
 	"sync"
 	"time"
@@ -20,6 +21,8 @@ type run struct {
 	seg     *Segment
 	batches []cachedBatch // nil once these batches have left the cache
 	bytes   int64
+	// first is the initial memory of batches. Where many segments are written in turn, most runs have one batch.
+	first [1]cachedBatch
 }
 
 // runBytes is the maximum size of a group of cached batches that are evicted together. A single batch may be
@@ -127,7 +130,8 @@ func (t *tailCache) runFor(g *Segment, size int64) *run {
 		}
 		room = min(len(last.batches), runBytes/int(size)) // size the new group for about as many batches as the previous one
 	}
-	r := &run{seg: g, batches: make([]cachedBatch, 0, room)}
+	r := &run{seg: g}
+	r.batches = slices.Grow(r.first[:0], room)
 	g.cache.runs, t.all = append(g.cache.runs, r), append(t.all, r)
 	return r
 }
@@ -139,7 +143,7 @@ func (t *tailCache) drop(g *Segment) {
 	g.cache.mu.Lock()
 	defer g.cache.mu.Unlock()
 	for _, r := range g.cache.runs {
-		r.batches = nil
+		r.batches, r.first[0] = nil, cachedBatch{}
 	}
 	g.cache.runs = nil
 }

@@ -22,10 +22,25 @@ func (w *world) work() error {
 		if t := w.pick(func(t *track) bool { return t.seg != nil && t.now().exists }); t != nil {
 			return w.readAround(t)
 		}
+	case 3:
+		return w.appendToAll()
 	default:
 		return w.burst()
 	}
 	return nil
+}
+
+// appendToAll appends to every open segment at once, as a producer with many partitions does. The store then defers writes.
+func (w *world) appendToAll() error {
+	b := &burst{w: w, closed: map[*track]bool{}, next: map[*track]content{}}
+	w.store.Lead(func() {
+		for _, t := range w.tracks {
+			if c := t.now(); t.seg != nil && c.exists && !c.sealed {
+				b.append(t, c)
+			}
+		}
+	})
+	return b.finish()
 }
 
 // freeSpace removes the disk's capacity limit and checks that the store accepts appends again without

@@ -66,6 +66,9 @@ func newWorld(seed uint64, story io.Writer, t *tally) *world {
 	if w.slow = seed%4 >= 2; w.slow {
 		disk.SyncTakes = slowSync
 	}
+	if seed%5 > 0 {
+		w.cfg.BallastReserve = 128 << 10 // without a ballast, no write is deferred
+	}
 	if w.full {
 		w.cfg.MinFreeBytes, w.cfg.BallastReserve = 16<<10, 128<<10
 		disk.Capacity = 64<<10*int64(2*w.cfg.JournalFiles) + 128<<10 + 150<<10 + rng.Int64N(400<<10)
@@ -89,7 +92,7 @@ func newWorld(seed uint64, story io.Writer, t *tally) *world {
 // tune randomizes the settings that an operator may change between restarts.
 func (w *world) tune() {
 	w.cfg.JournalFileBytes = []int64{64 << 10, 64 << 10, 128 << 10}[w.rng.IntN(3)]
-	w.cfg.JournalFiles = 1 + w.rng.IntN(3)
+	w.cfg.JournalFiles = 1 + w.rng.IntN(4)
 	w.cfg.DirectBytes = []int{2 << 10, 8 << 10, 64 << 10}[w.rng.IntN(3)]
 	w.cfg.MarkBytes = []int64{4 << 10, 64 << 10, 1 << 20}[w.rng.IntN(3)]
 	w.cfg.TailCacheBytes = []int64{1, 16 << 10, 1 << 20}[w.rng.IntN(3)]

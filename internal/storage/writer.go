@@ -19,7 +19,7 @@ import (
 //
 //  1. Group the ops by segment into parts, and ensure that the journal has space for them.
 //  2. Hand the large parts to the largeWriter, which performs the remaining steps for each in the background.
-//  3. Write each part to its segment file, through the page cache.
+//  3. Write each part to its segment file, through the page cache, or leave that to the writeBehind.
 //  4. Make the parts durable, either through the journal or directly.
 //  5. Make the batches visible to readers and run the callbacks, in submission order for each segment.
 //
@@ -296,6 +296,10 @@ func (w *writer) recycle(p *part) {
 func (w *writer) truncate(o *op) error {
 	g := o.seg
 	f, err := w.s.openForWrite(g)
+	if err == nil {
+		defer w.s.handles.put(g)
+		err = w.s.behind.flush(f, nil)
+	}
 	if isTransient(err) {
 		o.err = g.rejectionError("truncate", err)
 		g.cancelTruncate()
@@ -304,7 +308,6 @@ func (w *writer) truncate(o *op) error {
 	if err != nil {
 		return err
 	}
-	defer w.s.handles.put(g)
 	t, err := g.tipAt(o.truncateTo)
 	if syserr.IsExhausted(err) {
 		err = g.rejectionError("truncate", err)
