@@ -17,16 +17,18 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// node is a running Quire broker or Redis server.
+// node is a running Quire broker, Kafka broker or Redis server.
 type node struct {
 	name  string
 	pid   int
 	addrs map[protocol]string
+	// dir contains the data of a broker.
+	dir string
 	// stop stops the process and removes its data.
 	stop func()
 }
 
-// deployment is a Redis server, a single Quire broker or a Quire cluster.
+// deployment is a Redis server, a single broker or a cluster.
 type deployment []node
 
 // deployments holds the systems that one benchmark compares: one for each Quire binary, followed by Redis if it
@@ -94,8 +96,10 @@ func startRedis(ctx context.Context, program, parent string) (deployment, error)
 // brokerOptions holds the differences from a broker with default settings and the native, HTTP and Redis ports.
 type brokerOptions struct {
 	delays
-	// kafka opens the Kafka port instead of the Redis port, and sets the memory budget to kafkaMemory.
+	// kafka opens the Kafka port instead of the Redis port.
 	kafka bool
+	// memory is the memory budget, or empty for the default.
+	memory string
 }
 
 // startQuire starts a single broker or a cluster. After an error, the caller must still stop the returned nodes.
@@ -131,8 +135,8 @@ func startQuire(ctx context.Context, program, parent, label string, nodes int, o
 		}
 		line := append(bench.BrokerCommand(program, opts.sync), "--node", serverName(i), "--data", filepath.Join(dir, "data"),
 			"--listen", native[i].listen, "--http", http[i].listen, "--"+string(extraProtocol), extra[i].listen)
-		if opts.kafka {
-			line = append(line, "--memory", kafkaMemory)
+		if opts.memory != "" {
+			line = append(line, "--memory", opts.memory)
 		}
 		if opts.network != nil {
 			line = append(line, "--advertise", delay.Host)
@@ -147,7 +151,7 @@ func startQuire(ctx context.Context, program, parent, label string, nodes int, o
 		if err != nil {
 			return d, err
 		}
-		n.pid, n.stop = p.PID(), func() {
+		n.dir, n.pid, n.stop = dir, p.PID(), func() {
 			p.Kill() // the data is discarded, so there is no need to drain
 			_ = os.RemoveAll(dir)
 		}

@@ -63,7 +63,7 @@ func (t *targetRun) startLog(ctx context.Context, binary, nodes, partitions int)
 	for key := range t.keys {
 		l.keys = append(l.keys, appendKey(nil, key))
 	}
-	if l.deployment, err = startQuire(ctx, t.quires[binary], t.dir, binaryLabel(binary), nodes, brokerOptions{kafka: true}); err != nil {
+	if l.deployment, err = startQuire(ctx, t.quires[binary], t.dir, binaryLabel(binary), nodes, brokerOptions{kafka: true, memory: kafkaMemory}); err != nil {
 		return l, err
 	}
 	return l, l.admin(ctx, func(ctx context.Context, a *client.Admin) error {
@@ -108,7 +108,7 @@ func (l *partitionedLog) produce(ctx context.Context, c logClient, d time.Durati
 func (l *partitionedLog) checkCount(ctx context.Context, partitions int) error {
 	ctx, cancel := withTimeout(ctx, serverTimeout)
 	defer cancel(nil)
-	c, err := l.dialKafka(ctx)
+	c, err := l.dialKafka(ctx, logTopic)
 	if err != nil {
 		return err
 	}

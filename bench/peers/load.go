@@ -257,7 +257,7 @@ func writeAllKeys(ctx context.Context, w workload, n node, keys int) error {
 type sample struct {
 	requests int
 	elapsed  time.Duration
-	// cpu is the CPU time of the first server that received requests.
+	// cpu is the CPU time of the measured servers.
 	cpu time.Duration
 }
 

@@ -30,7 +30,7 @@ type logClient interface {
 // dialLog returns a client that knows all nodes and closes when ctx is done.
 func (d deployment) dialLog(ctx context.Context, p protocol) (logClient, error) {
 	if p == protocolKafka {
-		return d.dialKafka(ctx)
+		return d.dialKafka(ctx, logTopic)
 	}
 	c, err := client.Dial(ctx, d[0].addrs[protocolNative]) // it learns the other addresses
 	if err != nil {
@@ -69,9 +69,10 @@ func (l nativeLog) replay(ctx context.Context, n int, visit func([]byte) error) 
 	return fmt.Errorf("the subscription ended %d records early", n)
 }
 
-// kafkaLog is a franz-go client with default settings.
+// kafkaLog is a franz-go client of one topic.
 type kafkaLog struct {
 	client *kgo.Client
+	topic  string
 	// done is the callback of every record.
 	done func(*kgo.Record, error)
 
@@ -79,17 +80,18 @@ type kafkaLog struct {
 	err error // of the last failed record
 }
 
-func (d deployment) dialKafka(ctx context.Context) (*kafkaLog, error) {
+// dialKafka returns a client that closes when ctx is done.
+func (d deployment) dialKafka(ctx context.Context, topic string, opts ...kgo.Opt) (*kafkaLog, error) {
 	var seeds []string
 	for _, n := range d {
 		seeds = append(seeds, n.addrs[protocolKafka])
 	}
-	c, err := kgo.NewClient(kgo.SeedBrokers(seeds...))
+	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(seeds...)}, opts...)...)
 	if err != nil {
 		return nil, err
 	}
 	context.AfterFunc(ctx, c.Close)
-	l := &kafkaLog{client: c}
+	l := &kafkaLog{client: c, topic: topic}
 	l.done = func(_ *kgo.Record, err error) {
 		if err != nil {
 			l.mu.Lock()
@@ -101,7 +103,7 @@ func (d deployment) dialKafka(ctx context.Context) (*kafkaLog, error) {
 }
 
 func (l *kafkaLog) send(ctx context.Context, key, value []byte) error {
-	l.client.Produce(ctx, &kgo.Record{Topic: logTopic, Key: key, Value: value}, l.done)
+	l.client.Produce(ctx, &kgo.Record{Topic: l.topic, Key: key, Value: value}, l.done)
 	return nil
 }
 
@@ -113,14 +115,18 @@ func (l *kafkaLog) flush(ctx context.Context) error {
 }
 
 func (l *kafkaLog) replay(ctx context.Context, n int, visit func([]byte) error) error {
-	l.client.AddConsumeTopics(logTopic)
+	return l.replayRecords(ctx, n, func(r *kgo.Record) error { return visit(r.Value) })
+}
+
+func (l *kafkaLog) replayRecords(ctx context.Context, n int, visit func(*kgo.Record) error) error {
+	l.client.AddConsumeTopics(l.topic)
 	for n > 0 {
 		fetches := l.client.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
 			return err
 		}
 		for records := fetches.RecordIter(); n > 0 && !records.Done(); n-- {
-			if err := visit(records.Next().Value); err != nil {
+			if err := visit(records.Next()); err != nil {
 				return err
 			}
 		}
@@ -130,7 +136,7 @@ func (l *kafkaLog) replay(ctx context.Context, n int, visit func([]byte) error) 
 
 // count returns the number of records in the topic, as the sum of its partitions' end offsets.
 func (l *kafkaLog) count(ctx context.Context, partitions int) (n int, err error) {
-	topic := kmsg.ListOffsetsRequestTopic{Topic: logTopic}
+	topic := kmsg.ListOffsetsRequestTopic{Topic: l.topic}
 	for i := range int32(partitions) {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
 		p.Partition, p.Timestamp = i, -1 // the latest offset

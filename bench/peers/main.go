@@ -15,6 +15,10 @@
 // bench/README.md describes them.
 //
 //	go run . targets -only cluster/redis -quire ./old -quire ./new
+//
+// The kafka subcommand runs one Kafka client against Apache Kafka and against Quire.
+//
+//	go run . kafka -nodes 3 -only batches/default
 package main
 
 import (
@@ -64,13 +68,12 @@ type settings struct {
 	quire, nats, redis, rabbit string
 }
 
-// register defines the flags that the comparisons and the targets subcommand share.
+// register defines the flags that the comparisons and the subcommands share.
 func (s *settings) register(flags *flag.FlagSet, alternations int, duration time.Duration) {
 	flags.IntVar(&s.alternations, "alternations", alternations, "number of rounds; each round runs every system once")
 	flags.DurationVar(&s.duration, "duration", duration, "length of each run")
 	flags.StringVar(&s.only, "only", "", "run only shapes whose name contains one of these strings, separated by commas")
 	flags.StringVar(&s.dir, "dir", "", "parent of the temporary directory (default: the system's temporary directory)")
-	flags.StringVar(&s.redis, "redis", redisServer, "Redis server binary")
 	flags.BoolVar(&s.list, "list", false, "print the names of the shapes")
 }
 
@@ -81,6 +84,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	if len(args) > 0 && args[0] == targetsCommand {
 		return runTargets(ctx, args[1:], stdout, stderr)
 	}
+	if len(args) > 0 && args[0] == apacheCommand {
+		return runApache(ctx, args[1:], os.Stdin, stdout, stderr)
+	}
 	var s settings
 	flags := flag.NewFlagSet("peers", flag.ContinueOnError)
 	flags.SetOutput(stderr)
@@ -90,6 +96,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	flags.IntVar(&s.nodes, "nodes", 1, "number of brokers per system; more than one forms a cluster with that many replicas")
 	flags.BoolVar(&s.spread, "spread", false, "with -nodes: spread the clients over all nodes instead of connecting them to the leader")
 	flags.DurationVar(&s.networkDelay, "network-delay", 0, "round-trip time to add between servers, and between clients and servers")
+	flags.StringVar(&s.redis, "redis", redisServer, "Redis server binary")
 	flags.StringVar(&s.nats, "nats", "", "nats-server binary (default: build the version in go.mod)")
 	flags.StringVar(&s.rabbit, "rabbitmq", "", "rabbitmq-server script (default: the installed one)")
 	flags.StringVar(&s.out, "out", "", "file for the JSON result; the docs use ../results/peers-jetstream.json")

@@ -22,7 +22,7 @@ type shape struct {
 // Name returns the name by which the -only flag selects this benchmark.
 func (s shape) Name() string { return s.name }
 
-// target is the lowest acceptable median ratio, or the highest if atMost is set.
+// target is the lowest acceptable median ratio, or the highest if atMost is set. The zero value is no target.
 type target struct {
 	ratio  float64
 	atMost bool
@@ -43,6 +43,8 @@ func (t target) metBy(runs pairedRuns) bool {
 // format describes the target of a shape whose values have the given unit.
 func (t target) format(unit string) string {
 	switch {
+	case t == target{}:
+		return "–"
 	case t.limit != 0:
 		return fmt.Sprintf("≤ %g%s", t.limit, unit)
 	case t.atMost:

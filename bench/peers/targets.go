@@ -38,17 +38,23 @@ type targetRun struct {
 	notes []string
 }
 
+// register defines the flags that the subcommands share.
+func (t *targetRun) register(flags *flag.FlagSet, alternations int, duration time.Duration) {
+	t.settings.register(flags, alternations, duration)
+	flags.Func("quire", "Quire binary to measure; repeat it to alternate between binaries (default: build this checkout)",
+		func(path string) error {
+			t.quires = append(t.quires, path)
+			return nil
+		})
+}
+
 // runTargets implements the targets subcommand. A missed target is reported in the table and is not an error.
 func runTargets(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	var t targetRun
 	flags := flag.NewFlagSet("peers targets", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	t.register(flags, 3, 1500*time.Millisecond)
-	flags.Func("quire", "Quire binary to measure; repeat it to alternate between binaries (default: build this checkout)",
-		func(path string) error {
-			t.quires = append(t.quires, path)
-			return nil
-		})
+	flags.StringVar(&t.redis, "redis", redisServer, "Redis server binary")
 	flags.IntVar(&t.keys, "keys", 100_000, "number of keys")
 	flags.IntVar(&t.readers, "readers", 1000, "number of readers in the shape blocked-readers")
 	flags.IntVar(&t.writes, "writes", 5, "number of writes per key in the shape memory")
@@ -132,17 +138,22 @@ func (t *targetRun) measureAll(ctx context.Context, chosen []shape, stdout, stde
 			rows = append(rows, targetRow{s, binaryLabel(i), r})
 		}
 	}
-	err := printTargets(stdout, rows)
+	return errors.Join(t.print(stdout, rows), failures, ctx.Err())
+}
+
+// print prints the table of results and the notes.
+func (t *targetRun) print(out io.Writer, rows []targetRow) error {
+	err := printTargets(out, rows)
 	for _, note := range t.notes {
-		fmt.Fprintf(stdout, "\n%s\n", note)
+		fmt.Fprintf(out, "\n%s\n", note)
 	}
-	return errors.Join(err, failures, ctx.Err())
+	return err
 }
 
 // alternate measures each of n systems once per round, and returns the values indexed by system and round. Odd
 // rounds run in reverse order, so that a drift in the machine's speed does not favour one system.
-func alternate(rounds, n int, measure func(subject int) (float64, error)) ([][]float64, error) {
-	values := make([][]float64, n)
+func alternate[T any](rounds, n int, measure func(subject int) (T, error)) ([][]T, error) {
+	values := make([][]T, n)
 	for round := range rounds {
 		for i := range n {
 			if round%2 == 1 {

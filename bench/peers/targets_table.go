@@ -74,6 +74,8 @@ func printTargets(out io.Writer, rows []targetRow) error {
 		switch {
 		case ratio.Median == 0:
 			result = "run too short"
+		case r.shape.target == target{}:
+			result = "–"
 		case r.shape.target.metBy(r.runs):
 			result = "met"
 		}
@@ -83,9 +85,12 @@ func printTargets(out io.Writer, rows []targetRow) error {
 	return flush()
 }
 
-// formatMedian formats the median of values, with one decimal place if it is below 100.
+// formatMedian formats the median of values, with one decimal place if it is below 100, and three below 1.
 func formatMedian(values []float64, unit string) string {
 	median := bench.Median(values)
+	if 0 < median && median < 1 {
+		return fmt.Sprintf("%.3f%s", median, unit)
+	}
 	if median < 100 {
 		return fmt.Sprintf("%.1f%s", median, unit)
 	}

@@ -32,7 +32,8 @@ type quakes struct {
 	classes []int
 }
 
-func load() (*quakes, error) {
+// Catalogue returns the data set as CSV with a header line.
+func Catalogue() ([]byte, error) {
 	unzip, err := gzip.NewReader(bytes.NewReader(compressed))
 	if err != nil {
 		return nil, fmt.Errorf("embedded data: %w", err)
@@ -40,6 +41,14 @@ func load() (*quakes, error) {
 	text, err := io.ReadAll(unzip)
 	if err != nil {
 		return nil, fmt.Errorf("embedded data: %w", err)
+	}
+	return text, nil
+}
+
+func load() (*quakes, error) {
+	text, err := Catalogue()
+	if err != nil {
+		return nil, err
 	}
 	return parse(text)
 }
