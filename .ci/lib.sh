@@ -68,7 +68,7 @@ use_redis_clients() {
 
 install_prerequisites() {
 	go version
-	use_debian ca-certificates curl gcc jq libc6-dev npm python3 python3-redis redis-server shellcheck
+	use_debian ca-certificates curl gcc jq libc6-dev npm python3 python3-redis redis-server shellcheck strace
 	go mod download
 }
 
