@@ -32,7 +32,7 @@ func TestDeadStoreDoesNotBlockAppends(t *testing.T) {
 	}
 	tr.partitioned[2] = false
 	tr.advance(8 * time.Second)
-	if c := tr.ranges[2].replicas[1]; c == nil || c.durable.End != 50 || c.durable.Chain != tr.ranges[0].active.tail.Chain {
+	if c := tr.ranges[2].replica(1); c == nil || c.durable.End != 50 || c.durable.Chain != tr.ranges[0].active.tail.Chain {
 		t.Errorf("the third store was not brought up to 50: %+v", c)
 	}
 	for i, r := range tr.ranges {
@@ -261,7 +261,7 @@ func TestFailoverKeepsLongestTailAndDropsRest(t *testing.T) {
 	if tr.ranges[2].State() != Frozen || p.Seal.End != 2 {
 		t.Fatalf("%v, %+v", tr.ranges[2].State(), p)
 	}
-	if c := tr.ranges[2].replicas[1]; c.durable.End != 2 {
+	if c := tr.ranges[2].replica(1); c.durable.End != 2 {
 		t.Fatalf("seal was proposed while the candidate is durable only up to %d", c.durable.End)
 	}
 	v := tr.applied(p, tr.owner(2))
@@ -468,7 +468,7 @@ func TestGrantDoesNotSurviveRestart(t *testing.T) {
 	tr := newTrio(t, nil)
 	tr.serve()
 	tr.must(tr.append(1))
-	c := tr.ranges[0].replicas[1]
+	c := tr.ranges[0].replica(1)
 	self := tr.owner(0)
 	self.Process[9]++ // the same store after a restart
 	again, err := New(tr.now, Config{Range: 7, Self: self}, Disk{Promise: 1, Replicas: []StoredReplica{{Segment: c.seg, Tail: c.durable}}})
@@ -522,7 +522,7 @@ func TestRestartedFollowerLearnsCommitOfIdleRange(t *testing.T) {
 	if !tr.ranges[0].Quiescent() {
 		t.Fatal("leader is not quiescent")
 	}
-	c := tr.ranges[1].replicas[1]
+	c := tr.ranges[1].replica(1)
 	self := tr.owner(1)
 	self.Process[9]++
 	var err error
@@ -585,7 +585,7 @@ func TestRestoredReplicaLearnsWriter(t *testing.T) {
 			tr := newTrio(t, nil)
 			tr.serve()
 			tr.must(tr.append(1))
-			c := tr.ranges[1].replicas[1]
+			c := tr.ranges[1].replica(1)
 			seg := c.seg
 			seg.Writer, seg.Replicas = catalog.Owner{}, nil
 			var err error
@@ -597,7 +597,7 @@ func TestRestoredReplicaLearnsWriter(t *testing.T) {
 				At: c.durable.End, Chain: c.durable.Chain,
 			}
 			r.Step(tr.now, &ask)
-			if got := r.replicas[1].seg.Writer; got != tr.owner(0) {
+			if got := r.replica(1).seg.Writer; got != tr.owner(0) {
 				t.Errorf("the writer is %v", got)
 			}
 			tr.settle()

@@ -52,7 +52,7 @@ func (r *Range) Stored(now Instant, serial uint64, done WriteOutcome) {
 	c := w.replica
 	c.pending--
 	switch {
-	case r.replicas[c.seg.ID] != c: // the replica was dropped in the meantime
+	case r.replica(c.seg.ID) != c: // the replica was dropped in the meantime
 	case done == DiskFull:
 		r.handleDiskFull(c, w, serial)
 	case done == Damaged:
@@ -61,7 +61,7 @@ func (r *Range) Stored(now Instant, serial uint64, done WriteOutcome) {
 	default:
 		r.applyDurable(c, w)
 	}
-	if c.pending == 0 && r.replicas[c.seg.ID] == c {
+	if c.pending == 0 && r.replica(c.seg.ID) == c {
 		c.full = false
 		r.sealReplica(c)
 	}
@@ -114,7 +114,7 @@ func (r *Range) isSoleReplica(c *replica) bool {
 // soleReplicaFull reports whether the open segment's only replica has rejected an append and later writes are
 // still in flight.
 func (r *Range) soleReplicaFull() bool {
-	c := r.replicas[r.active.seg.ID]
+	c := r.replica(r.active.seg.ID)
 	return c != nil && c.full && r.isSoleReplica(c)
 }
 
@@ -143,8 +143,7 @@ func (r *Range) stopOnFailure() {
 	r.stepDown(NoReason)
 	r.abandonOrphans()
 	r.changeState(storeDied, NoReason)
-	clear(r.replicas)
-	r.order, r.fences, r.sealRetryAt = nil, nil, 0
+	r.replicas, r.fences, r.sealRetryAt = nil, nil, 0
 }
 
 // learnSeal records a segment's seal, which is its final end offset and checksum as committed in the catalog. A
@@ -154,7 +153,7 @@ func (r *Range) learnSeal(id ident.SegmentID, seal catalog.Seal) {
 	if r.state == Serving && r.active.seg.ID == id {
 		r.stepDown(Deposed)
 	}
-	c := r.replicas[id]
+	c := r.replica(id)
 	if c == nil {
 		return
 	}
@@ -195,8 +194,8 @@ func (r *Range) retrySeals() {
 		return
 	}
 	r.sealRetryAt = 0
-	for _, id := range r.order {
-		r.sealReplica(r.replicas[id])
+	for _, c := range r.replicas {
+		r.sealReplica(c)
 	}
 }
 
@@ -319,7 +318,7 @@ func (r *Range) Loaded(now Instant, id uint64, batches [][]byte) {
 		r.sendLoaded(l.segment, l.to, l.from, batches)
 		return
 	}
-	if c := r.replicas[l.segment]; c != nil {
+	if c := r.replica(l.segment); c != nil {
 		batches = slices.DeleteFunc(slices.Clone(batches), func(b []byte) bool {
 			h, err := batch.ParseHeader(b)
 			return err != nil || h.End() > c.durable.End

@@ -81,7 +81,7 @@ func TestLeaseCountsOnlyFromFollowingProcess(t *testing.T) {
 	}
 	// After a restart, the second store has no exceptions in memory, although it may have promised a higher
 	// epoch earlier.
-	c := tr.ranges[1].replicas[1]
+	c := tr.ranges[1].replica(1)
 	for _, promise := range []ident.Epoch{2, 1} {
 		self := tr.owner(1)
 		self.Process[9] = byte(promise)

@@ -215,8 +215,8 @@ func (o *oracle) checkNode(n *node, r *Range) {
 			o.names[nm] = s.commit.Chain
 		}
 	}
-	for _, id := range r.order {
-		c := r.replicas[id]
+	for _, c := range r.replicas {
+		id := c.seg.ID
 		end, ok := r.Readable(id)
 		if !ok || end <= c.seg.Base {
 			continue

@@ -80,7 +80,7 @@ func (r *Range) respondToFence(f *pendingFence) {
 	m := &f.request
 	a := m.response(Fenced)
 	a.Promise = r.promise
-	switch c := r.replicas[m.Segment.ID]; {
+	switch c := r.replica(m.Segment.ID); {
 	case m.Epoch < r.promise:
 		a.Rejection = StaleEpoch
 	case c == nil || c.seal != nil:

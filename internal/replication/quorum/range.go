@@ -14,11 +14,10 @@ type Range struct {
 
 	// Follower state. This store rejects requests from epochs below the one that it has promised to a
 	// candidate: promise is the highest such epoch, and promising is the highest submitted to the disk. The
-	// replicas map holds the segments that are not sealed locally, and the order slice lists their IDs in
-	// ascending order. A segment is sealed locally if its ID is in the closed list or is at most closedThrough.
+	// replicas slice holds the segments that are not sealed locally, in the order of their IDs.
+	// A segment is sealed locally if its ID is in the closed list or is at most closedThrough.
 	promise, promising ident.Epoch
-	replicas           map[ident.SegmentID]*replica
-	order              []ident.SegmentID
+	replicas           []*replica
 	closed             []ident.SegmentID
 	closedThrough      ident.SegmentID
 	// sealRetryAt is when sealing resumes after the disk rejected a seal, or 0 if it is not suspended.
@@ -73,9 +72,7 @@ func New(now Instant, cfg Config, d Disk) (*Range, error) {
 	if err := cfg.applyDefaults(); err != nil {
 		return nil, err
 	}
-	r := &Range{
-		cfg: cfg, now: now, promise: d.Promise, promising: d.Promise, replicas: map[ident.SegmentID]*replica{},
-	}
+	r := &Range{cfg: cfg, now: now, promise: d.Promise, promising: d.Promise}
 	for _, c := range d.Replicas {
 		k := &replica{seg: c.Segment, written: c.Tail, durable: c.Tail, created: true, damaged: c.Damaged, commit: c.Segment.Base}
 		k.mark(c.Tail)

@@ -84,7 +84,7 @@ type StoredReplica struct {
 // replicaFor returns the replica that m refers to, creating it if necessary. It returns nil if it has rejected
 // or dropped m.
 func (r *Range) replicaFor(m *Message) *replica {
-	if c := r.replicas[m.Segment.ID]; c != nil {
+	if c := r.replica(m.Segment.ID); c != nil {
 		if c.seg.Writer.IsZero() {
 			c.seg = m.Segment // fill in the writer and the replica set, which are not stored on disk
 		}
@@ -123,7 +123,7 @@ func (r *Range) replicaFor(m *Message) *replica {
 // away before sending the last batches. Without eviction, a store that missed the ends of many segments could
 // never follow the range again.
 func (r *Range) evictOldest(later ident.SegmentID) bool {
-	oldest := r.order[0]
+	oldest := r.replicas[0].seg.ID
 	if oldest >= later {
 		return false
 	}
@@ -133,17 +133,23 @@ func (r *Range) evictOldest(later ident.SegmentID) bool {
 	return true
 }
 
+// replica returns the unsealed replica of a segment, or nil. There are few, and nearly all calls are for the newest.
+func (r *Range) replica(id ident.SegmentID) *replica {
+	for _, c := range slices.Backward(r.replicas) {
+		if c.seg.ID == id {
+			return c
+		}
+	}
+	return nil
+}
+
 func (r *Range) addReplica(c *replica) {
-	r.replicas[c.seg.ID] = c
-	i, _ := slices.BinarySearch(r.order, c.seg.ID)
-	r.order = slices.Insert(r.order, i, c.seg.ID)
+	r.replicas = append(r.replicas, c)
+	slices.SortFunc(r.replicas, func(a, b *replica) int { return cmp.Compare(a.seg.ID, b.seg.ID) })
 }
 
 func (r *Range) dropReplica(id ident.SegmentID) {
-	delete(r.replicas, id)
-	if i, ok := slices.BinarySearch(r.order, id); ok {
-		r.order = slices.Delete(r.order, i, i+1)
-	}
+	r.replicas = slices.DeleteFunc(r.replicas, func(c *replica) bool { return c.seg.ID == id })
 }
 
 // handleAppend processes an Append from a leader, or from a candidate that is repairing the segment.
@@ -245,8 +251,7 @@ func (r *Range) writeBatches(c *replica, m *Message) Rejection {
 
 // sendAcks reports the durable end offset to the leader, for every replica that owes an acknowledgement.
 func (r *Range) sendAcks() {
-	for _, id := range r.order {
-		c := r.replicas[id]
+	for _, c := range r.replicas {
 		if !c.needsAck || c.lastRequest.Kind != Append || !c.created && !r.cfg.breaks(ruleDurableAck) {
 			continue
 		}
@@ -263,7 +268,7 @@ func (r *Range) sendAcks() {
 // Readable returns the offset up to which this store may serve reads of an open segment: the records must be
 // both locally durable and known to be committed (R8). It returns false if the replica is missing or damaged.
 func (r *Range) Readable(id ident.SegmentID) (ident.Offset, bool) {
-	c := r.replicas[id]
+	c := r.replica(id)
 	if c == nil || c.damaged {
 		return 0, false
 	}
@@ -275,8 +280,8 @@ func (r *Range) Readable(id ident.SegmentID) (ident.Offset, bool) {
 		commit = c.durable.End
 	}
 	if r.cfg.breaks(ruleNamedCommit) {
-		for _, id := range r.order {
-			commit = max(commit, r.replicas[id].commit)
+		for _, other := range r.replicas {
+			commit = max(commit, other.commit)
 		}
 	}
 	return max(c.seg.Base, min(c.durable.End, commit)), true

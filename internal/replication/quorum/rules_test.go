@@ -100,7 +100,7 @@ func (t *trio) campaign(i int) {
 // restart replaces the process of store i with one that finds the first segment on its disk.
 func (t *trio) restart(i int, damaged bool) {
 	old := t.ranges[i]
-	cfg, c := old.cfg, old.replicas[1]
+	cfg, c := old.cfg, old.replica(1)
 	cfg.Self.Process[9]++
 	var err error
 	cfg.Leases, err = NewLeases(t.now, LeaseConfig{Self: cfg.Self, broken: cfg.broken})

@@ -95,10 +95,10 @@ func (r *Range) Committed() (catalog.OpenSegment, Tail, bool) {
 
 // LocalEnd returns the durable end offset of the local replica of the open segment.
 func (r *Range) LocalEnd() ident.Offset {
-	if r.active == nil || r.replicas[r.active.seg.ID] == nil {
+	if r.active == nil || r.replica(r.active.seg.ID) == nil {
 		return 0
 	}
-	return r.replicas[r.active.seg.ID].durable.End
+	return r.replica(r.active.seg.ID).durable.End
 }
 
 // onPeerProgress is called when a follower has stored more of a segment. A leader then advances the commit
@@ -157,7 +157,7 @@ func (r *Range) advanceCommit(s *stream) {
 // commitLocally passes the commit offset to the leader's own replica. Otherwise that would take a heartbeat, and even a range
 // without followers would need ticks after each append.
 func (r *Range) commitLocally(s *stream) {
-	if c, p := r.replicas[s.seg.ID], s.peer(r.cfg.Self.Store); c != nil && p != nil && !p.excluded && p.durable.End >= s.commit.End {
+	if c, p := r.replica(s.seg.ID), s.peer(r.cfg.Self.Store); c != nil && p != nil && !p.excluded && p.durable.End >= s.commit.End {
 		c.commit, p.commit = max(c.commit, s.commit.End), s.commit.End
 	}
 }

@@ -272,7 +272,8 @@ func (n *node) watch() {
 	}
 	for _, cr := range s.cat.topic().Ranges {
 		r := n.rangeOf(cr.ID)
-		for _, id := range slices.Clone(r.order) {
+		for _, c := range slices.Clone(r.replicas) {
+			id := c.seg.ID
 			if v := (View{Range: cr}); !s.cat.retired(id) {
 				if seal, ok := v.sealed(id); ok {
 					r.Observe(n.clock(), id, seal)
