@@ -44,6 +44,7 @@ func TestCensusGoesByDeadlinesWithoutTimers(t *testing.T) {
 func TestDueTimeOfRetrySurvivesStoring(t *testing.T) {
 	for _, storedAt := range []time.Duration{time.Second, time.Minute} { // before and after the delay ends
 		s := censusExample()
+		s.Store(nil, 1, censusDay) // finds no due time
 		s.Expire(storedAt)
 		day := censusDay.Add(10 * time.Minute)
 		loaded, err := Load(s.Store(nil, storedAt, censusDay.Add(storedAt)), 7*time.Second, day)
@@ -58,7 +59,7 @@ func TestDueTimeOfRetrySurvivesStoring(t *testing.T) {
 
 func TestDueTimesSectionHasStableEncoding(t *testing.T) {
 	s := censusExample()
-	s.records[placeAt(3)].markDue(time.Second)
+	s.markDue(s.records[placeAt(3)], time.Second)
 	at := moment{1100 * time.Millisecond, censusDay}
 	if got := appendDueTimes(nil, s, at); string(got) != "\x03\x64" {
 		t.Errorf("section = %x, want 0364", got)

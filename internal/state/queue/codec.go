@@ -249,7 +249,7 @@ func (d *decoder) readEntry(maxRun uint64) {
 	if bits&isDelayed != 0 {
 		left := time.Duration(ident.Timestamp(in.Uvarint())-d.day) * time.Microsecond
 		if r.until = max(left, 0); r.until == 0 {
-			r.markDue(d.now + left)
+			d.state.markDue(&r, d.now+left)
 		}
 	}
 	switch {

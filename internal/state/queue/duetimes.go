@@ -16,12 +16,16 @@ const maxStoredAge = 100 * 365 * 24 * time.Hour
 func (m moment) clusterTime(at time.Duration) ident.Timestamp { return m.day.Add(at - m.now) }
 
 // markDue notes the time on the queue's clock from which r's age counts, where neither the log nor a run has it.
-func (r *record) markDue(at time.Duration) { r.dueAt = cmp.Or(at, -1) }
+func (s *State) markDue(r *record, at time.Duration) { r.dueAt, s.hasDueTimes = cmp.Or(at, -1), true }
 
 // appendDueTimes appends the section with the field dueAt.
 func appendDueTimes(b []byte, s *State, at moment) []byte {
-	skipped := uint64(0)
-	for r := s.first; r != nil; r = r.next {
+	if !s.hasDueTimes {
+		return b
+	}
+	s.hasDueTimes = false
+	for r, skipped := s.first, uint64(0); r != nil; r = r.next {
+		s.hasDueTimes = s.hasDueTimes || r.dueAt != 0
 		if r.dueAt == 0 || r.phase == delayed { // the end of the delay will replace it
 			skipped++
 			continue
@@ -43,6 +47,6 @@ func loadDueTimes(in *varint.Scanner, s *State, at moment) {
 			in.Bad = true
 			return
 		}
-		r.markDue(storedAt - time.Duration(age)*time.Millisecond)
+		s.markDue(r, storedAt-time.Duration(age)*time.Millisecond)
 	}
 }

@@ -66,7 +66,7 @@ func (w *Schedule) OpenKeyed(now time.Duration, day ident.Timestamp, found []sch
 			r.key = e.Key
 		}
 		if e.Redriven {
-			r.markDue(now)
+			s.markDue(r, now)
 		}
 		s.Pin() // undoing an earlier read would lose this record
 		s.add(r, now, 0)

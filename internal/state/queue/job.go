@@ -137,7 +137,7 @@ func (s *State) RunNow(now time.Duration, p keyindex.Place) {
 	case r.phase == delayed:
 		s.pinThrough(r)
 		s.stopTimer(r)
-		r.markDue(now)
+		s.markDue(r, now)
 		s.makeAvailable(r)
 	}
 }

@@ -225,7 +225,7 @@ func (s *State) Expire(now time.Duration) {
 		was, until := r.phase, r.until
 		s.stopTimer(r)
 		if was == delayed {
-			r.markDue(until)
+			s.markDue(r, until)
 			s.makeAvailable(r)
 			continue
 		}

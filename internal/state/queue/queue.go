@@ -161,8 +161,10 @@ type State struct {
 	Control
 	Schedule  Schedule
 	Overrides Overrides
-	// hasMarks is true if an open record may have marks.
-	hasMarks bool
+	// hasMarks is true if an open record may have marks, and hasDueTimes if one may have a dueAt. They spare each write of
+	// the state a pass over the records that were read ahead.
+	hasMarks, hasDueTimes bool
+
 	suspects suspects
 	limiter  limiter
 	errors   jobErrors
@@ -388,6 +390,7 @@ func (s *State) add(r *record, now, delay time.Duration) {
 	}
 	s.lastSeq++
 	s.hasOrigins, s.hasMarks = s.hasOrigins || r.origin != 0, s.hasMarks || r.marks != 0
+	s.hasDueTimes = s.hasDueTimes || r.dueAt != 0
 	r.seq, r.prev = s.lastSeq, s.last
 	if s.last != nil {
 		s.last.next = r

@@ -27,7 +27,7 @@ func RecordID(topic ident.TopicID, p keyindex.Place, appended ident.Timestamp) s
 	copy(of[:], topic[:])
 	binary.LittleEndian.PutUint64(of[len(topic):], uint64(appended))
 	b = binary.LittleEndian.AppendUint64(b, xxh3.Hash(of[:]))
-	return "i" + base64.RawURLEncoding.EncodeToString(b)
+	return string(base64.RawURLEncoding.AppendEncode(append(make([]byte, 0, 2*len(room)), 'i'), b))
 }
 
 // LetterID returns the ID of the dead letter of the record at p. A restored cluster gives the locations after the backup to
