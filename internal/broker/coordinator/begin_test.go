@@ -10,6 +10,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/format/wire/quirev1"
+	"github.com/quirelog/quire/internal/testing/testscale"
 )
 
 func TestFastPathAcksCompleteAfterSharedWrite(t *testing.T) {
@@ -75,4 +76,34 @@ func BenchmarkFastPathClaimAndAck(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+}
+
+func TestFastPathAllocationsPerJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const workers, rounds, budget = 8, 50, 25
+		d := openWith(t, vfs.NewMem(), 0, coordinator.Config{MaintenanceEvery: time.Hour})
+		d.create("t")
+		d.backlog(5000, 100)
+		d.settle(ack, d.await(1000)...)
+		synctest.Wait()
+		claim, settle := &quirev1.ClaimRequest{Topic: "t", Queue: "q"}, &quirev1.SettleRequest{Topic: "t", Queue: "q", Verdict: ack}
+		perRound := testing.AllocsPerRun(rounds, func() {
+			var acks [workers]*wire.PendingResponse
+			for i := range acks {
+				answer, _ := d.Begin(claim).Answer(t.Context())
+				settle.Receipts = append(settle.Receipts[:0], answer.(*quirev1.ClaimResponse).Records[0].Receipt)
+				acks[i] = d.Begin(settle)
+			}
+			acks[0].Save()
+			synctest.Wait()
+			for _, b := range acks {
+				if _, err := b.Answer(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+		})
+		if got := perRound / workers; got > budget && !testscale.Race() {
+			t.Errorf("a claim and its ack make %.1f allocations, want at most %d", got, budget)
+		}
+	})
 }

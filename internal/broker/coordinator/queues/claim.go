@@ -375,7 +375,7 @@ func (c *claims) recordDelivery(leases []rq.Lease, out []*quirev1.QueueRecord, a
 	}
 	c.q.own.MarkUnsaved()
 	c.sharder.measure(leases, out)
-	c.q.svc.records.WithLabelValues("claimed").Add(float64(len(answer.Records)))
+	c.q.svc.claimed().Add(float64(len(answer.Records)))
 }
 
 // readFailure wraps an Unavailable error from reading the queue's topic, so that the client sees that cause when its

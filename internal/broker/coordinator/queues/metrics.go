@@ -1,6 +1,8 @@
 package queues
 
 import (
+	"sync"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/broker/coordinator/session"
@@ -11,6 +13,9 @@ import (
 type metrics struct {
 	// records counts queue records by event.
 	records *prometheus.CounterVec
+	// These functions return the counters of records that every request updates. A series appears with its first use.
+	claimed, refused func() prometheus.Counter
+	settled          map[quirev1.SettleRequest_Verdict]func() prometheus.Counter
 }
 
 func newMetrics(svc *Service) *metrics {
@@ -20,6 +25,15 @@ func newMetrics(svc *Service) *metrics {
 			Help: "Total number of queue records by event: claimed, acked, nacked, rejected, released, snoozed, extended, canceled, dead-lettered, " +
 				"removed by retention, or presented with a stale receipt.",
 		}, []string{"event"}),
+	}
+	counter := func(event string) func() prometheus.Counter {
+		return sync.OnceValue(func() prometheus.Counter { return m.records.WithLabelValues(event) })
+	}
+	m.claimed, m.refused = counter("claimed"), counter("refused")
+	m.settled = map[quirev1.SettleRequest_Verdict]func() prometheus.Counter{
+		quirev1.SettleRequest_VERDICT_ACK: counter("acked"), quirev1.SettleRequest_VERDICT_NACK: counter("nacked"),
+		quirev1.SettleRequest_VERDICT_REJECT: counter("rejected"), quirev1.SettleRequest_VERDICT_EXTEND: counter("extended"),
+		quirev1.SettleRequest_VERDICT_RELEASE: counter("released"), quirev1.SettleRequest_VERDICT_SNOOZE: counter("snoozed"),
 	}
 	svc.env.Registry.MustRegister(m.records,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -39,11 +53,6 @@ func newMetrics(svc *Service) *metrics {
 // count updates the metrics with the numbers of receipts that an ack, nack, reject or extend request had
 // accepted and refused.
 func (m *metrics) count(v quirev1.SettleRequest_Verdict, taken, refused int) {
-	event := map[quirev1.SettleRequest_Verdict]string{
-		quirev1.SettleRequest_VERDICT_ACK: "acked", quirev1.SettleRequest_VERDICT_NACK: "nacked",
-		quirev1.SettleRequest_VERDICT_REJECT: "rejected", quirev1.SettleRequest_VERDICT_EXTEND: "extended",
-		quirev1.SettleRequest_VERDICT_RELEASE: "released", quirev1.SettleRequest_VERDICT_SNOOZE: "snoozed",
-	}[v]
-	m.records.WithLabelValues(event).Add(float64(taken))
-	m.records.WithLabelValues("refused").Add(float64(refused))
+	m.settled[v]().Add(float64(taken))
+	m.refused().Add(float64(refused))
 }

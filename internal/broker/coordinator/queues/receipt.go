@@ -14,6 +14,9 @@ import (
 	rq "github.com/quirelog/quire/internal/state/queue"
 )
 
+// usualReceiptBytes is the size up to which a receipt is encoded and decoded on the stack.
+const usualReceiptBytes = 48
+
 // receipts encodes and decodes the receipts of one queue. A receipt is the opaque token that identifies a lease to a
 // consumer (Q4). It contains the coordinator's nonce, the record's location, the attempt number, the delivery time in
 // milliseconds on the queue's clock, the due time of a delayed record, and a 4-byte tag that identifies the queue. Receipts
@@ -37,7 +40,7 @@ func newReceipts(key []byte) receipts {
 func queueHash(key []byte) uint32 { return uint32(xxh3.Hash(key)) }
 
 func (rs *receipts) encode(l rq.Lease) string {
-	b := append(make([]byte, 0, 40), rs.nonce[:]...)
+	b := append(make([]byte, 0, usualReceiptBytes), rs.nonce[:]...)
 	b = binary.AppendUvarint(b, uint64(l.Place.Range))
 	b = binary.AppendUvarint(b, uint64(l.Place.Offset))
 	b = binary.AppendUvarint(b, uint64(l.Attempt))
@@ -47,7 +50,7 @@ func (rs *receipts) encode(l rq.Lease) string {
 	if l.Slot > 0 {
 		b = append(b, byte(l.Slot))
 	}
-	return "r" + base64.RawURLEncoding.EncodeToString(b)
+	return string(base64.RawURLEncoding.AppendEncode(append(make([]byte, 0, 2*usualReceiptBytes), 'r'), b))
 }
 
 // decode decodes a receipt. ok is false if it is malformed, belongs to another queue, or predates a reset. A
@@ -88,7 +91,7 @@ func parseReceipt(receipt string) (r parsedReceipt, ok bool) {
 	if len(receipt) < 2 || receipt[0] != 'r' {
 		return r, false
 	}
-	b, err := base64.RawURLEncoding.DecodeString(receipt[1:])
+	b, err := base64.RawURLEncoding.AppendDecode(make([]byte, 0, usualReceiptBytes), []byte(receipt[1:]))
 	if err != nil || len(b) < len(r.nonce) {
 		return r, false
 	}

@@ -54,6 +54,9 @@ func (s *Session) SaveLast() <-chan error {
 // AwaitSave waits for the result of a save. If ctx is canceled or the coordinator closes first, it returns a
 // status.Unknown error.
 func (s *Session) AwaitSave(ctx context.Context, done <-chan error) error {
+	if len(done) > 0 { // the first call of ctx.Done allocates
+		return <-done
+	}
 	var unknown error
 	select {
 	case err := <-done:
