@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/quirelog/quire/client"
 	"github.com/quirelog/quire/internal/cli/devcluster"
 	"github.com/quirelog/quire/record"
@@ -43,7 +41,9 @@ func (r *run) queue(ctx context.Context) error {
 		handle := r.clients[i%len(r.clients)].Queue(r.names[0], readerName)
 		var worker WorkQueue = &quireQueue{q: handle}
 		if r.Prefetch {
-			worker = &prefetchingQueue{WorkQueue: worker, spare: &quireQueue{q: handle}}
+			prefetching := &prefetchingQueue{WorkQueue: worker, spare: &quireQueue{q: handle}}
+			defer prefetching.Close()
+			worker = prefetching
 		}
 		q.Queues = append(q.Queues, worker)
 	}
@@ -141,13 +141,16 @@ func (q *quireQueue) Depth(ctx context.Context) (uint64, error) {
 }
 
 // prefetchingQueue is a WorkQueue that claims the next records while it acknowledges the previous ones. It alternates
-// between two handles, because each remembers one claim.
+// between two handles, because each remembers one claim. All calls must have the same context.
 type prefetchingQueue struct {
 	WorkQueue
 	spare WorkQueue
 	// size is the number of records that the caller last asked for, and next holds the records claimed in advance.
 	size int
 	next []record.Record
+	// start requests the next claim, and claimed receives its result.
+	start   chan struct{}
+	claimed chan error
 }
 
 func (q *prefetchingQueue) Claim(ctx context.Context, n int) (recs []record.Record, err error) {
@@ -158,14 +161,32 @@ func (q *prefetchingQueue) Claim(ctx context.Context, n int) (recs []record.Reco
 }
 
 func (q *prefetchingQueue) Ack(ctx context.Context) error {
-	var claiming errgroup.Group
-	claiming.Go(func() (err error) {
-		q.next, err = q.spare.Claim(ctx, q.size)
-		return err
-	})
-	err := errors.Join(q.WorkQueue.Ack(ctx), claiming.Wait())
+	if q.start == nil {
+		q.start, q.claimed = make(chan struct{}, 1), make(chan error, 1)
+		go q.claimAhead(ctx)
+	}
+	q.start <- struct{}{}
+	err := errors.Join(q.WorkQueue.Ack(ctx), <-q.claimed)
 	q.WorkQueue, q.spare = q.spare, q.WorkQueue
 	return err
+}
+
+// claimAhead makes one claim for each acknowledgement, until Close. A new goroutine would have to grow its stack each time.
+func (q *prefetchingQueue) claimAhead(ctx context.Context) {
+	defer close(q.claimed)
+	for range q.start {
+		var err error
+		q.next, err = q.spare.Claim(ctx, q.size)
+		q.claimed <- err
+	}
+}
+
+// Close ends the goroutine that claims.
+func (q *prefetchingQueue) Close() {
+	if q.start != nil {
+		close(q.start)
+		<-q.claimed
+	}
 }
 
 // QueueLoad drains a queue and verifies that no record is delivered twice.

@@ -114,7 +114,9 @@ func TestPrefetchOverlapsClaimsWithAcknowledgements(t *testing.T) {
 	claims := (len(q.records) + load.Batch - 1) / load.Batch
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
-		load.Queues = []WorkQueue{&prefetchingQueue{WorkQueue: &slowHandle{fakeQueue: q, mu: &mu}, spare: &slowHandle{fakeQueue: q, mu: &mu}}}
+		worker := &prefetchingQueue{WorkQueue: &slowHandle{fakeQueue: q, mu: &mu}, spare: &slowHandle{fakeQueue: q, mu: &mu}}
+		defer worker.Close()
+		load.Queues = []WorkQueue{worker}
 		took, err := load.Work(t.Context())
 		if want := time.Duration(claims+1) * time.Second; err != nil || took != want || q.depth != 0 {
 			t.Errorf("took %s and left %d records, error %v; want %s", took, q.depth, err, want)
