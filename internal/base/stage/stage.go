@@ -7,6 +7,7 @@ package stage
 import (
 	"context"
 	"runtime/pprof"
+	"strconv"
 )
 
 // Stage is a value of the profile label "stage".
@@ -30,4 +31,9 @@ const (
 // Enter labels the calling goroutine. It allocates, so call it once, when the goroutine starts.
 func (s Stage) Enter() {
 	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("stage", string(s))))
+}
+
+// EnterThread is like Enter for a stage with several threads, and also sets the label "thread" to the given number.
+func (s Stage) EnterThread(number int) {
+	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("stage", string(s), "thread", strconv.Itoa(number))))
 }

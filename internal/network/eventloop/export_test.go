@@ -8,5 +8,12 @@ func (ls *Loops) Sizes() (sizes []int) {
 	return sizes
 }
 
+// Arrived returns the number of loops that have submitted their writes to the current shared commit.
+func (ls *Loops) Arrived() int {
+	ls.barrier.mu.Lock()
+	defer ls.barrier.mu.Unlock()
+	return ls.barrier.arrived
+}
+
 // Park yields to the loop.
 func (m *Member) Park() { m.park() }

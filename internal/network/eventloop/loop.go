@@ -11,7 +11,6 @@ import (
 	"runtime"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/stage"
@@ -20,6 +19,11 @@ import (
 const (
 	// loopSize is the maximum number of connections in one loop.
 	loopSize = 128
+	// spreadSize is the number of writing connections in every loop at which the next one starts a new loop. Fewer have
+	// less work per commit than it takes to wake a thread.
+	spreadSize = 8
+	// maxGrace limits loop.grace.
+	maxGrace = 250 * time.Microsecond
 	// lingerBackoff is the number of commits that skip lingering (waiting for more requests to batch) after a
 	// linger during which no request arrived.
 	lingerBackoff = 4
@@ -50,9 +54,11 @@ const (
 // members to their goroutines when an iteration exceeds Stall.
 //
 // Loops exist only on Linux. At most GOMAXPROCS/2 run at a time, and each exits when its last member leaves.
+// Several loops run these steps in parallel, and share one call of Commit; see barrier.
 type Loops struct {
 	// Commit must call work, which runs the functions that members passed to Member.Commit in this iteration,
 	// and may then wait for the disk. If it returns true, it is called again soon, possibly with no new work.
+	// Some of those functions may run on other goroutines while work does, and calls of Commit may overlap.
 	Commit func(work func()) (more bool)
 	// ReadOnly is set for loops whose connections only read. Commit must then not wait for the disk, and the
 	// connections are spread over as many loops as allowed.
@@ -68,8 +74,9 @@ type Loops struct {
 	// once one iteration has run for between one and two intervals. Default 20 ms.
 	Stall time.Duration
 
-	mu    sync.Mutex
-	loops []*loop
+	mu      sync.Mutex
+	loops   []*loop
+	barrier *barrier
 }
 
 // Run runs serve in an event loop and returns when serve returns. serve may read and write nc, but must
@@ -83,7 +90,7 @@ func (ls *Loops) Run(nc net.Conn, serve func(*Member)) {
 	m := &Member{socket: s, released: make(chan struct{}), readable: true, parked: true, active: true}
 	var stop func()
 	m.resume, stop = iter.Pull(func(yield func(struct{}) bool) {
-		ls.stage().Enter()
+		ls.stage().EnterThread(m.loop.number)
 		m.yield = yield
 		serve(m)
 		m.Leave()
@@ -108,16 +115,16 @@ func (ls *Loops) stage() stage.Stage {
 }
 
 // join adds a connection to an event loop, starting one if necessary, and reports whether it succeeded.
-// Connections that write fill the first loop with space, so that they share group commits. Connections that
-// only read get a new loop if allowed, and otherwise the least loaded one.
+// It chooses the least loaded loop, unless that has enough connections and another loop is allowed.
 func (ls *Loops) join(m *Member, socket uintptr) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.ReadOnly {
-		slices.SortFunc(ls.loops, func(a, b *loop) int { return a.count() - b.count() })
-	}
-	if (!ls.ReadOnly || ls.full()) && slices.ContainsFunc(ls.loops, func(l *loop) bool { return l.add(m, socket) }) {
-		return true
+	full := ls.full()
+	slices.SortFunc(ls.loops, func(a, b *loop) int { return a.count() - b.count() })
+	for _, l := range ls.loops {
+		if (full || !ls.ReadOnly && l.count() < spreadSize) && l.add(m, socket) {
+			return true
+		}
 	}
 	if ls.full() { // check the limit on loops again, because one may have exited
 		return false
@@ -126,13 +133,21 @@ func (ls *Loops) join(m *Member, socket uintptr) bool {
 	if err != nil {
 		return false
 	}
+	if ls.barrier == nil {
+		ls.barrier = newBarrier()
+	}
 	l := &loop{
 		poller: p, commit: ls.Commit, readOnly: ls.ReadOnly, lingerFor: ls.Linger, stall: cmp.Or(ls.Stall, 20*time.Millisecond),
+		barrier: ls.barrier,
+	}
+	for slices.ContainsFunc(ls.loops, func(other *loop) bool { return other.number == l.number }) {
+		l.number++
 	}
 	ls.loops = append(ls.loops, l)
+	ls.barrier.loops.Add(1)
 	joined := l.add(m, socket)
 	go func() {
-		ls.stage().Enter()
+		ls.stage().EnterThread(l.number)
 		l.run()
 	}()
 	return joined
@@ -151,8 +166,14 @@ type loop struct {
 	stall, lingerFor time.Duration
 	commit           func(work func()) bool
 	readOnly         bool
-	// done is set when run has returned.
-	done atomic.Bool
+	// number distinguishes the running loops of a pool in profiles.
+	number  int
+	barrier *barrier
+	// registered is set while the pool's commits wait for this loop.
+	registered bool
+	// grace is how long a registered loop lingers: the time that a single loop would have spent on the responses of the
+	// others. Without it, the next commit would start before most clients have reacted, and they would wait for two syncs.
+	grace time.Duration
 	// committing lists the connections that have writes for the next group commit. Only the loop's goroutine
 	// and the connection that it is currently running access it.
 	committing []*Member
@@ -171,7 +192,8 @@ type loop struct {
 	due, spare []*Member
 	iterations int
 	sleeping   bool
-	ended      bool
+	// ended is set once the loop accepts no connections, stalled if the watchdog has caused that, and exited when run returns.
+	ended, stalled, exited bool
 }
 
 // count returns the number of connections in the event loop.
@@ -196,6 +218,7 @@ func (l *loop) add(m *Member, socket uintptr) bool {
 	m.loop, m.slot, m.fd = l, slot, fd
 	l.members[slot] = m
 	l.size++
+	l.barrier.connections.Add(1)
 	l.schedule(m)
 	return true
 }
@@ -212,6 +235,7 @@ func (l *loop) remove(m *Member) {
 	if m.parked {
 		close(m.released)
 	}
+	l.barrier.connections.Add(-1)
 	if l.size--; l.size == 0 {
 		l.ended = true
 		l.wake()
@@ -235,19 +259,57 @@ func (l *loop) wake() {
 }
 
 func (l *loop) run() {
-	defer l.done.Store(true)
-	defer l.poller.close()
+	defer l.exit()
 	l.watchdog(-1, 1)
 	work := l.work
-	for more := false; l.poll(more) || more; {
+	for more := false; l.poll(more || l.registered) || more; {
 		l.yieldSometimes()
 		l.resumeDue()
-		if more || len(l.committing) > 0 {
+		if more || len(l.committing) > 0 || l.registered {
+			l.setRegistered(!l.readOnly && l.barrier.inUse())
 			l.linger()
-			more = l.commit(work)
-			l.release()
-			l.resumeDue()
 		}
+		if more || len(l.committing) > 0 {
+			more = l.commitAndRespond(work)
+		} else {
+			l.setRegistered(false)
+		}
+	}
+}
+
+// commitAndRespond runs or joins a group commit, and resumes the connections that waited for it.
+func (l *loop) commitAndRespond(work func()) (more bool) {
+	if l.registered {
+		more = l.barrier.share(l.commit, work)
+		began := time.Now()
+		defer func() { l.grace = min(time.Since(began)*time.Duration(l.barrier.loops.Load()-1), maxGrace) }()
+	} else {
+		more = l.commit(work)
+	}
+	l.release()
+	l.resumeDue()
+	return more
+}
+
+func (l *loop) setRegistered(registered bool) {
+	switch {
+	case registered && !l.registered:
+		l.barrier.addRegistered(1)
+	case l.registered && !registered:
+		l.barrier.addRegistered(-1)
+		l.grace = 0
+	}
+	l.registered = registered
+}
+
+func (l *loop) exit() {
+	l.setRegistered(false)
+	l.barrier.loops.Add(-1)
+	l.poller.close()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.exited = true; l.stalled {
+		l.barrier.addStalled(-1)
 	}
 }
 
@@ -293,11 +355,12 @@ func (l *loop) release() {
 // busy-polls because the wait is too short to sleep. If no connection joins, the next few commits are not
 // delayed.
 func (l *loop) linger() {
-	if l.lingerSkips = max(l.lingerSkips-1, 0); l.lingerSkips > 0 || l.lingerFor == 0 || l.allCommitting() {
+	limit := max(l.lingerFor, l.grace)
+	if l.lingerSkips = max(l.lingerSkips-1, 0); l.lingerSkips > 0 || limit == 0 || l.allCommitting() {
 		return
 	}
 	before := len(l.committing)
-	for began := time.Now(); !l.allCommitting() && time.Since(began) < l.lingerFor; l.resumeDue() {
+	for began := time.Now(); !l.allCommitting() && time.Since(began) < limit; l.resumeDue() {
 		yieldProcessor()
 		l.poll(true)
 	}
@@ -381,11 +444,16 @@ func (l *loop) runMember(m *Member, f func(*Member)) {
 // since the previous such sweep.
 func (l *loop) watchdog(seen, tick int) {
 	time.AfterFunc(l.stall, func() {
-		if l.done.Load() {
+		l.mu.Lock()
+		if l.exited {
+			l.mu.Unlock()
 			return
 		}
-		l.mu.Lock()
 		turns, stalled, sweep := l.iterations, l.iterations == seen && !l.sleeping, tick%idleStalls == 0
+		if stalled && !l.stalled {
+			l.stalled = true
+			l.barrier.addStalled(1)
+		}
 		for _, m := range l.members {
 			switch {
 			case m == nil:

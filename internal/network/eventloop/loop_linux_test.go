@@ -214,6 +214,61 @@ func TestReadersAreSpreadOverLoops(t *testing.T) {
 	})
 }
 
+func TestWritersAreSpreadOverLoopsOnlyWithSpareCores(t *testing.T) {
+	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
+		for cores, want := range map[int][]int{2: {20}, 4: {10, 10}, 16: {4, 8, 8}} {
+			runtime.GOMAXPROCS(cores)
+			ls := &eventloop.Loops{Stall: time.Hour, Commit: atOnce}
+			for range 20 {
+				client, server := pair()
+				echo(ls, server, func([]byte) {})
+				send(t, client, "write") // the idle loops must not delay it
+				expectRead(t, client, "write")
+			}
+			if sizes := slices.Sorted(slices.Values(ls.Sizes())); !slices.Equal(sizes, want) {
+				t.Errorf("with %d cores, the loops have %v connections, want %v", cores, sizes, want)
+			}
+		}
+	})
+}
+
+func TestLoopsWorkInParallelAndShareCommit(t *testing.T) {
+	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
+		runtime.GOMAXPROCS(4)
+		var written atomic.Int32
+		commits, working := make(chan int32, 2), make(chan chan struct{})
+		ls := &eventloop.Loops{Stall: time.Hour, Commit: func(work func()) bool {
+			work()
+			commits <- written.Load()
+			return false
+		}}
+		var clients []net.Conn
+		for range 9 {
+			client, server := pair()
+			clients = append(clients, client)
+			echo(ls, server, func([]byte) {
+				proceed := make(chan struct{})
+				working <- proceed
+				<-proceed
+				written.Add(1)
+			})
+		}
+		send(t, clients[0], "a")
+		first := <-working
+		send(t, clients[8], "b")
+		second := <-working
+		for close(first); ls.Arrived()+len(commits) == 0; {
+			runtime.Gosched()
+		}
+		close(second)
+		expectRead(t, clients[0], "a")
+		expectRead(t, clients[8], "b")
+		if n := <-commits; n != 2 || len(commits) > 0 {
+			t.Errorf("the first commit has %d of 2 writes, and %d more followed", n, len(commits))
+		}
+	})
+}
+
 func TestStalledLoopReleasesMembers(t *testing.T) {
 	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
 		hangs := make(chan struct{})
@@ -285,12 +340,13 @@ func TestLoopReadReturnsStandardErrors(t *testing.T) {
 
 func TestEachByteIsReadOnceWhileConnectionsJoinAndLeave(t *testing.T) {
 	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
+		runtime.GOMAXPROCS(6)
 		ls := &eventloop.Loops{Stall: 100 * time.Microsecond, Commit: atOnce}
 		var all sync.WaitGroup
-		for seed := range byte(8) {
+		for seed := range byte(24) {
 			client, server := pair()
 			source := rand.NewChaCha8([32]byte{seed})
-			sent, got := make([]byte, 1<<20), make([]byte, 1<<20)
+			sent, got := make([]byte, 1<<19), make([]byte, 1<<19)
 			_, _ = source.Read(sent)
 			all.Go(func() {
 				for <-echo(ls, server, func([]byte) {}) == nil {
