@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/rpc"
@@ -137,6 +138,7 @@ const maxLockedLookups = maxRequestKeys
 // it, and returns that key's index entry. The caller must hold the range lock, and must confirm that the
 // results are linearizable.
 func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
+	var now ident.Timestamp
 	for n := 0; n < maxLockedLookups && !b.finished() && b.next() == r; n++ {
 		if ahead := b.Keys[b.Read:]; n%keyindex.PrefetchKeys == 0 {
 			r.Leader().Keys().Prefetch(len(ahead), func(i int) []byte { return ahead[i].Key })
@@ -145,7 +147,7 @@ func (k *Store) lookUp(r *topics.Range, b *ReadBatch) (stopped leader.Found) {
 			}
 		}
 		l := &b.Keys[b.Read]
-		f := r.Leader().FindKey(l.Key, b.version)
+		f := r.Leader().FindKey(l.Key, b.version, &now)
 		v := cache.Value{Found: f.Found, Version: f.Version, Sum: f.Sum, Expiry: f.Expiry}
 		switch {
 		case f.Tick:

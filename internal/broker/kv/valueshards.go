@@ -69,17 +69,20 @@ func (s valueShards) prefetch(t *topics.Topic, keys []Lookup) {
 		p.entries = p.directory.entriesAt(p.bucket.find(p.tag).load())
 	}
 	// Only the bytes of the entry itself may be read, because a writer may be appending after it.
+	// Entries are not aligned, so even a header usually spans two cache lines.
 	for i := range n {
-		if p := &places[i]; p.entries != nil {
-			_, p.entries = entryAt(p.entries)
+		if entry := places[i].entries; entry != nil {
+			sum += entry[0] + entry[valueHeaderBytes-1]
 		}
 	}
 	const prefetchBytes = 320
-	for at := cacheLine; at < prefetchBytes; at += cacheLine {
-		for i := range n {
-			if entry := places[i].entries; at < len(entry) {
-				sum += entry[at]
-			}
+	for i := range n {
+		if places[i].entries == nil {
+			continue
+		}
+		_, entry := entryAt(places[i].entries)
+		for at := min(len(entry), prefetchBytes) - 1; at >= valueHeaderBytes; at -= cacheLine {
+			sum += entry[at]
 		}
 	}
 	runtime.KeepAlive(sum)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
@@ -27,7 +28,7 @@ func returnAndRetry(t *testing.T, r *Leader, w *fakeEnv, sealedAt quorum.Tail) {
 }
 
 func shortValue(r *Leader, key []byte) string {
-	return string(r.FindKey(key, keyindex.Version{}).Short.Append(nil))
+	return string(r.FindKey(key, keyindex.Version{}, new(ident.Timestamp)).Short.Append(nil))
 }
 
 // The first append stops at a value on disk. The caller submits the rest, so a retry must not execute it too.

@@ -46,13 +46,19 @@ func (x *KeyIndex) Find(key []byte, version keyindex.Version, now ident.Timestam
 
 // FindKey looks up a key on the leader. The caller must call CheckRead afterwards to learn whether the result
 // is linearizable (R9).
-func (r *Leader) FindKey(key []byte, version keyindex.Version) Found {
+//
+// Expiry is judged at the log time *now. If that is zero and the key expires, FindKey sets it. Lookups that share it
+// therefore see one instant, and read the clock at most once.
+func (r *Leader) FindKey(key []byte, version keyindex.Version, now *ident.Timestamp) Found {
 	if r.keys.Cache.Index != nil && r.breaks(ruleKeyCommitted) {
 		e := r.keys.Latest(key)
 		return Found{Found: e.Size > 0, Version: e.Version, Place: r.keys.PlaceOf(&e)}
 	}
 	f := r.RetainedKeys().Find(key, version, 0)
-	f.Tick = f.Expiry != 0 && keyindex.ExpiryOf(f.Expiry) <= r.LogTime() // read the clock only for keys that expire
+	if f.Expiry != 0 && *now == 0 {
+		*now = r.LogTime()
+	}
+	f.Tick = f.Expiry != 0 && keyindex.ExpiryOf(f.Expiry) <= *now
 	if f.Tick && r.breaks(ruleKeyTick) {
 		return Found{}
 	}

@@ -3,6 +3,7 @@ package leader
 import (
 	"testing"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
 	"github.com/quirelog/quire/internal/state/keyindex"
@@ -15,11 +16,15 @@ func TestReadRequestsTickOnlyOnceExpiryTakesEffect(t *testing.T) {
 	submitOps(t, r, w, false, KeyWrite{Key: key, Value: []byte("1"), Expiry: keyindex.Expiry{At: expiry}})
 	w.settle(r, quorum.Committed)
 	w.wallTime = keyindex.ExpiryOf(expiry) - 1
-	if f := r.FindKey(key, keyindex.Version{}); f.Tick || f.Expiry != expiry || f.Short == 0 {
+	var batchTime ident.Timestamp
+	if f := r.FindKey(key, keyindex.Version{}, &batchTime); f.Tick || f.Expiry != expiry || f.Short == 0 {
 		t.Errorf("got %+v, want the inline value with expiry %d and no tick", f, expiry)
 	}
 	w.wallTime++
-	if f := r.FindKey(key, keyindex.Version{}); !f.Tick {
+	if f := r.FindKey(key, keyindex.Version{}, &batchTime); f.Tick {
+		t.Error("the key expired between two lookups of one batch")
+	}
+	if f := r.FindKey(key, keyindex.Version{}, new(ident.Timestamp)); !f.Tick {
 		t.Errorf("got %+v, want a tick", f)
 	}
 }

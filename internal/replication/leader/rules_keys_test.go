@@ -31,7 +31,7 @@ func (r *ruleRange) mustWriteKey(w KeyWrite) keyindex.Version {
 
 // wantVersion checks the result of a get. A zero version stands for a missing key.
 func (r *ruleRange) wantVersion(want keyindex.Version) error {
-	if got := r.FindKey(keyInHalf(0), keyindex.Version{}).Version; got != want {
+	if got := r.FindKey(keyInHalf(0), keyindex.Version{}, new(ident.Timestamp)).Version; got != want {
 		return fmt.Errorf("a get returns version %q, want %q", got, want)
 	}
 	return nil
@@ -59,7 +59,7 @@ func conflictWithUncommittedWrite(r *ruleRange) error {
 func getExpiredKey(r *ruleRange) error {
 	r.mustWriteKey(KeyWrite{Expiry: keyindex.Expiry{TTL: keyindex.TTLOf(time.Second)}})
 	r.env.wallTime += ident.Timestamp(time.Minute.Microseconds())
-	if !r.FindKey(keyInHalf(0), keyindex.Version{}).Tick {
+	if !r.FindKey(keyInHalf(0), keyindex.Version{}, new(ident.Timestamp)).Tick {
 		return errors.New("a get of an expired key does not wait for the time to be logged")
 	}
 	r.topic.must(r.Tick(r.topic.must))
