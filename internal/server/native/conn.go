@@ -46,6 +46,7 @@ type conn struct {
 	// responsible for flushing the responses to writes, and nil otherwise.
 	streak     eventloop.Streak
 	coalescing atomic.Pointer[eventloop.Member]
+	results    writeResults
 
 	// A connection stops in two stages. stopping is canceled first, when no more requests are read: long polls
 	// and subscriptions end, and other requests finish. aborted is canceled when the connection is torn down,
@@ -207,24 +208,6 @@ func (c *conn) finishRequest(t wire.Type, id uint64, err error) {
 		c.sendError(id, err)
 	}
 	c.requests.markResponded()
-}
-
-// acknowledge sends the response to a write request. The last argument is true if no other write is in flight
-// on the server. The response is then sent from the calling goroutine together with any staged ones, because no
-// more will follow and waking another goroutine would cost more than the system call.
-func (c *conn) acknowledge(t wire.Type, id uint64, m wire.Message, alone bool) {
-	if !alone && c.coalescing.Load() == nil {
-		c.respond(t, id, t+1, m, nil, 0, nil)
-		return
-	}
-	c.requests.end(id)
-	c.finishRequest(t, id, c.out.stage(t+1, id, m, nil, 0, nil))
-	// The connection may have left its event loop while the response was staged.
-	if member := c.coalescing.Load(); member != nil && !alone {
-		member.Wake()
-	} else {
-		c.flushStaged()
-	}
 }
 
 // fail completes request id of type t with err.

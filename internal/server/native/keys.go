@@ -43,16 +43,9 @@ type keyChange struct {
 }
 
 func (k *keyChange) complete(res api.KeyResult, err error) {
-	c := k.c
-	alone := c.srv.producing.Add(-1) == 0
-	c.produces.release(k.held)
-	if err != nil {
-		c.fail(wire.TypeWriteKeyRequest, k.id, err)
-	} else {
-		k.response.Version, k.response.Sum = res.Version, res.Sum
-		k.response.Repeated, k.response.ShortWindowUs = res.Repeated, uint64(res.ShortWindow.Microseconds())
-		c.acknowledge(wire.TypeWriteKeyRequest, k.id, &k.response, alone)
-	}
+	k.response.Version, k.response.Sum = res.Version, res.Sum
+	k.response.Repeated, k.response.ShortWindowUs = res.Repeated, uint64(res.ShortWindow.Microseconds())
+	k.c.completeWrite(writeResult{wire.TypeWriteKeyRequest, k.id, k.held, &k.response, err})
 }
 
 // writeKeyDecoder holds the reusable memory for decoding a connection's WriteKeyRequests.

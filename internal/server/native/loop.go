@@ -46,10 +46,11 @@ func (c *conn) joinLoop(f *wire.Frame) (err error) {
 			} else {
 				m.Commit(begin)
 			}
-			c.flushStaged()
+			c.respondToWrites(true)
 		}
 	})
 	c.coalescing.Store(nil)
+	c.respondToWrites(true)
 	return err
 }
 
@@ -61,7 +62,7 @@ func (c *conn) coalesceResponses(m *eventloop.Member) {
 		if !m.InLoop() {
 			c.coalescing.Store(nil)
 		}
-		c.flushStaged()
+		c.respondToWrites(true)
 	})
 }
 

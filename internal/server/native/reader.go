@@ -185,22 +185,17 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 		ToPartition: m.Target != nil, Partition: int32(m.Target.GetPartition()), EarlierPartitioner: m.EarlierPartitioner,
 	}
 	conditional := req.If != api.Condition{}
+	response := new(quirev1.ProduceResponse) // allocated here to keep the group commit short
 	c.beginWrite()
 	c.session.Log().Produce(c.stopping, req, func(res api.AppendResult, err error) {
-		alone := c.srv.producing.Add(-1) == 0
-		c.produces.release(held)
-		if err != nil {
-			c.fail(wire.TypeProduceRequest, id, err)
-			return
-		}
-		m := &quirev1.ProduceResponse{
+		*response = quirev1.ProduceResponse{
 			AppendTimeUs: int64(res.AppendTime), Cuts: positions(res.Cuts), Repeated: res.Duplicate, Ids: res.IDs, Duplicates: res.Dropped,
 			BatchBytes: uint32(res.BatchBytes), ShortWindowUs: uint64(res.ShortWindow.Microseconds()), Partitioner: res.Partitioner,
 		}
 		if conditional {
-			m.Version = res.Version.String()
+			response.Version = res.Version.String()
 		}
-		c.acknowledge(wire.TypeProduceRequest, id, m, alone)
+		c.completeWrite(writeResult{wire.TypeProduceRequest, id, held, response, err})
 	})
 	return nil
 }
