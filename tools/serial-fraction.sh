@@ -8,6 +8,7 @@
 #   QUIRE     the program to measure, by default built from this tree
 #   PPROF     the pprof program, by default that of the Go toolchain
 #   PORT      the first loopback port to use, by default 14600
+#   CORES     the number of cores that the brokers assume (GOMAXPROCS), by default 16
 #   DURATION  the length of each profile in seconds, by default 5
 #   PROFILES  a directory in which to keep the CPU and mutex profiles
 set -euo pipefail
@@ -20,6 +21,7 @@ single          1 writing$  produce --unbatched --in-flight 64 --connections 64
 put             1 writing$  cache
 get             1 reading   cache
 queue           1 claiming  queue
+queue-64        1 claiming  queue --workers 64 --connections 64 --records 1000000
 fanout          1 writing,  fanout --ranges 8
 cluster-batched 3 writing$  produce --ranges 8 --connections 4
 cluster-single  3 writing$  produce --unbatched --in-flight 64 --connections 64'
@@ -58,31 +60,16 @@ start() {
 	for ((i = 0; i < $1; i++)); do
 		ports+=($((port + 3 * i + 1)))
 		if (($1 > 1)); then cluster=(--peer "127.0.0.1:$((port + 3 * i + 2))" --join "$peers" --secret-file "$work/data/secret"); fi
-		"$quire" serve --node "n$i" --data "$work/data/$i" --listen "127.0.0.1:$((port + 3 * i))" --http "127.0.0.1:${ports[i]}" \
-			"${cluster[@]}" 2>"$work/data/$i.log" &
+		GOMAXPROCS=${CORES:-16} "$quire" serve --node "n$i" --data "$work/data/$i" --listen "127.0.0.1:$((port + 3 * i))" \
+			--http "127.0.0.1:${ports[i]}" "${cluster[@]}" 2>"$work/data/$i.log" &
 		running+=($!)
 	done
 	for ((i = 0; i < $1; i++)); do await "$work/data/$i.log" 'quire ready'; done
 }
 
-# share PROFILE OPTION prints the percentage of the samples that a pprof filter selects.
-share() {
-	"$pprof" -top -nodefraction=0 "$2" "$1" 2>/dev/null | sed -n 's/^Showing nodes accounting for [^,]*, \([0-9.]*\)%.*/\1/p'
-}
-
-# report NAME PROFILE prints a row. A group commit may run inline in another stage, so the writer is selected by function.
-# The last three stages have a thread per loop, connection or segment, and do not count towards the ceiling.
+# report NAME PROFILE prints a row.
 report() {
-	local stage shares seconds
-	shares=$(share "$2" '-focus=storage\.\(\*writer\)\.(run|commitQueued)$')
-	for stage in write-loop peer-reader control-plane read-loop large-write; do shares+=" $(share "$2" "-tagfocus=stage=$stage")"; done
-	shares+=" $(share "$2" '-focus=native\.\(\*conn\)\.readRequests$')"
-	seconds=$("$pprof" -top "$2" 2>/dev/null | sed -n 's/.*Total samples = \([^ ]*\).*/\1/p')
-	awk -v name="$1" -v cpu="$seconds" '{
-		printf "%-20s %7s", name, cpu
-		for (i = 1; i <= NF; i++) { printf " %12.0f%%", $i; if (i <= 4 && $i > most) most = $i }
-		if (most >= 5) printf " %7.1f\n", 100 / most; else printf " %7s\n", ">20"
-	}' <<<"$shares"
+	"$pprof" -traces -unit=ms "$2" 2>/dev/null | awk -v name="$1" -f "$root/tools/serial-fraction.awk"
 }
 
 measure() {
@@ -110,6 +97,6 @@ done; else echo "${workloads#?}"; fi)
 mkdir -p "$profiles"
 [[ -n ${QUIRE:-} ]] || go -C "$root" build -o "$quire" ./cmd/quire
 printf '%-20s %7s' workload CPU
-printf ' %13s' writer write-loop peer-reader control-plane read-loop large-write connections
+printf ' %13s' commit locks busiest-loop peer-reader control-plane large-write
 printf ' %7s\n' cores
 while read -r -a row; do measure "${row[@]}" </dev/null; done <<<"$selected"
