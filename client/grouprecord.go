@@ -19,7 +19,7 @@ func (m *Member) handleRecord(held context.Context, rec GroupRecord, first bool,
 		if m.cfg.worker.hasTimeouts() || m.cfg.onFailure != nil {
 			err = m.callIsolated(held, rec, handle)
 		} else {
-			err = handle(held, rec) // saves a goroutine for each record; a panic ends the batch
+			err = usableError(handle(held, rec)) // saves a goroutine for each record; a panic ends the batch
 		}
 		if err == nil || held.Err() != nil || errors.Is(err, errWorkerStopped) {
 			return err

@@ -1,14 +1,18 @@
 package client
 
 import (
+	"errors"
 	"fmt"
 	"path"
+	"reflect"
 	"runtime"
 	"runtime/debug"
 	"strings"
+
+	"github.com/quirelog/quire/status"
 )
 
-// panicError is the error of a handler that did not return. The stack trace is only for the log.
+// panicError is the error of a handler that did not return, or whose own error panics. The stack trace is only for the log.
 type panicError struct {
 	text  string
 	stack []byte
@@ -29,8 +33,30 @@ func guardHandler(run func() error, finish func(error)) {
 		}
 		finish(err)
 	}()
-	err = run()
+	err = usableError(run())
 	returned = true
+}
+
+// usableError returns a handler's error, or a description of it if inspecting it panics, as with a nil pointer in an error.
+// It makes the calls that the worker later makes outside guardHandler.
+func usableError(err error) (usable error) {
+	if err == nil {
+		return nil
+	}
+	defer func() {
+		if value := recover(); value != nil {
+			text := fmt.Sprintf("handler returned an error of type %T that panics: %v", err, value)
+			if v := reflect.ValueOf(err); v.Kind() == reflect.Pointer && v.IsNil() {
+				text = fmt.Sprintf("handler returned a nil %T as its error; return a plain nil for success", err)
+			}
+			usable = &panicError{text, debug.Stack()}
+		}
+	}()
+	_, _ = err.Error(), status.CodeOf(err)
+	_, _ = isWaitError(err), failureOf(err, 1)
+	_ = errors.Is(err, errWorkerStopped) // this and the next call match nothing, so they visit every wrapped error
+	_, _ = errors.AsType[*panicError](err)
+	return err
 }
 
 // panicSite returns the innermost source lines of the goroutine that guardHandler's deferred function is unwinding.

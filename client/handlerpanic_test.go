@@ -2,6 +2,9 @@ package client_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io/fs"
 	"runtime"
 	"strings"
 	"testing"
@@ -11,11 +14,19 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// handlerAborts maps the start of the expected error to a function that ends a handler without returning.
-var handlerAborts = map[string]func(){
-	"handler panicked: no total (at handlerpanic_test.go:":    func() { panic("no total") },
-	"handler called runtime.Goexit (at handlerpanic_test.go:": runtime.Goexit,
+// handlerAborts maps the start of the expected error to a function that ends a handler without a usable result.
+var handlerAborts = map[string]func() error{
+	"handler panicked: no total (at handlerpanic_test.go:":    func() error { panic("no total") },
+	"handler called runtime.Goexit (at handlerpanic_test.go:": func() error { runtime.Goexit(); return nil },
+
+	"handler returned a nil *fs.PathError as its error":                 func() error { return (*fs.PathError)(nil) },
+	"handler returned an error of type *fmt.wrapError that panics":      func() error { return fmt.Errorf("open: %w", (*fs.PathError)(nil)) },
+	"handler returned an error of type *client.rejectError that panics": func() error { return client.Reject(brokenIsError{errors.New("x")}) },
 }
+
+type brokenIsError struct{ error }
+
+func (brokenIsError) Is(error) bool { panic("broken") }
 
 func (f *groupFixture) wantRecords(topic string, n uint64) {
 	f.t.Helper()
@@ -34,7 +45,7 @@ func TestQueueHandlerPanicFailsOnlyItsJob(t *testing.T) {
 			err := q.Process(ctx, func(_ context.Context, job client.Job) error {
 				job.Tx.Append("effects", record.Record{Value: job.Value})
 				if string(job.Value) == "3" {
-					abort()
+					return abort()
 				}
 				return nil
 			}, client.ProcessWorkers(2))
@@ -57,7 +68,7 @@ func TestGroupHandlerPanicCommitsEarlierRecords(t *testing.T) {
 			err := f.group.Process(t.Context(), func(_ context.Context, rec client.GroupRecord) error {
 				rec.Tx.Append("effects", record.Record{Value: rec.Value})
 				if string(rec.Value) == "6" {
-					abort()
+					return abort()
 				}
 				return nil
 			})
