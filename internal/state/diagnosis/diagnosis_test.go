@@ -198,3 +198,32 @@ func TestKeyOrderIsBlamedOnlyIfNothingIsReady(t *testing.T) {
 		}
 	}
 }
+
+func TestPendingJobsDoNotHideDeadLetters(t *testing.T) {
+	for cause, d := range map[string]*quirev1.DescribeQueueResponse{
+		AtEnd:         {Dead: 2},
+		Delayed:       {Dead: 2, Depth: 1, Delayed: 1},
+		NoWorkers:     {Dead: 2, Depth: 1},
+		RecordsMissed: {Dead: 2, Missed: 1},
+	} {
+		r, err := Queue(t.Context(), "t", "q", facts{}, func() (QueueState, error) { return QueueState{d, true}, nil })
+		if err != nil || r.Cause != cause || strings.Count(r.What, "dead letters") != 1 || !strings.Contains(r.Do, "`quire queue dead list t q`") {
+			t.Errorf("got %+v, %v; want %s with the dead letters", r, err, cause)
+		}
+	}
+}
+
+func TestLongLeaseMayBeARequestedWait(t *testing.T) {
+	f := hungFinding(readerName{"queue", "t", "q"}, &quirev1.ExtendedLease{Extensions: hungExtensions})
+	if !strings.Contains(f.What, "asked to retry later") || !strings.Contains(f.Do, "worker's log") {
+		t.Errorf("got %+v", f)
+	}
+}
+
+func TestKafkaLagNamesPartitionsWithoutOffset(t *testing.T) {
+	for parts, want := range map[uint32]string{0: "its lag is 0 records", 2: "the lag leaves out 2 partitions without a committed offset"} {
+		if r := kafkaGroupResult("t", &quirev1.DescribeGroupResponse{UncommittedParts: parts}); !strings.HasSuffix(r.What, want) {
+			t.Errorf("got %q, want it to end in %q", r.What, want)
+		}
+	}
+}

@@ -117,9 +117,10 @@ func hungFinding(reader readerName, l *quirev1.ExtendedLease) *Finding {
 	return &Finding{
 		Cause: HandlerHung, Severity: Warning,
 		What: fmt.Sprintf("%s has held a job for %v and keeps extending its lease, so the lease will not expire; "+
-			"its handler may be slow or hung, or the worker may be waiting to retry a rejected write",
+			"its handler may be slow or hung, or the worker may be waiting to retry a rejected write or a handler that asked to retry later",
 			worker, held.Round(time.Second)),
-		Do: "check that worker's log, which reports each such wait and its cause; only if the handler hangs, restart the worker, " +
+		Do: "check that worker's log, which reports each such wait and its cause (its wait hook gets them instead, if it has one); " +
+			"a wait ends once its cause is fixed; only if the handler hangs, restart the worker, " +
 			"which costs its jobs an attempt, and " + setJobTimeout + "; " +
 			reader.command("peek") + " lists the jobs",
 	}

@@ -67,5 +67,8 @@ func kafkaGroupResult(topic string, g *quirev1.DescribeGroupResponse) (r Result)
 		r.Cause, r.What = NothingWrong, fmt.Sprintf("%s ready to be read by %s", recordsAre(lag), plural(uint64(len(g.Members)), "member"))
 		r.Do = "check that the consumers poll and commit; the group's page in the console shows the lag of each"
 	}
+	if g.UncommittedParts > 0 && (r.Cause == NoMembers || r.Cause == NothingWrong) { // these quote the lag
+		r.What += fmt.Sprintf("; the lag leaves out %s without a committed offset", plural(uint64(g.UncommittedParts), "partition"))
+	}
 	return r
 }

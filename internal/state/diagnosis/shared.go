@@ -114,9 +114,19 @@ func Queue(ctx context.Context, topic, queue string, src Source, describe func()
 		if r.Cause == BucketUnavailable && q.Holds.GetInBucket() {
 			unreadable = nil // it has the same cause and remedy
 		}
-		return withFindings(r, missed, unreadable, retentionFinding(reader, q.Retention), hung, suspectFinding(reader, q), conflictFinding(q),
-			rewoundFinding(q)), nil
+		r = withFindings(r, missed, unreadable, retentionFinding(reader, q.Retention), hung, suspectFinding(reader, q), conflictFinding(q),
+			rewoundFinding(q))
+		return withDeadLetters(reader, q, r), nil
 	})
+}
+
+// withDeadLetters adds the queue's dead letters to r, since the job that the user misses may be one of them.
+func withDeadLetters(reader readerName, q QueueState, r Result) Result {
+	if q.Dead > 0 && r.Cause != AtEnd { // AtEnd reports them itself
+		r.What += "; the queue also has " + plural(q.Dead, "dead letter")
+		r.Do += "; " + reader.command("dead list") + " lists the dead letters"
+	}
+	return r
 }
 
 // queueResult returns the first cause that explains why the queue delivers nothing.
