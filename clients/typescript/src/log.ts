@@ -31,10 +31,12 @@ function escapeCharacter(character: string): string {
 /** WorkerLog writes the warnings of one worker, and limits those that an outage would repeat. */
 export class WorkerLog {
 	readonly #logger: Logger;
+	readonly #name: string;
 	readonly #admitWait = limiter(1);
 	readonly #admitLostLease = limiter(maxLostLeases);
 
-	constructor(logger: Logger) {
+	constructor(logger: Logger, name: string) {
+		this.#name = name;
 		this.#logger = logger;
 	}
 
@@ -43,9 +45,9 @@ export class WorkerLog {
 		warn(this.#logger, `attempt ${attempt} of job ${id} failed: ${describeError(error)}${origin(error)}`);
 	}
 
-	waiting(error: unknown): void {
+	waiting(error: unknown, jobId?: string): void {
 		if (this.#admitWait()) {
-			warn(this.#logger, `the worker is waiting and will try again: ${describeError(error)}`);
+			warn(this.#logger, `${this.#name} is waiting and will try ${jobId ? `job ${jobId} ` : ''}again: ${describeError(error)}`);
 		}
 	}
 

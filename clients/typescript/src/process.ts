@@ -124,7 +124,7 @@ async function handle(worker: Worker, claimed: Job, handler: JobHandler): Promis
 			return { job, outcome };
 		}
 		cancel.abort(outcome.error); // Work that the handler left running must not settle the job.
-		if (!(await worker.pause(outcome.error, pauses, job.lease.lost))) {
+		if (!(await worker.pause(outcome.error, pauses, job.lease.lost, job.id))) {
 			return { job, outcome: { type: 'stopped' } };
 		}
 	}

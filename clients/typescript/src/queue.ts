@@ -127,7 +127,7 @@ export class Queue implements AsyncIterable<Job> {
 		checkProcessArguments(handler, options);
 		const signal = options.signal ?? this.#options.signal;
 		const traced: JobHandler = (job) => traceWork(this.tracing, this.#topic, job, () => handler(job));
-		const worker = new Worker(this.#connection, signal ? { ...options, signal } : options, options.concurrency);
+		const worker = new Worker(this.#connection, signal ? { ...options, signal } : options, options.concurrency, `the worker of queue ${this.#name} of topic ${this.#topic}`);
 		onAbort(worker.stopping, onStop);
 		try {
 			await processJobs(worker, (max) => this.#claimFor(worker, max, options.lease), traced, options, reportsFirst);

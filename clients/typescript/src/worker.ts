@@ -61,11 +61,11 @@ export class Worker {
 	readonly #maxAbandoned: number;
 	#abandoned = 0;
 
-	/** The caller must call close. */
-	constructor(connection: Connection, options: WorkerOptions, concurrency = 1) {
+	/** `name` is what the log calls the worker while it waits. The caller must call close. */
+	constructor(connection: Connection, options: WorkerOptions, concurrency = 1, name = 'the worker') {
 		checkOptions(options, { signal: 'signal', timeout: 'duration', shutdownTimeout: 'duration', onWait: 'function', logger: 'logger' });
 		this.logger = options.logger ?? connection.logger;
-		this.log = new WorkerLog(this.logger);
+		this.log = new WorkerLog(this.logger, name);
 		this.#connection = connection;
 		this.#options = options;
 		this.#timeout = positiveDuration('timeout', options.timeout);
@@ -126,12 +126,17 @@ export class Worker {
 	 * Reports a wait error and sleeps before the next try. `earlier` is the number of earlier pauses for the same step. It
 	 * returns false if the worker is stopping or the record is `lost`.
 	 */
-	async pause(error: unknown, earlier: number, lost: AbortSignal): Promise<boolean> {
+	async pause(error: unknown, earlier: number, lost: AbortSignal, jobId?: string): Promise<boolean> {
 		const interrupted = new AbortController();
 		const subscriptions = [this.stopping, lost].map((signal) => onAbort(signal, interrupted.abort.bind(interrupted)));
 		try {
 			if (!interrupted.signal.aborted) {
-				(this.#options.onWait ?? this.log.waiting.bind(this.log))(error);
+				const { onWait } = this.#options;
+				if (onWait) {
+					onWait(error);
+				} else {
+					this.log.waiting(error, jobId);
+				}
 				const backoff = Math.min(firstPause * 2 ** earlier, maxPause) * (0.5 + Math.random() / 2);
 				await sleep(Math.max(backoff, error instanceof QuireError ? Math.min(error.retryAfter, maxPause) : 0), interrupted.signal);
 			}

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { QuireError, RejectError } from '../dist/index.js';
+import { QuireError, RejectError, RetryLaterError } from '../dist/index.js';
 import { formatDuration } from '../dist/time.js';
 import { event, fetchFailure, lines, mockQueue, problem } from './support.js';
 
@@ -169,6 +169,14 @@ test("a reason is the message alone, up to a limit, and has Go's durations", asy
 	assert.equal(await reasonOf(new QuireError('not_permitted', 'no access', 'ask for it')), 'no access');
 	assert.equal(await reasonOf(new TypeError('x'.repeat(1 << 20))), 'x'.repeat(2048));
 	assert.deepEqual([200, 1500, 90_000, 3_600_000, 90_000_500].map(formatDuration), ['200ms', '1.5s', '1m30s', '1h0m0s', '25h0m0.5s']);
+});
+
+test('a wait is logged with its topic, queue, job and cause', async () => {
+	const stop = new AbortController();
+	const logged = [];
+	const logger = { warn: (message) => (logged.push(message), stop.abort()) };
+	await mockQueue(1).queue.process(() => Promise.reject(new RetryLaterError('db down')), { signal: stop.signal, logger });
+	assert.deepEqual(logged, ['quire: the worker of queue q of topic t is waiting and will try job j1 again: db down']);
 });
 
 test('a failure is logged on one line, with its origin and without terminal escapes', async () => {
