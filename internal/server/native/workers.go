@@ -26,9 +26,7 @@ type workerBatch struct {
 	// declined is set once a request could not be started without blocking. The connection then leaves the
 	// shared event loop and returns to its own goroutine.
 	declined bool
-	// expected is the number of the client's queue consumers that have received a response and are expected to
-	// send their next request soon.
-	expected int
+	forecast ackForecast
 }
 
 type pendingRequest struct {
@@ -47,15 +45,14 @@ func (w *workerBatch) run(m *eventloop.Member) error {
 		if err != nil || w.declined || c.reader.Buffered() > 0 || len(w.pending) >= maxAcksPerCommit {
 			m.Commit(save)
 			saved = true
-		} else if saved = m.Offer(save, w.expected > 0); !saved {
+		} else if saved = m.Offer(save, w.forecast.expectsMore(len(w.pending))); !saved {
 			if err = m.Drain(c.reader.Wait); err == nil {
 				err = w.beginBuffered()
 			}
 		}
 	}
 	if len(w.pending) > 0 {
-		// Stop expecting requests from consumers that did not send one in time for this commit.
-		w.expected = 0
+		w.forecast.onCommit(len(w.pending))
 	}
 	for i := range w.pending {
 		w.respond(&w.pending[i])
@@ -73,7 +70,7 @@ func (w *workerBatch) beginBuffered() error {
 }
 
 func (w *workerBatch) begin(f wire.Frame, _ int64) error {
-	w.expected = max(w.expected-1, 0)
+	w.forecast.onRequest()
 	a, ok, err := w.c.registerCoordinatorRequest(f)
 	if !ok {
 		return err
@@ -131,7 +128,7 @@ func (w *workerBatch) respond(b *pendingRequest) {
 		c.await(b.coordinatorRequest, func(context.Context) (wire.Message, int64, error) { return answer, 0, err })
 		return
 	}
-	w.expected++
+	w.forecast.onResponse()
 	b.cancel(nil)
 	c.requests.end(b.id)
 	c.finishRequest(b.typ, b.id, c.out.stage(b.typ+1, b.id, answer, nil, int64(answer.SizeVT()), nil))
