@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-
-	"github.com/quirelog/quire/record"
 )
 
 // Options configures a Builder. The zero value builds uncompressed Data batches without producer fields.
@@ -65,9 +63,7 @@ func (b *Builder) Release() {
 
 // Reset discards the records added since the last Finish and sets the options for later batches.
 func (b *Builder) Reset(o Options) {
-	if o.MaxValue <= 0 || o.MaxValue > record.MaxValueBound {
-		o.MaxValue = record.MaxValueBound
-	}
+	o.MaxValue = valueLimit(o.MaxValue)
 	b.opts = o
 	b.enc = encoder{producer: o.Producer != nil}
 	b.clear()

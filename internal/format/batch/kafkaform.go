@@ -1,8 +1,10 @@
 package batch
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"math"
 	"slices"
 	"sync"
@@ -65,17 +67,15 @@ func HighestTime(b []byte, h *Header) (ident.Timestamp, bool) {
 	return ident.Timestamp(s.HighestMillis * 1000), ok
 }
 
-// FinishKafka is like Finish, but stores s in place of the records, which must be the same. The Builder must have the
-// fields of KafkaProducer, and s.Data must not exceed MaxKafkaData.
-func (b *Builder) FinishKafka(s *KafkaSection) []byte {
-	h := Header{Count: uint32(b.count), RawSize: uint32(b.Size() - headroom), BaseTime: b.enc.baseTime, HasProducer: true}
-	var fields [ProducerSize]byte
-	b.opts.Producer.put(fields[:])
-	b.clear()
-	return s.wrap(h, fields[:])
+// KafkaChecksum returns the CRC32C of head followed by the KafkaSection.Data of b, which has the header h. It derives the result from
+// the payload checksum without reading the data, so a consumer that verifies it detects any damage since the batch was built.
+func KafkaChecksum(head, b []byte, h *Header) uint32 {
+	const atData = headroom + kafkaPrefix
+	differs := crc32.Checksum(head, castagnoli) ^ crc32.Checksum(b[atAttributes:atData], castagnoli)
+	return h.PayloadCRC ^ crcShift(differs, len(b)-atData)
 }
 
-// ToKafkaForm returns a copy of a batch with a KafkaMark, in which s replaces the records. The conditions of FinishKafka apply.
+// ToKafkaForm returns a copy of a batch with a KafkaMark, in which s replaces the records. The conditions of KafkaMeter.Finish apply.
 func ToKafkaForm(b []byte, h *Header, s *KafkaSection) []byte {
 	return s.wrap(*h, b[HeaderSize:headroom])
 }
@@ -88,7 +88,7 @@ func (s *KafkaSection) wrap(h Header, producerFields []byte) []byte {
 	le.PutUint32(p[atKafkaSize:], uint32(s.Size))
 	le.PutUint64(p[atKafkaBase:], uint64(s.BaseMillis))
 	le.PutUint64(p[atKafkaHighest:], uint64(s.HighestMillis))
-	whole := slices.Concat(head[:], s.Data)
+	whole := bytes.Join([][]byte{head[:], s.Data}, nil) // unlike slices.Concat, Join skips zeroing the memory
 	h.Compression = KafkaForm
 	h.encode(whole)
 	return whole

@@ -40,7 +40,9 @@ func kafkaGolden(t testing.TB, codec kafkarecords.Codec) []byte {
 	if err != nil && *addGolden {
 		s := KafkaSection{Codec: codec, Size: len(kafkaRecords), BaseMillis: kafkaBase, HighestMillis: kafkaBase + 5}
 		s.Data, err = codec.Compress([]byte(kafkaRecords))
-		b = kafkaBuilder(t).FinishKafka(&s)
+		b = kafkaBuilder(t).Finish()
+		h, _ := ParseHeader(b)
+		b = ToKafkaForm(b, &h, &s)
 		goldenStamp.Apply(b)
 		err = errors.Join(err, os.WriteFile(file, b, 0o644))
 	}

@@ -29,7 +29,7 @@ type Budget struct{ Records, Bytes int }
 func Pick(b []byte, skip, take int, budget Budget, into []Picked, to func(*View) int) (passed int, err error) {
 	r := readers.Get().(*Reader)
 	defer func() {
-		r.clear()
+		r.Clear()
 		readers.Put(r)
 	}()
 	clear(into)

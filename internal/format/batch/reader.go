@@ -61,7 +61,7 @@ func Verify(b []byte) Verified {
 // ResetVerified is like Reset for a batch that has been verified. It returns the error of that verification.
 func (r *Reader) ResetVerified(c *Verified) error {
 	if c.err != nil {
-		r.clear()
+		r.Clear()
 		r.err = c.err
 		return c.err
 	}
@@ -70,7 +70,7 @@ func (r *Reader) ResetVerified(c *Verified) error {
 
 // open starts reading batch b, whose header h was returned by Check.
 func (r *Reader) open(h Header, b []byte) error {
-	r.clear()
+	r.Clear()
 	r.header = h
 	if h.HasProducer {
 		if r.producer, r.err = parseProducer(b[HeaderSize:]); r.err != nil {
@@ -119,8 +119,8 @@ func (r *Reader) expand(strict bool) bool {
 // batch has been read or skipped.
 func (r *Reader) KafkaForm() (b []byte, untouched bool) { return r.kafkaForm, r.packed }
 
-// clear drops the reference to the batch but keeps the decompression buffer.
-func (r *Reader) clear() { *r = Reader{raw: r.raw} }
+// Clear drops the reference to the batch but keeps the decompression buffer.
+func (r *Reader) Clear() { *r = Reader{raw: r.raw} }
 
 // Header returns the header of the current batch.
 func (r *Reader) Header() *Header { return &r.header }

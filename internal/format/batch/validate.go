@@ -51,7 +51,7 @@ func Validate(b []byte, lim Limits) (Header, error) {
 	}
 	r := readers.Get().(*Reader)
 	defer func() {
-		r.clear()
+		r.Clear()
 		readers.Put(r)
 	}()
 	if err := r.open(h, b); err != nil {

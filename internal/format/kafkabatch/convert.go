@@ -62,12 +62,48 @@ func (b *Batch) Convert(buffer []byte, maxValueBytes int) (pieces [][]byte, err 
 	defer in.close()
 	c := converters.Get().(*converter)
 	defer c.release(&in)
-	c.reset(b, maxValueBytes, in.portable)
-	for i := range b.count {
+	c.from, c.maxValueBytes = *b, maxValueBytes
+	if piece := c.keep(&in); piece != nil {
+		return [][]byte{piece}, nil
+	}
+	return c.rebuild(&in)
+}
+
+// keep returns the batch in the Kafka form, with the producer's own bytes. It returns nil if the batch must be rebuilt, and also if
+// it is invalid, for which rebuild then finds the reason.
+func (c *converter) keep(in *source) []byte {
+	b := &c.from
+	if !c.keepsForm() || !in.portable || b.storedCodec() != b.codec || len(b.payload) > batch.MaxKafkaData {
+		return nil
+	}
+	meter := batch.KafkaMeter{MaxValue: c.maxValueBytes, LargeHeaders: b.LargeHeaders}
+	rest, highest, d := in.rest, int64(math.MinInt64), &c.decoder
+	var r batch.Record
+	for i := range int64(b.count) {
+		var err error
+		if rest, err = c.decode(rest, &r); err != nil || d.OffsetDelta != i || d.Overlong || !meter.Add(&r) {
+			return nil
+		}
+		highest = max(highest, b.baseTime+d.TimeDelta)
+	}
+	if len(rest) > 0 {
+		return nil
+	}
+	return meter.Finish(&batch.KafkaSection{Codec: b.codec, Size: in.total, BaseMillis: b.baseTime, HighestMillis: highest, Data: b.payload})
+}
+
+// rebuild encodes the records again. The size of their native encoding decides where they are cut.
+func (c *converter) rebuild(in *source) (pieces [][]byte, err error) {
+	c.resetBuilder()
+	var r batch.Record
+	for i := range c.from.count {
 		if err := in.fill(); err != nil {
 			return nil, err
 		}
-		if in.rest, err = c.convertRecord(in.rest, i); err != nil {
+		if in.rest, err = c.decode(in.rest, &r); err == nil {
+			err = c.add(&r)
+		}
+		if err != nil {
 			return nil, &RecordError{i, err}
 		}
 		if c.resultBytes > maxResultBytes {
@@ -80,38 +116,28 @@ func (b *Batch) Convert(buffer []byte, maxValueBytes int) (pieces [][]byte, err 
 	if len(in.rest) > 0 {
 		return nil, fmt.Errorf("%w: %d bytes follow its last record", ErrInvalid, len(in.rest))
 	}
-	if c.keepsForm() && c.verbatim && len(c.pieces) == 0 {
-		return [][]byte{c.builder.FinishKafka(&batch.KafkaSection{
-			Codec: b.codec, Size: in.total, BaseMillis: b.baseTime, HighestMillis: c.highest, Data: b.payload,
-		})}, nil
-	}
 	if err := c.finishPiece(); err != nil {
 		return nil, err
 	}
 	return c.pieces, nil
 }
 
-// converter holds the state and the buffers of a conversion. Even if the producer's bytes are kept, it builds the native
-// encoding, whose size decides where a batch is cut.
+// converter holds the state and the buffers of a conversion.
 type converter struct {
 	builder batch.Builder
 	decoder kafkarecords.Decoder
 
 	from          Batch
 	maxValueBytes int
-	// verbatim is set as long as the producer's bytes could be kept.
-	verbatim    bool
-	highest     int64
-	pieces      [][]byte
-	resultBytes int
+	pieces        [][]byte
+	resultBytes   int
 }
 
 var converters = sync.Pool{New: func() any { return new(converter) }}
 
-func (c *converter) reset(b *Batch, maxValueBytes int, portable bool) {
-	c.from, c.maxValueBytes, c.highest, c.resultBytes = *b, maxValueBytes, math.MinInt64, 0
-	c.verbatim = portable && b.storedCodec() == b.codec && len(b.payload) <= batch.MaxKafkaData
-	options := batch.Options{MaxValue: maxValueBytes, LargeHeaders: b.LargeHeaders, Producer: batch.KafkaProducer()}
+func (c *converter) resetBuilder() {
+	b := &c.from
+	options := batch.Options{MaxValue: c.maxValueBytes, LargeHeaders: b.LargeHeaders, Producer: batch.KafkaProducer()}
 	if b.storedCodec() != kafkarecords.None && !b.KeepForm {
 		options.Compression = batch.S2
 	}
@@ -121,7 +147,7 @@ func (c *converter) reset(b *Batch, maxValueBytes int, portable bool) {
 // release returns c to the pool, unless it has grown beyond the batches that clients send by default.
 func (c *converter) release(in *source) {
 	if in.total <= 2<<20 {
-		c.from, c.pieces = Batch{}, nil
+		c.from, c.pieces, c.resultBytes = Batch{}, nil, 0
 		c.decoder.Clear()
 		converters.Put(c)
 	}
@@ -131,8 +157,8 @@ func (c *converter) keepsForm() bool {
 	return c.from.KeepForm && c.from.storedCodec() != kafkarecords.None
 }
 
-// convertRecord adds the first record of section, which has the index i in its batch, and returns the rest.
-func (c *converter) convertRecord(section []byte, i int) (rest []byte, err error) {
+// decode sets r to the first record of section, checks it, and returns the rest.
+func (c *converter) decode(section []byte, r *batch.Record) (rest []byte, err error) {
 	d := &c.decoder
 	if rest, err = d.Next(section); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
@@ -144,15 +170,13 @@ func (c *converter) convertRecord(section []byte, i int) (rest []byte, err error
 	if err := c.from.Rules.check(d.Key, millis); err != nil {
 		return nil, err
 	}
-	if c.from.LargeHeaders {
+	if c.from.LargeHeaders && d.HeaderBytes > 0 {
 		if err := CheckHeaderBytes(d.HeaderBytes, len(d.Value)); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 		}
 	}
-	c.highest, c.verbatim = max(c.highest, millis), c.verbatim && d.OffsetDelta == int64(i) && !d.Overlong
-	var r batch.Record
 	r.SetKafka(d, millis)
-	return rest, c.add(&r)
+	return rest, nil
 }
 
 // CheckHeaderBytes returns an error if the headers of a Kafka record are too large, given the size of its value. Large headers

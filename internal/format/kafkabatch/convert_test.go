@@ -64,7 +64,8 @@ func fetchAll(t *testing.T, pieces [][]byte, skip int) (records []kmsg.Record) {
 			t.Fatal(err)
 		}
 		s := Slice{Batch: piece, Skip: skip, Offset: 40, Trimmed: skip > 0}
-		out, err := s.Append(nil, math.MaxInt)
+		out, stored, err := s.Append(nil, math.MaxInt)
+		out = append(out, stored...)
 		h, _ := batch.ParseHeader(piece)
 		if exact := h.Compression == batch.None || h.Compression == batch.KafkaForm && skip == 0; err != nil || exact && len(out) != s.Size(&h) {
 			t.Fatalf("%d bytes, want %d: %v", len(out), s.Size(&h), err)
@@ -248,7 +249,7 @@ func BenchmarkConversion(b *testing.B) {
 	b.Run("Append", func(b *testing.B) {
 		b.SetBytes(int64(len(encoded)))
 		for out := []byte(nil); b.Loop(); {
-			out, _ = (&Slice{Batch: pieces[0]}).Append(out[:0], math.MaxInt)
+			out, _, _ = (&Slice{Batch: pieces[0]}).Append(out[:0], math.MaxInt)
 		}
 	})
 }

@@ -21,7 +21,7 @@ func acquireReader(stored []byte, skip int) *batch.Reader {
 }
 
 func releaseReader(r *batch.Reader) {
-	_ = r.Reset(nil) // drops the reference to the batch
+	r.Clear()
 	readers.Put(r)
 }
 

@@ -59,7 +59,8 @@ func events(n int) (records []kmsg.Record) {
 
 func fetchSlice(t *testing.T, s Slice) (b Batch, baseOffset int64) {
 	t.Helper()
-	out, err := s.Append(nil, math.MaxInt)
+	out, stored, err := s.Append(nil, math.MaxInt)
+	out = append(out, stored...)
 	if err == nil {
 		b, err = Parse(out)
 	}
@@ -244,5 +245,20 @@ func BenchmarkNativeRead(b *testing.B) {
 				}
 			})
 		}
+	}
+}
+
+func TestDamageInMemoryFailsConsumersChecksum(t *testing.T) {
+	raw := encodeRecords(events(100))
+	payload, _ := kafkarecords.LZ4.Compress(raw)
+	piece := convertKept(t, encodeBatch(kafkarecords.LZ4, 100, payload), make([]byte, len(raw)))[0]
+	for at := range piece {
+		piece[at] ^= 1
+		if head, stored, err := (&Slice{Batch: piece}).Append(nil, math.MaxInt); err == nil {
+			if _, err := Parse(append(head, stored...)); err == nil {
+				t.Errorf("a flipped bit in byte %d went unnoticed", at)
+			}
+		}
+		piece[at] ^= 1
 	}
 }

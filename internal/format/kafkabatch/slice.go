@@ -30,7 +30,7 @@ func (s *Slice) stored(h *batch.Header) (section batch.KafkaSection, ok bool) {
 
 func (s *Slice) canRead(c kafkarecords.Codec) bool { return c != kafkarecords.Zstd || !s.NoZstd }
 
-// Size returns the number of bytes that Append adds for the slice, whose batch has the header h. It is exact unless the records
+// Size returns the number of bytes that Append yields for the slice, whose batch has the header h. It is exact unless the records
 // must be decompressed to be sent. It is then an estimate of their uncompressed size, which is also the memory that they take.
 func (s *Slice) Size(h *batch.Header) int {
 	if section, ok := s.stored(h); ok {
@@ -45,26 +45,38 @@ func (s *Slice) Size(h *batch.Header) int {
 	return headerBytes + measureSection(r) // Append reports a corrupt batch
 }
 
-// Append appends the slice to dst as one Kafka batch. If the stored batch is corrupt, it returns dst unchanged, with an error.
+// Append encodes the slice as one Kafka batch, which consists of what it appends to dst, followed by stored. That is a part of
+// s.Batch, or nil. If the batch cannot be decoded, Append returns dst unchanged, with an error.
 //
 // A batch in the Kafka form keeps its codec, and the records of any other are sent uncompressed, with one exception. Kafka's
 // size limits apply to compressed batches, so a consumer may be unable to read the uncompressed form of a batch that a Kafka
 // producer had compressed. Such a batch is compressed again if it then fits in the consumer's limit, with gzip because every
 // client has that codec.
-func (s *Slice) Append(dst []byte, limit int) ([]byte, error) {
-	r := acquireReader(s.Batch, 0)
+func (s *Slice) Append(dst []byte, limit int) (out, stored []byte, err error) {
+	h, err := batch.ParseHeader(s.Batch)
+	if err != nil {
+		return dst, nil, err
+	}
+	section, ok := s.stored(&h)
+	if !ok {
+		out, err = s.appendEncoded(dst, limit)
+		return out, nil, err
+	}
+	out = append(dst, make([]byte, headerBytes)...)
+	head := out[len(dst):]
+	putHeader(head, &section, s.Offset-int64(s.Skip), int64(h.Count))
+	bigEndian.PutUint32(head[atChecksum:], batch.KafkaChecksum(head[atAttributes:], s.Batch, &h))
+	return out, section.Data, nil
+}
+
+// appendEncoded appends a whole batch, whose records it encodes.
+func (s *Slice) appendEncoded(dst []byte, limit int) ([]byte, error) {
+	r := acquireReader(s.Batch, s.Skip)
 	defer releaseReader(r)
 	if r.Err() != nil {
 		return dst, r.Err()
 	}
-	out, h := append(dst, make([]byte, headerBytes)...), r.Header()
-	if section, ok := s.stored(h); ok {
-		out = append(out, section.Data...)
-		putHeader(out[len(dst):], &section, s.Offset-int64(s.Skip), int64(h.Count))
-		return out, nil
-	}
-	r.Skip(s.Skip)
-	out, section, count := appendSection(out, r)
+	out, section, count := appendSection(append(dst, make([]byte, headerBytes)...), r)
 	if r.Err() != nil || count == 0 {
 		return dst, r.Err()
 	}
@@ -74,10 +86,12 @@ func (s *Slice) Append(dst []byte, limit int) ([]byte, error) {
 			return dst, fmt.Errorf("compress records: %w", err)
 		}
 		if len(data) <= most {
-			out, section.Codec = append(out[:len(dst)+headerBytes], data...), codec
+			out, section.Codec, section.Data = append(out[:len(dst)+headerBytes], data...), codec, data
 		}
 	}
-	putHeader(out[len(dst):], &section, s.Offset, count)
+	b := out[len(dst):]
+	putHeader(b, &section, s.Offset, count)
+	bigEndian.PutUint32(b[atChecksum:], crc32.Checksum(b[atAttributes:], castagnoli))
 	return out, nil
 }
 
@@ -93,10 +107,10 @@ func (s *Slice) codecFor(r *batch.Reader, size, limit int) (codec kafkarecords.C
 	return kafkarecords.None, 0
 }
 
-// putHeader fills in the header of b, which is a whole batch with the given section.
+// putHeader fills in the header of a batch with the given section, except for its checksum.
 func putHeader(b []byte, s *batch.KafkaSection, offset, count int64) {
 	bigEndian.PutUint64(b[atBaseOffset:], uint64(offset))
-	bigEndian.PutUint32(b[atLength:], uint32(len(b)-atLeaderEpoch))
+	bigEndian.PutUint32(b[atLength:], uint32(headerBytes+len(s.Data)-atLeaderEpoch))
 	bigEndian.PutUint32(b[atLeaderEpoch:], math.MaxUint32) // -1 stands for none, here and in the producer's fields
 	b[atMagic] = magic
 	bigEndian.PutUint16(b[atAttributes:], uint16(s.Codec))
@@ -107,5 +121,4 @@ func putHeader(b []byte, s *batch.KafkaSection, offset, count int64) {
 	bigEndian.PutUint16(b[atProducerEpoch:], math.MaxUint16)
 	bigEndian.PutUint32(b[atSequence:], math.MaxUint32)
 	bigEndian.PutUint32(b[atCount:], uint32(count))
-	bigEndian.PutUint32(b[atChecksum:], crc32.Checksum(b[atAttributes:], castagnoli))
 }

@@ -35,9 +35,9 @@ type KafkaFetched struct {
 	Start, End int64
 	// Slices holds whole batches, which are shared and must not be modified. The first of a fetch may exceed the limits.
 	Slices []KafkaSlice
-	// Bytes is the sum of their sizes; see KafkaSlice.Size.
-	Bytes int
-	Err   error
+	// Bytes is the sum of their sizes; see KafkaSlice.Size. Held is the size of the buffers that they point into.
+	Bytes, Held int
+	Err         error
 }
 
 // KafkaFetcher serves the fetches of one connection. It is not safe for concurrent use, and needs no closing.
@@ -69,7 +69,7 @@ func (f *KafkaFetcher) Fetch(ctx context.Context, req KafkaFetch) (results []Kaf
 	stored := 0
 	for i := range parts {
 		p, res := &parts[i], &results[i]
-		if res.Slices, res.Bytes, res.Err = p.Slices, p.Bytes, p.Err; p.Partition != (topics.Partition{}) {
+		if res.Slices, res.Bytes, res.Held, res.Err = p.Slices, p.Bytes, p.Held, p.Err; p.Partition != (topics.Partition{}) {
 			res.Start, res.End = p.Partition.Bounds()
 		}
 		for _, slice := range p.Slices {

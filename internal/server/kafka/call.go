@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/quirelog/quire/internal/format/wire"
 	"github.com/quirelog/quire/internal/server/api"
 )
 
@@ -28,22 +29,29 @@ type call struct {
 
 	// run completes the request and returns its response, or nil if it has none.
 	run func() kmsg.Response
-	// pipelined lets the next request start before this one is answered.
-	pipelined bool
+	// outcomes is set for a Produce request. The next request may then start before this one is answered.
+	outcomes *outcomes
 	// last closes the connection once the requests that have started are answered.
-	last     bool
+	last bool
+	// answered is closed when a request that runs alone has been answered.
 	answered chan struct{}
 
 	requestMemory, responseMemory reservation
-	// buffer, if not nil, is a pooled buffer that the response refers to.
-	buffer *[]byte
+	// fetched, if not nil, is sent in place of the result of run. It refers to the pooled buffer, and to stored batches that are
+	// valid until releaseRecords is called.
+	fetched        *fetchResponse
+	buffer         *[]byte
+	releaseRecords func()
 	// responseBytes estimates the size of the response.
 	responseBytes int
+	// response holds the bytes that remain to be sent, once the call is complete. It has taken over the pooled buffer frame.
+	response wire.WriteBuffer
+	frame    *[]byte
 }
 
 func newCall(c *conn) *call {
 	return &call{
-		ctx: c.open, srv: c.srv, conn: c, session: c.login.session, answered: make(chan struct{}),
+		ctx: c.open, srv: c.srv, conn: c, session: c.login.session,
 		requestMemory: reservation{of: c.srv.memory.requests}, responseMemory: reservation{of: c.srv.memory.responses},
 	}
 }
@@ -68,30 +76,49 @@ func (k *call) readHeader(in *frameReader) (kmsg.Request, error) {
 	return req, in.err
 }
 
-// encode returns the frame of a response in a pooled buffer.
-func (k *call) encode(resp kmsg.Response) *[]byte {
-	frame := getBuffer(k.responseBytes)
-	b := append(*frame, 0, 0, 0, 0)
-	if k.row != nil { // a bare SASL token has no header
-		b = binary.BigEndian.AppendUint32(b, uint32(k.correlationID))
-		// A client must be able to read the header of ApiVersions before it knows the server's versions.
-		if resp.IsFlexible() && k.row.key != kmsg.ApiVersions {
-			b = append(b, 0)
-		}
-		b = resp.AppendTo(b)
+// complete runs the request and encodes its response, unless that has been done.
+func (k *call) complete() {
+	if k.run == nil {
+		return
 	}
-	binary.BigEndian.PutUint32(b, uint32(len(b)-4))
-	*frame = b
-	return frame
+	if resp := k.run(); resp != nil && !k.conn.halfClosed.Load() {
+		k.encode(resp)
+	}
+	k.run = nil
+}
+
+func (k *call) encode(resp kmsg.Response) {
+	k.frame = getBuffer(k.responseBytes)
+	out := &k.response
+	out.Buf = append(*k.frame, 0, 0, 0, 0)
+	if k.row == nil { // a bare SASL token has no header
+		return
+	}
+	out.Buf = binary.BigEndian.AppendUint32(out.Buf, uint32(k.correlationID))
+	// A client must be able to read the header of ApiVersions before it knows the server's versions.
+	if resp.IsFlexible() && k.row.key != kmsg.ApiVersions {
+		out.Buf = append(out.Buf, 0)
+	}
+	if k.fetched != nil {
+		k.fetched.writeTo(out)
+	} else {
+		out.Buf = resp.AppendTo(out.Buf)
+	}
+	binary.BigEndian.PutUint32(out.Buf, uint32(out.Size()-4))
+	*k.frame = out.Buf
 }
 
 func (k *call) release() {
-	if k.buffer != nil {
-		putBuffer(k.buffer)
+	for _, b := range []*[]byte{k.buffer, k.frame} {
+		if b != nil {
+			putBuffer(b)
+		}
+	}
+	if k.releaseRecords != nil {
+		k.releaseRecords()
 	}
 	k.requestMemory.shrink(0)
 	k.responseMemory.shrink(0)
-	k.run, k.buffer = nil, nil // an idle connection keeps its last call
 }
 
 // reserveResponse waits until there is memory for a response of n bytes, unless that is small.

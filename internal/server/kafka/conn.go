@@ -39,6 +39,11 @@ type conn struct {
 	// login belongs to the reader, and to the responder while a request runs alone.
 	login *login
 	lanes *lanes
+	// The next three fields belong to the reader. alone, if not nil, is the channel answered of the last request. member is set
+	// while the connection is in an event loop, or has just left it.
+	alone  <-chan struct{}
+	streak eventloop.Streak
+	member *eventloop.Member
 	// commits is the stamp of the last offset commit. Only the responder uses it.
 	commits api.KafkaStamp
 
@@ -59,11 +64,12 @@ type conn struct {
 }
 
 func newConn(s *Server, nc net.Conn, l api.KafkaListener) *conn {
-	c := &conn{srv: s, nc: nc, listener: l, in: newFrameReader(nc), calls: make(chan *call, maxPipelined)}
+	c := &conn{srv: s, nc: nc, listener: l, calls: make(chan *call, maxPipelined)}
 	c.commits.Connected = s.cfg.Service.Now()
 	c.open, c.kill = context.WithCancel(s.running)
 	c.reading, c.drain = context.WithCancel(s.running)
-	c.lanes = newLanes(c.open, s.memory)
+	c.lanes = newLanes(c.open, s.memory, c.prepareToBlock)
+	c.in = newFrameReader(nc, s.memory.readAhead, c.prepareToBlock)
 	c.client = s.cfg.Service.Connect(api.ConnectionInfo{Protocol: api.KafkaProtocol, Address: nc.RemoteAddr().String(), KafkaListener: l, Close: c.kill})
 	return c
 }
@@ -101,6 +107,7 @@ func (c *conn) serve() {
 	var responder sync.WaitGroup
 	responder.Go(c.respond)
 	err := c.readRequests()
+	c.lanes.flush()
 	if bad, ok := errors.AsType[protocolError](err); ok {
 		c.srv.warn("closing a kafka connection", "client", c.nc.RemoteAddr(), "error", bad)
 	}
@@ -115,28 +122,58 @@ func (c *conn) serve() {
 
 // readRequests passes requests to the responder until the connection drains or fails.
 func (c *conn) readRequests() error {
-	var previous *call
 	for {
 		// Waiting for the next request first notices a client that leaves during a long poll.
 		if err := c.in.await(); err != nil {
 			return err
 		}
-		if previous != nil && !previous.pipelined {
-			<-previous.answered
+		if c.alone != nil {
+			<-c.alone
+			c.alone = nil
 		}
 		if c.reading.Err() != nil {
 			return nil
 		}
-		c.requests.Add(1)
-		c.unanswered.Add(1)
-		k := newCall(c)
-		if err := c.readRequest(k); err != nil {
-			k.release()
+		if c.shouldJoinLoop() {
+			if err := c.serveInLoop(); err != nil {
+				return err
+			}
+			continue
+		}
+		k, err := c.readCall()
+		if err != nil {
 			return err
 		}
-		c.calls <- k
-		previous = k
+		c.passToResponder(k)
 	}
+}
+
+// readCall reads the next request. The batches of a Produce request may remain in their lanes until those are flushed.
+func (c *conn) readCall() (*call, error) {
+	c.requests.Add(1)
+	c.unanswered.Add(1)
+	k := newCall(c)
+	if err := c.readRequest(k); err != nil {
+		k.release()
+		return nil, err
+	}
+	return k, nil
+}
+
+func (c *conn) passToResponder(k *call) {
+	c.lanes.flush()
+	if k.outcomes == nil {
+		k.answered = make(chan struct{})
+		c.alone = k.answered
+	}
+	c.calls <- k
+}
+
+// prepareToBlock must be called before the reader waits within a Produce request. The batches that it has read may hold the very
+// memory that it waits for, and an event loop has other connections to serve.
+func (c *conn) prepareToBlock() {
+	c.member.Leave()
+	c.lanes.flush()
 }
 
 // readRequest reads a request and sets k.run.
@@ -161,6 +198,7 @@ func (c *conn) readRequest(k *call) error {
 		k.last = true
 		return readRejected(k, c.in, req, denied)
 	case !k.row.supports(k.version):
+		c.prepareToBlock()
 		return readRejected(k, c.in, req, newError(kerr.UnsupportedVersion, "version %d of %s is not supported", k.version, k.row.key.Name()))
 	case k.row.stream != nil:
 		return k.row.stream(k, c.in)
@@ -215,25 +253,28 @@ func malformed(k *call, err error) error {
 // respond completes the requests and sends their responses, in order.
 func (c *conn) respond() {
 	for k := range c.calls {
-		if resp := k.run(); resp != nil && !c.halfClosed.Load() {
-			c.send(k, resp)
-		}
-		if k.last {
-			c.drain()
-		}
-		k.release()
-		c.idle.Reset(idleTimeout)
-		c.unanswered.Add(-1)
-		close(k.answered)
+		k.complete()
+		c.send(k)
+		c.finish(k)
 	}
 }
 
-func (c *conn) send(k *call, resp kmsg.Response) {
-	frame := k.encode(resp)
-	defer putBuffer(frame)
-	defer k.requestMemory.guardTransfer(len(*frame), c.kill)()
-	defer k.responseMemory.guardTransfer(len(*frame), c.kill)()
-	if writeFrame(c.nc, *frame) != nil {
+func (c *conn) send(k *call) {
+	defer k.requestMemory.guardTransfer(k.response.Size(), c.kill)()
+	defer k.responseMemory.guardTransfer(k.response.Size(), c.kill)()
+	if writeFrame(c.nc, &k.response) != nil {
 		c.kill()
+	}
+}
+
+// finish ends a call whose response has been sent.
+func (c *conn) finish(k *call) {
+	if k.last {
+		c.drain()
+	}
+	k.release()
+	c.idle.Reset(idleTimeout)
+	if c.unanswered.Add(-1); k.answered != nil {
+		close(k.answered)
 	}
 }

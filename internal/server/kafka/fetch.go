@@ -18,7 +18,7 @@ const (
 	// pollBytes limits a fetch that may wait. It reserves memory only once it has records, or idle consumers would take it all.
 	// A larger min_bytes raises the limit up to maxPollBytes.
 	pollBytes, maxPollBytes = 256 << 10, 1 << 20
-	// fetchCopies is how often a fetched record is in memory: as stored, converted, and in the response's frame.
+	// fetchCopies is how often a fetched record can be in memory: as stored, converted, and in the response's frame.
 	fetchCopies = 3
 	// firstFetchWithZstd is the first version of Fetch whose clients can read zstd.
 	firstFetchWithZstd = 10
@@ -63,12 +63,12 @@ func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
 	if err != nil {
 		return err
 	}
-	defer release()
+	k.releaseRecords = release
 	size := encodedBytes(results)
-	if err := k.reserveResponse(fetchCopies * size); err != nil {
+	if err := k.reserveResponse(max(fetchCopies*size, heldBytes(results)+size)); err != nil {
 		return err
 	}
-	k.buffer = getBuffer(size)
+	k.buffer, k.fetched = getBuffer(size), &fetchResponse{FetchResponse: resp, ends: make([]int, 0, len(results))}
 	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
 	for i, t := range req.Topics {
 		resp.Topics[i] = kmsg.FetchResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))}
@@ -77,7 +77,7 @@ func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
 		}
 		results = results[len(t.Partitions):]
 	}
-	k.responseBytes = len(*k.buffer) + 64*(len(req.Topics)+len(q.Partitions))
+	k.responseBytes = k.fetched.copiedBytes() + 64*(len(req.Topics)+len(q.Partitions))
 	resp.ThrottleMillis = k.throttleMillis(api.Read)
 	return nil
 }
@@ -116,19 +116,35 @@ func encodedBytes(results []api.KafkaFetched) (n int) {
 	return n
 }
 
-// fillFetched converts the records of one partition into k.buffer, and fills in its part of the response.
+func heldBytes(results []api.KafkaFetched) (n int) {
+	for i := range results {
+		n += results[i].Held
+	}
+	return n
+}
+
+// fillFetched adds the records of one partition to k.fetched, and fills in the partition's fields. What has to be encoded goes
+// into k.buffer.
 func fillFetched(k *call, out *kmsg.FetchResponseTopicPartition, partition int32, maxBytes int, res *api.KafkaFetched) {
-	out.Default()
-	start, err := len(*k.buffer), res.Err
+	r := k.fetched
+	had, start, err := len(r.chunks), len(*k.buffer), res.Err
 	for _, s := range res.Slices {
-		if *k.buffer, err = s.Append(*k.buffer, maxBytes); err != nil {
+		var stored []byte
+		if *k.buffer, stored, err = s.Append(*k.buffer, maxBytes); err != nil {
 			err = status.New(status.DataCorrupt, "partition %d at offset %d: %w", partition, s.Offset, err)
 			break
 		}
+		if stored != nil {
+			r.chunks, start = append(r.chunks, (*k.buffer)[start:], stored), len(*k.buffer)
+		}
 	}
-	out.Partition, out.RecordBatches = partition, (*k.buffer)[start:]
-	out.HighWatermark, out.LastStableOffset, out.LogStartOffset = res.End, res.End, res.Start
-	if len(out.RecordBatches) == 0 { // otherwise the next fetch meets the error
+	if start < len(*k.buffer) {
+		r.chunks = append(r.chunks, (*k.buffer)[start:])
+	}
+	r.ends = append(r.ends, len(r.chunks))
+	out.Default()
+	out.Partition, out.HighWatermark, out.LastStableOffset, out.LogStartOffset = partition, res.End, res.End, res.Start
+	if len(r.chunks) == had { // otherwise the next fetch meets the error
 		out.ErrorCode = k.errorCode(err)
 	}
 }

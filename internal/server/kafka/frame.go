@@ -1,15 +1,15 @@
 package kafka
 
 import (
-	"bufio"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"math"
 	"net"
-	"sync"
-	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/quirelog/quire/internal/base/membudget"
 )
 
 const (
@@ -21,12 +21,8 @@ const (
 	// in memory as a whole.
 	maxProduceFrameBytes = 100 << 20
 
-	readBufferBytes = 16 << 10
-
-	// A client must send a request, and receive a response, within stallTimeout plus the time that it takes at
-	// minBytesPerSecond. The time in which the server is not ready does not count.
-	stallTimeout      = 10 * time.Second
-	minBytesPerSecond = 64 << 10
+	// readBufferBytes is the size of a connection's own buffer. A large Produce request borrows one of wideBufferBytes.
+	readBufferBytes, wideBufferBytes = 16 << 10, 256 << 10
 )
 
 // A protocolError is a request that cannot be answered. It closes the connection, as in Kafka.
@@ -38,17 +34,14 @@ const errTruncated = protocolError("the request is shorter than its fields")
 
 var errTooManyElements = protocolError(fmt.Sprintf("the request has more than %d topics, partitions or other elements", maxElements))
 
-var errStopped = errors.New("the connection reads no more requests")
-
-func transferTimeout(bytes int) time.Duration {
-	return stallTimeout + time.Duration(bytes)*time.Second/minBytesPerSecond
-}
-
 // frameReader reads the fields of one request after another. After an error, it returns zero values and keeps the
 // error in err. Only stop may be called concurrently.
 type frameReader struct {
-	in     *bufio.Reader
 	socket timedReader
+	// unread holds the bytes that have been received but not consumed. They are in own, or in wide if that is not nil.
+	unread, own []byte
+	wide        *[]byte
+	wideMemory  *membudget.Semaphore
 	// left is the number of unread bytes in the current frame.
 	left int
 	// flexible selects the compact encoding of lengths, and tagged fields.
@@ -56,24 +49,58 @@ type frameReader struct {
 	err      error
 }
 
-func newFrameReader(nc net.Conn) *frameReader {
-	r := &frameReader{socket: timedReader{nc: nc}}
-	r.in = bufio.NewReaderSize(&r.socket, readBufferBytes)
-	return r
+// newFrameReader returns a reader that calls prepareToBlock before it waits for the rest of a frame.
+func newFrameReader(nc net.Conn, wideMemory *membudget.Semaphore, prepareToBlock func()) *frameReader {
+	return &frameReader{socket: timedReader{nc: nc, prepareToBlock: prepareToBlock}, own: make([]byte, readBufferBytes), wideMemory: wideMemory}
 }
 
 // await blocks until the first byte of the next frame has arrived.
 func (r *frameReader) await() error {
-	if r.in.Buffered() > 0 {
+	if len(r.unread) > 0 {
 		return nil
 	}
 	if err := r.socket.setIdle(true); err != nil {
 		return err
 	}
-	_, err := r.in.Peek(1)
+	err := r.fill(r.own, 1)
 	_ = r.socket.setIdle(false) // a request that has begun is read to its end
 	return err
 }
+
+// fill moves the unread bytes to buffer, and reads until there are at least n.
+func (r *frameReader) fill(buffer []byte, n int) error {
+	had := copy(buffer, r.unread)
+	got, err := io.ReadAtLeast(&r.socket, buffer[had:], n-had)
+	r.unread = buffer[:had+got]
+	return err
+}
+
+// peekKey returns the key of the next request, if all of it has arrived and its size is within limit.
+func (r *frameReader) peekKey(limit int) (key kmsg.Key, ok bool) {
+	if len(r.unread) < 6 || binary.BigEndian.Uint32(r.unread) > uint32(min(limit, len(r.unread)-4)) {
+		return 0, false
+	}
+	return kmsg.Key(binary.BigEndian.Uint16(r.unread[4:])), true
+}
+
+// widen reads the rest of a large frame through a larger buffer, if there is memory for one. That saves system calls, and lets
+// more batches share a group commit. The caller must call narrow after the frame or after an error.
+func (r *frameReader) widen() {
+	if r.left > readBufferBytes && r.wideMemory.TryAcquire(wideBufferBytes) {
+		r.wide = getBuffer(wideBufferBytes)
+	}
+}
+
+func (r *frameReader) narrow() {
+	if r.wide != nil {
+		putBuffer(r.wide)
+		r.wideMemory.Release(wideBufferBytes)
+		r.wide, r.unread = nil, nil // view has read nothing beyond the frame
+	}
+}
+
+// leaveLoop makes the connection leave its event loop at the next opportunity.
+func (r *frameReader) leaveLoop() { r.socket.leaveLoop() }
 
 // stop makes await fail.
 func (r *frameReader) stop() { r.socket.stop() }
@@ -103,28 +130,45 @@ func (r *frameReader) consume(n int) bool {
 	return r.err == nil
 }
 
-// view returns the next n bytes, at most readBufferBytes. They are valid until the next call.
+// maxView returns the most bytes that view can return.
+func (r *frameReader) maxView() int {
+	if r.wide != nil {
+		return wideBufferBytes
+	}
+	return readBufferBytes
+}
+
+// view returns the next n bytes, which are valid until the next call.
 func (r *frameReader) view(n int) (b []byte) {
-	if r.consume(n) {
-		b, r.err = r.in.Peek(n)
+	switch {
+	case !r.consume(n), n <= len(r.unread):
+	case r.wide != nil:
+		r.err = r.fill((*r.wide)[:min(n+r.left, wideBufferBytes)], n)
+	default:
+		r.err = r.fill(r.own, n)
 	}
 	if r.err != nil {
 		return nil
 	}
-	_, _ = r.in.Discard(n) // they are buffered
+	b, r.unread = r.unread[:n:n], r.unread[n:]
 	return b
 }
 
 // read fills b.
 func (r *frameReader) read(b []byte) {
 	if r.consume(len(b)) {
-		_, r.err = io.ReadFull(r.in, b)
+		n := copy(b, r.unread)
+		r.unread = r.unread[n:]
+		_, r.err = io.ReadFull(&r.socket, b[n:])
 	}
 }
 
 func (r *frameReader) skip(n int) {
-	if r.consume(n) {
-		_, r.err = r.in.Discard(n)
+	if n > r.left {
+		r.consume(n) // fails
+	}
+	for n > 0 && r.err == nil {
+		n -= len(r.view(min(n, r.maxView())))
 	}
 }
 
@@ -206,66 +250,4 @@ func (r *frameReader) skipTags() {
 		r.uvarint()
 		r.skip(r.uvarint())
 	}
-}
-
-// timedReader limits how long a client may take to send a request, however it divides the bytes.
-type timedReader struct {
-	nc net.Conn
-	// credit is how long reads may still block. Bytes that arrive add to it, up to stallTimeout.
-	credit time.Duration
-
-	mu sync.Mutex
-	// idle is true between requests, when reads have no deadline. Only the reading goroutine changes it.
-	idle    bool
-	stopped bool
-}
-
-func (t *timedReader) Read(b []byte) (int, error) {
-	if t.idle {
-		return t.nc.Read(b)
-	}
-	start := time.Now()
-	if err := t.nc.SetReadDeadline(start.Add(t.credit)); err != nil {
-		return 0, err
-	}
-	n, err := t.nc.Read(b)
-	t.credit = min(t.credit-time.Since(start)+time.Duration(n)*time.Second/minBytesPerSecond, stallTimeout)
-	return n, err
-}
-
-func (t *timedReader) setIdle(idle bool) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.idle = idle; t.stopped {
-		return errStopped
-	}
-	if idle {
-		return t.nc.SetReadDeadline(time.Time{})
-	}
-	return nil
-}
-
-// stop interrupts a read between requests, now or later.
-func (t *timedReader) stop() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.stopped = true; t.idle {
-		_ = t.nc.SetReadDeadline(time.Unix(1, 0)) // fails only if the read has failed too
-	}
-}
-
-// writeFrame sends a response. It writes in pieces, so that a client that reads nothing is noticed early.
-func writeFrame(nc net.Conn, frame []byte) error {
-	const pieceBytes = 512 << 10
-	for len(frame) > 0 {
-		piece := frame[:min(len(frame), pieceBytes)]
-		if err := nc.SetWriteDeadline(time.Now().Add(transferTimeout(len(piece)))); err != nil {
-			return err
-		}
-		if _, err := nc.Write(piece); err != nil {
-			return err
-		}
-		frame = frame[len(piece):]
-	}
-	return nil
 }

@@ -22,7 +22,7 @@ type appender interface {
 	Append(b api.KafkaBatch, done func(api.KafkaAppended))
 }
 
-// lanes drives the lanes of one connection. Only the connection's reader may call submit. While that waits for room in a
+// lanes drives the lanes of one connection. Only the connection's reader may call submit and flush. While it waits for room in a
 // lane, the connection reads nothing, which slows the producer down.
 //
 // Resending needs neither the reader nor the responder, and reserves no memory, so the memory of batches always drains.
@@ -30,6 +30,8 @@ type lanes struct {
 	// open is canceled when the connection is killed. A client that merely closes it cancels nothing that it has sent.
 	open   context.Context
 	memory *memory
+	// prepareToBlock is called before submit waits, and must call flush.
+	prepareToBlock func()
 
 	mu sync.Mutex
 	// changed is signaled when batches are completed.
@@ -38,6 +40,8 @@ type lanes struct {
 	byKey      map[laneKey]*drivenLane
 	numberings int64
 	bytes      int
+	// unflushed lists the lanes that have received batches since the last flush.
+	unflushed []*drivenLane
 	// blocked holds the partitions for which the client has to retry a batch. The connection is closed after that
 	// response, because the retry may go to another node, and this one would never learn of it.
 	blocked map[partitionKey]bool
@@ -56,12 +60,13 @@ type laneKey struct {
 type drivenLane struct {
 	lane
 	key laneKey
-	// sending is set while a goroutine submits the lane's attempts, and scheduled while a timer will start one.
-	sending, scheduled bool
+	// sending is set while a goroutine submits the lane's attempts, and scheduled while a timer will start one. unflushed
+	// is set while the lane is in that list.
+	sending, scheduled, unflushed bool
 }
 
-func newLanes(open context.Context, m *memory) *lanes {
-	ls := &lanes{open: open, memory: m, byKey: map[laneKey]*drivenLane{}, blocked: map[partitionKey]bool{}}
+func newLanes(open context.Context, m *memory, prepareToBlock func()) *lanes {
+	ls := &lanes{open: open, memory: m, prepareToBlock: prepareToBlock, byKey: map[laneKey]*drivenLane{}, blocked: map[partitionKey]bool{}}
 	ls.changed.L = &ls.mu
 	return ls
 }
@@ -69,11 +74,17 @@ func newLanes(open context.Context, m *memory) *lanes {
 // close releases the memory of the lanes. All batches must have been completed.
 func (ls *lanes) close() { ls.memory.numberings.Release(ls.numberings) }
 
-// submit waits until there is room for b, and adds it to its lane. Unless it returns an error, b.done is called exactly once.
+// submit waits until there is room for b, and adds it to its lane. Unless it returns an error, b.done is called exactly once,
+// provided that flush is called.
 func (ls *lanes) submit(b *laneBatch) error {
 	key := laneKey{partitionKey{b.Topic, b.Partition}, max(b.ProducerID, -1)}
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
+	if !ls.hasRoom(key, b) {
+		ls.mu.Unlock()
+		ls.prepareToBlock()
+		ls.mu.Lock()
+	}
 	for !ls.blocked[key.partitionKey] && !ls.hasRoom(key, b) {
 		ls.changed.Wait()
 	}
@@ -87,8 +98,23 @@ func (ls *lanes) submit(b *laneBatch) error {
 	}
 	l.add(b, time.Now())
 	ls.bytes += b.bytes
-	ls.send(l)
+	if !l.unflushed {
+		l.unflushed, ls.unflushed = true, append(ls.unflushed, l)
+	}
 	return nil
+}
+
+// flush sends the batches that have been submitted, without blocking. Batches that reach their partitions in quick succession share
+// a group commit, whereas each would start its own if the next had to be decompressed first.
+func (ls *lanes) flush() {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for _, l := range ls.unflushed {
+		l.unflushed = false
+		ls.send(l)
+	}
+	clear(ls.unflushed)
+	ls.unflushed = ls.unflushed[:0]
 }
 
 func (ls *lanes) hasRoom(key laneKey, b *laneBatch) bool {
@@ -149,7 +175,7 @@ func clonePieces(pieces [][]byte) (clones [][]byte) {
 
 // schedule starts a timer for the lane's next attempt, if it has one. The caller must hold the lock.
 func (ls *lanes) schedule(l *drivenLane) {
-	if l.sending || l.scheduled || l.sendable() < 0 {
+	if l.sending || l.scheduled || l.unflushed || l.sendable() < 0 {
 		return
 	}
 	l.scheduled = true

@@ -99,7 +99,8 @@ type burst struct {
 // send returns the outcome of each batch, and how long they took.
 func (c burst) send(t *testing.T, open context.Context, p *fakePartition) (codes []status.Code, took time.Duration) {
 	m, start := newMemory(72<<20), time.Now()
-	ls := newLanes(open, m)
+	var ls *lanes
+	ls = newLanes(open, m, func() { ls.flush() })
 	codes = make([]status.Code, c.count)
 	var pending sync.WaitGroup
 	for i := range c.count {
@@ -113,7 +114,8 @@ func (c burst) send(t *testing.T, open context.Context, p *fakePartition) (codes
 			codes[i] = status.CodeOf(res.Err)
 			pending.Done()
 		}
-		if err := ls.submit(b); err != nil {
+		err := ls.submit(b)
+		if ls.flush(); err != nil {
 			b.done(api.KafkaAppended{Err: err})
 		}
 	}

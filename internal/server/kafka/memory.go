@@ -35,18 +35,21 @@ type memory struct {
 	responses *membudget.Semaphore
 	// numberings counts the lanes that number their batches, until their connections close. No goroutine waits for it.
 	numberings *membudget.Semaphore
+	// readAhead counts the buffers through which large Produce requests are read. No goroutine waits for it.
+	readAhead *membudget.Semaphore
 }
 
 func newMemory(total int64) *memory {
 	part := func(per36 int64) *membudget.Semaphore { return membudget.NewSemaphore(total / 36 * per36) }
 	return &memory{
-		frames: part(1), requests: part(3), outcomes: part(2), input: part(6), batches: part(15), responses: part(8), numberings: part(1),
+		frames: part(1), requests: part(3), outcomes: part(2), input: part(5), batches: part(15), responses: part(8), numberings: part(1),
+		readAhead: part(1),
 	}
 }
 
 func (m *memory) inUse() int64 {
 	return m.requests.InUse() + m.outcomes.InUse() + m.input.InUse() + m.frames.InUse() + m.batches.InUse() + m.responses.InUse() +
-		m.numberings.InUse()
+		m.numberings.InUse() + m.readAhead.InUse()
 }
 
 // reservation is a number of bytes held in a semaphore. It is not safe for concurrent use.
@@ -58,6 +61,20 @@ type reservation struct {
 // resize changes the reservation to n bytes, or to the whole semaphore if that is smaller. If it has to wait, it holds
 // nothing meanwhile, because two reservations that grow could otherwise wait for each other.
 func (r *reservation) resize(ctx context.Context, n int) error {
+	if r.tryResize(n) {
+		return nil
+	}
+	r.shrink(0)
+	want := min(int64(n), r.of.Size())
+	if err := r.of.Acquire(ctx, want); err != nil {
+		return err
+	}
+	r.bytes = want
+	return nil
+}
+
+// tryResize is like resize, but reports false instead of waiting.
+func (r *reservation) tryResize(n int) bool {
 	want := min(int64(n), r.of.Size())
 	switch {
 	case want <= r.bytes:
@@ -65,13 +82,9 @@ func (r *reservation) resize(ctx context.Context, n int) error {
 	case r.of.TryAcquire(want - r.bytes):
 		r.bytes = want
 	default:
-		r.shrink(0)
-		if err := r.of.Acquire(ctx, want); err != nil {
-			return err
-		}
-		r.bytes = want
+		return false
 	}
-	return nil
+	return true
 }
 
 // shrink releases the bytes beyond n.

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -44,12 +43,12 @@ type production struct {
 	// rejection, if not nil, is the outcome of every batch.
 	rejection error
 	// silent is set for acks=0, and acksAll for acks=-1. timeout is how long the client is willing to wait.
-	silent    bool
-	acksAll   bool
-	timeout   time.Duration
-	elements  int
-	topics    []producedTopic
-	appending sync.WaitGroup
+	silent   bool
+	acksAll  bool
+	timeout  time.Duration
+	elements int
+	topics   []producedTopic
+	outcomes outcomes
 }
 
 type producedTopic struct {
@@ -64,9 +63,11 @@ type producedPartition struct {
 
 func readProduce(k *call, in *frameReader) error {
 	p := &production{k: k, in: in, writer: k.session.Kafka().NewWriter(k.conn.reading)}
-	k.requestMemory.of = k.srv.memory.outcomes
+	k.requestMemory.of, p.outcomes.member = k.srv.memory.outcomes, k.conn.member
 	// A client that is over its quota must wait before it holds memory that others need.
 	p.rejection = p.writer.Admit()
+	in.widen()
+	defer in.narrow()
 	if k.version >= 3 && in.string() != "" {
 		p.rejection = errTransactions
 	}
@@ -82,10 +83,11 @@ func readProduce(k *call, in *frameReader) error {
 	}
 	in.skipTags()
 	if in.skip(in.left); in.err != nil {
-		p.appending.Wait()
+		k.conn.prepareToBlock()
+		p.outcomes.wait()
 		return in.err
 	}
-	k.pipelined = true
+	k.outcomes = &p.outcomes
 	k.run = func() kmsg.Response {
 		if resp := p.finish(); !p.silent {
 			return resp
@@ -103,12 +105,21 @@ func (p *production) readCount() int {
 	case p.elements > maxElements:
 		p.in.err = errTooManyElements
 	default:
-		p.in.err = p.k.requestMemory.resize(p.k.ctx, p.elements*elementBytes)
+		p.in.err = p.reserve(&p.k.requestMemory, p.elements*elementBytes)
 	}
 	if p.in.err != nil {
 		return 0
 	}
 	return n
+}
+
+// reserve resizes a reservation.
+func (p *production) reserve(r *reservation, n int) error {
+	if r.tryResize(n) {
+		return nil
+	}
+	p.k.conn.prepareToBlock()
+	return r.resize(p.k.ctx, n)
 }
 
 func (p *production) readTopic(t *producedTopic) {
@@ -167,12 +178,12 @@ func (p *production) submit(b api.KafkaBatch, done func(api.KafkaAppended)) erro
 	}
 	queued := &laneBatch{KafkaBatch: b, timeout: p.timeout, silent: p.silent, target: target, done: func(res api.KafkaAppended) {
 		done(res)
-		p.appending.Done()
+		p.outcomes.arrive()
 	}}
 	queued.records, queued.bytes = b.Size()
-	p.appending.Add(1)
+	p.outcomes.expect()
 	if err = p.k.conn.lanes.submit(queued); err != nil {
-		p.appending.Done()
+		p.outcomes.arrive()
 	}
 	return err
 }
@@ -180,11 +191,11 @@ func (p *production) submit(b api.KafkaBatch, done func(api.KafkaAppended)) erro
 // convert reads a batch of the given size. On success, held covers the pieces of the result.
 func (p *production) convert(size int, rules *topicRules, held *reservation) (b api.KafkaBatch, err error) {
 	var encoded []byte
-	if size <= readBufferBytes {
+	if size <= p.in.maxView() {
 		encoded = p.in.view(size)
 	} else {
 		input := reservation{of: p.k.srv.memory.input}
-		if p.in.err = input.resize(p.k.ctx, size); p.in.err != nil {
+		if p.in.err = p.reserve(&input, size); p.in.err != nil {
 			return b, p.in.err
 		}
 		defer input.shrink(0)
@@ -206,7 +217,7 @@ func (p *production) convert(size int, rules *topicRules, held *reservation) (b 
 	parsed.KeepForm, parsed.LargeHeaders = p.k.storableForms()
 	parsed.Rules = rules.records
 	for n := parsed.BufferHint(); ; n = min(max(4*n, 64<<10), kafkabatch.MaxBytes) {
-		if err := held.resize(p.k.ctx, parsed.ConvertBytes(n)); err != nil {
+		if err := p.reserve(held, parsed.ConvertBytes(n)); err != nil {
 			return b, err
 		}
 		buffer := getBuffer(n)
@@ -219,7 +230,7 @@ func (p *production) convert(size int, rules *topicRules, held *reservation) (b 
 		return b, conversionError(err)
 	}
 	_, stored := b.Size()
-	return b, held.resize(p.k.ctx, stored)
+	return b, p.reserve(held, stored)
 }
 
 // conversionError gives an error of package kafkabatch its code. Clients retry CORRUPT_MESSAGE, so it is only for damage
@@ -245,7 +256,7 @@ func conversionError(err error) error {
 
 // finish waits for the outcomes of the batches, and returns the response.
 func (p *production) finish() *kmsg.ProduceResponse {
-	p.appending.Wait()
+	p.outcomes.wait()
 	k := p.k
 	resp := &kmsg.ProduceResponse{Version: k.version, ThrottleMillis: k.throttleMillis(api.Write)}
 	resp.Topics = make([]kmsg.ProduceResponseTopic, len(p.topics))

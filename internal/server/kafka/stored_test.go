@@ -192,9 +192,9 @@ func TestNativeClientCannotStoreUnvalidatedKafkaForm(t *testing.T) {
 		b, ctx := startBroker(t), t.Context()
 		b.partitioned("t", 1)
 		form := func(highestMillis int64) []byte {
-			builder := batch.NewBuilder(batch.Options{Producer: batch.KafkaProducer()})
-			check(t, builder.Add(&batch.Record{Sequence: 1, Value: []byte(orderEvents(0, 1)[0])}))
-			return builder.FinishKafka(&batch.KafkaSection{
+			var meter batch.KafkaMeter
+			meter.Add(&batch.Record{Value: []byte(orderEvents(0, 1)[0])})
+			return meter.Finish(&batch.KafkaSection{
 				Codec: kafkarecords.LZ4, Size: len(newBatch(1, 0, orderEvents(0, 1)...).Records), HighestMillis: highestMillis,
 				Data: compressed(t, kafkarecords.LZ4, 0, 1).Records,
 			})
