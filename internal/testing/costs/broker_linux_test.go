@@ -37,7 +37,7 @@ func serve(dir string) error {
 	cfg := daemon.Config{Listen: anyPort, Redis: anyPort, Kafka: daemon.KafkaConfig{Listen: anyPort}}
 	cfg.Node.Dir = dir
 	// On a slow machine, the default MarkInterval would add a sync between any two requests.
-	cfg.Node.Store = storage.Config{JournalFileBytes: 4 << 20, BallastReserve: -1, MarkInterval: time.Hour}
+	cfg.Node.Store = storage.Config{JournalFileBytes: 4 << 20, BallastReserve: 1 << 20, MarkInterval: time.Hour}
 	cfg.Ready = func(at daemon.Addresses) {
 		fmt.Println(at.Native, at.Redis, at.Kafka)
 		go reportAllocations()

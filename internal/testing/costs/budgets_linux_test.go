@@ -27,14 +27,14 @@ var budgets = []struct {
 	{"native-read-100", nativeRead(100), cost{42, 3, 2, 0}},
 	{"put", put, cost{19, 2, 5, 1}},
 	{"get", get, cost{7, 1, 2, 0}},
-	{"queue-claim", claim, cost{29, 2, 2, 0}},
-	{"queue-ack", ack, cost{50, 5, 5, 1}},
+	{"queue-claim", claim, cost{27, 2, 2, 0}},
+	{"queue-ack", ack, cost{49, 5, 5, 1}},
 	{"redis-set", redisSet, cost{20, 2, 5, 1}},
 	{"redis-get", redisGet, cost{0, 0, 2, 0}},
-	{"kafka-produce-1", kafkaProduce(1, 1), cost{52, 4, 5, 1}},
+	{"kafka-produce-1", kafkaProduce(1, 1), cost{53, 4, 5, 1}},
 	{"kafka-produce-500-lz4", kafkaProduce(1, 500), cost{55, 10, 5, 1}},
-	{manyPartitions, kafkaProduce(50, 10), cost{1183, 79, 54, 1}},
-	{"kafka-fetch-500-lz4", kafkaFetch(500), cost{35, 3, 2, 0}},
+	{manyPartitions, kafkaProduce(50, 10), cost{1134, 76, 4, 1}},
+	{"kafka-fetch-500-lz4", kafkaFetch(500), cost{41, 3, 2, 0}},
 }
 
 // manyPartitions runs only on one processor. On a second, a group commit could start before the request has reached its last
