@@ -97,6 +97,8 @@ type plan struct {
 	// These are the mean pauses between two faults, two operations, and two requests of a client.
 	faultGap, operationGap, pace  time.Duration
 	latency, syncTime, segmentAge time.Duration
+	// ballast is the BallastReserve and MinFreeBytes of the stores, or zero for no ballast. Only a store that has one defers writes.
+	ballast int64
 	// These are broker settings. Zero selects the default.
 	snapshotBytes, cacheBytes   int64
 	catalogLogBytes             int64
@@ -153,6 +155,9 @@ func newPlan(seed uint64) plan {
 		p.drawPlanned(r)
 	}
 	p.drawMix(r)
+	if !slices.Contains(p.faults, "fulldisk") {
+		p.ballast = oneOf[int64](r, 0, 64<<10)
+	}
 	p.pace = min(p.pace*time.Duration(max(1, len(p.workloads))), maxPause/2)
 	return p
 }
