@@ -172,7 +172,8 @@ func (m *monitor) handleVerdict() {
 }
 
 // updateStanding publishes whether this node is out of service or degraded. A degraded node gives up its Raft groups,
-// since Raft keeps a leader for as long as a majority receives its heartbeats.
+// since Raft keeps a leader for as long as a majority receives its heartbeats. It skips the nodes that are out of service:
+// they would hand the groups back, and each new leader restarts their probation.
 func (m *monitor) updateStanding() {
 	c, exclusion := m.c, m.ownExclusion()
 	switch changed := c.Members.setExclusion(exclusion); {
@@ -188,7 +189,7 @@ func (m *monitor) updateStanding() {
 	if degraded && time.Since(m.lastDegraded) >= degradedInterval {
 		m.lastDegraded = time.Now()
 		c.Members.work.advance()
-		c.control.Yield()
+		c.control.Yield(m.handled.Excluded()...)
 		c.WakeReaders()
 	}
 }

@@ -209,7 +209,7 @@ const yieldInterval = 300 * time.Millisecond
 func (b *Broker) Close() error {
 	b.closeOnce.Do(func() {
 		b.Coordinator.Close() // it writes to the topics
-		tasks.RepeatDuring(yieldInterval, b.control.Yield, func() {
+		tasks.RepeatDuring(yieldInterval, func() { b.control.Yield() }, func() {
 			b.cancel()
 			b.Topics.Stop(b.tasks.Stop)
 			b.replicas.Close()

@@ -1,6 +1,10 @@
 package controlplane
 
-import "time"
+import (
+	"time"
+
+	"github.com/quirelog/quire/internal/base/ident"
+)
 
 // transferTimeout limits how long a closing driver waits for other members to take over its leaderships.
 const transferTimeout = time.Second
@@ -40,14 +44,14 @@ func (p *replica) hasOtherVoters() bool {
 	return len(m.State.Voters) > 1 || !m.Voter(p.self)
 }
 
-// Yield starts to transfer the leadership of all groups that this store leads. It does not block, and a transfer may
-// fail, so the caller should repeat it.
-func (c *Control) Yield() {
+// Yield starts to transfer the leadership of all groups that this store leads, to any voters except the given ones. It
+// does not block, and a transfer may fail, so the caller should repeat it.
+func (c *Control) Yield(except ...ident.StoreID) {
 	d := c.driver
 	d.inbox.post(func() {
 		for _, id := range d.order {
 			if d.err == nil && d.replicas[id].leading {
-				_ = d.host.TransferToBestVoter(id) // leadership may just have been lost
+				_ = d.host.TransferToBestVoter(id, except...) // leadership may just have been lost
 			}
 		}
 	})

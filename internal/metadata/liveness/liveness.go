@@ -79,3 +79,13 @@ func (v Verdict) Exclusion(s ident.StoreID) *Fault {
 	}
 	return nil
 }
+
+// Excluded returns the nodes that are out of service.
+func (v Verdict) Excluded() (stores []ident.StoreID) {
+	for _, f := range v.Faults {
+		if v.Exclusion(f.Store) != nil {
+			stores = append(stores, f.Store)
+		}
+	}
+	return stores
+}

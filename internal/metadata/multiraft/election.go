@@ -104,13 +104,13 @@ func (h *Host) Campaign(id GroupID) error {
 	return nil
 }
 
-// TransferToBestVoter transfers leadership from this host to the recently active voter with the longest log.
-// The caller should repeat it until the leader changes, because there may be no such voter yet or the message
-// may be lost.
-func (h *Host) TransferToBestVoter(id GroupID) error {
+// TransferToBestVoter transfers leadership from this host to the recently active voter with the longest log, other than
+// the given stores. The caller should repeat it until the leader changes, because there may be no such voter
+// yet or the message may be lost.
+func (h *Host) TransferToBestVoter(id GroupID, except ...ident.StoreID) error {
 	g, err := h.leadingGroup(id)
 	if err == nil {
-		g.yieldTicks = h.cfg.ElectionTicks
+		g.yieldTicks, g.yieldExcept = h.cfg.ElectionTicks, except
 		g.continueYield()
 	}
 	return err
@@ -123,7 +123,7 @@ func (g *group) continueYield() {
 		return
 	}
 	g.yieldTicks--
-	if g.transferToBestVoter(); g.seen.LeadTransferee != 0 {
+	if g.transferToBestVoter(g.yieldExcept...); g.seen.LeadTransferee != 0 {
 		g.yieldTicks = 0
 	}
 }

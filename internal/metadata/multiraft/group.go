@@ -21,11 +21,12 @@ type group struct {
 	dirty, gone bool
 	seen        raft.BasicStatus // raft's status after the last input
 	roleChanged bool
-	elapsed     int // ticks since the last contact with a leader
-	timeout     int // value of elapsed at which to campaign
-	eagerTicks  int // ticks for which a newly forked group still campaigns on every tick
-	yieldTicks  int // ticks for which a leader keeps looking for a voter to transfer to
-	jointTicks  int // ticks spent as an idle leader in a joint configuration
+	elapsed     int             // ticks since the last contact with a leader
+	timeout     int             // value of elapsed at which to campaign
+	eagerTicks  int             // ticks for which a newly forked group still campaigns on every tick
+	yieldTicks  int             // ticks for which a leader keeps looking for a voter to transfer to
+	yieldExcept []ident.StoreID // voters that it does not consider
+	jointTicks  int             // ticks spent as an idle leader in a joint configuration
 	learnerBeat learnerBeat
 
 	// These flags apply to a group that was split off from a parent group. unwritten is set until its initial

@@ -151,3 +151,29 @@ func TestNodeStaysOutOfServiceAfterLosingAllLinks(t *testing.T) {
 		}
 	})
 }
+
+// Each new leader of the control plane restarts all probations, so two nodes that yielded to each other would never return.
+func TestTwoNodesOutOfServiceDoNotTradeLeadership(t *testing.T) {
+	p := plan{nodes: 5, latency: time.Millisecond, syncTime: time.Millisecond, segmentAge: time.Hour}
+	simulate(t, p, func(w *world) {
+		w.enter("script")
+		time.Sleep(30 * time.Second) // until all nodes vote
+		w.createTopic("t", client.TopicLog, "replicas=5")
+		write := produce(w.admin, "t", 1)
+		exclude := func(m *machine) {
+			defer faults["hungdisk"](w, m)()
+			go func() { _ = write(w.ctx) }() // only to use the disk
+			for began := time.Now(); !m.proc.broker.Degraded() && time.Since(began) < failoverTime; {
+				time.Sleep(50 * time.Millisecond)
+			}
+		}
+		// Which voter gets the leadership depends on the order in which they joined, so try all pairs.
+		for _, first := range w.machines {
+			for _, second := range w.machines {
+				exclude(first)
+				exclude(second)
+				w.awaitHealth()
+			}
+		}
+	})
+}
