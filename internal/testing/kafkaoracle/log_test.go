@@ -174,6 +174,7 @@ func (l *logScenario) poll() {
 func (l *logScenario) askForSession() {
 	f := l.newFetch(l.anyPartition(), 0)
 	l.requestEach("a new session", func(s *side) kmsg.Request {
+		s.catchUp(f)
 		req := f.request(s)
 		req.SessionEpoch = 0
 		return req
