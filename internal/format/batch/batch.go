@@ -38,6 +38,8 @@ const (
 	MaxSize = 8 << 20
 	// MaxRecords is the maximum number of records in a batch.
 	MaxRecords = 16384
+	// MaxHole is the maximum number of offsets that a thinned batch covers, with or without records.
+	MaxHole = 1 << 30
 	// sparseSlack is the number of bytes by which a batch that was filtered for a reader may exceed MaxSize.
 	// Filtering adds at most two bytes of offset to each record, and one byte to its length prefix.
 	sparseSlack = 4 * MaxRecords

@@ -29,6 +29,7 @@ type Builder struct {
 	first uint64 // sequence of the first record
 	last  uint64 // sequence of the last record
 	count int
+	holes int    // offsets without a record
 	raw   []byte // reserved space for the batch header, followed by the encoded records
 	stage []byte // small buffer that collects encoded records before they are copied into the batch
 	comp  []byte // compressed payload
@@ -76,6 +77,7 @@ const headroom = HeaderSize + ProducerSize
 func (b *Builder) clear() {
 	var zeros [headroom]byte
 	b.count, b.raw, b.stage = 0, b.raw[:0], append(b.stage[:0], zeros[:]...)
+	b.holes, b.enc.gap = 0, 0
 }
 
 // stageBytes is the size of the staging buffer, which is small enough to stay in the CPU cache. Without it, a
@@ -86,6 +88,17 @@ func (b *Builder) flushStage() { b.raw, b.stage = append(b.raw, b.stage...), b.s
 
 // Count returns the number of records added since the last Finish.
 func (b *Builder) Count() int { return b.count }
+
+// Covered returns the number of offsets that the current batch covers: those of its records, and those that were skipped.
+func (b *Builder) Covered() int { return b.count + b.holes }
+
+// Skip leaves up to n offsets without a record, before the next record or at the end of the batch, which makes the batch a thinned
+// one. It returns their number, which is less than n only if the batch now covers MaxHole offsets. Offsets take no sequence numbers.
+func (b *Builder) Skip(n uint64) uint64 {
+	n = min(n, uint64(MaxHole-b.Covered()))
+	b.holes, b.enc.gap = b.holes+int(n), b.enc.gap+n
+	return n
+}
 
 // Size returns the uncompressed size of the current batch.
 func (b *Builder) Size() int { return b.payloadAt() + len(b.raw) + len(b.stage) - headroom }
@@ -127,7 +140,7 @@ func (b *Builder) add(r *Record, largeHeaders bool) error {
 	}
 	size := b.enc.size(r)
 	whole := uvarintLen(uint64(size)) + size
-	if b.count == MaxRecords || b.Size()+whole > MaxSize {
+	if b.count == MaxRecords || b.Covered() == MaxHole || b.Size()+whole > MaxSize {
 		return b.sizeError(whole)
 	}
 	if len(b.stage)+whole > stageBytes {
@@ -139,7 +152,7 @@ func (b *Builder) add(r *Record, largeHeaders bool) error {
 	}
 	*into = b.enc.append(slices.Grow(*into, whole), r, size)
 	b.count++
-	b.last = r.Sequence
+	b.last, b.enc.gap = r.Sequence, 0
 	return nil
 }
 
@@ -166,9 +179,9 @@ func (b *Builder) sizeError(whole int) error {
 }
 
 // Finish returns the records added since the last Finish as a newly allocated batch, and starts the next batch.
-// It returns nil if there are no records. The broker's header fields are left zero.
+// It returns nil if the batch covers no offset. The broker's header fields are left zero.
 func (b *Builder) Finish() []byte {
-	if b.count == 0 {
+	if b.Covered() == 0 {
 		return nil
 	}
 	raw := b.stage
@@ -178,10 +191,13 @@ func (b *Builder) Finish() []byte {
 	}
 	h := Header{
 		Kind:        b.opts.Kind,
-		Count:       uint32(b.count),
+		Count:       uint32(b.Covered()),
 		RawSize:     uint32(len(raw) - headroom),
 		BaseTime:    b.enc.baseTime,
 		HasProducer: b.opts.Producer != nil,
+	}
+	if b.holes > 0 {
+		h.thin(b.count)
 	}
 	whole := raw[headroom-b.payloadAt():]
 	var smaller bool
@@ -193,7 +209,9 @@ func (b *Builder) Finish() []byte {
 	}
 	if h.HasProducer {
 		p := *b.opts.Producer
-		p.First = b.first
+		if p.First = b.first; h.Empty() {
+			p.First = p.Prev + 1
+		}
 		p.put(whole[HeaderSize:])
 	}
 	h.encode(whole)

@@ -10,7 +10,7 @@ import (
 
 // FORMAT.md describes the layout. Integers are little-endian.
 const (
-	// Version is the version of all batches but those in the Kafka form, which have KafkaFormVersion.
+	// Version is the version of all batches but those that are thinned or in the Kafka form, which have KafkaFormVersion.
 	Version          = 1
 	KafkaFormVersion = 2
 	// HeaderSize is the size of the fixed header.
@@ -32,6 +32,7 @@ const (
 	atAppendTime = 48
 	atPayloadCRC = 56
 	atAttributes = 60
+	atKept       = 62
 	atCount      = 64
 	atRawSize    = 68
 	atBaseTime   = 72
@@ -44,7 +45,8 @@ const (
 	attrKindShift   = 2
 	attrProducer    = 0x0010
 	attrSparse      = 0x0020
-	attrKnown       = attrCompression | attrKind | attrProducer | attrSparse
+	attrThinned     = 0x0040
+	attrKnown       = attrCompression | attrKind | attrProducer | attrSparse | attrThinned
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -55,7 +57,7 @@ type Header struct {
 
 	Epoch ident.Epoch
 	// Base is the offset of the batch's first record. That also holds for a filtered batch, whose offsets have
-	// gaps.
+	// gaps. In a thinned batch, it is the first offset covered.
 	Base ident.Offset
 	// UserBefore is the number of user records in the range before this batch.
 	UserBefore uint64
@@ -73,7 +75,9 @@ type Header struct {
 	// Sparse is set if each record encodes its own offset. Sparse batches result from filtering for a reader
 	// and are never stored.
 	Sparse bool
-	// Count is the number of records, at least 1.
+	// Thinned is set if some or all of the offsets that the batch covers have no record.
+	Thinned bool
+	// Count is the number of records or, in a thinned batch, of offsets covered. It is at least 1.
 	Count uint32
 	// RawSize is the uncompressed size of the payload.
 	RawSize uint32
@@ -81,6 +85,8 @@ type Header struct {
 	BaseTime ident.Timestamp
 	// HasProducer is set if producer fields follow the fixed header.
 	HasProducer bool
+	// Kept is the number of records in a thinned batch, and 0 in any other.
+	Kept uint16
 
 	// Size is the size of the whole batch in bytes.
 	Size uint32
@@ -89,6 +95,17 @@ type Header struct {
 // End returns the offset after the batch's last record. It is meaningless for a filtered batch (see Sparse),
 // whose offsets have gaps.
 func (h *Header) End() ident.Offset { return h.Base + ident.Offset(h.Count) }
+
+// Records returns the number of records that the batch holds.
+func (h *Header) Records() int {
+	if h.Thinned {
+		return int(h.Kept)
+	}
+	return int(h.Count)
+}
+
+// Empty reports whether the batch is a hole: it covers offsets, but holds no record.
+func (h *Header) Empty() bool { return h.Thinned && h.Kept == 0 }
 
 // Hidden returns the number of internal records in the range before the given offset, which must be in this
 // batch.
@@ -99,7 +116,7 @@ func (h *Header) Hidden(at ident.Offset) uint64 {
 	return uint64(at) - h.UserBefore
 }
 
-// UserRecords returns the number of user records: Count for a Data batch, and 0 otherwise.
+// UserRecords returns the number of user records, including removed ones: Count for a Data batch, and 0 otherwise.
 func (h *Header) UserRecords() uint64 {
 	if h.Kind != Data {
 		return 0
@@ -150,6 +167,8 @@ func ParseHeader(b []byte) (Header, error) {
 		Compression: Compression(attr & attrCompression),
 		Kind:        Kind(attr & attrKind >> attrKindShift),
 		Sparse:      attr&attrSparse != 0,
+		Thinned:     attr&attrThinned != 0,
+		Kept:        le.Uint16(b[atKept:]),
 		HasProducer: attr&attrProducer != 0,
 		Count:       le.Uint32(b[atCount:]),
 		RawSize:     le.Uint32(b[atRawSize:]),
@@ -170,11 +189,15 @@ func (h *Header) encode(b []byte) {
 	if h.Sparse {
 		attr |= attrSparse
 	}
+	if h.Thinned {
+		attr |= attrThinned
+	}
 	le := binary.LittleEndian
 	le.PutUint32(b[atMagic:], magic)
 	le.PutUint32(b[atVersion:], uint32(h.version()))
 	le.PutUint32(b[atSize:], h.Size)
-	le.PutUint32(b[atAttributes:], uint32(attr))
+	le.PutUint16(b[atAttributes:], attr)
+	le.PutUint16(b[atKept:], h.Kept)
 	le.PutUint32(b[atCount:], h.Count)
 	le.PutUint32(b[atRawSize:], h.RawSize)
 	le.PutUint64(b[atBaseTime:], uint64(h.BaseTime))
@@ -184,7 +207,7 @@ func (h *Header) encode(b []byte) {
 }
 
 func (h *Header) version() byte {
-	if h.Compression == KafkaForm {
+	if h.Compression == KafkaForm || h.Thinned {
 		return KafkaFormVersion
 	}
 	return Version
@@ -193,23 +216,25 @@ func (h *Header) version() byte {
 func (h *Header) check(attr uint16, b []byte) error {
 	switch {
 	case attr&^attrKnown != 0 || b[atVersion+1] != 0 || b[atVersion+2] != 0 || b[atVersion+3] != 0 ||
-		b[atAttributes+2] != 0 || b[atAttributes+3] != 0:
+		h.Kept != 0 && !h.Thinned:
 		return fmt.Errorf("%w: unknown attribute bits", ErrCorrupt)
 	case b[atVersion] != h.version():
-		return fmt.Errorf("%w: version %d has no compression %d", ErrCorrupt, b[atVersion], h.Compression)
-	case h.Compression == KafkaForm && (h.Kind != Data || h.Sparse || !h.HasProducer):
+		return fmt.Errorf("%w: version %d does not match the attributes %#x", ErrCorrupt, b[atVersion], attr)
+	case h.Compression == KafkaForm && (h.Kind != Data || h.Sparse || !h.HasProducer && !h.Thinned):
 		return fmt.Errorf("%w: only a Kafka producer's whole batch can have the Kafka form", ErrCorrupt)
 	case h.Kind > Restated:
 		return fmt.Errorf("%w: unknown kind %d", ErrCorrupt, h.Kind)
 	case h.Count == 0:
 		return fmt.Errorf("%w: record count is zero", ErrCorrupt)
-	case h.Count > MaxRecords:
-		return fmt.Errorf("%w: batch has %d records, maximum is %d", ErrTooLarge, h.Count, MaxRecords)
+	case h.Thinned && (h.Sparse || h.Count > MaxHole || uint32(h.Kept) >= h.Count || h.Kept == 0 && (h.RawSize != 0 || h.Compression != None)):
+		return fmt.Errorf("%w: invalid thinned batch with %d records at %d offsets", ErrCorrupt, h.Kept, h.Count)
+	case h.Records() > MaxRecords:
+		return fmt.Errorf("%w: batch has %d records, maximum is %d", ErrTooLarge, h.Records(), MaxRecords)
 	case h.Size > h.maxSize() || h.RawSize > h.maxSize()-uint32(h.PayloadAt()):
 		return fmt.Errorf("%w: batch has %d bytes (uncompressed payload %d), maximum is %d",
 			ErrTooLarge, h.Size, h.RawSize, h.maxSize())
-	case h.RawSize < h.Count*minRecord:
-		return fmt.Errorf("%w: %d records cannot fit in a payload of %d bytes", ErrCorrupt, h.Count, h.RawSize)
+	case int(h.RawSize) < h.Records()*minRecord:
+		return fmt.Errorf("%w: %d records cannot fit in a payload of %d bytes", ErrCorrupt, h.Records(), h.RawSize)
 	case int(h.Size) < h.PayloadAt():
 		return fmt.Errorf("%w: batch size %d is smaller than the header", ErrCorrupt, h.Size)
 	case h.Compression == None && int(h.RawSize) != int(h.Size)-h.PayloadAt():

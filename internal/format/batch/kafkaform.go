@@ -23,7 +23,9 @@ type KafkaSection struct {
 	Size int
 	// BaseMillis is the time to which the records' times are relative, and HighestMillis is the highest of those times.
 	BaseMillis, HighestMillis int64
-	// Data holds the compressed records, whose offset deltas count from 0.
+	// LastDelta is the offset delta of the last record.
+	LastDelta int
+	// Data holds the compressed records, whose offset deltas are relative to the batch's Base.
 	Data []byte
 }
 
@@ -34,28 +36,45 @@ const (
 	atKafkaBase    = 8
 	atKafkaHighest = 16
 	kafkaPrefix    = 24
+	// Only a thinned batch stores KafkaSection.LastDelta.
+	atKafkaLast        = 24
+	thinnedKafkaPrefix = 28
 )
 
-// MaxKafkaData is the largest KafkaSection.Data that fits in a batch.
-const MaxKafkaData = MaxSize - headroom - kafkaPrefix
+// kafkaDataAt returns the byte offset of KafkaSection.Data within a batch in the Kafka form.
+func (h *Header) kafkaDataAt() int {
+	if h.Thinned {
+		return h.PayloadAt() + thinnedKafkaPrefix
+	}
+	return h.PayloadAt() + kafkaPrefix
+}
+
+// MaxKafkaData is the largest KafkaSection.Data that fits in any batch.
+const MaxKafkaData = MaxSize - headroom - thinnedKafkaPrefix
 
 // InKafkaForm reports whether b claims to be a batch in the Kafka form.
-func InKafkaForm(b []byte) bool { return len(b) > atVersion && b[atVersion] == KafkaFormVersion }
+func InKafkaForm(b []byte) bool {
+	return len(b) > atAttributes && b[atVersion] == KafkaFormVersion && Compression(b[atAttributes]&attrCompression) == KafkaForm
+}
 
 // KafkaSectionOf returns the payload of the batch b, which has the header h, without decompressing it or verifying its
 // checksum. It reports false if the batch is not in the Kafka form, or if the payload's fields are invalid.
 func KafkaSectionOf(b []byte, h *Header) (s KafkaSection, ok bool) {
-	if h.Compression != KafkaForm || len(b) <= headroom+kafkaPrefix {
+	if h.Compression != KafkaForm || len(b) <= h.kafkaDataAt() {
 		return s, false
 	}
-	p, le := b[headroom:], binary.LittleEndian
+	p, le := b[h.PayloadAt():], binary.LittleEndian
 	codec, size := le.Uint32(p[atKafkaCodec:]), le.Uint32(p[atKafkaSize:])
+	last := h.Count - 1
+	if h.Thinned {
+		last = le.Uint32(p[atKafkaLast:])
+	}
 	// Kafka's records have more fields, and a signed length is one byte longer for some sizes from 64 on.
-	if codec == 0 || codec > uint32(kafkarecords.Zstd) || size > h.RawSize+h.RawSize/64+32*h.Count {
+	if codec == 0 || codec > uint32(kafkarecords.Zstd) || size > h.RawSize+h.RawSize/64+32*uint32(h.Records()) || last >= h.Count {
 		return s, false
 	}
 	return KafkaSection{
-		Codec: kafkarecords.Codec(codec), Size: int(size), Data: p[kafkaPrefix:],
+		Codec: kafkarecords.Codec(codec), Size: int(size), LastDelta: int(last), Data: b[h.kafkaDataAt():],
 		BaseMillis: int64(le.Uint64(p[atKafkaBase:])), HighestMillis: int64(le.Uint64(p[atKafkaHighest:])),
 	}, true
 }
@@ -70,31 +89,32 @@ func HighestTime(b []byte, h *Header) (ident.Timestamp, bool) {
 // KafkaChecksum returns the CRC32C of head followed by the KafkaSection.Data of b, which has the header h. It derives the result from
 // the payload checksum without reading the data, so a consumer that verifies it detects any damage since the batch was built.
 func KafkaChecksum(head, b []byte, h *Header) uint32 {
-	const atData = headroom + kafkaPrefix
+	atData := h.kafkaDataAt()
 	differs := crc32.Checksum(head, castagnoli) ^ crc32.Checksum(b[atAttributes:atData], castagnoli)
 	return h.PayloadCRC ^ crcShift(differs, len(b)-atData)
 }
 
 // ToKafkaForm returns a copy of a batch with a KafkaMark, in which s replaces the records. The conditions of KafkaMeter.Finish apply.
 func ToKafkaForm(b []byte, h *Header, s *KafkaSection) []byte {
-	return s.wrap(*h, b[HeaderSize:headroom])
+	return s.wrap(*h, b[HeaderSize:h.PayloadAt()])
 }
 
 func (s *KafkaSection) wrap(h Header, producerFields []byte) []byte {
-	var head [headroom + kafkaPrefix]byte
+	var head [headroom + thinnedKafkaPrefix]byte
 	copy(head[HeaderSize:], producerFields)
-	p, le := head[headroom:], binary.LittleEndian
+	p, le := head[h.PayloadAt():], binary.LittleEndian
 	le.PutUint32(p[atKafkaCodec:], uint32(s.Codec))
 	le.PutUint32(p[atKafkaSize:], uint32(s.Size))
 	le.PutUint64(p[atKafkaBase:], uint64(s.BaseMillis))
 	le.PutUint64(p[atKafkaHighest:], uint64(s.HighestMillis))
-	whole := bytes.Join([][]byte{head[:], s.Data}, nil) // unlike slices.Concat, Join skips zeroing the memory
+	le.PutUint32(p[atKafkaLast:], uint32(s.LastDelta))
+	whole := bytes.Join([][]byte{head[:h.kafkaDataAt()], s.Data}, nil) // unlike slices.Concat, Join skips zeroing the memory
 	h.Compression = KafkaForm
 	h.encode(whole)
 	return whole
 }
 
-// ToNative returns a batch in the Kafka form as one of version 1, with the same stamp, producer fields and records. The result
+// ToNative returns a batch in the Kafka form in the native encoding, with the same stamp, producer fields and records. The result
 // is in buffer if that has enough capacity, which is at most the header's PayloadAt plus RawSize.
 func ToNative(buffer, b []byte, c Compression) ([]byte, error) {
 	h, err := Check(b)
@@ -103,14 +123,14 @@ func ToNative(buffer, b []byte, c Compression) ([]byte, error) {
 	}
 	t := acquireTranslator()
 	defer t.release()
-	out := append(slices.Grow(buffer[:0], headroom+int(h.RawSize)), b[:h.PayloadAt()]...)
+	out := append(slices.Grow(buffer[:0], h.PayloadAt()+int(h.RawSize)), b[:h.PayloadAt()]...)
 	if out, err = t.translate(out, b, &h, false); err != nil {
 		return nil, err
 	}
 	var smaller bool
 	h.Compression = None
-	if t.scratch, smaller = compress(c, t.scratch, out[headroom:]); smaller {
-		out, h.Compression = append(out[:headroom], t.scratch...), c
+	if t.scratch, smaller = compress(c, t.scratch, out[h.PayloadAt():]); smaller {
+		out, h.Compression = append(out[:h.PayloadAt()], t.scratch...), c
 	}
 	h.encode(out)
 	return out, nil
@@ -143,33 +163,42 @@ func (t *translator) release() {
 // translate appends the native encoding of the records of b, which is exactly h.RawSize bytes, to dst. If strict is set, it also
 // rejects a section that some Kafka consumers could not read.
 func (t *translator) translate(dst, b []byte, h *Header, strict bool) ([]byte, error) {
-	s, ok := KafkaSectionOf(b, h)
-	if !ok {
-		return nil, fmt.Errorf("%w: invalid fields of the Kafka form", ErrCorrupt)
-	}
-	rest, err := t.decompress(&s, strict)
+	s, rest, err := t.open(b, h, strict)
 	if err != nil {
-		return nil, fmt.Errorf("%w: decompress Kafka records: %w", ErrCorrupt, err)
+		return nil, err
 	}
-	enc, d, end := encoder{producer: true, baseTime: h.BaseTime}, &t.decoder, len(dst)+int(h.RawSize)
-	highest := int64(math.MinInt64)
+	enc, d, end := encoder{producer: h.HasProducer, baseTime: h.BaseTime}, &t.decoder, len(dst)+int(h.RawSize)
+	highest, last := int64(math.MinInt64), int64(-1)
 	var r Record
-	for i := range int64(h.Count) {
+	for i := range h.Records() {
 		if rest, err = d.Next(rest); err != nil {
-			return nil, fmt.Errorf("%w: Kafka record %d of %d: %w", ErrCorrupt, i+1, h.Count, err)
+			return nil, fmt.Errorf("%w: Kafka record %d of %d: %w", ErrCorrupt, i+1, h.Records(), err)
 		}
 		millis := s.BaseMillis + d.TimeDelta
 		r.SetKafka(d, millis)
+		enc.gap = uint64(d.OffsetDelta - last - 1)
 		size := enc.size(&r)
-		if d.OffsetDelta != i || d.Overlong || !IsKafkaTime(millis) || len(dst)+uvarintLen(uint64(size))+size > end {
-			return nil, fmt.Errorf("%w: Kafka record %d of %d does not match the header", ErrCorrupt, i+1, h.Count)
+		if d.OffsetDelta <= last || d.Overlong || !IsKafkaTime(millis) || len(dst)+uvarintLen(uint64(size))+size > end {
+			return nil, fmt.Errorf("%w: Kafka record %d of %d does not match the header", ErrCorrupt, i+1, h.Records())
 		}
-		dst, highest = enc.append(dst, &r, size), max(highest, millis)
+		dst, highest, last = enc.append(dst, &r, size), max(highest, millis), d.OffsetDelta
 	}
-	if len(rest) > 0 || len(dst) != end || highest != s.HighestMillis {
-		return nil, fmt.Errorf("%w: the size or the highest time of the Kafka records does not match the header", ErrCorrupt)
+	if len(rest) > 0 || len(dst) != end || highest != s.HighestMillis || last != int64(s.LastDelta) {
+		return nil, fmt.Errorf("%w: the size, the last offset or the highest time of the Kafka records does not match the header", ErrCorrupt)
 	}
 	return dst, nil
+}
+
+// open returns the section of b and its uncompressed records, which are in t.scratch.
+func (t *translator) open(b []byte, h *Header, strict bool) (s KafkaSection, records []byte, err error) {
+	s, ok := KafkaSectionOf(b, h)
+	if !ok {
+		return s, nil, fmt.Errorf("%w: invalid fields of the Kafka form", ErrCorrupt)
+	}
+	if records, err = t.decompress(&s, strict); err != nil {
+		return s, nil, fmt.Errorf("%w: decompress Kafka records: %w", ErrCorrupt, err)
+	}
+	return s, records, nil
 }
 
 func (t *translator) decompress(s *KafkaSection, strict bool) (section []byte, err error) {

@@ -26,6 +26,8 @@ type Budget struct{ Records, Bytes int }
 // indexes in [skip, skip+take). For each one, the callback returns the index of its output batch, or -1 to omit
 // the record. Pick stops after budget.Records records have been copied, or before a record that would exceed
 // budget.Bytes. It returns the number of records consumed, including omitted ones.
+//
+// In a thinned batch, skip, take and the result count offsets. The offsets without a record are consumed up to the next record.
 func Pick(b []byte, skip, take int, budget Budget, into []Picked, to func(*View) int) (passed int, err error) {
 	r := readers.Get().(*Reader)
 	defer func() {
@@ -37,7 +39,19 @@ func Pick(b []byte, skip, take int, budget Budget, into []Picked, to func(*View)
 		return 0, err
 	}
 	r.Skip(skip)
-	for budget.Records > 0 && passed < take && r.Next() {
+	for thinned := r.header.Thinned; passed < take && (thinned || budget.Records > 0); {
+		more := r.Next()
+		if thinned {
+			next := r.header.End()
+			if more {
+				next = r.view.Offset
+			}
+			passed = min(take, max(int(next-r.header.Base)-skip, 0))
+			more = more && passed < take && budget.Records > 0
+		}
+		if !more {
+			break
+		}
 		if i := to(&r.view); i >= 0 {
 			size := into[i].sizeWith(len(r.rest))
 			if size > budget.Bytes {
@@ -101,5 +115,6 @@ func (p *Picked) finish() {
 	h := &p.header
 	h.Count, h.RawSize = uint32(p.Count), uint32(len(p.Batch)-HeaderSize)
 	h.Sparse, h.HasProducer, h.Compression, h.Chain = true, false, None, 0
+	h.Thinned, h.Kept = false, 0
 	h.encode(p.Batch)
 }

@@ -23,11 +23,12 @@ type Reader struct {
 	view     View
 	err      error
 
-	data []byte       // the records not yet read
-	left int          // number of records not yet read
-	next ident.Offset // lowest possible offset of the next record
-	seq  uint64       // lowest possible sequence number of the next record
-	raw  []byte       // decompression buffer
+	data      []byte       // the records not yet read
+	left      int          // number of records not yet read
+	next      ident.Offset // lowest possible offset of the next record
+	seq       uint64       // lowest possible sequence number of the next record
+	skippedTo ident.Offset // in a thinned batch, the offset at which the last Skip ended
+	raw       []byte       // decompression buffer
 	// kafkaForm is the whole batch if it is in the Kafka form. packed is set until that has been decompressed, and left is 0 until then.
 	kafkaForm []byte
 	packed    bool
@@ -93,7 +94,7 @@ func (r *Reader) open(h Header, b []byte) error {
 		}
 		r.data = r.raw
 	}
-	r.left = int(h.Count)
+	r.left = h.Records()
 	return nil
 }
 
@@ -111,7 +112,7 @@ func (r *Reader) expand(strict bool) bool {
 	if r.data, r.err = t.translate(r.raw[:0], r.kafkaForm, &r.header, strict); r.err != nil {
 		return false
 	}
-	r.raw, r.left = r.data, int(r.header.Count)
+	r.raw, r.left = r.data, r.header.Records()
 	return true
 }
 
@@ -150,9 +151,15 @@ func (r *Reader) Next() bool {
 }
 
 // Skip skips up to n records. Where possible it decodes only their lengths.
+//
+// In a thinned batch it skips n offsets, from the end of the previous record or Skip. The next record may then have a later offset.
 func (r *Reader) Skip(n int) {
 	if n > 0 {
 		r.expand(false)
+	}
+	if r.header.Thinned {
+		r.skipOffsets(n)
+		return
 	}
 	for ; n > 0 && r.left > 0; n-- {
 		body, ok := r.body()
@@ -163,6 +170,21 @@ func (r *Reader) Skip(n int) {
 			return
 		}
 		if r.left--; r.left == 0 && len(r.data) > 0 {
+			r.fail("is followed by trailing bytes")
+		}
+	}
+}
+
+func (r *Reader) skipOffsets(n int) {
+	r.skippedTo = max(r.skippedTo, r.next) + ident.Offset(max(n, 0))
+	for r.left > 0 && r.next < r.skippedTo {
+		data, next, seq, view := r.data, r.next, r.seq, r.view.Offset
+		if body, ok := r.body(); !ok || !r.parsePrefix(body) {
+			r.fail("is malformed")
+		} else if r.view.Offset >= r.skippedTo {
+			r.data, r.next, r.seq, r.view.Offset = data, next, seq, view
+			return
+		} else if r.left--; r.left == 0 && len(r.data) > 0 {
 			r.fail("is followed by trailing bytes")
 		}
 	}
@@ -182,29 +204,41 @@ func (r *Reader) parsePrefix(body []byte) bool {
 		return false
 	}
 	r.flags = body[0]
-	first := r.left == int(r.header.Count)
 	s := scanner{b: body[1:]}
 	if r.header.HasProducer {
 		skipped := s.uvarint()
 		r.view.Sequence = r.seq + skipped
 		r.seq = r.view.Sequence + 1
 		// The first record's sequence number must equal Producer.First, and none may overflow.
-		if r.view.Sequence < skipped || r.seq == 0 || first && skipped != 0 {
+		if r.view.Sequence < skipped || r.seq == 0 || skipped != 0 && r.atFirst() {
 			return false
 		}
 	}
 	var gap uint64
 	if r.header.Sparse {
-		gap = s.uvarint()
+		if gap = s.uvarint(); gap != 0 && r.atFirst() {
+			return false
+		}
+	} else if r.header.Thinned {
+		if r.flags&flagGap != 0 {
+			if r.flags, gap = r.flags&^flagGap, s.uvarint(); gap == 0 {
+				return false
+			}
+		}
+		if gap >= uint64(r.header.End()-r.next) {
+			return false
+		}
 	}
 	r.view.Offset = r.next + ident.Offset(gap)
 	r.next = r.view.Offset + 1
 	r.rest = s.rest()
-	return !s.bad && uint64(r.view.Offset) >= gap && r.next != 0 && !(first && gap != 0)
+	return !s.bad && uint64(r.view.Offset) >= gap && r.next != 0
 }
 
+func (r *Reader) atFirst() bool { return r.left == r.header.Records() }
+
 func (r *Reader) fail(what string) bool {
-	r.err = fmt.Errorf("%w: record %d of %d %s", ErrCorrupt, int(r.header.Count)-r.left+1, r.header.Count, what)
+	r.err = fmt.Errorf("%w: record %d of %d %s", ErrCorrupt, r.header.Records()-r.left+1, r.header.Records(), what)
 	r.left = 0
 	return false
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/quirelog/quire/record"
 )
 
-// Bits of a record's flags byte. The remaining bit must be zero.
+// Bits of a record's flags byte.
 const (
 	flagKind      = 0x03
 	flagKey       = 0x04
@@ -17,6 +17,8 @@ const (
 	flagHeaders   = 0x20
 	flagOriginal  = 0x40
 	flagKnown     = flagKind | flagKey | flagExpiry | flagNotBefore | flagHeaders | flagOriginal
+	// flagGap is allowed only in a thinned batch. A Reader clears it along with the record's prefix.
+	flagGap = 0x80
 )
 
 // minRecord is the size of the smallest record: length, flags and time.
@@ -54,6 +56,8 @@ type encoder struct {
 	baseTime ident.Timestamp
 	// skipped is the number of sequence numbers between the previous record and this one.
 	skipped uint64
+	// gap is the number of offsets without a record that precede this one.
+	gap uint64
 }
 
 // checkEncodable returns ErrMalformed if r cannot be encoded in a batch of kind k.
@@ -133,6 +137,9 @@ func (e *encoder) size(r *Record) int {
 	if e.producer {
 		n += uvarintLen(e.skipped)
 	}
+	if e.gap != 0 {
+		n += uvarintLen(e.gap)
+	}
 	if r.Key != nil {
 		n += uvarintLen(uint64(len(r.Key))) + len(r.Key)
 	}
@@ -158,9 +165,14 @@ func (e *encoder) size(r *Record) int {
 // append appends the encoding of r to b. size must be e.size(r).
 func (e *encoder) append(b []byte, r *Record, size int) []byte {
 	b = binary.AppendUvarint(b, uint64(size))
+	atFlags := len(b)
 	b = append(b, r.flags())
 	if e.producer {
 		b = binary.AppendUvarint(b, e.skipped)
+	}
+	if e.gap != 0 {
+		b[atFlags] |= flagGap
+		b = binary.AppendUvarint(b, e.gap)
 	}
 	b = binary.AppendUvarint(b, timeDelta(r.Time, e.baseTime))
 	if r.Expiry != 0 {

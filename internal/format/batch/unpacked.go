@@ -2,6 +2,7 @@ package batch
 
 import (
 	"bytes"
+	"sort"
 
 	"github.com/quirelog/quire/internal/base/ident"
 )
@@ -20,24 +21,26 @@ type unpackedRecord struct {
 	at ident.Position
 	// payload[from:to] is the record's encoding after its flags, sequence number and offset.
 	from, to uint32
-	flags    byte
+	// index is the record's offset minus the batch's Base.
+	index uint32
+	flags byte
 }
 
-// Unpack decodes batch b, calling position to get the keyspace position of each record.
+// Unpack decodes the stored batch b, calling position to get the keyspace position of each record.
 func Unpack(b []byte, position func(*View) ident.Position) (*Unpacked, error) {
 	var r Reader
 	if err := r.Reset(b); err != nil {
 		return nil, err
 	}
 	r.expand(false) // a failure ends the loop below
-	u := &Unpacked{Header: r.header, payload: r.data, records: make([]unpackedRecord, 0, r.header.Count)}
+	u := &Unpacked{Header: r.header, payload: r.data, records: make([]unpackedRecord, 0, r.header.Records())}
 	if r.header.Compression == None {
 		u.payload = bytes.Clone(r.data)
 		r.data = u.payload
 	}
 	for r.Next() {
 		to := len(u.payload) - len(r.data)
-		u.records = append(u.records, unpackedRecord{position(&r.view), uint32(to - len(r.rest)), uint32(to), r.flags})
+		u.records = append(u.records, unpackedRecord{position(&r.view), uint32(to - len(r.rest)), uint32(to), uint32(r.view.Offset - r.header.Base), r.flags})
 	}
 	return u, r.err
 }
@@ -48,24 +51,30 @@ func (u *Unpacked) Size() int { return len(u.payload) + 24*len(u.records) + Head
 // Pick is like the function [Pick], but selects records by their keyspace positions.
 func (u *Unpacked) Pick(skip, take int, budget Budget, into []Picked, to func(ident.Position) int) (passed int) {
 	clear(into)
-	for _, rec := range u.records[min(skip, len(u.records)):] {
-		if budget.Records <= 0 || passed == take {
+	first := min(skip, len(u.records))
+	if u.Header.Thinned {
+		first = sort.Search(first, func(i int) bool { return int(u.records[i].index) >= skip })
+	}
+	next := int(u.Header.Count)
+	for _, rec := range u.records[first:] {
+		if budget.Records <= 0 || int(rec.index)-skip >= take {
+			next = int(rec.index)
 			break
 		}
 		if i := to(rec.at); i >= 0 {
 			rest := u.payload[rec.from:rec.to]
 			size := into[i].sizeWith(len(rest))
 			if size > budget.Bytes {
+				next = int(rec.index)
 				break
 			}
 			budget.Bytes -= size
 			budget.Records--
-			into[i].add(&u.Header, u.Header.Base+ident.Offset(skip+passed), rec.flags, rest)
+			into[i].add(&u.Header, u.Header.Base+ident.Offset(rec.index), rec.flags, rest)
 		}
-		passed++
 	}
 	for i := range into {
 		into[i].finish()
 	}
-	return passed
+	return min(take, max(next-skip, 0))
 }

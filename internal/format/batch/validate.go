@@ -19,6 +19,8 @@ type Limits struct {
 	MaxValue int
 	// LargeHeaders raises the limit of a record's headers to MaxStoredHeaderBytes, and KafkaForm permits that form.
 	LargeHeaders, KafkaForm bool
+	// Thinned permits a thinned batch, with which an import or a restore keeps the offsets of its source.
+	Thinned bool
 	// Keyed requires every record to have a key.
 	Keyed bool
 	// Span, if not nil, is extended to cover the positions of all keys. It should start as an invalid (empty)
@@ -43,7 +45,7 @@ func Validate(b []byte, lim Limits) (Header, error) {
 	if h.Kind != lim.Kind || h.Sparse {
 		return Header{}, fmt.Errorf("%w: producers may write only non-sparse data batches", ErrKind)
 	}
-	if h.Compression == KafkaForm && !lim.KafkaForm {
+	if h.Compression == KafkaForm && !lim.KafkaForm || h.Thinned && !lim.Thinned {
 		return Header{}, fmt.Errorf("%w: producers may write only version %d", ErrVersion, Version)
 	}
 	if lim.MaxValue <= 0 {
@@ -61,7 +63,7 @@ func Validate(b []byte, lim Limits) (Header, error) {
 	for r.Next() {
 		v := &r.view
 		if err := v.checkLimits(&lim); err != nil {
-			return Header{}, recordError(int(h.Count)-r.left, int(h.Count), err)
+			return Header{}, recordError(h.Records()-r.left, h.Records(), err)
 		}
 		if lim.Span != nil && v.Key != nil {
 			*lim.Span = lim.Span.With(keyspace.PositionOf(v.Key))

@@ -12,7 +12,7 @@ import (
 
 var readers = sync.Pool{New: func() any { return new(batch.Reader) }}
 
-// acquireReader returns a reader at the record with the index skip. Its Err reports a corrupt batch.
+// acquireReader returns a reader that has skipped that many offsets. Its Err reports a corrupt batch.
 func acquireReader(stored []byte, skip int) *batch.Reader {
 	r := readers.Get().(*batch.Reader)
 	_ = r.Reset(stored)
@@ -28,33 +28,37 @@ func releaseReader(r *batch.Reader) {
 // maxSectionBytes returns a limit on the size of a stored batch's records in Kafka's encoding, uncompressed.
 func maxSectionBytes(h *batch.Header) int {
 	// Kafka's records have more fields, and a signed length is one byte longer for some sizes from 64 on.
-	const recordOverhead = 20
-	return int(h.RawSize) + int(h.RawSize)/64 + int(h.Count)*recordOverhead
+	const recordOverhead = 22
+	return int(h.RawSize) + int(h.RawSize)/64 + h.Records()*recordOverhead
 }
 
 // appendSection appends the remaining records of r to dst in Kafka's encoding. The section's Data is the appended part of out,
-// and is not compressed.
-func appendSection(dst []byte, r *batch.Reader) (out []byte, s batch.KafkaSection, count int64) {
+// and is not compressed. The offset deltas count from the index first.
+func appendSection(dst []byte, r *batch.Reader, first int) (out []byte, s batch.KafkaSection, count int64) {
 	for out = dst; r.Next(); count++ {
 		millis := floorMillis(int64(r.Record().Time))
 		if count == 0 {
 			s.BaseMillis, s.HighestMillis = millis, millis
 		}
 		s.HighestMillis = max(s.HighestMillis, millis)
-		out = appendRecord(out, r.Record(), millis-s.BaseMillis, count)
+		s.LastDelta = indexOf(r) - first
+		out = appendRecord(out, r.Record(), millis-s.BaseMillis, int64(s.LastDelta))
 	}
 	s.Data, s.Size = out[len(dst):], len(out)-len(dst)
 	return out, s, count
 }
 
+// indexOf returns the offset of the current record within its batch.
+func indexOf(r *batch.Reader) int { return int(r.Record().Offset - r.Header().Base) }
+
 // measureSection returns the number of bytes that appendSection would append.
-func measureSection(r *batch.Reader) (total int) {
+func measureSection(r *batch.Reader, first int) (total int) {
 	for count, base := int64(0), int64(0); r.Next(); count++ {
 		millis := floorMillis(int64(r.Record().Time))
 		if count == 0 {
 			base = millis
 		}
-		size, _, _ := measureRecord(r.Record(), millis-base, count)
+		size, _, _ := measureRecord(r.Record(), millis-base, int64(indexOf(r)-first))
 		total += varintLen(int64(size)) + size
 	}
 	return total
@@ -65,9 +69,9 @@ func measureSection(r *batch.Reader) (total int) {
 func toKafkaForm(piece []byte, codec kafkarecords.Codec) ([]byte, error) {
 	r := acquireReader(piece, 0)
 	defer releaseReader(r)
-	_, s, _ := appendSection(make([]byte, 0, maxSectionBytes(r.Header())), r)
-	if r.Err() != nil {
-		return nil, r.Err()
+	_, s, _ := appendSection(make([]byte, 0, maxSectionBytes(r.Header())), r, 0)
+	if r.Err() != nil || r.Header().Empty() {
+		return piece, r.Err()
 	}
 	var err error
 	s.Codec = codec

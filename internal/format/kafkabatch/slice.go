@@ -38,11 +38,11 @@ func (s *Slice) Size(h *batch.Header) int {
 	}
 	if h.Compression != batch.None {
 		const typicalOverhead = 6
-		return headerBytes + int(h.RawSize) + int(h.Count)*typicalOverhead
+		return headerBytes + int(h.RawSize) + h.Records()*typicalOverhead
 	}
 	r := acquireReader(s.Batch, s.Skip)
 	defer releaseReader(r)
-	return headerBytes + measureSection(r) // Append reports a corrupt batch
+	return headerBytes + measureSection(r, s.Skip) // Append reports a corrupt batch
 }
 
 // Append encodes the slice as one Kafka batch, which consists of what it appends to dst, followed by stored. That is a part of
@@ -64,7 +64,7 @@ func (s *Slice) Append(dst []byte, limit int) (out, stored []byte, err error) {
 	}
 	out = append(dst, make([]byte, headerBytes)...)
 	head := out[len(dst):]
-	putHeader(head, &section, s.Offset-int64(s.Skip), int64(h.Count))
+	putHeader(head, &section, s.Offset-int64(s.Skip), int64(h.Records()))
 	bigEndian.PutUint32(head[atChecksum:], batch.KafkaChecksum(head[atAttributes:], s.Batch, &h))
 	return out, section.Data, nil
 }
@@ -76,7 +76,7 @@ func (s *Slice) appendEncoded(dst []byte, limit int) ([]byte, error) {
 	if r.Err() != nil {
 		return dst, r.Err()
 	}
-	out, section, count := appendSection(append(dst, make([]byte, headerBytes)...), r)
+	out, section, count := appendSection(append(dst, make([]byte, headerBytes)...), r, s.Skip)
 	if r.Err() != nil || count == 0 {
 		return dst, r.Err()
 	}
@@ -101,7 +101,8 @@ func (s *Slice) codecFor(r *batch.Reader, size, limit int) (codec kafkarecords.C
 		return section.Codec, size
 	}
 	p, _ := r.Producer()
-	if _, marked := batch.KafkaMarkOf(&p); marked && r.Header().Compression != batch.None && size > limit {
+	// A thinned batch may have lost its mark.
+	if _, marked := batch.KafkaMarkOf(&p); (marked || r.Header().Thinned) && r.Header().Compression != batch.None && size > limit {
 		return kafkarecords.Gzip, limit
 	}
 	return kafkarecords.None, 0
@@ -114,7 +115,7 @@ func putHeader(b []byte, s *batch.KafkaSection, offset, count int64) {
 	bigEndian.PutUint32(b[atLeaderEpoch:], math.MaxUint32) // -1 stands for none, here and in the producer's fields
 	b[atMagic] = magic
 	bigEndian.PutUint16(b[atAttributes:], uint16(s.Codec))
-	bigEndian.PutUint32(b[atLastOffsetDelta:], uint32(count-1))
+	bigEndian.PutUint32(b[atLastOffsetDelta:], uint32(s.LastDelta))
 	bigEndian.PutUint64(b[atBaseTime:], uint64(s.BaseMillis))
 	bigEndian.PutUint64(b[atMaxTime:], uint64(s.HighestMillis))
 	bigEndian.PutUint64(b[atProducerID:], math.MaxUint64)

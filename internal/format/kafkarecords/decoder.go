@@ -68,6 +68,19 @@ func (d *Decoder) Next(section []byte) (rest []byte, err error) {
 	return section[outer.at:], nil
 }
 
+// Skim is like Next for a section that has been validated. It sets only the deltas, the key and the value.
+func (d *Decoder) Skim(section []byte) (rest []byte, err error) {
+	outer := scanner{b: section}
+	in := scanner{b: outer.bytes(), at: 1}
+	if len(in.b) == 0 {
+		return nil, ErrMalformed
+	}
+	if d.TimeDelta, d.OffsetDelta, d.Key, d.Value = in.varint(), in.varint(), in.bytes(), in.bytes(); in.failed {
+		return nil, ErrMalformed
+	}
+	return section[outer.at:], nil
+}
+
 func (d *Decoder) decodeHeaders(in *scanner) error {
 	count := in.varint()
 	switch {
