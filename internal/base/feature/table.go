@@ -63,6 +63,11 @@ const (
 	RetryDelays
 	JobErrors
 	JobLists
+	AddedPartitions
+	Replacement
+	Compaction
+	EraseKeys
+	SkippedOffsets
 
 	count
 )
@@ -129,6 +134,11 @@ var table = [count]Row{
 	RetryDelays:     {10, "`max-backoff`, and a queue's `backoff` in place of a worker's own delay"},
 	JobErrors:       {10, "keeping the errors of a job's attempts"},
 	JobLists:        {10, "listing jobs by state, sorting and searching dead letters, and one ID for a job and its dead letter"},
+	AddedPartitions: {10, "adding partitions"},
+	Replacement:     {10, "merging the small segments of partitions"},
+	Compaction:      {10, "`compact`, `compact-within`, `compact-percent` and `tombstone-age`"},
+	EraseKeys:       {10, "`quire topic erase-key`"},
+	SkippedOffsets:  {10, "imports and restores that keep the gaps between offsets"},
 }
 
 // releases maps a level to the released commit that has it. The levels between them were never released on their own.

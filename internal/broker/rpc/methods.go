@@ -103,6 +103,10 @@ var (
 	SeekSegment = method[peerpb.SeekRequest, peerpb.SeekResponse](Spec{Number: 11, Name: "a seek", Timeout: CallTimeout, Idempotent: true})
 	// CountRecords returns the number of user records before an offset.
 	CountRecords = method[peerpb.CountRequest, peerpb.CountResponse](Spec{Number: 12, Name: "counting records", Timeout: CallTimeout, Idempotent: true})
+	// CopyReplacement copies a segment that is about to replace others. Nodes at the floor do not serve it.
+	CopyReplacement = method[peerpb.CopyReplacementRequest, peerpb.CopyReplacementResponse](Spec{
+		Number: 37, Name: "copying a replacement", Timeout: serveTimeout, Idempotent: true,
+	})
 )
 
 // Methods of a node.

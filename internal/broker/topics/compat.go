@@ -62,11 +62,22 @@ func (a *Admin) pinPartitions(ctx context.Context, s catalog.Settings) error {
 }
 
 // settingOfFeature names the setting for which catalog.Settings.Needs returns each feature above the floor.
-var settingOfFeature = map[feature.Feature]string{feature.Partitioners: "partitioner", feature.KafkaConfigs: "kafka-configs"}
+var settingOfFeature = map[feature.Feature]string{
+	feature.Partitioners: "partitioner", feature.KafkaConfigs: "kafka-configs", feature.Compaction: "compact",
+}
 
 // checkSettingsSupported returns not_supported unless all nodes can read the settings.
 func (a *Admin) checkSettingsSupported(s catalog.Settings) error {
 	return a.b.requireFeature(s.Needs(), "setting "+settingOfFeature[s.Needs()])
+}
+
+// Enable returns not_supported unless all nodes support f, and otherwise locks those that lack it out of the cluster for good. what names
+// the feature in an error.
+func (b *Manager) Enable(ctx context.Context, f feature.Feature, what string) error {
+	if err := b.requireFeature(f, what); err != nil {
+		return err
+	}
+	return b.pin(ctx, f.Level(), what)
 }
 
 // PinKafkaConsumers locks the nodes that lack feature.KafkaConsumers out of the cluster for good.
@@ -82,11 +93,7 @@ func (b *Manager) hasPinnedKafkaForm() bool { return b.hasPinned(feature.KafkaFo
 
 // pinKafkaForm locks the nodes that cannot read a batch in the Kafka form out of the cluster for good.
 func (b *Manager) pinKafkaForm() error {
-	const what = "storing a compressed Kafka batch as it was sent"
-	if err := b.requireFeature(feature.KafkaForm, what); err != nil {
-		return err
-	}
-	return b.pin(b.ctx, feature.KafkaForm.Level(), what)
+	return b.Enable(b.ctx, feature.KafkaForm, "storing a compressed Kafka batch as it was sent")
 }
 
 // allowsTimeSummaries reports whether all nodes can read a catalog that has time summaries.

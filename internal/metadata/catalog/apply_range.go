@@ -1,8 +1,8 @@
 package catalog
 
 import (
+	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -101,17 +101,13 @@ func (s *State) rollSegment(t *Topic, next *Range, seal Seal, slots []ident.Stor
 }
 
 func (c Trim) apply(s *State) (Result, error) {
-	t, err := s.find(c.Topic)
+	t, r, err := s.findRange(c.Topic, c.Range)
 	if err != nil {
 		return Result{}, err
 	}
-	r, ok := t.Range(c.Range)
+	i, ok := r.FindSegment(c.Through)
 	if !ok {
-		return Result{}, fmt.Errorf("%w: topic %s has no range %v", ErrConflict, t.Name, c.Range)
-	}
-	i := slices.IndexFunc(r.Segments, func(g SealedSegment) bool { return g.ID == c.Through })
-	if i < 0 {
-		if c.Through < r.firstKept() {
+		if r.Replacements == 0 && c.Through < r.firstKept() {
 			return Result{Repeated: true, Topic: t}, nil
 		}
 		return Result{}, fmt.Errorf("%w: range %v has no sealed segment %v", ErrConflict, r.ID, c.Through)
@@ -120,21 +116,15 @@ func (c Trim) apply(s *State) (Result, error) {
 		return Result{}, fmt.Errorf("%w: topic %s has version %d, expected %d",
 			ErrConflict, t.Name, t.Version, c.TopicVersion)
 	}
-	var retired []Retired
-	for j := range r.Segments[:i+1] {
-		retired = s.appendRetired(retired, t.ID, &r.Segments[j].OpenSegment)
+	last, next := &r.Segments[i], *r
+	var abandoned *ReplaceAttempt
+	if r.Replacing != nil && r.Replacing.Base < last.End {
+		abandoned, next.Replacing = r.Replacing, nil
 	}
-	if err := s.checkRetiredLimit(len(retired)); err != nil {
+	retired, err := s.retireSegments(t.ID, r.Segments[:i+1], abandoned)
+	if err != nil {
 		return Result{}, err
 	}
-	objects := objectsOf(r.Segments[:i+1])
-	if err := s.checkRetiredObjectLimit(len(objects)); err != nil {
-		return Result{}, err
-	}
-	s.retire(retired)
-	s.retireObjects(objects)
-	last := &r.Segments[i]
-	next := *r
 	next.Start, next.UserBefore = last.End, last.UserBefore+last.Users
 	// Copy the slice so that the trimmed segments can be garbage collected.
 	next.Segments = append([]SealedSegment(nil), r.Segments[i+1:]...)
@@ -167,20 +157,33 @@ func (c ConfirmRetired) apply(s *State) (Result, error) {
 	return Result{Repeated: len(s.retired) == before}, nil
 }
 
-// findOpen returns a range and its topic, or an error if the range is missing or sealed.
-func (s *State) findOpen(topic ident.TopicID, id ident.RangeID) (*Topic, *Range, error) {
+// findRange returns a range and its topic, or an error if the range is missing.
+func (s *State) findRange(topic ident.TopicID, id ident.RangeID) (*Topic, *Range, error) {
 	t, err := s.find(topic)
 	if err != nil {
 		return nil, nil, err
 	}
 	r, ok := t.Range(id)
-	switch {
-	case !ok:
+	if !ok {
 		return nil, nil, fmt.Errorf("%w: topic %s has no range %v", ErrConflict, t.Name, id)
-	case r.Sealed():
-		return nil, nil, fmt.Errorf("%w: range %v is sealed", ErrConflict, id)
 	}
 	return t, r, nil
+}
+
+// findOpen is like findRange, but also returns an error if the range is sealed.
+func (s *State) findOpen(topic ident.TopicID, id ident.RangeID) (*Topic, *Range, error) {
+	t, r, err := s.findRange(topic, id)
+	if err == nil && r.Sealed() {
+		return nil, nil, fmt.Errorf("%w: range %v is sealed", ErrConflict, id)
+	}
+	return t, r, err
+}
+
+// putRange stores and returns a copy of t in which r replaces the range with the same ID.
+func (s *State) putRange(t *Topic, r *Range) *Topic {
+	t = t.with(r)
+	s.put(t)
+	return t
 }
 
 // compare returns an error wrapping ErrConflict unless the range still has the epoch, version and open segment
@@ -233,7 +236,7 @@ func (r *Range) openedAfter(id ident.SegmentID, seal Seal) (OpenSegment, bool) {
 }
 
 // firstKept returns the ID of the range's oldest segment, or 0 if it has none. Segment IDs increase within a
-// range, so all lower ones have been removed.
+// range without replacements, so all lower ones have been removed.
 func (r *Range) firstKept() ident.SegmentID {
 	switch {
 	case len(r.Segments) > 0:
@@ -259,6 +262,24 @@ func (s *State) checkRetiredLimit(n int) error {
 			len(s.retired), n, MaxRetired)
 	}
 	return nil
+}
+
+// retireSegments marks the replicas and objects of sealed segments for deletion, and the replicas of an abandoned attempt unless that is
+// nil. It changes nothing if it returns an error.
+func (s *State) retireSegments(topic ident.TopicID, segments []SealedSegment, abandoned *ReplaceAttempt) (retired []Retired, err error) {
+	for i := range segments {
+		retired = s.appendRetired(retired, topic, &segments[i].OpenSegment)
+	}
+	if abandoned != nil {
+		retired = s.appendRetired(retired, topic, &abandoned.OpenSegment)
+	}
+	objects := objectsOf(segments)
+	if err := cmp.Or(s.checkRetiredLimit(len(retired)), s.checkRetiredObjectLimit(len(objects))); err != nil {
+		return nil, err
+	}
+	s.retire(retired)
+	s.retireObjects(objects)
+	return retired, nil
 }
 
 // appendRetired marks each replica of segment g for deletion by appending a Retired entry to the list. It skips

@@ -137,9 +137,13 @@ func checkSettings(t TopicType, settings Settings) error {
 	if t != Log && settings.KeyIndex {
 		return status.New(status.InvalidArgument, "key-index applies only to log topics: a %v topic is always indexed by key", t)
 	}
-	if settings.CompactAfter != 0 && !t.Compacts() {
+	if settings.CompactAfter != 0 && !t.Compacts() && !settings.Compact {
 		return status.New(status.InvalidArgument,
-			"compact-after applies only to cache and counter topics: a log keeps every record until retention deletes it")
+			"compact-after applies only to cache and counter topics, and with compact=true: another log keeps every record until retention deletes it")
+	}
+	if settings.usesCompaction() && settings.Partitions == 0 {
+		return status.New(status.InvalidArgument,
+			"compact, compact-within, compact-percent and tombstone-age apply only to topics with partitions: set partitions, or use a cache")
 	}
 	if settings.Evict && t != Cache {
 		return status.New(status.InvalidArgument, "when-full=evict applies only to cache topics, not to a %v topic", t)
@@ -240,11 +244,8 @@ func (c DeleteTopic) apply(s *State) (Result, error) {
 	}
 	var retired []Retired
 	for _, r := range t.Ranges {
-		for i := range r.Segments {
-			retired = s.appendRetired(retired, t.ID, &r.Segments[i].OpenSegment)
-		}
-		if r.Open != nil {
-			retired = s.appendRetired(retired, t.ID, r.Open)
+		for g := range r.allStored {
+			retired = s.appendRetired(retired, t.ID, g)
 		}
 	}
 	if err := s.checkRetiredLimit(len(retired)); err != nil {

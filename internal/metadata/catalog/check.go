@@ -34,7 +34,7 @@ func (s *State) Check() error {
 	if err := s.checkAccess(); err != nil {
 		return err
 	}
-	used := &usedIDs{ranges: map[ident.RangeID]bool{}, segments: map[ident.SegmentID]bool{}}
+	used := &usedIDs{ranges: map[ident.RangeID]bool{}, segments: map[ident.SegmentID]usedSegment{}}
 	if err := s.checkTopics(used); err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (t *Topic) check() error {
 	if n := t.Settings.Partitions; n > 0 && t.ActiveRanges() != int(n) {
 		return fmt.Errorf("%d active ranges differ from partitions=%d", t.ActiveRanges(), n)
 	}
-	if err := t.checkLineage(); err != nil {
+	if err := cmp.Or(t.checkLineage(), t.checkErasures()); err != nil {
 		return err
 	}
 	return t.checkTiling()
@@ -192,14 +192,20 @@ func (t *Topic) checkTiling() error {
 // usedIDs records the range and segment IDs seen so far, to detect reuse.
 type usedIDs struct {
 	ranges   map[ident.RangeID]bool
-	segments map[ident.SegmentID]bool
+	segments map[ident.SegmentID]usedSegment
 }
 
-func (u *usedIDs) segment(id, next ident.SegmentID) error {
-	if id < 1 || id >= next || u.segments[id] {
+// usedSegment is the topic of a segment, and its entry there unless it only awaits deletion.
+type usedSegment struct {
+	topic ident.TopicID
+	entry *OpenSegment
+}
+
+func (u *usedIDs) segment(id, next ident.SegmentID, use usedSegment) error {
+	if _, used := u.segments[id]; id < 1 || id >= next || used {
 		return fmt.Errorf("segment ID %v is a duplicate or out of range (next ID is %d)", id, next)
 	}
-	u.segments[id] = true
+	u.segments[id] = use
 	return nil
 }
 
@@ -212,13 +218,8 @@ func (s *State) checkIDs(t *Topic, used *usedIDs) error {
 			return fmt.Errorf("range %v is indexed under topic %v, expected %v", r.ID, s.rangeTopics[r.ID], t.ID)
 		}
 		used.ranges[r.ID] = true
-		for j := range r.Segments {
-			if err := used.segment(r.Segments[j].ID, s.nextSegment); err != nil {
-				return err
-			}
-		}
-		if r.Open != nil {
-			if err := used.segment(r.Open.ID, s.nextSegment); err != nil {
+		for g := range r.allStored {
+			if err := used.segment(g.ID, s.nextSegment, usedSegment{t.ID, g}); err != nil {
 				return err
 			}
 		}
@@ -230,18 +231,17 @@ func (s *State) checkRetired(used *usedIDs) error {
 	if len(s.retired) > MaxRetired {
 		return fmt.Errorf("%d segment replicas are pending deletion, which exceeds the limit of %d", len(s.retired), MaxRetired)
 	}
-	var last Retired
 	for _, r := range s.retiredInOrder() {
-		t, live := s.byID[r.Topic]
-		if live && t.holds(r.Segment, r.Store) {
+		_, live := s.byID[r.Topic]
+		use := used.segments[r.Segment]
+		if use.topic == r.Topic && use.entry != nil && use.entry.On(r.Store) {
 			return fmt.Errorf("segment %v of topic %v is pending deletion on store %v, which is still listed as one of its replicas", r.Segment, r.Topic, r.Store)
 		}
-		if same := r.Segment == last.Segment && r.Topic == last.Topic; !same && !(live && t.has(r.Segment)) {
-			if err := used.segment(r.Segment, s.nextSegment); err != nil {
+		if use.topic != r.Topic {
+			if err := used.segment(r.Segment, s.nextSegment, usedSegment{topic: r.Topic}); err != nil {
 				return fmt.Errorf("segment pending deletion: %w", err)
 			}
 		}
-		last = r
 		if s.lost(r.Store) {
 			return fmt.Errorf("retired segment %v is pending deletion on lost store %v", r.Segment, r.Store)
 		}

@@ -39,9 +39,13 @@ func (r *Range) check() error {
 		if i > 0 && g.LastTime < r.Segments[i-1].LastTime {
 			return fmt.Errorf("the last append time of segment %v is earlier than that of the previous segment", g.ID)
 		}
-		due = OpenSegment{
-			ID: g.ID + 1, Epoch: g.Epoch, Base: g.End, UserBefore: g.UserBefore + g.Users, Chain: g.Digest,
+		due = OpenSegment{ID: due.ID, Epoch: g.Epoch, Base: g.End, UserBefore: g.UserBefore + g.Users, Chain: g.NextChain()}
+		if g.Replacement == nil {
+			due.ID = g.ID + 1
 		}
+	}
+	if err := r.checkReplacements(); err != nil {
+		return err
 	}
 	n := len(r.Segments)
 	if r.LastTime < 0 || n > 0 && r.LastTime != r.Segments[n-1].LastTime || due.Base == 0 && r.LastTime != 0 && r.Epoch == 1 {

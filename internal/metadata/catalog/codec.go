@@ -112,6 +112,9 @@ func minCommandVersion(c Command) uint32 {
 	case Roll:
 		slots = len(c.Replicas)
 	case Split:
+		if c.Partitions > 0 {
+			return 11
+		}
 		if first, slots = 2, len(c.Below)+len(c.Above); c.ByLoad {
 			return 6
 		}
@@ -125,7 +128,7 @@ func minCommandVersion(c Command) uint32 {
 		return c.Bucket.minVersion()
 	case BeginUpload, CommitUpload, ReleaseReplicas, DateObjects, ForgetObjects:
 		return 9
-	case NoteTimes:
+	case NoteTimes, rewriteCommand:
 		return 11
 	case RaiseFloors:
 		return 8
@@ -185,7 +188,7 @@ func commandToPB(c Command) (*pb.Command, error) {
 	case Split:
 		m.Command = &pb.Command_Split{Split: &pb.Split{
 			Topic: idBytes(c.Topic), Ending: endingToPB(c.Ending), At: uint64(c.At),
-			Below: storesToPB(c.Below), Above: storesToPB(c.Above), ByLoad: c.ByLoad,
+			Below: storesToPB(c.Below), Above: storesToPB(c.Above), ByLoad: c.ByLoad, Partitions: c.Partitions,
 		}}
 	case Merge:
 		m.Command = &pb.Command_Merge{Merge: &pb.Merge{
@@ -243,6 +246,8 @@ func commandToPB(c Command) (*pb.Command, error) {
 		m.Command = &pb.Command_SkipEpochs{SkipEpochs: &pb.SkipEpochs{Topic: idBytes(c.Topic), Token: idBytes(c.Token)}}
 	case NoteTimes:
 		m.Command = &pb.Command_NoteTimes{NoteTimes: noteTimesToPB(c)}
+	case rewriteCommand:
+		c.encode(m)
 	case PinLevel:
 		m.Command = &pb.Command_PinLevel{PinLevel: &pb.PinLevel{Level: uint32(c.Level)}}
 	case ForgetNode:
@@ -311,7 +316,7 @@ func commandFromPB(m *pb.Command) (Command, error) {
 	case *pb.Command_Split:
 		c = Split{
 			Topic: d.id(m.Split.Topic), Ending: endingFromPB(m.Split.Ending), At: ident.Position(m.Split.At),
-			Below: d.stores(m.Split.Below), Above: d.stores(m.Split.Above), ByLoad: m.Split.ByLoad,
+			Below: d.stores(m.Split.Below), Above: d.stores(m.Split.Above), ByLoad: m.Split.ByLoad, Partitions: m.Split.Partitions,
 		}
 	case *pb.Command_Merge:
 		c = Merge{
@@ -395,7 +400,9 @@ func commandFromPB(m *pb.Command) (Command, error) {
 	case *pb.Command_ForgetObjects:
 		c = ForgetObjects{Vnode: Vnode(m.ForgetObjects.Vnode), Objects: d.objectIDs(m.ForgetObjects.Objects)}
 	default:
-		return nil, errors.New("unknown command kind")
+		if c = d.rewriteCommand(m); c == nil {
+			return nil, errors.New("unknown command kind")
+		}
 	}
 	return c, d.err
 }

@@ -72,6 +72,15 @@ func commands() []Command {
 		createEvictingCache(),
 		createKafkaTopic(),
 		NoteTimes{identity(1), []SegmentTimes{{2, 3, []TimeBlock{{150, NoTime}, {200, -1000}, {300, 1_700_000_000_000_000}}}, {4, 5, []TimeBlock{{7, UnknownTime}}}}},
+		Split{Topic: identity(1), Ending: Ending{Range: 2, Epoch: 3, Version: 4, Open: 5, Seal: seal}, At: 9, Partitions: 4},
+		BeginReplace{Topic: identity(1), Range: 2, Replacements: 3, Base: 4, End: 300, Replicas: slots, Token: identity(5)},
+		CommitReplace{Topic: identity(1), TopicVersion: 2, Range: 3, Segment: 4, Floor: 5, Seal: seal, Lost: 6},
+		AbortReplace{identity(1), 2, 3},
+		NoteCompaction{identity(1), 2, Compaction{Clean: 3}, Compaction{9, true, 5, 6}},
+		EraseKeys{identity(1), 2, identity(3), 4, []KeyDigest{DigestKey(identity(1), []byte("ann"))}},
+		NoteSwept{identity(1), 2, 3, 4},
+		ClearErasures{identity(1), 2, 3},
+		FinishErasures{identity(1), 2},
 	}
 }
 

@@ -141,6 +141,8 @@ type Split struct {
 	Below, Above []ident.StoreID
 	// ByLoad marks an automatic split caused by write load; see Range.ByLoad.
 	ByLoad bool
+	// Partitions is not 0 if the split adds a partition, after which the topic has that many.
+	Partitions uint32
 }
 
 // Merge seals two adjacent ranges with the same leader and creates one child range, whose epoch is one above

@@ -94,14 +94,14 @@ func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond 
 func topicToPB(t *Topic) *pb.Topic {
 	return &pb.Topic{
 		Id: idBytes(t.ID), Name: nameToPB(t.Name), Type: pb.TopicType(t.Type), Settings: settingsToPB(t.Settings),
-		Version: t.Version, Token: idBytes(t.Token), CreatedUs: int64(t.Created), Sessions: t.Sessions,
+		Version: t.Version, Token: idBytes(t.Token), CreatedUs: int64(t.Created), Sessions: t.Sessions, Erased: t.Erased,
 	}
 }
 
 func (d *decoder) topic(m *pb.Topic) *Topic {
 	return &Topic{
 		ID: d.id(m.Id), Name: nameFromPB(m.Name), Type: TopicType(m.Type), Settings: settingsFromPB(m.Settings),
-		Version: m.Version, Token: d.id(m.Token), Created: ident.Timestamp(m.CreatedUs), Sessions: m.Sessions,
+		Version: m.Version, Token: d.id(m.Token), Created: ident.Timestamp(m.CreatedUs), Sessions: m.Sessions, Erased: m.Erased,
 	}
 }
 
@@ -111,6 +111,13 @@ func rangeToPB(r *Range) *pb.Range {
 		Epoch: uint64(r.Epoch), Owner: ownerToPB(r.Owner), Version: r.Version,
 		Start: uint64(r.Start), UserBefore: r.UserBefore, LastTimeUs: int64(r.LastTime), ByLoad: r.ByLoad,
 		Floor: uint64(r.Floor.Offset), FloorUserBefore: r.Floor.UserBefore,
+		Replacements: r.Replacements, Replacing: attemptToPB(r.Replacing), Sweep: sweepToPB(r.Sweep),
+	}
+	if r.Link != nil {
+		m.Link = &pb.PartitionLink{Partition: r.Link.Partition, Base: r.Link.Base}
+	}
+	if r.Compaction != nil {
+		m.Compaction = compactionToPB(*r.Compaction)
 	}
 	for _, id := range r.Parents {
 		m.Parents = append(m.Parents, uint64(id))
@@ -130,7 +137,14 @@ func (d *decoder) rng(m *pb.Range) *Range {
 		KeyRange: keyspace.KeyRange{First: ident.Position(m.FirstPosition), Last: ident.Position(m.LastPosition)},
 		Epoch:    ident.Epoch(m.Epoch), Owner: d.owner(m.Owner), Version: m.Version,
 		Start: ident.Offset(m.Start), UserBefore: m.UserBefore, LastTime: ident.Timestamp(m.LastTimeUs), ByLoad: m.ByLoad,
-		Floor: Floor{ident.Offset(m.Floor), m.FloorUserBefore},
+		Floor:        Floor{ident.Offset(m.Floor), m.FloorUserBefore},
+		Replacements: m.Replacements, Replacing: d.attempt(m.Replacing), Sweep: sweepFromPB(m.Sweep),
+	}
+	if m.Link != nil {
+		r.Link = &PartitionLink{m.Link.Partition, m.Link.Base}
+	}
+	if m.Compaction != nil {
+		r.Compaction = new(compactionFromPB(m.Compaction))
 	}
 	for _, id := range m.Parents {
 		r.Parents = append(r.Parents, ident.RangeID(id))
@@ -211,13 +225,20 @@ func endingFromPB(m *pb.Ending) Ending {
 }
 
 func sealedToPB(s SealedSegment) *pb.SealedSegment {
-	return &pb.SealedSegment{Opened: openToPB(s.OpenSegment), Seal: sealToPB(s.Seal), Object: objectToPB(s.Object), Times: timeBlocksToPB(s.Times)}
+	m := &pb.SealedSegment{Opened: openToPB(s.OpenSegment), Seal: sealToPB(s.Seal), Object: objectToPB(s.Object), Times: timeBlocksToPB(s.Times)}
+	if x := s.Replacement; x != nil {
+		m.Replacement = &pb.Replacement{NextChain: x.NextChain, Lost: x.Lost}
+	}
+	return m
 }
 
 func (d *decoder) sealed(m *pb.SealedSegment) SealedSegment {
 	g := SealedSegment{OpenSegment: d.open(m.Opened), Seal: sealFromPB(m.Seal), Times: timeBlocksFromPB(m.Times)}
 	if m.Object != nil {
 		g.Object = new(d.object(m.Object))
+	}
+	if x := m.Replacement; x != nil {
+		g.Replacement = &Replacement{x.NextChain, x.Lost}
 	}
 	return g
 }

@@ -28,7 +28,8 @@ func (c *Catalog) Excerpt(topics []*Topic) *State {
 // known to be deleted. The topics may be from a different point in time; the ID counters are raised above all
 // IDs that they use.
 //
-// The copy omits retired segments, retired objects and access entries. Excerpts leave the cluster, and the access
+// The copy omits retired segments, retired objects, unfinished replacements and access entries.
+// Excerpts leave the cluster, and the access
 // entries contain the private key of its certificate authority. It also omits time summaries, which a restored
 // cluster computes again. They can be ten times as large as the rest, and an older `quire backup` could not read them.
 func (s *State) Excerpt(topics []*Topic) *State {
@@ -43,7 +44,7 @@ func (s *State) Excerpt(topics []*Topic) *State {
 		if _, gone := e.tombstonesByID[t.ID]; gone {
 			continue
 		}
-		e.put(t.withoutTimes())
+		e.put(t.withoutTimes().withoutAttempts())
 		for _, r := range t.Ranges {
 			e.rangeTopics[r.ID] = t.ID
 			e.nextRange = max(e.nextRange, r.ID+1)

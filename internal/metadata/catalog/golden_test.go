@@ -41,6 +41,7 @@ func TestGoldenSnapshot(t *testing.T) {
 	apply(t, want, createEvictingCache())
 	apply(t, want, createKafkaTopic())
 	apply(t, want, addSealedPartition(t, want))
+	addRewrites(t, want)
 	var lines []string
 	for i, b := range snapshot(want) {
 		lines = append(lines, fmt.Sprintf("chunk-%d %x", i, b))

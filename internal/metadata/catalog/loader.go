@@ -166,6 +166,10 @@ func (l *Loader) addItem(item *pb.SnapshotItem) (*pb.SnapshotItem, error) {
 		t := d.topic(m.Topic)
 		again = topicItem(t)
 		err = l.addTopic(t)
+	case *pb.SnapshotItem_Erasure:
+		e := d.erasure(m.Erasure)
+		again = erasureItem(&e)
+		err = l.addErasure(e)
 	case *pb.SnapshotItem_Range:
 		r := d.rng(m.Range)
 		again = rangeItem(r)
@@ -273,11 +277,21 @@ func (l *Loader) addTopic(t *Topic) error {
 	return nil
 }
 
+func (l *Loader) addErasure(e Erasure) error {
+	if l.stage != atTopics || l.rng != nil {
+		return errOrder
+	}
+	e.Number = l.topic.LastErasure() + 1
+	l.topic.Erasures = append(l.topic.Erasures, e)
+	return nil
+}
+
 func (l *Loader) addRange(r *Range) error {
 	if l.stage != atTopics || l.topic == nil {
 		return errOrder
 	}
-	if l.version < 2 && len(r.Parents)+len(r.Children) > 0 || l.version < 6 && r.ByLoad || l.version < 8 && r.Floor != (Floor{}) {
+	if l.version < 2 && len(r.Parents)+len(r.Children) > 0 || l.version < 6 && r.ByLoad || l.version < 8 && r.Floor != (Floor{}) ||
+		l.version < 11 && (r.needsVersion11() || l.topic.LastErasure() > 0) {
 		return errUnknownFields
 	}
 	l.rng = r

@@ -91,9 +91,18 @@ func (s *OpenSegment) Released() bool { return len(s.Replicas) == 0 }
 
 // FindSegment returns the index in r.Segments of the segment with the given ID, and whether it is there.
 func (r *Range) FindSegment(id ident.SegmentID) (int, bool) {
-	return slices.BinarySearchFunc(r.Segments, id, func(g SealedSegment, id ident.SegmentID) int {
+	i, found := slices.BinarySearchFunc(r.Segments, id, func(g SealedSegment, id ident.SegmentID) int {
 		return cmp.Compare(g.ID, id)
 	})
+	if found || r.Replacements == 0 || r.Open != nil && r.Open.ID == id {
+		return i, found
+	}
+	for i := range r.Segments { // replacements are out of order
+		if r.Segments[i].ID == id {
+			return i, true
+		}
+	}
+	return 0, false
 }
 
 // Segment returns the sealed segment with the given ID, or nil. The caller must not modify it.
@@ -210,7 +219,7 @@ func (c BeginUpload) apply(s *State) (Result, error) {
 	}
 	s.retireObjects(replaced)
 	g.Object = &Object{ObjectID: c.Object}
-	return Result{Topic: s.replaceSegment(t, r, g)}, nil
+	return Result{Topic: s.updateSegment(t, r, g)}, nil
 }
 
 func (c CommitUpload) apply(s *State) (Result, error) {
@@ -229,7 +238,7 @@ func (c CommitUpload) apply(s *State) (Result, error) {
 		return Result{}, fmt.Errorf("%w: the lost tail %+v of the uploaded object does not fit segment %v", ErrMalformed, c.Object.Lost, g.ID)
 	}
 	g.Object = &c.Object
-	return Result{Topic: s.replaceSegment(t, r, g)}, nil
+	return Result{Topic: s.updateSegment(t, r, g)}, nil
 }
 
 func (c ReleaseReplicas) apply(s *State) (Result, error) {
@@ -250,7 +259,7 @@ func (c ReleaseReplicas) apply(s *State) (Result, error) {
 	}
 	s.retire(retired)
 	g.Replicas = nil
-	return Result{Topic: s.replaceSegment(t, r, g), Retired: retired}, nil
+	return Result{Topic: s.updateSegment(t, r, g), Retired: retired}, nil
 }
 
 func (c DateObjects) apply(s *State) (Result, error) {
@@ -297,8 +306,8 @@ func (s *State) findUploaded(topic ident.TopicID, in ident.RangeID, id ObjectID)
 	return nil, nil, SealedSegment{}, fmt.Errorf("%w: range %v has no sealed segment %v", ErrConflict, in, id.Segment)
 }
 
-// replaceSegment stores a copy of t in which g replaces the sealed segment of r that has the same ID.
-func (s *State) replaceSegment(t *Topic, r *Range, g SealedSegment) *Topic {
+// updateSegment stores a copy of t in which g replaces the sealed segment of r that has the same ID.
+func (s *State) updateSegment(t *Topic, r *Range, g SealedSegment) *Topic {
 	i, _ := r.FindSegment(g.ID)
 	next := *r
 	next.Segments = slices.Clone(r.Segments)

@@ -38,6 +38,35 @@ func (p Partitioner) String() string {
 	}
 }
 
+// PartitionLink places a range in the chain of ranges that make up a partition. It is immutable.
+type PartitionLink struct {
+	Partition uint32
+	// Base is added to the range's count of user records to get a Kafka offset.
+	Base uint64
+}
+
+// KafkaOffset returns the Kafka offset of the record that has the given number of user records before it in the range.
+func (r *Range) KafkaOffset(userBefore uint64) uint64 {
+	if r.Link == nil {
+		return userBefore
+	}
+	return r.Link.Base + userBefore
+}
+
+// Chain returns the ranges of r's partition up to r, oldest first.
+func (t *Topic) Chain(r *Range) []*Range {
+	chain := []*Range{r}
+	for r.Link != nil && len(r.Parents) == 1 {
+		parent := t.must(r.Parents[0])
+		if parent.Link == nil || parent.Link.Partition != r.Link.Partition {
+			break
+		}
+		chain, r = append(chain, parent), parent
+	}
+	slices.Reverse(chain)
+	return chain
+}
+
 // Partitioned reports whether the topic has a fixed number of ranges, which Kafka clients see as partitions.
 func (t *Topic) Partitioned() bool { return t.Settings.Partitions > 0 }
 

@@ -32,12 +32,8 @@ func (c *Catalog) UseOf(store ident.StoreID, in ident.RangeID, id ident.SegmentI
 	if !ok {
 		return RangeDropped
 	}
-	g := r.Open
-	if sealed := r.Segment(id); sealed != nil {
-		g = &sealed.OpenSegment
-	}
-	switch {
-	case g == nil || g.ID != id || g.Released():
+	switch g := r.Stored(id); {
+	case g == nil || g.Released():
 		return SegmentDropped
 	case g.On(store):
 		return ReplicaAssigned

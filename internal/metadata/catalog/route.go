@@ -43,6 +43,8 @@ func (c *Catalog) Route(cmd Command) Vnode {
 		return c.vnodeOfTopic(cmd.Topic)
 	case ReleaseReplicas:
 		return c.vnodeOfTopic(cmd.Topic)
+	case rewriteCommand:
+		return c.vnodeOfTopic(cmd.topic())
 	case DateObjects:
 		return cmd.Vnode
 	case ForgetObjects:

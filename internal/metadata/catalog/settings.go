@@ -34,8 +34,11 @@ type Settings struct {
 	// RetentionHoldBytes is the topic size up to which segments are kept from retention and compaction for groups
 	// and queues that still need them.
 	RetentionHoldBytes uint64
-	// CompactAfter is how long a cache or counter keeps each change before compaction may remove it.
+	// CompactAfter is how long a compacted topic keeps each change before compaction may remove it.
 	CompactAfter time.Duration
+	// Compact makes a partitioned topic drop the records that a later one with the same key supersedes.
+	Compact bool
+	Tuning  CompactTuning
 	// Evict makes a cache drop its least recently written keys, instead of rejecting new ones, when key memory is full.
 	Evict bool
 	// LocalAge and LocalBytes are the age and size beyond which the oldest segments are kept only in the bucket;

@@ -17,6 +17,8 @@ func settingsToPB(s Settings) *pb.Settings {
 		RetentionHoldBytes: s.RetentionHoldBytes, LocalAgeMs: s.LocalAge.Milliseconds(), LocalBytes: s.LocalBytes,
 		CompactAfterMs: s.CompactAfter.Milliseconds(), Evict: s.Evict, Partitions: s.Partitions,
 		Partitioner: pb.Partitioner(s.Partitioner), KafkaConfigs: string(s.KafkaConfigs),
+		Compact: s.Compact, CompactPercent: uint32(s.Tuning.Percent),
+		CompactWithinMs: s.Tuning.Within.Milliseconds(), TombstoneAgeMs: s.Tuning.TombstoneAge.Milliseconds(),
 	}
 	if s.MaxRanges != defaultMaxRanges {
 		m.MaxRanges = s.MaxRanges
@@ -52,6 +54,8 @@ func settingsFromPB(m *pb.Settings) Settings {
 		RetentionHoldBytes: m.GetRetentionHoldBytes(), LocalAge: millis(m.GetLocalAgeMs()), LocalBytes: m.GetLocalBytes(),
 		CompactAfter: millis(m.GetCompactAfterMs()), Evict: m.GetEvict(), Partitions: m.GetPartitions(),
 		Partitioner: Partitioner(m.GetPartitioner()), KafkaConfigs: KafkaConfigs(m.GetKafkaConfigs()),
+		Compact: m.GetCompact(),
+		Tuning:  CompactTuning{uint8(m.GetCompactPercent()), millis(m.GetCompactWithinMs()), millis(m.GetTombstoneAgeMs())},
 	}
 	if s.MaxRanges = m.GetMaxRanges(); s.MaxRanges == 0 {
 		s.MaxRanges = defaultMaxRanges
@@ -79,7 +83,7 @@ func settingsFromPB(m *pb.Settings) Settings {
 
 // minSettingsVersion returns the oldest format version that can represent s.
 func minSettingsVersion(s Settings) uint32 {
-	if s.Partitioner != PartitionerHash || s.KafkaConfigs != "" {
+	if s.Partitioner != PartitionerHash || s.KafkaConfigs != "" || s.usesCompaction() {
 		return 11
 	}
 	if s.CompactAfter != 0 || s.Evict || s.Partitions > 0 {
@@ -103,6 +107,8 @@ func minSettingsVersion(s Settings) uint32 {
 // Needs returns the newest feature that these settings use.
 func (s Settings) Needs() feature.Feature {
 	switch version := minSettingsVersion(s); {
+	case s.usesCompaction():
+		return feature.Compaction
 	case s.KafkaConfigs != "":
 		return feature.KafkaConfigs
 	case s.Partitioner != PartitionerHash:

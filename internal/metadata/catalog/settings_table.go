@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -83,7 +84,8 @@ var settingsTable = []Setting{
 		"the size at which the open segment is sealed and a new one is started",
 		func(s *Settings) *uint64 { return &s.SegmentBytes }),
 	durationSetting("segment-age", "1h", time.Second, 30*day, false,
-		"the age at which a non-empty open segment is sealed and a new one is started",
+		"the age at which a non-empty open segment is sealed and a new one is started; at the default, "+
+			"a partition's segment that is smaller than 64 MiB stays open for a day",
 		func(s *Settings) *time.Duration { return &s.SegmentAge }),
 	sizeSetting("retention-bytes", "0", 1, 1<<50, true,
 		"the oldest sealed segment is deleted as long as the rest of the topic is at least this large, "+
@@ -98,8 +100,22 @@ var settingsTable = []Setting{
 			"than this; 0 disables the hold",
 		func(s *Settings) *uint64 { return &s.RetentionHoldBytes }),
 	durationSetting("compact-after", "0", time.Second, 36_500*day, true,
-		"compaction keeps every change for at least this long, so that readers can see it; only for caches and counters",
+		"compaction keeps every change for at least this long, so that readers can see it; only for caches and counters, and with compact",
 		func(s *Settings) *time.Duration { return &s.CompactAfter }),
+	boolSetting("compact",
+		"remove a record once a later one in its partition has the same key; the others keep their offsets; only with partitions",
+		func(s *Settings) *bool { return &s.Compact }),
+	{
+		Name: "compact-percent", Default: strconv.Itoa(defaultCompactPercent), Allowed: "1 to 100",
+		Meaning: "with compact, a partition is compacted when this share of its bytes is new",
+		get:     func(s *Settings) string { return strconv.Itoa(s.CompactPercent()) }, set: setCompactPercent,
+	},
+	impliedDurationSetting("compact-within", defaultCompactWithin,
+		"with compact, a partition is also compacted when a new record is this old",
+		func(s *Settings) *time.Duration { return &s.Tuning.Within }),
+	impliedDurationSetting("tombstone-age", defaultTombstoneAge,
+		"with compact, a delete stays readable for at least this long after its key's values were removed",
+		func(s *Settings) *time.Duration { return &s.Tuning.TombstoneAge }),
 	{
 		Name: "when-full", Default: "reject", Allowed: "reject, evict",
 		Meaning: "what a cache does when key memory is full: reject new keys, or delete its least recently written keys",
@@ -123,7 +139,7 @@ var settingsTable = []Setting{
 	},
 	{
 		Name: "partitions", Default: "0", Allowed: "0, or 1 to " + strconv.Itoa(MaxPartitions),
-		Meaning: "a fixed number of ranges, which Kafka clients see as partitions and which never split or merge; permanent; " +
+		Meaning: "a fixed number of ranges, which Kafka clients see as partitions and which never split or merge by load; it can only grow; " +
 			"0 lets the broker manage the ranges; only for logs without key-index, with ack=quorum and fsync=always",
 		get: func(s *Settings) string { return strconv.FormatUint(uint64(s.Partitions), 10) }, set: setPartitions,
 	},
@@ -151,12 +167,9 @@ var settingsTable = []Setting{
 		"how long a record with the same key and message ID (the header "+record.MessageIDHeader+
 			") is treated as a duplicate; 0 stores every record. Puts, deletes and adds use at least 2h",
 		func(s *Settings) *time.Duration { return &s.DuplicateWindow }),
-	{
-		Name: "key-index", Default: "false", Allowed: "true, false",
-		Meaning: "index a log by key, which allows conditional appends and reading the records of " +
-			"a single key; fixed when the topic is created",
-		get: func(s *Settings) string { return strconv.FormatBool(s.KeyIndex) }, set: setKeyIndex,
-	},
+	boolSetting("key-index",
+		"index a log by key, which allows conditional appends and reading the records of a single key; fixed when the topic is created",
+		func(s *Settings) *bool { return &s.KeyIndex }),
 }
 
 func setPartitioner(s *Settings, text string) error {
@@ -232,6 +245,36 @@ func durationSetting(name, def string, low, high time.Duration, orZero bool, mea
 				return errBounds
 			}
 			*field(s) = d
+			return nil
+		},
+	}
+}
+
+// impliedDurationSetting returns the table row for a positive duration whose field is zero if it has the default.
+func impliedDurationSetting(name string, def time.Duration, meaning string, field func(*Settings) *time.Duration) Setting {
+	row := durationSetting(name, FormatDuration(def), time.Millisecond, 36_500*day, false, meaning, field)
+	parse := row.set
+	row.get = func(s *Settings) string { return FormatDuration(cmp.Or(*field(s), def)) }
+	row.set = func(s *Settings, text string) error {
+		err := parse(s, text)
+		if *field(s) == def {
+			*field(s) = 0
+		}
+		return err
+	}
+	return row
+}
+
+// boolSetting returns the table row for a setting that is false by default.
+func boolSetting(name, meaning string, field func(*Settings) *bool) Setting {
+	return Setting{
+		Name: name, Default: "false", Allowed: "true, false", Meaning: meaning,
+		get: func(s *Settings) string { return strconv.FormatBool(*field(s)) },
+		set: func(s *Settings, text string) error {
+			if text != "true" && text != "false" {
+				return errChoice
+			}
+			*field(s) = text == "true"
 			return nil
 		},
 	}
@@ -364,12 +407,13 @@ func setPartitions(s *Settings, text string) error {
 	return err
 }
 
-func setKeyIndex(s *Settings, text string) error {
-	if text != "true" && text != "false" {
-		return errChoice
+func setCompactPercent(s *Settings, text string) error {
+	n, err := parseCount(text, 100)
+	if n == defaultCompactPercent {
+		n = 0
 	}
-	s.KeyIndex = text == "true"
-	return nil
+	s.Tuning.Percent = uint8(n)
+	return err
 }
 
 // parseCount parses an integer between 1 and limit.

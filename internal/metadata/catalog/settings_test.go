@@ -25,7 +25,7 @@ func TestDefaultsAreDurable(t *testing.T) {
 	values := map[string]string{
 		"ack": "quorum", "fsync": "always", "replicas": "auto", "spread": "zone", "spread-min": "0", "spread-mode": "hard", "segment-bytes": "1073741824", "segment-age": "1h",
 		"retention-bytes": "0", "retention-hold-bytes": "0", "compact-after": "0", "when-full": "reject", "local-age": "0", "local-bytes": "0", "retention-age": "0", "max-value-bytes": "1048576", "max-ranges": "512", "partitions": "0", "kafka-configs": "none", "partitioner": "hash", "split-rate": "33554432", "split-bytes": "68719476736",
-		"duplicate-window": "2m", "key-index": "false",
+		"duplicate-window": "2m", "key-index": "false", "compact": "false", "compact-percent": "50", "compact-within": "16h", "tombstone-age": "1d",
 	}
 	if got := DefaultSettings().Values(); !maps.Equal(got, values) {
 		t.Errorf("default values %v, want %v", got, values)
@@ -190,7 +190,7 @@ func TestSettingErrorMessages(t *testing.T) {
 		{
 			"color", "red",
 			`unknown setting "color", valid settings are ack, fsync, replicas, spread, spread-min, spread-mode, ` +
-				`segment-bytes, segment-age, retention-bytes, retention-age, retention-hold-bytes, compact-after, when-full, local-bytes, local-age, max-value-bytes, max-ranges, partitions, kafka-configs, partitioner, split-rate, split-bytes, duplicate-window, key-index`,
+				`segment-bytes, segment-age, retention-bytes, retention-age, retention-hold-bytes, compact-after, compact, compact-percent, compact-within, tombstone-age, when-full, local-bytes, local-age, max-value-bytes, max-ranges, partitions, kafka-configs, partitioner, split-rate, split-bytes, duplicate-window, key-index`,
 		},
 	} {
 		_, err := DefaultSettings().With(map[string]string{tc.name: tc.value})

@@ -6,6 +6,7 @@ package catalog
 func (t *Topic) SnapshotSize() (segments int, bytes int64) {
 	const frame = 3 // the tag and length of an item in its chunk
 	bytes = int64(topicItem(t).SizeVT() + frame)
+	bytes += int64(t.erasingKeys() * (len(KeyDigest{}) + frame))
 	for _, r := range t.Ranges {
 		bytes += int64(rangeItem(r).SizeVT() + frame)
 		if n := len(r.Segments); n > 0 {

@@ -39,7 +39,7 @@ func (s *State) minVersion() uint32 {
 		if slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.Floor != Floor{} }) {
 			version = max(version, 8)
 		}
-		if t.hasTimes() {
+		if t.hasTimes() || t.LastErasure() > 0 || slices.ContainsFunc(t.Ranges, (*Range).needsVersion11) {
 			version = max(version, 11)
 		}
 		if _, listed := s.namespace(t.Name); !listed {
@@ -54,6 +54,10 @@ func (s *State) minVersion() uint32 {
 		version = max(version, 6)
 	}
 	return version
+}
+
+func (r *Range) needsVersion11() bool {
+	return r.Link != nil || r.Replacements > 0 || r.Compaction != nil
 }
 
 func (s *State) snapshot(version uint32) iter.Seq[[]byte] {
@@ -134,6 +138,11 @@ func topicItems(t *Topic) iter.Seq[*pb.SnapshotItem] {
 	return func(yield func(*pb.SnapshotItem) bool) {
 		if !yield(topicItem(t)) {
 			return
+		}
+		for i := range t.Erasures {
+			if !yield(erasureItem(&t.Erasures[i])) {
+				return
+			}
 		}
 		for _, r := range t.Ranges {
 			if !yield(rangeItem(r)) {

@@ -136,6 +136,22 @@ func (s *State) RetiredOn(store ident.StoreID) []Retired {
 	return list
 }
 
+// RetiredOf returns the replicas of a topic's segments that await deletion, sorted by segment.
+func (s *State) RetiredOf(topic ident.TopicID) (list []Retired) {
+	for r, of := range s.retired {
+		if of == topic {
+			list = append(list, Retired{r.segment, topic, r.store})
+		}
+	}
+	slices.SortFunc(list, compareRetired)
+	return list
+}
+
+// IsRetired reports whether a replica still awaits deletion.
+func (s *State) IsRetired(r Retired) bool {
+	return s.retired[retiredCopy{r.Segment, r.Store}] == r.Topic
+}
+
 // Namespaces returns the namespaces in sorted order.
 func (s *State) Namespaces() []Namespace { return slices.Clone(s.namespaces) }
 

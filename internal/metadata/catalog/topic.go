@@ -23,6 +23,9 @@ type Topic struct {
 	Created ident.Timestamp
 	// Sessions is the number of producer sessions opened so far.
 	Sessions uint64
+	// Erased is the number of finished erasures. Erasures lists the others, whose numbers continue from there.
+	Erased   uint64
+	Erasures []Erasure
 	// Ranges is sorted by ID. The ranges that are not sealed cover the keyspace without overlap.
 	Ranges []*Range
 }
@@ -63,27 +66,8 @@ func (t *Topic) ActiveRanges() int {
 }
 
 // has reports whether the segment belongs to the topic.
-func (t *Topic) has(id ident.SegmentID) bool { return t.segment(id) != nil }
-
-// holds reports whether the segment belongs to the topic and has a replica on store.
-func (t *Topic) holds(id ident.SegmentID, store ident.StoreID) bool {
-	g := t.segment(id)
-	return g != nil && g.On(store)
-}
-
-func (t *Topic) segment(id ident.SegmentID) *OpenSegment {
-	for _, r := range t.Ranges {
-		i, sealed := slices.BinarySearchFunc(r.Segments, id, func(g SealedSegment, id ident.SegmentID) int {
-			return cmp.Compare(g.ID, id)
-		})
-		switch {
-		case sealed:
-			return &r.Segments[i].OpenSegment
-		case r.Open != nil && r.Open.ID == id:
-			return r.Open
-		}
-	}
-	return nil
+func (t *Topic) has(id ident.SegmentID) bool {
+	return slices.ContainsFunc(t.Ranges, func(r *Range) bool { return r.Stored(id) != nil })
 }
 
 // Route returns the active range that covers the key position p.
@@ -159,7 +143,8 @@ type Range struct {
 	// LastTime is the append time of the last sealed batch, even if that has been trimmed. After a restart the
 	// leader assigns no earlier append time, so timestamps in the range never move backwards.
 	LastTime ident.Timestamp
-	// Segments lists the sealed segments from Start on, oldest first. They are contiguous and non-empty.
+	// Segments lists the sealed segments from Start on, oldest first. They are contiguous and non-empty. Their IDs
+	// ascend, unless some are replacements.
 	Segments []SealedSegment
 	// Open is the segment that accepts appends; it starts where Segments ends. It is nil once the range is
 	// sealed by a split or merge. A sealed range stays in the lineage even after its records are removed.
@@ -171,6 +156,15 @@ type Range struct {
 	// It is at most End. Unlike Start, it can lie inside a segment, and it does not change when retention moves
 	// Start past it.
 	Floor Floor
+	// Link is nil unless the topic has gained partitions; see Topic.Partitions.
+	Link *PartitionLink
+	// Replacements counts the attempts to replace segments, and Replacing is the unfinished one, or nil; see BeginReplace.
+	Replacements uint64
+	Replacing    *ReplaceAttempt
+	// Compaction is set in the active range of a partition that has been compacted.
+	Compaction *Compaction
+	// Sweep is nil unless the range had records when one of the topic's unfinished erasures was requested.
+	Sweep *Sweep
 }
 
 // Sealed reports whether the range has permanently stopped accepting appends.
@@ -201,6 +195,36 @@ func (r *Range) All() []OpenSegment {
 	return list
 }
 
+// Stored returns the sealed segment, open segment or unfinished replacement with the given ID, or nil.
+func (r *Range) Stored(id ident.SegmentID) *OpenSegment {
+	switch sealed := r.Segment(id); {
+	case sealed != nil:
+		return &sealed.OpenSegment
+	case r.Open != nil && r.Open.ID == id:
+		return r.Open
+	case r.Replacing != nil && r.Replacing.ID == id:
+		return &r.Replacing.OpenSegment
+	}
+	return nil
+}
+
+// allStored iterates over the segments that Stored finds.
+func (r *Range) allStored(yield func(*OpenSegment) bool) {
+	for i := range r.Segments {
+		if !yield(&r.Segments[i].OpenSegment) {
+			return
+		}
+	}
+	if (r.Open == nil || yield(r.Open)) && r.Replacing != nil {
+		yield(&r.Replacing.OpenSegment)
+	}
+}
+
+// SegmentsBefore returns the number of sealed segments that end at or before an offset.
+func (r *Range) SegmentsBefore(at ident.Offset) int {
+	return sort.Search(len(r.Segments), func(i int) bool { return at < r.Segments[i].End })
+}
+
 // EpochAt returns the epoch of the segment that contains o, or the range's epoch if no segment does.
 func (r *Range) EpochAt(o ident.Offset) ident.Epoch {
 	if open, ok := r.Find(o); ok {
@@ -215,8 +239,7 @@ func (r *Range) Find(at ident.Offset) (OpenSegment, bool) {
 	if at < r.Start {
 		return OpenSegment{}, false
 	}
-	i := sort.Search(len(r.Segments), func(i int) bool { return at < r.Segments[i].End })
-	switch {
+	switch i := r.SegmentsBefore(at); {
 	case i < len(r.Segments):
 		return r.Segments[i].OpenSegment, true
 	case r.Open != nil:
@@ -235,7 +258,7 @@ type OpenSegment struct {
 	// it.
 	Base       ident.Offset
 	UserBefore uint64
-	// Chain is the running checksum of all earlier batches: the previous segment's Digest, or 0 for a range's
+	// Chain is the running checksum of all earlier batches: the previous segment's NextChain, or 0 for a range's
 	// first segment.
 	Chain uint64
 	// Replicas lists the segment's 1 to MaxSlots replica slots. The stores are distinct and include the
@@ -253,6 +276,8 @@ type SealedSegment struct {
 	Object *Object
 	// Times is the summary of the producers' times, or nil if there is none yet; see NoteTimes.
 	Times []TimeBlock
+	// Replacement is nil for a segment that the range's leader has written.
+	Replacement *Replacement
 }
 
 // Seal describes the final contents of a segment.

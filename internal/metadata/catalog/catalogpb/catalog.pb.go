@@ -267,6 +267,14 @@ type Command struct {
 	//	*Command_PinLevel
 	//	*Command_SkipEpochs
 	//	*Command_NoteTimes
+	//	*Command_BeginReplace
+	//	*Command_CommitReplace
+	//	*Command_AbortReplace
+	//	*Command_NoteCompaction
+	//	*Command_EraseKeys
+	//	*Command_NoteSwept
+	//	*Command_ClearErasures
+	//	*Command_FinishErasures
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -604,6 +612,78 @@ func (x *Command) GetNoteTimes() *NoteTimes {
 	return nil
 }
 
+func (x *Command) GetBeginReplace() *BeginReplace {
+	if x != nil {
+		if x, ok := x.Command.(*Command_BeginReplace); ok {
+			return x.BeginReplace
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCommitReplace() *CommitReplace {
+	if x != nil {
+		if x, ok := x.Command.(*Command_CommitReplace); ok {
+			return x.CommitReplace
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAbortReplace() *AbortReplace {
+	if x != nil {
+		if x, ok := x.Command.(*Command_AbortReplace); ok {
+			return x.AbortReplace
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteCompaction() *NoteCompaction {
+	if x != nil {
+		if x, ok := x.Command.(*Command_NoteCompaction); ok {
+			return x.NoteCompaction
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetEraseKeys() *EraseKeys {
+	if x != nil {
+		if x, ok := x.Command.(*Command_EraseKeys); ok {
+			return x.EraseKeys
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetNoteSwept() *NoteSwept {
+	if x != nil {
+		if x, ok := x.Command.(*Command_NoteSwept); ok {
+			return x.NoteSwept
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetClearErasures() *ClearErasures {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ClearErasures); ok {
+			return x.ClearErasures
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetFinishErasures() *FinishErasures {
+	if x != nil {
+		if x, ok := x.Command.(*Command_FinishErasures); ok {
+			return x.FinishErasures
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -740,7 +820,40 @@ type Command_SkipEpochs struct {
 }
 
 type Command_NoteTimes struct {
+	// Since version 11.
 	NoteTimes *NoteTimes `protobuf:"bytes,33,opt,name=note_times,json=noteTimes,proto3,oneof"`
+}
+
+type Command_BeginReplace struct {
+	BeginReplace *BeginReplace `protobuf:"bytes,34,opt,name=begin_replace,json=beginReplace,proto3,oneof"`
+}
+
+type Command_CommitReplace struct {
+	CommitReplace *CommitReplace `protobuf:"bytes,35,opt,name=commit_replace,json=commitReplace,proto3,oneof"`
+}
+
+type Command_AbortReplace struct {
+	AbortReplace *AbortReplace `protobuf:"bytes,36,opt,name=abort_replace,json=abortReplace,proto3,oneof"`
+}
+
+type Command_NoteCompaction struct {
+	NoteCompaction *NoteCompaction `protobuf:"bytes,37,opt,name=note_compaction,json=noteCompaction,proto3,oneof"`
+}
+
+type Command_EraseKeys struct {
+	EraseKeys *EraseKeys `protobuf:"bytes,38,opt,name=erase_keys,json=eraseKeys,proto3,oneof"`
+}
+
+type Command_NoteSwept struct {
+	NoteSwept *NoteSwept `protobuf:"bytes,39,opt,name=note_swept,json=noteSwept,proto3,oneof"`
+}
+
+type Command_ClearErasures struct {
+	ClearErasures *ClearErasures `protobuf:"bytes,40,opt,name=clear_erasures,json=clearErasures,proto3,oneof"`
+}
+
+type Command_FinishErasures struct {
+	FinishErasures *FinishErasures `protobuf:"bytes,41,opt,name=finish_erasures,json=finishErasures,proto3,oneof"`
 }
 
 func (*Command_CreateTopic) isCommand_Command() {}
@@ -807,6 +920,22 @@ func (*Command_SkipEpochs) isCommand_Command() {}
 
 func (*Command_NoteTimes) isCommand_Command() {}
 
+func (*Command_BeginReplace) isCommand_Command() {}
+
+func (*Command_CommitReplace) isCommand_Command() {}
+
+func (*Command_AbortReplace) isCommand_Command() {}
+
+func (*Command_NoteCompaction) isCommand_Command() {}
+
+func (*Command_EraseKeys) isCommand_Command() {}
+
+func (*Command_NoteSwept) isCommand_Command() {}
+
+func (*Command_ClearErasures) isCommand_Command() {}
+
+func (*Command_FinishErasures) isCommand_Command() {}
+
 // SnapshotChunk is one part of a snapshot: its zero-based index and a run of consecutive items.
 type SnapshotChunk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -861,7 +990,7 @@ func (x *SnapshotChunk) GetItems() []*SnapshotItem {
 }
 
 // SnapshotItem is one entry of a snapshot. The order is: header, namespaces, nodes, access entries,
-// topics, retired segments, retired objects, tombstones. Each topic is followed by its ranges, and
+// topics, retired segments, retired objects, tombstones. Each topic is followed by its erasures and ranges, and
 // each range by its sealed segments. The footer is alone in the last chunk.
 type SnapshotItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -879,6 +1008,7 @@ type SnapshotItem struct {
 	//	*SnapshotItem_Access
 	//	*SnapshotItem_RetiredObject
 	//	*SnapshotItem_Loss
+	//	*SnapshotItem_Erasure
 	Item          isSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1029,6 +1159,15 @@ func (x *SnapshotItem) GetLoss() *Loss {
 	return nil
 }
 
+func (x *SnapshotItem) GetErasure() *Erasure {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_Erasure); ok {
+			return x.Erasure
+		}
+	}
+	return nil
+}
+
 type isSnapshotItem_Item interface {
 	isSnapshotItem_Item()
 }
@@ -1085,6 +1224,11 @@ type SnapshotItem_Loss struct {
 	Loss *Loss `protobuf:"bytes,15,opt,name=loss,proto3,oneof"`
 }
 
+type SnapshotItem_Erasure struct {
+	// Since version 11.
+	Erasure *Erasure `protobuf:"bytes,16,opt,name=erasure,proto3,oneof"`
+}
+
 func (*SnapshotItem_Header) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Namespace) isSnapshotItem_Item() {}
@@ -1108,6 +1252,8 @@ func (*SnapshotItem_Access) isSnapshotItem_Item() {}
 func (*SnapshotItem_RetiredObject) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Loss) isSnapshotItem_Item() {}
+
+func (*SnapshotItem_Erasure) isSnapshotItem_Item() {}
 
 // SnapshotHeader is the first item of a snapshot.
 type SnapshotHeader struct {
@@ -1940,7 +2086,9 @@ type Split struct {
 	Below [][]byte `protobuf:"bytes,4,rep,name=below,proto3" json:"below,omitempty"`
 	Above [][]byte `protobuf:"bytes,5,rep,name=above,proto3" json:"above,omitempty"`
 	// Since version 6: the split was automatic.
-	ByLoad        bool `protobuf:"varint,6,opt,name=by_load,json=byLoad,proto3" json:"by_load,omitempty"`
+	ByLoad bool `protobuf:"varint,6,opt,name=by_load,json=byLoad,proto3" json:"by_load,omitempty"`
+	// Since version 11: the split adds a partition, and the topic then has this many.
+	Partitions    uint32 `protobuf:"varint,7,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2015,6 +2163,13 @@ func (x *Split) GetByLoad() bool {
 		return x.ByLoad
 	}
 	return false
+}
+
+func (x *Split) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
 }
 
 type Merge struct {
@@ -3724,9 +3879,16 @@ type Settings struct {
 	// Since version 11.
 	Partitioner Partitioner `protobuf:"varint,24,opt,name=partitioner,proto3,enum=quire.catalog.v1.Partitioner" json:"partitioner,omitempty"`
 	// Lines of the form NAME=VALUE, sorted by name.
-	KafkaConfigs  string `protobuf:"bytes,25,opt,name=kafka_configs,json=kafkaConfigs,proto3" json:"kafka_configs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KafkaConfigs string `protobuf:"bytes,25,opt,name=kafka_configs,json=kafkaConfigs,proto3" json:"kafka_configs,omitempty"`
+	Compact      bool   `protobuf:"varint,26,opt,name=compact,proto3" json:"compact,omitempty"`
+	// 0 is 16 hours.
+	CompactWithinMs int64 `protobuf:"varint,27,opt,name=compact_within_ms,json=compactWithinMs,proto3" json:"compact_within_ms,omitempty"`
+	// 0 is 24 hours.
+	TombstoneAgeMs int64 `protobuf:"varint,28,opt,name=tombstone_age_ms,json=tombstoneAgeMs,proto3" json:"tombstone_age_ms,omitempty"`
+	// 0 is 50.
+	CompactPercent uint32 `protobuf:"varint,29,opt,name=compact_percent,json=compactPercent,proto3" json:"compact_percent,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -3934,6 +4096,34 @@ func (x *Settings) GetKafkaConfigs() string {
 	return ""
 }
 
+func (x *Settings) GetCompact() bool {
+	if x != nil {
+		return x.Compact
+	}
+	return false
+}
+
+func (x *Settings) GetCompactWithinMs() int64 {
+	if x != nil {
+		return x.CompactWithinMs
+	}
+	return 0
+}
+
+func (x *Settings) GetTombstoneAgeMs() int64 {
+	if x != nil {
+		return x.TombstoneAgeMs
+	}
+	return 0
+}
+
+func (x *Settings) GetCompactPercent() uint32 {
+	if x != nil {
+		return x.CompactPercent
+	}
+	return 0
+}
+
 type Owner struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Store         []byte                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -3997,7 +4187,9 @@ type Topic struct {
 	Token     []byte `protobuf:"bytes,6,opt,name=token,proto3" json:"token,omitempty"`
 	CreatedUs int64  `protobuf:"varint,7,opt,name=created_us,json=createdUs,proto3" json:"created_us,omitempty"`
 	// Since version 3.
-	Sessions      uint64 `protobuf:"varint,8,opt,name=sessions,proto3" json:"sessions,omitempty"`
+	Sessions uint64 `protobuf:"varint,8,opt,name=sessions,proto3" json:"sessions,omitempty"`
+	// Since version 11: the number of finished erasures.
+	Erased        uint64 `protobuf:"varint,9,opt,name=erased,proto3" json:"erased,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4088,6 +4280,13 @@ func (x *Topic) GetSessions() uint64 {
 	return 0
 }
 
+func (x *Topic) GetErased() uint64 {
+	if x != nil {
+		return x.Erased
+	}
+	return 0
+}
+
 type Range struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -4111,8 +4310,14 @@ type Range struct {
 	// user records before it.
 	Floor           uint64 `protobuf:"varint,14,opt,name=floor,proto3" json:"floor,omitempty"`
 	FloorUserBefore uint64 `protobuf:"varint,15,opt,name=floor_user_before,json=floorUserBefore,proto3" json:"floor_user_before,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Since version 11. Only a topic that has gained partitions has the first.
+	Link          *PartitionLink  `protobuf:"bytes,16,opt,name=link,proto3" json:"link,omitempty"`
+	Replacements  uint64          `protobuf:"varint,17,opt,name=replacements,proto3" json:"replacements,omitempty"`
+	Replacing     *ReplaceAttempt `protobuf:"bytes,18,opt,name=replacing,proto3" json:"replacing,omitempty"`
+	Compaction    *Compaction     `protobuf:"bytes,19,opt,name=compaction,proto3" json:"compaction,omitempty"`
+	Sweep         *Sweep          `protobuf:"bytes,20,opt,name=sweep,proto3" json:"sweep,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Range) Reset() {
@@ -4250,6 +4455,41 @@ func (x *Range) GetFloorUserBefore() uint64 {
 	return 0
 }
 
+func (x *Range) GetLink() *PartitionLink {
+	if x != nil {
+		return x.Link
+	}
+	return nil
+}
+
+func (x *Range) GetReplacements() uint64 {
+	if x != nil {
+		return x.Replacements
+	}
+	return 0
+}
+
+func (x *Range) GetReplacing() *ReplaceAttempt {
+	if x != nil {
+		return x.Replacing
+	}
+	return nil
+}
+
+func (x *Range) GetCompaction() *Compaction {
+	if x != nil {
+		return x.Compaction
+	}
+	return nil
+}
+
+func (x *Range) GetSweep() *Sweep {
+	if x != nil {
+		return x.Sweep
+	}
+	return nil
+}
+
 type OpenSegment struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -4351,7 +4591,9 @@ type SealedSegment struct {
 	// Since version 9: the current upload attempt. If it is committed, the segment may have no replicas.
 	Object *Object `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`
 	// Since version 11: the time summary, which only a partition's segment may have.
-	Times         []*TimeBlock `protobuf:"bytes,4,rep,name=times,proto3" json:"times,omitempty"`
+	Times []*TimeBlock `protobuf:"bytes,4,rep,name=times,proto3" json:"times,omitempty"`
+	// Since version 11: set if the segment has replaced others.
+	Replacement   *Replacement `protobuf:"bytes,5,opt,name=replacement,proto3" json:"replacement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4410,6 +4652,13 @@ func (x *SealedSegment) GetObject() *Object {
 func (x *SealedSegment) GetTimes() []*TimeBlock {
 	if x != nil {
 		return x.Times
+	}
+	return nil
+}
+
+func (x *SealedSegment) GetReplacement() *Replacement {
+	if x != nil {
+		return x.Replacement
 	}
 	return nil
 }
@@ -5367,11 +5616,1008 @@ func (x *ForgetObjects) GetObjects() []*ObjectId {
 	return nil
 }
 
+// PartitionLink places a range in a partition.
+type PartitionLink struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Partition uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// A record's Kafka offset is base plus the number of user records before it in the range.
+	Base          uint64 `protobuf:"varint,2,opt,name=base,proto3" json:"base,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionLink) Reset() {
+	*x = PartitionLink{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionLink) ProtoMessage() {}
+
+func (x *PartitionLink) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionLink.ProtoReflect.Descriptor instead.
+func (*PartitionLink) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *PartitionLink) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *PartitionLink) GetBase() uint64 {
+	if x != nil {
+		return x.Base
+	}
+	return 0
+}
+
+type Replacement struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The chain with which the next segment starts.
+	NextChain uint64 `protobuf:"fixed64,1,opt,name=next_chain,json=nextChain,proto3" json:"next_chain,omitempty"`
+	// The number of offsets at the end whose records had been lost before.
+	Lost          uint64 `protobuf:"varint,2,opt,name=lost,proto3" json:"lost,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Replacement) Reset() {
+	*x = Replacement{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Replacement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Replacement) ProtoMessage() {}
+
+func (x *Replacement) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Replacement.ProtoReflect.Descriptor instead.
+func (*Replacement) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *Replacement) GetNextChain() uint64 {
+	if x != nil {
+		return x.NextChain
+	}
+	return 0
+}
+
+func (x *Replacement) GetLost() uint64 {
+	if x != nil {
+		return x.Lost
+	}
+	return 0
+}
+
+// ReplaceAttempt is a segment that is being written to replace the sealed ones from its base up to end.
+type ReplaceAttempt struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Segment       *OpenSegment           `protobuf:"bytes,1,opt,name=segment,proto3" json:"segment,omitempty"`
+	End           uint64                 `protobuf:"varint,2,opt,name=end,proto3" json:"end,omitempty"`
+	Token         []byte                 `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplaceAttempt) Reset() {
+	*x = ReplaceAttempt{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplaceAttempt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplaceAttempt) ProtoMessage() {}
+
+func (x *ReplaceAttempt) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplaceAttempt.ProtoReflect.Descriptor instead.
+func (*ReplaceAttempt) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *ReplaceAttempt) GetSegment() *OpenSegment {
+	if x != nil {
+		return x.Segment
+	}
+	return nil
+}
+
+func (x *ReplaceAttempt) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *ReplaceAttempt) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+type BeginReplace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Range         uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
+	Replacements  uint64                 `protobuf:"varint,3,opt,name=replacements,proto3" json:"replacements,omitempty"`
+	Base          uint64                 `protobuf:"varint,4,opt,name=base,proto3" json:"base,omitempty"`
+	End           uint64                 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
+	Replicas      [][]byte               `protobuf:"bytes,6,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	Token         []byte                 `protobuf:"bytes,7,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginReplace) Reset() {
+	*x = BeginReplace{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginReplace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginReplace) ProtoMessage() {}
+
+func (x *BeginReplace) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginReplace.ProtoReflect.Descriptor instead.
+func (*BeginReplace) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *BeginReplace) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *BeginReplace) GetRange() uint64 {
+	if x != nil {
+		return x.Range
+	}
+	return 0
+}
+
+func (x *BeginReplace) GetReplacements() uint64 {
+	if x != nil {
+		return x.Replacements
+	}
+	return 0
+}
+
+func (x *BeginReplace) GetBase() uint64 {
+	if x != nil {
+		return x.Base
+	}
+	return 0
+}
+
+func (x *BeginReplace) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *BeginReplace) GetReplicas() [][]byte {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+func (x *BeginReplace) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+type CommitReplace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	TopicVersion  uint64                 `protobuf:"varint,2,opt,name=topic_version,json=topicVersion,proto3" json:"topic_version,omitempty"`
+	Range         uint64                 `protobuf:"varint,3,opt,name=range,proto3" json:"range,omitempty"`
+	Segment       uint64                 `protobuf:"varint,4,opt,name=segment,proto3" json:"segment,omitempty"`
+	Floor         uint64                 `protobuf:"varint,5,opt,name=floor,proto3" json:"floor,omitempty"`
+	Seal          *Seal                  `protobuf:"bytes,6,opt,name=seal,proto3" json:"seal,omitempty"`
+	Lost          uint64                 `protobuf:"varint,7,opt,name=lost,proto3" json:"lost,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommitReplace) Reset() {
+	*x = CommitReplace{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommitReplace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommitReplace) ProtoMessage() {}
+
+func (x *CommitReplace) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommitReplace.ProtoReflect.Descriptor instead.
+func (*CommitReplace) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *CommitReplace) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *CommitReplace) GetTopicVersion() uint64 {
+	if x != nil {
+		return x.TopicVersion
+	}
+	return 0
+}
+
+func (x *CommitReplace) GetRange() uint64 {
+	if x != nil {
+		return x.Range
+	}
+	return 0
+}
+
+func (x *CommitReplace) GetSegment() uint64 {
+	if x != nil {
+		return x.Segment
+	}
+	return 0
+}
+
+func (x *CommitReplace) GetFloor() uint64 {
+	if x != nil {
+		return x.Floor
+	}
+	return 0
+}
+
+func (x *CommitReplace) GetSeal() *Seal {
+	if x != nil {
+		return x.Seal
+	}
+	return nil
+}
+
+func (x *CommitReplace) GetLost() uint64 {
+	if x != nil {
+		return x.Lost
+	}
+	return 0
+}
+
+type AbortReplace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Range         uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
+	Segment       uint64                 `protobuf:"varint,3,opt,name=segment,proto3" json:"segment,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AbortReplace) Reset() {
+	*x = AbortReplace{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AbortReplace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AbortReplace) ProtoMessage() {}
+
+func (x *AbortReplace) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AbortReplace.ProtoReflect.Descriptor instead.
+func (*AbortReplace) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *AbortReplace) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *AbortReplace) GetRange() uint64 {
+	if x != nil {
+		return x.Range
+	}
+	return 0
+}
+
+func (x *AbortReplace) GetSegment() uint64 {
+	if x != nil {
+		return x.Segment
+	}
+	return 0
+}
+
+// Compaction is the progress of a partition's compaction, in Kafka offsets.
+type Compaction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Clean         uint64                 `protobuf:"varint,1,opt,name=clean,proto3" json:"clean,omitempty"`
+	Tombstones    bool                   `protobuf:"varint,2,opt,name=tombstones,proto3" json:"tombstones,omitempty"`
+	Horizon       uint64                 `protobuf:"varint,3,opt,name=horizon,proto3" json:"horizon,omitempty"`
+	HorizonUs     int64                  `protobuf:"varint,4,opt,name=horizon_us,json=horizonUs,proto3" json:"horizon_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Compaction) Reset() {
+	*x = Compaction{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Compaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Compaction) ProtoMessage() {}
+
+func (x *Compaction) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
+func (*Compaction) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *Compaction) GetClean() uint64 {
+	if x != nil {
+		return x.Clean
+	}
+	return 0
+}
+
+func (x *Compaction) GetTombstones() bool {
+	if x != nil {
+		return x.Tombstones
+	}
+	return false
+}
+
+func (x *Compaction) GetHorizon() uint64 {
+	if x != nil {
+		return x.Horizon
+	}
+	return 0
+}
+
+func (x *Compaction) GetHorizonUs() int64 {
+	if x != nil {
+		return x.HorizonUs
+	}
+	return 0
+}
+
+type NoteCompaction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Range         uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
+	Before        *Compaction            `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`
+	After         *Compaction            `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteCompaction) Reset() {
+	*x = NoteCompaction{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteCompaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteCompaction) ProtoMessage() {}
+
+func (x *NoteCompaction) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteCompaction.ProtoReflect.Descriptor instead.
+func (*NoteCompaction) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *NoteCompaction) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *NoteCompaction) GetRange() uint64 {
+	if x != nil {
+		return x.Range
+	}
+	return 0
+}
+
+func (x *NoteCompaction) GetBefore() *Compaction {
+	if x != nil {
+		return x.Before
+	}
+	return nil
+}
+
+func (x *NoteCompaction) GetAfter() *Compaction {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+// Erasure is an unfinished request to remove the records of some keys.
+type Erasure struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Token       []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	RequestedUs int64                  `protobuf:"varint,2,opt,name=requested_us,json=requestedUs,proto3" json:"requested_us,omitempty"`
+	// The digests of the keys, 16 bytes each.
+	Keys          [][]byte `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
+	ClearedUs     int64    `protobuf:"varint,4,opt,name=cleared_us,json=clearedUs,proto3" json:"cleared_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Erasure) Reset() {
+	*x = Erasure{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Erasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Erasure) ProtoMessage() {}
+
+func (x *Erasure) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
+func (*Erasure) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *Erasure) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *Erasure) GetRequestedUs() int64 {
+	if x != nil {
+		return x.RequestedUs
+	}
+	return 0
+}
+
+func (x *Erasure) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *Erasure) GetClearedUs() int64 {
+	if x != nil {
+		return x.ClearedUs
+	}
+	return 0
+}
+
+// Sweep is a range's part in the unfinished erasures.
+type Sweep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ends          []*ErasureEnd          `protobuf:"bytes,1,rep,name=ends,proto3" json:"ends,omitempty"`
+	Done          uint64                 `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
+	Through       uint64                 `protobuf:"varint,3,opt,name=through,proto3" json:"through,omitempty"`
+	At            uint64                 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Sweep) Reset() {
+	*x = Sweep{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Sweep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Sweep) ProtoMessage() {}
+
+func (x *Sweep) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
+func (*Sweep) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *Sweep) GetEnds() []*ErasureEnd {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
+}
+
+func (x *Sweep) GetDone() uint64 {
+	if x != nil {
+		return x.Done
+	}
+	return 0
+}
+
+func (x *Sweep) GetThrough() uint64 {
+	if x != nil {
+		return x.Through
+	}
+	return 0
+}
+
+func (x *Sweep) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+type ErasureEnd struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	End           uint64                 `protobuf:"varint,2,opt,name=end,proto3" json:"end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErasureEnd) Reset() {
+	*x = ErasureEnd{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErasureEnd) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErasureEnd) ProtoMessage() {}
+
+func (x *ErasureEnd) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErasureEnd.ProtoReflect.Descriptor instead.
+func (*ErasureEnd) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *ErasureEnd) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *ErasureEnd) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+type EraseKeys struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Last          uint64                 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
+	Token         []byte                 `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	RequestedUs   int64                  `protobuf:"varint,4,opt,name=requested_us,json=requestedUs,proto3" json:"requested_us,omitempty"`
+	Keys          [][]byte               `protobuf:"bytes,5,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseKeys) Reset() {
+	*x = EraseKeys{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseKeys) ProtoMessage() {}
+
+func (x *EraseKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseKeys.ProtoReflect.Descriptor instead.
+func (*EraseKeys) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *EraseKeys) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *EraseKeys) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *EraseKeys) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *EraseKeys) GetRequestedUs() int64 {
+	if x != nil {
+		return x.RequestedUs
+	}
+	return 0
+}
+
+func (x *EraseKeys) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+type NoteSwept struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Range         uint64                 `protobuf:"varint,2,opt,name=range,proto3" json:"range,omitempty"`
+	Through       uint64                 `protobuf:"varint,3,opt,name=through,proto3" json:"through,omitempty"`
+	At            uint64                 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NoteSwept) Reset() {
+	*x = NoteSwept{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NoteSwept) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NoteSwept) ProtoMessage() {}
+
+func (x *NoteSwept) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NoteSwept.ProtoReflect.Descriptor instead.
+func (*NoteSwept) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *NoteSwept) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *NoteSwept) GetRange() uint64 {
+	if x != nil {
+		return x.Range
+	}
+	return 0
+}
+
+func (x *NoteSwept) GetThrough() uint64 {
+	if x != nil {
+		return x.Through
+	}
+	return 0
+}
+
+func (x *NoteSwept) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+type ClearErasures struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Through       uint64                 `protobuf:"varint,2,opt,name=through,proto3" json:"through,omitempty"`
+	NowUs         int64                  `protobuf:"varint,3,opt,name=now_us,json=nowUs,proto3" json:"now_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClearErasures) Reset() {
+	*x = ClearErasures{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClearErasures) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClearErasures) ProtoMessage() {}
+
+func (x *ClearErasures) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClearErasures.ProtoReflect.Descriptor instead.
+func (*ClearErasures) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *ClearErasures) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *ClearErasures) GetThrough() uint64 {
+	if x != nil {
+		return x.Through
+	}
+	return 0
+}
+
+func (x *ClearErasures) GetNowUs() int64 {
+	if x != nil {
+		return x.NowUs
+	}
+	return 0
+}
+
+type FinishErasures struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         []byte                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Through       uint64                 `protobuf:"varint,2,opt,name=through,proto3" json:"through,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishErasures) Reset() {
+	*x = FinishErasures{}
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishErasures) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishErasures) ProtoMessage() {}
+
+func (x *FinishErasures) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_catalog_v1_catalog_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishErasures.ProtoReflect.Descriptor instead.
+func (*FinishErasures) Descriptor() ([]byte, []int) {
+	return file_quire_catalog_v1_catalog_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *FinishErasures) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *FinishErasures) GetThrough() uint64 {
+	if x != nil {
+		return x.Through
+	}
+	return 0
+}
+
 var File_quire_catalog_v1_catalog_proto protoreflect.FileDescriptor
 
 const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\n" +
-	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xa1\x10\n" +
+	"\x1equire/catalog/v1/catalog.proto\x12\x10quire.catalog.v1\"\xd9\x14\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12B\n" +
 	"\fcreate_topic\x18\x02 \x01(\v2\x1d.quire.catalog.v1.CreateTopicH\x00R\vcreateTopic\x12?\n" +
@@ -5416,11 +6662,21 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\vskip_epochs\x18  \x01(\v2\x1c.quire.catalog.v1.SkipEpochsH\x00R\n" +
 	"skipEpochs\x12<\n" +
 	"\n" +
-	"note_times\x18! \x01(\v2\x1b.quire.catalog.v1.NoteTimesH\x00R\tnoteTimesB\t\n" +
+	"note_times\x18! \x01(\v2\x1b.quire.catalog.v1.NoteTimesH\x00R\tnoteTimes\x12E\n" +
+	"\rbegin_replace\x18\" \x01(\v2\x1e.quire.catalog.v1.BeginReplaceH\x00R\fbeginReplace\x12H\n" +
+	"\x0ecommit_replace\x18# \x01(\v2\x1f.quire.catalog.v1.CommitReplaceH\x00R\rcommitReplace\x12E\n" +
+	"\rabort_replace\x18$ \x01(\v2\x1e.quire.catalog.v1.AbortReplaceH\x00R\fabortReplace\x12K\n" +
+	"\x0fnote_compaction\x18% \x01(\v2 .quire.catalog.v1.NoteCompactionH\x00R\x0enoteCompaction\x12<\n" +
+	"\n" +
+	"erase_keys\x18& \x01(\v2\x1b.quire.catalog.v1.EraseKeysH\x00R\teraseKeys\x12<\n" +
+	"\n" +
+	"note_swept\x18' \x01(\v2\x1b.quire.catalog.v1.NoteSweptH\x00R\tnoteSwept\x12H\n" +
+	"\x0eclear_erasures\x18( \x01(\v2\x1f.quire.catalog.v1.ClearErasuresH\x00R\rclearErasures\x12K\n" +
+	"\x0ffinish_erasures\x18) \x01(\v2 .quire.catalog.v1.FinishErasuresH\x00R\x0efinishErasuresB\t\n" +
 	"\acommand\"[\n" +
 	"\rSnapshotChunk\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
-	"\x05items\x18\x02 \x03(\v2\x1e.quire.catalog.v1.SnapshotItemR\x05items\"\xb8\x05\n" +
+	"\x05items\x18\x02 \x03(\v2\x1e.quire.catalog.v1.SnapshotItemR\x05items\"\xef\x05\n" +
 	"\fSnapshotItem\x12:\n" +
 	"\x06header\x18\x01 \x01(\v2 .quire.catalog.v1.SnapshotHeaderH\x00R\x06header\x12;\n" +
 	"\tnamespace\x18\x02 \x01(\v2\x1b.quire.catalog.v1.NamespaceH\x00R\tnamespace\x12/\n" +
@@ -5434,7 +6690,8 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x06access\x18\n" +
 	" \x01(\v2\x18.quire.catalog.v1.AccessH\x00R\x06access\x12H\n" +
 	"\x0eretired_object\x18\v \x01(\v2\x1f.quire.catalog.v1.RetiredObjectH\x00R\rretiredObject\x12,\n" +
-	"\x04loss\x18\x0f \x01(\v2\x16.quire.catalog.v1.LossH\x00R\x04lossB\x06\n" +
+	"\x04loss\x18\x0f \x01(\v2\x16.quire.catalog.v1.LossH\x00R\x04loss\x125\n" +
+	"\aerasure\x18\x10 \x01(\v2\x19.quire.catalog.v1.ErasureH\x00R\aerasureB\x06\n" +
 	"\x04item\"\xa1\x03\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
@@ -5512,14 +6769,17 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x12\n" +
 	"\x04open\x18\x04 \x01(\x04R\x04open\x12*\n" +
-	"\x04seal\x18\x05 \x01(\v2\x16.quire.catalog.v1.SealR\x04seal\"\xa4\x01\n" +
+	"\x04seal\x18\x05 \x01(\v2\x16.quire.catalog.v1.SealR\x04seal\"\xc4\x01\n" +
 	"\x05Split\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x120\n" +
 	"\x06ending\x18\x02 \x01(\v2\x18.quire.catalog.v1.EndingR\x06ending\x12\x0e\n" +
 	"\x02at\x18\x03 \x01(\x06R\x02at\x12\x14\n" +
 	"\x05below\x18\x04 \x03(\fR\x05below\x12\x14\n" +
 	"\x05above\x18\x05 \x03(\fR\x05above\x12\x17\n" +
-	"\aby_load\x18\x06 \x01(\bR\x06byLoad\"\x97\x01\n" +
+	"\aby_load\x18\x06 \x01(\bR\x06byLoad\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\a \x01(\rR\n" +
+	"partitions\"\x97\x01\n" +
 	"\x05Merge\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12,\n" +
 	"\x04left\x18\x02 \x01(\v2\x18.quire.catalog.v1.EndingR\x04left\x12.\n" +
@@ -5633,7 +6893,7 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x04Name\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x14\n" +
-	"\x05topic\x18\x03 \x01(\tR\x05topic\"\xaf\a\n" +
+	"\x05topic\x18\x03 \x01(\tR\x05topic\"\xc8\b\n" +
 	"\bSettings\x12'\n" +
 	"\x03ack\x18\x01 \x01(\x0e2\x15.quire.catalog.v1.AckR\x03ack\x12-\n" +
 	"\x05fsync\x18\x02 \x01(\x0e2\x17.quire.catalog.v1.FsyncR\x05fsync\x12*\n" +
@@ -5669,10 +6929,14 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"partitions\x18\x17 \x01(\rR\n" +
 	"partitions\x12?\n" +
 	"\vpartitioner\x18\x18 \x01(\x0e2\x1d.quire.catalog.v1.PartitionerR\vpartitioner\x12#\n" +
-	"\rkafka_configs\x18\x19 \x01(\tR\fkafkaConfigs\"7\n" +
+	"\rkafka_configs\x18\x19 \x01(\tR\fkafkaConfigs\x12\x18\n" +
+	"\acompact\x18\x1a \x01(\bR\acompact\x12*\n" +
+	"\x11compact_within_ms\x18\x1b \x01(\x03R\x0fcompactWithinMs\x12(\n" +
+	"\x10tombstone_age_ms\x18\x1c \x01(\x03R\x0etombstoneAgeMs\x12'\n" +
+	"\x0fcompact_percent\x18\x1d \x01(\rR\x0ecompactPercent\"7\n" +
 	"\x05Owner\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\fR\x05store\x12\x18\n" +
-	"\aprocess\x18\x02 \x01(\fR\aprocess\"\x97\x02\n" +
+	"\aprocess\x18\x02 \x01(\fR\aprocess\"\xaf\x02\n" +
 	"\x05Topic\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12*\n" +
 	"\x04name\x18\x02 \x01(\v2\x16.quire.catalog.v1.NameR\x04name\x12/\n" +
@@ -5682,7 +6946,8 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\x05token\x18\x06 \x01(\fR\x05token\x12\x1d\n" +
 	"\n" +
 	"created_us\x18\a \x01(\x03R\tcreatedUs\x12\x1a\n" +
-	"\bsessions\x18\b \x01(\x04R\bsessions\"\xdf\x03\n" +
+	"\bsessions\x18\b \x01(\x04R\bsessions\x12\x16\n" +
+	"\x06erased\x18\t \x01(\x04R\x06erased\"\xe5\x05\n" +
 	"\x05Range\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0efirst_position\x18\x02 \x01(\x06R\rfirstPosition\x12#\n" +
@@ -5701,7 +6966,14 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\bchildren\x18\f \x03(\x04R\bchildren\x12\x17\n" +
 	"\aby_load\x18\r \x01(\bR\x06byLoad\x12\x14\n" +
 	"\x05floor\x18\x0e \x01(\x04R\x05floor\x12*\n" +
-	"\x11floor_user_before\x18\x0f \x01(\x04R\x0ffloorUserBefore\"\xb0\x01\n" +
+	"\x11floor_user_before\x18\x0f \x01(\x04R\x0ffloorUserBefore\x123\n" +
+	"\x04link\x18\x10 \x01(\v2\x1f.quire.catalog.v1.PartitionLinkR\x04link\x12\"\n" +
+	"\freplacements\x18\x11 \x01(\x04R\freplacements\x12>\n" +
+	"\treplacing\x18\x12 \x01(\v2 .quire.catalog.v1.ReplaceAttemptR\treplacing\x12<\n" +
+	"\n" +
+	"compaction\x18\x13 \x01(\v2\x1c.quire.catalog.v1.CompactionR\n" +
+	"compaction\x12-\n" +
+	"\x05sweep\x18\x14 \x01(\v2\x17.quire.catalog.v1.SweepR\x05sweep\"\xb0\x01\n" +
 	"\vOpenSegment\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -5710,12 +6982,13 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"userBefore\x12\x14\n" +
 	"\x05chain\x18\x05 \x01(\x06R\x05chain\x12\x14\n" +
 	"\x05store\x18\x06 \x01(\fR\x05store\x12\x1a\n" +
-	"\breplicas\x18\a \x03(\fR\breplicas\"\xd7\x01\n" +
+	"\breplicas\x18\a \x03(\fR\breplicas\"\x98\x02\n" +
 	"\rSealedSegment\x125\n" +
 	"\x06opened\x18\x01 \x01(\v2\x1d.quire.catalog.v1.OpenSegmentR\x06opened\x12*\n" +
 	"\x04seal\x18\x02 \x01(\v2\x16.quire.catalog.v1.SealR\x04seal\x120\n" +
 	"\x06object\x18\x03 \x01(\v2\x18.quire.catalog.v1.ObjectR\x06object\x121\n" +
-	"\x05times\x18\x04 \x03(\v2\x1b.quire.catalog.v1.TimeBlockR\x05times\"<\n" +
+	"\x05times\x18\x04 \x03(\v2\x1b.quire.catalog.v1.TimeBlockR\x05times\x12?\n" +
+	"\vreplacement\x18\x05 \x01(\v2\x1d.quire.catalog.v1.ReplacementR\vreplacement\"<\n" +
 	"\tTimeBlock\x12\x10\n" +
 	"\x03end\x18\x01 \x01(\x04R\x03end\x12\x1d\n" +
 	"\n" +
@@ -5794,7 +7067,85 @@ const file_quire_catalog_v1_catalog_proto_rawDesc = "" +
 	"\aobjects\x18\x03 \x03(\v2\x1a.quire.catalog.v1.ObjectIdR\aobjects\"[\n" +
 	"\rForgetObjects\x12\x14\n" +
 	"\x05vnode\x18\x01 \x01(\rR\x05vnode\x124\n" +
-	"\aobjects\x18\x02 \x03(\v2\x1a.quire.catalog.v1.ObjectIdR\aobjects*i\n" +
+	"\aobjects\x18\x02 \x03(\v2\x1a.quire.catalog.v1.ObjectIdR\aobjects\"A\n" +
+	"\rPartitionLink\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
+	"\x04base\x18\x02 \x01(\x04R\x04base\"@\n" +
+	"\vReplacement\x12\x1d\n" +
+	"\n" +
+	"next_chain\x18\x01 \x01(\x06R\tnextChain\x12\x12\n" +
+	"\x04lost\x18\x02 \x01(\x04R\x04lost\"q\n" +
+	"\x0eReplaceAttempt\x127\n" +
+	"\asegment\x18\x01 \x01(\v2\x1d.quire.catalog.v1.OpenSegmentR\asegment\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\fR\x05token\"\xb6\x01\n" +
+	"\fBeginReplace\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
+	"\x05range\x18\x02 \x01(\x04R\x05range\x12\"\n" +
+	"\freplacements\x18\x03 \x01(\x04R\freplacements\x12\x12\n" +
+	"\x04base\x18\x04 \x01(\x04R\x04base\x12\x10\n" +
+	"\x03end\x18\x05 \x01(\x04R\x03end\x12\x1a\n" +
+	"\breplicas\x18\x06 \x03(\fR\breplicas\x12\x14\n" +
+	"\x05token\x18\a \x01(\fR\x05token\"\xd0\x01\n" +
+	"\rCommitReplace\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12#\n" +
+	"\rtopic_version\x18\x02 \x01(\x04R\ftopicVersion\x12\x14\n" +
+	"\x05range\x18\x03 \x01(\x04R\x05range\x12\x18\n" +
+	"\asegment\x18\x04 \x01(\x04R\asegment\x12\x14\n" +
+	"\x05floor\x18\x05 \x01(\x04R\x05floor\x12*\n" +
+	"\x04seal\x18\x06 \x01(\v2\x16.quire.catalog.v1.SealR\x04seal\x12\x12\n" +
+	"\x04lost\x18\a \x01(\x04R\x04lost\"T\n" +
+	"\fAbortReplace\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
+	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x18\n" +
+	"\asegment\x18\x03 \x01(\x04R\asegment\"{\n" +
+	"\n" +
+	"Compaction\x12\x14\n" +
+	"\x05clean\x18\x01 \x01(\x04R\x05clean\x12\x1e\n" +
+	"\n" +
+	"tombstones\x18\x02 \x01(\bR\n" +
+	"tombstones\x12\x18\n" +
+	"\ahorizon\x18\x03 \x01(\x04R\ahorizon\x12\x1d\n" +
+	"\n" +
+	"horizon_us\x18\x04 \x01(\x03R\thorizonUs\"\xa6\x01\n" +
+	"\x0eNoteCompaction\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
+	"\x05range\x18\x02 \x01(\x04R\x05range\x124\n" +
+	"\x06before\x18\x03 \x01(\v2\x1c.quire.catalog.v1.CompactionR\x06before\x122\n" +
+	"\x05after\x18\x04 \x01(\v2\x1c.quire.catalog.v1.CompactionR\x05after\"u\n" +
+	"\aErasure\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\fR\x05token\x12!\n" +
+	"\frequested_us\x18\x02 \x01(\x03R\vrequestedUs\x12\x12\n" +
+	"\x04keys\x18\x03 \x03(\fR\x04keys\x12\x1d\n" +
+	"\n" +
+	"cleared_us\x18\x04 \x01(\x03R\tclearedUs\"w\n" +
+	"\x05Sweep\x120\n" +
+	"\x04ends\x18\x01 \x03(\v2\x1c.quire.catalog.v1.ErasureEndR\x04ends\x12\x12\n" +
+	"\x04done\x18\x02 \x01(\x04R\x04done\x12\x18\n" +
+	"\athrough\x18\x03 \x01(\x04R\athrough\x12\x0e\n" +
+	"\x02at\x18\x04 \x01(\x04R\x02at\"6\n" +
+	"\n" +
+	"ErasureEnd\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\x04R\x03end\"\x82\x01\n" +
+	"\tEraseKeys\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\x04R\x04last\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\fR\x05token\x12!\n" +
+	"\frequested_us\x18\x04 \x01(\x03R\vrequestedUs\x12\x12\n" +
+	"\x04keys\x18\x05 \x03(\fR\x04keys\"a\n" +
+	"\tNoteSwept\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +
+	"\x05range\x18\x02 \x01(\x04R\x05range\x12\x18\n" +
+	"\athrough\x18\x03 \x01(\x04R\athrough\x12\x0e\n" +
+	"\x02at\x18\x04 \x01(\x04R\x02at\"V\n" +
+	"\rClearErasures\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x18\n" +
+	"\athrough\x18\x02 \x01(\x04R\athrough\x12\x15\n" +
+	"\x06now_us\x18\x03 \x01(\x03R\x05nowUs\"@\n" +
+	"\x0eFinishErasures\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x18\n" +
+	"\athrough\x18\x02 \x01(\x04R\athrough*i\n" +
 	"\tTopicType\x12\x1a\n" +
 	"\x16TOPIC_TYPE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eTOPIC_TYPE_LOG\x10\x01\x12\x14\n" +
@@ -5828,7 +7179,7 @@ func file_quire_catalog_v1_catalog_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_catalog_v1_catalog_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_quire_catalog_v1_catalog_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(TopicType)(0),          // 0: quire.catalog.v1.TopicType
 	(Ack)(0),                // 1: quire.catalog.v1.Ack
@@ -5896,104 +7247,138 @@ var file_quire_catalog_v1_catalog_proto_goTypes = []any{
 	(*ReleaseReplicas)(nil), // 63: quire.catalog.v1.ReleaseReplicas
 	(*DateObjects)(nil),     // 64: quire.catalog.v1.DateObjects
 	(*ForgetObjects)(nil),   // 65: quire.catalog.v1.ForgetObjects
+	(*PartitionLink)(nil),   // 66: quire.catalog.v1.PartitionLink
+	(*Replacement)(nil),     // 67: quire.catalog.v1.Replacement
+	(*ReplaceAttempt)(nil),  // 68: quire.catalog.v1.ReplaceAttempt
+	(*BeginReplace)(nil),    // 69: quire.catalog.v1.BeginReplace
+	(*CommitReplace)(nil),   // 70: quire.catalog.v1.CommitReplace
+	(*AbortReplace)(nil),    // 71: quire.catalog.v1.AbortReplace
+	(*Compaction)(nil),      // 72: quire.catalog.v1.Compaction
+	(*NoteCompaction)(nil),  // 73: quire.catalog.v1.NoteCompaction
+	(*Erasure)(nil),         // 74: quire.catalog.v1.Erasure
+	(*Sweep)(nil),           // 75: quire.catalog.v1.Sweep
+	(*ErasureEnd)(nil),      // 76: quire.catalog.v1.ErasureEnd
+	(*EraseKeys)(nil),       // 77: quire.catalog.v1.EraseKeys
+	(*NoteSwept)(nil),       // 78: quire.catalog.v1.NoteSwept
+	(*ClearErasures)(nil),   // 79: quire.catalog.v1.ClearErasures
+	(*FinishErasures)(nil),  // 80: quire.catalog.v1.FinishErasures
 }
 var file_quire_catalog_v1_catalog_proto_depIdxs = []int32{
-	9,  // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
-	11, // 1: quire.catalog.v1.Command.alter_topic:type_name -> quire.catalog.v1.AlterTopic
-	12, // 2: quire.catalog.v1.Command.delete_topic:type_name -> quire.catalog.v1.DeleteTopic
-	13, // 3: quire.catalog.v1.Command.grant:type_name -> quire.catalog.v1.Grant
-	14, // 4: quire.catalog.v1.Command.roll:type_name -> quire.catalog.v1.Roll
-	36, // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
-	41, // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
-	16, // 7: quire.catalog.v1.Command.split:type_name -> quire.catalog.v1.Split
-	17, // 8: quire.catalog.v1.Command.merge:type_name -> quire.catalog.v1.Merge
-	18, // 9: quire.catalog.v1.Command.open_session:type_name -> quire.catalog.v1.OpenSession
-	19, // 10: quire.catalog.v1.Command.found_cluster:type_name -> quire.catalog.v1.FoundCluster
-	20, // 11: quire.catalog.v1.Command.put_node:type_name -> quire.catalog.v1.PutNode
-	35, // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
-	21, // 13: quire.catalog.v1.Command.remove_node:type_name -> quire.catalog.v1.RemoveNode
-	22, // 14: quire.catalog.v1.Command.drain_node:type_name -> quire.catalog.v1.DrainNode
-	23, // 15: quire.catalog.v1.Command.rebalance:type_name -> quire.catalog.v1.Rebalance
-	24, // 16: quire.catalog.v1.Command.note_written:type_name -> quire.catalog.v1.NoteWritten
-	26, // 17: quire.catalog.v1.Command.put_access:type_name -> quire.catalog.v1.PutAccess
-	28, // 18: quire.catalog.v1.Command.add_vnodes:type_name -> quire.catalog.v1.AddVnodes
-	29, // 19: quire.catalog.v1.Command.split_vnode:type_name -> quire.catalog.v1.SplitVnode
-	30, // 20: quire.catalog.v1.Command.note_loss:type_name -> quire.catalog.v1.NoteLoss
-	39, // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
-	57, // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
-	61, // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
-	62, // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
-	63, // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
-	64, // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
-	65, // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
-	31, // 28: quire.catalog.v1.Command.forget_node:type_name -> quire.catalog.v1.ForgetNode
-	32, // 29: quire.catalog.v1.Command.pin_level:type_name -> quire.catalog.v1.PinLevel
-	33, // 30: quire.catalog.v1.Command.skip_epochs:type_name -> quire.catalog.v1.SkipEpochs
-	37, // 31: quire.catalog.v1.Command.note_times:type_name -> quire.catalog.v1.NoteTimes
-	6,  // 32: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
-	7,  // 33: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
-	42, // 34: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
-	48, // 35: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
-	49, // 36: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
-	51, // 37: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
-	54, // 38: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
-	55, // 39: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
-	8,  // 40: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
-	43, // 41: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
-	27, // 42: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
-	60, // 43: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
-	34, // 44: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
-	34, // 45: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
-	56, // 46: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
-	45, // 47: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
-	0,  // 48: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
-	46, // 49: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
-	47, // 50: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
-	10, // 51: quire.catalog.v1.CreateTopic.placements:type_name -> quire.catalog.v1.Placement
-	47, // 52: quire.catalog.v1.Placement.owner:type_name -> quire.catalog.v1.Owner
-	46, // 53: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
-	53, // 54: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
-	47, // 55: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
-	53, // 56: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
-	53, // 57: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
-	15, // 58: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
-	15, // 59: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
-	15, // 60: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
-	43, // 61: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
-	25, // 62: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
-	27, // 63: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
-	34, // 64: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
-	38, // 65: quire.catalog.v1.NoteTimes.segments:type_name -> quire.catalog.v1.SegmentTimes
-	52, // 66: quire.catalog.v1.SegmentTimes.blocks:type_name -> quire.catalog.v1.TimeBlock
-	40, // 67: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
-	54, // 68: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
-	44, // 69: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
-	1,  // 70: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
-	2,  // 71: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
-	3,  // 72: quire.catalog.v1.Settings.partitioner:type_name -> quire.catalog.v1.Partitioner
-	45, // 73: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
-	0,  // 74: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
-	46, // 75: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
-	47, // 76: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
-	50, // 77: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
-	50, // 78: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
-	53, // 79: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
-	59, // 80: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
-	52, // 81: quire.catalog.v1.SealedSegment.times:type_name -> quire.catalog.v1.TimeBlock
-	45, // 82: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
-	56, // 83: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
-	58, // 84: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
-	58, // 85: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
-	58, // 86: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
-	59, // 87: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
-	58, // 88: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
-	58, // 89: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	58, // 90: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
-	91, // [91:91] is the sub-list for method output_type
-	91, // [91:91] is the sub-list for method input_type
-	91, // [91:91] is the sub-list for extension type_name
-	91, // [91:91] is the sub-list for extension extendee
-	0,  // [0:91] is the sub-list for field type_name
+	9,   // 0: quire.catalog.v1.Command.create_topic:type_name -> quire.catalog.v1.CreateTopic
+	11,  // 1: quire.catalog.v1.Command.alter_topic:type_name -> quire.catalog.v1.AlterTopic
+	12,  // 2: quire.catalog.v1.Command.delete_topic:type_name -> quire.catalog.v1.DeleteTopic
+	13,  // 3: quire.catalog.v1.Command.grant:type_name -> quire.catalog.v1.Grant
+	14,  // 4: quire.catalog.v1.Command.roll:type_name -> quire.catalog.v1.Roll
+	36,  // 5: quire.catalog.v1.Command.trim:type_name -> quire.catalog.v1.Trim
+	41,  // 6: quire.catalog.v1.Command.confirm_retired:type_name -> quire.catalog.v1.ConfirmRetired
+	16,  // 7: quire.catalog.v1.Command.split:type_name -> quire.catalog.v1.Split
+	17,  // 8: quire.catalog.v1.Command.merge:type_name -> quire.catalog.v1.Merge
+	18,  // 9: quire.catalog.v1.Command.open_session:type_name -> quire.catalog.v1.OpenSession
+	19,  // 10: quire.catalog.v1.Command.found_cluster:type_name -> quire.catalog.v1.FoundCluster
+	20,  // 11: quire.catalog.v1.Command.put_node:type_name -> quire.catalog.v1.PutNode
+	35,  // 12: quire.catalog.v1.Command.assign_replicas:type_name -> quire.catalog.v1.AssignReplicas
+	21,  // 13: quire.catalog.v1.Command.remove_node:type_name -> quire.catalog.v1.RemoveNode
+	22,  // 14: quire.catalog.v1.Command.drain_node:type_name -> quire.catalog.v1.DrainNode
+	23,  // 15: quire.catalog.v1.Command.rebalance:type_name -> quire.catalog.v1.Rebalance
+	24,  // 16: quire.catalog.v1.Command.note_written:type_name -> quire.catalog.v1.NoteWritten
+	26,  // 17: quire.catalog.v1.Command.put_access:type_name -> quire.catalog.v1.PutAccess
+	28,  // 18: quire.catalog.v1.Command.add_vnodes:type_name -> quire.catalog.v1.AddVnodes
+	29,  // 19: quire.catalog.v1.Command.split_vnode:type_name -> quire.catalog.v1.SplitVnode
+	30,  // 20: quire.catalog.v1.Command.note_loss:type_name -> quire.catalog.v1.NoteLoss
+	39,  // 21: quire.catalog.v1.Command.raise_floors:type_name -> quire.catalog.v1.RaiseFloors
+	57,  // 22: quire.catalog.v1.Command.put_bucket:type_name -> quire.catalog.v1.PutBucket
+	61,  // 23: quire.catalog.v1.Command.begin_upload:type_name -> quire.catalog.v1.BeginUpload
+	62,  // 24: quire.catalog.v1.Command.commit_upload:type_name -> quire.catalog.v1.CommitUpload
+	63,  // 25: quire.catalog.v1.Command.release_replicas:type_name -> quire.catalog.v1.ReleaseReplicas
+	64,  // 26: quire.catalog.v1.Command.date_objects:type_name -> quire.catalog.v1.DateObjects
+	65,  // 27: quire.catalog.v1.Command.forget_objects:type_name -> quire.catalog.v1.ForgetObjects
+	31,  // 28: quire.catalog.v1.Command.forget_node:type_name -> quire.catalog.v1.ForgetNode
+	32,  // 29: quire.catalog.v1.Command.pin_level:type_name -> quire.catalog.v1.PinLevel
+	33,  // 30: quire.catalog.v1.Command.skip_epochs:type_name -> quire.catalog.v1.SkipEpochs
+	37,  // 31: quire.catalog.v1.Command.note_times:type_name -> quire.catalog.v1.NoteTimes
+	69,  // 32: quire.catalog.v1.Command.begin_replace:type_name -> quire.catalog.v1.BeginReplace
+	70,  // 33: quire.catalog.v1.Command.commit_replace:type_name -> quire.catalog.v1.CommitReplace
+	71,  // 34: quire.catalog.v1.Command.abort_replace:type_name -> quire.catalog.v1.AbortReplace
+	73,  // 35: quire.catalog.v1.Command.note_compaction:type_name -> quire.catalog.v1.NoteCompaction
+	77,  // 36: quire.catalog.v1.Command.erase_keys:type_name -> quire.catalog.v1.EraseKeys
+	78,  // 37: quire.catalog.v1.Command.note_swept:type_name -> quire.catalog.v1.NoteSwept
+	79,  // 38: quire.catalog.v1.Command.clear_erasures:type_name -> quire.catalog.v1.ClearErasures
+	80,  // 39: quire.catalog.v1.Command.finish_erasures:type_name -> quire.catalog.v1.FinishErasures
+	6,   // 40: quire.catalog.v1.SnapshotChunk.items:type_name -> quire.catalog.v1.SnapshotItem
+	7,   // 41: quire.catalog.v1.SnapshotItem.header:type_name -> quire.catalog.v1.SnapshotHeader
+	42,  // 42: quire.catalog.v1.SnapshotItem.namespace:type_name -> quire.catalog.v1.Namespace
+	48,  // 43: quire.catalog.v1.SnapshotItem.topic:type_name -> quire.catalog.v1.Topic
+	49,  // 44: quire.catalog.v1.SnapshotItem.range:type_name -> quire.catalog.v1.Range
+	51,  // 45: quire.catalog.v1.SnapshotItem.segment:type_name -> quire.catalog.v1.SealedSegment
+	54,  // 46: quire.catalog.v1.SnapshotItem.retired:type_name -> quire.catalog.v1.Retired
+	55,  // 47: quire.catalog.v1.SnapshotItem.tombstone:type_name -> quire.catalog.v1.Tombstone
+	8,   // 48: quire.catalog.v1.SnapshotItem.footer:type_name -> quire.catalog.v1.SnapshotFooter
+	43,  // 49: quire.catalog.v1.SnapshotItem.node:type_name -> quire.catalog.v1.Node
+	27,  // 50: quire.catalog.v1.SnapshotItem.access:type_name -> quire.catalog.v1.Access
+	60,  // 51: quire.catalog.v1.SnapshotItem.retired_object:type_name -> quire.catalog.v1.RetiredObject
+	34,  // 52: quire.catalog.v1.SnapshotItem.loss:type_name -> quire.catalog.v1.Loss
+	74,  // 53: quire.catalog.v1.SnapshotItem.erasure:type_name -> quire.catalog.v1.Erasure
+	34,  // 54: quire.catalog.v1.SnapshotHeader.losses:type_name -> quire.catalog.v1.Loss
+	56,  // 55: quire.catalog.v1.SnapshotHeader.bucket:type_name -> quire.catalog.v1.Bucket
+	45,  // 56: quire.catalog.v1.CreateTopic.name:type_name -> quire.catalog.v1.Name
+	0,   // 57: quire.catalog.v1.CreateTopic.type:type_name -> quire.catalog.v1.TopicType
+	46,  // 58: quire.catalog.v1.CreateTopic.settings:type_name -> quire.catalog.v1.Settings
+	47,  // 59: quire.catalog.v1.CreateTopic.owner:type_name -> quire.catalog.v1.Owner
+	10,  // 60: quire.catalog.v1.CreateTopic.placements:type_name -> quire.catalog.v1.Placement
+	47,  // 61: quire.catalog.v1.Placement.owner:type_name -> quire.catalog.v1.Owner
+	46,  // 62: quire.catalog.v1.AlterTopic.settings:type_name -> quire.catalog.v1.Settings
+	53,  // 63: quire.catalog.v1.Grant.seal:type_name -> quire.catalog.v1.Seal
+	47,  // 64: quire.catalog.v1.Grant.owner:type_name -> quire.catalog.v1.Owner
+	53,  // 65: quire.catalog.v1.Roll.seal:type_name -> quire.catalog.v1.Seal
+	53,  // 66: quire.catalog.v1.Ending.seal:type_name -> quire.catalog.v1.Seal
+	15,  // 67: quire.catalog.v1.Split.ending:type_name -> quire.catalog.v1.Ending
+	15,  // 68: quire.catalog.v1.Merge.left:type_name -> quire.catalog.v1.Ending
+	15,  // 69: quire.catalog.v1.Merge.right:type_name -> quire.catalog.v1.Ending
+	43,  // 70: quire.catalog.v1.PutNode.node:type_name -> quire.catalog.v1.Node
+	25,  // 71: quire.catalog.v1.NoteWritten.stores:type_name -> quire.catalog.v1.Written
+	27,  // 72: quire.catalog.v1.PutAccess.entry:type_name -> quire.catalog.v1.Access
+	34,  // 73: quire.catalog.v1.NoteLoss.loss:type_name -> quire.catalog.v1.Loss
+	38,  // 74: quire.catalog.v1.NoteTimes.segments:type_name -> quire.catalog.v1.SegmentTimes
+	52,  // 75: quire.catalog.v1.SegmentTimes.blocks:type_name -> quire.catalog.v1.TimeBlock
+	40,  // 76: quire.catalog.v1.RaiseFloors.floors:type_name -> quire.catalog.v1.RangeFloor
+	54,  // 77: quire.catalog.v1.ConfirmRetired.retired:type_name -> quire.catalog.v1.Retired
+	44,  // 78: quire.catalog.v1.Node.attributes:type_name -> quire.catalog.v1.Attribute
+	1,   // 79: quire.catalog.v1.Settings.ack:type_name -> quire.catalog.v1.Ack
+	2,   // 80: quire.catalog.v1.Settings.fsync:type_name -> quire.catalog.v1.Fsync
+	3,   // 81: quire.catalog.v1.Settings.partitioner:type_name -> quire.catalog.v1.Partitioner
+	45,  // 82: quire.catalog.v1.Topic.name:type_name -> quire.catalog.v1.Name
+	0,   // 83: quire.catalog.v1.Topic.type:type_name -> quire.catalog.v1.TopicType
+	46,  // 84: quire.catalog.v1.Topic.settings:type_name -> quire.catalog.v1.Settings
+	47,  // 85: quire.catalog.v1.Range.owner:type_name -> quire.catalog.v1.Owner
+	50,  // 86: quire.catalog.v1.Range.open:type_name -> quire.catalog.v1.OpenSegment
+	66,  // 87: quire.catalog.v1.Range.link:type_name -> quire.catalog.v1.PartitionLink
+	68,  // 88: quire.catalog.v1.Range.replacing:type_name -> quire.catalog.v1.ReplaceAttempt
+	72,  // 89: quire.catalog.v1.Range.compaction:type_name -> quire.catalog.v1.Compaction
+	75,  // 90: quire.catalog.v1.Range.sweep:type_name -> quire.catalog.v1.Sweep
+	50,  // 91: quire.catalog.v1.SealedSegment.opened:type_name -> quire.catalog.v1.OpenSegment
+	53,  // 92: quire.catalog.v1.SealedSegment.seal:type_name -> quire.catalog.v1.Seal
+	59,  // 93: quire.catalog.v1.SealedSegment.object:type_name -> quire.catalog.v1.Object
+	52,  // 94: quire.catalog.v1.SealedSegment.times:type_name -> quire.catalog.v1.TimeBlock
+	67,  // 95: quire.catalog.v1.SealedSegment.replacement:type_name -> quire.catalog.v1.Replacement
+	45,  // 96: quire.catalog.v1.Tombstone.name:type_name -> quire.catalog.v1.Name
+	56,  // 97: quire.catalog.v1.PutBucket.bucket:type_name -> quire.catalog.v1.Bucket
+	58,  // 98: quire.catalog.v1.Object.id:type_name -> quire.catalog.v1.ObjectId
+	58,  // 99: quire.catalog.v1.RetiredObject.id:type_name -> quire.catalog.v1.ObjectId
+	58,  // 100: quire.catalog.v1.BeginUpload.object:type_name -> quire.catalog.v1.ObjectId
+	59,  // 101: quire.catalog.v1.CommitUpload.object:type_name -> quire.catalog.v1.Object
+	58,  // 102: quire.catalog.v1.ReleaseReplicas.object:type_name -> quire.catalog.v1.ObjectId
+	58,  // 103: quire.catalog.v1.DateObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	58,  // 104: quire.catalog.v1.ForgetObjects.objects:type_name -> quire.catalog.v1.ObjectId
+	50,  // 105: quire.catalog.v1.ReplaceAttempt.segment:type_name -> quire.catalog.v1.OpenSegment
+	53,  // 106: quire.catalog.v1.CommitReplace.seal:type_name -> quire.catalog.v1.Seal
+	72,  // 107: quire.catalog.v1.NoteCompaction.before:type_name -> quire.catalog.v1.Compaction
+	72,  // 108: quire.catalog.v1.NoteCompaction.after:type_name -> quire.catalog.v1.Compaction
+	76,  // 109: quire.catalog.v1.Sweep.ends:type_name -> quire.catalog.v1.ErasureEnd
+	110, // [110:110] is the sub-list for method output_type
+	110, // [110:110] is the sub-list for method input_type
+	110, // [110:110] is the sub-list for extension type_name
+	110, // [110:110] is the sub-list for extension extendee
+	0,   // [0:110] is the sub-list for field type_name
 }
 
 func init() { file_quire_catalog_v1_catalog_proto_init() }
@@ -6034,6 +7419,14 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		(*Command_PinLevel)(nil),
 		(*Command_SkipEpochs)(nil),
 		(*Command_NoteTimes)(nil),
+		(*Command_BeginReplace)(nil),
+		(*Command_CommitReplace)(nil),
+		(*Command_AbortReplace)(nil),
+		(*Command_NoteCompaction)(nil),
+		(*Command_EraseKeys)(nil),
+		(*Command_NoteSwept)(nil),
+		(*Command_ClearErasures)(nil),
+		(*Command_FinishErasures)(nil),
 	}
 	file_quire_catalog_v1_catalog_proto_msgTypes[2].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
@@ -6048,6 +7441,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 		(*SnapshotItem_Access)(nil),
 		(*SnapshotItem_RetiredObject)(nil),
 		(*SnapshotItem_Loss)(nil),
+		(*SnapshotItem_Erasure)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -6055,7 +7449,7 @@ func file_quire_catalog_v1_catalog_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_catalog_v1_catalog_proto_rawDesc), len(file_quire_catalog_v1_catalog_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   62,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
