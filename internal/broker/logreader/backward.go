@@ -57,7 +57,7 @@ type Page struct {
 	// Cursor is the position before the last record examined, and End is the upper bound of the read.
 	Cursor, End string
 	// AtStart reports that there are no records between the lower bound and Cursor. Otherwise Remaining counts them,
-	// regardless of the filter.
+	// regardless of the filter. It and ScannedRecords include the records that were removed from thinned batches.
 	AtStart   bool
 	Remaining uint64
 	// Bytes is the approximate size of the items, and Scanned is the size of the batches that were examined.
@@ -299,6 +299,9 @@ func (r *backwardRead) extendSpan(in *backwardRange, at ident.Offset) (end ident
 		}
 		if h.Base >= in.at.Offset {
 			break
+		}
+		if h.Base < at {
+			r.dropSpan(in) // if it has any batches, they are from a segment that has just been replaced
 		}
 		in.span = append(in.span, bytes.Clone(raw))
 		at, size, r.loaded = h.End(), size+len(raw), r.loaded+len(raw)

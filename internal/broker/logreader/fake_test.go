@@ -41,6 +41,10 @@ type fakeCluster struct {
 	// leaderErr fails requests to the leaders, replicaErr reads from a store, and deleted all reads at the end.
 	leaderErr, deleted error
 	replicaErr         map[ident.StoreID]error
+	// unapplied, if not nil, is a change of the catalog that the reader's broker learns of at its next barrier.
+	unapplied func()
+	// beforeRead, if not nil, runs before each request to a replica.
+	beforeRead func()
 }
 
 // fakeSegment holds a segment's batches. Of its two high watermarks, committed is the leader's and known is the
@@ -48,6 +52,7 @@ type fakeCluster struct {
 type fakeSegment struct {
 	batches                   [][]byte
 	written, committed, known HighWatermark
+	deleted                   bool
 }
 
 func newFakeCluster(t *testing.T) *fakeCluster {
@@ -198,7 +203,6 @@ func (c *fakeCluster) Alive(ident.StoreID) bool                       { return t
 func (c *fakeCluster) Local(ident.SegmentID) (*storage.Segment, bool) { return nil, false }
 func (c *fakeCluster) View(f func(*catalog.Catalog))                  { f(catalog.NewCatalog(catalog.New())) }
 func (c *fakeCluster) Barrier(context.Context) error                  { return nil }
-func (c *fakeCluster) BarrierOf(context.Context, catalog.Name) error  { return nil }
 func (c *fakeCluster) Done() <-chan struct{}                          { return c.done }
 func (c *fakeCluster) Closed() error                                  { return status.New(status.Unavailable, "closed") }
 func (c *fakeCluster) Refresh() bool                                  { return false }
@@ -208,6 +212,16 @@ func (c *fakeCluster) Running(ident.StoreID) bool                     { return t
 func (c *fakeCluster) Distance(ident.StoreID) Distance                { return Far }
 func (c *fakeCluster) Degraded() bool                                 { return false }
 func (c *fakeCluster) WatchLeaders()                                  {}
+
+func (c *fakeCluster) BarrierOf(context.Context, catalog.Name) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.unapplied != nil {
+		c.unapplied()
+		c.unapplied = nil
+	}
+	return nil
+}
 
 func (c *fakeCluster) Remote(id ident.SegmentID, store ident.StoreID) Replica {
 	return fakeReplica{c, id, store}
@@ -270,11 +284,17 @@ type fakeReplica struct {
 
 // scan calls f for each batch until f returns false, and returns the end of the replica.
 func (r fakeReplica) scan(f func(h batch.Header, raw []byte) bool) (HighWatermark, error) {
+	if r.c.beforeRead != nil {
+		r.c.beforeRead()
+	}
 	r.c.mu.Lock()
 	defer r.c.mu.Unlock()
 	g := r.c.segments[r.segment]
 	if err := r.c.replicaErr[r.store]; err != nil {
 		return g.written, err
+	}
+	if g.deleted {
+		return g.written, storage.ErrOutOfRange
 	}
 	for _, raw := range g.batches {
 		if h, err := batch.ParseHeader(raw); err != nil || !f(h, raw) {

@@ -30,7 +30,8 @@ type HistogramRequest struct {
 	Steps int
 }
 
-// Histogram holds the number of readable records in consecutive intervals of append time.
+// Histogram holds the number of readable records in consecutive intervals of append time. It includes those that
+// were removed from thinned batches.
 type Histogram struct {
 	// Interval i begins at From + i*Step. No interval extends past To.
 	From, To, Step ident.Timestamp

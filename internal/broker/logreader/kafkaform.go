@@ -29,10 +29,10 @@ func deliveredSize(h *batch.Header) int {
 	return int(h.Size)
 }
 
-// leavesForNextRead reports whether a read should end before a batch of which it wants n records, so that the batch is not
+// leavesForNextRead reports whether a read should end before a batch of which it wants n offsets, so that the batch is not
 // converted twice. It does so only if the reader has not asked for a particular number of records.
 func (s *readResult) leavesForNextRead(h *batch.Header, n int, b readLimits) bool {
-	return h.Compression == batch.KafkaForm && b.records == maxFetchRecords && s.records > 0 && s.records+n > b.records
+	return h.Compression == batch.KafkaForm && b.records == maxFetchRecords && s.records > 0 && s.records+min(n, h.Records()) > b.records
 }
 
 // conversion is the work on one slice in the Kafka form.

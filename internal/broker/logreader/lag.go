@@ -15,7 +15,7 @@ import (
 // Lag is how far a reader is behind the end of a topic.
 type Lag struct {
 	// Records is the number of unread user records. For a reader that compaction has overtaken, it includes the copies
-	// that stand in for the records that it missed.
+	// that stand in for the records that it missed. It also includes those that were removed from thinned batches.
 	Records uint64
 	// Oldest is the append time of the oldest unread record, or 0 if there is none. If that record cannot be read
 	// now, it is the time of the last record of its segment.

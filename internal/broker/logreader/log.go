@@ -26,7 +26,8 @@
 //
 // Batches are normally delivered as they are stored, without decoding, together with the indexes of the records
 // that count. Records are copied into new batches only if the reader wants some of them: it has a key filter,
-// reads part of a range, needs copies made by compaction, or asked for a small part of a large batch.
+// reads part of a range, needs copies made by compaction, or asked for a small part of a large batch. The records of a thinned
+// batch are always copied, and the cursor passes its other offsets without a gap.
 //
 // Two caches reduce the cost of such reads. Key maps let a read of one key skip most of a segment, and the
 // members of a consumer group share unpacked batches. See [Cache].

@@ -117,25 +117,41 @@ func (s *Segments) seekIn(cr *catalog.Range, open *catalog.OpenSegment, at ident
 }
 
 // firstAppendTime returns the append time of the first user record in [from, to), or 0 if there is none. brief selects
-// Object.Briefly.
+// Object.Briefly. A removed record counts as long as its batch has other records.
 func (s *Segments) firstAppendTime(cr *catalog.Range, from, to ident.Offset, brief bool) (ident.Timestamp, error) {
 	for _, open := range cr.All() {
 		seg := s.Segment(cr, &open)
-		if open.Released() && from < seg.End && open.Base < to {
-			next, err := s.nextReleasedRecord(cr, &open, max(from, open.Base), brief)
-			if err != nil || next.Time != 0 && next.Offset < to {
-				return next.Time, err
-			}
-			continue
+		at, err := seg.firstAppendTime(max(from, open.Base), min(to, seg.End), brief)
+		if err != nil || at != 0 {
+			return at, err
 		}
-		for b, err := range seg.Scan(max(from, open.Base), min(to, seg.End)) {
-			if err != nil {
-				return 0, err
-			}
-			h, err := batch.ParseHeader(b)
-			if err != nil || h.Kind == batch.Data {
-				return h.AppendTime, err
-			}
+	}
+	return 0, nil
+}
+
+func (r *Segment) firstAppendTime(from, to ident.Offset, brief bool) (at ident.Timestamp, err error) {
+	if r.open.Released() && from < to {
+		var next TimedOffset
+		if next, err = r.source.nextReleasedRecord(r.in, r.open, from, brief); next.Offset < to {
+			at = next.Time
+		}
+	} else {
+		at, err = r.scanAppendTime(from, to)
+	}
+	if next := r.replacementAfter(err); next != nil {
+		return next.firstAppendTime(from, to, brief)
+	}
+	return at, err
+}
+
+func (r *Segment) scanAppendTime(from, to ident.Offset) (ident.Timestamp, error) {
+	for b, err := range r.Scan(from, to) {
+		if err != nil {
+			return 0, err
+		}
+		h, err := batch.ParseHeader(b)
+		if err != nil || h.Kind == batch.Data && !h.Empty() {
+			return h.AppendTime, err
 		}
 	}
 	return 0, nil

@@ -106,11 +106,12 @@ func (b *Browser) Visit(ctx context.Context, id string, f func(keyindex.Place, *
 	if err := ReadAt(&r, list, p); err != nil {
 		return err
 	}
-	if !r.Next() {
+	found := r.Next()
+	if r.Err() != nil {
 		return status.New(status.DataCorrupt, "corrupt batch: %w", r.Err())
 	}
 	h, v := r.Header(), r.Record()
-	if h.Kind == batch.Control || !b.hasID(p, h, v, id) {
+	if !found || h.Kind == batch.Control || !b.hasID(p, h, v, id) {
 		return notFound
 	}
 	return f(p, h, v)

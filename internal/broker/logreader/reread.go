@@ -48,20 +48,27 @@ func (s *Segments) CommittedAt(ctx context.Context, p keyindex.Place) (storage.B
 	return s.BatchAt(p)
 }
 
-// ReadAt positions r so that its next record is the one at p, which must be in the first of the given batches.
+// ReadAt positions r so that its next record is the one at p, which must be in the first of the given batches. If that
+// record has been removed from its batch, r has no next record and no error.
 func ReadAt(r *batch.Reader, list storage.Batches, p keyindex.Place) error {
-	if len(list.List) == 0 {
-		return status.New(status.DataCorrupt, "indexed record is missing at offset %v of range %v", p.Offset, p.Range)
-	}
-	if err := r.Reset(list.List[0]); err != nil {
+	if err := resetTo(r, list, p); err != nil {
 		return err
 	}
-	r.Skip(int(p.Offset - r.Header().Base))
+	if !r.SkipTo(p.Offset) && r.Err() == nil {
+		r.Clear()
+	}
 	return nil
 }
 
+func resetTo(r *batch.Reader, list storage.Batches, p keyindex.Place) error {
+	if len(list.List) == 0 {
+		return status.New(status.DataCorrupt, "indexed record is missing at offset %v of range %v", p.Offset, p.Range)
+	}
+	return r.Reset(list.List[0])
+}
+
 // RecordsAt rereads the records at the given locations, which this or another broker has read before. It calls
-// f for each record that has not been trimmed. f must not retain v or its contents.
+// f for each record that has not been trimmed or removed. f must not retain v or its contents.
 func (s *Segments) RecordsAt(ctx context.Context, places []keyindex.Place, f func(i int, h *batch.Header, v *batch.View)) error {
 	s.topic.Refresh()
 	var r batch.Reader
@@ -75,12 +82,13 @@ func (s *Segments) RecordsAt(ctx context.Context, places []keyindex.Place, f fun
 		}
 		// Reading and verifying a batch costs far more than decoding one of its records, so take all the records
 		// that follow in the same batch. Otherwise redelivering a claim can take longer than its lease.
-		for err = ReadAt(&r, list, places[i]); err == nil && r.Next(); i++ {
-			f(i, r.Header(), r.Record())
+		for err = resetTo(&r, list, places[i]); err == nil; i++ {
+			if r.SkipTo(places[i].Offset) && r.Next() {
+				f(i, r.Header(), r.Record())
+			}
 			if i+1 == len(places) || !followsInBatch(places[i+1], places[i], r.Header()) {
 				break
 			}
-			r.Skip(int(places[i+1].Offset - places[i].Offset - 1))
 		}
 		list.Release()
 		if err = errors.Join(err, r.Err()); err != nil {

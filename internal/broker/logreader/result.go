@@ -8,7 +8,8 @@ import (
 
 // addBatches adds the records that the reader wants from a range's stored batches to the result. It returns
 // true if the read has reached its limits or its end offset (p.Until). If a batch begins with trimmed records,
-// the rest is always copied into a new batch, so that the trimmed records do not leave the broker.
+// the rest is always copied into a new batch, so that the trimmed records do not leave the broker. So are the records
+// of a thinned batch, which released clients could not read.
 func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (bool, error) {
 	for _, raw := range batches {
 		h, err := batch.ParseHeader(raw)
@@ -18,6 +19,7 @@ func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (b
 		skip, n := s.span(&h, p)
 		passed := n
 		switch {
+		case h.Empty():
 		case h.Kind == batch.Control:
 			if ok, err := s.applyControlBatch(raw, p); !ok || err != nil {
 				return true, err
@@ -26,7 +28,7 @@ func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (b
 		case p.Whole && s.match == nil && s.leavesForNextRead(&h, n, b):
 			s.ended = true
 			return true, nil
-		case h.Kind == batch.Data && p.Whole && s.match == nil && h.Base >= p.cr.Floor.Offset && !shouldCopy(&h, min(n, b.records-s.records)):
+		case h.Kind == batch.Data && !h.Thinned && p.Whole && s.match == nil && h.Base >= p.cr.Floor.Offset && !shouldCopy(&h, min(n, b.records-s.records)):
 			if s.records > 0 && s.bytes+deliveredSize(&h) > maxResponseBytes {
 				return true, nil
 			}
@@ -49,7 +51,7 @@ func (s *readResult) addBatches(batches [][]byte, p *rangePart, b readLimits) (b
 	return false, nil
 }
 
-// span returns how many records of a batch the cursor has already passed, and how many of the rest lie before
+// span returns how many offsets of a batch the cursor has already passed, and how many of the rest lie before
 // the offset at which the read must stop.
 func (s *readResult) span(h *batch.Header, p *rangePart) (skip, n int) {
 	if at := s.place(p).Offset; at > h.Base {
@@ -69,6 +71,7 @@ func (s *readResult) advance(h *batch.Header, p *rangePart, skip, passed, n int,
 	s.advanced += uint64(h.Base + ident.Offset(skip+passed) - at.Offset)
 	at.Epoch, at.Offset = h.Epoch, h.Base+ident.Offset(skip+passed)
 	at.Hidden = h.Hidden(at.Offset)
+	s.thinned = s.thinned || h.Thinned
 	s.syncEntries(p)
 	return passed < n || p.Until > 0 && at.Offset >= p.Until || s.full(b)
 }
@@ -85,7 +88,7 @@ func (s *readResult) addSlice(slice Slice) {
 	s.bytes += len(slice.Batch)
 }
 
-// copyMatching copies the records of a batch that the reader should see, and returns the number of records
+// copyMatching copies the records of a batch that the reader should see, and returns the number of offsets
 // examined. The byte limit applies to the uncompressed size, which can be much larger than the stored batch.
 func (s *readResult) copyMatching(raw []byte, h *batch.Header, skip, n int, p *rangePart, records int) (passed int, err error) {
 	picked, gaps := s.pickBuffers(p), keyindex.Gaps(s.next.Gaps)

@@ -25,14 +25,26 @@ type Segments struct {
 }
 
 // ReadRange reads committed batches from the segment that contains offset. The result is empty at the end of
-// the range.
+// the range. If that segment has been replaced and is gone, the batches are those of its replacement, so the first may
+// overlap the batches of an earlier call.
 func (s *Segments) ReadRange(cr *catalog.Range, offset ident.Offset, limit storage.Limit) (storage.Batches, error) {
 	open, ok := cr.Find(offset)
 	if !ok {
 		return storage.Batches{}, nil
 	}
 	list, err := s.readOpen(cr, &open, offset, limit)
-	if err != nil && s.Trimmed(cr.ID, offset) {
+	if err == nil {
+		return list, nil
+	}
+	var next *Segment
+	changed := s.catchUp(func() bool {
+		next = s.replacementOf(cr.ID, &open)
+		return next != nil || s.isTrimmed(cr.ID, offset)
+	})
+	switch {
+	case next != nil && offset >= next.in.First().Offset:
+		return s.ReadRange(next.in, offset, limit)
+	case changed:
 		err = storage.ErrOutOfRange // the segment was trimmed during the read
 	}
 	return list, err
@@ -71,16 +83,39 @@ const barrierTimeout = time.Second
 // Trimmed reports whether an offset of a range has been trimmed. It may sync the catalog, so it is meant for
 // diagnosing a failed read.
 func (s *Segments) Trimmed(id ident.RangeID, at ident.Offset) bool {
-	gone := func() bool {
-		s.topic.Refresh()
-		cr, ok := s.info().Range(id)
-		return !ok || at < cr.First().Offset
-	}
-	if gone() {
+	return s.catchUp(func() bool { return s.isTrimmed(id, at) })
+}
+
+func (s *Segments) isTrimmed(id ident.RangeID, at ident.Offset) bool {
+	cr, ok := s.info().Range(id)
+	return !ok || at < cr.First().Offset
+}
+
+// catchUp reports whether a change that would explain a failed read has happened. It checks the local catalog, and then syncs it and
+// checks again, because other stores may have applied the change and deleted their replicas before this one learned of it.
+func (s *Segments) catchUp(happened func() bool) bool {
+	if s.topic.Refresh(); happened() {
 		return true
 	}
-	// Other stores may have applied the trim and deleted their replicas before this one learned of it.
 	ctx, cancel := context.WithTimeout(context.Background(), barrierTimeout)
 	defer cancel()
-	return s.host.BarrierOf(ctx, s.name) == nil && gone()
+	if s.host.BarrierOf(ctx, s.name) != nil {
+		return false
+	}
+	s.topic.Refresh()
+	return happened()
+}
+
+// replacementOf returns a reader of the segment that has replaced old in the current snapshot, or nil.
+func (s *Segments) replacementOf(in ident.RangeID, old *catalog.OpenSegment) *Segment {
+	cr, ok := s.info().Range(in)
+	if !ok || old.Base >= cr.End() {
+		return nil
+	}
+	// In another epoch, the offsets belong to other records: a crash has lost those of old.
+	now, ok := cr.Find(old.Base)
+	if !ok || now.ID <= old.ID || now.Epoch != old.Epoch {
+		return nil
+	}
+	return s.Segment(cr, &now)
 }

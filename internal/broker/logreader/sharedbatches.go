@@ -29,8 +29,8 @@ const (
 type sharedBatchCache struct {
 	limit int
 
-	mu     sync.Mutex
-	ranges map[rangeKey][]*sharedBatch
+	mu       sync.Mutex
+	segments map[segmentKey][]*sharedBatch
 	// order lists all cached batches in insertion order, which is also the eviction order.
 	order []*sharedBatch
 	bytes int
@@ -40,19 +40,20 @@ type sharedBatchCache struct {
 	expiring bool
 }
 
-type rangeKey struct {
+// segmentKey names the segment of a cached batch, so that the readers of a replacement never get the records that it has removed.
+type segmentKey struct {
 	topic ident.TopicID
-	id    ident.RangeID
+	id    ident.SegmentID
 }
 
 type offsetKey struct {
-	in rangeKey
+	in segmentKey
 	at ident.Offset
 }
 
 // sharedBatch is a cached batch. Unpacked is nil unless the batch holds user records or redriven ones.
 type sharedBatch struct {
-	in     rangeKey
+	in     segmentKey
 	header batch.Header
 	*batch.Unpacked
 	used bool
@@ -67,7 +68,7 @@ func (p *sharedBatch) size() int {
 
 // getOrLoad returns the batch that contains an offset, or nil at the end of the range. On a miss it waits for a
 // concurrent load of the same offset, or calls read, which returns that batch and the following ones.
-func (p *sharedBatchCache) getOrLoad(in rangeKey, at ident.Offset, read func() ([]*sharedBatch, error)) (*sharedBatch, error) {
+func (p *sharedBatchCache) getOrLoad(in segmentKey, at ident.Offset, read func() ([]*sharedBatch, error)) (*sharedBatch, error) {
 	place := offsetKey{in, at}
 	found, others := p.lookup(place)
 	if others != nil {
@@ -100,7 +101,7 @@ func (p *sharedBatchCache) getOrLoad(in rangeKey, at ident.Offset, read func() (
 func (p *sharedBatchCache) lookup(at offsetKey) (found *sharedBatch, others <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	list := p.ranges[at.in]
+	list := p.segments[at.in]
 	i := sort.Search(len(list), func(i int) bool { return list[i].header.End() > at.at })
 	if i < len(list) && list[i].header.Base <= at.at {
 		list[i].used = true
@@ -118,15 +119,15 @@ func (p *sharedBatchCache) lookup(at offsetKey) (found *sharedBatch, others <-ch
 
 // insert adds a batch and evicts the oldest ones if the cache is over its limit. The caller must hold p.mu.
 func (p *sharedBatchCache) insert(b *sharedBatch) {
-	list := p.ranges[b.in]
+	list := p.segments[b.in]
 	i := sort.Search(len(list), func(i int) bool { return list[i].header.End() > b.header.Base })
 	if i < len(list) && list[i].header.Base < b.header.End() {
 		return // already added by a concurrent load
 	}
-	if p.ranges == nil {
-		p.ranges = map[rangeKey][]*sharedBatch{}
+	if p.segments == nil {
+		p.segments = map[segmentKey][]*sharedBatch{}
 	}
-	p.ranges[b.in] = slices.Insert(list, i, b)
+	p.segments[b.in] = slices.Insert(list, i, b)
 	p.order = append(p.order, b)
 	p.bytes += b.size()
 	n := 0
@@ -141,12 +142,12 @@ func (p *sharedBatchCache) insert(b *sharedBatch) {
 	}
 }
 
-// remove removes a batch from p.ranges. The caller must hold p.mu and remove the batch from p.order.
+// remove removes a batch from p.segments. The caller must hold p.mu and remove the batch from p.order.
 func (p *sharedBatchCache) remove(b *sharedBatch) {
-	list := p.ranges[b.in]
+	list := p.segments[b.in]
 	i := sort.Search(len(list), func(i int) bool { return list[i].header.Base >= b.header.Base })
-	if p.ranges[b.in] = slices.Delete(list, i, i+1); len(list) == 1 {
-		delete(p.ranges, b.in)
+	if p.segments[b.in] = slices.Delete(list, i, i+1); len(list) == 1 {
+		delete(p.segments, b.in)
 	}
 	p.bytes -= b.size()
 }
@@ -177,7 +178,9 @@ func (l *Log) canShareRead(s *readResult, p *rangePart) bool {
 // readShared is the variant of readNext that uses the shared cache.
 func (l *Log) readShared(s *readResult, p *rangePart, b readLimits) (some, done bool, err error) {
 	at := s.place(p).Offset
-	next, err := l.cache.shared.getOrLoad(rangeKey{l.id, p.cr.ID}, at, func() ([]*sharedBatch, error) { return l.unpack(p.cr, at) })
+	open, _ := p.cr.Find(at)
+	in, limit := segmentKey{l.id, open.ID}, s.adapt(storage.Limit{Bytes: filterReadBytes})
+	next, err := l.cache.shared.getOrLoad(in, at, func() ([]*sharedBatch, error) { return l.unpack(p.cr, in, at, limit) })
 	if next == nil || err != nil {
 		return false, false, err
 	}
@@ -191,14 +194,14 @@ func (l *Log) readShared(s *readResult, p *rangePart, b readLimits) (some, done 
 		})
 		s.addPicked(p, picked)
 	}
-	s.scanned += int(h.RawSize)
-	s.shared += int(h.RawSize)
+	size := int(cmp.Or(h.RawSize, h.Size)) // a hole has no payload
+	s.scanned, s.shared = s.scanned+size, s.shared+size
 	return true, s.advance(h, p, skip, passed, n, b), nil
 }
 
 // unpack reads and unpacks batches of a range for the shared cache, starting at the given offset.
-func (l *Log) unpack(cr *catalog.Range, at ident.Offset) ([]*sharedBatch, error) {
-	batches, err := l.segments.ReadRange(cr, at, storage.Limit{Bytes: filterReadBytes})
+func (l *Log) unpack(cr *catalog.Range, in segmentKey, at ident.Offset, limit storage.Limit) ([]*sharedBatch, error) {
+	batches, err := l.segments.ReadRange(cr, at, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -210,8 +213,8 @@ func (l *Log) unpack(cr *catalog.Range, at ident.Offset) ([]*sharedBatch, error)
 		if err != nil {
 			return nil, err
 		}
-		b := &sharedBatch{in: rangeKey{l.id, cr.ID}, header: h}
-		if l.inStream(&h) {
+		b := &sharedBatch{in: in, header: h}
+		if l.inStream(&h) && !h.Empty() {
 			b.Unpacked, err = batch.Unpack(raw, func(v *batch.View) ident.Position { return cursors.Position(cr.KeyRange, v.Key, v.Offset) })
 			if err != nil {
 				return nil, err

@@ -86,7 +86,7 @@ func TestSharedCacheWaitsForLoadInFlight(t *testing.T) {
 			release, loads := make(chan struct{}), 0
 			get := func(load func() ([]*sharedBatch, error)) *pending {
 				return startRead(func() (Delivery, error) {
-					b, err := cache.getOrLoad(rangeKey{}, ident.Offset(0), load)
+					b, err := cache.getOrLoad(segmentKey{}, ident.Offset(0), load)
 					if err == nil && b != loaded[0] {
 						t.Errorf("got batch %+v, want the loaded one", b)
 					}

@@ -171,6 +171,7 @@ func (s *Subscription) backlog() uint64 { return s.l.countUnread(s.at) }
 // has more, the delivery is empty and more is true.
 func (s *Subscription) push(ctx context.Context, room readLimits) (d Delivery, more bool, err error) {
 	began := time.Now()
+	s.l.topic.Refresh() // a replacement may have removed records that a cache still holds
 	s.applyOverflowPolicy()
 	if s.dropped != nil {
 		if s.dropped.after > 0 {
@@ -233,7 +234,6 @@ func (s *Subscription) applyOverflowPolicy() {
 		return
 	}
 	s.stalled = false
-	s.l.topic.Refresh()
 	if s.backlog() <= s.maxBacklog {
 		return
 	}

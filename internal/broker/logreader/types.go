@@ -79,7 +79,7 @@ const MaxWait = 5 * time.Minute
 // Delivery is the result of one fetch, or one push of a subscription.
 type Delivery struct {
 	// Slices are the batches, in reading order. Their bytes are shared and
-	// must not be changed. None is in the Kafka form.
+	// must not be changed. None is thinned or in the Kafka form.
 	Slices []Slice
 	// Start is the cursor before the first record and after Gap; Cursor is
 	// the one after the last. Start is set when there are slices or a gap.

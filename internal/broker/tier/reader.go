@@ -140,7 +140,7 @@ func (r *objectReader) NextUserRecord(from ident.Offset) (logreader.TimedOffset,
 			}
 			for _, raw := range list {
 				h := headerOf(raw)
-				if h.Kind == batch.Data {
+				if h.Kind == batch.Data && !h.Empty() {
 					return logreader.TimedOffset{Offset: at, Time: h.AppendTime}, nil
 				}
 				at = h.End()
@@ -164,6 +164,9 @@ func (r *objectReader) explain(err error) error {
 		if err := r.t.ConfirmBucket(ctx); err != nil {
 			return status.NewReason(status.ReasonBucketUnavailable, "cannot read segment %v from the bucket: %v", id, err)
 		}
+		if err := r.confirmListed(ctx); err != nil {
+			return err
+		}
 		return r.reportDamage(fmt.Sprintf("segment %v: object %s is missing", id, url))
 	case errors.Is(err, segobject.ErrCorrupt):
 		return r.reportDamage(fmt.Sprintf("segment %v: %s: %v", id, url, err))
@@ -171,6 +174,22 @@ func (r *objectReader) explain(err error) error {
 		return status.New(status.DataNewer, "segment %v: %s: %v", id, url, err)
 	}
 	return status.NewReason(status.ReasonBucketUnavailable, "cannot read segment %v from the bucket: %v", id, err)
+}
+
+// confirmListed returns unavailable unless the current catalog still has the segment. Another node may delete the object of a
+// replaced or trimmed segment before this node learns of that change.
+func (r *objectReader) confirmListed(ctx context.Context) error {
+	if info := r.t.lookup(r.segment.Topic); info != nil {
+		if err := r.t.control.BarrierOf(ctx, info.Name); err != nil {
+			return status.New(status.Unavailable, "cannot check whether segment %v still exists: %v", r.segment.ID, err)
+		}
+	}
+	if info := r.t.lookup(r.segment.Topic); info != nil {
+		if cr, ok := info.Range(r.segment.Range); ok && cr.Segment(r.segment.ID) != nil {
+			return nil
+		}
+	}
+	return status.New(status.Unavailable, "segment %v was replaced or deleted during the read", r.segment.ID)
 }
 
 // position is an offset in an object.

@@ -158,7 +158,7 @@ func (r *Reader) Skip(n int) {
 		r.expand(false)
 	}
 	if r.header.Thinned {
-		r.skipOffsets(n)
+		r.skipThinned(max(r.skippedTo, r.next) + ident.Offset(max(n, 0)))
 		return
 	}
 	for ; n > 0 && r.left > 0; n-- {
@@ -175,19 +175,30 @@ func (r *Reader) Skip(n int) {
 	}
 }
 
-func (r *Reader) skipOffsets(n int) {
-	r.skippedTo = max(r.skippedTo, r.next) + ident.Offset(max(n, 0))
-	for r.left > 0 && r.next < r.skippedTo {
+// SkipTo skips the records of a stored batch that precede an offset, and reports whether the next record has that offset. If
+// not, Err distinguishes a corrupt batch from a removed record, and later records can still be read.
+func (r *Reader) SkipTo(at ident.Offset) bool {
+	if r.expand(false); r.header.Thinned {
+		return r.skipThinned(at)
+	}
+	r.Skip(int(at - min(at, r.next)))
+	return r.left > 0 && r.next == at
+}
+
+func (r *Reader) skipThinned(to ident.Offset) (found bool) {
+	for r.skippedTo = max(r.skippedTo, to); r.left > 0; {
 		data, next, seq, view := r.data, r.next, r.seq, r.view.Offset
 		if body, ok := r.body(); !ok || !r.parsePrefix(body) {
 			r.fail("is malformed")
-		} else if r.view.Offset >= r.skippedTo {
+		} else if r.view.Offset >= to {
+			found = r.view.Offset == to
 			r.data, r.next, r.seq, r.view.Offset = data, next, seq, view
-			return
+			break
 		} else if r.left--; r.left == 0 && len(r.data) > 0 {
 			r.fail("is followed by trailing bytes")
 		}
 	}
+	return found
 }
 
 // body consumes the next length-prefixed record.

@@ -9,11 +9,11 @@ import (
 	"github.com/quirelog/quire/internal/format/kafkarecords"
 )
 
-// Slice is a stored data batch, of which a Kafka consumer wants the records from the index Skip on.
+// Slice is a stored data batch, of which a Kafka consumer wants the records after the first Skip offsets.
 type Slice struct {
 	Batch []byte
 	Skip  int
-	// Offset is the Kafka offset of the record at Skip.
+	// Offset is the Kafka offset at Skip, which in a thinned batch may have no record.
 	Offset int64
 	// Trimmed is set if the first record has been trimmed. The records before Skip must then not leave the broker.
 	Trimmed bool
@@ -25,6 +25,7 @@ type Slice struct {
 // records before Skip.
 func (s *Slice) stored(h *batch.Header) (section batch.KafkaSection, ok bool) {
 	section, ok = batch.KafkaSectionOf(s.Batch, h)
+	ok = ok && section.LastDelta >= s.Skip // sarama skips an offset after a batch that has nothing new
 	return section, ok && !s.Trimmed && s.canRead(section.Codec)
 }
 
@@ -32,7 +33,18 @@ func (s *Slice) canRead(c kafkarecords.Codec) bool { return c != kafkarecords.Zs
 
 // Size returns the number of bytes that Append yields for the slice, whose batch has the header h. It is exact unless the records
 // must be decompressed to be sent. It is then an estimate of their uncompressed size, which is also the memory that they take.
+// For a thinned batch it includes room for AppendMarker.
 func (s *Slice) Size(h *batch.Header) int {
+	switch {
+	case h.Empty():
+		return markerBytes
+	case h.Thinned:
+		return markerBytes + s.recordsSize(h)
+	}
+	return s.recordsSize(h)
+}
+
+func (s *Slice) recordsSize(h *batch.Header) int {
 	if section, ok := s.stored(h); ok {
 		return headerBytes + len(section.Data)
 	}
@@ -46,7 +58,8 @@ func (s *Slice) Size(h *batch.Header) int {
 }
 
 // Append encodes the slice as one Kafka batch, which consists of what it appends to dst, followed by stored. That is a part of
-// s.Batch, or nil. If the batch cannot be decoded, Append returns dst unchanged, with an error.
+// s.Batch, or nil. If the batch cannot be decoded, Append returns dst unchanged, with an error. The Kafka batch ends at its last
+// record, and there is none if all records of the slice have been removed.
 //
 // A batch in the Kafka form keeps its codec, and the records of any other are sent uncompressed, with one exception. Kafka's
 // size limits apply to compressed batches, so a consumer may be unable to read the uncompressed form of a batch that a Kafka

@@ -138,6 +138,9 @@ func fillFetched(k *call, out *kmsg.FetchResponseTopicPartition, partition int32
 			r.chunks, start = append(r.chunks, (*k.buffer)[start:], stored), len(*k.buffer)
 		}
 	}
+	if n := len(res.Slices); n > 0 && err == nil {
+		*k.buffer = res.Slices[n-1].AppendMarker(*k.buffer)
+	}
 	if start < len(*k.buffer) {
 		r.chunks = append(r.chunks, (*k.buffer)[start:])
 	}
