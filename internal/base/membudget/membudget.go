@@ -60,6 +60,8 @@ type Shares struct {
 	SharedReads, ReadAhead int64
 	// History limits the samples from the last hour of the groups and queues. It comes out of Values.
 	History int64
+	// Compaction limits the keys of one pass over a compacted partition. It also comes out of Values.
+	Compaction int64
 	// BucketReads limits the cache of objects read from the bucket, and BucketUploads the buffers of uploads. See
 	// WithBucket.
 	BucketReads, BucketUploads int64
@@ -119,7 +121,10 @@ func divide(total int64, servers Servers) Shares {
 		PeerQueue:       part(8, 16*mib, 64*mib),
 	}
 	s.History = min(total/256, 8*mib)
-	s.Values -= s.History
+	if s.Compaction = part(1, 0, 256*mib); servers.Kafka {
+		s.Compaction = part(4, 0, 256*mib)
+	}
+	s.Values -= s.History + s.Compaction
 	if servers.HTTP {
 		s.HTTP = share(8, 24*mib, 512*mib)
 	}
@@ -196,6 +201,7 @@ func (s Shares) List() (list []Share) {
 		{"shared_reads", s.SharedReads},
 		{"read_ahead", s.ReadAhead},
 		{"history", s.History},
+		{"compaction", s.Compaction},
 		{"bucket_reads", s.BucketReads},
 		{"bucket_uploads", s.BucketUploads},
 		{"connections", s.Connections},

@@ -35,6 +35,7 @@ func (b *Broker) start() {
 func (b *Broker) startJobs() {
 	b.spawn(b.Vnodes.Run)
 	b.spawn(b.balancer.Run)
+	b.spawn(b.rewriter.Run)
 	b.spawn(func(ctx context.Context) {
 		b.Topics.SummarizeTimes(ctx, func() func(context.Context) { return repair.Pacer(b.store) })
 	})

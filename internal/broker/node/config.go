@@ -13,6 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/coordinator"
 	"github.com/quirelog/quire/internal/broker/health"
 	"github.com/quirelog/quire/internal/broker/membership"
+	"github.com/quirelog/quire/internal/broker/rewrite"
 	"github.com/quirelog/quire/internal/broker/roster"
 	"github.com/quirelog/quire/internal/broker/tenants"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -87,6 +88,8 @@ type Config struct {
 	// CompactRate fixes the read rate of compaction, in bytes per second. By default the rate starts at 32 MiB/s, which
 	// barely affects the latency of writes, and rises with the backlog.
 	CompactRate int64
+	// Rewrite limits the compaction of partitions and the erasure of keys. Only tests set it.
+	Rewrite rewrite.Limits
 	// ScrubInterval is the pause between two scrubs, which verify all stored data. A negative value disables
 	// scrubbing. Default 24 h.
 	ScrubInterval time.Duration

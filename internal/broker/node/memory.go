@@ -56,6 +56,7 @@ func (b *Broker) reportBudget() {
 	b.ReportMemory("read_ahead", b.Coordinator.ReadAheadBytes)
 	b.ReportMemory("history", b.Coordinator.HistoryBytes)
 	b.ReportMemory("kafka_groups", b.Coordinator.KafkaGroupBytes)
+	b.ReportMemory("compaction", b.rewriter.Memory)
 	b.ReportMemory("tail", b.store.TailBytes)
 	b.ReportMemory("positions", b.Topics.ReadCache().PositionBytes)
 	b.ReportMemory("shared_reads", b.Topics.ReadCache().SharedBytes)

@@ -36,6 +36,7 @@ import (
 	"github.com/quirelog/quire/internal/broker/metrics"
 	"github.com/quirelog/quire/internal/broker/redisstreams"
 	"github.com/quirelog/quire/internal/broker/repair"
+	"github.com/quirelog/quire/internal/broker/rewrite"
 	"github.com/quirelog/quire/internal/broker/roster"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/tenants"
@@ -103,6 +104,7 @@ type Broker struct {
 	accessChanged tasks.Notifier
 	// repairer restores missing and damaged segments. It is nil on a single-node broker.
 	repairer *repair.Repairer
+	rewriter *rewrite.Rewriter
 	// tier is nil unless the broker has a bucket.
 	tier *tier.Tier
 

@@ -70,6 +70,7 @@ func Open(cfg Config) (*Broker, error) {
 		b.control.Close()
 		return nil, errors.Join(err, b.cluster.Close(), store.Close())
 	}
+	b.rewriter = b.newRewriter()
 	if err := b.assemble(); err != nil {
 		b.replicas.Close()
 		b.control.Close()

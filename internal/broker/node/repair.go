@@ -1,12 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/repair"
+	"github.com/quirelog/quire/internal/broker/rewrite"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/network/peer/peerpb"
 )
@@ -40,5 +42,16 @@ func (b *Broker) newRepairer() *repair.Repairer {
 		}
 		return &peerpb.Done{}, r.EncodeMissing(), nil
 	})
+	rpc.CopyReplacement.Handle(b.rpc, r.CopyReplacement)
 	return r
+}
+
+// newRewriter returns the background job that compacts partitions and removes erased keys from logs.
+func (b *Broker) newRewriter() *rewrite.Rewriter {
+	limits := b.cfg.Rewrite
+	limits.MapBytes = cmp.Or(limits.MapBytes, b.cfg.Memory.Compaction)
+	return rewrite.New(rewrite.Config{
+		Limits: limits, Self: b.owner.Store, Store: b.store, Control: b.control, Topics: b.Topics, Members: b.members, Clock: b.clock,
+		RPC: b.rpc, Interval: b.cfg.MaintenanceInterval, Log: b.log, Registry: b.cfg.Registry,
+	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/storage"
@@ -21,10 +22,22 @@ var errDiffers = errors.New("the other replicas of the segment do not have the e
 // errNotServed means that the topic has been deleted, or is too new to be served here.
 var errNotServed = errors.New("this node is not currently serving the topic")
 
+var errCopying = errors.New("the segment is already being copied")
+
+// errPaused means that a copy's context has ended. The next attempt continues it.
+var errPaused = errors.New("the copy of the segment was interrupted")
+
 // copySegment completes the local replica of a segment from other nodes and seals it. A sealed local replica
 // that is damaged or truncated is replaced, but only after the other replicas have been verified.
 func (r *Repairer) copySegment(ctx context.Context, x *copyJob) error {
 	g := x.seg
+	if _, busy := r.copying.LoadOrStore(g.ID, true); busy {
+		return errCopying
+	}
+	defer r.copying.Delete(g.ID)
+	if r.hasWhole(g) {
+		return nil
+	}
 	if x.log = r.cfg.Stream(x.topic.ID); x.log == nil {
 		return errNotServed
 	}
@@ -41,12 +54,7 @@ func (r *Repairer) copySegment(ctx context.Context, x *copyJob) error {
 	}
 	if !ok {
 		var err error
-		if seg, err = r.cfg.Store.Create(storage.Meta{
-			ID: g.ID, Range: x.in.ID, Epoch: g.Epoch, Base: g.Base, UserBefore: g.UserBefore, Chain: g.Chain,
-			// Sealing makes the copy durable. A crash before then loses only the unsynced part, and the copy
-			// resumes from there.
-			Durability: storage.Durability{Weak: true, Interval: syncEvery},
-		}); err != nil {
+		if seg, err = CreateReplica(r.cfg.Store, x.in.ID, &g.OpenSegment); err != nil {
 			return err
 		}
 	}
@@ -73,6 +81,15 @@ func (r *Repairer) copySegment(ctx context.Context, x *copyJob) error {
 	return err
 }
 
+// CreateReplica creates a local segment that is filled in the background. Sealing makes it durable. A crash before then loses only the
+// unsynced part.
+func CreateReplica(store *storage.Store, in ident.RangeID, g *catalog.OpenSegment) (*storage.Segment, error) {
+	return store.Create(storage.Meta{
+		ID: g.ID, Range: in, Epoch: g.Epoch, Base: g.Base, UserBefore: g.UserBefore, Chain: g.Chain,
+		Durability: storage.Durability{Weak: true, Interval: syncEvery},
+	})
+}
+
 // syncEvery is the sync interval during a copy. It limits the size of each sync, which delays other writers.
 const syncEvery = 200 * time.Millisecond
 
@@ -96,14 +113,14 @@ func (r *Repairer) copyFrom(ctx context.Context, x *copyJob, seg *storage.Segmen
 			select {
 			case pieces <- piece:
 			case <-ctx.Done():
-				return ctx.Err()
+				return errPaused
 			}
 		}
 		return nil
 	})
 	pace := newPace(r.cfg.Store)
 	for piece := range pieces {
-		err := appendAll(seg, piece)
+		err := AppendAll(seg, piece)
 		if err == nil && !pace.shared {
 			// Flush to disk early, but only while no producers are writing, because it would delay them.
 			err = seg.Writeback()
@@ -149,7 +166,7 @@ func (r *Repairer) wants(x *copyJob) (wanted bool) {
 	r.cfg.Control.View(func(s *catalog.Catalog) {
 		if t, ok := s.Topic(x.topic.ID); ok {
 			if cr, ok := t.Range(x.in.ID); ok {
-				g := cr.Segment(x.seg.ID)
+				g := cr.Stored(x.seg.ID)
 				wanted = g != nil && g.On(r.cfg.Self)
 			}
 		}
@@ -157,8 +174,8 @@ func (r *Repairer) wants(x *copyJob) (wanted bool) {
 	return wanted
 }
 
-// appendAll appends the batches and waits until they are written. The segment takes ownership of them.
-func appendAll(seg *storage.Segment, list [][]byte) error {
+// AppendAll appends the batches and waits until they are written. The segment takes ownership of them.
+func AppendAll(seg *storage.Segment, list [][]byte) error {
 	answers := make(chan error, len(list))
 	handed := 0
 	var err error

@@ -57,6 +57,8 @@ type Members interface {
 // goroutine may call Run.
 type Repairer struct {
 	cfg Config
+	// copying holds the IDs of the segments that are being copied.
+	copying sync.Map
 
 	mu sync.Mutex
 	// missing holds, for each segment that this store lacks, when to try copying it next.

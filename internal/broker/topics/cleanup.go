@@ -14,7 +14,7 @@ import (
 const releaseInterval = time.Minute
 
 // releaseEnded frees the state of the ranges that were split or merged between two snapshots of the topic, and of the
-// segments that were trimmed. The children must have inherited from their parents.
+// segments that were trimmed or replaced. The children must have inherited from their parents.
 func (t *Topic) releaseEnded(before, next *topicState) {
 	for _, r := range before.activeRanges {
 		if cr, ok := next.Info.Range(r.id); !ok || cr.Sealed() {
@@ -28,8 +28,11 @@ func (t *Topic) releaseEnded(before, next *topicState) {
 			t.b.releaseRange(old) // it is sealed and fully trimmed
 			continue
 		}
-		for i := 0; i < len(old.Segments) && old.Segments[i].End <= cr.Start; i++ {
-			t.b.maps.Drop(old.Segments[i].ID)
+		replaced := cr.Replacements > old.Replacements || cr.Replacing != old.Replacing
+		for i := 0; i < len(old.Segments) && (replaced || old.Segments[i].End <= cr.Start); i++ {
+			if now, _ := cr.Find(old.Segments[i].Base); now.ID != old.Segments[i].ID {
+				t.b.maps.Drop(old.Segments[i].ID)
+			}
 		}
 		if old.Open != nil && (cr.Open == nil || cr.Open.ID != old.Open.ID) && cr.Segment(old.Open.ID) == nil {
 			t.b.maps.Drop(old.Open.ID)

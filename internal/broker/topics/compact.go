@@ -92,7 +92,7 @@ func (c *rangeCompaction) compactAsPlanned(ctx context.Context) error {
 
 func (c *rangeCompaction) planWithHolds(ctx context.Context) (leader.Plan, error) {
 	r := c.r
-	holds, err := r.t.compactionHolds(ctx)
+	holds, err := r.t.CompactionHolds(ctx)
 	if err != nil {
 		return leader.Plan{}, err
 	}
@@ -161,7 +161,7 @@ func (c *rangeCompaction) runJob(work func(context.Context) error) {
 // copies nothing.
 func (c *rangeCompaction) compactThrough(ctx context.Context, end keyindex.Place) error {
 	r := c.r
-	holds, err := r.t.compactionHolds(ctx)
+	holds, err := r.t.CompactionHolds(ctx)
 	if err != nil {
 		return err
 	}

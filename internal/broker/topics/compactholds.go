@@ -25,8 +25,8 @@ const rescueTimeout = 30 * time.Second
 // finished, so that the queues can still deliver them after a trim.
 type RescueFunc func(ctx context.Context, topic ident.TopicID, before keyindex.Place) error
 
-// compactionHolds returns the offsets from which retention-hold-bytes keeps the log for groups and queues.
-func (t *Topic) compactionHolds(ctx context.Context) (leader.Holds, error) {
+// CompactionHolds returns the offsets from which retention-hold-bytes keeps the log for groups and queues.
+func (t *Topic) CompactionHolds(ctx context.Context) (leader.Holds, error) {
 	if t.Info().Settings.RetentionHoldBytes == 0 {
 		return nil, nil
 	}

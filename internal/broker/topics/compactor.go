@@ -61,7 +61,7 @@ func (c *compactor) step() (bool, error) {
 
 // trim deletes compacted segments, unless a reader that was created or reset during the compaction holds them.
 func (c *compactor) trim(next *leader.Step) error {
-	holds, err := c.r.t.compactionHolds(c.ctx)
+	holds, err := c.r.t.CompactionHolds(c.ctx)
 	if err != nil {
 		return err
 	}

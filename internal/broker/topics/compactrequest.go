@@ -30,7 +30,7 @@ func (c *rangeCompaction) trimRange(ctx context.Context, id ident.RangeID, to id
 	if err != nil {
 		return false, err
 	}
-	if leader.SegmentsBefore(cr, to) == 0 || !c.rescueOpenJobs(ctx, keyindex.Place{Range: id, Offset: to}) {
+	if cr.SegmentsBefore(to) == 0 || !c.rescueOpenJobs(ctx, keyindex.Place{Range: id, Offset: to}) {
 		return false, nil
 	}
 	return c.r.t.retention.trimSegments(ctx, info, cr, to)
@@ -123,6 +123,9 @@ func (a *Admin) CompactTopic(ctx context.Context, name string) error {
 	t, err := a.b.Lookup(name)
 	if err != nil {
 		return err
+	}
+	if t.Info().Settings.Compact {
+		return status.New(status.WrongTopicType, "the partitions of topic %q are compacted as its settings say: lower compact-within to compact them sooner", name)
 	}
 	if typ := t.Info().Type; !typ.Compacts() {
 		return status.New(status.WrongTopicType,

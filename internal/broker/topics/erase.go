@@ -176,7 +176,7 @@ func (e *rangeErasure) wake(ctx context.Context) error {
 
 func (e *rangeErasure) plan(ctx context.Context, cutoff ident.Timestamp) (leader.ErasurePlan, error) {
 	r := e.r
-	holds, err := r.t.compactionHolds(ctx)
+	holds, err := r.t.CompactionHolds(ctx)
 	if err != nil {
 		return leader.ErasurePlan{}, err
 	}

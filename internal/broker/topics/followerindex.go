@@ -74,6 +74,7 @@ func (s *followerIndex) catchUp() (done bool) {
 		s.unlock()
 		return true
 	}
+	s.DropIfErased(r.t.Info(), r.id)
 	// A log may be much longer than a compacted topic, so its followers keep an index only once a stale read has built one.
 	if !s.Known() && !r.t.Info().Type.Compacts() {
 		s.unlock()

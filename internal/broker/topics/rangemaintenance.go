@@ -32,6 +32,7 @@ func (m *rangeMaintenance) run(t *catalog.Topic, now ident.Timestamp, clockOK bo
 	busy := clockOK && m.rollByAge(part, t.Settings, now)
 	busy = t.Type.Compacts() && r.compaction.maintain(t) || busy
 	busy = r.memory.purgeKeys() || busy
+	busy = r.leader.ForgetErasedKeys() || busy
 	busy = r.leader.KeepTime() || busy
 	if r.placement.rolledRecently(part) {
 		return // not idle, so that its placement is checked again later
@@ -92,7 +93,7 @@ func (m *rangeMaintenance) openSegmentExpiry(s catalog.Settings) ident.Timestamp
 		return never
 	}
 	last := r.t.ages.date(segmentEnd{cr.Open.ID, tail.Base}, tail.LastTime)
-	rollAt := expiry(min(info.FirstTime, last), leader.RollAge(&s))
+	rollAt := expiry(min(info.FirstTime, last), s.RollAge(info.BatchBytes()))
 	if s.RetentionAge == 0 {
 		return rollAt
 	}

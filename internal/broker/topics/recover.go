@@ -54,11 +54,11 @@ func (r *Range) recoverLatestState(charges *recoveryCharges) (leader.RecoveredSt
 	}
 }
 
-// trimmedBetween reports whether any range of a topic lost its oldest segments between two catalog entries.
+// trimmedBetween reports whether any range of a topic lost segments to a trim or a replacement between two catalog entries.
 func trimmedBetween(before, after *catalog.Topic) bool {
 	return slices.ContainsFunc(before.Ranges, func(old *catalog.Range) bool {
 		now, ok := after.Range(old.ID)
-		return !ok || now.Start > old.Start
+		return !ok || now.Start > old.Start || now.Replacements > old.Replacements || now.Replacing != old.Replacing
 	})
 }
 

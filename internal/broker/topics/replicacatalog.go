@@ -110,7 +110,8 @@ func durabilityOf(s catalog.Settings) storage.Durability {
 	return storage.Durability{Weak: s.Fsync != catalog.FsyncAlways, Interval: interval}
 }
 
-// onSettingsChanged makes the leader check whether the open segment still has the topic's fsync policy.
+// onSettingsChanged makes the leader check whether the open segment still has the topic's fsync policy, and whether
+// keys have been erased.
 func (r *Range) onSettingsChanged() {
 	if r.localReplica.Load() == nil {
 		return
@@ -118,6 +119,7 @@ func (r *Range) onSettingsChanged() {
 	part := r.lock()
 	defer part.FlushAndUnlock()
 	r.leader.CheckDurability()
+	r.leader.ForgetErasedKeys()
 }
 
 // refreshLater refreshes the topic in another goroutine. Unlike Refresh, it may be called with a range lock

@@ -59,7 +59,7 @@ func (rt *retention) expired(info *catalog.Topic, now ident.Timestamp, clockOK b
 	return planner.Expired(info, rt.limits(info), t.rangeBytes, func(from []catalog.SealedSegment) bool {
 		s := &info.Settings
 		return clockOK && (now.Sub(t.ages.written(&from[0])) > s.RetentionAge ||
-			timeofday.IsAhead(from[0].LastTime, now) && planner.Outlived(from, s.RetentionAge, leader.RollAge(s)))
+			timeofday.IsAhead(from[0].LastTime, now) && planner.Outlived(from, s.RetentionAge, s.RollAge(from[0].Bytes)))
 	})
 }
 
@@ -180,7 +180,7 @@ func (rt *retention) leaderHasSnapshot(cr *catalog.Range) (has bool) {
 // trimSegments removes the sealed segments of cr that end at or before the given offset, and reports whether it
 // removed any.
 func (rt *retention) trimSegments(ctx context.Context, info *catalog.Topic, cr *catalog.Range, to ident.Offset) (bool, error) {
-	n := leader.SegmentsBefore(cr, to)
+	n := cr.SegmentsBefore(to)
 	if n == 0 || n == len(cr.Segments) && !rt.producerStateSurvivesTrim(info, cr) {
 		return false, nil // nothing can be trimmed yet, but a later attempt may succeed
 	}

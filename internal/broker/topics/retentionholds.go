@@ -33,16 +33,16 @@ func (rt *retention) applyHolds(info *catalog.Topic, gone, over []planner.Expiry
 	}
 	var list []planner.Expiry
 	for _, x := range gone {
-		first, some := needed[x.Range]
-		through := must[x.Range]
 		cr, _ := info.Range(x.Range)
-		for i := range cr.Segments {
-			if g := &cr.Segments[i]; g.ID <= x.Through && (!some || g.End <= first) {
-				through = max(through, g.ID)
+		end := cr.Segment(x.Through).End
+		if first, some := needed[x.Range]; some {
+			if forced := cr.Segment(must[x.Range]); forced != nil {
+				first = max(first, forced.End)
 			}
+			end = min(end, first)
 		}
-		if through > 0 {
-			list = append(list, planner.Expiry{Range: x.Range, Through: min(through, x.Through)})
+		if n := cr.SegmentsBefore(end); n > 0 {
+			list = append(list, planner.Expiry{Range: x.Range, Through: cr.Segments[n-1].ID})
 		}
 	}
 	return list, nil

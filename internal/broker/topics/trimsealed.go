@@ -79,7 +79,7 @@ func (rt *retention) freeSealed(cut *catalog.Topic, before keyindex.Version) (fr
 	var gone, over []planner.Expiry
 	for _, cr := range info.Ranges {
 		if then, ok := cut.Range(cr.ID); ok {
-			n := leader.SegmentsBefore(cr, then.End())
+			n := cr.SegmentsBefore(then.End())
 			for ; n > 0 && before != (keyindex.Version{}); n-- {
 				if last := &cr.Segments[n-1]; before.Compare(keyindex.Version{Epoch: last.Epoch, Offset: last.End}) >= 0 {
 					break

@@ -24,6 +24,18 @@ func (g *SealedSegment) NextChain() uint64 {
 	return g.Digest
 }
 
+// ReadableEnd returns the offset from which the catalog knows the segment's records to be lost, or its End.
+func (g *SealedSegment) ReadableEnd() ident.Offset {
+	end := g.End
+	if g.Replacement != nil {
+		end -= ident.Offset(g.Replacement.Lost)
+	}
+	if g.Object.Committed() {
+		end = min(end, g.End-ident.Offset(g.Object.Lost.Records))
+	}
+	return end
+}
+
 // ReplaceAttempt is a segment that is being written to replace the sealed segments from its Base up to End. Its first replica writes it.
 // No reader sees it. It is immutable.
 type ReplaceAttempt struct {

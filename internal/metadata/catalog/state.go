@@ -137,14 +137,24 @@ func (s *State) RetiredOn(store ident.StoreID) []Retired {
 }
 
 // RetiredOf returns the replicas of a topic's segments that await deletion, sorted by segment.
-func (s *State) RetiredOf(topic ident.TopicID) (list []Retired) {
-	for r, of := range s.retired {
-		if of == topic {
-			list = append(list, Retired{r.segment, topic, r.store})
-		}
-	}
+func (s *State) RetiredOf(topic ident.TopicID) []Retired {
+	list, _ := s.SomeRetiredOf(topic, MaxRetired)
 	slices.SortFunc(list, compareRetired)
 	return list
+}
+
+// SomeRetiredOf returns up to limit of those replicas in no particular order, and reports whether they are all.
+func (s *State) SomeRetiredOf(topic ident.TopicID, limit int) (list []Retired, all bool) {
+	for r, of := range s.retired {
+		if of != topic {
+			continue
+		}
+		if len(list) == limit {
+			return list, false
+		}
+		list = append(list, Retired{r.segment, topic, r.store})
+	}
+	return list, true
 }
 
 // IsRetired reports whether a replica still awaits deletion.

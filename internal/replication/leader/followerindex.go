@@ -28,6 +28,13 @@ var errTrimmed = errors.New("records were trimmed from the log before the follow
 // Drop discards the index. Call it when this store no longer replicates the range.
 func (f *Follower) Drop() { f.keys = nil }
 
+// DropIfErased discards the index if segments have been replaced since it was built.
+func (f *Follower) DropIfErased(t *catalog.Topic, id ident.RangeID) {
+	if f.keys != nil && erasureMarkOf(t, id).replacement > f.keys.erasures.replacement {
+		f.keys = nil
+	}
+}
+
 // Known reports whether the follower has an index.
 func (f *Follower) Known() bool { return f.keys != nil }
 
@@ -48,17 +55,17 @@ func (f *Follower) Behind(cr *catalog.Range, end ident.Offset) bool {
 // at the same point, or rebuilds the index if it cannot.
 func (f *Follower) Follow(x *Recovery, end ident.Offset, maps SegmentMaps) (err error) {
 	cr := x.Range
-	if f.keys == nil {
+	if f.DropIfErased(x.Topic, cr.ID); f.keys == nil {
 		if f.keys, err = x.Keys(maps); err != nil {
 			return err
 		}
 		f.in, f.at, f.completeAt, f.tidiedAt = 0, 0, nil, nil
 		if n := len(cr.Segments); n > 0 {
-			f.in, f.at = cr.Segments[n-1].ID, cr.Segments[n-1].End
+			f.in, f.at = cr.Open.ID-1, cr.Segments[n-1].End
 		}
 	}
 	for _, g := range cr.All() {
-		if g.ID < f.in {
+		if g.ID < f.in || cr.Replaced(g.Base) {
 			continue
 		}
 		to := end
@@ -125,7 +132,7 @@ func (f *Follower) Keys(t *catalog.Topic, id ident.RangeID) *KeyIndex {
 // index up to date, and returns reused as true. Otherwise it replays the whole log.
 func (f *Follower) Promote(x *Recovery, maps SegmentMaps) (keys *KeyIndex, reused bool, err error) {
 	cr := x.Range
-	if cr.Open == nil {
+	if f.DropIfErased(x.Topic, cr.ID); cr.Open == nil {
 		f.keys = nil
 	}
 	if f.keys != nil {

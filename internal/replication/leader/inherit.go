@@ -61,10 +61,10 @@ func childKeys(parents []*KeyIndex, id ident.RangeID, keyRange keyspace.KeyRange
 	var err error
 	if len(parents) == 1 {
 		x, err = parents[0].Child(id, keyRange)
-	} else {
+	} else if parents[0].erasures == parents[1].erasures {
 		x, err = keyindex.Merge(parents[0].Index, parents[1].Index, id)
 	}
-	if err != nil {
+	if x == nil || err != nil {
 		return nil
 	}
 	return parents[0].withIndex(x)

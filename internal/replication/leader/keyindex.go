@@ -32,6 +32,7 @@ type KeyIndex struct {
 	open ident.SegmentID
 	// trimmedAs is the catalog entry whose trims RetainedKeys has last applied.
 	trimmedAs *catalog.Topic
+	erasures  erasureMark
 }
 
 // NewKeyIndex returns an empty index for a range, or nil if the topic is not read by key.
@@ -45,7 +46,7 @@ func NewKeyIndex(t *catalog.Topic, id ident.RangeID, keyRange keyspace.KeyRange)
 		return &KeyIndex{Index: c.Index, Counter: c}
 	case t.Settings.KeyIndex:
 		l := history.New(id, keyRange)
-		return &KeyIndex{Index: l.Index, Cache: cache.State(l), Log: l}
+		return &KeyIndex{Index: l.Index, Cache: cache.State(l), Log: l, erasures: erasureMarkOf(t, id)}
 	}
 	return nil
 }
@@ -54,7 +55,7 @@ func NewKeyIndex(t *catalog.Topic, id ident.RangeID, keyRange keyspace.KeyRange)
 func (x *KeyIndex) withIndex(i *keyindex.Index) *KeyIndex {
 	switch {
 	case x.Log.Index != nil:
-		return &KeyIndex{Index: i, Cache: cache.State{Index: i}, Log: history.State{Index: i}}
+		return &KeyIndex{Index: i, Cache: cache.State{Index: i}, Log: history.State{Index: i}, erasures: x.erasures}
 	case x.Counter.Index != nil:
 		return &KeyIndex{Index: i, Counter: counter.State{Index: i}}
 	}

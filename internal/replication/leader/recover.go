@@ -81,6 +81,9 @@ func (x *Recovery) producersOfParent(cr *catalog.Range, splits splitStates) (*pr
 
 func (x *Recovery) producersOf(cr *catalog.Range, splits splitStates) (*producers.State, error) {
 	for _, g := range slices.Backward(cr.All()) {
+		if cr.Replaced(g.Base) {
+			return x.newProducers(cr), nil // it was replaced after a later snapshot, and an empty state leaves none
+		}
 		state, err := x.producersIn(cr, &g)
 		if state != nil || err != nil {
 			return state, err

@@ -5,14 +5,6 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 )
 
-// SegmentsBefore returns the number of sealed segments of a range that end at or before the given offset.
-func SegmentsBefore(cr *catalog.Range, to ident.Offset) (n int) {
-	for n < len(cr.Segments) && cr.Segments[n].End <= to {
-		n++
-	}
-	return n
-}
-
 // SnapshotHolders returns the active ranges that must write a snapshot of their producer state (see
 // HasSnapshot) before the given range's last sealed segment is deleted. That segment may hold the only copy of
 // their producer state. Descendant ranges with sealed segments of their own are omitted, because those segments

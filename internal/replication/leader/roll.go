@@ -2,7 +2,6 @@ package leader
 
 import (
 	"math"
-	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -75,37 +74,20 @@ func (r *Leader) roll() {
 	r.quiesce(func() { _ = r.log.Roll() })
 }
 
-// minRollBytes is the smallest segment size that a retention limit can impose.
-const minRollBytes = 64 << 10
-
-// rollBytes returns the size at which the open segment is rolled. It is the topic's segment size, capped at a
-// quarter of the retention limit, or of a partition's share of it, so that the retained bytes stay close to that limit.
+// rollBytes returns the size at which the open segment is rolled.
 func (r *Leader) rollBytes() uint64 {
-	s := &r.cfg.Env.Topic().Settings
-	size := r.disk.limitSegment(s.SegmentBytes)
-	if s.RetentionBytes > 0 {
-		size = min(size, max(s.PerPartition(s.RetentionBytes)/4, minRollBytes))
-	}
-	return max(size, r.snapshotAllowance())
-}
-
-// RollAge returns the age at which a non-empty segment is rolled: the topic's segment age, capped at a quarter
-// of the retention age.
-func RollAge(s *catalog.Settings) time.Duration {
-	if s.RetentionAge == 0 {
-		return s.SegmentAge
-	}
-	return min(s.SegmentAge, max(s.RetentionAge/4, time.Second))
+	return max(r.disk.limitSegment(r.cfg.Env.Topic().Settings.SegmentLimit()), r.snapshotAllowance())
 }
 
 // RollDeadline returns the cluster time at which the open segment reaches RollAge, or all its records are past retention
 // and could be deleted. It returns false if the segment need not be rolled at any time. The range must be serving.
 func (r *Leader) RollDeadline(s *catalog.Settings) (ident.Timestamp, bool) {
 	due := ident.Timestamp(math.MaxInt64)
+	_, tail, _ := r.log.Committed()
 	if r.first != 0 {
-		due = r.first.Add(RollAge(s))
+		due = r.first.Add(s.RollAge(tail.Bytes))
 	}
-	if _, tail, _ := r.log.Committed(); s.RetentionAge > 0 && tail.Users > 0 {
+	if s.RetentionAge > 0 && tail.Users > 0 {
 		due = min(due, tail.LastTime.Add(s.RetentionAge))
 	}
 	r.LogTime() // updates the lead

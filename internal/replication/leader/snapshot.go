@@ -2,6 +2,7 @@ package leader
 
 import (
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/quorum"
 )
 
@@ -65,7 +66,7 @@ func (r *Leader) writeProducers(at ident.Timestamp) error {
 // when the producer snapshot is large. Every new segment starts with that snapshot, and compaction counts it as
 // garbage. Without the allowance, a snapshot larger than a threshold would cause endless rolls.
 func (r *Leader) snapshotAllowance() uint64 {
-	if r.snapshot.last < minRollBytes {
+	if r.snapshot.last < catalog.MinSegmentBytes {
 		return 0
 	}
 	return 2 * r.snapshot.last

@@ -1,9 +1,6 @@
 package quorum
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
@@ -80,9 +77,7 @@ func (v *View) open() Segment {
 // sealed returns the final end offset and checksum of a sealed segment. It returns false for an empty segment,
 // which the catalog deletes instead of keeping.
 func (v *View) sealed(id ident.SegmentID) (catalog.Seal, bool) {
-	i, ok := slices.BinarySearchFunc(v.Range.Segments, id, func(s catalog.SealedSegment, id ident.SegmentID) int {
-		return cmp.Compare(s.ID, id)
-	})
+	i, ok := v.Range.FindSegment(id)
 	if !ok {
 		return catalog.Seal{}, false
 	}
@@ -96,8 +91,8 @@ func (v *View) appendOutcome(id ident.SegmentID, base, end ident.Offset) AppendO
 	switch {
 	case ok && end <= seal.End:
 		return Committed
-	case !ok && base < v.Range.Start:
-		return Lost // the segment has been trimmed since
+	case !ok && (base < v.Range.Start || v.Range.Replaced(base)):
+		return Lost // the segment may have been trimmed or replaced since
 	}
 	return Dropped // the segment was sealed without the append, or was empty and deleted
 }

@@ -25,6 +25,9 @@ func (h *Host) load(id ident.RangeID, unsealed []storage.Info) *Driver {
 		if _, there := h.cfg.Store.Segment(info.ID); !there {
 			continue // the segment was deleted after startup
 		}
+		if known && isNewerReplacement(view.Range, info) {
+			continue
+		}
 		c := quorum.StoredReplica{Segment: segmentOf(info), Tail: tailOf(info)}
 		if known && view.Range.Open != nil && view.Range.Open.ID == info.ID {
 			c.Segment.Replicas, c.Segment.Writer = view.Range.Open.Replicas, view.Range.Owner
@@ -50,6 +53,12 @@ func (h *Host) load(id ident.RangeID, unsealed []storage.Info) *Driver {
 	return r
 }
 
+// isNewerReplacement reports whether a local segment was written to replace sealed ones after the open segment was begun. The state machine
+// must not learn of it, because it takes all segments below a closed one for closed too.
+func isNewerReplacement(cr *catalog.Range, info *storage.Info) bool {
+	return cr.Open != nil && info.ID > cr.Open.ID && info.Base < cr.Open.Base
+}
+
 // withOpen returns the list of locally unsealed segments, plus the segment that the catalog considers open if
 // this store has already sealed it. That mismatch can result from a repair of the data directory, or from a
 // release without replication, which sealed segments locally before updating the catalog.
@@ -69,7 +78,7 @@ func (h *Host) closed(cr *catalog.Range, unsealed []storage.Info) []ident.Segmen
 	for i := max(0, len(cr.Segments)-maxRecentSegments); i < len(cr.Segments); i++ {
 		g := &cr.Segments[i]
 		open := slices.ContainsFunc(unsealed, func(u storage.Info) bool { return u.ID == g.ID })
-		if _, there := h.cfg.Store.Segment(g.ID); there && !open {
+		if _, there := h.cfg.Store.Segment(g.ID); there && !open && g.Replacement == nil {
 			ids = append(ids, g.ID)
 		}
 	}
@@ -114,8 +123,11 @@ func (h *Host) Forget(id ident.SegmentID) {
 	if !there {
 		return
 	}
-	r := h.awaitLoaded(seg.Info().Range)
-	if r != nil {
+	info := seg.Info()
+	if view, _, known := h.cfg.Catalog.View(info.Range); known && isNewerReplacement(view.Range, &info) {
+		return
+	}
+	if r := h.awaitLoaded(info.Range); r != nil {
 		r.Lock()
 		defer r.FlushAndUnlock()
 		r.core.Forget(id)
