@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -35,47 +34,25 @@ type apacheRun struct {
 }
 
 // runApache implements the kafka subcommand. A missed target is reported in the table and is not an error.
-func runApache(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) (err error) {
-	a := apacheRun{targetRun: targetRun{keys: eventKeys}, progress: stderr}
-	flags := flag.NewFlagSet("peers kafka", flag.ContinueOnError)
-	flags.SetOutput(stderr)
-	a.register(flags, 5, 2*time.Second)
-	flags.IntVar(&a.nodes, "nodes", 1, "number of brokers and replicas of each system")
-	flags.DurationVar(&a.networkDelay, "network-delay", 0, "round-trip time to add between brokers, and between clients and brokers")
+func runApache(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
+	a := apacheRun{targetRun: targetRun{settings: settings{alternations: 5, duration: 2 * time.Second}, keys: eventKeys}, progress: stderr}
+	flags := a.newFlags(apacheCommand, stderr)
+	a.addClusterFlags(flags)
 	flags.StringVar(&a.apache.java, "java", "java", "Java runtime")
 	flags.StringVar(&a.apache.classpath, "classpath", os.Getenv("CLASSPATH"), "class path with Kafka's jars")
 	flags.DurationVar(&a.warmUpLimit, "warm-up", 5*time.Minute, "longest warm-up of Kafka for each shape")
 	flags.BoolVar(&a.pause, "pause", false, "wait for a line of input between the warm-up and the start of Quire")
-	if err := flags.Parse(args); err != nil {
-		return err
-	}
-	chosen := choose(eventShapes(), a.only)
-	switch {
-	case flags.NArg() > 0:
-		return fmt.Errorf("unexpected argument %q; select shapes with -only", flags.Arg(0))
-	case len(chosen) == 0:
-		return fmt.Errorf("no shape matches %q; -list prints their names", a.only)
-	case a.alternations < 1 || a.duration <= 0 || a.warmUpLimit <= 0:
-		return errors.New("-alternations, -duration and -warm-up must be positive")
-	case a.nodes < 1 || a.nodes > maxNodes:
-		return fmt.Errorf("-nodes must be between 1 and %d, got %d", maxNodes, a.nodes)
-	case a.list:
-		printNames(stdout, chosen)
-		return nil
-	}
-	if err := delay.Check("-network-delay", a.networkDelay); err != nil {
-		return err
-	}
-	if a.events, err = loadEvents(); err != nil {
-		return err
-	}
-	if a.dir, err = os.MkdirTemp(a.dir, "quire-kafka-"); err != nil {
-		return err
-	}
-	defer os.RemoveAll(a.dir)
-	a.network = delay.NewNetwork(a.networkDelay)
-	defer a.network.Close()
-	return a.compare(ctx, chosen, stdin, stdout)
+	return runChosen(&a.settings, flags, args, eventShapes(), stdout, func(chosen []eventShape) (err error) {
+		if a.warmUpLimit <= 0 {
+			return errors.New("-warm-up must be positive")
+		}
+		if a.events, err = loadEvents(); err != nil {
+			return err
+		}
+		a.network = delay.NewNetwork(a.networkDelay)
+		defer a.network.Close()
+		return a.compare(ctx, chosen, stdin, stdout)
+	})
 }
 
 // compare starts and warms Kafka, starts Quire, and prints the results.

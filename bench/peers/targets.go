@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"runtime"
 	"slices"
 	"time"
@@ -38,52 +37,36 @@ type targetRun struct {
 	notes []string
 }
 
-// register defines the flags that the subcommands share.
-func (t *targetRun) register(flags *flag.FlagSet, alternations int, duration time.Duration) {
-	t.settings.register(flags, alternations, duration)
+// newFlags returns the flags that the subcommands share.
+func (t *targetRun) newFlags(subcommand string, stderr io.Writer) *flag.FlagSet {
+	flags := t.settings.newFlags("peers "+subcommand, stderr)
 	flags.Func("quire", "Quire binary to measure; repeat it to alternate between binaries (default: build this checkout)",
 		func(path string) error {
 			t.quires = append(t.quires, path)
 			return nil
 		})
+	return flags
 }
 
 // runTargets implements the targets subcommand. A missed target is reported in the table and is not an error.
 func runTargets(ctx context.Context, args []string, stdout, stderr io.Writer) error {
-	var t targetRun
-	flags := flag.NewFlagSet("peers targets", flag.ContinueOnError)
-	flags.SetOutput(stderr)
-	t.register(flags, 3, 1500*time.Millisecond)
+	t := targetRun{settings: settings{alternations: 3, duration: 1500 * time.Millisecond}}
+	flags := t.newFlags(targetsCommand, stderr)
 	flags.StringVar(&t.redis, "redis", redisServer, "Redis server binary")
 	flags.IntVar(&t.keys, "keys", 100_000, "number of keys")
 	flags.IntVar(&t.readers, "readers", 1000, "number of readers in the shape blocked-readers")
 	flags.IntVar(&t.writes, "writes", 5, "number of writes per key in the shape memory")
 	flags.DurationVar(&t.idleTime, "idle", 10*time.Second, "time between the load and the measurement in the shape memory")
 	flags.DurationVar(&t.killAfter, "kill-after", 5500*time.Millisecond, "time for which a producer runs before the kill in the shape kafka/failover")
-	if err := flags.Parse(args); err != nil {
-		return err
-	}
-	chosen := choose(shapes(), t.only)
-	switch {
-	case flags.NArg() > 0:
-		return fmt.Errorf("unexpected argument %q; select shapes with -only", flags.Arg(0))
-	case len(chosen) == 0:
-		return fmt.Errorf("no shape matches %q; -list prints their names", t.only)
-	case t.alternations < 1 || t.duration <= 0 || t.keys < 1 || t.readers < 1 || t.writes < 1:
-		return errors.New("-alternations, -duration, -keys, -readers and -writes must be positive")
-	case t.list:
-		printNames(stdout, chosen)
-		return nil
-	}
-	var err error
-	if t.dir, err = os.MkdirTemp(t.dir, "quire-targets-"); err != nil {
-		return err
-	}
-	defer os.RemoveAll(t.dir)
-	if err := t.locateServers(ctx, chosen, stdout); err != nil {
-		return err
-	}
-	return t.measureAll(ctx, chosen, stdout, stderr)
+	return runChosen(&t.settings, flags, args, shapes(), stdout, func(chosen []shape) error {
+		if t.keys < 1 || t.readers < 1 || t.writes < 1 {
+			return errors.New("-keys, -readers and -writes must be positive")
+		}
+		if err := t.locateServers(ctx, chosen, stdout); err != nil {
+			return err
+		}
+		return t.measureAll(ctx, chosen, stdout, stderr)
+	})
 }
 
 // locateServers builds Quire unless binaries were named, and prints the machine and the servers' versions.
