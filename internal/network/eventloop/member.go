@@ -52,6 +52,14 @@ func (m *Member) Leave() {
 	}
 }
 
+// LeaveSoon is like Leave, but returns at once, still in the loop. The connection's own goroutine takes over when the
+// connection next waits.
+func (m *Member) LeaveSoon() {
+	if m.InLoop() {
+		m.remove()
+	}
+}
+
 // Commit runs the work callback, which submits the connection's writes, as part of the event loop's next group
 // commit, and returns after that commit. The callback must not block. If the connection is not in a loop,
 // Commit just calls it.
@@ -119,7 +127,7 @@ func (m *Member) Wake() {
 
 // OnResume registers a function that runs whenever the connection continues after waiting in a read, Commit, Await or
 // Leave. That includes every Wake, and the moment at which the connection's own goroutine takes over from the loop. f
-// must not block or use the Member, except for InLoop.
+// must not block or use the Member, except for InLoop and LeaveSoon.
 func (m *Member) OnResume(f func()) { m.onResume = f }
 
 // park yields to the loop. It may return spuriously, so callers must recheck their condition.

@@ -99,9 +99,6 @@ func (r *frameReader) narrow() {
 	}
 }
 
-// leaveLoop makes the connection leave its event loop at the next opportunity.
-func (r *frameReader) leaveLoop() { r.socket.leaveLoop() }
-
 // stop makes await fail.
 func (r *frameReader) stop() { r.socket.stop() }
 

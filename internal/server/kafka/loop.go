@@ -102,7 +102,7 @@ func (l *looped) respond() {
 			k.response.Drop(l.socket.TryWrite(k.response.Buf))
 		}
 		if l.congested = k.response.Size() > 0; l.congested {
-			l.c.in.leaveLoop()
+			l.member.LeaveSoon()
 			break
 		}
 		l.c.finish(k)

@@ -75,15 +75,6 @@ func (t *timedReader) stop() {
 	}
 }
 
-// leaveLoop takes the socket out of its event loop, in which it has no deadline. Setting any deadline does that.
-func (t *timedReader) leaveLoop() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if !t.stopped || !t.idle { // otherwise stop has set one
-		_ = t.nc.SetReadDeadline(time.Time{}) // fails only if the socket is closed
-	}
-}
-
 // writeFrame sends a response. It writes in pieces, so that a client that reads nothing is noticed early.
 func writeFrame(nc net.Conn, frame *wire.WriteBuffer) error {
 	const pieceBytes = 512 << 10

@@ -3,8 +3,10 @@ package kafka_test
 import (
 	"bytes"
 	"net"
+	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -19,6 +21,8 @@ import (
 type smallWriter struct {
 	rawConn
 	sent, received int32
+	// loopCommits counts the commits of the broker's event loops.
+	loopCommits atomic.Int32
 }
 
 // narrowListener gives its connections the smallest send buffer.
@@ -34,13 +38,22 @@ func (l narrowListener) Accept() (net.Conn, error) {
 
 func (b *testBroker) smallWriter() *smallWriter {
 	b.partitioned("t", 1)
+	processors := runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0), 2)) // a single processor gets no loop
+	b.t.Cleanup(func() { runtime.GOMAXPROCS(processors) })
+	w, loops := &smallWriter{}, b.node.WriteLoops()
+	commit := loops.Commit
+	loops.Commit = func(work func()) bool {
+		w.loopCommits.Add(1)
+		return commit(work)
+	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	check(b.t, err)
 	go func() { _ = b.server.Serve(narrowListener{ln}) }()
 	nc, err := net.Dial("tcp", ln.Addr().String())
 	check(b.t, err)
 	b.t.Cleanup(func() { _ = nc.Close() })
-	return &smallWriter{rawConn: rawConn{b.t, nc}}
+	w.rawConn = rawConn{b.t, nc}
+	return w
 }
 
 // frames returns the next n requests.
@@ -68,11 +81,18 @@ func (w *smallWriter) receiveUpTo(end int32) {
 	}
 }
 
+// joinLoop writes until an event loop commits a request. That can take several streaks, because a loop releases its connections
+// when the machine stalls.
 func (w *smallWriter) joinLoop() {
-	for range 2 * eventloop.LongStreak {
+	w.t.Helper()
+	for range 20 * eventloop.LongStreak {
+		before := w.loopCommits.Load()
 		w.write(w.frames(1, "small"))
-		w.receiveUpTo(w.sent)
+		if w.receiveUpTo(w.sent); w.loopCommits.Load() > before {
+			return
+		}
 	}
+	w.t.Fatal("the connection has not joined an event loop")
 }
 
 func TestResponsesKeepOrderWhenConnectionLeavesLoop(t *testing.T) {
