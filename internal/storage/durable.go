@@ -16,8 +16,7 @@ import (
 // The journal must not record a direct write as durable before its file is synced, so that record is deferred
 // to a later group commit. If a direct write seals its segment, the journal write waits for the file syncs.
 func (w *writer) makeDurable(now time.Time, stats *RoundStats) error {
-	files := &errgroup.Group{}
-	files.SetLimit(w.s.cfg.SyncWorkers)
+	var files partSyncs
 	sealing := false
 	for _, p := range w.parts {
 		if p.err != nil || !p.direct {
@@ -25,10 +24,10 @@ func (w *writer) makeDurable(now time.Time, stats *RoundStats) error {
 		}
 		stats.Direct++
 		sealing = sealing || p.seal
-		files.Go(func() error { return w.s.syncPart(p) })
+		files.start(w.s, p)
 	}
 	if sealing {
-		if err := files.Wait(); err != nil {
+		if err := files.wait(); err != nil {
 			return err
 		}
 	}
@@ -37,7 +36,7 @@ func (w *writer) makeDurable(now time.Time, stats *RoundStats) error {
 	if stats.Journal = !w.round.empty(); stats.Journal {
 		journal = w.writeJournal()
 	}
-	if err := errors.Join(journal, files.Wait()); err != nil {
+	if err := errors.Join(journal, files.wait()); err != nil {
 		return err
 	}
 	for _, p := range w.parts {
@@ -51,6 +50,24 @@ func (w *writer) makeDurable(now time.Time, stats *RoundStats) error {
 		}
 	}
 	return nil
+}
+
+// partSyncs syncs the files of parts concurrently. It allocates nothing before the first, because most group commits have none.
+type partSyncs struct{ group *errgroup.Group }
+
+func (f *partSyncs) start(s *Store, p *part) {
+	if f.group == nil {
+		f.group = &errgroup.Group{}
+		f.group.SetLimit(s.cfg.SyncWorkers)
+	}
+	f.group.Go(func() error { return s.syncPart(p) })
+}
+
+func (f *partSyncs) wait() error {
+	if f.group == nil {
+		return nil
+	}
+	return f.group.Wait()
 }
 
 // syncPart syncs the file to which a part has been written.

@@ -23,8 +23,9 @@ func (h *Host) Coalesce(f func()) {
 	f()
 	g.mu.Lock()
 	g.calls.Add(-1)
-	ranges := g.ranges
-	g.ranges = nil
+	ranges := append(make([]*Driver, 0, 16), g.ranges...) // a few ranges fit on the stack
+	clear(g.ranges)
+	g.ranges = g.ranges[:0]
 	g.mu.Unlock()
 	for _, r := range ranges {
 		r.Lock()

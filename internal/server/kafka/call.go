@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/quirelog/quire/internal/format/wire"
+	"github.com/quirelog/quire/internal/network/eventloop"
 	"github.com/quirelog/quire/internal/server/api"
 )
 
@@ -106,6 +107,14 @@ func (k *call) encode(resp kmsg.Response) {
 	}
 	binary.BigEndian.PutUint32(out.Buf, uint32(out.Size()-4))
 	*k.frame = out.Buf
+}
+
+// trySend sends as much of the response as it can without blocking, and reports whether nothing remains.
+func (k *call) trySend(socket eventloop.TryWriter) bool {
+	if k.response.Plain() && k.response.Size() > 0 {
+		k.response.Drop(socket.TryWrite(k.response.Buf))
+	}
+	return k.response.Size() == 0
 }
 
 func (k *call) release() {

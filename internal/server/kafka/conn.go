@@ -34,6 +34,8 @@ type conn struct {
 	nc     net.Conn
 	in     *frameReader
 	client *api.Connection
+	// socket is nil unless nc is TCP without TLS.
+	socket *eventloop.Socket
 	// listener is the one that accepted the connection.
 	listener api.KafkaListener
 	// login belongs to the reader, and to the responder while a request runs alone.
@@ -64,7 +66,7 @@ type conn struct {
 }
 
 func newConn(s *Server, nc net.Conn, l api.KafkaListener) *conn {
-	c := &conn{srv: s, nc: nc, listener: l, calls: make(chan *call, maxPipelined)}
+	c := &conn{srv: s, nc: nc, socket: eventloop.SocketOf(nc), listener: l, calls: make(chan *call, maxPipelined)}
 	c.commits.Connected = s.cfg.Service.Now()
 	c.open, c.kill = context.WithCancel(s.running)
 	c.reading, c.drain = context.WithCancel(s.running)
@@ -260,6 +262,9 @@ func (c *conn) respond() {
 }
 
 func (c *conn) send(k *call) {
+	if k.trySend(c.socket) { // saves the timers that guard a blocking write
+		return
+	}
 	defer k.requestMemory.guardTransfer(k.response.Size(), c.kill)()
 	defer k.responseMemory.guardTransfer(k.response.Size(), c.kill)()
 	if writeFrame(c.nc, &k.response) != nil {

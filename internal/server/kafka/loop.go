@@ -98,10 +98,8 @@ func (l *looped) respond() {
 	n := 0
 	for ; n < len(l.pending) && !l.congested && l.pending[n].outcomes.complete(); n++ {
 		k := l.pending[n]
-		if k.complete(); k.response.Size() > 0 {
-			k.response.Drop(l.socket.TryWrite(k.response.Buf))
-		}
-		if l.congested = k.response.Size() > 0; l.congested {
+		k.complete()
+		if l.congested = !k.trySend(l.socket); l.congested {
 			l.member.LeaveSoon()
 			break
 		}

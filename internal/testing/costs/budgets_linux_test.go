@@ -21,19 +21,19 @@ var budgets = []struct {
 	shape  shape
 	budget cost // allocations, KiB allocated, system calls, syncs
 }{
-	{"native-write-1", nativeWrite(1), cost{14, 2, 5, 1}},
-	{"native-write-100", nativeWrite(100), cost{14, 13, 5, 1}},
-	{"native-write-2000", nativeWrite(2000), cost{27, 226, varies, 1}}, // bypasses the journal; TCP delivers it in pieces
+	{"native-write-1", nativeWrite(1), cost{12, 1, 5, 1}},
+	{"native-write-100", nativeWrite(100), cost{12, 13, 5, 1}},
+	{"native-write-2000", nativeWrite(2000), cost{25, 226, varies, 1}}, // bypasses the journal; TCP delivers it in pieces
 	{"native-read-100", nativeRead(100), cost{42, 3, 2, 0}},
-	{"put", put, cost{19, 2, 5, 1}},
+	{"put", put, cost{17, 2, 5, 1}},
 	{"get", get, cost{7, 1, 2, 0}},
 	{"queue-claim", claim, cost{27, 2, 2, 0}},
-	{"queue-ack", ack, cost{49, 5, 5, 1}},
-	{"redis-set", redisSet, cost{20, 2, 5, 1}},
+	{"queue-ack", ack, cost{46, 4, 5, 1}},
+	{"redis-set", redisSet, cost{17, 1, 5, 1}},
 	{"redis-get", redisGet, cost{0, 0, 2, 0}},
-	{"kafka-produce-1", kafkaProduce(1, 1), cost{53, 4, 5, 1}},
-	{"kafka-produce-500-lz4", kafkaProduce(1, 500), cost{55, 10, 5, 1}},
-	{manyPartitions, kafkaProduce(50, 10), cost{1134, 76, 4, 1}},
+	{"kafka-produce-1", kafkaProduce(1, 1), cost{45, 4, 5, 1}},
+	{"kafka-produce-500-lz4", kafkaProduce(1, 500), cost{47, 9, 5, 1}},
+	{manyPartitions, kafkaProduce(50, 10), cost{1126, 76, 4, 1}},
 	{"kafka-fetch-500-lz4", kafkaFetch(500), cost{41, 3, 2, 0}},
 }
 
