@@ -414,3 +414,21 @@ func TestRequestDuringWorkJoinsCurrentCommit(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaveSoonTakesEffectAtNextWait(t *testing.T) {
+	eachKind(t, func(t *testing.T, pair func() (client, server net.Conn)) {
+		client, server := pair()
+		var inLoop []bool
+		ls := &eventloop.Loops{Stall: time.Hour, Commit: atOnce}
+		ls.Run(server, func(m *eventloop.Member) {
+			m.LeaveSoon()
+			inLoop = append(inLoop, m.InLoop())
+			m.Commit(func() { inLoop = append(inLoop, m.InLoop()) })
+		})
+		if want := []bool{true, false}; !slices.Equal(inLoop, want) {
+			t.Fatalf("in the loop before and during the commit: got %v, want %v", inLoop, want)
+		}
+		send(t, client, "later")
+		expectRead(t, server, "later")
+	})
+}
