@@ -41,10 +41,10 @@ func (b *testBroker) smallWriter() *smallWriter {
 	processors := runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0), 2)) // a single processor gets no loop
 	b.t.Cleanup(func() { runtime.GOMAXPROCS(processors) })
 	w, loops := &smallWriter{}, b.node.WriteLoops()
-	commit := loops.Commit
+	uncounted := loops.Commit
 	loops.Commit = func(work func()) bool {
 		w.loopCommits.Add(1)
-		return commit(work)
+		return uncounted(work)
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	check(b.t, err)
