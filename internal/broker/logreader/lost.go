@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/internal/format/batch"
 	"github.com/quirelog/quire/internal/metadata/catalog"
+	"github.com/quirelog/quire/status"
 )
 
 // lostGap is a run of permanently lost records, and the location at which reading resumes.
@@ -18,8 +20,16 @@ type lostGap struct {
 
 // lostAt returns the lost tail of a segment if offset lies in it, and nil otherwise. A tail is lost when a repair
 // truncates the only replica, or when a power failure drops unsynced writes from all replicas (R11). Once a segment has a
-// committed object, only the records that the object lacks are lost.
+// committed object, only the records that the object lacks are lost. A replacement inherits the lost tail of its last input.
 func (s *Segments) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
+	if from, ok := inheritedLoss(cr, offset); ok && offset >= from {
+		return gapToEnd(&cr.Segments[cr.SegmentsBefore(offset)], offset)
+	}
+	return s.missingAt(cr, offset)
+}
+
+// missingAt is like lostAt, but only for offsets that no stored batch covers.
+func (s *Segments) missingAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 	open, ok := cr.Find(offset)
 	if !ok {
 		return nil
@@ -48,6 +58,34 @@ func (s *Segments) lostAt(cr *catalog.Range, offset ident.Offset) *lostGap {
 	}
 }
 
+// inheritedLoss returns the first lost offset of the segment that contains at, if that is a replacement whose last input had lost its
+// tail. The replacement has a hole there, but readers must get a gap.
+func inheritedLoss(cr *catalog.Range, at ident.Offset) (from ident.Offset, ok bool) {
+	if cr.Replacements == 0 || !cr.Replaced(at) {
+		return 0, false
+	}
+	g := &cr.Segments[cr.SegmentsBefore(at)]
+	return g.End - ident.Offset(g.Replacement.Lost), g.Replacement.Lost > 0
+}
+
+// endBeforeLoss ends a list of batches at the first lost offset, which may be inside a hole.
+func endBeforeLoss(list [][]byte, lost ident.Offset) ([][]byte, error) {
+	before, err := truncateBatches(list, lost)
+	if err != nil || len(before) == len(list) {
+		return before, err
+	}
+	h, err := batch.ParseHeader(list[len(before)])
+	if err != nil || h.Base == lost {
+		return before, err
+	}
+	if !h.Empty() {
+		return nil, status.New(status.DataCorrupt, "the batch at offset %d has records, but covers the lost offset %d", h.Base, lost)
+	}
+	hole := batch.Hole(h.Kind, uint32(lost-h.Base))
+	batch.Stamp{Epoch: h.Epoch, Base: h.Base, UserBefore: h.UserBefore, Chain: h.Chain, AppendTime: h.AppendTime}.Apply(hole)
+	return append(slices.Clip(before), hole), nil
+}
+
 // markLost is called when no replica has the record at an offset. If the loss is permanent, it remembers that for
 // lostAt and returns true.
 func (s *Segments) markLost(cr *catalog.Range, offset ident.Offset) bool {
@@ -69,7 +107,7 @@ func (s *Segments) mayHaveLost(g *catalog.OpenSegment) bool {
 // that readers get a gap there.
 func (r *Segment) LostAt(offset ident.Offset, err error) bool {
 	if r.open.OnlyOn(r.source.host.Self()) {
-		return r.source.lostAt(r.in, offset) != nil
+		return r.source.missingAt(r.in, offset) != nil
 	}
 	return errors.Is(err, errLost) && r.source.mayHaveLost(r.open)
 }

@@ -34,7 +34,10 @@ func (s *Segments) ReadRange(cr *catalog.Range, offset ident.Offset, limit stora
 	}
 	list, err := s.readOpen(cr, &open, offset, limit)
 	if err == nil {
-		return list, nil
+		if lost, ok := inheritedLoss(cr, offset); ok && offset < lost {
+			list.List, err = endBeforeLoss(list.List, lost)
+		}
+		return list, err
 	}
 	var next *Segment
 	changed := s.catchUp(func() bool {
@@ -42,10 +45,10 @@ func (s *Segments) ReadRange(cr *catalog.Range, offset ident.Offset, limit stora
 		return next != nil || s.isTrimmed(cr.ID, offset)
 	})
 	switch {
-	case next != nil && offset >= next.in.First().Offset:
+	case next != nil && offset >= next.in.First().Offset && s.lostAt(next.in, offset) == nil:
 		return s.ReadRange(next.in, offset, limit)
 	case changed:
-		err = storage.ErrOutOfRange // the segment was trimmed during the read
+		err = storage.ErrOutOfRange // the current catalog shows the caller that the offset is trimmed or lost
 	}
 	return list, err
 }

@@ -359,3 +359,30 @@ func TestSparseSurvivorsTakeFewReads(t *testing.T) {
 		t.Errorf("got %d reads, want 2", c.reads)
 	}
 }
+
+func TestReplacementKeepsLostTailAsGap(t *testing.T) {
+	for lost := range uint64(3) {
+		c := newFakeCluster(t)
+		c.produce("a")
+		c.produce("b", "c", "d")
+		c.roll(1)
+		c.produce("e")
+		hole, r := batch.Hole(batch.Data, 3), c.info.Ranges[0]
+		batch.Stamp{Epoch: 1, Base: 1, UserBefore: 1, AppendTime: 2}.Apply(hole)
+		g := r.Segments[0]
+		g.ID, g.Replacement = 3, &catalog.Replacement{Lost: lost + 1}
+		c.segments[1].deleted, c.segments[3] = true, &fakeSegment{batches: [][]byte{c.segments[1].batches[0], hole}}
+		c.unapplied = func() { r.Segments, r.Replacements = []catalog.SealedSegment{g}, 1 }
+
+		want, d := Gap{Reason: GapLost, Records: lost + 1, Known: true}, c.fetch(FetchRequest{})
+		c.want(d, "a")
+		d = c.fetch(FetchRequest{Start: after(d.Cursor)})
+		c.want(d, "e")
+		wantGap(t, d, want)
+		page, err := c.log.Browser().ReadBackward(t.Context(), BackwardRequest{Before: Start{Kind: StartEnd}})
+		if err != nil || len(page.Items) != 3 {
+			t.Fatalf("got %+v, want a gap between two records: %v", page.Items, err)
+		}
+		wantGap(t, Delivery{Gap: page.Items[1].Gap}, want)
+	}
+}
