@@ -132,7 +132,7 @@ func (s TopicSettings) MaxValueBytes(n int64) TopicSettings {
 // MaxRanges limits the number of active ranges.
 func (s TopicSettings) MaxRanges(n int) TopicSettings { return s.with("max-ranges", strconv.Itoa(n)) }
 
-// Partitions gives a log a fixed number of ranges, which Kafka clients see as partitions. The setting is permanent.
+// Partitions gives a log a fixed number of ranges, which Kafka clients see as partitions. The number can only grow.
 func (s TopicSettings) Partitions(n int) TopicSettings { return s.with("partitions", strconv.Itoa(n)) }
 
 // Partitioner sets how a topic with partitions maps keys to them: "hash", "murmur2" like Kafka's Java client, or "crc32" like
@@ -143,6 +143,27 @@ func (s TopicSettings) Partitioner(name string) TopicSettings { return s.with("p
 // meant for copying a topic's settings; Kafka's admin clients change single configs.
 func (s TopicSettings) KafkaConfigs(configs string) TopicSettings {
 	return s.with("kafka-configs", configs)
+}
+
+// Compact makes a topic with partitions remove each record once a later one in its partition has the same key. Every record
+// must then have a key.
+func (s TopicSettings) Compact(on bool) TopicSettings {
+	return s.with("compact", strconv.FormatBool(on))
+}
+
+// CompactPercent sets the share of new bytes, from 1 to 100, at which a partition is compacted.
+func (s TopicSettings) CompactPercent(n int) TopicSettings {
+	return s.with("compact-percent", strconv.Itoa(n))
+}
+
+// CompactWithin sets the age of a new record at which its partition is compacted.
+func (s TopicSettings) CompactWithin(d time.Duration) TopicSettings {
+	return s.with("compact-within", d.String())
+}
+
+// TombstoneAge sets how long a delete stays readable after the compaction of its partition has removed its key's values.
+func (s TopicSettings) TombstoneAge(d time.Duration) TopicSettings {
+	return s.with("tombstone-age", d.String())
 }
 
 // SplitRate sets the write rate, in bytes per second, at which a range is split. Zero means never.

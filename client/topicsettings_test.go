@@ -27,6 +27,10 @@ func TestTopicSettingsCoverEverySetting(t *testing.T) {
 	if s["partitions"] != "4" || s["partitioner"] != "murmur2" || s["kafka-configs"] != "retention.ms=1000" {
 		t.Errorf("the settings of a topic with partitions are %v", s)
 	}
+	s = s.Compact(true).CompactPercent(5).CompactWithin(time.Hour).TombstoneAge(time.Minute)
+	if got, err := catalog.ParseSettings(s); err != nil || !got.Compact || got.Tuning != (catalog.CompactTuning{Percent: 5, Within: time.Hour, TombstoneAge: time.Minute}) {
+		t.Errorf("the settings of a compacted topic are %+v, %v", got, err)
+	}
 	for name := range want.Values() {
 		if s[name] == "" {
 			t.Errorf("TopicSettings has no method for %s", name)

@@ -81,7 +81,7 @@ func TestExportKeepsEverySetting(t *testing.T) {
 			if want.Settings, err = catalog.ParseSettings(map[string]string{s.Name: value}); err != nil {
 				continue
 			}
-			if want.Settings.Partitioner != catalog.PartitionerHash || want.Settings.KafkaConfigs != "" {
+			if got := want.Settings; got.Partitioner != catalog.PartitionerHash || got.KafkaConfigs != "" || got.Compact || got.Tuning != (catalog.CompactTuning{}) {
 				want.Settings.Partitions = 1
 			}
 			if want.Settings.CheckFor(catalog.Log) != nil {

@@ -11,15 +11,18 @@ func losses(typ catalog.TopicType, old, next catalog.Settings) (list []string) {
 		}
 	}
 	values := SettingValues(next)
+	compacts := typ.Compacts() || next.Compact
 	retains := next.RetentionAge > 0 || next.RetentionBytes > 0
 	add(tightens(old.RetentionAge, next.RetentionAge), "deletes the records that are older than "+values["retention-age"])
 	add(tightens(old.RetentionBytes, next.RetentionBytes), "deletes the oldest records beyond "+values["retention-bytes"])
 	// Retention deletes only whole, sealed segments, so a large segment keeps records beyond the limit.
 	add(len(list) == 0 && retains && (next.SegmentAge < old.SegmentAge || next.SegmentBytes < old.SegmentBytes),
 		"seals segments sooner, so retention deletes their records sooner")
-	add(next.RetentionHoldBytes < old.RetentionHoldBytes && (retains || typ.Compacts()),
+	add(next.RetentionHoldBytes < old.RetentionHoldBytes && (retains || compacts),
 		"lets retention or compaction delete records that groups and queues still need")
-	add(next.CompactAfter < old.CompactAfter, "lets compaction delete earlier changes of keys sooner")
+	add(next.Compact && !old.Compact, "deletes each record once a later one in its partition has the same key")
+	add(next.Compact && old.Compact && next.TombstoneAge() < old.TombstoneAge(), "lets compaction remove deletes sooner, so slow readers can miss them")
+	add(compacts && next.CompactAfter < old.CompactAfter, "lets compaction delete earlier changes of keys sooner")
 	add(next.Evict && !old.Evict, "deletes the least recently written keys when key memory is full")
 	return list
 }

@@ -78,9 +78,9 @@ func (v Values) Int(name string) int64 {
 
 // Check returns an error if the values contradict each other, or ask for something that Quire does not do.
 func (v Values) Check() error {
-	switch least, most := v.Int(minCompactionLag), v.Int(maxCompactionLag); {
+	switch least, most := v.Int(MinCompactionLag), v.Int(MaxCompactionLag); {
 	case least > most:
-		return fmt.Errorf("%s=%d must not exceed %s=%d", minCompactionLag, least, maxCompactionLag, most)
+		return fmt.Errorf("%s=%d must not exceed %s=%d", MinCompactionLag, least, MaxCompactionLag, most)
 	case v.Get(timestampType) != "CreateTime":
 		return fmt.Errorf("%s must be CreateTime, because Quire keeps the times that producers send", timestampType)
 	case v.Get(remoteStorage) != "false":

@@ -6,7 +6,11 @@ import "math"
 const (
 	CleanupPolicy       = "cleanup.policy"
 	CompressionType     = "compression.type"
+	DeleteRetention     = "delete.retention.ms"
+	MaxCompactionLag    = "max.compaction.lag.ms"
 	MaxMessageBytes     = "max.message.bytes"
+	MinCompactionLag    = "min.compaction.lag.ms"
+	MinDirtyRatio       = "min.cleanable.dirty.ratio"
 	MinInSyncReplicas   = "min.insync.replicas"
 	RetentionBytes      = "retention.bytes"
 	RetentionMillis     = "retention.ms"
@@ -16,10 +20,8 @@ const (
 	TimestampBefore     = "message.timestamp.before.max.ms"
 	TimestampDifference = "message.timestamp.difference.max.ms"
 
-	maxCompactionLag = "max.compaction.lag.ms"
-	minCompactionLag = "min.compaction.lag.ms"
-	remoteStorage    = "remote.storage.enable"
-	timestampType    = "message.timestamp.type"
+	remoteStorage = "remote.storage.enable"
+	timestampType = "message.timestamp.type"
 )
 
 // DefaultMaxMessageBytes is the default of max.message.bytes.
@@ -43,7 +45,7 @@ var Table = []Config{
 	integer("compression.lz4.level", Int, 9, 1, 17, "compression.lz4.level"),
 	{CompressionType, String, "producer", "compression.type", oneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd")},
 	integer("compression.zstd.level", Int, 3, -131_072, 22, "compression.zstd.level"),
-	int64Config("delete.retention.ms", dayMillis, 0, "log.cleaner.delete.retention.ms"),
+	int64Config(DeleteRetention, dayMillis, 0, "log.cleaner.delete.retention.ms"),
 	int64Config("file.delete.delay.ms", 60_000, 0, "log.segment.delete.delay.ms"),
 	int64Config("flush.messages", unlimited, 1, "log.flush.interval.messages"),
 	int64Config("flush.ms", unlimited, 0, ""),
@@ -52,7 +54,7 @@ var Table = []Config{
 	{"leader.replication.throttled.replicas", List, "", "", parseReplicas},
 	int64Config("local.retention.bytes", -2, -2, "log.local.retention.bytes"),
 	int64Config("local.retention.ms", -2, -2, "log.local.retention.ms"),
-	int64Config(maxCompactionLag, unlimited, 1, "log.cleaner.max.compaction.lag.ms"),
+	int64Config(MaxCompactionLag, unlimited, 1, "log.cleaner.max.compaction.lag.ms"),
 	int32Config(MaxMessageBytes, DefaultMaxMessageBytes, 0, "message.max.bytes"),
 	boolean("message.downconversion.enable", true, "log.message.downconversion.enable"),
 	{
@@ -63,8 +65,8 @@ var Table = []Config{
 	int64Config(TimestampBefore, unlimited, 0, "log.message.timestamp.before.max.ms"),
 	int64Config(TimestampDifference, unlimited, 0, "log.message.timestamp.difference.max.ms"),
 	{timestampType, String, "CreateTime", "log.message.timestamp.type", oneOf("CreateTime", "LogAppendTime")},
-	{"min.cleanable.dirty.ratio", Double, "0.5", "log.cleaner.min.cleanable.ratio", parseRatio},
-	int64Config(minCompactionLag, 0, 0, "log.cleaner.min.compaction.lag.ms"),
+	{MinDirtyRatio, Double, "0.5", "log.cleaner.min.cleanable.ratio", parseRatio},
+	int64Config(MinCompactionLag, 0, 0, "log.cleaner.min.compaction.lag.ms"),
 	int32Config(MinInSyncReplicas, 1, 1, "min.insync.replicas"),
 	boolean("preallocate", false, "log.preallocate"),
 	boolean("remote.log.copy.disable", false, ""),

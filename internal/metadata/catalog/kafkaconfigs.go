@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/quirelog/quire/internal/format/kafkaconfig"
 )
 
 // MaxKafkaConfigsBytes limits the size of a topic's [KafkaConfigs]. Setting every config of Kafka takes less than half of it.
@@ -50,6 +52,16 @@ func (c KafkaConfigs) All() iter.Seq2[string, string] {
 	}
 }
 
+// lookup returns the value of a config, and reports whether it is stored.
+func (c KafkaConfigs) lookup(config string) (string, bool) {
+	for name, value := range c.All() {
+		if name == config {
+			return value, true
+		}
+	}
+	return "", false
+}
+
 // String returns the text of the setting kafka-configs.
 func (c KafkaConfigs) String() string {
 	if c == "" {
@@ -86,4 +98,29 @@ func setKafkaConfigs(s *Settings, text string) (err error) {
 	}
 	s.KafkaConfigs, err = NewKafkaConfigs(configs)
 	return err
+}
+
+// KeepAllAge is the longest retention-age. A cluster that cannot compact gives it to a topic with cleanup.policy=compact.
+const KeepAllAge = 36_500 * day
+
+// AwaitsCompaction reports whether Kafka clients see the topic as compacted although it is not, because they created it before the
+// cluster could compact. Its native readers may rely on every record, so only the setting compact ends that state.
+func (s Settings) AwaitsCompaction() bool {
+	if s.Compact || s.Partitions == 0 {
+		return false
+	}
+	if policy, stored := s.KafkaConfigs.lookup(kafkaconfig.CleanupPolicy); stored {
+		return strings.Contains(policy, "compact")
+	}
+	return s.RetentionAge == KeepAllAge && s.RetentionBytes == 0
+}
+
+// CleanupPolicy reports which items the cleanup.policy of a partitioned topic has.
+func (s Settings) CleanupPolicy() (compacts, deletes bool) {
+	compacts = s.Compact || s.AwaitsCompaction()
+	limited := s.RetentionBytes != 0 || s.RetentionAge != 0 && s.RetentionAge != KeepAllAge
+	if policy, stored := s.KafkaConfigs.lookup(kafkaconfig.CleanupPolicy); stored {
+		return compacts, limited || strings.Contains(policy, "delete")
+	}
+	return compacts, limited || !compacts
 }

@@ -24,7 +24,7 @@ var emptySpan = keyspace.KeyRange{First: 1}
 // it. The split argument must be true if the topic has several ranges. The Append is returned even with an
 // error, and the caller must still complete it.
 func Accept(t *catalog.Topic, split bool, b []byte, began quorum.Instant, done func(Result, error)) (Append, error) {
-	a, err := accept(t, split, b, batch.Limits{}, began, done)
+	a, err := accept(t, split, b, batch.Limits{Keyed: t.Settings.Compact}, began, done)
 	if err == nil && a.sequenced != nil && a.sequenced.hasForeignKey {
 		err = status.New(status.InvalidArgument, "every key of a producer's batch must hash into the batch's key range %v", a.sequenced.fields.KeyRange)
 	}
@@ -55,7 +55,7 @@ func kindOf(b []byte) batch.Kind {
 
 func accept(t *catalog.Topic, split bool, b []byte, limits batch.Limits, began quorum.Instant, done func(Result, error)) (Append, error) {
 	a := Append{Batch: b, Began: began, Done: done, Span: emptySpan, Located: split}
-	limits.MaxValue, limits.Keyed, limits.Each = int(t.Settings.MaxValueBytes), t.Type == catalog.Cache, a.noteRecord
+	limits.MaxValue, limits.Keyed, limits.Each = int(t.Settings.MaxValueBytes), limits.Keyed || t.Type == catalog.Cache, a.noteRecord
 	if split {
 		limits.Span = &a.Span
 	}
@@ -85,7 +85,7 @@ func InvalidBatch(err error) error {
 	case errors.Is(err, batch.ErrVersion):
 		return status.New(status.VersionMismatch, "batch rejected: %w", err)
 	case errors.Is(err, batch.ErrNoKey):
-		return status.New(status.InvalidArgument, "cache topics require a key: %w", err)
+		return status.New(status.InvalidArgument, "compacted topics and cache topics require a key: %w", err)
 	}
 	return status.New(status.BatchCorrupt, "batch rejected: %w", err)
 }

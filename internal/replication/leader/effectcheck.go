@@ -19,6 +19,8 @@ func CheckEffect(t *catalog.Topic, e *outbox.Effect) error {
 		return w.Check(t.Type, s)
 	case t.Type != catalog.Log:
 		return status.New(status.WrongTopicType, "topic %q is a %v topic, but a transaction can append only to a log", name, t.Type)
+	case s.Compact && e.Key == nil:
+		return status.New(status.InvalidArgument, "topic %q is compacted, so a record must have a key", name)
 	case uint64(len(e.Value)) > s.MaxValueBytes:
 		return status.New(status.RecordTooLarge, "value must be at most %d bytes, got %d", s.MaxValueBytes, len(e.Value))
 	case e.Conditional() && !s.KeyIndex:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/logs"
 	"github.com/quirelog/quire/internal/broker/topics"
+	"github.com/quirelog/quire/status"
 )
 
 // KafkaFetch is a request for the records of several partitions.
@@ -94,6 +95,10 @@ func (k Kafka) DeleteRecords(ctx context.Context, topic string, partition int32,
 		p, err := t.Partition(partition)
 		if err != nil {
 			return err
+		}
+		settings := &t.Info().Settings
+		if _, deletes := settings.CleanupPolicy(); !deletes && !settings.AwaitsCompaction() {
+			return status.New(status.NotSupported, "cannot delete records of topic %q, whose cleanup.policy lacks delete", topic)
 		}
 		err = p.Trim(ctx, before)
 		start, _ = p.Bounds()

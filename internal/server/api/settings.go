@@ -24,6 +24,12 @@ func NewKafkaConfigs(configs map[string]string) (catalog.KafkaConfigs, error) {
 	return catalog.NewKafkaConfigs(configs)
 }
 
+// KeepAllAge is the longest retention-age.
+const KeepAllAge = catalog.KeepAllAge
+
+// CompactionConfigs returns the configs of Kafka that tune compaction.
+func CompactionConfigs() []catalog.CompactionConfig { return catalog.CompactionConfigs() }
+
 // MaxReplicas is the highest value of the setting replicas.
 const MaxReplicas = catalog.MaxReplicas
 

@@ -16,7 +16,7 @@ func (k *call) storableForms() (kafkaForm, largeHeaders bool) {
 
 // settingsOf returns the settings that apply a change in this cluster.
 func (k *call) settingsOf(c *configChange, partitions uint32, replicas uint8) (map[string]string, error) {
-	settings, err := c.settings(partitions, replicas)
+	settings, err := c.settings(partitions, replicas, k.session.Kafka().Supports(feature.Compaction))
 	if err == nil && !k.session.Kafka().Supports(feature.KafkaConfigs) {
 		c.dropStoredConfigs(settings)
 	}

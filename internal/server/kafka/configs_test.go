@@ -160,12 +160,12 @@ func TestCompactedTopicRemembersRetention(t *testing.T) {
 		c.create(creation("t", 2, "cleanup.policy=compact", "retention.bytes=1000"))
 		c.alter("t", "retention.ms=5000")
 		c.wantOwnConfigs("t", "cleanup.policy=compact", "retention.bytes=1000", "retention.ms=5000")
-		b.wantRetention("t", keepAll, 0)
+		b.wantRetention("t", 0, 0)
 		c.alter("t", "cleanup.policy+=delete,compact")
 		c.wantOwnConfigs("t", "cleanup.policy=compact,delete", "retention.bytes=1000", "retention.ms=5000")
 		b.wantRetention("t", 5*time.Second, 2000)
 		c.alter("t", "cleanup.policy-=delete")
-		b.wantRetention("t", keepAll, 0)
+		b.wantRetention("t", 0, 0)
 	})
 }
 
@@ -289,6 +289,7 @@ func TestConfigsAreStoredOnlyAfterUpgrade(t *testing.T) {
 		before.wantOwnConfigs("t", "retention.ms=5000")
 		before.alter("t", "max.message.bytes=2000", "cleanup.policy=compact")
 		after.wantOwnConfigs("t", "cleanup.policy=compact", "max.message.bytes=2000", "retention.ms=-1")
+		b.wantRetention("t", keepAll, 0)
 		if info, err := b.admin.Kafka().Lookup(api.MayDescribe, "t"); err != nil || info.Settings.Needs() != feature.Partitions {
 			t.Errorf("before the upgrade, the topic has %+v (%v)", info.Settings, err)
 		}

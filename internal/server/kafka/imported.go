@@ -15,7 +15,7 @@ func ImportedSettings(configs map[string]*string, partitions int) (initial, rete
 			}
 		}
 	}
-	all, err := change.settings(uint32(partitions), 0)
+	all, err := change.settings(uint32(partitions), 0, false)
 	initial = map[string]string{"max-value-bytes": all["max-value-bytes"]}
 	if !deletes(change.after.own) {
 		initial["retention-age"] = all["retention-age"]

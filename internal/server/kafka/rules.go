@@ -13,7 +13,7 @@ import (
 	"github.com/quirelog/quire/internal/server/api"
 )
 
-// topicRules is what a topic's configs require of the batches of Kafka producers. Native writers are not subject to them.
+// topicRules is what a topic's configs require of the batches of Kafka producers.
 type topicRules struct {
 	maxBatchBytes, maxValueBytes int
 	// durability, if not nil, rejects every batch with acks=all.
@@ -28,7 +28,7 @@ var topicCodecs = map[string]kafkarecords.Codec{
 
 // rulesOf returns the rules at the given time. It runs for each topic of each request, so it reads the stored configs in place.
 func rulesOf(s *api.Settings, nowMillis int64) topicRules {
-	r := topicRules{maxValueBytes: int(s.MaxValueBytes)}
+	r := topicRules{maxValueBytes: int(s.MaxValueBytes), records: kafkabatch.Rules{RequireKeys: s.Compact}}
 	r.maxBatchBytes, _ = batchLimit(s)
 	before, after, either := int64(math.MaxInt64), int64(math.MaxInt64), int64(math.MaxInt64)
 	for name, value := range s.KafkaConfigs.All() {
@@ -36,7 +36,7 @@ func rulesOf(s *api.Settings, nowMillis int64) topicRules {
 		case kafkaconfig.MinInSyncReplicas:
 			r.durability = checkInSyncReplicas(storedNumber(value), s.Replicas)
 		case kafkaconfig.CleanupPolicy:
-			r.records.RequireKeys = hasPolicy(value, "compact")
+			r.records.RequireKeys = s.Compact || hasPolicy(value, "compact")
 		case kafkaconfig.CompressionType:
 			r.records.Codec, r.records.Recompress = topicCodecs[value]
 		case kafkaconfig.TimestampBefore:

@@ -22,11 +22,7 @@ import (
 // while it agrees with its setting. Otherwise the config is derived from the setting.
 
 const (
-	day = 24 * time.Hour
-	// compactedAge is the retention-age of a topic whose cleanup.policy lacks delete. It is the longest that the setting
-	// allows, so the topic keeps every record. Quire's own compaction would change offsets.
-	compactedAge = 36_500 * day
-
+	day           = 24 * time.Hour
 	storedSetting = "kafka-configs"
 )
 
@@ -47,7 +43,7 @@ type mappedConfig struct {
 var mappedConfigs = []mappedConfig{
 	{
 		name: kafkaconfig.RetentionMillis, setting: "retention-age", unit: "ms", retention: true,
-		byDefault: (7 * day).Milliseconds(), least: 1000, most: (compactedAge - day).Milliseconds(),
+		byDefault: (7 * day).Milliseconds(), least: 1000, most: (api.KeepAllAge - day).Milliseconds(),
 		get: func(s *api.Settings) int64 { return s.RetentionAge.Milliseconds() },
 	},
 	{
@@ -107,6 +103,21 @@ func deletes(configs kafkaconfig.Values) bool {
 	return hasPolicy(configs.Get(kafkaconfig.CleanupPolicy), "delete")
 }
 
+func compacts(configs kafkaconfig.Values) bool {
+	return hasPolicy(configs.Get(kafkaconfig.CleanupPolicy), "compact")
+}
+
+func formatPolicy(compacts, deletes bool) string {
+	var items []string
+	if compacts {
+		items = append(items, "compact")
+	}
+	if deletes {
+		items = append(items, "delete")
+	}
+	return strings.Join(items, ",")
+}
+
 // topicConfigs is the configs of a topic.
 type topicConfigs struct {
 	// own holds the configs that are set. All others have their defaults.
@@ -115,6 +126,8 @@ type topicConfigs struct {
 	stored map[string]bool
 	// limitsBatches is false if max.message.bytes stands for a limit on values.
 	limitsBatches bool
+	// awaitsCompaction is set if compact in the policy has no effect.
+	awaitsCompaction bool
 }
 
 // configsOf returns the configs of a partitioned topic.
@@ -128,11 +141,15 @@ func configsOf(s *api.Settings) topicConfigs {
 		t.stored[name] = true
 	}
 	const policy = kafkaconfig.CleanupPolicy
-	switch keepsAll := s.RetentionAge == compactedAge && s.RetentionBytes == 0; {
-	case keepsAll && !t.stored[policy]:
-		t.own[policy] = "compact"
-	case !keepsAll && !deletes(t.own):
-		t.own[policy] = strings.Join(append(kafkaconfig.Items(t.own[policy]), "delete"), ",")
+	t.awaitsCompaction = s.AwaitsCompaction()
+	if compact, del := s.CleanupPolicy(); compact != compacts(t.own) || del != deletes(t.own) {
+		t.own[policy] = formatPolicy(compact, del)
+	}
+	for _, c := range api.CompactionConfigs() {
+		if value, overridden := c.Override(*s, t.own); overridden {
+			t.own[c.Name] = value
+			delete(t.stored, c.Name)
+		}
 	}
 	for i := range mappedConfigs {
 		c := &mappedConfigs[i]
@@ -185,7 +202,7 @@ func changeOf(s *api.Settings) *configChange {
 
 // newTopicConfigs returns the change that gives a new topic the defaults.
 func newTopicConfigs() *configChange {
-	c := &configChange{after: topicConfigs{kafkaconfig.Values{}, map[string]bool{}, true}, touched: map[string]bool{}}
+	c := &configChange{after: topicConfigs{own: kafkaconfig.Values{}, stored: map[string]bool{}, limitsBatches: true}, touched: map[string]bool{}}
 	for i := range mappedConfigs {
 		c.touched[mappedConfigs[i].name] = true
 	}
@@ -231,9 +248,13 @@ func (c *configChange) edit(name, items string, subtract bool) error {
 
 // settings returns the settings that apply the change to a topic with the given partitions and replicas. It leaves the
 // settings of other configs alone, because not all of their values can be derived exactly.
-func (c *configChange) settings(partitions uint32, replicas uint8) (map[string]string, error) {
+func (c *configChange) settings(partitions uint32, replicas uint8, canCompact bool) (map[string]string, error) {
 	after := c.after.own
-	if err := after.Check(); err != nil {
+	checked := maps.Clone(after)
+	if !c.touched[kafkaconfig.MinCompactionLag] && !c.touched[kafkaconfig.MaxCompactionLag] {
+		delete(checked, kafkaconfig.MinCompactionLag) // compact-after may exceed compact-within
+	}
+	if err := checked.Check(); err != nil {
 		return nil, &kafkaError{kerr.InvalidConfig, err}
 	}
 	if c.touched[kafkaconfig.MinInSyncReplicas] {
@@ -247,8 +268,16 @@ func (c *configChange) settings(partitions uint32, replicas uint8) (map[string]s
 			settings[m.setting] = strconv.FormatInt(m.settingFor(after, partitions), 10) + m.unit
 		}
 	}
-	if !deletes(after) {
-		settings["retention-age"], settings["retention-bytes"] = compactedAge.String(), "0"
+	compact := canCompact && compacts(after) && !c.before.awaitsCompaction
+	if canCompact {
+		c.addCompaction(settings, compact)
+	}
+	switch {
+	case deletes(after):
+	case compact:
+		settings["retention-age"], settings["retention-bytes"] = "0", "0"
+	default:
+		settings["retention-age"], settings["retention-bytes"] = api.KeepAllAge.String(), "0"
 	}
 	stored, err := api.NewKafkaConfigs(c.toStore())
 	if err != nil {
@@ -256,6 +285,18 @@ func (c *configChange) settings(partitions uint32, replicas uint8) (map[string]s
 	}
 	settings[storedSetting] = stored.String()
 	return settings, nil
+}
+
+// addCompaction adds the settings of compaction, which is on after the change if compact is set.
+func (c *configChange) addCompaction(settings map[string]string, compact bool) {
+	for _, config := range api.CompactionConfigs() {
+		if c.touched[config.Name] || compact && c.after.stored[config.Name] {
+			settings[config.Setting] = config.SettingFor(c.after.own)
+		}
+	}
+	if settings["compact"] = strconv.FormatBool(compact); !compact {
+		settings["compact-after"] = "0"
+	}
 }
 
 // toStore returns the content of the setting kafka-configs.
@@ -271,11 +312,15 @@ func (c *configChange) toStore() map[string]string {
 			stored[name] = value
 		}
 	}
+	// Without a limit, the settings could no longer show that a compacted topic also deletes.
+	if compacts(after.own) && deletes(after.own) && (c.touched[kafkaconfig.RetentionMillis] || c.touched[kafkaconfig.RetentionBytes]) {
+		stored[kafkaconfig.CleanupPolicy] = after.own[kafkaconfig.CleanupPolicy]
+	}
 	return stored
 }
 
 func warnIfCompacted(k *call, t *api.TopicInfo) {
-	if t.Settings.RetentionAge == compactedAge {
-		k.srv.warn("a topic with cleanup.policy=compact keeps every record: it grows without limit, and tombstones erase nothing", "topic", t.Name)
+	if t.Settings.AwaitsCompaction() {
+		k.srv.warn("a topic with cleanup.policy=compact is not compacted: once all nodes are upgraded, run `quire topic set TOPIC compact=true`", "topic", t.Name)
 	}
 }
