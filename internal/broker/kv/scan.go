@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/broker/rpc"
 	"github.com/quirelog/quire/internal/broker/topics"
@@ -69,11 +70,11 @@ func (k *Store) recordsAt(ctx context.Context, t *topics.Topic, items []keyindex
 	var r batch.Reader
 	var list storage.Batches
 	defer func() { list.Release() }()
-	next := keyindex.Place{} // location of the next record of r
+	var in ident.RangeID // the range of the batch in r
 	for _, i := range order {
 		p := items[i].Place
-		if p.Range == next.Range && p.Offset < r.Header().End() {
-			r.Skip(int(p.Offset - next.Offset))
+		if p.Range == in && p.Offset < r.Header().End() {
+			values[i].Found = r.SkipTo(p.Offset)
 		} else {
 			list.Release()
 			var err error
@@ -84,10 +85,16 @@ func (k *Store) recordsAt(ctx context.Context, t *topics.Topic, items []keyindex
 				return nil, err
 			}
 		}
-		if err := values[i].decodeNext(&r); err != nil {
+		err := r.Err()
+		if values[i].Found {
+			err = values[i].decodeNext(&r)
+		}
+		if err != nil {
 			return nil, err
 		}
-		next = keyindex.Place{Range: p.Range, Offset: p.Offset + 1}
+		if in = p.Range; !values[i].Found {
+			in = 0 // the record was erased, and the index is not rebuilt yet
+		}
 	}
 	return values, nil
 }
@@ -275,7 +282,7 @@ func (k *Store) scanLocal(ctx context.Context, r *topics.Range, q *KeyScan) (out
 	}
 	out.Next = page.Next
 	size := 0
-	for _, v := range values {
+	for _, v := range slices.DeleteFunc(values, func(v KeyValue) bool { return !v.Found }) {
 		if size += len(v.Key) + len(v.Value); len(out.Items) > 0 && size > maxScanBytes {
 			out.Next = out.Items[len(out.Items)-1].Key
 			break
