@@ -62,20 +62,20 @@ func newThinnedLog(t *testing.T, seed uint64) *thinnedLog {
 
 // appendBatch appends a batch in a random form. Some leave offsets out, as those of an import do.
 func (l *thinnedLog) appendBatch() {
-	g, b := l.segments[l.info.Ranges[0].Open.ID], batch.NewBuilder(batch.Options{Producer: batch.KafkaProducer()})
+	g, builder := l.segments[l.info.Ranges[0].Open.ID], batch.NewBuilder(batch.Options{Producer: batch.KafkaProducer()})
 	l.now++
 	for range 1 + l.random.IntN(8) {
-		if b.Count() > 0 && l.random.IntN(20) == 0 {
-			b.Skip(1 << l.random.IntN(24))
+		if builder.Count() > 0 && l.random.IntN(20) == 0 {
+			builder.Skip(1 << l.random.IntN(24))
 			continue
 		}
 		value := fmt.Sprintf("k%d=%040d", l.random.IntN(6), len(l.records))
-		at := cursors.Place{Range: 1, Epoch: 1, Offset: g.written.End + ident.Offset(b.Covered()), Hidden: uint64(g.written.End) - g.written.Users}
+		at := cursors.Place{Range: 1, Epoch: 1, Offset: g.written.End + ident.Offset(builder.Covered()), Hidden: uint64(g.written.End) - g.written.Users}
 		l.records = append(l.records, modelRecord{value: value, at: at, appended: l.now})
-		l.must(b.Add(&batch.Record{Key: []byte(keyOf(value)), Value: []byte(value), Sequence: uint64(b.Count() + 1)}))
+		l.must(builder.Add(&batch.Record{Key: []byte(keyOf(value)), Value: []byte(value), Sequence: uint64(builder.Count() + 1)}))
 	}
-	n := b.Covered()
-	raw, err := b.Finish(), error(nil)
+	n := builder.Covered()
+	raw, err := builder.Finish(), error(nil)
 	if codec := l.random.IntN(7); codec <= int(kafkarecords.Zstd) {
 		raw, err = kafkabatch.Compress(raw, kafkarecords.Codec(codec))
 	}

@@ -141,8 +141,8 @@ func TestBuilderLeavesOffsetsOut(t *testing.T) {
 		}
 		checkOffsets(t, thinChecked(t, b, func(i int) bool { return i%3 > 0 }))
 	})
-	b := NewBuilder(Options{})
-	if n := b.Skip(1 << 40); n != MaxHole || !errors.Is(b.Add(&Record{}), ErrFull) || !bytes.Equal(b.Finish(), Hole(Data, MaxHole)) {
+	full := NewBuilder(Options{})
+	if n := full.Skip(1 << 40); n != MaxHole || !errors.Is(full.Add(&Record{}), ErrFull) || !bytes.Equal(full.Finish(), Hole(Data, MaxHole)) {
 		t.Errorf("a batch of %d offsets is not a full hole", n)
 	}
 }
