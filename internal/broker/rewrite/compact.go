@@ -3,6 +3,7 @@ package rewrite
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -10,8 +11,12 @@ import (
 	"github.com/quirelog/quire/internal/metadata/rewriteplan"
 )
 
-// compact does what the compaction of a partition needs next, and reports whether that has changed its progress.
-func (t *turn) compact(ctx context.Context, active *catalog.Range) (worked bool, err error) {
+// heldTicks is the pause before the groups and queues that hold a partition's records are asked again.
+const heldTicks = 10
+
+// compact does what the compaction of a partition needs next, and reports whether a pass has run out of memory, so that another
+// should follow at once.
+func (t *turn) compact(ctx context.Context, active *catalog.Range) (more bool, err error) {
 	now, clockOK := t.cfg.Clock.Check()
 	if !t.info.Settings.Compact || !clockOK {
 		return false, nil
@@ -25,26 +30,28 @@ func (t *turn) compact(ctx context.Context, active *catalog.Range) (worked bool,
 	if due.Horizon && t.isHorizonSafe(active) {
 		after := active.Compacted()
 		after.Horizon, after.HorizonTime, t.state.horizon = t.state.horizon.offset, now, pendingHorizon{}
-		return true, t.noteCompaction(ctx, active, after)
+		return false, t.noteCompaction(ctx, active, after)
 	}
 	if due.Seal || due.Spans != nil {
 		if p.Holds, err = t.topic.CompactionHolds(ctx); err != nil {
 			return false, err
 		}
-		due = p.Due()
+		if due = p.Due(); !due.Seal && due.Spans == nil {
+			t.state.until = time.Now().Add(heldTicks * t.cfg.Interval)
+		}
 	}
 	if due.Seal {
-		err = t.topic.SealOpenSegment(ctx, active)
+		return false, t.topic.SealOpenSegment(ctx, active)
 	}
-	if due.Spans == nil || err != nil {
-		return false, err
+	if due.Spans == nil {
+		return false, nil
 	}
 	pass := rewriteplan.NewPass(&p, due, t.cfg.MapBytes)
 	if err := t.runPass(ctx, pass, due.Spans); err != nil {
 		return false, err
 	}
 	t.metrics.passes.Inc()
-	return true, t.noteCompaction(ctx, active, pass.Result())
+	return pass.Result().Clean < due.End, t.noteCompaction(ctx, active, pass.Result())
 }
 
 func (t *turn) runPass(ctx context.Context, pass *rewriteplan.Pass, spans []rewriteplan.Span) error {

@@ -5,7 +5,11 @@ import (
 	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
+	"github.com/quirelog/quire/status"
 )
+
+// maxRetiredForReplacing keeps replacements from using up MaxRetired while a node is down, since failovers need it too.
+const maxRetiredForReplacing = MaxRetired / 8
 
 // Replacement marks a sealed segment that has taken the place of others. It covers the same offsets, but may lack some of their records,
 // and has no producer state. It is immutable.
@@ -92,6 +96,8 @@ func (c BeginReplace) apply(s *State) (Result, error) {
 		return Result{Repeated: true, Topic: t, Opened: r.Replacing.OpenSegment}, nil
 	case r.Replacements != c.Replacements:
 		return Result{}, fmt.Errorf("%w: range %v has had %d replacements, expected %d", ErrConflict, r.ID, r.Replacements, c.Replacements)
+	case len(s.retired) > maxRetiredForReplacing:
+		return Result{}, status.New(status.LimitReached, "%d segment replicas are pending deletion: start or remove the nodes that are down", len(s.retired))
 	}
 	inputs := r.Inputs(c.Base, c.End)
 	if inputs == nil {

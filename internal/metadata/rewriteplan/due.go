@@ -54,16 +54,16 @@ func (p *Partition) Due() (d Due) {
 	lag := max(s.CompactAfter, min(grace, s.CompactWithin()/2))
 	m := p.measure(lag)
 	mostlyNew := func(bytes uint64) bool { return bytes*100 >= uint64(s.CompactPercent())*(bytes+m.clean) }
-	if p.OpenBytes > 0 {
-		d.Seal = p.Now.Sub(p.OpenSince) >= max(s.CompactWithin()-lag, s.CompactWithin()/2) ||
-			!m.waiting && p.OpenBytes >= minSealBytes && mostlyNew(m.dirty+p.OpenBytes)
-	}
 	d.Horizon = state.Tombstones && (state.Horizon == 0 || timeofday.IsAhead(state.HorizonTime, p.Now))
 	if state.Horizon > 0 && p.Now.Sub(state.HorizonTime) >= s.TombstoneAge() {
 		d.Tombstones = state.Horizon
 	}
 	if m.dirty > 0 && (mostlyNew(m.dirty) || p.Now.Sub(m.dirtySince) >= s.CompactWithin()) || d.Tombstones > 0 && m.end >= state.Clean {
 		d.Spans, d.End = m.spans, m.end
+	}
+	if p.OpenBytes > 0 && d.Spans == nil { // or segments would pile up while passes fail
+		d.Seal = p.Now.Sub(p.OpenSince) >= max(s.CompactWithin()-lag, s.CompactWithin()/2) ||
+			!m.waiting && p.OpenBytes >= minSealBytes && mostlyNew(m.dirty+p.OpenBytes)
 	}
 	return d
 }

@@ -19,6 +19,7 @@ func TestSizingPageListsMemoryShares(t *testing.T) {
 		"shared_reads":     "batches that the members of a group share | the oldest are evicted",
 		"read_ahead":       "prefetched records of queues | queues read on demand",
 		"history":          "the last hour of groups and queues, 8 KiB each | further ones are recorded once they are viewed",
+		"compaction":       "the keys of a pass over a compacted partition, 64 bytes each; four times as much with the Kafka port | more passes are needed",
 		"connections":      fmt.Sprintf("%d KiB for each connection to any port | new connections are rejected", membudget.ConnectionBytes>>10),
 		"native_requests":  "incoming batches | the broker stops reading",
 		"native_responses": "outgoing responses | reads wait",
