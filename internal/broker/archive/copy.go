@@ -19,19 +19,21 @@ var errSegmentGone = errors.New("compaction or retention removed a segment befor
 // maxCopyAttempts limits how often the copy of a topic is restarted because segments were removed.
 const maxCopyAttempts = 20
 
-// copyRanges copies all ranges of a topic.
-func (c *backupJob) copyRanges(ctx context.Context, state *catalog.State, t *catalog.Topic) error {
+// copyRanges copies all ranges of a topic. It continues after a range that has lost a segment, so that little is left for the next cut.
+func (c *backupJob) copyRanges(ctx context.Context, state *catalog.State, t *catalog.Topic) (gone error) {
 	for _, r := range t.Ranges {
-		if err := c.copyRange(ctx, state, t, r); err != nil {
+		if err := c.copyRange(ctx, state, t, r); errors.Is(err, errSegmentGone) {
+			gone = err
+		} else if err != nil {
 			return err
 		}
 	}
-	return nil
+	return gone
 }
 
 // copyRange copies a range's segments, newest first. If retention removes the oldest ones meanwhile, the backup
-// omits them. In a compacted log and in a log of Redis streams, the live records of a removed segment were
-// rewritten elsewhere and are still needed, so errSegmentGone is returned.
+// omits them; the caller must check that they were not replaced instead. In a compacted log and in a log of Redis
+// streams, the live records of a removed segment were rewritten elsewhere and are still needed, so errSegmentGone is returned.
 func (c *backupJob) copyRange(ctx context.Context, state *catalog.State, t *catalog.Topic, r *catalog.Range) error {
 	if r.Open != nil {
 		seal, err := c.copySegment(ctx, t, r, r.Open, nil)

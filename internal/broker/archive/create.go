@@ -51,6 +51,8 @@ type Config struct {
 	// acquiring the bucket's lock.
 	recovery bool
 	held     lock
+	// purge makes a complete recovery manifest replace all others.
+	purge bool
 }
 
 // reservedBytes is the disk space that a backup or restore leaves free.
@@ -63,6 +65,8 @@ type Created struct {
 	Copied uint64
 	// Removed is the number of old backups that were pruned.
 	Removed int
+	// Purged is set if the backup is complete, and pruning has left nothing of the earlier ones that it does not need.
+	Purged bool
 }
 
 // Create takes a backup, copying only the data that the repository does not have yet.
@@ -112,6 +116,8 @@ type backupJob struct {
 	copied uint64
 	done   uint64 // bytes stored so far; the next field is the expected total
 	all    uint64
+	// alone is set once pruning has left only one backup.
+	alone bool
 }
 
 func (c *backupJob) run(ctx context.Context) (Created, error) {
@@ -214,11 +220,14 @@ func (c *backupJob) finish(ctx context.Context, base *catalog.State, a Summary) 
 	if err := c.save(ctx, &a, state); err != nil {
 		return Created{}, err
 	}
+	if c.cfg.purge && !a.Partial() {
+		c.cfg.Keep = 1
+	}
 	removed, err := c.prune(ctx)
 	if err != nil {
 		err = fmt.Errorf("backup %s is complete, but removing old backups failed: %w", a.Name, err)
 	}
-	return Created{Summary: a, Copied: c.copied, Removed: removed}, err
+	return Created{Summary: a, Copied: c.copied, Removed: removed, Purged: c.alone && !a.Partial()}, err
 }
 
 // name returns the new backup's name, which is its start time. If the clock has gone backward, the name is

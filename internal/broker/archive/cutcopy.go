@@ -122,17 +122,26 @@ func (c *backupJob) copyTopicOfCut(ctx context.Context, p *pass, t *catalog.Topi
 	if catalogErr != nil {
 		return cmp.Or(err, catalogErr)
 	}
-	switch _, exists := now.Topic(t.ID); {
+	switch current, exists := now.Topic(t.ID); {
 	case !exists:
 		p.outrun[t.ID] = false
-	case err == nil: // retention or a trim has removed its oldest segments
+	case err == nil && omitsOnlyTrimmed(copied, current): // retention or a trim has removed its oldest segments
 		p.topics, p.outrun[t.ID] = append(p.topics, copied), false
-	case gone:
+	case err == nil, gone:
 		p.failed[t.ID], p.outrun[t.ID] = errOutrun, true
 	default:
 		p.failed[t.ID] = err
 	}
 	return nil
+}
+
+// omitsOnlyTrimmed reports whether the cluster no longer has the offsets that the copy of a topic leaves out. Otherwise a segment was
+// replaced. Its replacement does not belong to the cut, because it lacks the records that later ones supersede.
+func omitsOnlyTrimmed(copied, current *catalog.Topic) bool {
+	return !slices.ContainsFunc(copied.Ranges, func(r *catalog.Range) bool {
+		now, exists := current.Range(r.ID)
+		return exists && now.Start < r.Start
+	})
 }
 
 var errOutrun = status.New(status.Overloaded, "retention or compaction deletes segments faster than the backup copies them: raise --rate")

@@ -14,11 +14,14 @@ import (
 )
 
 // Records iterates over a topic's user batches in append-time order, with child ranges after their parents. A
-// batch is valid only until the next iteration.
+// batch is valid only until the next iteration. It may be thinned, and lacks the records of unfinished erasures.
 func (d *Repository) Records(ctx context.Context, a *Summary, t *catalog.Topic) iter.Seq2[*batch.Reader, error] {
 	return func(yield func(*batch.Reader, error) bool) {
 		m := merge{topic: t, ended: map[ident.RangeID]bool{}}
 		m.batches = func(r *catalog.Range) iter.Seq2[[]byte, error] { return d.batches(ctx, a, r) }
+		if len(t.Erasures) > 0 {
+			m.batches = withoutErased(m.batches, t.ErasedRecords(t.LastErasure()))
+		}
 		defer m.close()
 		for _, r := range t.Ranges {
 			if err := m.open(r); err != nil {
@@ -39,9 +42,29 @@ func (d *Repository) Records(ctx context.Context, a *Summary, t *catalog.Topic) 
 	}
 }
 
+// rangeBatches iterates over the stored batches of a range.
+type rangeBatches func(*catalog.Range) iter.Seq2[[]byte, error]
+
+// withoutErased removes the erased records from batches.
+func withoutErased(batches rangeBatches, erased *catalog.ErasedRecords) rangeBatches {
+	var thinner batch.Thinner // the ranges take turns
+	return func(r *catalog.Range) iter.Seq2[[]byte, error] {
+		return func(yield func([]byte, error) bool) {
+			for b, err := range batches(r) {
+				if h, bad := batch.ParseHeader(b); err == nil && bad == nil && h.Kind != batch.Control {
+					b, _, err = thinner.Thin(b, func(e *batch.Entry) bool { return !erased.Has(r.ID, h.Base+ident.Offset(e.Index), e.Key) })
+				}
+				if !yield(b, err) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // merge is a k-way merge of a topic's ranges by append time.
 type merge struct {
-	batches func(*catalog.Range) iter.Seq2[[]byte, error]
+	batches rangeBatches
 	topic   *catalog.Topic
 	logs    readerHeap
 	ended   map[ident.RangeID]bool

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -15,7 +16,7 @@ import (
 func (c *backupJob) prune(ctx context.Context) (removed int, err error) {
 	names, err := c.names(ctx)
 	// Pruning reads all remaining manifests, which is too expensive to do after every recovery manifest.
-	if err != nil || c.cfg.Keep == 0 || c.cfg.recovery && len(names) < 2*c.cfg.Keep {
+	if err != nil || c.cfg.Keep == 0 || c.cfg.recovery && !c.cfg.purge && len(names) < 2*c.cfg.Keep {
 		return 0, err
 	}
 	if c.mayPrune != nil {
@@ -50,14 +51,15 @@ func (c *backupJob) prune(ctx context.Context) (removed int, err error) {
 	if err != nil {
 		return removed, err
 	}
-	group, ctx := errgroup.WithContext(ctx)
+	group, removing := errgroup.WithContext(ctx)
 	group.SetLimit(c.files.parallelism())
-	for i := 0; i < len(files) && ctx.Err() == nil; i++ {
-		group.Go(func() error { return c.remove(ctx, segmentDir, files[i]) })
+	for i := 0; i < len(files) && removing.Err() == nil; i++ {
+		group.Go(func() error { return c.remove(removing, segmentDir, files[i]) })
 	}
-	if err := group.Wait(); err != nil {
+	if err := cmp.Or(group.Wait(), ctx.Err()); err != nil {
 		return removed, err
 	}
+	c.alone = len(names) == 1
 	return removed, c.files.sync(segmentDir)
 }
 

@@ -26,12 +26,14 @@ const (
 type Recovery struct {
 	*Repository
 	bucket objstore.Bucket
+	// Purge makes Write delete all earlier manifests, if the new one is complete.
+	Purge bool
 }
 
 // RecoveryOf returns the recovery manifests of the cluster that writes objects as owner.
 func RecoveryOf(bucket objstore.Bucket, owner ident.Incarnation) *Recovery {
 	prefixes := map[string]string{manifestDir: manifestPrefix(owner), segmentDir: piecePrefix(owner)}
-	return &Recovery{&Repository{files: &bucketFiles{bucket, prefixes}}, bucket}
+	return &Recovery{Repository: &Repository{files: &bucketFiles{bucket, prefixes}}, bucket: bucket}
 }
 
 func manifestPrefix(owner ident.Incarnation) string { return recoveryPrefix + owner.String() + "/" }
@@ -43,7 +45,7 @@ func piecePrefix(owner ident.Incarnation) string { return owner.String() + "/pie
 // writes the manifest and before each deletion. stillWriter must return an error if another broker may have taken over
 // writing the manifests.
 func (r *Recovery) Write(ctx context.Context, from Source, clock func() time.Time, stillWriter func(context.Context) error) (Created, error) {
-	return r.Create(ctx, from, Config{Rate: recoveryRate, Keep: keptManifests, Clock: clock, recovery: true, held: checkFunc(stillWriter)})
+	return r.Create(ctx, from, Config{Rate: recoveryRate, Keep: keptManifests, Clock: clock, recovery: true, purge: r.Purge, held: checkFunc(stillWriter)})
 }
 
 // checkFunc implements lock with a function that returns an error if the caller has lost exclusive access.
@@ -91,6 +93,16 @@ func ListRecoverable(ctx context.Context, bucket objstore.Bucket) (list []Recove
 	}
 	slices.SortStableFunc(list, func(a, b Recoverable) int { return b.Stored.Compare(a.Stored) })
 	return list, nil
+}
+
+// HasRecoveryData reports whether a bucket has a recovery manifest of an owner, or a piece for one.
+func HasRecoveryData(ctx context.Context, bucket objstore.Bucket, owner ident.Incarnation) (bool, error) {
+	for _, prefix := range []string{manifestPrefix(owner), piecePrefix(owner)} {
+		for _, err := range bucket.List(ctx, prefix) {
+			return err == nil, wrapBucketError(err)
+		}
+	}
+	return false, nil
 }
 
 // ParseOwner parses the ID under which a cluster writes objects.

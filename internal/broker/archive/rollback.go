@@ -28,13 +28,24 @@ func (c *backupJob) checkNothingLost(last, now *catalog.State) error {
 					continue
 				}
 				c.backedUp[g.ID] = g.End
-				if sealed := current.Segment(g.ID); sealed == nil && (current.Open == nil || current.Open.ID != g.ID) || sealed != nil && sealed.End < g.End {
+				if !continues(current, &g) {
 					return c.rolledBackError(t)
 				}
 			}
 		}
 	}
 	return nil
+}
+
+// continues reports whether a range has a segment of an earlier backup, or a later replacement of it.
+func continues(r *catalog.Range, g *catalog.SealedSegment) bool {
+	i := r.SegmentsBefore(g.End - 1)
+	if i == len(r.Segments) {
+		return r.Open != nil && r.Open.ID == g.ID
+	}
+	now := &r.Segments[i]
+	replaces := now.Replacement != nil && now.ID > g.ID && now.Epoch == g.Epoch && now.Base <= g.Base
+	return now.ID == g.ID || replaces && (now.End > g.End || now.NextChain() == g.NextChain())
 }
 
 // checkNotShortened fails if an open segment ends before its copy in the last backup.

@@ -33,6 +33,7 @@ type Manifests struct {
 	cfg    Config
 	source *Source
 	report recoveryReport
+	purges purges
 	// Only Run uses the following fields.
 	changes changeTracker
 	term    writerTerm
@@ -47,6 +48,8 @@ type writerTerm struct {
 	manifestDue, fenceDue time.Time
 	// moved is set if the current round has moved the fence for a new manifest.
 	moved bool
+	// purging is set if the current round must replace all manifests.
+	purging bool
 	// contested is the catalog's flag as of the last round.
 	contested bool
 }
@@ -93,7 +96,8 @@ func (w *Manifests) owner() ident.Incarnation {
 func (w *Manifests) step(ctx context.Context, interval time.Duration) {
 	t, started := &w.term, time.Now()
 	switch {
-	case !started.Before(t.manifestDue):
+	case !started.Before(t.manifestDue), w.purges.hasNew():
+		t.purging = w.purges.start()
 		if w.write(ctx) {
 			t.incomplete = 0
 		} else {
@@ -143,7 +147,7 @@ func (w *Manifests) round(ctx context.Context) (upTo time.Time, stale []archive.
 	t, contested := &w.term, w.cfg.bucketRecord().Contested
 	// A copy that runs an older release ignores the fence, and may have written a manifest before it noticed this
 	// cluster. That manifest must not remain the newest.
-	if t.rounds++; t.rounds%fullManifestIntervals == 0 || contested != t.contested {
+	if t.rounds++; t.rounds%fullManifestIntervals == 0 || contested != t.contested || t.purging && !contested {
 		w.changes.reset()
 	}
 	t.moved, t.contested = false, contested

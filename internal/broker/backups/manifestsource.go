@@ -34,7 +34,12 @@ func (w *Manifests) update(ctx context.Context, owner ident.Incarnation) (upTo t
 		return began, nil, nil
 	}
 	stillWriter := func(ctx context.Context) error { return w.checkWriter(ctx, owner) }
-	done, err := w.repository(owner).Write(ctx, w, w.cfg.WallClock, stillWriter)
+	manifests := w.repository(owner)
+	manifests.Purge = w.term.purging
+	done, err := manifests.Write(ctx, w, w.cfg.WallClock, stillWriter)
+	if err == nil && done.Purged {
+		w.purges.finish()
+	}
 	w.changes.changed = err != nil || done.Partial()
 	if err == nil {
 		w.cfg.Log.Debug("wrote a recovery manifest", "name", done.Name, "copied_bytes", done.Copied)
@@ -79,7 +84,8 @@ func (w *Manifests) Records(ctx context.Context, q archive.Span) (logreader.RawC
 	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
 	defer cancel()
 	answer, err := w.source.BackupRecords(ctx, &quirev1.BackupRecordsRequest{
-		Topic: q.Topic[:], Log: uint64(q.Range), File: uint64(q.Segment), From: uint64(q.From), End: uint64(q.End), FollowsRewrites: true,
+		Topic: q.Topic[:], Log: uint64(q.Range), File: uint64(q.Segment), From: uint64(q.From), End: uint64(q.End),
+		FollowsRewrites: true, TakesCuts: true,
 	})
 	if err != nil {
 		return logreader.RawChunk{}, err

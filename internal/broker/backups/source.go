@@ -137,5 +137,10 @@ func (src *Source) BackupRecords(ctx context.Context, q *quirev1.BackupRecordsRe
 		return nil, status.New(status.NotSupported, "entries of Redis streams were moved during the backup, and this version of "+
 			"`quire backup` would miss them: run it again, or upgrade it to the version of the brokers")
 	}
+	// The same goes for a replaced segment. A client that takes cuts looks the cause up in the catalog.
+	if r, ok := t.Info().Range(ident.RangeID(q.Log)); ok && s.Gone && q.End > 0 && !q.TakesCuts && r.Replaced(ident.Offset(q.From)) {
+		return nil, status.New(status.NotSupported, "segments were replaced during the backup, and this version of "+
+			"`quire backup` would miss their records: upgrade it to the version of the brokers")
+	}
 	return &quirev1.BackupRecordsResponse{Gone: s.Gone, End: uint64(s.End), Batches: s.Batches, Lost: s.Lost}, err
 }

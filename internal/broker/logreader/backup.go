@@ -49,7 +49,9 @@ func (s *Segments) classifyReadError(ctx context.Context, chunk RawChunk, in ide
 	if len(chunk.Batches) > 0 {
 		return chunk, nil // the next call will hit the error
 	}
-	s.topic.Refresh() // the segment may have been deleted since the topic was last looked up
+	// The replicas may have deleted the segment before the local catalog has dropped it. Without a barrier, err is all that is known.
+	_ = s.host.BarrierOf(ctx, s.name)
+	s.topic.Refresh()
 	if now, e := s.findSegment(ctx, in, id); now == nil && e == nil {
 		return RawChunk{Gone: true}, nil // the segment was deleted during the read
 	}
