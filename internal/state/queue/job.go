@@ -36,6 +36,11 @@ type Job struct {
 	Check *KeyQuery
 }
 
+// Waits reports whether the job has yet to be delivered, for the first time or again.
+func (j *Job) Waits() bool {
+	return j.Phase == JobReady || j.Phase == JobBlocked || j.Phase == JobDelayed
+}
+
 // Job describes the open record at p. The caller must call Expire first.
 func (s *State) Job(now time.Duration, day ident.Timestamp, p keyindex.Place) (j Job, open bool) {
 	r := s.records[p]

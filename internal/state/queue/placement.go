@@ -1,8 +1,11 @@
 package queue
 
 import (
+	"slices"
+
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/base/keyspace"
+	"github.com/quirelog/quire/internal/format/cursors"
 	"github.com/quirelog/quire/internal/state/keyindex"
 )
 
@@ -23,9 +26,18 @@ func (s *State) SetTopic(t Topic) {
 		s.identifyLagging(s.position(r.place, r.key), r.key)
 	}
 	if s.ByPosition {
-		// The runs are read without the queue's lock. The key ranges of partitions never change.
+		// The runs are read without the queue's lock. Only inherited runs use t, so it needs no later ranges; see MayLackRanges.
 		s.Schedule.manifest = s.Schedule.manifest.SharedBy(func(p keyindex.Place, key uint64) ident.Position { return positionIn(t, p, key) })
 	}
+}
+
+// MayLackRanges reports whether the state may have records of a partition that was added after the snapshot t. The shards would then
+// disagree about whose they are, so SetTopic needs a current snapshot.
+func (s *State) MayLackRanges(t Topic) bool {
+	return t.Partitioned() && (!s.Schedule.manifest.Exact() || slices.ContainsFunc(s.cursor.Entries, func(e cursors.Entry) bool {
+		_, known := t.KeyRangeOf(e.Place.Range)
+		return !known && !e.Unassigned()
+	}))
 }
 
 // UpdateTopic replaces the snapshot with a later one. It must list the range of every record that is passed to Ingest.

@@ -221,7 +221,7 @@ func ReadPayload(src Source, item *Item) ([]byte, error) {
 
 // ReadTaken returns the payload of the record at p, given the Ref of the item that it was taken as.
 func ReadTaken(src Source, ref Ref, p keyindex.Place) ([]byte, error) {
-	id := PageID{Run: ref.Run, number: ref.Page}
+	id := ref.ID()
 	page, err := src.Page(id)
 	if err != nil {
 		return nil, err

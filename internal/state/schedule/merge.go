@@ -41,6 +41,9 @@ type Merge struct {
 	sources []Run
 	trimmed func(keyindex.Place) bool
 	result  Run
+	// filters holds the arguments of Drop, and filtered the entries that they have matched.
+	filters  []func(*Entry) bool
+	filtered map[Position]bool
 	// dropped counts the trimmed entries that the result lacks.
 	dropped uint64
 	// unreadable is the source at which Write has failed, or 0.
@@ -92,7 +95,9 @@ func (g *Merge) Sources() (ids []RunID) {
 // Unreadable returns the run that made Write fail, or 0 if there is none.
 func (g *Merge) Unreadable() RunID { return g.unreadable }
 
-func (g *Merge) keeps(e *Entry) bool { return g.trimmed == nil || e.Redriven || !g.trimmed(e.Place) }
+func (g *Merge) keeps(e *Entry) bool {
+	return (g.trimmed == nil || e.Redriven || !g.trimmed(e.Place)) && !g.filtered[e.Position]
+}
 
 // Write stores the merged run under the given ID. It holds one page of each source in memory.
 func (g *Merge) Write(src Source, sink Sink, id RunID) (err error) {
@@ -112,18 +117,19 @@ func (g *Merge) writeTable(src Source, w *writer, t table) error {
 		its[i] = iterate(src, &g.sources[i], t, g.sources[i].firstPage(t))
 	}
 	failed := mergeRows(its, func(it *iterator) bool {
-		switch e := it.entry(); {
-		case !g.keeps(e):
-			if t == byDue {
-				g.dropped++
-			}
-		case e.Size > pageBytes:
+		e := it.entry()
+		keeps := g.keeps(e)
+		if keeps && e.Size > pageBytes {
 			item := it.item()
 			if item.Payload, w.err = ReadPayload(src, &item); w.err != nil {
 				g.unreadable = it.run.id
 			}
-			w.add(t, &item.Entry)
-		default:
+			e = &item.Entry
+		}
+		switch {
+		case t == byDue && (!keeps || g.filter(e)):
+			g.dropped++
+		case keeps:
 			w.add(t, e)
 		}
 		return w.err == nil

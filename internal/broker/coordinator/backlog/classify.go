@@ -46,6 +46,8 @@ type UnreadJobs struct {
 	OmitsHeldKeys bool
 	// Overrides lists the records that are canceled, or whose delay no longer applies.
 	Overrides map[keyindex.Place]rq.Override
+	// Replacements changes whenever records may have left the middle of the log.
+	Replacements uint64
 }
 
 func (u *UnreadJobs) scanID() scanID {
@@ -69,9 +71,10 @@ func (m *Meter) Classify(ctx context.Context, u *UnreadJobs, now ident.Timestamp
 	case <-ctx.Done():
 		return unknown
 	}
-	// Either difference means that records have been removed.
-	fresh := s.sample == nil || s.oldest != u.Lag.Oldest || !u.Lag.Estimated && s.sample.records > u.Lag.Records
+	// Each difference means that records have been removed.
+	fresh := s.sample == nil || s.replacements != u.Replacements || s.oldest != u.Lag.Oldest || !u.Lag.Estimated && s.sample.records > u.Lag.Records
 	if fresh {
+		s.replacements = u.Replacements
 		s.sample, s.oldest, s.cursor, s.dueBytes = newSample(u.Ordered, now), u.Lag.Oldest, u.From.Encode(), 0
 	}
 	s.sample.now = max(s.sample.now, now)
@@ -110,6 +113,8 @@ type scan struct {
 	cursor string
 	// dueBytes is the size of the batches that held only due records.
 	dueBytes int
+	// replacements is UnreadJobs.Replacements at the start.
+	replacements uint64
 }
 
 // read adds the next fetch to the sample, and reports whether it has reached the end of the topic.

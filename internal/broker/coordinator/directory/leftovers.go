@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"context"
 	"errors"
 
 	"github.com/quirelog/quire/internal/broker/kv"
@@ -38,17 +39,7 @@ func (d *Directory) RemoveLeftovers(earlier Leftovers) (found Leftovers, err err
 		if err := RemoveUnusedBases(d.env.Ctx, store, nil); err != nil {
 			return earlier, err
 		}
-		err = store.Each(d.env.Ctx, statestore.HostedKey(nil), func(v *kv.KeyValue) error {
-			key := v.Key[len(statestore.HostedKey(nil)):]
-			hosted, err := parseStored(v)
-			if err != nil {
-				return err
-			}
-			entry, err := d.Read(d.env.Ctx, 0, key)
-			// If the pointer holds no state, the hosted value is the only copy and must be kept; see Follow.
-			if err != nil || entry.Role == ownership.Pointer && entry.Store == number && (len(entry.State) == 0 || hosted.Continues(entry.Placement)) {
-				return err
-			}
+		err = d.eachLeftover(d.env.Ctx, store, number, nil, func(key []byte, v *kv.KeyValue) error {
 			if id := (leftover{string(key), number}); earlier[id] != v.Version {
 				found[id] = v.Version
 			} else if err := store.DeleteVersion(v.Key, v.Version); !errors.Is(err, statestore.ErrDeposed) {
@@ -61,4 +52,42 @@ func (d *Directory) RemoveLeftovers(earlier Leftovers) (found Leftovers, err err
 		}
 	}
 	return found, nil
+}
+
+// RemoveLeftoversNow is like RemoveLeftovers for an erasure. It covers all stores, but only the hosted states with a prefix, and does
+// not wait for a second run.
+func (d *Directory) RemoveLeftoversNow(ctx context.Context, prefix []byte) error {
+	for number, name := range statestore.StateTopics() {
+		if !d.b.KnowsStateStore(name) {
+			continue
+		}
+		store, err := d.Store(ctx, number)
+		if err == nil {
+			err = d.eachLeftover(ctx, store, number, prefix, func(_ []byte, v *kv.KeyValue) error { return store.DeleteVersion(v.Key, v.Version) })
+		}
+		if err == nil {
+			err = RemoveUnusedBases(ctx, store, nil)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eachLeftover calls f for the hosted values with a prefix in the numbered store that the directory does not point to.
+func (d *Directory) eachLeftover(ctx context.Context, store *statestore.Store, number int, prefix []byte, f func(key []byte, v *kv.KeyValue) error) error {
+	return store.Each(ctx, statestore.HostedKey(prefix), func(v *kv.KeyValue) error {
+		key := v.Key[len(statestore.HostedKey(nil)):]
+		hosted, err := parseStored(v)
+		if err != nil {
+			return err
+		}
+		entry, err := d.Read(ctx, 0, key)
+		// If the pointer holds no state, the hosted value is the only copy and must be kept; see Follow.
+		if err != nil || entry.Role == ownership.Pointer && entry.Store == number && (len(entry.State) == 0 || hosted.Continues(entry.Placement)) {
+			return err
+		}
+		return f(key, v)
+	})
 }

@@ -191,6 +191,7 @@ func (jc *jobCounter) countUnread(ctx context.Context, now ident.Timestamp, lag 
 		return rq.Counts{}
 	}
 	u.Lag.Records -= min(canceled, u.Lag.Records)
+	u.Replacements = replacementCount(jc.svc.topicOf(jc.key))
 	return jc.svc.backlog.Classify(ctx, &u, now)
 }
 

@@ -29,6 +29,8 @@
 //	peeker         lists jobs by their state
 //	controls       changes settings, pauses and resumes
 //	resetter       purges the queue or moves its cursor
+//	supersededJobs ends the jobs that the compaction of a partition has removed
+//	keyEraser      deletes the copies of erased records, with a pageEraser and a letterEraser
 //	remover        deletes the queue, with an eraser
 //
 // deadLetters writes through a moveJob. storeKeys defines the keys of everything that a queue stores apart from its state,

@@ -129,7 +129,7 @@ func (ib *inbox) entryOf(ctx context.Context, store recordStore, v *kv.KeyValue)
 	own := q.state.OwnsScheduled(r.Attempt, e.Place, e.Key)
 	q.mu.Unlock()
 	switch {
-	case !own:
+	case !own, q.erased.Load().has(e.Place, r.Key): // the keyEraser deletes the latter
 		return e, false, nil
 	case corrupt != nil:
 		q.env.Log.Error("the copy of a waiting job is corrupt, so the job is read from the topic", "topic", q.topic, "queue", q.name,

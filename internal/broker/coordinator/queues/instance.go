@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -41,6 +42,8 @@ type instance struct {
 	fences           fences
 	receipts         receipts
 	began            time.Time
+	// erased holds the erasures that were unfinished when the state was loaded, until they are finished; see keyEraser.
+	erased atomic.Pointer[erasedKeys]
 
 	// mu is the session's lock. It guards the fields below, except for the state's Part, LayoutID and Generation, which
 	// are immutable.

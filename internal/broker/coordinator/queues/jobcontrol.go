@@ -146,8 +146,7 @@ func (jc *jobControl) readOpen(ctx context.Context, r *jobRequest) (*quirev1.Que
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	job, _ := q.state.Job(q.now(), q.b.Now(), r.Place)
-	waits := job.Phase == rq.JobReady || job.Phase == rq.JobBlocked || job.Phase == rq.JobDelayed
-	if waits && !q.state.HasCopy(r.Place) && !q.prefetch.has(r.Place) {
+	if job.Waits() && !q.state.HasCopy(r.Place) && !q.prefetch.has(r.Place) {
 		jc.payloads.dropMissing(r.Place)
 		q.own.MarkUnsaved()
 		q.notify()

@@ -141,6 +141,7 @@ func (js *jobs) search(ctx context.Context, r *jobRequest) (found *quirev1.JobRe
 func (js *jobs) shardsOf(r *jobRequest) (numbers []int) {
 	of := js.q.state.Of
 	js.q.mu.Lock()
+	js.q.refreshTopic()
 	redriven := js.q.state.SlotOfJob(r.Place, r.keyHash)
 	js.q.mu.Unlock()
 	candidates := []int{rq.SlotOf(uint64(r.Position)).Part(of), redriven.Part(of), rq.SlotOf(r.keyHash).Part(of), 0}

@@ -22,6 +22,7 @@ func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Resto
 	if q.keyed, q.compacted, err = q.b.KeyedTopic(q.topic); err != nil {
 		return found, err
 	}
+	q.erased.Store(q.svc.erasedKeysOf(q.key))
 	var first *rq.State
 	if q.part.Number > 0 {
 		if first, stored, err = h.shards.partState(ctx, stored); err != nil {
@@ -38,6 +39,11 @@ func (h *queue) Restore(ctx context.Context, stored []byte) (found session.Resto
 	var state *rq.State
 	if state, found.Repaired, err = q.decodeState(stored); err != nil {
 		return found, err
+	}
+	if t := q.svc.topicOf(q.key); t != nil && state.MayLackRanges(t) {
+		if err := q.b.SyncCatalog(ctx); err != nil {
+			return found, err
+		}
 	}
 	h.remover.begun.Store(state.Deleting)
 	if first == nil {

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"time"
 
+	"github.com/quirelog/quire/internal/broker/coordinator/coord"
 	"github.com/quirelog/quire/internal/state/schedule"
 )
 
@@ -23,6 +25,8 @@ type merger struct {
 	runs *runStore
 	// unreadable holds the runs that a merge has failed to read, and when. It is guarded by q.mu.
 	unreadable map[schedule.RunID]time.Time
+	// held lists the runs that must not be merged now. It is guarded by q.mu.
+	held []schedule.RunID
 }
 
 // mergeSmallRuns does all quick merges. After a failure, the next call tries again.
@@ -31,7 +35,7 @@ func (mg *merger) mergeSmallRuns() { _ = mg.mergeAll(mg.q.env.Ctx, true) }
 // mergeAll merges runs for as long as there is a merge of the given kind.
 func (mg *merger) mergeAll(ctx context.Context, quick bool) error {
 	for {
-		merged, err := mg.mergeOnce(ctx, quick)
+		merged, err := mg.mergeOnce(ctx, quick, func() *schedule.Merge { return mg.plan(quick) })
 		if !merged || err != nil && !errors.Is(err, schedule.ErrOvertaken) {
 			return pageFailure(err)
 		}
@@ -47,11 +51,57 @@ func (mg *merger) plan(quick bool) *schedule.Merge {
 	maps.DeleteFunc(mg.unreadable, func(_ schedule.RunID, at time.Time) bool { return time.Since(at) >= unmergeableFor })
 	return m.PlanMerge(schedule.MergeConditions{
 		Quick: quick, Store: q.own.StoreNumber, Trimmed: q.b.TrimFilter(q.topic),
-		Skip: func(id schedule.RunID) bool { return mg.runs.busy[id] || !mg.unreadable[id].IsZero() },
+		Skip: func(id schedule.RunID) bool { return mg.isTaken(id) || !mg.unreadable[id].IsZero() },
 	})
 }
 
-func (mg *merger) mergeOnce(ctx context.Context, quick bool) (merged bool, err error) {
+// isTaken reports whether a merge of a run has to wait. The caller must hold q.mu.
+func (mg *merger) isTaken(id schedule.RunID) bool {
+	return mg.runs.busy[id] || slices.Contains(mg.held, id)
+}
+
+// rewrite returns once a run has been replaced. Unless another merge does that, the entries that match drop, which may be nil, count as
+// missed.
+func (mg *merger) rewrite(ctx context.Context, id schedule.RunID, drop func(*schedule.Entry) bool) error {
+	for exists := true; exists; {
+		merged, err := mg.mergeOnce(ctx, false, func() *schedule.Merge {
+			g := mg.q.state.Schedule.Manifest().PlanRewrite(id)
+			if exists = g != nil; !exists || mg.isTaken(id) {
+				return nil
+			}
+			if drop != nil {
+				g.Drop(drop)
+			}
+			return g
+		})
+		if err == nil && exists && !merged {
+			err = mg.q.env.Await(ctx, nil, coord.PollInterval)
+		}
+		if err != nil && !errors.Is(err, schedule.ErrOvertaken) {
+			return pageFailure(err)
+		}
+	}
+	return nil
+}
+
+// without calls f while none of the runs that exist now is being merged. Calls must not overlap.
+func (mg *merger) without(ctx context.Context, f func(context.Context) error) (err error) {
+	q := mg.q
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	mg.held = slices.AppendSeq(q.state.Schedule.Manifest().RunIDs(), maps.Keys(mg.runs.busy))
+	defer func() { mg.held = nil }()
+	for slices.ContainsFunc(mg.held, func(id schedule.RunID) bool { return mg.runs.busy[id] }) {
+		if err := q.awaitChange(ctx, coord.PollInterval); err != nil {
+			return err
+		}
+	}
+	q.unlocked(func() { err = f(ctx) })
+	return err
+}
+
+// mergeOnce performs the merge that plan returns, if any. plan is called with q.mu held.
+func (mg *merger) mergeOnce(ctx context.Context, quick bool, plan func() *schedule.Merge) (merged bool, err error) {
 	q := mg.q
 	if !quick {
 		if err := q.svc.largeMerges.lock(ctx); err != nil {
@@ -61,9 +111,12 @@ func (mg *merger) mergeOnce(ctx context.Context, quick bool) (merged bool, err e
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	g := mg.plan(quick)
+	g := plan()
 	if g == nil {
 		return false, nil
+	}
+	if erased := q.erased.Load(); erased != nil {
+		g.Drop(erased.hasEntry)
 	}
 	for _, id := range g.Sources() {
 		mg.runs.busy[id] = true

@@ -70,6 +70,37 @@ func (pl *payloads) take(ctx context.Context, places []keyindex.Place, most int)
 // until their total size reaches the byte limit. It always reads at least one. Records that no longer exist are
 // returned as nil. If a read fails, it returns the preceding records, or the error if there are none.
 func (pl *payloads) read(ctx context.Context, places []keyindex.Place, most int) ([]*quirev1.QueueRecord, error) {
+	out, err := pl.readUnfiltered(ctx, places, most)
+	if err != nil {
+		return nil, err
+	}
+	erased, superseded := pl.q.erased.Load(), pl.supersededCopies(ctx, places[:len(out)])
+	for i, r := range out {
+		if superseded[places[i]] || erased.has(places[i], r.GetKey()) {
+			out[i] = nil
+		}
+	}
+	return out, nil
+}
+
+// supersededCopies returns the open records that have a copy although compaction has removed them; see supersededJobs. While the log
+// cannot be read, the copies count as valid.
+func (pl *payloads) supersededCopies(ctx context.Context, places []keyindex.Place) map[keyindex.Place]bool {
+	q, topic := pl.q, pl.q.svc.topicOf(pl.q.key)
+	var copied []keyindex.Place
+	q.mu.Lock()
+	for _, p := range places {
+		if ref, redriven := q.state.Schedule.Copy(p); ref.Run != 0 && !redriven && mayBeSuperseded(topic, p) {
+			copied = append(copied, p)
+		}
+	}
+	q.mu.Unlock()
+	gone, _ := q.findSuperseded(ctx, copied)
+	return gone
+}
+
+// readUnfiltered is like read, but includes erased and superseded records.
+func (pl *payloads) readUnfiltered(ctx context.Context, places []keyindex.Place, most int) ([]*quirev1.QueueRecord, error) {
 	q := pl.q
 	scheduled, trimmed := make([][]byte, len(places)), q.b.TrimFilter(q.topic)
 	refs, pages := make([]schedule.Ref, len(places)), pl.runs.source(ctx)
@@ -146,6 +177,9 @@ func (pl *payloads) readFromLog(
 // gone: then an older release has finished it, and did not save its state afterwards. The caller must hold q.mu.
 func (pl *payloads) dropMissing(p keyindex.Place) {
 	q := pl.q
+	if !q.state.Has(p) {
+		return
+	}
 	if trimmed := q.b.TrimFilter(q.topic); q.state.Due(p) == 0 || trimmed != nil && trimmed(p) {
 		q.countMissed(1)
 	} else {

@@ -24,6 +24,13 @@ func (q *instance) keyRangeOf(id ident.RangeID) (keyspace.KeyRange, bool) {
 	return keyspace.KeyRange{}, false
 }
 
+// refreshTopic passes the topic's current ranges to the state, which must place a job that another shard has read. The caller must hold q.mu.
+func (q *instance) refreshTopic() {
+	if t := q.svc.topicOf(q.key); t != nil {
+		q.state.UpdateTopic(t)
+	}
+}
+
 // attachTopic passes the topic's ranges to a state that was just loaded.
 func (svc *Service) attachTopic(key []byte, s *rq.State) error {
 	if t := svc.topicOf(key); t != nil {

@@ -41,6 +41,8 @@ type queue struct {
 	peeker       peeker
 	controls     controls
 	resetter     resetter
+	superseded   supersededJobs
+	keyEraser    keyEraser
 	remover      remover
 
 	// storesMaintained is when maintainStores last did its work.
@@ -87,6 +89,13 @@ func (svc *Service) NewSession(own *session.Session) (session.Handler, session.O
 	h.peeker = peeker{q: q, inbox: inbox, runs: &h.waiting.runs, payloads: &h.payloads}
 	h.controls = controls{q: q, shards: &h.shards, balancer: &h.balancer, reader: &h.reader, missed: &h.missed}
 	h.resetter = resetter{q: q, shards: &h.shards, dead: &h.dead, describer: &h.describer, preparing: newRequestLock()}
+	runs, keeper := &h.waiting.runs, &h.waiting.keeper
+	h.superseded = supersededJobs{q: q, runs: runs, merger: keeper.merger, reader: &h.reader}
+	h.keyEraser = keyEraser{
+		q: q, shards: &h.shards, payloads: &h.payloads, reader: &h.reader,
+		pages:   pageEraser{q: q, runs: runs, merger: keeper.merger, sweeper: keeper.sweeper},
+		letters: letterEraser{q: q, inbox: inbox, counter: &h.counter, settling: settling},
+	}
 	h.remover.q, h.remover.shards = q, &h.shards
 	return h, h.transactions.pending
 }
@@ -155,6 +164,8 @@ func (h *queue) servePart(ctx context.Context, m *peerpb.QueuePartRequest) (out 
 		err = h.redriver.release(ctx, m.DeadLetters)
 	case peerpb.QueuePartRequest_KIND_ERASE_TRIMMED:
 		err = h.erase(ctx)
+	case peerpb.QueuePartRequest_KIND_ERASE_KEYS:
+		err = h.keyEraser.serve(ctx, m.Erasure)
 	default:
 		return nil, coord.ErrUnexpectedRequest
 	}
@@ -192,13 +203,22 @@ func (h *queue) Maintain() {
 	h.mover.maintain()
 	h.counter.maintain()
 	h.maintainStores()
+	if t := q.svc.topicOf(q.key); t != nil {
+		h.superseded.maintain(t)
+		h.keyEraser.maintain(t)
+	}
 	if q.own.Unsaved() || q.state.HasUnstoredExpiry() || q.state.HasUnstoredLeases() {
 		_ = q.own.Save()
 		return
 	}
-	if q.state.Leased() == 0 && !q.own.Saving() && !h.waiting.busy() && !h.mover.task.running && time.Since(q.used) > coord.IdleTimeout {
+	if q.state.Leased() == 0 && !q.own.Saving() && !h.busy() && time.Since(q.used) > coord.IdleTimeout {
 		q.own.Close(coord.ErrNotCoordinator)
 	}
+}
+
+// busy reports whether unloading the queue would interrupt background work. The caller must hold q.mu.
+func (h *queue) busy() bool {
+	return h.waiting.busy() || h.mover.task.running || h.keyEraser.task.running
 }
 
 // maintainStores periodically looks for redriven records that the queue was not notified of, and deletes the rescued

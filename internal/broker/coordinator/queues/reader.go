@@ -201,8 +201,8 @@ func (lr *logReader) fetch(wait time.Duration) (found bool, err error) {
 		return false, err
 	}
 	outcome = rq.FetchOutcome{Responded: true, AtEnd: d.AtEnd, Advanced: d.Cursor != request.Start.Cursor}
-	if q.state.IsSharded() && outcome.Advanced {
-		q.own.MarkUnsaved() // save the cursor even if it only skipped other shards' records, so that retention can remove them
+	if outcome.Advanced && (q.state.IsSharded() || len(d.Slices) == 0) {
+		q.own.MarkUnsaved() // save the cursor even if it only skipped a hole or other shards' records, so that retention can remove them
 	}
 	ready := q.state.Ready()
 	err = lr.ingest(&d, f.From)
@@ -252,7 +252,7 @@ func (lr *logReader) ingest(d *logreader.Delivery, from cursors.Cursor) error {
 
 // prefetch returns the metadata of the fetched records, and copies their payloads to the buffer as far as memory allows.
 func (lr *logReader) prefetch(d *logreader.Delivery, start cursors.Cursor) (read []rq.FetchedRecord, err error) {
-	q, day := lr.q, lr.q.b.Now()
+	q, day, erased := lr.q, lr.q.b.Now(), lr.q.erased.Load()
 	var r batch.Reader
 	for i := range d.Slices {
 		s := &d.Slices[i]
@@ -275,7 +275,7 @@ func (lr *logReader) prefetch(d *logreader.Delivery, start cursors.Cursor) (read
 			q.state.PlanDelay(&t, v.NotBefore, day)
 			read = append(read, t)
 			q.prefetch.recentSize = len(v.Key) + len(v.Value) + v.HeaderBytes() + responseOverhead
-			if (!q.prefetch.full() || q.state.Claimable(&t)) && q.svc.ahead.admits(q.prefetch.recentSize) {
+			if (!q.prefetch.full() || q.state.Claimable(&t)) && q.svc.ahead.admits(q.prefetch.recentSize) && !erased.has(t.Place, v.Key) {
 				q.prefetch.put(t.Place, v)
 			}
 		}

@@ -76,7 +76,11 @@ func (rc *recaller) open(items []schedule.Item, records []*quirev1.QueueRecord, 
 	q := rc.q
 	q.state.Schedule.Recall(q.now(), items, edit)
 	q.own.MarkUnsaved()
+	topic, erased := q.svc.topicOf(q.key), q.erased.Load()
 	for i, r := range records {
+		if erased.has(items[i].Place, r.GetKey()) || mayBeSuperseded(topic, items[i].Place) {
+			continue // payloads.read decides on it
+		}
 		// An idle queue would not release the payloads.
 		if r != nil && !q.dispatcher.Reads.Resting() && !q.prefetch.full() {
 			q.prefetch.adopt(items[i].Place, r)

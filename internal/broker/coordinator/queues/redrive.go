@@ -45,20 +45,24 @@ const (
 	copySuffix = ".copy"
 )
 
-// redrive has dead letters delivered again. It returns those that it has appended for all readers, which the caller
-// must delete.
+// redrive has dead letters delivered again. It returns those that it has appended for all readers or that are erased,
+// which the caller must delete.
 func (rd *redriver) redrive(ctx context.Context, letters []*storedLetter, allReaders bool) ([]*storedLetter, error) {
 	q := rd.q
 	if allReaders && q.compacted {
 		return nil, status.New(status.WrongTopicType, "cannot redrive to all readers of topic %q, because that would overwrite a newer "+
 			"value or add a delta twice: redrive to this queue alone", q.topic)
 	}
+	letters, erased, err := rd.splitErased(ctx, letters)
+	if err != nil {
+		return nil, err
+	}
 	appended, err := rd.findRedriven(ctx, letters)
 	if err != nil {
 		return nil, err
 	}
 	if allReaders {
-		return letters, rd.appendAgain(ctx, letters, batch.Data, appended)
+		return append(erased, letters...), rd.appendAgain(ctx, letters, batch.Data, appended)
 	}
 	// An interrupted redrive for all readers has reached this queue too, so it only remains to delete the dead letter.
 	var delivered, own []*storedLetter
@@ -77,7 +81,24 @@ func (rd *redriver) redrive(ctx context.Context, letters []*storedLetter, allRea
 	for _, l := range own {
 		rd.setRedriveHeaders(l.letter)
 	}
-	return delivered, rd.requeue(ctx, own)
+	return append(erased, delivered...), rd.requeue(ctx, own)
+}
+
+// splitErased separates the dead letters that an unfinished erasure covers. It would not cover their new copies in the log.
+func (rd *redriver) splitErased(ctx context.Context, letters []*storedLetter) (kept, erased []*storedLetter, _ error) {
+	q := rd.q
+	if err := q.b.SyncCatalog(ctx); err != nil {
+		return nil, nil, err
+	}
+	keys := q.svc.erasedKeysOf(q.key)
+	for _, l := range letters {
+		if keys.has(placeOf(l.key), l.letter.Record.Key) {
+			erased = append(erased, l)
+		} else {
+			kept = append(kept, l)
+		}
+	}
+	return kept, erased, nil
 }
 
 // appendAgain appends the records of dead letters to the topic, in a batch of the given kind. It skips those whose

@@ -36,6 +36,7 @@ func (rd *redriver) requeue(ctx context.Context, letters []*storedLetter) error 
 	for i, l := range letters {
 		r, place := l.letter.Record, placeOf(l.key)
 		q.mu.Lock()
+		q.refreshTopic()
 		r.Id, r.Redriven, r.Attempt = "", true, q.state.TagOfJob(place, hashOf(r.Key, place))
 		q.mu.Unlock()
 		var entry []kv.Change

@@ -118,6 +118,7 @@ func (sv *salvager) step(ctx context.Context, id schedule.PageID) error {
 		if len(s.Entries) == 0 {
 			return sv.commit(&s)
 		}
+		sv.q.erased.Load().stripPayloads(s.Entries)
 		return sv.runs.write(ctx, s.Write, func() error { return sv.commit(&s) })
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"time"
+	"weak"
 
 	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/base/ident"
@@ -105,6 +106,8 @@ type Service struct {
 	routes map[string]*Route
 	// removing counts the deletions in progress, by the key of the queue.
 	removing map[string]int
+	// lastErased is the last result of erasedKeysOf.
+	lastErased weak.Pointer[erasedKeys]
 }
 
 // NewService returns a Service, which the caller must register with sessions.

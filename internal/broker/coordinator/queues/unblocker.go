@@ -52,6 +52,7 @@ func (ub *unblocker) makeDue(ctx context.Context, s *schedule.Stranded) error {
 	for i := range s.Entries {
 		s.Entries[i].Due = now
 	}
+	q.erased.Load().stripPayloads(s.Entries)
 	var run schedule.Run
 	return ub.runs.write(ctx, func(sink schedule.Sink, id schedule.RunID) (err error) {
 		run, err = schedule.Write(sink, id, s.Entries)

@@ -23,7 +23,7 @@ func (t *Table) HandOver(ctx context.Context, stores func(number int) bool, move
 	var writing sync.WaitGroup
 	for _, s := range t.where(func(s *Session) bool { return s.Store != nil && stores(s.StoreNumber) }) {
 		writing.Go(func() {
-			if err := s.handOver(ctx); err != nil {
+			if err := s.HandOver(ctx); err != nil {
 				t.env.Log.Warn("failed to hand over a group or queue, whose leased jobs may be delivered again", "topic", s.Topic, "name", s.Name, "err", err)
 			}
 		})
@@ -123,9 +123,9 @@ func (s *Session) Resign() {
 	s.SaveLast()
 }
 
-// handOver saves the state for the next coordinator, which closes the session. If ctx is done first, the last write stays
+// HandOver saves the state for the next coordinator, which closes the session. If ctx is done first, the last write stays
 // scheduled, because it keeps the leases whenever it arrives before the takeover.
-func (s *Session) handOver(ctx context.Context) error {
+func (s *Session) HandOver(ctx context.Context) error {
 	// A session that is still loading may be about to take over the leases of another handover, and one that is moving to
 	// another store is either closed or resumed. Another handover closes it too.
 	for !s.IsOpened() || !s.quiesce(ctx) {

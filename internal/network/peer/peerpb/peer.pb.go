@@ -102,6 +102,8 @@ const (
 	QueuePartRequest_KIND_USAGE QueuePartRequest_Kind = 60
 	// Level 9: delete the pages of waiting jobs that hold trimmed records. Fails until that is done.
 	QueuePartRequest_KIND_ERASE_TRIMMED QueuePartRequest_Kind = 20
+	// Level 10: delete the copies of the records that the topic's erasures up to `erasure` cover. Fails until that is done.
+	QueuePartRequest_KIND_ERASE_KEYS QueuePartRequest_Kind = 21
 )
 
 // Enum value maps for QueuePartRequest_Kind.
@@ -119,6 +121,7 @@ var (
 		41: "KIND_NOTE_CHANGE",
 		60: "KIND_USAGE",
 		20: "KIND_ERASE_TRIMMED",
+		21: "KIND_ERASE_KEYS",
 	}
 	QueuePartRequest_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":   0,
@@ -133,6 +136,7 @@ var (
 		"KIND_NOTE_CHANGE":   41,
 		"KIND_USAGE":         60,
 		"KIND_ERASE_TRIMMED": 20,
+		"KIND_ERASE_KEYS":    21,
 	}
 )
 
@@ -3008,6 +3012,7 @@ type QueuePartRequest struct {
 	Queue         string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	Kind          QueuePartRequest_Kind  `protobuf:"varint,3,opt,name=kind,proto3,enum=quire.peer.v1.QueuePartRequest_Kind" json:"kind,omitempty"`
 	DeadLetters   []string               `protobuf:"bytes,4,rep,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	Erasure       uint64                 `protobuf:"varint,21,opt,name=erasure,proto3" json:"erasure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3068,6 +3073,13 @@ func (x *QueuePartRequest) GetDeadLetters() []string {
 		return x.DeadLetters
 	}
 	return nil
+}
+
+func (x *QueuePartRequest) GetErasure() uint64 {
+	if x != nil {
+		return x.Erasure
+	}
+	return 0
 }
 
 type QueuePartResponse struct {
@@ -3638,12 +3650,13 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x04type\x18\x01 \x01(\rR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\x12\x12\n" +
 	"\x04part\x18\x03 \x01(\rR\x04part\x12\x14\n" +
-	"\x05parts\x18\x04 \x01(\rR\x05parts\"\x9b\x03\n" +
+	"\x05parts\x18\x04 \x01(\rR\x05parts\"\xca\x03\n" +
 	"\x10QueuePartRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x128\n" +
 	"\x04kind\x18\x03 \x01(\x0e2$.quire.peer.v1.QueuePartRequest.KindR\x04kind\x12!\n" +
-	"\fdead_letters\x18\x04 \x03(\tR\vdeadLetters\"\xfd\x01\n" +
+	"\fdead_letters\x18\x04 \x03(\tR\vdeadLetters\x12\x18\n" +
+	"\aerasure\x18\x15 \x01(\x04R\aerasure\"\x92\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_WAIT\x10\x01\x12\x0f\n" +
@@ -3657,7 +3670,8 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\x10KIND_NOTE_CHANGE\x10)\x12\x0e\n" +
 	"\n" +
 	"KIND_USAGE\x10<\x12\x16\n" +
-	"\x12KIND_ERASE_TRIMMED\x10\x14\"\xdd\x01\n" +
+	"\x12KIND_ERASE_TRIMMED\x10\x14\x12\x13\n" +
+	"\x0fKIND_ERASE_KEYS\x10\x15\"\xdd\x01\n" +
 	"\x11QueuePartResponse\x12 \n" +
 	"\vdescription\x18\x01 \x01(\fR\vdescription\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +

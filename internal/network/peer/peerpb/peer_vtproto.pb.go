@@ -2595,6 +2595,13 @@ func (m *QueuePartRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Erasure != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Erasure))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa8
+	}
 	if len(m.DeadLetters) > 0 {
 		for iNdEx := len(m.DeadLetters) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.DeadLetters[iNdEx])
@@ -3985,6 +3992,9 @@ func (m *QueuePartRequest) SizeVT() (n int) {
 			l = len(s)
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.Erasure != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.Erasure))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -11189,6 +11199,25 @@ func (m *QueuePartRequest) UnmarshalVT(dAtA []byte) error {
 			}
 			m.DeadLetters = append(m.DeadLetters, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
+		case 21:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Erasure", wireType)
+			}
+			m.Erasure = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Erasure |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
