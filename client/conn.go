@@ -382,7 +382,7 @@ func decodeError(f wire.Frame) error {
 		return err
 	}
 	if len(e.Cuts) > 0 {
-		return &movedError{wire.StatusError(&e), e.Cuts}
+		return &movedError{wire.StatusError(&e), e.Cuts, e.Generation}
 	}
 	return wire.StatusError(&e)
 }

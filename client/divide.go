@@ -62,7 +62,7 @@ func (p *Producer) divide(k *producerBatch) *producerBatch {
 // lane parameter is the index of that key range.
 func (p *Producer) partOf(k *producerBatch, lane int, first uint64) *producerBatch {
 	part := &producerBatch{p: p, routingEpoch: k.routingEpoch, state: batchRetrying, first: first, since: k.since, ambiguousSince: k.ambiguousSince, needs: k.needs}
-	part.partitioner = k.partitioner
+	part.partitioner, part.generation = k.partitioner, k.generation
 	part.keyRange, _ = p.keyRangeOf(lane).Intersect(k.keyRange)
 	part.builder = batch.NewBuilder(p.cfg.batchOptions(&part.fields))
 	return part

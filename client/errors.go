@@ -51,6 +51,16 @@ func isAmbiguous(err error) bool {
 type movedError struct {
 	err  *status.Error
 	cuts []uint64
+	// generation is set if the cause is that the topic has gained partitions.
+	generation uint32
+}
+
+// generationOf returns the generation of the movedError in err's chain, or 0.
+func generationOf(err error) uint32 {
+	if moved, ok := errors.AsType[*movedError](err); ok {
+		return moved.generation
+	}
+	return 0
 }
 
 func (e *movedError) Error() string { return e.err.Error() }

@@ -29,6 +29,7 @@ func (p *Producer) scheduleRetry(k *producerBatch, err error) bool {
 	var moved *movedError
 	if errors.As(err, &moved) {
 		p.setBoundaries(moved.cuts)
+		p.generation = moved.generation
 	}
 	k.state, p.needsRetry = batchRetrying, true
 	p.inFlight--

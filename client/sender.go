@@ -200,7 +200,7 @@ func (p *Producer) send(main *conn) {
 		return
 	}
 	p.topic.Bands, p.topic.WantIds = uint32(k.keyRanges), len(k.ids) > 0
-	p.topic.EarlierPartitioner = k.earlierPartitioner
+	p.topic.EarlierPartitioner, p.topic.Generation, p.topic.KeepGeneration = k.earlierPartitioner, k.generation, k.keepGeneration
 	_, err = cn.start(p.ctx, wire.TypeProduceRequest, p.topic, k.payload, k)
 	if err == nil {
 		return
@@ -301,9 +301,11 @@ func (p *Producer) launch() *producerBatch {
 		k = p.divide(k)
 	}
 	p.setProducerFields(k)
+	// A generation that was just learned is recent enough. Otherwise no batch would pass while many partitions are being added.
+	k.keepGeneration = !k.ambiguousSince.IsZero() || k.rejection != nil && generationOf(k.rejection) > 0
 	k.state, k.rejection, k.keyRanges = batchInFlight, nil, len(p.lanes)
 	if k.tried = time.Now(); k.ambiguousSince.IsZero() {
-		k.partitioner = p.partitioner
+		k.partitioner, k.generation = p.partitioner, max(p.generation, 1)
 	} else {
 		k.earlierPartitioner = k.partitioner
 	}

@@ -86,6 +86,9 @@ type RangeInfo struct {
 	// these.
 	Leader, Origin string
 	Created, Ended time.Time
+	// Partition is the Kafka partition whose records the range holds, or nil. A partition has several ranges once it has been
+	// split for a new one. Older brokers do not report it.
+	Partition *uint32
 }
 
 // SegmentInfo describes a segment, one file of a range's log.
@@ -271,7 +274,8 @@ func rangeOf(r *quirev1.Range) RangeInfo {
 		ID: r.Id, First: r.FirstPosition, Last: r.LastPosition, Epoch: r.Epoch,
 		Start: r.StartOffset, End: r.EndOffset, Records: r.Records, Bytes: r.Bytes,
 		Parents: r.Parents, Children: r.Children, ByLoad: r.ByLoad, Rate: r.Rate, HotKey: r.HotKey, HotPercent: int(r.HotPercent),
-		Leader: r.Leader, Origin: r.Origin, Created: ident.Timestamp(r.CreatedUs).Time(), Ended: ident.Timestamp(r.EndedUs).Time(),
+		Partition: r.Partition,
+		Leader:    r.Leader, Origin: r.Origin, Created: ident.Timestamp(r.CreatedUs).Time(), Ended: ident.Timestamp(r.EndedUs).Time(),
 	}
 	for _, s := range r.Segments {
 		info.Segments = append(info.Segments, SegmentInfo{

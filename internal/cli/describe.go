@@ -166,10 +166,21 @@ func (a *app) printDescription(d view.TopicDescription, from *client.TopicDescri
 // printPartitions lists the active ranges of a partitioned topic by the numbers that Kafka clients use.
 func (a *app) printPartitions(ranges []view.Range) error {
 	active := slices.DeleteFunc(slices.Clone(ranges), func(r view.Range) bool { return len(r.Children) > 0 })
-	slices.SortFunc(active, func(x, y view.Range) int { return strings.Compare(x.First, y.First) })
+	slices.SortFunc(active, func(x, y view.Range) int {
+		if x.Partition == nil || y.Partition == nil { // an older broker has them in key order
+			return strings.Compare(x.First, y.First)
+		}
+		return cmp.Compare(*x.Partition, *y.Partition)
+	})
+	earlier := map[int]uint64{}
+	for _, r := range ranges {
+		if r.Partition != nil && len(r.Children) > 0 {
+			earlier[int(*r.Partition)] += r.Records
+		}
+	}
 	var rows [][]string
 	for i, r := range active {
-		rows = append(rows, []string{strconv.Itoa(i), "r" + number(r.ID), number(r.Records), r.Leader})
+		rows = append(rows, []string{strconv.Itoa(i), "r" + number(r.ID), number(earlier[i] + r.Records), r.Leader})
 	}
 	defer fmt.Fprintln(a.stdout)
 	return a.table("PARTITION RANGE RECORDS LEADER", rows)

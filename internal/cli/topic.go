@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quirelog/quire/client"
+	"github.com/quirelog/quire/internal/cli/topicfile"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/status"
 )
@@ -143,7 +145,7 @@ func (a *app) acceptExistingTopic(ctx context.Context, c *client.Client, name st
 	}
 	if have := cmp.Or(d.Settings["partitions"], "0"); cfg.Settings["partitions"] != "" && have != "0" && have != requested.Values()["partitions"] {
 		return withHint(status.New(status.TopicExists, "topic %s already exists, but with partitions=%s", d.Name, have),
-			"use another name: the number of partitions cannot be changed")
+			"add partitions with `quire topic set`, or use another name for a topic with fewer")
 	}
 	differing := requested.Values()
 	maps.DeleteFunc(differing, func(name, value string) bool { return cfg.Settings[name] == "" || d.Settings[name] == value })
@@ -155,26 +157,61 @@ func (a *app) acceptExistingTopic(ctx context.Context, c *client.Client, name st
 }
 
 func (a *app) topicSetCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:     "set NAME key=value …",
-		Short:   "Change settings of a topic",
-		Long:    "Change settings of a topic. `quire topic describe` lists the available keys.",
-		Example: "  quire topic set orders retention-age=168h segment-bytes=67108864",
+	cmd := &cobra.Command{
+		Use:   "set NAME key=value …",
+		Short: "Change settings of a topic",
+		Long: "Change settings of a topic. `quire topic describe` lists the available keys.\n\n" +
+			"A higher value of partitions adds partitions, after a question on a terminal. Kafka producers\n" +
+			"then send keys to other partitions. retention-bytes and retention-hold-bytes grow in\n" +
+			"proportion, unless they are set too. If the command is interrupted, run it again.",
+		Example: "  quire topic set orders retention-age=168h segment-bytes=67108864\n  quire topic set payments partitions=24",
 		Args:    cobra.MinimumNArgs(2),
-		RunE: a.run(func(ctx context.Context, args []string) error {
-			changes, err := parseSettings(args[1:])
-			if err != nil {
-				return err
-			}
-			return a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
-				t, err := c.Admin().AlterTopic(ctx, args[0], changes)
-				if err != nil {
-					return explainReplicas(err, changes)
-				}
-				return a.printTopic("changed", t)
-			})
-		}),
 	}
+	yes := yesFlag(cmd)
+	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
+		changes, err := parseSettings(args[1:])
+		if err != nil {
+			return err
+		}
+		grows, err := a.confirmGrowth(ctx, args[0], changes["partitions"], *yes)
+		if err != nil {
+			return err
+		}
+		err = a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+			t, err := c.Admin().AlterTopic(ctx, args[0], changes)
+			if err != nil {
+				return explainReplicas(err, changes)
+			}
+			return a.printTopic("changed", t)
+		})
+		if grows && err != nil && status.Lookup(status.CodeOf(err)).Outcome != status.NotApplied {
+			return withHint(err, "the topic may have some of the new partitions: run the command again to add the others")
+		}
+		return err
+	})
+	return cmd
+}
+
+// confirmGrowth reports whether a value of the setting partitions adds some to a topic. If so, it states the consequences, and asks on a
+// terminal. It leaves invalid values for the broker to reject.
+func (a *app) confirmGrowth(ctx context.Context, name, partitions string, yes bool) (grows bool, err error) {
+	want, _ := strconv.Atoi(partitions)
+	if want < 2 || want > catalog.MaxPartitions {
+		return false, nil
+	}
+	have := 0
+	err = a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
+		d, err := c.Admin().DescribeTopic(ctx, name)
+		have, _ = strconv.Atoi(d.Settings["partitions"])
+		return err
+	})
+	if err != nil || have == 0 || have >= want {
+		return false, err
+	}
+	if !a.willAsk(yes) {
+		fmt.Fprintf(a.stderr, "quire: warning: %s\n", topicfile.GrowthWarning)
+	}
+	return true, a.confirm(ctx, yes, "This raises the partitions of %s from %d to %d. %s.", name, have, want, topicfile.GrowthWarning)
 }
 
 // explainReplicas adds a hint if the cluster has too few nodes for the requested number of replicas.

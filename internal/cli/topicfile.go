@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -66,13 +67,13 @@ func (a *app) applyCommand() *cobra.Command {
 			"        billing: {max-attempts: 10}\n" +
 			"    sessions: {type: cache, when-full: evict}\n\n" +
 			"Topics and queues are never deleted. A change that deletes records, such as a shorter\n" +
-			"retention, needs confirmation on a terminal, or --yes.",
+			"retention, needs confirmation on a terminal, or --yes. Adding partitions asks only on a terminal.",
 		Example: "  quire apply topics.yaml --dry-run\n  quire apply topics.yaml",
 		Args:    cobra.ExactArgs(1),
 		GroupID: groupData,
 	}
 	dryRun := cmd.Flags().Bool("dry-run", false, "check the file and print the changes without making them")
-	yes := cmd.Flags().BoolP("yes", "y", false, "make changes that delete records without asking")
+	yes := cmd.Flags().BoolP("yes", "y", false, "make changes that delete records or add partitions without asking")
 	cmd.RunE = a.run(func(ctx context.Context, args []string) error {
 		content, err := a.readYAMLFile(args[0], "topic file", "quire export >topics.yaml", topicfile.MaxBytes)
 		if err != nil {
@@ -142,6 +143,11 @@ func (a *app) applyTopics(ctx context.Context, s topicsync.Syncer, file []topicf
 			return err
 		}
 		plan = confirmed
+	}
+	if slices.ContainsFunc(plan.Changes, func(c topicfile.Change) bool { return c.AddsPartitions }) {
+		if err := a.confirm(ctx, yes, "The file adds partitions, with the consequences above."); err != nil {
+			return err
+		}
 	}
 	made, err := s.Apply(ctx, &plan)
 	switch {

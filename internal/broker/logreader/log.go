@@ -98,8 +98,8 @@ type Topic interface {
 type State struct {
 	Info  *catalog.Topic
 	Graph cursors.Graph
-	// ActiveRanges are the ranges that accept appends, in key order.
-	ActiveRanges []*catalog.Range
+	// ActiveRanges are the ranges that accept appends, in key order. Partitions has them by partition number.
+	ActiveRanges, Partitions []*catalog.Range
 }
 
 // Metrics are the metrics of the read path.
@@ -167,7 +167,7 @@ func StateOf(info *catalog.Topic, activeRanges []*catalog.Range) *State {
 		}
 		g.Ranges = append(g.Ranges, r)
 	}
-	return &State{Info: info, Graph: g, ActiveRanges: activeRanges}
+	return &State{Info: info, Graph: g, ActiveRanges: activeRanges, Partitions: catalog.InPartitionOrder(activeRanges)}
 }
 
 // readable returns the range of a normalized cursor entry, or nil if the entry cannot be read yet.

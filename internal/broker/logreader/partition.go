@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sort"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -18,8 +19,8 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// Partition reads one range of a partitioned topic by Kafka offset. A record's Kafka offset is the number of user records
-// before it in its range. Unlike an ident.Offset, which also counts internal records, it is dense. It has the type int64.
+// Partition reads the chain of ranges of one partition by Kafka offset. A record's Kafka offset is the number of user records
+// before it in that chain. Unlike an ident.Offset, which also counts internal records, it is dense. It has the type int64.
 type Partition struct {
 	l     *Log
 	index int32
@@ -49,25 +50,71 @@ func CheckPartitioned(t *catalog.Topic) error {
 	return status.New(status.WrongTopicType, "Kafka clients cannot use topic %q, which has no partitions: %s", t.Name.Short(), remedy)
 }
 
-// Range returns the partition's entry in the current catalog snapshot.
-func (p Partition) Range() *catalog.Range { return p.l.topic.State().ActiveRanges[p.index] }
+// Number returns the number by which Kafka clients address the partition.
+func (p Partition) Number() int32 { return p.index }
 
-// Bounds returns the offset of the first readable record and the high watermark, as far as this broker knows them.
-func (p Partition) Bounds() (start, end int64) { return p.bounds(p.Range()) }
+// Range returns the partition's active range in the current catalog snapshot.
+func (p Partition) Range() *catalog.Range { return p.chain().active }
 
-func (p Partition) bounds(cr *catalog.Range) (start, end int64) {
-	return int64(cr.First().UserBefore), int64(p.l.segments.Committed(cr).Users())
+// partitionChain is a partition in one catalog snapshot.
+type partitionChain struct {
+	info   *catalog.Topic
+	active *catalog.Range
+}
+
+func (p Partition) chain() partitionChain {
+	state := p.l.topic.State()
+	return partitionChain{state.Info, state.Partitions[p.index]}
+}
+
+func (c partitionChain) start() int64 { return int64(c.info.FirstOffset(c.active)) }
+
+// rangeAt returns the range that has an offset, which must not be negative. That is the active one for any offset from the end on.
+func (c partitionChain) rangeAt(offset int64) *catalog.Range {
+	cr := c.active
+	for uint64(offset) < cr.KafkaOffset(0) {
+		cr = c.info.Predecessor(cr)
+	}
+	return cr
+}
+
+// maxStaleAttempts limits how often a read of a partition is repeated because the catalog has changed.
+const maxStaleAttempts = 10
+
+// isOutdated reports whether the local catalog is newer than c. A segment may then have been rolled, trimmed, replaced or moved.
+func (p Partition) isOutdated(c partitionChain) bool {
+	return p.l.topic.Refresh() || p.l.info() != c.info
+}
+
+// Start returns the offset of the first readable record, as far as this broker knows it.
+func (p Partition) Start() int64 { return p.chain().start() }
+
+// Bounds returns Start and the high watermark, as far as this broker knows it.
+func (p Partition) Bounds() (start, end int64) {
+	for {
+		// The high watermark of a range is dropped when it is split.
+		c := p.chain()
+		if start, end = p.bounds(c); p.Range().ID == c.active.ID {
+			return start, end
+		}
+	}
+}
+
+func (p Partition) bounds(c partitionChain) (start, end int64) {
+	return c.start(), int64(c.active.KafkaOffset(p.l.segments.Committed(c.active).Users()))
 }
 
 // Bytes returns the size of the partition's segments, up to the known high watermark.
 func (p Partition) Bytes() int64 {
-	cr := p.Range()
+	c := p.chain()
 	var n uint64
-	if open := p.l.topic.HighWatermark(cr); open.Open == cr.Open.ID {
+	if open := p.l.topic.HighWatermark(c.active); open.Open == c.active.Open.ID {
 		n = open.Bytes
 	}
-	for i := range cr.Segments {
-		n += cr.Segments[i].Bytes
+	for _, cr := range c.info.Chain(c.active) {
+		for i := range cr.Segments {
+			n += cr.Segments[i].Bytes
+		}
 	}
 	return int64(n)
 }
@@ -81,13 +128,23 @@ func (p Partition) Sync(ctx context.Context) error {
 func (l *Log) Sync(ctx context.Context) error { return l.topic.SyncWatermarks(ctx) }
 
 // Place returns the location before the record at an offset, which is clamped to the bounds.
-func (p Partition) Place(offset int64) (cursors.Place, error) { return p.place(p.Range(), offset) }
+func (p Partition) Place(offset int64) (cursors.Place, error) {
+	for stale := 0; ; stale++ {
+		c := p.chain()
+		offset = max(offset, c.start())
+		at, err := p.place(c.rangeAt(offset), offset)
+		if err == nil && p.stillOpen(c.active) || stale == maxStaleAttempts || !p.isOutdated(c) {
+			return at, err
+		}
+	}
+}
 
-// place finds the segment in the catalog. The record is at most as many positions after its dense position as the segment
+// place is Place for an offset in cr. It finds the segment in the catalog.
+// The record is at most as many positions after its dense position as the segment
 // has internal records, so a bisection needs few steps.
 func (p Partition) place(cr *catalog.Range, offset int64) (cursors.Place, error) {
 	first, end := firstPlace(cr), p.l.segments.Committed(cr)
-	users := uint64(max(offset, 0))
+	users := uint64(offset) - cr.KafkaOffset(0)
 	switch {
 	case users >= end.Users():
 		return end, nil
@@ -119,7 +176,7 @@ func (p Partition) place(cr *catalog.Range, offset int64) (cursors.Place, error)
 }
 
 // CursorAt returns the cursor that is before the given offset in each partition, clamped to its bounds. The keys of the other
-// partitions are unassigned.
+// partitions are unassigned. Each entry has the keys of its partition's active range, even if it points into an earlier, wider one.
 func (l *Log) CursorAt(offsets map[int32]int64) (cursors.Cursor, error) {
 	state := l.topic.State()
 	if err := CheckPartitioned(state.Info); err != nil {
@@ -128,9 +185,12 @@ func (l *Log) CursorAt(offsets map[int32]int64) (cursors.Cursor, error) {
 	c := cursors.Cursor{Topic: l.id}
 	for i, cr := range state.ActiveRanges {
 		e := cursors.Entry{KeyRange: cr.KeyRange}
+		if cr.Link != nil {
+			i = int(cr.Link.Partition)
+		}
 		if offset, ok := offsets[int32(i)]; ok {
 			var err error
-			if e.Place, err = (Partition{l, int32(i)}).place(cr, offset); err != nil {
+			if e.Place, err = (Partition{l, int32(i)}).Place(offset); err != nil {
 				return cursors.Cursor{}, err
 			}
 		}
@@ -143,13 +203,26 @@ func (l *Log) CursorAt(offsets map[int32]int64) (cursors.Cursor, error) {
 	return c, nil
 }
 
+// kafkaPosition returns where Kafka clients find the record that has the given number of user records before it in a range, or nil.
+func (s *State) kafkaPosition(in ident.RangeID, userBefore uint64) *KafkaPosition {
+	switch cr, ok := s.Info.Range(in); {
+	case !ok || !s.Info.Partitioned() || cr.Link == nil && cr.Sealed():
+		return nil
+	case cr.Link == nil:
+		return &KafkaPosition{int32(slices.Index(s.Partitions, cr)), int64(userBefore)}
+	default:
+		return &KafkaPosition{int32(cr.Link.Partition), int64(cr.KafkaOffset(userBefore))}
+	}
+}
+
 // Bookmark remembers where a read of a partition has ended, so that the next read need not search. The zero value remembers
 // nothing.
 type Bookmark struct {
-	// next is the Kafka offset at which the reader will continue, and at is a location that no later record precedes.
-	next  int64
-	at    ident.Offset
-	valid bool
+	// next is the Kafka offset at which the reader will continue, and at is a location in the range "in" that no later
+	// record precedes.
+	next int64
+	at   ident.Offset
+	in   ident.RangeID
 	// stored and sent are the sizes of the last batch, from which the size of the next read is estimated.
 	stored, sent int
 	// refused is set if that batch is still to be delivered, because it did not fit.
@@ -172,6 +245,8 @@ type PartitionRead struct {
 	Full bool
 
 	memory []storage.Batches
+	// records counts the records of the slices, for the metrics.
+	records int
 }
 
 // Release frees the memory of the slices.
@@ -185,30 +260,29 @@ func (r *PartitionRead) Release() {
 // fetch has no records yet. Read then adds a batch of any size, and waits for the bucket if necessary. Records that are
 // permanently lost are skipped. The error is cursor_invalid if r.Next has been trimmed.
 func (p Partition) Read(r *PartitionRead, mark *Bookmark, maxBytes int, first bool) error {
-	from, held := r.Next, r.Held
+	records, held := r.records, r.Held
 	err := p.read(r, mark, maxBytes, first)
-	p.count(int(r.Next-from), r.Held-held)
+	p.count(r.records-records, r.Held-held)
 	return err
 }
 
 func (p Partition) read(r *PartitionRead, mark *Bookmark, maxBytes int, first bool) error {
-	const attempts = 10
 	limit := r.Bytes + maxBytes
 	for stale := 0; r.Bytes < limit || first && len(r.Slices) == 0; {
-		cr := p.Range()
-		switch start, end := p.bounds(cr); {
+		c := p.chain()
+		switch start, end := p.bounds(c); {
 		case r.Next < start:
 			return p.outOfRange(r.Next)
 		case r.Next >= end:
 			return nil
 		}
-		more, err := p.readOnce(cr, r, mark, limit, first && len(r.Slices) == 0)
+		more, err := p.readOnce(c.rangeAt(r.Next), r, mark, limit, first && len(r.Slices) == 0)
 		switch {
 		case err == nil && !more:
 			return nil
 		case err == nil:
-		case stale < attempts && (p.l.topic.Refresh() || p.Range() != cr):
-			stale++ // the segment may have been rolled, trimmed or moved
+		case stale < maxStaleAttempts && p.isOutdated(c):
+			stale++
 		case errors.Is(err, storage.ErrOutOfRange):
 			return cmp.Or(p.l.topic.Err(), error(status.New(status.Unavailable, "offset %d is not readable yet", r.Next)))
 		default:
@@ -221,15 +295,15 @@ func (p Partition) read(r *PartitionRead, mark *Bookmark, maxBytes int, first bo
 // readOnce makes one read of a segment, and reports whether another may add more.
 func (p Partition) readOnce(cr *catalog.Range, r *PartitionRead, mark *Bookmark, limit int, first bool) (more bool, err error) {
 	s := &p.l.segments
-	if !mark.valid || mark.next != r.Next || mark.at < cr.First().Offset {
+	if mark.in != cr.ID || mark.next != r.Next || mark.at < cr.First().Offset {
 		at, err := p.place(cr, r.Next)
 		if err != nil {
 			return false, err
 		}
-		mark.next, mark.at, mark.valid, mark.refused = r.Next, at.Offset, true, false
+		mark.next, mark.at, mark.in, mark.refused = r.Next, at.Offset, cr.ID, false
 	}
 	if lost := s.lostAt(cr, mark.at); lost != nil {
-		r.Next = max(r.Next, int64(uint64(lost.offset)-lost.hidden))
+		r.Next = max(r.Next, int64(cr.KafkaOffset(uint64(lost.offset)-lost.hidden)))
 		mark.next, mark.at = r.Next, lost.offset
 		p.l.metrics.Gaps.WithLabelValues(lost.Reason.String()).Add(float64(lost.Records))
 		return true, nil
@@ -253,7 +327,7 @@ func (p Partition) readOnce(cr *catalog.Range, r *PartitionRead, mark *Bookmark,
 		return false, err
 	}
 	had := len(r.Slices)
-	more, err = r.add(batches.List, int64(cr.First().UserBefore), mark, limit, first)
+	more, err = r.add(batches.List, cr, mark, limit, first)
 	if len(r.Slices) == had {
 		batches.Release()
 		return more, err
@@ -265,14 +339,15 @@ func (p Partition) readOnce(cr *catalog.Range, r *PartitionRead, mark *Bookmark,
 	return more, err
 }
 
-// add appends the data batches that fit within limit, and reports whether all did. start is the partition's first offset.
-func (r *PartitionRead) add(batches [][]byte, start int64, mark *Bookmark, limit int, first bool) (all bool, err error) {
+// add appends the data batches of cr that fit within limit, and reports whether all did.
+func (r *PartitionRead) add(batches [][]byte, cr *catalog.Range, mark *Bookmark, limit int, first bool) (all bool, err error) {
+	start := int64(cr.KafkaOffset(cr.First().UserBefore))
 	for _, b := range batches {
 		h, err := batch.ParseHeader(b)
 		if err != nil {
 			return false, err
 		}
-		if base, end := int64(h.UserBefore), int64(h.UserBefore+h.UserRecords()); end > max(base, r.Next) {
+		if base, end := int64(cr.KafkaOffset(h.UserBefore)), int64(cr.KafkaOffset(h.UserBefore+h.UserRecords())); end > max(base, r.Next) {
 			from := max(base, r.Next)
 			slice := PartitionSlice{Batch: b, Skip: int(from - base), Offset: from, Trimmed: base < start, NoZstd: r.NoZstd}
 			mark.stored, mark.sent = len(b), slice.Size(&h)
@@ -280,7 +355,11 @@ func (r *PartitionRead) add(batches [][]byte, start int64, mark *Bookmark, limit
 				r.Full = true
 				return false, nil
 			}
-			r.Slices = append(r.Slices, slice)
+			records := int(end - from)
+			if h.Thinned {
+				records = min(records, int(h.Kept))
+			}
+			r.Slices, r.records = append(r.Slices, slice), r.records+records
 			r.Next, r.Bytes, first = end, r.Bytes+mark.sent, false
 		}
 		mark.next, mark.at = r.Next, h.End()
@@ -312,14 +391,4 @@ func (p Partition) outOfRange(offset int64) error {
 	start, end := p.Bounds()
 	return status.New(status.CursorInvalid, "offset %d is out of range: partition %d of topic %q has the offsets %d to %d",
 		offset, p.index, p.l.name.Short(), start, end)
-}
-
-// CursorBefore returns the cursor that is before an offset in this partition, and before any record that the others ever had.
-func (p Partition) CursorBefore(offset int64) (c cursors.Cursor, err error) {
-	c.Topic = p.l.id
-	for _, cr := range p.l.topic.State().ActiveRanges {
-		c.Entries = append(c.Entries, cursors.Entry{KeyRange: cr.KeyRange, Place: cursors.Place{Range: cr.ID, Epoch: firstPlace(cr).Epoch}})
-	}
-	c.Entries[p.index].Place, err = p.Place(offset)
-	return c, err
 }

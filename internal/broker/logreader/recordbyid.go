@@ -3,7 +3,6 @@ package logreader
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/quirelog/quire/internal/base/ident"
 	"github.com/quirelog/quire/internal/format/batch"
@@ -55,11 +54,7 @@ func (b *Browser) storedRecord(in ident.RangeID, h *batch.Header, v *batch.View,
 		Record: v.ToRecord(), ID: queue.RecordID(b.id, keyindex.Place{Range: in, Offset: v.Offset}, v.AppendTime),
 		Version: keyindex.VersionOf(h, v).String(), Counter: v.Kind == batch.Delta || v.Kind == batch.Checkpoint,
 	}
-	if state := b.topic.State(); state.Info.Partitioned() {
-		if i := slices.IndexFunc(state.ActiveRanges, func(cr *catalog.Range) bool { return cr.ID == in }); i >= 0 {
-			r.Kafka = &KafkaPosition{int32(i), int64(h.UserBefore) + int64(v.Offset-h.Base)}
-		}
-	}
+	r.Kafka = b.topic.State().kafkaPosition(in, h.UserBefore+uint64(v.Offset-h.Base))
 	if len(before.Entries) <= maxRecordCursorEntries {
 		if token := before.Encode(); len(token) <= maxRecordCursor {
 			r.Cursor = token

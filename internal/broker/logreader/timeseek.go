@@ -50,8 +50,8 @@ func (p Partition) SeekHighestTime(ctx context.Context) (TimeMatch, error) {
 // SyncedBounds is like Bounds, but never returns an end below the one that the last Sync has confirmed.
 func (p Partition) SyncedBounds() (start, end int64) {
 	for {
-		cr := p.Range()
-		if start, end = p.bounds(cr); p.stillOpen(cr) {
+		c := p.chain()
+		if start, end = p.bounds(c); p.stillOpen(c.active) {
 			return start, end
 		}
 	}
@@ -66,11 +66,10 @@ func (p Partition) stillOpen(cr *catalog.Range) bool {
 
 // searchTimes runs a search on the partition's current records, and repeats it if it fails because the catalog has changed.
 func (p Partition) searchTimes(ctx context.Context, search func(*timeSearch) (TimeMatch, error)) (TimeMatch, error) {
-	const attempts = 10
 	for stale := 0; ; {
-		cr := p.Range()
-		s := &timeSearch{ctx: ctx, segments: &p.l.segments, cr: cr, end: p.l.segments.Committed(cr).Offset}
-		if !p.stillOpen(cr) {
+		c := p.chain()
+		s := &timeSearch{ctx: ctx, segments: &p.l.segments, chain: c.info.ReadableChain(c.active), end: p.l.segments.Committed(c.active).Offset}
+		if !p.stillOpen(c.active) {
 			continue
 		}
 		match, err := search(s)
@@ -79,8 +78,8 @@ func (p Partition) searchTimes(ctx context.Context, search func(*timeSearch) (Ti
 			return match, nil
 		case ctx.Err() != nil:
 			return noMatch, context.Cause(ctx)
-		case stale < attempts && (p.l.topic.Refresh() || p.Range() != cr):
-			stale++ // a segment may have been rolled, trimmed or moved
+		case stale < maxStaleAttempts && p.isOutdated(c):
+			stale++
 		case errors.Is(err, storage.ErrOutOfRange):
 			return noMatch, cmp.Or(p.l.topic.Err(), error(status.New(status.Unavailable, "partition %d is not readable yet", p.index)))
 		default:
@@ -89,16 +88,17 @@ func (p Partition) searchTimes(ctx context.Context, search func(*timeSearch) (Ti
 	}
 }
 
-// timeSearch is one attempt to search the readable records of a range, up to the offset end.
+// timeSearch is one attempt to search the readable records of a partition, up to the offset end of its last range.
 type timeSearch struct {
 	ctx      context.Context
 	segments *Segments
-	cr       *catalog.Range
+	chain    []*catalog.Range
 	end      ident.Offset
 }
 
 // timeSpan is the offsets [from, to) of one segment, with an upper bound of their times.
 type timeSpan struct {
+	cr       *catalog.Range
 	key      timeKey
 	from, to ident.Offset
 	highest  ident.Timestamp
@@ -107,26 +107,28 @@ type timeSpan struct {
 // spans iterates over the readable records in order, with the bounds that the catalog has.
 func (s *timeSearch) spans() iter.Seq[timeSpan] {
 	return func(yield func(timeSpan) bool) {
-		floor := s.cr.First().Offset
-		each := func(g *catalog.OpenSegment, end ident.Offset, summary []catalog.TimeBlock) bool {
+		each := func(cr *catalog.Range, g *catalog.OpenSegment, end ident.Offset, summary []catalog.TimeBlock) bool {
 			if summary == nil {
 				summary = []catalog.TimeBlock{{End: end, Highest: catalog.UnknownTime}}
 			}
-			base := g.Base
+			base, floor := g.Base, cr.First().Offset
 			for _, b := range summary {
-				if from := max(base, floor); from < b.End && !yield(timeSpan{timeKey{g.ID, base}, from, b.End, b.Highest}) {
+				if from := max(base, floor); from < b.End && !yield(timeSpan{cr, timeKey{g.ID, base}, from, b.End, b.Highest}) {
 					return false
 				}
 				base = b.End
 			}
 			return true
 		}
-		for i := range s.cr.Segments {
-			if g := &s.cr.Segments[i]; g.Users > 0 && !each(&g.OpenSegment, g.End, g.Times) {
-				return
+		for _, cr := range s.chain {
+			for i := range cr.Segments {
+				if g := &cr.Segments[i]; g.Users > 0 && !each(cr, &g.OpenSegment, g.End, g.Times) {
+					return
+				}
 			}
 		}
-		each(s.cr.Open, s.end, nil)
+		active := s.chain[len(s.chain)-1]
+		each(active, active.Open, s.end, nil)
 	}
 }
 
@@ -137,7 +139,7 @@ func (s *timeSearch) refine(span timeSpan) iter.Seq2[timeSpan, error] {
 		for at := span.from; at < span.to; {
 			b, ok := cache.find(span.key, at)
 			if !ok {
-				highest, read, err := s.segments.readHighest(s.ctx, s.cr, at, span.to)
+				highest, read, err := s.segments.readHighest(s.ctx, span.cr, at, span.to)
 				if err != nil {
 					yield(timeSpan{}, err)
 					return
@@ -145,7 +147,7 @@ func (s *timeSearch) refine(span timeSpan) iter.Seq2[timeSpan, error] {
 				b = catalog.TimeBlock{End: read.next, Highest: highest}
 				cache.add(span.key, at, b, read.bytes)
 			}
-			if !yield(timeSpan{span.key, at, min(b.End, span.to), b.Highest}, nil) {
+			if !yield(timeSpan{span.cr, span.key, at, min(b.End, span.to), b.Highest}, nil) {
 				return
 			}
 			at = b.End
@@ -182,17 +184,16 @@ func (s *timeSearch) firstIn(block timeSpan, t ident.Timestamp) (TimeMatch, erro
 		if err := r.Reset(b); err != nil {
 			return err
 		}
-		r.Skip(skip)
-		for offset := int64(h.UserBefore) + int64(skip); r.Next(); offset++ {
-			if at := r.Record().Time; at >= t {
-				match = TimeMatch{offset, at}
+		for r.Skip(skip); r.Next(); {
+			if v := r.Record(); v.Time >= t {
+				match = TimeMatch{int64(block.cr.KafkaOffset(h.UserBefore + uint64(v.Offset-h.Base))), v.Time}
 				break
 			}
 		}
 		return r.Err()
 	}
 	for at := block.from; at < block.to && match == noMatch; {
-		read, err := s.segments.readTimes(s.ctx, s.cr, at, block.to, visit)
+		read, err := s.segments.readTimes(s.ctx, block.cr, at, block.to, visit)
 		if err != nil {
 			return noMatch, err
 		}
@@ -218,7 +219,7 @@ func (s *timeSearch) highest() (ident.Timestamp, error) {
 		}
 		for _, block := range byHighest(blocks) {
 			for at := block.from; at < block.to && block.highest > best; {
-				t, read, err := s.segments.readHighest(s.ctx, s.cr, at, block.to)
+				t, read, err := s.segments.readHighest(s.ctx, block.cr, at, block.to)
 				if err != nil {
 					return 0, err
 				}
@@ -231,6 +232,8 @@ func (s *timeSearch) highest() (ident.Timestamp, error) {
 
 // byHighest sorts spans by descending bound. Among equal bounds the newest comes first, since it probably has the highest time.
 func byHighest(spans []timeSpan) []timeSpan {
-	slices.SortFunc(spans, func(a, b timeSpan) int { return cmp.Or(cmp.Compare(b.highest, a.highest), cmp.Compare(b.from, a.from)) })
+	slices.SortFunc(spans, func(a, b timeSpan) int {
+		return cmp.Or(cmp.Compare(b.highest, a.highest), cmp.Compare(b.cr.ID, a.cr.ID), cmp.Compare(b.from, a.from))
+	})
 	return spans
 }

@@ -48,8 +48,10 @@ func (l *Log) PlanTrim(ctx context.Context, before Start) (TrimPlan, error) {
 		if err != nil {
 			return TrimPlan{}, err
 		}
-		plan.Floors = append(plan.Floors, catalog.RangeFloor{Range: cr.ID, Floor: catalog.Floor{Offset: p.Offset, UserBefore: p.Users()}})
-		plan.Records += p.Users() - cr.First().UserBefore
+		// If the old floor lies in a hole that was merged since, it counts more user records than the hole does there.
+		users := max(p.Users(), cr.First().UserBefore)
+		plan.Floors = append(plan.Floors, catalog.RangeFloor{Range: cr.ID, Floor: catalog.Floor{Offset: p.Offset, UserBefore: users}})
+		plan.Records += users - cr.First().UserBefore
 		for i := range cr.Segments {
 			if g := &cr.Segments[i]; g.End > cr.First().Offset && g.End <= p.Offset {
 				plan.Bytes += g.Bytes
@@ -79,4 +81,20 @@ func sparedRanges(info *catalog.Topic, b boundary, before Start, at cursors.Curs
 		spared[cr.ID] = !passed
 	}
 	return spared
+}
+
+// PlanTrim returns the floors that remove the partition's records before an offset, oldest range first. A cursor could not express
+// that position: the ancestors of an added partition belong to other partitions, and keep their records.
+func (p Partition) PlanTrim(before int64) (floors []catalog.RangeFloor, err error) {
+	at, err := p.Place(before)
+	if err != nil {
+		return nil, err
+	}
+	c := p.chain()
+	for _, cr := range c.info.Chain(c.active) {
+		if cr.ID < at.Range {
+			floors = append(floors, catalog.RangeFloor{Range: cr.ID, Floor: catalog.Floor{Offset: cr.End(), UserBefore: cr.UsersBeforeEnd()}})
+		}
+	}
+	return append(floors, catalog.RangeFloor{Range: at.Range, Floor: catalog.Floor{Offset: at.Offset, UserBefore: at.Users()}}), nil
 }

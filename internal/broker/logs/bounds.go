@@ -66,8 +66,9 @@ func (rd *Reader) RestoredEnds(ctx context.Context, id ident.TopicID) (ends []in
 	if err != nil {
 		return nil, err
 	}
-	for _, r := range t.Info().Partitions() {
-		ends = append(ends, int64(r.RestoredRecords()))
+	info := t.Info()
+	for _, r := range info.Partitions() {
+		ends = append(ends, int64(info.RestoredEnd(r)))
 	}
 	return ends, nil
 }

@@ -79,6 +79,11 @@ func (a *Admin) create(ctx context.Context, cmd catalog.CreateTopic, settings ma
 	if err := a.pinPartitions(ctx, parsed); err != nil {
 		return TopicInfo{}, err
 	}
+	if cmd.Starts.NeedsLinks() {
+		if err := a.enableGrowth(ctx); err != nil {
+			return TopicInfo{}, err
+		}
+	}
 	res, err := b.Propose(ctx, cmd)
 	if err != nil {
 		return TopicInfo{}, err
@@ -129,11 +134,14 @@ func (a *Admin) DescribeTopic(ctx context.Context, name string) (TopicDescriptio
 
 // AlterTopic changes the settings that are named. A changed fsync policy
 // applies from the next segment, which is opened at once.
+//
+// A higher number of partitions adds them, and raises the size limits that are not named in proportion. After an error, the topic
+// may have some of the new partitions, and the same request continues.
 func (a *Admin) AlterTopic(ctx context.Context, name string, changes map[string]string) (TopicInfo, error) {
 	if len(changes) == 0 {
 		return TopicInfo{}, status.New(status.InvalidArgument, "no settings to change were specified")
 	}
-	return a.alter(ctx, name, func(s catalog.Settings) (catalog.Settings, error) { return s.With(changes) })
+	return a.alter(ctx, name, func(s catalog.Settings) (catalog.Settings, error) { return s.Altered(changes) })
 }
 
 // UpdateTopic is like AlterTopic for changes that depend on the current settings. It may call changes several times.
@@ -160,42 +168,72 @@ func (a *Admin) UpdateTopic(ctx context.Context, name string, changes func(catal
 func (a *Admin) alter(ctx context.Context, name string, change func(catalog.Settings) (catalog.Settings, error)) (TopicInfo, error) {
 	// The command conflicts if the topic changes after it was read. Read it again and retry.
 	const attempts = 10
-	var err error
+	grown := false
 	for range attempts {
-		var t *Topic
-		if t, err = a.b.Lookup(name); err != nil {
+		t, err := a.b.Lookup(name)
+		if err != nil {
 			return TopicInfo{}, err
 		}
 		info := t.Info()
-		var settings catalog.Settings
-		if settings, err = change(info.Settings); err != nil {
-			return TopicInfo{}, err
-		}
-		if err = a.validateSettings(info.Type, settings); err == nil && settings.Replicas != info.Settings.Replicas {
-			err = a.validateReplicas(settings.Replicas)
+		settings, err := change(info.Settings)
+		if err == nil {
+			err = a.validateChange(info, settings)
 		}
 		if err != nil {
 			return TopicInfo{}, err
 		}
-		if settings == info.Settings {
+		if grown { // a concurrent request may have added more
+			settings.Partitions = max(settings.Partitions, info.Settings.Partitions)
+		}
+		if info.Partitioned() && settings.Partitions > info.Settings.Partitions {
+			// Growth scales the size limits, so another round restores those that the request has named.
+			err = a.replaceAndGrow(ctx, t, info, settings)
+			grown = err == nil
+		} else if err = a.replaceSettings(ctx, t, info, settings); err == nil {
 			return t.describe(), nil
 		}
-		if err = a.pinPartitions(ctx, settings); err != nil {
-			return TopicInfo{}, err
-		}
-		_, err = a.b.Propose(ctx, catalog.AlterTopic{
-			Topic: info.ID, Version: info.Version, Token: ident.NewIncarnation(), Settings: settings,
-		})
-		if err == nil {
-			t.onTopicChanged()
-			return t.describe(), nil
-		}
-		if !errors.Is(err, catalog.ErrConflict) {
+		if err != nil && !errors.Is(err, catalog.ErrConflict) {
 			return TopicInfo{}, err
 		}
 		t.Refresh()
 	}
-	return TopicInfo{}, status.New(status.Overloaded, "too many concurrent changes to topic %q: %w", name, err)
+	return TopicInfo{}, status.New(status.Overloaded, "too many concurrent changes to topic %q", name)
+}
+
+func (a *Admin) validateChange(info *catalog.Topic, settings catalog.Settings) error {
+	if err := a.validateSettings(info.Type, settings); err != nil || settings.Replicas == info.Settings.Replicas {
+		return err
+	}
+	return a.validateReplicas(settings.Replicas)
+}
+
+// replaceAndGrow is replaceSettings for a higher number of partitions. It adds them last, since that cannot be undone if the
+// catalog rejects another setting.
+func (a *Admin) replaceAndGrow(ctx context.Context, t *Topic, info *catalog.Topic, settings catalog.Settings) error {
+	if err := a.enableGrowth(ctx); err != nil {
+		return err
+	}
+	others := settings
+	others.Partitions = info.Settings.Partitions
+	if err := a.replaceSettings(ctx, t, info, others); err != nil {
+		return err
+	}
+	return t.grow(ctx, settings.Partitions)
+}
+
+// replaceSettings stores the settings of a topic, on condition that they have not changed since info.
+func (a *Admin) replaceSettings(ctx context.Context, t *Topic, info *catalog.Topic, settings catalog.Settings) error {
+	if settings == info.Settings {
+		return nil
+	}
+	if err := a.pinPartitions(ctx, settings); err != nil {
+		return err
+	}
+	_, err := a.b.Propose(ctx, catalog.AlterTopic{Topic: info.ID, Version: info.Version, Token: ident.NewIncarnation(), Settings: settings})
+	if err == nil {
+		t.onTopicChanged()
+	}
+	return err
 }
 
 // DeleteTopic deletes a topic and all its records.

@@ -80,6 +80,16 @@ func (b *Manager) Enable(ctx context.Context, f feature.Feature, what string) er
 	return b.pin(ctx, f.Level(), what)
 }
 
+// enableGrowth locks the nodes that lack feature.AddedPartitions out of the cluster for good.
+func (a *Admin) enableGrowth(ctx context.Context) error {
+	return a.b.Enable(ctx, feature.AddedPartitions, "adding partitions")
+}
+
+// CheckCanGrow returns not_supported unless all nodes know added partitions.
+func (t *Topic) CheckCanGrow() error {
+	return t.b.requireFeature(feature.AddedPartitions, "adding partitions")
+}
+
 // PinKafkaConsumers locks the nodes that lack feature.KafkaConsumers out of the cluster for good.
 func (b *Manager) PinKafkaConsumers(ctx context.Context) error {
 	return b.pin(ctx, feature.KafkaConsumers.Level(), "the consumers of Kafka groups")

@@ -13,10 +13,10 @@ func (t *Topic) describeRanges() []RangeDescription {
 	for _, n := range t.b.Nodes() {
 		names[n.Store] = n.Name
 	}
-	created := creationTimes(info)
+	created, partitions := creationTimes(info), partitionNumbers(info)
 	for _, cr := range info.Ranges {
 		d := t.describeRange(cr)
-		d.Created, d.Origin = created[cr.ID], originOf(info, cr)
+		d.Created, d.Origin, d.Partition = created[cr.ID], originOf(info, cr), partitions[cr.ID]
 		if cr.Sealed() {
 			d.Ended = created[cr.Children[0]]
 		} else {
@@ -25,6 +25,20 @@ func (t *Topic) describeRanges() []RangeDescription {
 		list = append(list, d)
 	}
 	return list
+}
+
+// partitionNumbers returns the partition of each range that belongs to one.
+func partitionNumbers(info *catalog.Topic) map[ident.RangeID]*uint32 {
+	if !info.Partitioned() {
+		return nil
+	}
+	numbers := map[ident.RangeID]*uint32{}
+	for i, active := range info.Partitions() {
+		for _, cr := range info.Chain(active) {
+			numbers[cr.ID] = new(uint32(i))
+		}
+	}
+	return numbers
 }
 
 // creationTimes estimates when each range was created. The catalog does not record the time of a split or merge, so

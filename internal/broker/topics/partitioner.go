@@ -71,6 +71,15 @@ func partitionerOf(t *catalog.Topic) string {
 	return t.Settings.Partitioner.String()
 }
 
+// choosePartitions makes sure that all attempts of an idempotent batch are divided in the same way, or returns an error.
+func (t *Topic) choosePartitions(a *leader.Append, req *ProduceRequest) error {
+	state := t.state.Load()
+	if err := checkResend(state.Info, req.EarlierPartitioner); err != nil {
+		return err
+	}
+	return state.routes.FixGeneration(a, req.Generation, req.KeepGeneration)
+}
+
 // checkResend returns an error if a batch may have been stored under an earlier partitioner, which is "" if there is no doubt.
 func checkResend(t *catalog.Topic, earlier string) error {
 	if earlier == "" || earlier == partitionerOf(t) {

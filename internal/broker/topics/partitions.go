@@ -6,23 +6,49 @@ import (
 
 	"github.com/quirelog/quire/internal/broker/logreader"
 	"github.com/quirelog/quire/internal/format/batch"
+	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/replication/leader"
 )
 
-// Partition is one range of a partitioned topic, which Kafka clients address by its number.
+// Partition is a partition of a topic, which Kafka clients address by its number. It stays valid when the topic gains partitions.
 type Partition struct {
 	logreader.Partition
+	// r was the active range when the partition was opened.
 	r *Range
 }
 
-// Partition returns a partition of the topic. The errors are wrong_topic_type and topic_not_found.
+// Partition returns a partition of the topic, after CatchUpTo. The other errors are wrong_topic_type and topic_not_found.
 func (t *Topic) Partition(i int32) (Partition, error) {
+	if err := t.CatchUpTo(i); err != nil {
+		return Partition{}, err
+	}
+	return t.KnownPartition(i)
+}
+
+// KnownPartition is like Partition, but never blocks.
+func (t *Topic) KnownPartition(i int32) (Partition, error) {
 	p, err := t.log.Partition(i)
 	if err != nil {
 		return Partition{}, err
 	}
-	return Partition{p, t.state.Load().activeRanges[i]}, nil
+	return Partition{p, t.ActiveRange(p.Range().KeyRange.First)}, nil
 }
+
+// CatchUpTo syncs the catalog if a partition is unknown, because another broker may just have added it. Otherwise a producer's
+// first batch could be rejected, and its second one stored.
+func (t *Topic) CatchUpTo(partition int32) error {
+	if n := int32(t.Info().Settings.Partitions); n == 0 || partition < n || partition >= catalog.MaxPartitions {
+		return nil
+	}
+	defer t.Refresh()
+	return t.barrier(t.b.ctx)
+}
+
+// active returns the range that accepts the partition's appends.
+func (p Partition) active() *Range { return p.r.t.ActiveRange(p.r.keyRange.First) }
+
+// IsAdded reports whether the partition was split from another, whose producers it has inherited.
+func (p Partition) IsAdded() bool { return p.r.t.state.Load().routes.IsAdded(p.Number()) }
 
 // Topic returns the topic that the partition belongs to.
 func (p Partition) Topic() *Topic { return p.r.t }
@@ -72,13 +98,14 @@ func (p Partition) AppendConverted(pieces [][]byte, done func(leader.Result, err
 		t.b.RejectAppend(&a, err)
 		return
 	}
-	t.appendPart(p.r, &a)
+	a.AssignTo(p.r.keyRange)
+	t.appendPart(p.active(), &a)
 }
 
 // Current reports, without blocking, whether the known high watermark includes every acknowledged append.
 func (p Partition) Current() bool {
 	b := p.r.b
-	return b.cluster == nil || p.Range().Open.OnlyOn(b.owner.Store) || p.r.highWatermark.leased()
+	return b.cluster == nil || p.Range().Open.OnlyOn(b.owner.Store) || p.active().highWatermark.leased()
 }
 
 // Sync blocks until the known high watermark includes every append that was acknowledged before the call. Unlike the
@@ -89,13 +116,18 @@ func (p Partition) Sync(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, LeaderReadTimeout, leader.ErrNoLeader)
 	defer cancel()
-	return p.r.highWatermark.sync(ctx)
+	for {
+		r := p.active()
+		if err := r.highWatermark.sync(ctx); err != nil || r == p.active() {
+			return err
+		}
+	}
 }
 
 // Watch makes sure that the topic's notifier fires for new records in this partition, also if another node leads it.
 func (p Partition) Watch() {
 	if p.r.b.cluster != nil {
-		p.r.watcher.start()
+		p.active().watcher.start()
 	}
 }
 
@@ -108,7 +140,7 @@ func (p Partition) Trim(ctx context.Context, before int64) error {
 	if err := p.Sync(ctx); err != nil {
 		return err
 	}
-	start, end := p.Bounds()
+	start, end := p.SyncedBounds()
 	if before == -1 {
 		before = end
 	}
@@ -118,9 +150,27 @@ func (p Partition) Trim(ctx context.Context, before int64) error {
 	case before <= start:
 		return nil
 	}
-	c, err := p.CursorBefore(before)
-	if err == nil {
-		_, err = p.r.t.Trim(ctx, logreader.Start{Kind: logreader.StartCursor, Cursor: c.Encode()})
+	floors, err := p.PlanTrim(before)
+	if err != nil {
+		return err
 	}
-	return err
+	return p.raiseFloors(ctx, floors)
+}
+
+// raiseFloors carries out a trim. A partition never loses committed records in a failover, so its floors need no second plan.
+func (p Partition) raiseFloors(ctx context.Context, floors []catalog.RangeFloor) (err error) {
+	t := p.r.t
+	ctx, cancel := context.WithTimeout(ctx, leader.AppendTimeout)
+	defer cancel()
+	for sealed := false; !sealed; t.Refresh() {
+		if sealed, err = t.sealBelow(ctx, floors); err != nil {
+			return err
+		}
+	}
+	if _, err := t.b.Propose(ctx, catalog.RaiseFloors{Topic: t.id, Floors: floors}); err != nil {
+		return err
+	}
+	t.onTopicChanged()
+	t.confirmTrim(ctx)
+	return nil
 }

@@ -35,7 +35,7 @@ func (b *Manager) Produce(req ProduceRequest, done func(leader.Result, error)) {
 	}
 	a, err := accept(req.Batch, done)
 	if err == nil {
-		err = cmp.Or(a.SetCondition(t.Info(), req.If), a.SetPredecessor(t.Info(), req.After), checkResend(t.Info(), req.EarlierPartitioner))
+		err = cmp.Or(a.SetCondition(t.Info(), req.If), a.SetPredecessor(t.Info(), req.After), t.choosePartitions(&a, &req))
 	}
 	a.WantIDs = req.WantIDs
 	if err != nil {

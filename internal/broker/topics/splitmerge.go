@@ -59,7 +59,7 @@ func (t *Topic) splitAt(ctx context.Context, where func(*topicState) (*Range, id
 		if r, at = where(state); r == nil {
 			return nil, leader.ErrMoved
 		}
-		return []*Range{r}, nil
+		return []*Range{r}, state.Info.CheckElastic()
 	}, func(ends []catalog.Ending, ranges []*catalog.Range) (catalog.Command, error) {
 		if err := t.Info().CheckCanSplit(); err != nil {
 			return nil, err
@@ -68,13 +68,18 @@ func (t *Topic) splitAt(ctx context.Context, where func(*topicState) (*Range, id
 			return nil, status.New(status.InvalidArgument,
 				"cannot split topic %q at this key: the key is already at the start of a range", t.name.Short())
 		}
-		return catalog.Split{
-			Topic: t.id, Ending: ends[0], At: at,
-			Below:  t.b.placeReplicas(t.Info(), ranges[0].ID, ends[0].Version, ranges[0].KeyRange.First),
-			Above:  t.b.placeReplicas(t.Info(), ranges[0].ID, ends[0].Version+1, at),
-			ByLoad: byLoad,
-		}, nil
+		cmd := t.splitCommand(ranges[0], ends[0], at)
+		cmd.ByLoad = byLoad
+		return cmd, nil
 	})
+}
+
+func (t *Topic) splitCommand(cr *catalog.Range, end catalog.Ending, at ident.Position) catalog.Split {
+	return catalog.Split{
+		Topic: t.id, Ending: end, At: at,
+		Below: t.b.placeReplicas(t.Info(), cr.ID, end.Version, cr.KeyRange.First),
+		Above: t.b.placeReplicas(t.Info(), cr.ID, end.Version+1, at),
+	}
 }
 
 // MergeTopic merges the two adjacent ranges of a topic that have the smallest combined size. It returns the
@@ -93,6 +98,9 @@ func (t *Topic) merge(ctx context.Context) error { return t.mergePair(ctx, (*top
 // mergePair merges the two adjacent ranges that the callback selects.
 func (t *Topic) mergePair(ctx context.Context, pair func(*topicState) []*Range) error {
 	return t.splitOrMerge(ctx, func(state *topicState) ([]*Range, error) {
+		if err := state.Info.CheckElastic(); err != nil {
+			return nil, err
+		}
 		if len(state.activeRanges) == 1 {
 			return nil, status.New(status.InvalidArgument, "topic %q has only one range: there is nothing to merge", t.name.Short())
 		}
@@ -161,6 +169,8 @@ func (s peerServer) handleReshape(ctx context.Context, q *peerpb.ReshapeRequest)
 		return t.split(ctx, q.AtKey)
 	case peerpb.ReshapeRequest_CHANGE_MERGE:
 		return t.merge(ctx)
+	case peerpb.ReshapeRequest_CHANGE_ADD_PARTITION:
+		return t.addPartition(ctx, ident.RangeID(q.Range))
 	case peerpb.ReshapeRequest_CHANGE_ROLL:
 		for _, r := range t.state.Load().activeRanges {
 			if r.id == ident.RangeID(q.Range) {
@@ -218,9 +228,6 @@ func (t *Topic) splitOrMerge(
 	var err error
 	for range attempts {
 		if err := t.deletedErr(); err != nil {
-			return err
-		}
-		if err := t.Info().CheckElastic(); err != nil {
 			return err
 		}
 		var ranges []*Range

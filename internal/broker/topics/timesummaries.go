@@ -56,6 +56,8 @@ type summaryRetry struct {
 type unsummarized struct {
 	*catalog.SealedSegment
 	in *catalog.Range
+	// open is the open segment of its partition.
+	open *catalog.OpenSegment
 }
 
 // visitTopics gives each pending topic a turn, and reports whether any summaries were stored.
@@ -103,21 +105,23 @@ func missingSummaries(info *catalog.Topic) (list []unsummarized) {
 	if info == nil {
 		return nil
 	}
-	for _, cr := range info.Ranges {
-		for i := range cr.Segments {
-			if g := &cr.Segments[i]; g.Times == nil && g.Users > 0 && !cr.Sealed() && g.End > cr.First().Offset {
-				list = append(list, unsummarized{g, cr})
+	for _, active := range info.Partitions() {
+		for _, cr := range info.ReadableChain(active) {
+			for i := range cr.Segments {
+				if g := &cr.Segments[i]; g.Times == nil && g.Users > 0 && g.End > cr.First().Offset {
+					list = append(list, unsummarized{g, cr, active.Open})
+				}
 			}
 		}
 	}
 	return list
 }
 
-// isRemote reports whether another node summarizes a segment. That falls to its first live replica, or to that of the range's open
+// isRemote reports whether another node summarizes a segment. That falls to its first live replica, or to that of the partition's open
 // segment if it is only in the bucket or none of its replicas is alive. Nodes that disagree merely duplicate the work.
 func (s *summarizer) isRemote(g unsummarized) bool {
 	self := s.b.owner.Store
-	for _, replicas := range [][]ident.StoreID{g.Replicas, g.in.Open.Replicas} {
+	for _, replicas := range [][]ident.StoreID{g.Replicas, g.open.Replicas} {
 		for _, store := range replicas {
 			if store == self || !store.IsZero() && s.b.members.Alive(store) {
 				return store != self

@@ -27,6 +27,9 @@ type ProduceRequest struct {
 	Fence bool
 	// EarlierPartitioner is set if the outcome of an earlier attempt is unknown. It is the Result.Partitioner that the client knew then.
 	EarlierPartitioner string
+	// Generation and KeepGeneration are the arguments of leader.Routes.FixGeneration.
+	Generation     uint32
+	KeepGeneration bool
 	// WantIDs asks for the IDs of the records; see leader.Append.WantIDs.
 	WantIDs bool
 	// UploadKey is the idempotency key of the upload that the batch belongs to, if any.
@@ -105,6 +108,8 @@ type RangeDescription struct {
 	// Origin tells how the range came to exist: "split", "load-split" or "merge". It is "created" if the
 	// catalog lists no parent ranges.
 	Origin string
+	// Partition is the partition whose records the range holds, or nil.
+	Partition *uint32
 	Load
 }
 

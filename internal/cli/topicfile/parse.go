@@ -77,7 +77,7 @@ func (t *Topic) set(key, text string) (err error) {
 	case "type":
 		t.Type, err = catalog.ParseTopicType(strings.ToLower(text))
 		return err
-	case "key-index":
+	case "key-index", "compact":
 		on, err := yamlfile.ParseBool(text, key)
 		if err != nil {
 			return err

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/quirelog/quire/internal/base/feature"
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/queuesettings"
 	"github.com/quirelog/quire/internal/server/yamlfile"
@@ -52,7 +53,14 @@ type Change struct {
 	// Warnings describes the settings that the cluster accepts but cannot fully meet.
 	Warnings []string
 	Stage    Stage
+	// AddsPartitions is set if the topic gains partitions. limits then holds the size limits of the file, which would otherwise grow too.
+	AddsPartitions bool
+	limits         map[string]string
 }
+
+// GrowthWarning states the consequences of adding partitions.
+const GrowthWarning = "Kafka producers will move keys to other partitions, so their new records can overtake unread ones, " +
+	"and compaction keeps their old values. Partitions cannot be removed again"
 
 // Stage orders changes. A cluster cannot apply a plan atomically, so each stage must succeed before the next starts.
 type Stage int
@@ -68,9 +76,10 @@ const (
 	Destructive
 )
 
-// Values returns the new value of each changed setting.
+// Values returns the new value of each setting that the request must name.
 func (c *Change) Values() map[string]string {
 	values := make(map[string]string, len(c.Settings))
+	maps.Copy(values, c.limits)
 	for _, s := range c.Settings {
 		values[s.Name] = s.New
 	}
@@ -160,9 +169,10 @@ func (p *planner) addTopic(t *Topic, name catalog.Name, existing *Existing) erro
 	case existing.Settings.KeyIndex != t.Settings.KeyIndex:
 		return explain(t.lineOf("key-index"), c.Target,
 			status.New(status.ConditionFailed, "it has key-index=%v, which %s", existing.Settings.KeyIndex, fixed))
-	case existing.Settings.Partitions != 0 && existing.Settings.Partitions != t.Settings.Partitions:
+	case existing.Settings.Partitions > t.Settings.Partitions:
 		return explain(t.lineOf("partitions"), c.Target,
-			status.New(status.ConditionFailed, "it has partitions=%d, which %s", existing.Settings.Partitions, fixed))
+			status.New(status.ConditionFailed, "it has partitions=%d, which cannot be lowered: correct the file, or use another name for a new topic",
+				existing.Settings.Partitions))
 	case existing.Settings == t.Settings:
 		return nil
 	default:
@@ -170,7 +180,7 @@ func (p *planner) addTopic(t *Topic, name catalog.Name, existing *Existing) erro
 		c.Losses = losses(t.Type, old, t.Settings)
 	}
 	// Only the broker knows whether the ranges of an existing topic can become its partitions.
-	adopts := existing != nil && old.Partitions != t.Settings.Partitions
+	adopts := existing != nil && old.Partitions == 0 && t.Settings.Partitions > 0
 	unverified, line, err := p.cluster.checkSettings(t, old)
 	switch {
 	case err != nil:
@@ -184,11 +194,27 @@ func (p *planner) addTopic(t *Topic, name catalog.Name, existing *Existing) erro
 	if adopts {
 		c.Warnings = append(c.Warnings, "partitions is permanent, and must equal the number of ranges that the topic has")
 	}
+	if old.Partitions > 0 && t.Settings.Partitions > old.Partitions {
+		if err := p.cluster.Level.Require(feature.AddedPartitions, "adding partitions"); err != nil {
+			return explain(t.lineOf("partitions"), c.Target, err)
+		}
+		c.addPartitions(old, t.Settings)
+	}
 	if existing != nil && old.Partitioner != t.Settings.Partitioner {
 		c.Warnings = append(c.Warnings, "a new partitioner moves keys to other partitions, so their new records can overtake unread ones")
 	}
 	p.Changes = append(p.Changes, c)
 	return nil
+}
+
+// addPartitions completes a change that raises the number of partitions.
+func (c *Change) addPartitions(old, next catalog.Settings) {
+	values := next.Values()
+	c.limits = map[string]string{"retention-bytes": values["retention-bytes"], "retention-hold-bytes": values["retention-hold-bytes"]}
+	c.AddsPartitions, c.Warnings = true, append(c.Warnings, GrowthWarning)
+	if scaled := old.WithPartitions(next.Partitions); next.RetentionBytes > 0 && next.PerPartition(next.RetentionBytes) < old.PerPartition(old.RetentionBytes) {
+		c.Warnings = append(c.Warnings, "each partition gets a smaller share of retention-bytes: to keep it, set "+SettingValues(scaled)["retention-bytes"])
+	}
 }
 
 func (p *planner) addQueues(t *Topic, existing *Existing) error {

@@ -132,13 +132,13 @@ func TestUnverifiedChangesComeFirst(t *testing.T) {
 	}
 }
 
-func TestPlanAdoptsPartitionsButNeverChangesThem(t *testing.T) {
+func TestPlanAdoptsPartitionsButNeverRemovesThem(t *testing.T) {
 	plan, err := NewPlan(parse(t, "topics: {t: {partitions: 1}}"), clusterWith(t, "topics: {t: }"))
 	if err != nil || plan.Changes[0].Stage != Unverified || len(plan.Changes[0].Warnings) != 1 {
 		t.Errorf("an adoption got %+v, %v", plan, err)
 	}
-	for _, next := range []string{"partitions: 2", ""} {
-		if _, err := NewPlan(parse(t, "topics: {t: {"+next+"}}"), clusterWith(t, "topics: {t: {partitions: 1}}")); status.CodeOf(err) != status.ConditionFailed {
+	for _, next := range []string{"partitions: 1", ""} {
+		if _, err := NewPlan(parse(t, "topics: {t: {"+next+"}}"), clusterWith(t, "topics: {t: {partitions: 2}}")); status.CodeOf(err) != status.ConditionFailed {
 			t.Errorf("a change to {%s} got %v, want condition_failed", next, err)
 		}
 	}

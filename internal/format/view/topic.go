@@ -82,6 +82,8 @@ type Range struct {
 	Origin  string `json:"origin,omitempty"`
 	Created string `json:"created,omitempty"`
 	Ended   string `json:"ended,omitempty"`
+	// Partition is the Kafka partition whose records the range holds, if any.
+	Partition *uint32 `json:"partition,omitempty"`
 }
 
 // Segment is the JSON form of a segment of a range.
@@ -106,7 +108,7 @@ func rangeOf(m *quirev1.Range) Range {
 		Start: m.StartOffset, End: m.EndOffset, Records: m.Records, Bytes: m.Bytes,
 		ByLoad: m.ByLoad, Rate: m.Rate, HotPercent: int(m.HotPercent),
 		Segments: each(m.Segments, segmentOf), Parents: jsonl.NonNil(m.Parents), Children: jsonl.NonNil(m.Children),
-		Leader: m.Leader, Origin: m.Origin, Created: jsonl.Micros(m.CreatedUs), Ended: jsonl.Micros(m.EndedUs),
+		Leader: m.Leader, Origin: m.Origin, Created: jsonl.Micros(m.CreatedUs), Ended: jsonl.Micros(m.EndedUs), Partition: m.Partition,
 	}
 	if m.HotKey != nil {
 		out.HotKey = jsonl.AppendBytes(nil, m.HotKey)

@@ -27,7 +27,7 @@ func (c Split) apply(s *State) (Result, error) {
 	if c.At <= r.KeyRange.First || c.At > r.KeyRange.Last {
 		return Result{}, fmt.Errorf("%w: cannot split range %v %v at %016x: position is outside the key range", ErrMalformed, r.ID, r.KeyRange, uint64(c.At))
 	}
-	if err := t.CheckCanSplit(); err != nil {
+	if err := c.checkCount(t); err != nil {
 		return Result{}, err
 	}
 	below, err := slotsFor(r.Owner.Store, c.Below, r.Open.Replicas)
@@ -42,7 +42,10 @@ func (c Split) apply(s *State) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	parent := r.end(c.Ending)
+	if c.Partitions > 0 {
+		t = t.withLinks()
+	}
+	parent := t.must(r.ID).end(c.Ending)
 	next := t.with(parent)
 	child := Range{Epoch: r.Epoch + 1, Owner: r.Owner, ByLoad: r.ByLoad}
 	child.KeyRange = keyspace.KeyRange{First: r.KeyRange.First, Last: c.At - 1}
@@ -50,6 +53,9 @@ func (c Split) apply(s *State) (Result, error) {
 	child.KeyRange = keyspace.KeyRange{First: c.At, Last: r.KeyRange.Last}
 	child.ByLoad = c.ByLoad
 	s.addChild(next, child, above, parent)
+	if c.Partitions > 0 {
+		next.addPartition(parent)
+	}
 	return s.finishSplitOrMerge(next, retired), nil
 }
 
@@ -190,13 +196,13 @@ func (s *State) finishSplitOrMerge(t *Topic, retired []Retired) Result {
 }
 
 // prune drops the oldest sealed ranges from the topic while there are more than MaxStubs. It drops only ranges
-// that have no records left and whose parents are already dropped. A reader whose cursor points into a dropped
+// that have no records left, belong to no partition, and whose parents are already dropped. A reader whose cursor points into a dropped
 // range is told that it missed an unknown number of records (S2). t must be a private copy.
 func (s *State) prune(t *Topic) {
 	over := len(t.Ranges) - t.ActiveRanges() - MaxStubs
 	for i := 0; i < len(t.Ranges) && over > 0; {
 		r := t.Ranges[i]
-		if !r.Sealed() || len(r.Segments) > 0 || len(r.Parents) > 0 {
+		if !r.Sealed() || len(r.Segments) > 0 || len(r.Parents) > 0 || r.Link != nil {
 			i++
 			continue
 		}

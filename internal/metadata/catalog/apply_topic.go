@@ -80,10 +80,10 @@ func (c CreateTopic) apply(s *State) (Result, error) {
 	return Result{Topic: t, Opened: *ranges[0].Open}, nil
 }
 
-// firstRanges returns the ranges of the new topic in key order, without their IDs and epochs.
+// firstRanges returns the ranges of the new topic in partition order, without their IDs and epochs.
 func (c CreateTopic) firstRanges() ([]*Range, error) {
-	ranges := make([]*Range, max(c.Settings.Partitions, 1))
-	for i := range ranges {
+	ranges := c.Starts.ranges(int(max(c.Settings.Partitions, 1)))
+	for i, r := range ranges {
 		p := Placement{c.Owner, c.Replicas}
 		if len(c.Layout.Of) > 0 {
 			p = c.Layout.Placements[c.Layout.Of[i]]
@@ -92,11 +92,7 @@ func (c CreateTopic) firstRanges() ([]*Range, error) {
 		if err != nil {
 			return nil, err
 		}
-		keys, start := c.Starts.of(i, len(ranges))
-		ranges[i] = &Range{
-			KeyRange: keys, Owner: p.Owner, Version: 1, Start: ident.Offset(start), UserBefore: start,
-			Open: &OpenSegment{Base: ident.Offset(start), UserBefore: start, Replicas: slots},
-		}
+		r.Owner, r.Version, r.Open = p.Owner, 1, &OpenSegment{Base: r.Start, UserBefore: r.UserBefore, Replicas: slots}
 	}
 	return ranges, nil
 }

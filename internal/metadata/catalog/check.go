@@ -133,7 +133,7 @@ func (t *Topic) check() error {
 	if err := cmp.Or(t.checkLineage(), t.checkErasures()); err != nil {
 		return err
 	}
-	return t.checkTiling()
+	return cmp.Or(t.checkLinks(), t.checkTiling())
 }
 
 // checkLineage verifies that parent and child ranges refer to each other, that children are newer than their

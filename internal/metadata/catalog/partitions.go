@@ -38,43 +38,29 @@ func (p Partitioner) String() string {
 	}
 }
 
-// PartitionLink places a range in the chain of ranges that make up a partition. It is immutable.
-type PartitionLink struct {
-	Partition uint32
-	// Base is added to the range's count of user records to get a Kafka offset.
-	Base uint64
-}
-
-// KafkaOffset returns the Kafka offset of the record that has the given number of user records before it in the range.
-func (r *Range) KafkaOffset(userBefore uint64) uint64 {
-	if r.Link == nil {
-		return userBefore
-	}
-	return r.Link.Base + userBefore
-}
-
-// Chain returns the ranges of r's partition up to r, oldest first.
-func (t *Topic) Chain(r *Range) []*Range {
-	chain := []*Range{r}
-	for r.Link != nil && len(r.Parents) == 1 {
-		parent := t.must(r.Parents[0])
-		if parent.Link == nil || parent.Link.Partition != r.Link.Partition {
-			break
-		}
-		chain, r = append(chain, parent), parent
-	}
-	slices.Reverse(chain)
-	return chain
-}
-
-// Partitioned reports whether the topic has a fixed number of ranges, which Kafka clients see as partitions.
+// Partitioned reports whether the topic's active ranges are partitions, which Kafka clients can use.
 func (t *Topic) Partitioned() bool { return t.Settings.Partitions > 0 }
 
-// Partitions returns the active ranges in key order. In a partitioned topic, the index of each is its partition number.
+// Partitions returns the active range of each partition, by number. That is key order, unless the ranges have links. For a topic
+// without partitions, it returns the active ranges in key order.
 func (t *Topic) Partitions() []*Range {
 	active := slices.DeleteFunc(slices.Clone(t.Ranges), (*Range).Sealed)
-	slices.SortFunc(active, func(a, b *Range) int { return cmp.Compare(a.KeyRange.First, b.KeyRange.First) })
-	return active
+	if active[0].Link == nil {
+		slices.SortFunc(active, func(a, b *Range) int { return cmp.Compare(a.KeyRange.First, b.KeyRange.First) })
+	}
+	return InPartitionOrder(active)
+}
+
+// InPartitionOrder is like Topic.Partitions, given the active ranges in key order. It may return that slice, and does not modify it.
+func InPartitionOrder(active []*Range) []*Range {
+	if active[0].Link == nil {
+		return active
+	}
+	partitions := make([]*Range, len(active))
+	for _, r := range active {
+		partitions[r.Link.Partition] = r
+	}
+	return partitions
 }
 
 // MayHoldKey reports whether a range of the topic can have records with the given key. A Kafka producer may send a key to
@@ -96,19 +82,19 @@ func (t *Topic) CheckElastic() error {
 	if !t.Partitioned() {
 		return nil
 	}
-	return status.New(status.InvalidArgument, "cannot split or merge topic %s: it has the permanent setting partitions=%d",
+	return status.New(status.InvalidArgument, "cannot split or merge topic %s: it has partitions=%d, which can only be raised",
 		t.Name.Short(), t.Settings.Partitions)
 }
 
-// CheckPartitionChange returns an error unless the topic's partitions setting is n, or can become n. Kafka clients read
-// only the active ranges, so no records may be left in their ancestors.
+// CheckPartitionChange returns an error unless the topic's partitions setting is n, or AlterTopic can make it n. The active
+// ranges then become the partitions, so no records may be left in their ancestors. Further partitions are added by Split.
 func (t *Topic) CheckPartitionChange(n uint32) error {
 	switch active := t.ActiveRanges(); {
 	case n == t.Settings.Partitions:
 		return nil
-	case t.Partitioned():
-		return status.New(status.InvalidArgument, "topic %s has partitions=%d, which cannot be changed: copy its records to a new topic",
-			t.Name.Short(), t.Settings.Partitions)
+	case n < t.Settings.Partitions:
+		return status.New(status.InvalidArgument, "topic %s has partitions=%d, which cannot be lowered to %d: copy its records to a new topic",
+			t.Name.Short(), t.Settings.Partitions, n)
 	case int(n) != active:
 		return status.New(status.InvalidArgument,
 			"partitions must equal the number of ranges of an existing topic, which is %d for %s: use partitions=%d, or create a new topic",
@@ -200,7 +186,8 @@ func (l *Layout) fits(partitions uint32) bool {
 }
 
 // PartitionStarts holds the first key position and the first offset of each partition of a new topic. Without positions, the
-// partitions divide the keyspace evenly. Without offsets, they start at 0.
+// partitions divide the keyspace evenly. Without offsets, they start at 0. The positions of a topic that has gained
+// partitions need not ascend.
 type PartitionStarts struct{ Positions, Offsets []uint64 }
 
 // Compact returns s without its positions if they are the default, so that the largest topic fits in a command.
@@ -213,27 +200,36 @@ func (s PartitionStarts) Compact() PartitionStarts {
 	return PartitionStarts{Offsets: s.Offsets}
 }
 
-// of returns the key range and the first offset of the i-th of n partitions.
-func (s *PartitionStarts) of(i, n int) (keys keyspace.KeyRange, offset uint64) {
-	if keys = keyspace.Part(i, n); len(s.Positions) > 0 {
-		keys = keyspace.KeyRange{First: ident.Position(s.Positions[i]), Last: ident.Position(s.Positions[(i+1)%n] - 1)}
+// NeedsLinks reports whether the partitions are not in key order.
+func (s *PartitionStarts) NeedsLinks() bool { return !slices.IsSorted(s.Positions) }
+
+// ranges returns the first ranges of n partitions, with only their key ranges, starts and links.
+func (s *PartitionStarts) ranges(n int) []*Range {
+	ranges, sorted, linked := make([]*Range, n), slices.Sorted(slices.Values(s.Positions)), s.NeedsLinks()
+	for i := range ranges {
+		r := &Range{KeyRange: keyspace.Part(i, n)}
+		if len(sorted) > 0 {
+			k, _ := slices.BinarySearch(sorted, s.Positions[i])
+			r.KeyRange = keyspace.KeyRange{First: ident.Position(sorted[k]), Last: ident.Position(sorted[(k+1)%n] - 1)}
+		}
+		if len(s.Offsets) > 0 {
+			r.Start, r.UserBefore = ident.Offset(s.Offsets[i]), s.Offsets[i]
+		}
+		if linked {
+			r.Link = &PartitionLink{Partition: uint32(i)}
+		}
+		ranges[i] = r
 	}
-	if len(s.Offsets) > 0 {
-		offset = s.Offsets[i]
-	}
-	return keys, offset
+	return ranges
 }
 
 // Check returns an error unless s describes the given number of partitions.
 func (s *PartitionStarts) Check(partitions uint32) error {
-	valid := (len(s.Positions) == 0 || len(s.Positions) == int(partitions) && s.Positions[0] == 0) &&
-		(len(s.Offsets) == 0 || len(s.Offsets) == int(partitions) && slices.Max(s.Offsets) <= counterBound/2)
-	for i := 1; valid && i < len(s.Positions); i++ {
-		valid = s.Positions[i] > s.Positions[i-1]
+	distinct := len(slices.Compact(slices.Sorted(slices.Values(s.Positions)))) == len(s.Positions)
+	if (len(s.Positions) == 0 || len(s.Positions) == int(partitions) && s.Positions[0] == 0 && distinct) &&
+		(len(s.Offsets) == 0 || len(s.Offsets) == int(partitions) && slices.Max(s.Offsets) <= counterBound/2) {
+		return nil
 	}
-	if !valid {
-		return status.New(status.InvalidArgument,
-			"a restored topic needs a first offset and a first key hash for each of its %d partitions, and the hashes must ascend from 0", partitions)
-	}
-	return nil
+	return status.New(status.InvalidArgument,
+		"a restored topic needs a first offset and a first key hash for each of its %d partitions, and the hashes must be distinct and begin with 0", partitions)
 }

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"iter"
 	"slices"
 	"time"
 
@@ -22,20 +23,13 @@ type Expiry struct {
 // In a partitioned topic, only age can take a partition below its share of RetentionBytes. A busy partition may use the
 // room that the others leave, but cannot displace their records.
 func Expired(info *catalog.Topic, s catalog.Settings, size func(*catalog.Range) uint64, isOld func([]catalog.SealedSegment) bool) []Expiry {
-	// candidate is the part of a range that has not expired.
-	type candidate struct {
-		id          ident.RangeID
-		segments    []catalog.SealedSegment
-		size, share uint64
-	}
-	tooOld := func(c *candidate) bool { return s.RetentionAge > 0 && isOld(c.segments) }
-	mayExpire := func(c *candidate) bool {
+	tooOld := func(c *retained) bool { return s.RetentionAge > 0 && isOld(c.segments) }
+	mayExpire := func(c *retained) bool {
 		return len(c.segments) > 0 && (c.size-c.segments[0].Bytes >= c.share || tooOld(c))
 	}
-	var open []candidate
+	var open []retained
 	var kept uint64
-	for _, r := range info.Ranges {
-		c := candidate{r.ID, r.Segments, size(r), shareOf(info, r, s.RetentionBytes)}
+	for c := range retainedLogs(info, s.RetentionBytes, size) {
 		if kept += c.size; mayExpire(&c) {
 			open = append(open, c)
 		}
@@ -55,9 +49,8 @@ func Expired(info *catalog.Topic, s catalog.Settings, size func(*catalog.Range) 
 		if tooLarge := s.RetentionBytes > 0 && kept-g.Bytes >= s.RetentionBytes; !tooLarge && !tooOld(c) {
 			break
 		}
-		gone[c.id] = g.ID
-		kept, c.size, c.segments = kept-g.Bytes, c.size-g.Bytes, c.segments[1:]
-		if !mayExpire(c) {
+		gone[c.id], kept = g.ID, kept-g.Bytes
+		if c.dropOldest(); !mayExpire(c) {
 			open = slices.Delete(open, oldest, oldest+1)
 		}
 	}
@@ -68,6 +61,48 @@ func Expired(info *catalog.Topic, s catalog.Settings, size func(*catalog.Range) 
 		}
 	}
 	return list
+}
+
+// retained is the part of a partition, or of a range that belongs to none, that has not expired.
+type retained struct {
+	// segments holds the remaining sealed segments of the range id. It is empty only if later is.
+	id       ident.RangeID
+	segments []catalog.SealedSegment
+	// later holds the following ranges of the partition.
+	later       []*catalog.Range
+	size, share uint64
+}
+
+// retainedLogs iterates over the topic's partitions and other ranges, each with its share of a size limit.
+func retainedLogs(info *catalog.Topic, limit uint64, size func(*catalog.Range) uint64) iter.Seq[retained] {
+	return func(yield func(retained) bool) {
+		for i, r := range info.Ranges {
+			c := retained{later: info.Ranges[i : i+1], share: shareOf(info, r, limit)}
+			if r.Link != nil {
+				if r.Sealed() {
+					continue
+				}
+				c.later = info.Chain(r)
+			}
+			for _, r := range c.later {
+				c.size += size(r)
+			}
+			if c.skipEmptyRanges(); !yield(c) {
+				return
+			}
+		}
+	}
+}
+
+func (c *retained) dropOldest() {
+	c.size, c.segments = c.size-c.segments[0].Bytes, c.segments[1:]
+	c.skipEmptyRanges()
+}
+
+func (c *retained) skipEmptyRanges() {
+	for len(c.segments) == 0 && len(c.later) > 0 {
+		c.id, c.segments, c.later = c.later[0].ID, c.later[0].Segments, c.later[1:]
+	}
 }
 
 // shareOf returns how many bytes a range keeps under a size limit of its topic, however large the other ranges are. Only

@@ -67,17 +67,16 @@ func partitionUse(info *catalog.Topic, appended ident.Timestamp, limit uint64, s
 	type exposed struct{ bytes, after uint64 }
 	var list []exposed
 	var kept uint64
-	for _, r := range info.Ranges {
-		newer, share := size(r), shareOf(info, r, limit)
-		left := newer
-		for i := range r.Segments {
-			g := &r.Segments[i]
-			if newer -= g.Bytes; g.LastTime >= appended {
-				list = append(list, exposed{g.Bytes, newer})
+	for c := range retainedLogs(info, limit, size) {
+		left := c.size
+		for len(c.segments) > 0 {
+			g := &c.segments[0]
+			if c.dropOldest(); g.LastTime >= appended {
+				list = append(list, exposed{g.Bytes, c.size})
 				break
 			}
-			if newer >= share {
-				left = newer
+			if c.size >= c.share {
+				left = c.size
 			}
 		}
 		kept += left

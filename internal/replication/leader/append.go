@@ -72,6 +72,11 @@ type Append struct {
 	condition *condition
 	// kafka belongs to AppendKafka.
 	kafka *kafkaPiece
+	// home is the first key position of the range to which the append was assigned, if assigned is set; see AssignTo.
+	home     ident.Position
+	assigned bool
+	// partitions, if not 0, is the number of partitions among which an idempotent batch is divided; see Routes.FixGeneration.
+	partitions uint16
 	// acked is set if the client was acknowledged as soon as the leader's own replica was durable, and the
 	// append has yet to commit.
 	acked bool
@@ -117,7 +122,7 @@ type Result struct {
 	IDs []string
 	// Dropped holds the sorted indexes of the records that were not stored because of their message IDs.
 	Dropped []uint32
-	// KafkaOffset is the number of user records in the range before the first record of an AppendKafka. It is -1 if
+	// KafkaOffset is the offset in its partition of the first record of an AppendKafka. It is -1 if
 	// other records lie between the batch's pieces.
 	KafkaOffset int64
 	// Receipt is the result of a delivery.

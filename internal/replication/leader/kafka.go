@@ -49,7 +49,7 @@ func (p *kafkaPiece) laterRecords() (n int) {
 }
 
 // AcceptKafka is like Accept for the pieces of a Kafka producer's batch, each of which has a batch.KafkaMark. The append must
-// not be routed. Its message IDs are ignored, because dropping a record would shift the offsets of the others.
+// be given its partition with AssignTo. Its message IDs are ignored, because dropping a record would shift the offsets of the others.
 //
 // The pieces must come from a broker, which has checked their headers' size and has validated any that is in the Kafka form.
 func AcceptKafka(t *catalog.Topic, pieces [][]byte, began quorum.Instant, done func(Result, error)) (Append, error) {
@@ -141,7 +141,7 @@ func tryKafkaPiece(r *Leader, a *Append, at ident.Timestamp) bool {
 	if v := r.producers.EvaluateKafka(&a.kafka.mark, a.Records, at); v.Decision != producers.Append {
 		if v.Decision == producers.Duplicate {
 			original := &v.Results[0].Place
-			p.res = Result{Duplicate: true, AppendTime: original.AppendTime, KafkaOffset: original.Sum}
+			p.res = Result{Duplicate: true, AppendTime: original.AppendTime, KafkaOffset: kafkaOffset(r.cfg.Env.Topic(), original.Range, original.Sum)}
 		} else if p.err = v.Err; v.Err.Code == status.LimitReached && a.kafka.mark.Epoch == batch.BrokerEpoch {
 			r.cfg.Env.Limit("kafka_numbering") // the producer is only slower without it
 		} else if v.Err.Code == status.LimitReached {
@@ -155,12 +155,13 @@ func tryKafkaPiece(r *Leader, a *Append, at ident.Timestamp) bool {
 		return true
 	}
 	open, _, _ := r.log.Committed()
-	p.at, p.res.KafkaOffset = at, int64(open.UserBefore+r.log.Tail().Users)
+	users := int64(open.UserBefore + r.log.Tail().Users)
+	p.at, p.res.KafkaOffset = at, kafkaOffset(r.cfg.Env.Topic(), r.cfg.Range, users)
 	base, err := r.appendToLog(a.Batch, a.Records, at, p)
 	if err != nil {
 		return r.handleAppendError(a, err)
 	}
-	r.producers.AcceptKafka(&a.kafka.mark, a.Records, producers.Place{Epoch: r.log.Epoch(), Offset: base, AppendTime: at, Sum: p.res.KafkaOffset})
+	r.producers.AcceptKafka(&a.kafka.mark, a.Records, producers.Place{Epoch: r.log.Epoch(), Offset: base, AppendTime: at, Sum: users})
 	r.afterAppend(a, at)
 	return true
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func policyOf(t *catalog.Topic) producers.Policy {
-	return producers.Policy{Window: t.Settings.DuplicateWindow}
+	return producers.Policy{Window: t.Settings.DuplicateWindow, KafkaPartitioner: t.Settings.Partitioner != catalog.PartitionerHash}
 }
 
 // Producers returns the deduplication state, or nil if the range has none or accepts no more appends. The driver charges its

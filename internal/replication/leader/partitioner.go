@@ -28,9 +28,9 @@ func (s *Routes) PositionOf(key []byte) ident.Position {
 	hash := keyspace.PositionOf(key)
 	switch s.topic.Settings.Partitioner {
 	case catalog.PartitionerMurmur2:
-		return keyspace.Place(s.ranges[keyspace.Murmur2Partition(key, len(s.ranges))].KeyRange, hash)
+		return keyspace.Place(s.partitions[keyspace.Murmur2Partition(key, len(s.partitions))].KeyRange, hash)
 	case catalog.PartitionerCRC32:
-		return keyspace.Place(s.ranges[keyspace.CRC32Partition(key, len(s.ranges))].KeyRange, hash)
+		return keyspace.Place(s.partitions[keyspace.CRC32Partition(key, len(s.partitions))].KeyRange, hash)
 	default:
 		return hash
 	}
@@ -47,7 +47,7 @@ func (s *Routes) SequencedPosition(h *batch.Producer, v *batch.View) ident.Posit
 // PredatesPartitioner reports whether a is an idempotent batch that its producer has built for a range of hashes, before it
 // learned that the topic has one of Kafka's partitioners.
 func (s *Routes) PredatesPartitioner(a *Append) bool {
-	return s.HasKafkaPartitioner() && a.Kind == AppendBatch && a.sequenced != nil && a.sequenced.fields.KeyRange != keyspace.Full()
+	return s.HasKafkaPartitioner() && a.Kind == AppendBatch && !a.assigned && a.sequenced != nil && a.sequenced.fields.KeyRange != keyspace.Full()
 }
 
 // Linker is producers.Predecessors.Link at the current time.
@@ -63,6 +63,12 @@ type sequencedPart struct {
 
 // Partition divides an idempotent batch by the topic's partitioner.
 func (s *Routes) Partition(a *Append, link Linker) ([]Part, error) {
+	if a.assigned {
+		return s.reroute(a)
+	}
+	if a.partitions > 0 {
+		s = s.among(s.partitions[:a.partitions])
+	}
 	whole := a.sequenced.fields
 	if s.PredatesPartitioner(a) {
 		whole = producerOfKeyRange(whole)
@@ -75,19 +81,28 @@ func (s *Routes) Partition(a *Append, link Linker) ([]Part, error) {
 	for i, p := range building {
 		ends[i] = producers.PartEnd{Partition: p.To, Sequence: p.sequenced.records[p.Records-1].Sequence}
 	}
-	stream := producers.Stream{Topic: s.topic.ID, Partitioner: uint8(s.topic.Settings.Partitioner), Producer: whole.ID, Session: whole.Session}
+	stream := producers.Stream{
+		Topic: s.topic.ID, Partitioner: uint8(s.topic.Settings.Partitioner), Partitions: len(s.ranges), Producer: whole.ID, Session: whole.Session,
+	}
 	prevs, ok := link(stream, &whole, ends)
 	if !ok {
 		return nil, status.New(status.OutOfOrder, "sequence %d has not passed this broker, and must be appended before %d", whole.Prev, whole.First)
 	}
-	all, parts := newSplitCompletion(a, len(building)), make([]Part, len(building))
 	for i, p := range building {
 		p.sequenced.fields.Prev = prevs[i]
+	}
+	return finishParts(a, building), nil
+}
+
+// finishParts encodes the parts of a, which completes when all of them have.
+func finishParts(a *Append, building []*sequencedPart) []Part {
+	all, parts := newSplitCompletion(a, len(building)), make([]Part, len(building))
+	for i, p := range building {
 		p.Batch, p.Done = p.builder.Finish(), func(res Result, err error) { all.partDone(p.indexes, res, err) }
 		producers.MarkDuplicates(p.messages)
 		parts[i] = p.Part
 	}
-	return parts, nil
+	return parts
 }
 
 // buildParts adds each record of a to the part for its partition.
@@ -106,6 +121,7 @@ func (s *Routes) buildParts(a *Append, whole *batch.Producer) (parts []*sequence
 			p.Span, p.Records, p.messages, p.sequenced = s.ranges[to].KeyRange, 0, nil, &sequenced{fields: *whole}
 			p.sequenced.fields.First, p.sequenced.fields.KeyRange = v.Sequence, p.Span
 			p.builder = batch.NewBuilder(batch.Options{Compression: r.Header().Compression, Producer: &p.sequenced.fields})
+			p.AssignTo(p.Span)
 			known[to], parts = p, append(parts, p)
 		}
 		if err := p.builder.AddView(v); err != nil {

@@ -22,6 +22,10 @@ type Routes struct {
 	// cuts holds the boundaries between the active ranges: the first key position of every range except the
 	// first. If there is only one range, it holds a single 0.
 	cuts []ident.Position
+	// partitions holds the active ranges among which Kafka's partitioners choose, by partition number. added is
+	// catalog.Topic.AddedPartitions.
+	partitions []*catalog.Range
+	added      uint32
 }
 
 // RoutesOf returns the routing table of a topic.
@@ -36,6 +40,7 @@ func RoutesOf(t *catalog.Topic) Routes {
 	for _, cr := range s.ranges[1:] {
 		s.cuts = append(s.cuts, cr.KeyRange.First)
 	}
+	s.partitions, s.added = catalog.InPartitionOrder(s.ranges), t.AddedPartitions()
 	if s.cuts == nil {
 		s.cuts = []ident.Position{0}
 	}
@@ -71,7 +76,16 @@ type Part struct {
 // Route assigns an append to the ranges that own its keys. A batch without keys is assigned round-robin, using
 // the given counter. A batch that spans several ranges is split, preserving record order. If such a batch is
 // from an idempotent producer, it is rejected instead, and the producer must split it; but see Partition.
+//
+// An append that was assigned to a range before goes only to the descendants of that range.
 func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
+	if a.assigned {
+		return s.reroute(a)
+	}
+	return s.route(a, turn)
+}
+
+func (s *Routes) route(a *Append, turn uint64) ([]Part, error) {
 	if len(s.ranges) == 1 {
 		return []Part{{0, *a}}, nil
 	}
@@ -82,7 +96,7 @@ func (s *Routes) Route(a *Append, turn uint64) ([]Part, error) {
 		// The topic had one range when the batch was validated, so its keys were not hashed. It has been split
 		// since. Validate the batch again to find the key range that it covers.
 		a.Records, a.messages = 0, a.messages[:0]
-		limits := batch.Limits{Kind: kindOf(a.Batch), MaxValue: int(s.topic.Settings.MaxValueBytes), Span: &a.Span, Each: a.noteRecord}
+		limits := batch.Limits{Kind: kindOf(a.Batch), MaxValue: int(s.topic.Settings.MaxValueBytes), LargeHeaders: true, Span: &a.Span, Each: a.noteRecord}
 		if _, err := batch.Validate(a.Batch, limits); err != nil {
 			return nil, InvalidBatch(err)
 		}

@@ -72,6 +72,8 @@ type Rejection struct {
 	// Cuts lists the boundaries between the topic's key ranges, at which the producer must split its batches.
 	// It is set if the error code is range_moved.
 	Cuts []ident.Position
+	// Generation is the current Routes.Generation, if the batch was rejected for naming another.
+	Generation uint32
 	// Appended, for partial_duplicate, lists the batch's sequence numbers that must not be sent again. They are
 	// in the log already, or the producer has declared them completed or abandoned.
 	Appended []uint64

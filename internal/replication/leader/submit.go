@@ -44,6 +44,7 @@ func (r *Leader) AppendForwarded(a Append) error {
 var ErrNotLeader = status.New(status.Unavailable, "this broker is not the leader of the range")
 
 func (r *Leader) submit(a Append) error {
+	a.AssignTo(r.cfg.KeyRange)
 	if err := r.cfg.Env.Room(a.AppendedBytes()); err != nil {
 		return err
 	}
@@ -305,6 +306,7 @@ func (r *Leader) drainQueue() []Append {
 	r.queue, r.returned = nil, 0
 	for i := range waiting {
 		r.cfg.QueueBudget.add(-waiting[i].Size())
+		waiting[i].AssignTo(r.cfg.KeyRange) // it may come from a parent
 	}
 	return waiting
 }

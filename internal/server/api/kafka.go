@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -183,6 +184,9 @@ type partitionFinder struct {
 type openedTopic struct {
 	t   *topics.Topic
 	err error
+	// caughtUp is set once the catalog has been synced for a missing partition, with the result syncErr.
+	caughtUp bool
+	syncErr  error
 }
 
 func (k Kafka) finder(p Permission) partitionFinder {
@@ -198,7 +202,16 @@ func (f partitionFinder) find(topic string, partition int32) (topics.Partition, 
 	if o.err != nil {
 		return topics.Partition{}, o.err
 	}
-	return o.t.Partition(partition)
+	p, err := o.t.KnownPartition(partition)
+	if err != nil && !o.caughtUp {
+		o.caughtUp, o.syncErr = true, o.t.CatchUpTo(partition)
+		f.opened[topic] = o
+		p, err = o.t.KnownPartition(partition)
+	}
+	if err != nil {
+		err = cmp.Or(o.syncErr, err)
+	}
+	return p, err
 }
 
 // Debt returns how long the client's quota would delay its next request.

@@ -41,11 +41,19 @@ func (g KafkaGroup) admitOffsets(p Permission, t *KafkaCommitted) *peerpb.KafkaO
 		t.fail(status.New(status.InvalidName, "a Kafka group can read only the default namespace of its tenant, not %q", t.Topic))
 		return nil
 	}
-	info, err := g.s.about(g.name, "").Kafka().Lookup(p, t.Topic)
+	topic, err := g.s.about(g.name, "").Kafka().open(p, t.Topic)
+	if err == nil {
+		highest := int32(0)
+		for i := range t.Partitions {
+			highest = max(highest, t.Partitions[i].Partition)
+		}
+		err = topic.CatchUpTo(highest)
+	}
 	if err != nil {
 		t.fail(err)
 		return nil
 	}
+	info := topic.Info()
 	valid := &peerpb.KafkaOffsets{Id: info.ID[:], Name: t.Topic}
 	for i := range t.Partitions {
 		switch o := &t.Partitions[i]; {

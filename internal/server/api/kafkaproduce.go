@@ -112,7 +112,7 @@ type KafkaTarget struct {
 // Append submits the batch, or a copy of it after an attempt has failed. done is called exactly once, from any goroutine, and
 // must return quickly.
 func (t KafkaTarget) Append(b KafkaBatch, done func(KafkaAppended)) {
-	if err := t.k.mark(&b); err != nil {
+	if err := t.mark(&b); err != nil {
 		done(KafkaAppended{Offset: -1, Err: err})
 		return
 	}
@@ -120,15 +120,15 @@ func (t KafkaTarget) Append(b KafkaBatch, done func(KafkaAppended)) {
 		if err != nil {
 			res.KafkaOffset = -1
 		}
-		done(KafkaAppended{Offset: res.KafkaOffset, Start: int64(t.p.Range().First().UserBefore), Err: err})
+		done(KafkaAppended{Offset: res.KafkaOffset, Start: t.p.Start(), Err: err})
 	})
 }
 
 // mark writes the producer and the sequence numbers into the pieces of a batch.
-func (k Kafka) mark(b *KafkaBatch) error {
+func (t KafkaTarget) mark(b *KafkaBatch) error {
 	var mark batch.KafkaMark
 	if b.ProducerID >= 0 {
-		mark = batch.KafkaMark{ID: k.producerID(b.ProducerID), Epoch: uint16(b.Epoch), Sequence: uint32(b.Sequence), Continues: b.Pipelined}
+		mark = batch.KafkaMark{ID: t.producerID(b.ProducerID), Epoch: uint16(b.Epoch), Sequence: uint32(b.Sequence), Continues: b.Pipelined}
 	}
 	if b.Numbered {
 		mark.Epoch = batch.BrokerEpoch
@@ -147,7 +147,13 @@ func (k Kafka) mark(b *KafkaBatch) error {
 }
 
 // producerID combines a Kafka producer's ID with the client's identity, so that identities cannot fence each other's producers.
-func (k Kafka) producerID(id int64) batch.ProducerID {
+//
+// An added partition mixes in its number. It has inherited the sequence numbers of the partition from which it was split, but producers
+// start at 0 there.
+func (t KafkaTarget) producerID(id int64) batch.ProducerID {
 	key := binary.LittleEndian.AppendUint64(make([]byte, 0, 64), uint64(id))
-	return producers.RandomID(xxh3.Hash128(append(key, k.s.who.Name...)).Bytes())
+	if key = append(key, t.k.s.who.Name...); t.p.IsAdded() {
+		key = binary.BigEndian.AppendUint32(key, uint32(t.p.Number())) // it begins with a zero byte, which no name has
+	}
+	return producers.RandomID(xxh3.Hash128(key).Bytes())
 }

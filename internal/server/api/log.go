@@ -35,6 +35,9 @@ type ProduceRequest struct {
 	// EarlierPartitioner is set if the outcome of an earlier attempt is unknown. It is the AppendResult.Partitioner that the client
 	// knew then.
 	EarlierPartitioner string
+	// Generation and KeepGeneration select the partitions of an idempotent batch; see leader.Routes.FixGeneration.
+	Generation     uint32
+	KeepGeneration bool
 	// ToPartition sends a batch that has a batch.KafkaMark to Partition, and overrides the options above. A restore uses it.
 	ToPartition bool
 	Partition   int32
@@ -53,6 +56,7 @@ func (l Log) Produce(ctx context.Context, req ProduceRequest, done func(AppendRe
 	}
 	l.s.produce(topics.ProduceRequest{
 		Topic: req.Topic, Batch: req.Batch, KeyRanges: req.KeyRanges, If: req.If, WantIDs: req.WantIDs, EarlierPartitioner: req.EarlierPartitioner,
+		Generation: req.Generation, KeepGeneration: req.KeepGeneration,
 	}, done)
 }
 

@@ -72,7 +72,7 @@ func DescriptionMessage(d *TopicDescription) *quirev1.DescribeTopicResponse {
 			Id: uint64(r.ID), FirstPosition: uint64(r.First), LastPosition: uint64(r.Last), Epoch: uint64(r.Epoch),
 			StartOffset: uint64(r.Start), EndOffset: uint64(r.End), Records: r.Records, Bytes: r.Bytes,
 			Segments: segments, ByLoad: r.ByLoad, Rate: r.Rate, HotKey: r.HotKey, HotPercent: uint32(r.HotPercent),
-			Leader: r.Leader, Origin: r.Origin, CreatedUs: int64(r.Created), EndedUs: int64(r.Ended),
+			Leader: r.Leader, Origin: r.Origin, CreatedUs: int64(r.Created), EndedUs: int64(r.Ended), Partition: r.Partition,
 		}
 		for _, id := range r.Parents {
 			m.Ranges[i].Parents = append(m.Ranges[i].Parents, uint64(id))

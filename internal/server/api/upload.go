@@ -97,7 +97,8 @@ func (l Log) Upload(ctx context.Context, req UploadRequest) (*Upload, error) {
 	u.reportsDuplicates = l.reportsDuplicates()
 	routes := leader.RoutesOf(topic)
 	u.sender = topics.Upload{
-		Request: topics.ProduceRequest{Topic: req.Topic, WantIDs: req.WantIDs}, Produce: s.produce, Cuts: leader.Cuts(topic), Position: routes.SequencedPosition,
+		Request: topics.ProduceRequest{Topic: req.Topic, WantIDs: req.WantIDs, Generation: routes.Generation(), KeepGeneration: true},
+		Produce: s.produce, Cuts: leader.Cuts(topic), Position: routes.SequencedPosition,
 	}
 	u.chooseProducer(&req, topic.Settings.DuplicateWindow)
 	builder := builders.Get().(*batch.Builder)

@@ -1,5 +1,5 @@
 // Package kafka serves the Kafka protocol, with about the request versions of Kafka 2.8. It translates each request into
-// calls of package api. Clients see only topics with a fixed number of partitions, and every node serves every partition.
+// calls of package api. Clients see only topics with the setting partitions, and every node serves every partition.
 //
 // A connection has two goroutines (conn.go). One reads requests, and the other sends their responses in the same order.
 // Produce requests are pipelined: the reader submits their batches and goes on to the next request, so that several

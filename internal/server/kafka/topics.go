@@ -145,20 +145,6 @@ func deleteTopic(k *call, out *kmsg.DeleteTopicsResponseTopic) error {
 	return err
 }
 
-func createPartitions(k *call, req *kmsg.CreatePartitionsRequest, resp *kmsg.CreatePartitionsResponse) error {
-	for _, t := range req.Topics {
-		info, err := k.session.Kafka().Lookup(api.MayManage, t.Topic)
-		if err == nil {
-			err = newError(kerr.InvalidPartitions, "topic %s has %d partitions, and Quire cannot add more: create a new topic and copy the records into it",
-				t.Topic, info.Settings.Partitions)
-		}
-		out := kmsg.CreatePartitionsResponseTopic{Topic: t.Topic}
-		out.ErrorCode, out.ErrorMessage = k.describeError(err)
-		resp.Topics = append(resp.Topics, out)
-	}
-	return nil
-}
-
 func deleteRecords(k *call, req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRecordsResponse) error {
 	for _, t := range req.Topics {
 		topic := kmsg.DeleteRecordsResponseTopic{Topic: t.Topic}

@@ -84,8 +84,6 @@ func TestInvalidTopicIsNotCreated(t *testing.T) {
 		valid.ValidateOnly = true
 		wantCode(t, "validating", c.create(valid).ErrorCode, nil)
 		wantCode(t, "afterwards", c.describe("t", false).ErrorCode, kerr.UnknownTopicOrPartition)
-		grown := roundTrip[*kmsg.CreatePartitionsResponse](c, &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "existing", Count: 2}}})
-		wantCode(t, "adding partitions", grown.Topics[0].ErrorCode, kerr.InvalidPartitions)
 	})
 }
 

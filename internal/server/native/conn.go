@@ -227,7 +227,7 @@ func (c *conn) sendError(id uint64, err error) {
 	m := wire.ErrorMessage(err)
 	var refusal *api.Rejection
 	if errors.As(err, &refusal) {
-		m.Cuts, m.Appended = positions(refusal.Cuts), refusal.Appended
+		m.Cuts, m.Appended, m.Generation = positions(refusal.Cuts), refusal.Appended, refusal.Generation
 	}
 	_ = c.out.add(wire.TypeError, id, m, nil, 0, nil)
 }

@@ -184,6 +184,7 @@ func (c *conn) produce(f wire.Frame, held int64) error {
 		Topic: m.Topic, Batch: f.Payload, KeyRanges: int(m.Bands), If: api.Condition{IfAbsent: m.IfAbsent, IfVersion: m.IfVersion}, WantIDs: m.WantIds,
 		ToPartition: m.Target != nil, Partition: int32(m.Target.GetPartition()), EarlierPartitioner: m.EarlierPartitioner,
 	}
+	req.Generation, req.KeepGeneration = m.Generation, m.KeepGeneration
 	conditional := req.If != api.Condition{}
 	response := new(quirev1.ProduceResponse) // allocated here to keep the group commit short
 	c.beginWrite()

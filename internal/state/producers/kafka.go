@@ -8,7 +8,7 @@ import (
 
 // A Kafka producer numbers its records separately for each partition, without gaps, and sends no floor. Its state has the
 // same form as a native producer's, so snapshots, truncation and expiry need no special case. The session is Kafka's epoch,
-// and the only entry has one run for each recent batch. Place.Sum of a run is the Kafka offset of its first record.
+// and the only entry has one run for each recent batch. Place.Sum of a run is the number of user records before it in Place.Range.
 
 const (
 	// kafkaWindow is the number of recent batches whose retries are always recognized. Kafka's clients have at most five

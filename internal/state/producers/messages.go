@@ -25,6 +25,8 @@ const (
 type Policy struct {
 	// Window is the topic's duplicate-window. Zero turns off deduplication of appends by ID.
 	Window time.Duration
+	// KafkaPartitioner is set if the range's keys need not hash into its key range.
+	KafkaPartitioner bool
 }
 
 func (p *Policy) keyWriteWindow() time.Duration { return max(p.Window, MinKeyWriteWindow) }

@@ -33,6 +33,7 @@ type Predecessors struct {
 type Stream struct {
 	Topic       ident.TopicID
 	Partitioner uint8
+	Partitions  int
 	Producer    batch.ProducerID
 	Session     uint64
 }

@@ -1,8 +1,8 @@
 package kafkagroups
 
 import (
+	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 
@@ -90,8 +90,13 @@ func (svc *Service) describe(ctx context.Context, s *kafkagroup.State, t Topic) 
 	if err != nil {
 		return nil, err
 	}
+	info := svc.b.TopicInfo(t.ID)
+	if info == nil {
+		return nil, status.New(status.TopicNotFound, "topic %q was deleted", t.Name.Short())
+	}
+	active := info.Partitions()
 	out := &quirev1.DescribeGroupResponse{
-		Cursor: p.at.Encode(), Lag: p.Lag, Missed: p.Missed, Retention: p.Retention,
+		Cursor: widen(info, p.at).Encode(), Lag: p.Lag, Missed: p.Missed, Retention: p.Retention,
 		KafkaState: s.Phase().String(), UncommittedParts: uint32(len(p.ends) - len(p.offsets)), Partitions: p.partitions(),
 	}
 	for _, m := range s.Members() {
@@ -108,7 +113,7 @@ func (svc *Service) describe(ctx context.Context, s *kafkagroup.State, t Topic) 
 				out.Partitions[partition].Member = name
 			}
 		}
-		lag, err := svc.lag(ctx, t, p.at.Share(keyRangesOf(p, offsets)), p.behind(offsets))
+		lag, err := svc.lag(ctx, t, p.at.Share(keyRangesOf(active, offsets)), p.behind(offsets))
 		if err != nil {
 			return nil, err
 		}
@@ -162,7 +167,7 @@ func (svc *Service) Measure(ctx context.Context, s *kafkagroup.State, t Topic) (
 		return nil, err
 	}
 	for partition, offset := range p.offsets {
-		if int(partition) >= len(p.starts) { // only in a damaged state
+		if int(partition) >= len(p.starts) { // the local catalog is behind, or the state is damaged
 			delete(p.offsets, partition)
 			continue
 		}
@@ -195,18 +200,23 @@ func committedOffsets(s *kafkagroup.State, topic ident.TopicID) map[int32]int64 
 	return offsets
 }
 
-// keyRangesOf returns the key ranges of some of the partitions that have offsets. The cursor has one assigned entry for each
-// of those, in partition order.
-func keyRangesOf(p *Progress, some map[int32]int64) (list []keyspace.KeyRange) {
-	partitions := slices.Sorted(maps.Keys(p.offsets))
-	for _, e := range p.at.Entries {
-		if e.Unassigned() {
-			continue
-		}
-		if _, ok := some[partitions[0]]; ok {
-			list = append(list, e.KeyRange)
-		}
-		partitions = partitions[1:]
+// keyRangesOf returns the sorted key ranges of some partitions.
+func keyRangesOf(partitions []*catalog.Range, some map[int32]int64) (list []keyspace.KeyRange) {
+	for partition := range some {
+		list = append(list, partitions[partition].KeyRange)
 	}
+	slices.SortFunc(list, func(a, b keyspace.KeyRange) int { return cmp.Compare(a.First, b.First) })
 	return list
+}
+
+// widen turns a result of Broker.CursorAt into a cursor from which a native reader misses nothing. A partition's earlier range must be
+// read for all its keys, although the partitions that were split from it are then read from their start.
+func widen(info *catalog.Topic, c cursors.Cursor) cursors.Cursor {
+	// An ancestor of a partition belongs to one with lower keys, so it comes later here and prevails.
+	for _, e := range slices.Backward(c.Entries) {
+		if cr, ok := info.Range(e.Place.Range); ok && cr.KeyRange != e.KeyRange {
+			c = c.With(cursors.Cursor{Entries: []cursors.Entry{{KeyRange: cr.KeyRange, Place: e.Place}}})
+		}
+	}
+	return c
 }

@@ -35,6 +35,8 @@ type Broker interface {
 	PinKafkaConsumers(ctx context.Context) error
 	KnowsStateStore(name string) bool
 	TopicID(name string) (ident.TopicID, error)
+	// TopicInfo returns the local catalog's entry of a topic, or nil.
+	TopicInfo(topic ident.TopicID) *catalog.Topic
 	Deleted(topic ident.TopicID) bool
 	// CursorAt returns the cursor that is before the given offset in each partition, or at the partition's nearest
 	// bound. Other partitions are unassigned.

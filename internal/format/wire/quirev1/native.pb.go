@@ -1116,7 +1116,9 @@ type Error struct {
 	// The same request cannot succeed by waiting, although its code is retryable.
 	Permanent bool `protobuf:"varint,6,opt,name=permanent,proto3" json:"permanent,omitempty"`
 	// A reason from package status, which is more precise than the code. Empty for most errors, and from older brokers.
-	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
+	// For range_moved: the current value for ProduceRequest.generation, if that was the cause.
+	Generation    uint32 `protobuf:"varint,8,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1198,6 +1200,13 @@ func (x *Error) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *Error) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 // TopicSettings maps setting names to their values as text.
@@ -1816,10 +1825,12 @@ type Range struct {
 	HotPercent uint32 `protobuf:"varint,15,opt,name=hot_percent,json=hotPercent,proto3" json:"hot_percent,omitempty"`
 	// Level 6: the node that leads an active range; the approximate times at which the range was
 	// created and, unless it is active, replaced; and created, split, load-split or merge.
-	Leader        string `protobuf:"bytes,16,opt,name=leader,proto3" json:"leader,omitempty"`
-	CreatedUs     int64  `protobuf:"varint,17,opt,name=created_us,json=createdUs,proto3" json:"created_us,omitempty"`
-	EndedUs       int64  `protobuf:"varint,18,opt,name=ended_us,json=endedUs,proto3" json:"ended_us,omitempty"`
-	Origin        string `protobuf:"bytes,19,opt,name=origin,proto3" json:"origin,omitempty"`
+	Leader    string `protobuf:"bytes,16,opt,name=leader,proto3" json:"leader,omitempty"`
+	CreatedUs int64  `protobuf:"varint,17,opt,name=created_us,json=createdUs,proto3" json:"created_us,omitempty"`
+	EndedUs   int64  `protobuf:"varint,18,opt,name=ended_us,json=endedUs,proto3" json:"ended_us,omitempty"`
+	Origin    string `protobuf:"bytes,19,opt,name=origin,proto3" json:"origin,omitempty"`
+	// Level 10: the partition whose records the range holds, if any.
+	Partition     *uint32 `protobuf:"varint,20,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1985,6 +1996,13 @@ func (x *Range) GetOrigin() string {
 		return x.Origin
 	}
 	return ""
+}
+
+func (x *Range) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
 }
 
 // Segment describes a segment for operators.
@@ -4495,8 +4513,14 @@ type ProduceRequest struct {
 	// that attempt, if the client knew it. If the topic now has another one, the request fails with
 	// unknown_outcome, because the new partitions could not recognize a duplicate.
 	EarlierPartitioner string `protobuf:"bytes,7,opt,name=earlier_partitioner,json=earlierPartitioner,proto3" json:"earlier_partitioner,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// For an idempotent batch in a topic with one of Kafka's partitioners: one more than the number of
+	// partitions that have been added, as far as the client knows. 0 stands for the current generation.
+	// An outdated one fails with range_moved. With keep_generation, the keys go to the partitions of that
+	// generation instead, so that a retry meets its earlier attempts.
+	Generation     uint32 `protobuf:"varint,8,opt,name=generation,proto3" json:"generation,omitempty"`
+	KeepGeneration bool   `protobuf:"varint,9,opt,name=keep_generation,json=keepGeneration,proto3" json:"keep_generation,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ProduceRequest) Reset() {
@@ -4576,6 +4600,20 @@ func (x *ProduceRequest) GetEarlierPartitioner() string {
 		return x.EarlierPartitioner
 	}
 	return ""
+}
+
+func (x *ProduceRequest) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *ProduceRequest) GetKeepGeneration() bool {
+	if x != nil {
+		return x.KeepGeneration
+	}
+	return false
 }
 
 // RestoreTarget sends a batch that has a Kafka mark to a partition, whatever its keys are.
@@ -9373,7 +9411,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\x06others\x18\x03 \x03(\tR\x06others\x12\x1a\n" +
 	"\bdegraded\x18\x04 \x01(\bR\bdegraded\"\r\n" +
 	"\vPingRequest\"\x0e\n" +
-	"\fPingResponse\"\xc1\x01\n" +
+	"\fPingResponse\"\xe1\x01\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
@@ -9381,7 +9419,10 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\bappended\x18\x04 \x03(\x04R\bappended\x12$\n" +
 	"\x0eretry_after_ms\x18\x05 \x01(\x04R\fretryAfterMs\x12\x1c\n" +
 	"\tpermanent\x18\x06 \x01(\bR\tpermanent\x12\x16\n" +
-	"\x06reason\x18\a \x01(\tR\x06reason\"\x87\x01\n" +
+	"\x06reason\x18\a \x01(\tR\x06reason\x12\x1e\n" +
+	"\n" +
+	"generation\x18\b \x01(\rR\n" +
+	"generation\"\x87\x01\n" +
 	"\rTopicSettings\x12;\n" +
 	"\x06values\x18\x01 \x03(\v2#.quire.v1.TopicSettings.ValuesEntryR\x06values\x1a9\n" +
 	"\vValuesEntry\x12\x10\n" +
@@ -9424,7 +9465,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"live_bytes\x18\x01 \x01(\x04R\tliveBytes\x12\x1d\n" +
 	"\n" +
 	"dead_bytes\x18\x02 \x01(\x04R\tdeadBytes\x12+\n" +
-	"\x11reclaimable_bytes\x18\x03 \x01(\x04R\x10reclaimableBytes\"\xb2\x04\n" +
+	"\x11reclaimable_bytes\x18\x03 \x01(\x04R\x10reclaimableBytes\"\xe3\x04\n" +
 	"\x05Range\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0efirst_position\x18\x02 \x01(\x04R\rfirstPosition\x12#\n" +
@@ -9448,9 +9489,12 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\n" +
 	"created_us\x18\x11 \x01(\x03R\tcreatedUs\x12\x19\n" +
 	"\bended_us\x18\x12 \x01(\x03R\aendedUs\x12\x16\n" +
-	"\x06origin\x18\x13 \x01(\tR\x06originB\n" +
+	"\x06origin\x18\x13 \x01(\tR\x06origin\x12!\n" +
+	"\tpartition\x18\x14 \x01(\rH\x01R\tpartition\x88\x01\x01B\n" +
 	"\n" +
-	"\b_hot_key\"\xee\x01\n" +
+	"\b_hot_keyB\f\n" +
+	"\n" +
+	"_partition\"\xee\x01\n" +
 	"\aSegment\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12!\n" +
@@ -9695,7 +9739,7 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"\rnarrow_ranges\x18\t \x01(\rR\fnarrowRanges\x12\x14\n" +
 	"\x05zones\x18\n" +
 	" \x01(\rR\x05zones\x12!\n" +
-	"\fzones_wanted\x18\v \x01(\rR\vzonesWanted\"\xf5\x01\n" +
+	"\fzones_wanted\x18\v \x01(\rR\vzonesWanted\"\xbe\x02\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05bands\x18\x02 \x01(\rR\x05bands\x12\x1b\n" +
@@ -9704,7 +9748,11 @@ const file_quire_v1_native_proto_rawDesc = "" +
 	"if_version\x18\x04 \x01(\tR\tifVersion\x12\x19\n" +
 	"\bwant_ids\x18\x05 \x01(\bR\awantIds\x12/\n" +
 	"\x06target\x18\x06 \x01(\v2\x17.quire.v1.RestoreTargetR\x06target\x12/\n" +
-	"\x13earlier_partitioner\x18\a \x01(\tR\x12earlierPartitioner\"-\n" +
+	"\x13earlier_partitioner\x18\a \x01(\tR\x12earlierPartitioner\x12\x1e\n" +
+	"\n" +
+	"generation\x18\b \x01(\rR\n" +
+	"generation\x12'\n" +
+	"\x0fkeep_generation\x18\t \x01(\bR\x0ekeepGeneration\"-\n" +
 	"\rRestoreTarget\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\"\x9e\x02\n" +
 	"\x0fProduceResponse\x12$\n" +

@@ -32,6 +32,8 @@ const (
 	ReshapeRequest_CHANGE_SPLIT       ReshapeRequest_Change = 1
 	ReshapeRequest_CHANGE_MERGE       ReshapeRequest_Change = 2
 	ReshapeRequest_CHANGE_ROLL        ReshapeRequest_Change = 3
+	// Level 10: add a partition, unless the range has been split already.
+	ReshapeRequest_CHANGE_ADD_PARTITION ReshapeRequest_Change = 4
 )
 
 // Enum value maps for ReshapeRequest_Change.
@@ -41,12 +43,14 @@ var (
 		1: "CHANGE_SPLIT",
 		2: "CHANGE_MERGE",
 		3: "CHANGE_ROLL",
+		4: "CHANGE_ADD_PARTITION",
 	}
 	ReshapeRequest_Change_value = map[string]int32{
-		"CHANGE_UNSPECIFIED": 0,
-		"CHANGE_SPLIT":       1,
-		"CHANGE_MERGE":       2,
-		"CHANGE_ROLL":        3,
+		"CHANGE_UNSPECIFIED":   0,
+		"CHANGE_SPLIT":         1,
+		"CHANGE_MERGE":         2,
+		"CHANGE_ROLL":          3,
+		"CHANGE_ADD_PARTITION": 4,
 	}
 )
 
@@ -1850,7 +1854,7 @@ type ReshapeRequest struct {
 	Topic  string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Change ReshapeRequest_Change  `protobuf:"varint,2,opt,name=change,proto3,enum=quire.peer.v1.ReshapeRequest_Change" json:"change,omitempty"`
 	AtKey  []byte                 `protobuf:"bytes,3,opt,name=at_key,json=atKey,proto3,oneof" json:"at_key,omitempty"`
-	// The range to roll.
+	// The range to roll, or to split for a new partition.
 	Range         uint64 `protobuf:"varint,4,opt,name=range,proto3" json:"range,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3557,17 +3561,18 @@ const file_quire_peer_v1_peer_proto_rawDesc = "" +
 	"\asegment\x18\x01 \x01(\x04R\asegment\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\"%\n" +
 	"\rCountResponse\x12\x14\n" +
-	"\x05users\x18\x01 \x01(\x04R\x05users\"\xf8\x01\n" +
+	"\x05users\x18\x01 \x01(\x04R\x05users\"\x92\x02\n" +
 	"\x0eReshapeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12<\n" +
 	"\x06change\x18\x02 \x01(\x0e2$.quire.peer.v1.ReshapeRequest.ChangeR\x06change\x12\x1a\n" +
 	"\x06at_key\x18\x03 \x01(\fH\x00R\x05atKey\x88\x01\x01\x12\x14\n" +
-	"\x05range\x18\x04 \x01(\x04R\x05range\"U\n" +
+	"\x05range\x18\x04 \x01(\x04R\x05range\"o\n" +
 	"\x06Change\x12\x16\n" +
 	"\x12CHANGE_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fCHANGE_SPLIT\x10\x01\x12\x10\n" +
 	"\fCHANGE_MERGE\x10\x02\x12\x0f\n" +
-	"\vCHANGE_ROLL\x10\x03B\t\n" +
+	"\vCHANGE_ROLL\x10\x03\x12\x18\n" +
+	"\x14CHANGE_ADD_PARTITION\x10\x04B\t\n" +
 	"\a_at_key\"\x9c\x01\n" +
 	"\x0eCompactRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\fR\x05topic\x12\x14\n" +

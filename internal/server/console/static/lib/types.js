@@ -34,7 +34,7 @@
  * @typedef {{
  *   id: Int, first_position: string, last_position: string, epoch: Int, records: Int, bytes: Int,
  *   bytes_per_second: Int, hot_key?: Bytes, hot_percent?: number, parents: Int[], children: Int[], leader?: string,
- *   created?: string, ended?: string, origin?: string,
+ *   created?: string, ended?: string, origin?: string, partition?: number,
  * }} Range
  * @typedef {{name: string, type: string, created: string, settings: Record<string, string>, records: Int,
  *   bytes: Int}} TopicBase

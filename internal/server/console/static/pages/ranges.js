@@ -39,7 +39,7 @@ export function RangesTab({ topic, may }) {
 		},
 		[topic.name, period],
 	);
-	const active = activeRanges(topic).sort((a, b) => (a.first_position < b.first_position ? -1 : 1));
+	const active = activeRanges(topic).sort((a, b) => (a.partition ?? 0) - (b.partition ?? 0) || (a.first_position < b.first_position ? -1 : 1));
 	const offset = Number(from) || 0;
 	const chosen = topic.ranges.find((r) => String(r.id) === selected);
 	const splitRate = Number(topic.settings.split_rate);
@@ -57,7 +57,7 @@ export function RangesTab({ topic, may }) {
 	const actions = html`<${Tabs} compact tabs=${periods} current=${period} />${!partitioned && reshape}`;
 	return html`
 		<${Card} title="Key space over time" actions=${actions}
-			note=${partitioned ? 'Each range is a Kafka partition, and never splits or merges.' : splits}>
+			note=${partitioned ? 'Each active range is a Kafka partition, and splits only when partitions are added.' : splits}>
 			<${Loaded} from=${history}>
 				${(/** @type {object} */ data) => html`<${RangeMap} ...${data} whole=${period === 'start'} selected=${selected} />`}
 			<//>

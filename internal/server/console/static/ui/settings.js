@@ -15,8 +15,11 @@ import { table } from './table.js';
 
 /** Settings whose change can delete records. */
 const retention = /^retention-/;
-/** Reports whether a setting cannot be changed any more. @param {string} name @param {string=} value */
-const fixed = (name, value) => name === 'key-index' || (name === 'partitions' && Number(value) > 0);
+/** Returns what a change of a setting can cost. @param {string} name @param {string} value */
+function consequence(name, value) {
+	if (name === 'partitions' && Number(value) > 0) return 'Kafka producers will move keys to other partitions. Partitions cannot be removed again.';
+	return retention.test(name) && 'A lower limit permanently deletes the records that exceed it.';
+}
 
 /** Formats a value with its unit. The broker gives sizes in bytes, and durations with their unit. @param {string} value @param {string=} unit */
 function withUnit(value, unit) {
@@ -30,7 +33,7 @@ function withUnit(value, unit) {
  */
 export function Settings({ of, values, target, permission }) {
 	const reference = usePoll((signal) => get('settings', { signal }), [], 60_000);
-	const change = (/** @type {Row} */ row) => !fixed(row.name, row.value) && html`
+	const change = (/** @type {Row} */ row) => row.name !== 'key-index' && html`
 		<div class="actions">
 			<${Action} label="Change" title="Change ${row.name}" permission=${permission}><${SettingForm} row=${row} target=${target} /><//>
 		</div>`;
@@ -50,7 +53,7 @@ function SettingForm({ row: { name, value, meaning, allowed, default: standard, 
 	const units = unit === 'duration' ? ', with the unit ms, s, m, h or d' : '';
 	return html`
 		<${Form} submit="Save" ready=${text !== '' && text !== value} command=${command(subcommand, [...args, `${name}=${text}`])}
-			loses=${retention.test(name) && 'A lower limit permanently deletes the records that exceed it.'}
+			loses=${consequence(name, value)}
 			run=${() => request('PATCH', route, { json: { settings: { [name]: text } } }).then(() => `Changed ${name}`)}>
 			<p>${sentence(meaning)}</p>
 			<${Field} label=${name} value=${text} set=${setText} help="Allowed: ${allowed}${units}. The default is ${withUnit(standard, unit)}." />
