@@ -22,6 +22,8 @@ const (
 	fetchCopies = 3
 	// firstFetchWithZstd is the first version of Fetch whose clients can read zstd.
 	firstFetchWithZstd = 10
+	// lastFetchOfKafkaGo is the newest version of Fetch that kafka-go's Reader sends.
+	lastFetchOfKafkaGo = 10
 	// firstFetchByID is the first version of Fetch that has the IDs of topics in place of their names.
 	firstFetchByID = 13
 )
@@ -72,8 +74,8 @@ func fetch(k *call, req *kmsg.FetchRequest, resp *kmsg.FetchResponse) error {
 	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
 	for i, t := range req.Topics {
 		resp.Topics[i] = kmsg.FetchResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))}
-		for j, p := range t.Partitions {
-			fillFetched(k, &resp.Topics[i].Partitions[j], p.Partition, int(min(p.PartitionMaxBytes, req.MaxBytes)), &results[j])
+		for j := range t.Partitions {
+			fillFetched(k, &resp.Topics[i].Partitions[j], req, &t.Partitions[j], &results[j])
 		}
 		results = results[len(t.Partitions):]
 	}
@@ -125,8 +127,8 @@ func heldBytes(results []api.KafkaFetched) (n int) {
 
 // fillFetched adds the records of one partition to k.fetched, and fills in the partition's fields. What has to be encoded goes
 // into k.buffer.
-func fillFetched(k *call, out *kmsg.FetchResponseTopicPartition, partition int32, maxBytes int, res *api.KafkaFetched) {
-	r := k.fetched
+func fillFetched(k *call, out *kmsg.FetchResponseTopicPartition, req *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition, res *api.KafkaFetched) {
+	r, partition, maxBytes := k.fetched, p.Partition, int(min(p.PartitionMaxBytes, req.MaxBytes))
 	had, start, err := len(r.chunks), len(*k.buffer), res.Err
 	for _, s := range res.Slices {
 		var stored []byte
@@ -138,8 +140,12 @@ func fillFetched(k *call, out *kmsg.FetchResponseTopicPartition, partition int32
 			r.chunks, start = append(r.chunks, (*k.buffer)[start:], stored), len(*k.buffer)
 		}
 	}
-	if n := len(res.Slices); n > 0 && err == nil {
+	switch n := len(res.Slices); {
+	case n == 0 || err != nil:
+	case !mayReturnMarkers(req, p):
 		*k.buffer = res.Slices[n-1].AppendMarker(*k.buffer)
+	case len(r.chunks) == had && start == len(*k.buffer):
+		*k.buffer = res.Slices[n-1].AppendStaleMarker(*k.buffer, p.FetchOffset)
 	}
 	if start < len(*k.buffer) {
 		r.chunks = append(r.chunks, (*k.buffer)[start:])
@@ -150,4 +156,11 @@ func fillFetched(k *call, out *kmsg.FetchResponseTopicPartition, partition int32
 	if len(r.chunks) == had { // otherwise the next fetch meets the error
 		out.ErrorCode = k.errorCode(err)
 	}
+}
+
+// mayReturnMarkers reports whether a fetch looks like those of kafka-go's Reader, which takes control records for messages. It does not
+// identify itself, but sends the same limit twice. The stale marker is valid for any client that also does. It is not the only form,
+// because sarama would cross it at one offset per fetch.
+func mayReturnMarkers(req *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) bool {
+	return req.Version <= lastFetchOfKafkaGo && req.MaxBytes == p.PartitionMaxBytes
 }
