@@ -35,7 +35,7 @@ for (const library of [java, confluent]) {
 		await eventually('get-config retention.ms', '3600000');
 		await expect('set-config retention.ms 7200000', 'ok');
 		await eventually('get-config retention.ms', '7200000');
-		await expect('add-partitions 4', INVALID_PARTITIONS);
+		await expect('add-partitions 2', INVALID_PARTITIONS);
 
 		await kcat.produce(cluster.brokers, topic, 'none', records(topic));
 		const firstPartition = async () => (await kcat.read(cluster.brokers, topic)).filter((line) => line.startsWith('0|'));
@@ -59,6 +59,10 @@ for (const library of [java, confluent]) {
 		await eventually('delete-group billing', 'ok');
 		await expect('delete-group billing', GROUP_ID_NOT_FOUND);
 		await expect('list-groups', '');
+
+		await expect('add-partitions 5', 'ok');
+		await eventually('describe-topic', '0,1,2,3,4');
+		assert.deepEqual(await firstPartition(), written.slice(4));
 
 		await expect('delete-topic', 'ok');
 		await eventually('list-topics', '');

@@ -52,6 +52,8 @@ function library(name, driver, { codecs = CODECS, idempotent = false } = {}) {
 export const java = library('java', jvm('Driver'), { idempotent: true });
 export const confluent = library('confluent-kafka', ['python', here('driver.py'), 'confluent-kafka']);
 export const franz = library('franz-go', [process.env.GO_KAFKA, 'franz-go'], { idempotent: true });
+/** Its driver only consumes. */
+export const kafkaGo = library('kafka-go', [process.env.GO_KAFKA, 'kafka-go']);
 
 export const libraries = [
 	java,

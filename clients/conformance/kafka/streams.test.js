@@ -7,7 +7,7 @@ import { after, before, test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { confluent, java, jvm, kcat } from './clients.js';
 import { Cluster } from './cluster.js';
-import { Process, run } from './process.js';
+import { lines, Process, run, until } from './process.js';
 
 /** Clients retry a transactional request for at least 60 s, so a failure within this time is not a timeout. */
 const AT_ONCE_MS = 30_000;
@@ -32,11 +32,23 @@ async function latestCounts(topic) {
 	return Object.fromEntries(fields.map(([, , word, count]) => [word, Number(count)]));
 }
 
-test('Streams counts words, and restores its store from the changelog', async (t) => {
+/** Deletes some words, whose tombstones then end the partitions, and waits until the changelog has only one record for each other word. */
+async function compactChangelog(topic, counts) {
+	const keys = async () => lines((await run(['kcat', '-b', cluster.brokers, '-C', '-e', '-t', topic, '-f', '%k\\n'])).stdout).sort();
+	assert.ok((await keys()).length >= 2 * Object.keys(counts).length, 'the changelog has nothing to compact');
+	const deleted = Object.keys(counts).filter((word) => word.startsWith('b'));
+	await run(['kcat', '-b', cluster.brokers, '-P', '-t', topic, '-K|', '-Z', '-X', 'partitioner=murmur2'], deleted.map((word) => `${word}|`));
+	for (const word of deleted) delete counts[word];
+	await cluster.quire(['topic', 'set', topic, 'compact-within=1s', 'tombstone-age=1s']);
+	await until('the compaction', async () => isDeepStrictEqual(await keys(), Object.keys(counts).sort()));
+}
+
+test('Streams counts words, and restores its store from the compacted changelog', async (t) => {
 	await createTopics('words');
 	const expected = {};
-	for (const round of ['a first run', 'a second run, with an empty state directory']) {
+	for (const round of ['a first run', 'a second run, with an empty state directory', 'a third run, after a compaction']) {
 		await t.test(round, async (t) => {
+			if (round.includes('compaction')) await compactChangelog('words-counts-changelog', expected);
 			const sentences = Array.from({ length: 1000 }, (_, i) => [`a${i % 7}`, `b${(i * i) % 31}`, `c${i % 100}`]);
 			for (const word of sentences.flat()) expected[word] = (expected[word] ?? 0) + 1;
 			await kcat.produce(cluster.brokers, 'words-lines', 'none', sentences.map((words, i) => `${i}|${words.join(' ')}`));

@@ -1,4 +1,4 @@
-// Command go drives franz-go and sarama for the conformance tests. ../clients.js describes its commands.
+// Command go drives franz-go, sarama and kafka-go for the conformance tests. ../clients.js describes its commands.
 package main
 
 import (
@@ -31,14 +31,14 @@ func printRecord(partition int32, offset int64, key, value []byte, headers []str
 
 func main() {
 	if len(os.Args) < 6 {
-		log.Fatal("usage: franz-go|sarama COMMAND BROKERS TOPIC ARGUMENT...")
+		log.Fatal("usage: franz-go|sarama|kafka-go COMMAND BROKERS TOPIC ARGUMENT...")
 	}
 	brokers, topic := strings.Split(os.Args[3], ","), os.Args[4]
 	l, err := loginFromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
-	clients := map[string]client{"franz-go": franzClient{brokers, topic, l}, "sarama": saramaClient{brokers, topic, l}}
+	clients := map[string]client{"franz-go": franzClient{brokers, topic, l}, "sarama": saramaClient{brokers, topic, l}, "kafka-go": kafkaGoClient{brokers, topic}}
 	c, ok := clients[os.Args[1]]
 	if !ok {
 		log.Fatalf("unknown client %q", os.Args[1])
