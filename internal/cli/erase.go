@@ -26,7 +26,7 @@ func (a *app) clusterEraseCommand() *cobra.Command {
 			"that has such values.\n\n" +
 			"It waits until all running nodes are done, and lists deleted data that has to stay. It fails\n" +
 			"if a node is down. Existing backups are not changed, and logs keep deleted keys and Durable\n" +
-			"Streams until retention removes them.",
+			"Streams until retention removes them. To remove a key from a log, use `quire topic erase-key`.",
 		Example: "  quire topic delete customers --yes\n  quire cluster erase",
 		Args:    cobra.NoArgs,
 	}

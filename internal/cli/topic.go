@@ -30,6 +30,8 @@ func (a *app) topicCommand() *cobra.Command {
 		a.withTopicCompletion(a.topicSetCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.withTopicCompletion(a.topicDeleteCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.withTopicCompletion(a.topicTrimCommand(), cobra.ShellCompDirectiveNoFileComp),
+		a.withTopicCompletion(a.topicEraseKeyCommand(), cobra.ShellCompDirectiveNoFileComp),
+		a.withTopicCompletion(a.topicErasuresCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.withTopicCompletion(a.topicHistogramCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.withTopicCompletion(a.topicSplitCommand(), cobra.ShellCompDirectiveNoFileComp),
 		a.withTopicCompletion(a.topicMergeCommand(), cobra.ShellCompDirectiveNoFileComp),

@@ -20,13 +20,17 @@ type candidates struct {
 	removals bool
 }
 
-// list returns the current candidates, sorted by ID.
-func (c *candidates) list(control *controlplane.Control) []*catalog.Topic {
+// list returns the current candidates, or only the state stores among them, sorted by ID.
+func (c *candidates) list(control *controlplane.Control, storesOnly bool) []*catalog.Topic {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.update(control)
-	return slices.SortedFunc(maps.Values(c.topics), func(a, b *catalog.Topic) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+	return slices.DeleteFunc(slices.SortedFunc(maps.Values(c.topics), byID), func(t *catalog.Topic) bool {
+		return storesOnly && (!t.Name.IsInternal() || !t.Type.Compacts())
+	})
 }
+
+func byID(a, b *catalog.Topic) int { return bytes.Compare(a.ID[:], b.ID[:]) }
 
 // takeRemovals reports whether a topic may have been deleted or trimmed since the last call.
 func (c *candidates) takeRemovals(control *controlplane.Control) bool {

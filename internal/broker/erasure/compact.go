@@ -60,8 +60,8 @@ func (p *progress) pending() string {
 
 // compact starts the work that removes the records which were obsolete at the cutoff from the ranges that this node leads,
 // and returns its progress. It does not block.
-func (e *Eraser) compact(cutoff ident.Timestamp) (p progress) {
-	for _, info := range e.topics.list(e.cfg.Control) {
+func (e *Eraser) compact(cutoff ident.Timestamp, storesOnly bool) (p progress) {
+	for _, info := range e.topics.list(e.cfg.Control, storesOnly) {
 		for _, cr := range unitsOf(info) {
 			if _, local := e.leaderOf(cr); !local {
 				continue
@@ -117,4 +117,18 @@ func checkTrimmed(t *catalog.Topic, unit ident.RangeID, p *progress) {
 	}
 	next := last.Time().UTC().Truncate(time.Second).Add(time.Second).Format(time.RFC3339)
 	p.finish(t, unit, "some trimmed records share a segment with newer ones: to erase both, trim the topic with --before "+next)
+}
+
+// keptByLog explains why a log has records that its users consider deleted, or returns "".
+func keptByLog(t *catalog.Topic) string {
+	switch name := t.Name.Short(); {
+	case len(t.Erasures) > 0:
+		return "an erasure of keys is not finished: see `quire topic erasures " + name + "`"
+	case t.Settings.Compact:
+		return "overwritten and deleted values stay until the topic's next compaction, and deleted keys for tombstone-age after it: " +
+			"`quire topic erase-key` removes a key now"
+	case t.Settings.AwaitsCompaction():
+		return "the topic is not compacted, so it keeps overwritten and deleted values: run `quire topic set " + name + " compact=true`, or `quire topic erase-key`"
+	}
+	return ""
 }

@@ -12,11 +12,15 @@ const (
 	sweeping = iota
 	compacting
 	wiping
+	erasingKeys
 	stepCount
 )
 
 // delays holds, for each step, why it is in danger of missing the deadline, or "".
 type delays struct {
+	// rewriting is Config.Stuck.
+	rewriting func() string
+
 	mu      sync.Mutex
 	reasons [stepCount]string
 	// failures counts each step's consecutive failures.
@@ -45,6 +49,11 @@ func (d *delays) attempted(step int, err error) {
 
 // reason returns the first of the reasons, or "".
 func (d *delays) reason() string {
+	if d.rewriting != nil {
+		if reason := d.rewriting(); reason != "" {
+			return reason
+		}
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return cmp.Or(d.reasons[:]...)

@@ -12,6 +12,9 @@
 //
 // For the deadline, each node takes the steps on its own timer. For a request, one node has all nodes finish each step before the
 // next begins.
+//
+// The erasure of keys from a log is stored in the catalog. Package rewrite removes the records from the log. The control plane's leader
+// then has the queues delete their copies, takes the three steps for the state stores, and clears the bucket; see completer.
 package erasure
 
 import (
@@ -28,12 +31,13 @@ import (
 	"github.com/quirelog/quire/internal/broker/membership"
 	"github.com/quirelog/quire/internal/broker/redisstreams"
 	"github.com/quirelog/quire/internal/broker/rpc"
+	"github.com/quirelog/quire/internal/broker/tier"
 	"github.com/quirelog/quire/internal/broker/topics"
 	"github.com/quirelog/quire/internal/metadata/controlplane"
 	"github.com/quirelog/quire/internal/storage"
 )
 
-// Config configures an Eraser. Only Deadline is optional.
+// Config configures an Eraser. Only Tier, Stuck and Deadline are optional.
 type Config struct {
 	Self     ident.StoreID
 	Control  *controlplane.Control
@@ -44,8 +48,15 @@ type Config struct {
 	RPC      *rpc.Endpoint
 	Log      *slog.Logger
 	Registry prometheus.Registerer
-	// Standalone is set on a single-node broker, and HasBucket on one that is configured with a bucket.
-	Standalone, HasBucket bool
+	// Standalone is set on a single-node broker.
+	Standalone bool
+	// Tier is nil if the broker has no bucket.
+	Tier *tier.Tier
+	// PurgeManifests reports whether the bucket's recovery manifests have no data from before a time, and otherwise works towards that.
+	PurgeManifests func(ctx context.Context, before ident.Timestamp) (done bool, err error)
+	Queues         Queues
+	// Stuck describes a rewrite of segments that keeps failing on this node, or returns "".
+	Stuck func() string
 	// Context is done when the node is closed. Go runs f in a goroutine that the node waits for, or returns false if it is closed.
 	Context context.Context
 	Go      func(f func()) bool
@@ -55,6 +66,14 @@ type Config struct {
 	Streams redisstreams.Broker
 	// Deadline is the time within which deleted data leaves the disks. Default 24 h.
 	Deadline time.Duration
+}
+
+// Queues is the part of coordinator.Coordinator that an erasure of keys needs.
+type Queues interface {
+	// AwaitTransactions returns once the topic has the records of all transactions that were committed before the call.
+	AwaitTransactions(ctx context.Context, topic ident.TopicID) error
+	// EraseCopies deletes the queues' copies of the records that the erasures up to a number cover.
+	EraseCopies(ctx context.Context, topic ident.TopicID, through uint64) error
 }
 
 // The timers are fractions of the deadline. With the default, data waits at most an hour for a sweep, 16 hours until it is
@@ -76,30 +95,37 @@ func (c *Config) lateAge() time.Duration { return c.Deadline / 6 * 5 }
 type Eraser struct {
 	cfg Config
 	// ctx is done when the node is closed.
-	ctx     context.Context
-	topics  candidates
-	streams streamEraser
-	delays  delays
+	ctx       context.Context
+	topics    candidates
+	streams   streamEraser
+	delays    delays
+	completer *completer
+	// counts has an element for each CountKeys that is reading.
+	counts chan struct{}
 
-	mu   sync.Mutex
-	wipe *wipeJob // the latest one that was requested
+	mu sync.Mutex
+	// wipe and keyWipe are the latest wipes that were requested for deleted data and for keys.
+	wipe, keyWipe *wipeJob
 }
 
 // New returns an eraser that takes the steps which other nodes request.
 func New(cfg Config) *Eraser {
 	cfg.Deadline = cmp.Or(cfg.Deadline, 24*time.Hour)
-	e := &Eraser{cfg: cfg, ctx: cfg.Context}
+	e := &Eraser{cfg: cfg, ctx: cfg.Context, counts: make(chan struct{}, maxCounts)}
+	e.completer, e.delays.rewriting = newCompleter(e), cfg.Stuck
+	rpc.ErasureReport.Handle(cfg.RPC, e.completer.handleReport)
 	e.streams.cfg = &e.cfg
 	rpc.EraseStep.HandleWithPayload(cfg.RPC, e.step)
 	cfg.Registry.MustRegister(e.delays.gauge())
 	return e
 }
 
-// Start starts the loops that keep the deadline. They run until the node is closed.
+// Start starts the loops that keep the deadline and complete the erasures of keys. They run until the node is closed.
 func (e *Eraser) Start() {
 	e.cfg.Go(e.sweepLoop)
 	e.cfg.Go(e.compactLoop)
 	e.cfg.Go(e.wipeLoop)
+	e.cfg.Go(e.completer.run)
 }
 
 // Delay returns why the node may miss the deadline, or "".
@@ -122,13 +148,13 @@ func (e *Eraser) compactLoop() {
 	for next := time.Now().Add(e.cfg.checkInterval()); e.pause(time.Until(next)); {
 		next = time.Now().Add(e.cfg.checkInterval())
 		cutoff := e.cfg.Clock.Timestamp().Add(-e.cfg.dueAge())
-		p := e.compact(cutoff)
+		p := e.compact(cutoff, false)
 		for p.working > 0 && time.Now().Before(next) && e.pause(workPollInterval) {
-			p = e.compact(cutoff)
+			p = e.compact(cutoff, false)
 		}
 		e.warn("failed to compact deleted records away; retrying", p.failure)
 		if p.pending() != "" {
-			p = e.compact(e.cfg.Clock.Timestamp().Add(-e.cfg.lateAge()))
+			p = e.compact(e.cfg.Clock.Timestamp().Add(-e.cfg.lateAge()), false)
 		}
 		e.delays.set(compacting, p.pending())
 	}

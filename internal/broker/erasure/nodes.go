@@ -3,6 +3,7 @@ package erasure
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -39,6 +40,23 @@ func (e *Eraser) members() (list []member) {
 		}
 	}
 	return list
+}
+
+// downNodes describes the members that are not running, or returns "".
+func (e *Eraser) downNodes() string {
+	var names []string
+	for _, m := range e.members() {
+		if !m.Running {
+			names = append(names, m.Name)
+		}
+	}
+	switch slices.Sort(names); len(names) {
+	case 0:
+		return ""
+	case 1:
+		return "node " + names[0] + " is down: start it, or remove it from the cluster and destroy its disk"
+	}
+	return "nodes " + strings.Join(names, ", ") + " are down: start them, or remove them from the cluster and destroy their disks"
 }
 
 // leaderOf returns the store that leads a range or should take it over, or zero if there is none, and reports whether it is

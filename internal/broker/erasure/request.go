@@ -63,9 +63,11 @@ func (e *Eraser) Erase(ctx context.Context, q *quirev1.EraseRequest) (*quirev1.E
 	return r.response(complete), nil
 }
 
-// request is one call of Erase.
+// request is one call of Erase, or the same steps for some erasures of keys.
 type request struct {
 	*Eraser
+	// forKeys leaves the users' caches and streams alone.
+	forKeys bool
 	// cutoff is zero until the sweep is complete.
 	cutoff ident.Timestamp
 	until  time.Time
@@ -114,7 +116,7 @@ func (r *request) run(ctx context.Context) bool {
 func (r *request) poll(ctx context.Context, step quirev1.EraseStepRequest_Step, complete func() bool) bool {
 	for ctx.Err() == nil {
 		began := time.Now()
-		r.callAll(ctx, &quirev1.EraseStepRequest{Step: step, BeforeUs: int64(r.cutoff)})
+		r.callAll(ctx, &quirev1.EraseStepRequest{Step: step, BeforeUs: int64(r.cutoff), ForKeys: r.forKeys})
 		if complete() {
 			return true
 		}
@@ -184,7 +186,7 @@ func (r *request) compacted() bool {
 		}
 	}
 	var leaderless []string
-	for _, t := range r.topics.list(r.cfg.Control) {
+	for _, t := range r.topics.list(r.cfg.Control, r.forKeys) {
 		for _, cr := range unitsOf(t) {
 			if r.finished[cr.ID] {
 				continue
@@ -202,6 +204,11 @@ func (r *request) compacted() bool {
 }
 
 func (r *request) response(complete bool) *quirev1.EraseResponse {
+	for _, t := range r.cfg.Control.Topics() {
+		if reason := keptByLog(t); reason != "" {
+			r.retain(&quirev1.RetainedData{Topic: t.Name.Short(), Reason: reason})
+		}
+	}
 	res := &quirev1.EraseResponse{BeforeUs: int64(r.cutoff), Retained: r.retained}
 	for _, x := range r.replies {
 		n := &quirev1.NodeErasure{Node: x.Name, State: StateWorking, Detail: cmp.Or(x.pending(), "waiting for other nodes")}
@@ -214,7 +221,7 @@ func (r *request) response(complete bool) *quirev1.EraseResponse {
 	}
 	slices.SortFunc(res.Nodes, func(a, b *quirev1.NodeErasure) int { return cmp.Compare(a.Node, b.Node) })
 	slices.SortStableFunc(res.Retained, func(a, b *quirev1.RetainedData) int { return cmp.Compare(a.Topic, b.Topic) })
-	if r.cfg.HasBucket {
+	if r.cfg.Tier != nil {
 		res.Retained = append(res.Retained, &quirev1.RetainedData{Reason: bucketNote})
 	}
 	return res

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/quirelog/quire/internal/base/ident"
@@ -32,13 +33,13 @@ func (e *Eraser) step(ctx context.Context, q *quirev1.EraseStepRequest) (res *qu
 	case e.cfg.Clock.Timestamp() <= cutoff:
 		res.Pending = "waiting for the node's clock to pass the time of the request"
 	case q.Step == quirev1.EraseStepRequest_STEP_COMPACT:
-		p := e.compact(cutoff)
+		p := e.compact(cutoff, q.ForKeys)
 		res.Pending, res.Retained = p.pending(), p.retained
 		for _, id := range p.finished {
 			payload = binary.AppendUvarint(payload, uint64(id))
 		}
 	default:
-		res.Pending, err = e.awaitWipe(ctx, cutoff)
+		res.Pending, err = e.awaitWipe(ctx, e.wipeFor(cutoff, q.ForKeys))
 		if dir, some := e.cfg.Store.Quarantined(); some {
 			res.Retained = []*quirev1.RetainedData{{Reason: fmt.Sprintf("`quire doctor --repair` has set files aside in %s: delete that directory", dir)}}
 		}
@@ -51,24 +52,20 @@ type wipeJob struct {
 	cutoff ident.Timestamp
 	done   chan struct{}
 	err    error
+	// failed is set once a request has received err. The next one tries again.
+	failed atomic.Bool
 }
 
 // wipeWait is how long a request waits for a wipe before it reports that the wipe is in progress.
 const wipeWait = time.Second
 
-// awaitWipe starts the wipe for a cutoff, unless it is running or complete, and waits briefly. All nodes must have finished the
-// second step, so a wipe for a later cutoff serves as well.
-func (e *Eraser) awaitWipe(ctx context.Context, cutoff ident.Timestamp) (pending string, err error) {
-	job := e.wipeFor(cutoff)
+// awaitWipe waits briefly for a wipe.
+func (e *Eraser) awaitWipe(ctx context.Context, job *wipeJob) (pending string, err error) {
 	timer := time.NewTimer(wipeWait)
 	defer timer.Stop()
 	select {
 	case <-job.done:
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		if job.err != nil && e.wipe == job {
-			e.wipe = nil // the next request tries again
-		}
+		job.failed.Store(job.err != nil)
 		return "", job.err
 	case <-timer.C:
 	case <-ctx.Done():
@@ -76,20 +73,29 @@ func (e *Eraser) awaitWipe(ctx context.Context, cutoff ident.Timestamp) (pending
 	return "deleting segments and wiping the journal", nil
 }
 
-func (e *Eraser) wipeFor(cutoff ident.Timestamp) *wipeJob {
+// wipeFor starts the wipe for a cutoff, unless it is running or complete. All nodes must have finished the second step, so a wipe of
+// deleted data for a later cutoff serves as well. The segments that an erasure of keys has dropped do not depend on the cutoff.
+func (e *Eraser) wipeFor(cutoff ident.Timestamp, forKeys bool) *wipeJob {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.wipe != nil && cutoff <= e.wipe.cutoff && e.wipe.cutoff <= e.cfg.Clock.Timestamp() {
-		return e.wipe
+	latest := &e.wipe
+	if forKeys {
+		latest = &e.keyWipe
+	}
+	if j := *latest; j != nil && !j.failed.Load() && (cutoff == j.cutoff || !forKeys && cutoff < j.cutoff && j.cutoff <= e.cfg.Clock.Timestamp()) {
+		return j
 	}
 	job := &wipeJob{cutoff: cutoff, done: make(chan struct{})}
-	e.wipe = job
+	*latest = job
 	e.cfg.Topics.SpawnOr(func() {
 		defer close(job.done)
 		ctx, cancel := context.WithTimeout(e.ctx, jobTimeout)
 		defer cancel()
 		if job.err = e.awaitDeletions(ctx); job.err == nil {
 			job.err = e.cfg.Store.Wipe(ctx)
+		}
+		if job.err == nil && forKeys && e.cfg.Tier != nil {
+			job.err = e.cfg.Tier.AwaitRetiredUploads(ctx)
 		}
 	}, func() {
 		job.err = rpc.ErrClosed

@@ -11,3 +11,6 @@ func (um *UsageMeter) addLimitsReached(u *quirev1.NodeUsage) {
 		u.LimitsReached = um.cfg.Metrics.LimitsReached()
 	}
 }
+
+// canCompact reports whether a topic can be given compact=true.
+func (rp *Reporter) canCompact() bool { return rp.cfg.Members.Level().Has(feature.Compaction) }

@@ -20,7 +20,7 @@ type problem = quirev1.Problem
 func (s *ClusterStatus) Problems() []*quirev1.Problem {
 	all := slices.Concat(s.faultProblems(), s.controlPlaneProblems(), s.topicProblems(), s.transactionProblems(), s.nodeProblems(),
 		s.stalledMoveProblems(), s.keyMemoryProblems(), s.limitProblems(), s.QuotaProblems, s.erasureProblems(), s.clockProblems,
-		s.bucketProblems, s.rotationProblems, s.warningProblems())
+		s.bucketProblems, s.rotationProblems, s.warningProblems(), s.compactionProblems())
 	slices.SortStableFunc(all, func(a, b *problem) int { return severity(b) - severity(a) })
 	return all[:min(len(all), maxProblems)]
 }
@@ -217,8 +217,33 @@ func (s *ClusterStatus) erasureProblems() (all []*problem) {
 		}
 		all = append(all, &problem{
 			Kind: "erasure_delayed", Node: u.Node, Summary: subjectOf(u) + " may keep deleted data on disk for more than a day", Cause: u.ErasureDelay,
-			Remedy: "fix that cause, and free disk space if it is low; `quire cluster erase` then shows the progress",
+			Remedy: "fix that cause, and free disk space if it is low; `quire cluster erase` or `quire topic erasures TOPIC` then shows the progress",
 		})
 	}
 	return all
+}
+
+// maxNamedTopics limits the topics that one problem names.
+const maxNamedTopics = 50
+
+// compactionProblems names the topics that asked for compaction before brokers could do it. Starting it would remove records, so
+// an operator decides.
+func (s *ClusterStatus) compactionProblems() []*problem {
+	n := len(s.uncompacted)
+	if n == 0 {
+		return nil
+	}
+	subject, name := "topic "+s.uncompacted[0]+" has", s.uncompacted[0]
+	if n > 1 {
+		subject, name = "topics "+strings.Join(s.uncompacted[:min(n, maxNamedTopics)], ", "), "NAME"
+		if n > maxNamedTopics {
+			subject += fmt.Sprintf(" and %d more", n-maxNamedTopics)
+		}
+		subject += " have"
+	}
+	return []*problem{{
+		Kind: "not_compacted", Topic: s.uncompacted[0], Summary: subject + " cleanup.policy=compact, but compaction is off",
+		Cause:  "an earlier version accepted that policy and kept every record, and an upgrade removes none",
+		Remedy: "run `quire topic set " + name + " compact=true`, which permanently removes overwritten and deleted values, or set compact=false to keep them",
+	}}
 }

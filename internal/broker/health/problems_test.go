@@ -29,3 +29,14 @@ func TestSilentNodeIsNamedInsteadOfMissingCopies(t *testing.T) {
 		t.Errorf("problems = %v", got)
 	}
 }
+
+func TestUncompactedTopicsAreNamedWithTheCommand(t *testing.T) {
+	s := ClusterStatus{uncompacted: []string{"a"}}
+	if got := s.Problems(); len(got) != 1 || got[0].Critical || !strings.Contains(got[0].Remedy, "`quire topic set a compact=true`") {
+		t.Errorf("problems = %v", got)
+	}
+	s.uncompacted = append(s.uncompacted, "b")
+	if got := s.Problems(); len(got) != 1 || !strings.HasPrefix(got[0].Summary, "topics a, b have") {
+		t.Errorf("problems = %v", got)
+	}
+}

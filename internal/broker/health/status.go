@@ -62,6 +62,8 @@ type ClusterStatus struct {
 	stalled []stalledMove
 	// silent names the live nodes that did not list their segments in time, so that their copies are not counted.
 	silent []string
+	// uncompacted names the topics whose cleanup.policy=compact has no effect.
+	uncompacted []string
 	// secretReplaced is set if the cluster has ever retired a secret.
 	secretReplaced bool
 }
@@ -133,6 +135,9 @@ func (rp *Reporter) ClusterStatus(ctx context.Context) (ClusterStatus, error) {
 	s.Busiest = rp.busiestTopics(s.Usage)
 	s.BucketStatus = rp.bucketStatus(totals.bucket, s.Usage)
 	s.Topics, s.UnhealthyTopics, s.Unhealthy = totals.topics, totals.unhealthy, totals.worst
+	if rp.canCompact() {
+		s.uncompacted = totals.uncompacted
+	}
 	statuses := loadsOf(s.Nodes)
 	for _, l := range totals.loads {
 		if n := statuses[l.Store]; n != nil {

@@ -55,6 +55,8 @@ type replicationTotals struct {
 	worst []TopicHealth
 	// bucket describes the topics that are tiered or have objects.
 	bucket bucketTotals
+	// uncompacted lists the topics for which catalog.Settings.AwaitsCompaction holds, sorted by name.
+	uncompacted []string
 }
 
 // replicationSummary maintains replicationTotals incrementally, because the cluster status and the metrics are polled
@@ -66,12 +68,13 @@ type replicationSummary struct {
 	conditions *conditions
 	// topics is a slice with an index by ID, because visiting them in the random order of a map misses the CPU's
 	// caches and takes several times as long.
-	topics    []*catalog.Topic
-	index     map[ident.TopicID]int32
-	unhealthy map[ident.TopicID]TopicHealth
-	totals    replicationTotals
-	loads     nodeLoads // index of totals.loads
-	bucket    bucketSummary
+	topics      []*catalog.Topic
+	index       map[ident.TopicID]int32
+	unhealthy   map[ident.TopicID]TopicHealth
+	totals      replicationTotals
+	loads       nodeLoads // index of totals.loads
+	bucket      bucketSummary
+	uncompacted map[ident.TopicID]string
 }
 
 // changes returns the catalog changes to pass to update. It is a separate step so that the caller can survey the nodes'
@@ -101,6 +104,7 @@ func (s *replicationSummary) update(d controlplane.Delta, now *conditions) repli
 	totals := s.totals
 	totals.topics, totals.unhealthy, totals.bucket = len(s.topics), len(s.unhealthy), s.bucket.totals()
 	totals.loads, totals.worst = slices.Clone(totals.loads), slices.Clone(totals.worst)
+	totals.uncompacted = slices.Sorted(maps.Values(s.uncompacted))
 	return totals
 }
 
@@ -111,6 +115,7 @@ func (s *replicationSummary) rebuild(d controlplane.Delta, now *conditions) {
 	}
 	s.apply(d)
 	s.conditions, s.unhealthy, s.bucket = now, map[ident.TopicID]TopicHealth{}, bucketSummary{}
+	s.uncompacted = map[ident.TopicID]string{}
 	s.totals = replicationTotals{loads: make([]NodeStatus, len(now.nodes))}
 	for i, n := range now.nodes {
 		s.totals.loads[i].Store = n.Store
@@ -174,6 +179,11 @@ func (s *replicationSummary) count(t *catalog.Topic, sign int) {
 	h := topicHealth(t, c.nodes, c.isAlive, c.isFull, c.inventory.Holds)
 	s.loads.add(t, c.inventory.Holds, sign)
 	s.bucket.count(t, sign)
+	if sign < 0 {
+		delete(s.uncompacted, t.ID)
+	} else if t.Settings.AwaitsCompaction() {
+		s.uncompacted[t.ID] = t.Name.Short()
+	}
 	sum.ranges.Ranges += sign * h.Ranges
 	sum.ranges.Blocked += sign * h.Blocked
 	sum.ranges.UnderReplicated += sign * h.UnderReplicated

@@ -79,11 +79,6 @@ func (b *Broker) assembleOperations(servers Servers) {
 	if b.cluster != nil {
 		name = cfg.Cluster.Name
 	}
-	b.Eraser = erasure.New(erasure.Config{
-		Self: self, Control: b.control, Topics: b.Topics, Members: b.members, Clock: b.clock, Store: b.store, RPC: b.rpc, Log: b.log,
-		Registry: cfg.Registry, Standalone: b.cluster == nil, HasBucket: cfg.Bucket != nil, Context: b.ctx, Go: b.tasks.Go,
-		Sweep: b.Coordinator.SweepDeleted, Streams: b.Streams, Deadline: cfg.EraseDeadline,
-	})
 	b.Roster = roster.New(roster.Config{
 		Self: self, Control: b.control, Members: b.members, RPC: b.rpc, Name: name, Cluster: b.cluster, Changed: &b.brokersChanged,
 		Clients: servers.Clients,
@@ -104,6 +99,12 @@ func (b *Broker) assembleOperations(servers Servers) {
 	b.Backups = backups.NewSource(backup, b.Coordinator.AskRelays)
 	b.Bucket = backups.NewBucket(backup)
 	b.Manifests = backups.NewManifests(backup, b.Backups, cfg.Registry)
+	b.Eraser = erasure.New(erasure.Config{
+		Self: self, Control: b.control, Topics: b.Topics, Members: b.members, Clock: b.clock, Store: b.store, RPC: b.rpc, Log: b.log,
+		Registry: cfg.Registry, Standalone: b.cluster == nil, Tier: b.tier, Context: b.ctx, Go: b.tasks.Go,
+		Sweep: b.Coordinator.SweepDeleted, Streams: b.Streams, Deadline: cfg.EraseDeadline,
+		Queues: b.Coordinator, PurgeManifests: b.Manifests.Purge, Stuck: b.rewriter.Stuck,
+	})
 
 	b.Usage = health.NewUsageMeter(health.UsageConfig{
 		Self: self, Control: b.control, Topics: b.Topics, Members: b.members, Metrics: b.metrics, Balancer: b.balancer, RPC: b.rpc,

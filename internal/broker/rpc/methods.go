@@ -131,6 +131,10 @@ var (
 	WrittenTopics = method[peerpb.Done, peerpb.WrittenTopics](Spec{Number: 30, Name: "listing written topics"})
 	// EraseStep advances a step of an erasure.
 	EraseStep = method[quirev1.EraseStepRequest, quirev1.EraseStepResponse](Spec{Number: 31, Name: "erasure", Lane: peer.Bulk})
+	// ErasureReport asks the control plane's leader about a topic's erasures. Nodes at the floor do not serve it.
+	ErasureReport = method[peerpb.ReachRequest, quirev1.ErasureReport](Spec{
+		Number: 38, Name: "the progress of an erasure", Timeout: time.Second, Idempotent: true,
+	})
 	// HoldAppends delays the node's acknowledgements for a consistent cut. An empty request has no effect.
 	HoldAppends = method[peerpb.HoldRequest, peerpb.HoldResponse](Spec{Number: 32, Name: "a consistent cut"})
 	// ReleaseAppends ends a hold, and returns the commit positions of the node's ranges.

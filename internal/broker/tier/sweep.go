@@ -34,17 +34,20 @@ type sweeper struct {
 	markers map[ident.Incarnation]string
 	// ages dates the starts of the grace periods.
 	ages timeofday.Ages[ident.Timestamp]
+	// firstHeartbeat is when this process first wrote the heartbeat.
+	firstHeartbeat time.Time
 }
 
 func (s *sweeper) run(ctx context.Context) {
 	var retry retryState
+	s.purge.settled.Store(s.record().Owner.IsZero()) // no older copy of the cluster can have its future owner ID
 	for range tasks.Every(ctx, s.cfg.Interval) {
 		if !s.control.Root().Leading() {
 			retry = retryState{}
 			s.setHeirs(nil)
 			continue
 		}
-		if renewed := retry.pause == 0 && s.record().Owner.IsZero(); retry.waiting() && !renewed {
+		if early := retry.pause == 0 && (s.purge.due.Swap(false) || s.record().Owner.IsZero()); retry.waiting() && !early {
 			continue
 		}
 		if err := s.round(ctx); err == nil {
@@ -65,6 +68,7 @@ func (s *sweeper) round(ctx context.Context) error {
 	marking := s.markInherited(ctx)
 	found, err := s.heartbeat(ctx)
 	if err == nil {
+		s.noteHeartbeat()
 		err = s.sweep(ctx, found)
 	}
 	return errors.Join(marking, err)
@@ -184,14 +188,17 @@ func (s *sweeper) markInherited(ctx context.Context) error {
 // sweep starts the grace period of newly retired objects. Once that period has passed, it deletes the objects that this
 // cluster may delete, and removes both the deleted and the inherited objects from the catalog.
 func (s *sweeper) sweep(ctx context.Context, heartbeat string) error {
-	seen := tiering.Evidence{Heartbeat: heartbeat, Heirs: map[ident.Incarnation][]string{}}
+	seen := tiering.Evidence{Heartbeat: heartbeat, Heirs: map[ident.Incarnation][]string{}, Erased: s.purge.erasedObjects()}
 	var heirs []string
 	starts := map[ident.Timestamp]bool{}
 	for _, v := range s.control.Vnodes() {
 		// Stop in time for the next heartbeat, even if many objects are left.
 		for end := time.Now().Add(sweepIntervals * s.cfg.Interval); time.Now().Before(end); {
 			e := s.env()
-			plan := e.Sweep(s.redate(s.retiredIn(v.Number), starts), s.cfg.Grace, seen)
+			retired := s.redate(s.retiredIn(v.Number), starts)
+			seen.Erasing = slices.ContainsFunc(retired, func(o catalog.RetiredObject) bool { return !e.Bucket.Owns(o.Owner) }) &&
+				slices.ContainsFunc(s.control.Topics(), func(t *catalog.Topic) bool { return len(t.Erasures) > 0 })
+			plan := e.Sweep(retired, s.cfg.Grace, seen)
 			if len(plan.Date)+len(plan.Delete)+len(plan.Forget)+len(plan.List) == 0 {
 				break
 			}

@@ -75,6 +75,7 @@ type Tier struct {
 	logs     Topics
 	bucket   *observedBucket
 	identity identity
+	purge    purge
 
 	cache       *cache
 	users       memo[uint64]
@@ -85,11 +86,13 @@ type Tier struct {
 	topics map[ident.TopicID]*topic
 	// heirs holds the keys of other clusters' heir markers that postponed deletions in the last sweep.
 	heirs []string
+	// uploads holds the objects that this node is writing.
+	uploads map[catalog.ObjectID]bool
 }
 
 // New returns a Tier. Call Start before any other method.
 func New(cfg Config) *Tier {
-	t := &Tier{cfg: cfg, bucket: observe(cfg.Bucket), topics: map[ident.TopicID]*topic{}}
+	t := &Tier{cfg: cfg, bucket: observe(cfg.Bucket), topics: map[ident.TopicID]*topic{}, uploads: map[catalog.ObjectID]bool{}}
 	t.cache = newCache(cfg.Context, t.bucket, cfg.CacheBytes, cfg.Go)
 	return t
 }

@@ -61,6 +61,10 @@ func (t *Tier) transfer(ctx context.Context, j *job, info *catalog.Topic, step t
 		pace = func(context.Context) {}
 	}
 	if step.Action == tiering.Put {
+		defer t.trackUpload(s.ObjectID)()
+		if !refersTo(t.lookup(j.topic), s.ObjectID) { // AwaitRetiredUploads may have missed this upload
+			return catalog.ErrConflict
+		}
 		if s.Object, err = t.put(ctx, s, in, g, pace); err == nil {
 			j.Written(s.Object)
 		}

@@ -141,8 +141,14 @@ const (
 
 // Frame types of erase.proto.
 const (
-	TypeEraseRequest  Type = 150
-	TypeEraseResponse Type = 151
+	TypeEraseRequest        Type = 150
+	TypeEraseResponse       Type = 151
+	TypeEraseKeysRequest    Type = 152
+	TypeEraseKeysResponse   Type = 153
+	TypeKeyErasuresRequest  Type = 154
+	TypeKeyErasuresResponse Type = 155
+	TypeCountKeysRequest    Type = 156
+	TypeCountKeysResponse   Type = 157
 )
 
 // Frame types of progress.proto.
@@ -191,6 +197,15 @@ var requests = index(
 	}),
 	row[quirev1.TrimTopicRequest, quirev1.TrimTopicResponse](TypeTrimTopicRequest, Traits{
 		Class: Interruptible, Feature: feature.Trimming, Retry: RetryAlways, Mutates: true,
+	}),
+	row[quirev1.EraseKeysRequest, quirev1.EraseKeysResponse](TypeEraseKeysRequest, Traits{
+		Class: Interruptible, Feature: feature.EraseKeys, FeatureName: "erasing keys", Retry: RetryAlways, Mutates: true,
+	}), // a client that retries sends a ticket
+	row[quirev1.KeyErasuresRequest, quirev1.KeyErasuresResponse](TypeKeyErasuresRequest, Traits{
+		Class: Interruptible, Feature: feature.EraseKeys, FeatureName: "erasing keys", Retry: RetryAlways,
+	}),
+	row[quirev1.CountKeysRequest, quirev1.CountKeysResponse](TypeCountKeysRequest, Traits{
+		Class: Interruptible, Feature: feature.EraseKeys, FeatureName: "erasing keys", Retry: RetryAlways,
 	}),
 
 	// Keys.

@@ -79,12 +79,17 @@ func (e *Env) ForeignHeirs(owner ident.Incarnation, keys []string) []string {
 	})
 }
 
-// Evidence holds fresh reads of the bucket that show whether another cluster uses this cluster's objects.
+// Evidence holds fresh reads of the bucket that show whether another cluster uses this cluster's objects, and the needs of erasures.
 type Evidence struct {
 	// Heartbeat is the contents of the heartbeat object.
 	Heartbeat string
 	// Heirs has the keys below HeirsPrefix for each owner whose markers were listed.
 	Heirs map[ident.Incarnation][]string
+	// Erased holds the objects that need no grace period: they may have erased records, no node and no recovery manifest refers to
+	// them, and the cluster has run long enough to notice a copy of itself.
+	Erased map[catalog.ObjectID]bool
+	// Erasing is set while an erasure of keys is unfinished. It must still find the inherited objects, so none is forgotten.
+	Erasing bool
 }
 
 // Sweep groups retired objects by the action that they need. Each list has at most catalog.MaxConfirm entries.
@@ -115,9 +120,11 @@ func (e *Env) Sweep(retired []catalog.RetiredObject, grace time.Duration, seen E
 		switch {
 		case o.Since == 0:
 			add(&s.Date, o.ObjectID)
-		case e.Now.Sub(o.Since) < grace && e.broken != ruleGrace:
+		case e.Now.Sub(o.Since) < grace && !seen.Erased[o.ObjectID] && e.broken != ruleGrace:
 		case !e.Bucket.Owns(o.Owner) && e.broken != ruleDeleteOwned:
-			add(&s.Forget, o.ObjectID)
+			if !seen.Erasing {
+				add(&s.Forget, o.ObjectID)
+			}
 		case !alone:
 		case !listed:
 			if !slices.Contains(s.List, o.Owner) {

@@ -9,7 +9,7 @@
 //   - Replicas are released only directly after such a verification, and only for an object that this cluster
 //     owns. The segments that a failover reads are never released.
 //   - An object is deleted only after the catalog has retired it, the grace period has passed, and the bucket
-//     shows no sign of another cluster that uses it.
+//     shows no sign of another cluster that uses it. Only an erasure of keys shortens that period; see [Evidence].
 //
 // [Env.Plan] finds the segments that need work, a [Job] takes one of them through the steps, and [Env.Claim],
 // [Env.Heartbeat] and [Env.Sweep] are the periodic duties of the control plane's leader.

@@ -13,7 +13,7 @@ import (
 // a method instead of a handler, or if the HTTP server reads its arguments from more than the path.
 var Operations = []*Operation{
 	ListTopics, DescribeTopic, CreateTopic, AlterTopic, DeleteTopic, SplitTopic,
-	ReadBackward, GetRecord, CountRecords, TrimTopic,
+	ReadBackward, GetRecord, CountRecords, TrimTopic, EraseKeys, CountKeys, listKeyErasures, GetKeyErasure,
 	bind(Operation{
 		Permission: MayManage, Audit: "merge topic",
 		Route: "POST /v1/topics/{topic}/merge", Summary: "Merge the smallest pair of adjacent ranges",

@@ -279,6 +279,9 @@ func adminRoutes() (all []route) {
 		api.GrowVnodes:      {serve: (*request).growVnodes, query: []param{{name: "to", description: "target number of vnodes"}}},
 		api.SplitVnode:      {serve: (*request).splitVnode},
 		api.Erase:           eraseRoute,
+		api.EraseKeys:       {serve: (*request).eraseKeys, requestBodies: []any{eraseKeysRequest{}}},
+		api.CountKeys:       {serve: (*request).countKeys, requestBodies: []any{countKeysRequest{}}},
+		api.GetKeyErasure:   {serve: (*request).keyErasure},
 	}
 	maps.Copy(custom, browseRoutes())
 	maps.Copy(custom, resetRoutes())

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: quire/v1/erase.proto
 
-// The messages of the native protocol for erasing deleted data. They require level 9.
+// The messages of the native protocol for erasing deleted data, which requires level 9, and keys, which requires level 10.
 
 package quirev1
 
@@ -316,9 +316,11 @@ func (x *RetainedData) GetReason() string {
 
 // EraseStepRequest is sent only between brokers. It advances one step of an erasure on the receiver.
 type EraseStepRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Step          EraseStepRequest_Step  `protobuf:"varint,1,opt,name=step,proto3,enum=quire.v1.EraseStepRequest_Step" json:"step,omitempty"`
-	BeforeUs      int64                  `protobuf:"varint,2,opt,name=before_us,json=beforeUs,proto3" json:"before_us,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Step     EraseStepRequest_Step  `protobuf:"varint,1,opt,name=step,proto3,enum=quire.v1.EraseStepRequest_Step" json:"step,omitempty"`
+	BeforeUs int64                  `protobuf:"varint,2,opt,name=before_us,json=beforeUs,proto3" json:"before_us,omitempty"`
+	// Level 10: the step completes erasures of keys, so it compacts only the state stores.
+	ForKeys       bool `protobuf:"varint,3,opt,name=for_keys,json=forKeys,proto3" json:"for_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -365,6 +367,13 @@ func (x *EraseStepRequest) GetBeforeUs() int64 {
 		return x.BeforeUs
 	}
 	return 0
+}
+
+func (x *EraseStepRequest) GetForKeys() bool {
+	if x != nil {
+		return x.ForKeys
+	}
+	return false
 }
 
 type EraseStepResponse struct {
@@ -429,6 +438,530 @@ func (x *EraseStepResponse) GetRetained() []*RetainedData {
 	return nil
 }
 
+// EraseKeysRequest starts the removal of all records that some keys have in a log.
+type EraseKeysRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// From 1 to 3,000 keys.
+	Keys [][]byte `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	// From a KeyErasuresResponse. Requests with the same ticket and keys start at most one erasure. Without a ticket, each starts its own.
+	Ticket        string `protobuf:"bytes,3,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseKeysRequest) Reset() {
+	*x = EraseKeysRequest{}
+	mi := &file_quire_v1_erase_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseKeysRequest) ProtoMessage() {}
+
+func (x *EraseKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_erase_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseKeysRequest.ProtoReflect.Descriptor instead.
+func (*EraseKeysRequest) Descriptor() ([]byte, []int) {
+	return file_quire_v1_erase_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *EraseKeysRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *EraseKeysRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *EraseKeysRequest) GetTicket() string {
+	if x != nil {
+		return x.Ticket
+	}
+	return ""
+}
+
+type EraseKeysResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Erasure       *KeyErasure            `protobuf:"bytes,1,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseKeysResponse) Reset() {
+	*x = EraseKeysResponse{}
+	mi := &file_quire_v1_erase_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseKeysResponse) ProtoMessage() {}
+
+func (x *EraseKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_erase_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseKeysResponse.ProtoReflect.Descriptor instead.
+func (*EraseKeysResponse) Descriptor() ([]byte, []int) {
+	return file_quire_v1_erase_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *EraseKeysResponse) GetErasure() *KeyErasure {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
+}
+
+// KeyErasure is the progress of an EraseKeysRequest. One that is done has only a number and a stage.
+type KeyErasure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Counts the topic's erasures from 1. They finish in this order.
+	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// log, queues, disks, bucket or done.
+	Stage       string `protobuf:"bytes,2,opt,name=stage,proto3" json:"stage,omitempty"`
+	Keys        uint32 `protobuf:"varint,3,opt,name=keys,proto3" json:"keys,omitempty"`
+	RequestedUs int64  `protobuf:"varint,4,opt,name=requested_us,json=requestedUs,proto3" json:"requested_us,omitempty"`
+	// The sizes of the segments that no longer have the records, and of all that must be searched.
+	SweptBytes uint64 `protobuf:"varint,5,opt,name=swept_bytes,json=sweptBytes,proto3" json:"swept_bytes,omitempty"`
+	TotalBytes uint64 `protobuf:"varint,6,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	// What delays the stage, if that is known.
+	WaitingFor string `protobuf:"bytes,7,opt,name=waiting_for,json=waitingFor,proto3" json:"waiting_for,omitempty"`
+	// The erasure cannot finish until a node returns or is removed.
+	NodeDown      bool `protobuf:"varint,8,opt,name=node_down,json=nodeDown,proto3" json:"node_down,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyErasure) Reset() {
+	*x = KeyErasure{}
+	mi := &file_quire_v1_erase_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyErasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyErasure) ProtoMessage() {}
+
+func (x *KeyErasure) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_erase_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyErasure.ProtoReflect.Descriptor instead.
+func (*KeyErasure) Descriptor() ([]byte, []int) {
+	return file_quire_v1_erase_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *KeyErasure) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *KeyErasure) GetStage() string {
+	if x != nil {
+		return x.Stage
+	}
+	return ""
+}
+
+func (x *KeyErasure) GetKeys() uint32 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *KeyErasure) GetRequestedUs() int64 {
+	if x != nil {
+		return x.RequestedUs
+	}
+	return 0
+}
+
+func (x *KeyErasure) GetSweptBytes() uint64 {
+	if x != nil {
+		return x.SweptBytes
+	}
+	return 0
+}
+
+func (x *KeyErasure) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
+func (x *KeyErasure) GetWaitingFor() string {
+	if x != nil {
+		return x.WaitingFor
+	}
+	return ""
+}
+
+func (x *KeyErasure) GetNodeDown() bool {
+	if x != nil {
+		return x.NodeDown
+	}
+	return false
+}
+
+// KeyErasuresRequest asks for the progress of a topic's erasures.
+type KeyErasuresRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Selects one erasure. 0 lists the oldest 100 that are unfinished.
+	Number        uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyErasuresRequest) Reset() {
+	*x = KeyErasuresRequest{}
+	mi := &file_quire_v1_erase_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyErasuresRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyErasuresRequest) ProtoMessage() {}
+
+func (x *KeyErasuresRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_erase_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyErasuresRequest.ProtoReflect.Descriptor instead.
+func (*KeyErasuresRequest) Descriptor() ([]byte, []int) {
+	return file_quire_v1_erase_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *KeyErasuresRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *KeyErasuresRequest) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+type KeyErasuresResponse struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Erasures []*KeyErasure          `protobuf:"bytes,1,rep,name=erasures,proto3" json:"erasures,omitempty"`
+	// The erasures up to finished are done, and last is the newest.
+	Finished uint64 `protobuf:"varint,2,opt,name=finished,proto3" json:"finished,omitempty"`
+	Last     uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
+	// For the next EraseKeysRequest.
+	Ticket        string `protobuf:"bytes,4,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyErasuresResponse) Reset() {
+	*x = KeyErasuresResponse{}
+	mi := &file_quire_v1_erase_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyErasuresResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyErasuresResponse) ProtoMessage() {}
+
+func (x *KeyErasuresResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_erase_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyErasuresResponse.ProtoReflect.Descriptor instead.
+func (*KeyErasuresResponse) Descriptor() ([]byte, []int) {
+	return file_quire_v1_erase_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *KeyErasuresResponse) GetErasures() []*KeyErasure {
+	if x != nil {
+		return x.Erasures
+	}
+	return nil
+}
+
+func (x *KeyErasuresResponse) GetFinished() uint64 {
+	if x != nil {
+		return x.Finished
+	}
+	return 0
+}
+
+func (x *KeyErasuresResponse) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *KeyErasuresResponse) GetTicket() string {
+	if x != nil {
+		return x.Ticket
+	}
+	return ""
+}
+
+// CountKeysRequest counts the records that an EraseKeysRequest would remove from the log. It reads for a few seconds.
+type CountKeysRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Keys  [][]byte               `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	// The previous response's next, or empty.
+	From          string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountKeysRequest) Reset() {
+	*x = CountKeysRequest{}
+	mi := &file_quire_v1_erase_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountKeysRequest) ProtoMessage() {}
+
+func (x *CountKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_erase_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountKeysRequest.ProtoReflect.Descriptor instead.
+func (*CountKeysRequest) Descriptor() ([]byte, []int) {
+	return file_quire_v1_erase_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *CountKeysRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *CountKeysRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *CountKeysRequest) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+type CountKeysResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For each key, its records in the part of the log that this request has read. A repeated key counts once.
+	Records []uint64 `protobuf:"varint,1,rep,packed,name=records,proto3" json:"records,omitempty"`
+	// Empty at the end of the log.
+	Next          string `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountKeysResponse) Reset() {
+	*x = CountKeysResponse{}
+	mi := &file_quire_v1_erase_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountKeysResponse) ProtoMessage() {}
+
+func (x *CountKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_erase_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountKeysResponse.ProtoReflect.Descriptor instead.
+func (*CountKeysResponse) Descriptor() ([]byte, []int) {
+	return file_quire_v1_erase_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *CountKeysResponse) GetRecords() []uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *CountKeysResponse) GetNext() string {
+	if x != nil {
+		return x.Next
+	}
+	return ""
+}
+
+// ErasureReport is sent only between brokers. It holds the progress of a topic's erasures that is not in the catalog.
+type ErasureReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The erasures up to this number have left all disks.
+	Wiped uint64 `protobuf:"varint,1,opt,name=wiped,proto3" json:"wiped,omitempty"`
+	// What each stage waits for.
+	Queues        string `protobuf:"bytes,2,opt,name=queues,proto3" json:"queues,omitempty"`
+	Disks         string `protobuf:"bytes,3,opt,name=disks,proto3" json:"disks,omitempty"`
+	Bucket        string `protobuf:"bytes,4,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErasureReport) Reset() {
+	*x = ErasureReport{}
+	mi := &file_quire_v1_erase_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErasureReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErasureReport) ProtoMessage() {}
+
+func (x *ErasureReport) ProtoReflect() protoreflect.Message {
+	mi := &file_quire_v1_erase_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErasureReport.ProtoReflect.Descriptor instead.
+func (*ErasureReport) Descriptor() ([]byte, []int) {
+	return file_quire_v1_erase_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ErasureReport) GetWiped() uint64 {
+	if x != nil {
+		return x.Wiped
+	}
+	return 0
+}
+
+func (x *ErasureReport) GetQueues() string {
+	if x != nil {
+		return x.Queues
+	}
+	return ""
+}
+
+func (x *ErasureReport) GetDisks() string {
+	if x != nil {
+		return x.Disks
+	}
+	return ""
+}
+
+func (x *ErasureReport) GetBucket() string {
+	if x != nil {
+		return x.Bucket
+	}
+	return ""
+}
+
 var File_quire_v1_erase_proto protoreflect.FileDescriptor
 
 const file_quire_v1_erase_proto_rawDesc = "" +
@@ -447,10 +980,11 @@ const file_quire_v1_erase_proto_rawDesc = "" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\"<\n" +
 	"\fRetainedData\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb3\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xce\x01\n" +
 	"\x10EraseStepRequest\x123\n" +
 	"\x04step\x18\x01 \x01(\x0e2\x1f.quire.v1.EraseStepRequest.StepR\x04step\x12\x1b\n" +
-	"\tbefore_us\x18\x02 \x01(\x03R\bbeforeUs\"M\n" +
+	"\tbefore_us\x18\x02 \x01(\x03R\bbeforeUs\x12\x19\n" +
+	"\bfor_keys\x18\x03 \x01(\bR\aforKeys\"M\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -460,7 +994,46 @@ const file_quire_v1_erase_proto_rawDesc = "" +
 	"\x11EraseStepResponse\x12\x15\n" +
 	"\x06now_us\x18\x01 \x01(\x03R\x05nowUs\x12\x18\n" +
 	"\apending\x18\x02 \x01(\tR\apending\x122\n" +
-	"\bretained\x18\x03 \x03(\v2\x16.quire.v1.RetainedDataR\bretainedB@Z>github.com/quirelog/quire/internal/format/wire/quirev1;quirev1b\x06proto3"
+	"\bretained\x18\x03 \x03(\v2\x16.quire.v1.RetainedDataR\bretained\"T\n" +
+	"\x10EraseKeysRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
+	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\x16\n" +
+	"\x06ticket\x18\x03 \x01(\tR\x06ticket\"C\n" +
+	"\x11EraseKeysResponse\x12.\n" +
+	"\aerasure\x18\x01 \x01(\v2\x14.quire.v1.KeyErasureR\aerasure\"\xf1\x01\n" +
+	"\n" +
+	"KeyErasure\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05stage\x18\x02 \x01(\tR\x05stage\x12\x12\n" +
+	"\x04keys\x18\x03 \x01(\rR\x04keys\x12!\n" +
+	"\frequested_us\x18\x04 \x01(\x03R\vrequestedUs\x12\x1f\n" +
+	"\vswept_bytes\x18\x05 \x01(\x04R\n" +
+	"sweptBytes\x12\x1f\n" +
+	"\vtotal_bytes\x18\x06 \x01(\x04R\n" +
+	"totalBytes\x12\x1f\n" +
+	"\vwaiting_for\x18\a \x01(\tR\n" +
+	"waitingFor\x12\x1b\n" +
+	"\tnode_down\x18\b \x01(\bR\bnodeDown\"B\n" +
+	"\x12KeyErasuresRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\x8f\x01\n" +
+	"\x13KeyErasuresResponse\x120\n" +
+	"\berasures\x18\x01 \x03(\v2\x14.quire.v1.KeyErasureR\berasures\x12\x1a\n" +
+	"\bfinished\x18\x02 \x01(\x04R\bfinished\x12\x12\n" +
+	"\x04last\x18\x03 \x01(\x04R\x04last\x12\x16\n" +
+	"\x06ticket\x18\x04 \x01(\tR\x06ticket\"P\n" +
+	"\x10CountKeysRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
+	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\x12\n" +
+	"\x04from\x18\x03 \x01(\tR\x04from\"A\n" +
+	"\x11CountKeysResponse\x12\x18\n" +
+	"\arecords\x18\x01 \x03(\x04R\arecords\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\tR\x04next\"k\n" +
+	"\rErasureReport\x12\x14\n" +
+	"\x05wiped\x18\x01 \x01(\x04R\x05wiped\x12\x16\n" +
+	"\x06queues\x18\x02 \x01(\tR\x06queues\x12\x14\n" +
+	"\x05disks\x18\x03 \x01(\tR\x05disks\x12\x16\n" +
+	"\x06bucket\x18\x04 \x01(\tR\x06bucketB@Z>github.com/quirelog/quire/internal/format/wire/quirev1;quirev1b\x06proto3"
 
 var (
 	file_quire_v1_erase_proto_rawDescOnce sync.Once
@@ -475,26 +1048,36 @@ func file_quire_v1_erase_proto_rawDescGZIP() []byte {
 }
 
 var file_quire_v1_erase_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_quire_v1_erase_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_quire_v1_erase_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_quire_v1_erase_proto_goTypes = []any{
-	(EraseStepRequest_Step)(0), // 0: quire.v1.EraseStepRequest.Step
-	(*EraseRequest)(nil),       // 1: quire.v1.EraseRequest
-	(*EraseResponse)(nil),      // 2: quire.v1.EraseResponse
-	(*NodeErasure)(nil),        // 3: quire.v1.NodeErasure
-	(*RetainedData)(nil),       // 4: quire.v1.RetainedData
-	(*EraseStepRequest)(nil),   // 5: quire.v1.EraseStepRequest
-	(*EraseStepResponse)(nil),  // 6: quire.v1.EraseStepResponse
+	(EraseStepRequest_Step)(0),  // 0: quire.v1.EraseStepRequest.Step
+	(*EraseRequest)(nil),        // 1: quire.v1.EraseRequest
+	(*EraseResponse)(nil),       // 2: quire.v1.EraseResponse
+	(*NodeErasure)(nil),         // 3: quire.v1.NodeErasure
+	(*RetainedData)(nil),        // 4: quire.v1.RetainedData
+	(*EraseStepRequest)(nil),    // 5: quire.v1.EraseStepRequest
+	(*EraseStepResponse)(nil),   // 6: quire.v1.EraseStepResponse
+	(*EraseKeysRequest)(nil),    // 7: quire.v1.EraseKeysRequest
+	(*EraseKeysResponse)(nil),   // 8: quire.v1.EraseKeysResponse
+	(*KeyErasure)(nil),          // 9: quire.v1.KeyErasure
+	(*KeyErasuresRequest)(nil),  // 10: quire.v1.KeyErasuresRequest
+	(*KeyErasuresResponse)(nil), // 11: quire.v1.KeyErasuresResponse
+	(*CountKeysRequest)(nil),    // 12: quire.v1.CountKeysRequest
+	(*CountKeysResponse)(nil),   // 13: quire.v1.CountKeysResponse
+	(*ErasureReport)(nil),       // 14: quire.v1.ErasureReport
 }
 var file_quire_v1_erase_proto_depIdxs = []int32{
 	3, // 0: quire.v1.EraseResponse.nodes:type_name -> quire.v1.NodeErasure
 	4, // 1: quire.v1.EraseResponse.retained:type_name -> quire.v1.RetainedData
 	0, // 2: quire.v1.EraseStepRequest.step:type_name -> quire.v1.EraseStepRequest.Step
 	4, // 3: quire.v1.EraseStepResponse.retained:type_name -> quire.v1.RetainedData
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	9, // 4: quire.v1.EraseKeysResponse.erasure:type_name -> quire.v1.KeyErasure
+	9, // 5: quire.v1.KeyErasuresResponse.erasures:type_name -> quire.v1.KeyErasure
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_quire_v1_erase_proto_init() }
@@ -508,7 +1091,7 @@ func file_quire_v1_erase_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quire_v1_erase_proto_rawDesc), len(file_quire_v1_erase_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   6,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -9,6 +9,7 @@ import { Command } from '../ui/command.js';
 import { Card } from '../ui/page.js';
 import { usePosition } from '../ui/position.js';
 import { Settings } from '../ui/settings.js';
+import { EraseKeysForm, ErasuresCard } from './erasures.js';
 
 /** @param {import('../lib/types.js').TopicProps} props */
 export function SettingsTab({ topic: { name, type, created, settings, records, bytes }, may }) {
@@ -20,11 +21,14 @@ export function SettingsTab({ topic: { name, type, created, settings, records, b
 	}
 	const actions = html`
 		${type === 'log' && html`<${Action} label="Trim" title="Trim ${name}" kind="danger" permission=${may.manage}><${TrimForm} topic=${name} /><//>`}
+		${type === 'log' && html`
+			<${Action} label="Erase keys" title="Erase keys from ${name}" kind="danger" permission=${may.manage}><${EraseKeysForm} topic=${name} /><//>`}
 		<${Action} label="Delete topic" title="Delete ${name}" kind="danger" permission=${may.manage}>
 			<${Form} submit="Delete topic" confirm=${name} run=${remove} command=${command('topic delete', [name])}
 				loses="This permanently deletes ${plural(records, 'record')} (${size(bytes)}), and the topic's groups, queues and dead letters." />
 		<//>`;
 	return html`
+		${type === 'log' && may.manage.allowed && html`<${ErasuresCard} topic=${name} />`}
 		<${Card} title="Settings" note="created ${clock(created)}" actions=${actions}>
 			<${Settings} of="topic" values=${settings} permission=${may.manage} target=${{ route, subcommand: 'topic set', args: [name] }} />
 		<//>
