@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"time"
 
@@ -38,8 +37,7 @@ func runApache(ctx context.Context, args []string, stdin io.Reader, stdout, stde
 	a := apacheRun{targetRun: targetRun{settings: settings{alternations: 5, duration: 2 * time.Second}, keys: eventKeys}, progress: stderr}
 	flags := a.newFlags(apacheCommand, stderr)
 	a.addClusterFlags(flags)
-	flags.StringVar(&a.apache.java, "java", "java", "Java runtime")
-	flags.StringVar(&a.apache.classpath, "classpath", os.Getenv("CLASSPATH"), "class path with Kafka's jars")
+	a.apache.addFlags(flags)
 	flags.DurationVar(&a.warmUpLimit, "warm-up", 5*time.Minute, "longest warm-up of Kafka for each shape")
 	flags.BoolVar(&a.pause, "pause", false, "wait for a line of input between the warm-up and the start of Quire")
 	return runChosen(&a.settings, flags, args, eventShapes(), stdout, func(chosen []eventShape) (err error) {

@@ -36,6 +36,7 @@ type eventLoad struct {
 	brokers deployment
 	events  *eventSeries
 	topic   string
+	configs map[string]string
 	sent    atomic.Int64
 	result  eventResult
 }
@@ -72,6 +73,9 @@ func (l *eventLoad) createTopic(ctx context.Context, admin *kafkaLog) error {
 	topic := kmsg.CreateTopicsRequestTopic{Topic: l.topic, NumPartitions: int32(l.partitions), ReplicationFactor: int16(len(l.brokers))}
 	if l.synced {
 		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: kmsg.StringPtr("1")}}
+	}
+	for name, value := range l.configs {
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = append(req.Topics, topic)

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -32,7 +33,16 @@ log.segment.delete.delay.ms=100
 `
 
 // apacheInstallation locates Apache Kafka and the Java runtime.
-type apacheInstallation struct{ java, classpath string }
+type apacheInstallation struct {
+	java, classpath string
+	// extraConfig is appended to apacheConfig.
+	extraConfig string
+}
+
+func (a *apacheInstallation) addFlags(flags *flag.FlagSet) {
+	flags.StringVar(&a.java, "java", "java", "Java runtime")
+	flags.StringVar(&a.classpath, "classpath", os.Getenv("CLASSPATH"), "class path with Kafka's jars")
+}
 
 var brokerJar = regexp.MustCompile(`^kafka_[\d.]+-([\d.]+)\.jar$`)
 
@@ -94,7 +104,7 @@ func (a apacheInstallation) start(ctx context.Context, parent string, nodes int,
 		d[i] = node{name: name, dir: filepath.Join(parent, name), addrs: map[protocol]string{protocolKafka: brokers[i].advertised}, stop: func() {}}
 		config := fmt.Appendf(nil, apacheConfig, i, brokers[i].listen, controllers[i].listen, brokers[i].advertised,
 			controllers[i].advertised, strings.Join(voters, ","), d[i].dir, nodes/2+1)
-		starting.Go(func() error { return a.startBroker(ctx, &d[i], config, cancel) })
+		starting.Go(func() error { return a.startBroker(ctx, &d[i], append(config, a.extraConfig...), cancel) })
 	}
 	if err = starting.Wait(); err == nil {
 		err = d.awaitBrokers(ctx)

@@ -19,6 +19,10 @@
 // The kafka subcommand runs one Kafka client against Apache Kafka and against Quire.
 //
 //	go run . kafka -nodes 3 -only batches/default
+//
+// The forget subcommand measures the compaction of a partition and the erasure of keys.
+//
+//	go run . forget -only settle,erase
 package main
 
 import (
@@ -56,6 +60,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	}
 	if len(args) > 0 && args[0] == apacheCommand {
 		return runApache(ctx, args[1:], os.Stdin, stdout, stderr)
+	}
+	if len(args) > 0 && args[0] == forgetCommand {
+		return runForget(ctx, args[1:], stdout, stderr)
 	}
 	return runComparisons(ctx, args, stdout, stderr)
 }
