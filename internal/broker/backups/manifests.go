@@ -48,7 +48,7 @@ type writerTerm struct {
 	manifestDue, fenceDue time.Time
 	// moved is set if the current round has moved the fence for a new manifest.
 	moved bool
-	// purging is set if the current round must replace all manifests.
+	// purging is set while the current round has yet to replace all manifests.
 	purging bool
 	// contested is the catalog's flag as of the last round.
 	contested bool
@@ -98,7 +98,7 @@ func (w *Manifests) step(ctx context.Context, interval time.Duration) {
 	switch {
 	case !started.Before(t.manifestDue), w.purges.hasNew():
 		t.purging = w.purges.start()
-		if w.write(ctx) {
+		if w.write(ctx) && !t.purging {
 			t.incomplete = 0
 		} else {
 			interval = backoff.Policy{Min: firstManifestRetry, Max: interval}.Delay(t.incomplete + 1)

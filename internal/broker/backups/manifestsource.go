@@ -39,6 +39,7 @@ func (w *Manifests) update(ctx context.Context, owner ident.Incarnation) (upTo t
 	done, err := manifests.Write(ctx, w, w.cfg.WallClock, stillWriter)
 	if err == nil && done.Purged {
 		w.purges.finish()
+		w.term.purging = false
 	}
 	w.changes.changed = err != nil || done.Partial()
 	if err == nil {

@@ -157,6 +157,9 @@ func (ke *keyEraser) dropOpen(ctx context.Context, erased *erasedKeys) error {
 			err = ke.dropMissing(open[:n], records)
 		case !q.state.StillHas(open[0]):
 			err = nil
+		case isDamage(err) && !q.state.HasCopy(places[0]): // it may be another key's, and be repaired
+			q.state.ForgetErrors(func(p keyindex.Place) bool { return p == places[0] })
+			err = nil
 		}
 		if q.mu.Unlock(); err != nil {
 			return err
