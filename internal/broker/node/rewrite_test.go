@@ -23,6 +23,7 @@ import (
 	"github.com/quirelog/quire/internal/metadata/catalog"
 	"github.com/quirelog/quire/internal/metadata/rewriteplan"
 	"github.com/quirelog/quire/internal/state/keyindex"
+	"github.com/quirelog/quire/internal/testing/pipenet"
 	"github.com/quirelog/quire/record"
 )
 
@@ -147,7 +148,9 @@ func TestCompactAfterAndTombstoneAgeKeepRecords(t *testing.T) {
 }
 
 func TestTombstoneWaitsForNodeThatHasItsValue(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &testCluster{t: t, pipes: pipenet.New()}
+		c.grow(3)
 		b := c.nodes[0].Broker
 		create(t, b, "t", map[string]string{"partitions": "1", "compact": "true", "compact-within": "2s", "tombstone-age": "1s"})
 		expectOffset(t, 0, partitionOf(t, b, "t", 0), changesPiece(sequence(0), "a=1", "b=1", "a"))
@@ -163,7 +166,9 @@ func TestTombstoneWaitsForNodeThatHasItsValue(t *testing.T) {
 
 // The replicas forget each replaced segment. That must not close the open one, whose ID is lower.
 func TestOpenSegmentOutlivesManyReplacements(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &testCluster{t: t, pipes: pipenet.New()}
+		c.grow(3)
 		b := c.nodes[0].Broker
 		create(t, b, "t", map[string]string{"partitions": "1"})
 		expectOffset(t, 0, partitionOf(t, b, "t", 0), kafkaPiece(batch.KafkaMark{}, numbers(0, 150)...))
@@ -181,7 +186,9 @@ func TestOpenSegmentOutlivesManyReplacements(t *testing.T) {
 }
 
 func TestErasedKeyLeavesKeyIndex(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *testCluster) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &testCluster{t: t, pipes: pipenet.New()}
+		c.grow(3)
 		b := c.nodes[0].Broker
 		create(t, b, "t", map[string]string{"key-index": "true"})
 		mixed := batch.NewBuilder(batch.Options{})
