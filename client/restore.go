@@ -30,8 +30,12 @@ func (a *Admin) CreateRestoredTopicWithLayout(ctx context.Context, name string, 
 }
 
 // RestoreBatch appends an encoded batch to one partition of a topic. The batch must have the sequence number of an idempotent
-// Kafka producer, because it is retried.
+// Kafka producer, or name its own offset, because it is retried. One that names or skips offsets needs feature level 10 and the
+// permission manage.
 func (a *Admin) RestoreBatch(ctx context.Context, topic string, partition int, batch []byte) error {
+	if batchformat.SkipsOffsets(batch) {
+		return a.restoreBatch(ctx, topic, partition, batch, feature.SkippedOffsets)
+	}
 	if !batchformat.InKafkaForm(batch) {
 		return a.restoreBatch(ctx, topic, partition, batch, feature.Partitions)
 	}

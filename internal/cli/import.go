@@ -42,8 +42,8 @@ func (a *app) importKafkaCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "kafka",
 		Short: "Copy topics and group positions from a Kafka cluster",
-		Long: "Copy the committed records of Kafka topics, partition by partition, with their keys, headers\n" +
-			"and times. Offsets change; the header " + kafkaimport.OriginHeader + " has the old ones. The same\n" +
+		Long: "Copy the committed records of Kafka topics, partition by partition, with their offsets, keys,\n" +
+			"headers and times. Each gains the header " + kafkaimport.OriginHeader + ". The same\n" +
 			"command resumes an interrupted import without duplicates. Its progress is in the cache\n" +
 			kafkaimport.StateTopic + ". The source is only read. A new copy has no retention, and\n" +
 			"the import fails if records are deleted from it.\n\n" +
@@ -65,6 +65,7 @@ func (a *app) importKafkaCommand() *cobra.Command {
 	flags.StringSliceVar(&f.topics, "topic", nil, "topics to copy")
 	flags.StringVar(&f.into, "into", "", "`NAME` of the copy, if there is one topic (default: its name at the source)")
 	flags.BoolVar(&f.options.Elastic, "elastic", false, "copy into topics without partitions, which only native clients can use")
+	flags.BoolVar(&f.options.Renumber, "renumber", false, "give a new copy offsets from 0 without gaps, as older brokers require")
 	flags.BoolVar(&f.follow, "follow", false, "keep copying new records until interrupted")
 	flags.StringSliceVar(&f.groups, "groups", nil, "consumer groups whose positions to copy; they must have no members")
 	flags.StringVar(&f.as, "as", "", "`KIND` of group to create: kafka or native (default: kafka, or native with --elastic)")
@@ -91,6 +92,8 @@ func (f *importFlags) check() error {
 		return usage("--as must be kafka or native, got %q; --into renames a topic", f.as)
 	case f.as == "kafka" && f.options.Elastic:
 		return usage("--as kafka cannot be used with --elastic: Kafka clients see only topics with partitions")
+	case f.options.Renumber && f.options.Elastic:
+		return usage("--renumber cannot be used with --elastic: a topic without partitions has no offsets")
 	case f.follow && len(f.groups) > 0:
 		return usage("--groups cannot be used with --follow: stop the consumers, and then run the import once more with --groups")
 	case f.as == "kafka" && len(f.groups) > 0 && f.to == "":

@@ -10,8 +10,12 @@ import (
 	"github.com/quirelog/quire/status"
 )
 
-// checkpointVersion is the version of the JSON form of a checkpoint.
-const checkpointVersion = 2
+// The versions of the JSON form of a checkpoint. A copy that keeps its source's offsets has the newer one, so that earlier releases
+// do not continue it with other offsets.
+const (
+	renumberedVersion  = 2
+	keptOffsetsVersion = 3
+)
 
 // checkpoint is the progress of one topic's import.
 type checkpoint struct {
@@ -52,6 +56,12 @@ type progress struct {
 	// Copied is the number of records stored, and therefore the sequence number of the next.
 	Copied uint64     `json:"copied"`
 	Last   lastRecord `json:"last"`
+	// The other fields are for a copy that keeps offsets. Filled is an offset that its partition is known to have reached.
+	Filled int64 `json:"filled,omitempty"`
+	// Exact is the offset that it had reached before the topic got its first foreign record.
+	Exact int64 `json:"exact,omitempty"`
+	// Shifted is set once another writer has taken an offset of the source. The later records are renumbered.
+	Shifted bool `json:"shifted,omitempty"`
 }
 
 // bounds are the offsets of a source partition. Between stable and end are records of open transactions, and those after them.
@@ -67,9 +77,39 @@ type offsetSpan struct {
 func (c *checkpoint) observe(r *record.Record) {
 	o, ok := originOf(r)
 	if !ok || int(o.partition) >= len(c.Partitions) || c.has(o) {
-		c.Foreign++ // a writer may have passed the header on
+		c.noteForeign(1) // a writer may have passed the header on
 		return
 	}
+	c.noteStored(o, r)
+}
+
+func (c *checkpoint) keepsOffsets() bool { return c.Version == keptOffsetsVersion }
+
+// reached returns an offset that the partition has reached in a copy that keeps offsets.
+func (p *progress) reached() int64 { return max(p.Top, p.Filled) }
+
+// noteForeign accounts for n records that may be another writer's.
+func (c *checkpoint) noteForeign(n uint64) {
+	if c.Foreign == 0 && c.keepsOffsets() {
+		for i := range c.Partitions {
+			c.Partitions[i].Exact = c.Partitions[i].reached()
+		}
+	}
+	c.Foreign += n
+}
+
+// noteCompacted accounts for the records that compaction removed before they were read back. A partition is written in order, so
+// those are the ones that precede a stored record.
+func (c *checkpoint) noteCompacted(records []incoming) {
+	for i := range records {
+		if r := &records[i]; r.offset < c.Partitions[r.partition].Top && !c.has(r.origin) {
+			c.noteStored(r.origin, &r.Record)
+		}
+	}
+}
+
+// noteStored accounts for a record of the source that was not known to be stored.
+func (c *checkpoint) noteStored(o origin, r *record.Record) {
 	p := &c.Partitions[o.partition]
 	if p.Ahead == nil {
 		p.Ahead = map[int64]bool{}
@@ -106,7 +146,7 @@ func (c *checkpoint) reconcile(source identity, partitions []bounds, elastic boo
 		return nil, conflict("it is a copy of topic %q of cluster %q, not of topic %q of cluster %q", was.Topic, was.Cluster, source.Topic, source.Cluster)
 	case was.TopicID != source.TopicID && was.TopicID != "" && source.TopicID != "":
 		return nil, conflict("the source topic has been deleted and created again")
-	case len(partitions) < len(c.Partitions), len(partitions) > len(c.Partitions) && !elastic:
+	case len(partitions) < len(c.Partitions), len(partitions) > len(c.Partitions) && !elastic && !c.keepsOffsets():
 		return nil, conflict("the source had %d partitions, and now has %d", len(c.Partitions), len(partitions))
 	}
 	c.Partitions = append(c.Partitions, make([]progress, len(partitions)-len(c.Partitions))...)
@@ -172,6 +212,18 @@ type commits map[int32]int64
 func (g commits) consumed(r *record.Record) bool {
 	o, ok := originOf(r)
 	return ok && o.offset < g[o.partition]
+}
+
+// inCopy returns the offsets at which the group continues in a copy that keeps offsets. They differ only if it would otherwise
+// miss the records of another writer.
+func (g commits) inCopy(c *checkpoint) commits {
+	offsets := maps.Clone(g)
+	for partition, offset := range g {
+		if c.Foreign > 0 {
+			offsets[partition] = min(offset, c.Partitions[partition].Exact)
+		}
+	}
+	return offsets
 }
 
 // passed reports whether the group has processed every record before the checkpoint's cursor.

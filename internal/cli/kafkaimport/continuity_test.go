@@ -84,7 +84,7 @@ func TestSourceThatLostRecordsIsRefusedByEveryRun(t *testing.T) {
 }
 
 func TestNewRunChecksPartitionsThatHaveNothingNew(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		replaced := w.twin()
 		w.write("orders", "abc")
 		w.write("twin", "abx")

@@ -41,6 +41,9 @@ func (im *Import) catchUp(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := im.fillEnds(ctx); err != nil {
+		return err
+	}
 	if behind {
 		im.checkTombstones()
 	}
@@ -136,8 +139,8 @@ func (im *Import) refresh(ctx context.Context) error {
 	if err := im.state.checkBounds(source.bounds); err != nil {
 		return im.saveRefusal(ctx, err)
 	}
-	if len(deleted) == 0 {
-		return nil
+	if err := im.addPartitions(ctx); err != nil || len(deleted) == 0 {
+		return err
 	}
 	for _, span := range deleted {
 		what := fmt.Sprintf("the source deleted offsets %d to %d of partition %d before they were copied", span.from, span.to-1, span.partition)
@@ -157,18 +160,18 @@ func (im *Import) copy(ctx context.Context, list []fetched) error {
 	if err != nil {
 		return err
 	}
+	if len(rejects) > 0 { // before later records make it impossible to store them at their offsets
+		if err := im.cfg.Rejects.add(im.cfg.Topic, rejects); err != nil {
+			return err
+		}
+		im.rejected += uint64(len(rejects))
+	}
 	for len(records) > 0 {
 		round := nextRound(records)
 		if err := im.storeRound(ctx, round); err != nil {
 			return err
 		}
 		records = records[len(round):]
-	}
-	if len(rejects) > 0 {
-		if err := im.cfg.Rejects.add(im.cfg.Topic, rejects); err != nil {
-			return err
-		}
-		im.rejected += uint64(len(rejects))
 	}
 	for _, r := range rejects {
 		in := convert(r.Record, im.cfg.Elastic)
@@ -190,7 +193,11 @@ func (im *Import) admit(list []fetched) (records []incoming, rejects []reject, e
 	for _, f := range list {
 		for _, r := range f.records {
 			in := convert(r, im.cfg.Elastic)
-			switch err := checkLimits(&in.Record, im.maxValueBytes, im.cfg.Elastic); {
+			err := checkLimits(&in.Record, im.maxValueBytes, im.cfg.Elastic)
+			if in.Key == nil && im.compacted() {
+				err = errNoKey
+			}
+			switch {
 			case im.state.has(in.origin):
 			case err == nil:
 				records = append(records, in)
@@ -204,15 +211,31 @@ func (im *Import) admit(list []fetched) (records []incoming, rejects []reject, e
 	return records, rejects, nil
 }
 
+var errNoKey = errors.New("it has no key, which a compacted topic requires")
+
+func (im *Import) compacted() bool { return im.topic.Settings["compact"] == "true" }
+
+// unstored returns the records of a round that still need writing.
+func (im *Import) unstored(round []incoming) []incoming {
+	if im.compacted() {
+		im.state.noteCompacted(round)
+	}
+	return im.state.missing(round)
+}
+
 func unstorable(topic string, r *kgo.Record, reason error) error {
-	return status.New(status.RecordTooLarge, "cannot store the record at offset %d of partition %d of %q: %w; "+
+	code := status.RecordTooLarge
+	if errors.Is(reason, errNoKey) {
+		code = status.InvalidArgument
+	}
+	return status.New(code, "cannot store the record at offset %d of partition %d of %q: %w; "+
 		"--rejects FILE saves such records and continues", r.Offset, r.Partition, topic, reason)
 }
 
 // storeRound writes records until it has read all of them back. A second write is needed only if a batch of an earlier run has
 // arrived in the meantime.
 func (im *Import) storeRound(ctx context.Context, round []incoming) error {
-	for len(round) > 0 {
+	for round = im.unstored(round); len(round) > 0; round = im.unstored(round) {
 		before := im.state.copied()
 		if err := im.store.confirm(ctx); err != nil {
 			return err
@@ -232,8 +255,10 @@ func (im *Import) storeRound(ctx context.Context, round []incoming) error {
 		if err := im.checkLoss(ctx); err != nil {
 			return err
 		}
-		if round = im.state.missing(round); len(round) > 0 && im.state.copied() == before {
-			return conflict("the record at offset %d of partition %d was written, but cannot be read back", round[0].offset, round[0].partition)
+		if im.state.copied() == before {
+			if err := im.resolveTaken(ctx, round); err != nil {
+				return err
+			}
 		}
 	}
 	return im.checkSoleWriter()

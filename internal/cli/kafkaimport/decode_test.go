@@ -58,7 +58,7 @@ func messagesAt(times ...int64) (set []byte) {
 func TestTimestampsAreKeptUpToTheYear9999(t *testing.T) {
 	times := []int64{-1, time.Time{}.UnixMilli(), 9_223_372_036_855, 253_402_300_799_999}
 	for _, encode := range []func(...int64) []byte{batchAt, messagesAt} {
-		inBothModes(t, func(w *world) {
+		inAllModes(t, func(w *world) {
 			w.serve(len(times), encode(times...))
 			w.run(config{})
 			w.run(config{})

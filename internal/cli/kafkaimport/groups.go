@@ -37,12 +37,23 @@ type Groups interface {
 	kind() string
 	// has reports whether a group has a position in a topic.
 	has(ctx context.Context, im *Import, group string) (bool, error)
-	// move sets a group's position in a topic. committed has the partitions in which the source has an offset.
-	move(ctx context.Context, im *Import, group string, to cursors.Cursor, committed commits) error
+	// locate returns the position for a group that has the given offsets at the source.
+	locate(ctx context.Context, im *Import, group string, committed commits) (position, error)
+	// move sets a group's position in a topic.
+	move(ctx context.Context, im *Import, group string, to position) error
+}
+
+// position is where a group continues in the destination.
+type position struct {
+	// The group receives the records after cursor, except for those that skipped has consumed.
+	cursor  cursors.Cursor
+	skipped commits
+	// offsets holds the Kafka offsets in the destination, for a Kafka group.
+	offsets commits
 }
 
 // ImportGroup moves the group of the same name to just before the first record of each range that g has not processed. It
-// therefore misses nothing. In a partitioned topic it also repeats nothing. found is false if g has no offsets in the topic.
+// therefore misses nothing. found is false if g has no offsets in the topic.
 func (im *Import) ImportGroup(ctx context.Context, g Group, into Groups) (s GroupStatus, found bool, err error) {
 	committed := g.byTopic[im.cfg.Topic]
 	if committed == nil {
@@ -67,15 +78,15 @@ func (im *Import) importGroup(ctx context.Context, s *GroupStatus, committed com
 	if err := committed.checkCopied(im.state, im.source.bounds); err != nil {
 		return err
 	}
-	position, err := im.translate(ctx, s.Group, committed)
+	to, err := into.locate(ctx, im, s.Group, committed)
 	if err == nil {
-		err = im.countAfter(ctx, position, committed, s)
+		err = im.countAfter(ctx, to, committed, s)
 	}
 	if err == nil {
 		err = im.verify(ctx, 0) // the search and the count pass over gaps
 	}
 	if err == nil {
-		err = into.move(ctx, im, s.Group, position, committed)
+		err = into.move(ctx, im, s.Group, to)
 	}
 	if err != nil {
 		return err
@@ -94,7 +105,11 @@ func (im *Import) causeOfRepeats() string {
 	if im.state.Foreign > 0 {
 		return "they follow a record of another writer"
 	}
-	return "an elastic topic has no exact position for a group that lags; to avoid that, let it catch up at the source and import it again"
+	const remedy = "; to avoid that, let it catch up at the source and import it again"
+	if !im.cfg.Elastic {
+		return "a native group reads an added partition only after the earlier records of the one that was split for it" + remedy
+	}
+	return "an elastic topic has no exact position for a group that lags" + remedy
 }
 
 // translate returns the cursor for a group's commits.
@@ -108,15 +123,15 @@ func (im *Import) translate(ctx context.Context, group string, committed commits
 		return start, err
 	}
 	latest, err := cursors.Decode(im.state.Cursor) // it has the ranges of any splits since the mark
-	position := start
+	at := start
 	for i := 0; err == nil && i < len(latest.Entries); i++ {
 		im.cfg.GroupProgress(fmt.Sprintf("group %s of %s: searching range %d of %d", group, im.cfg.Into, i+1, len(latest.Entries)))
 		var share cursors.Cursor
 		if share, err = im.skipConsumed(ctx, start.Share([]keyspace.KeyRange{latest.Entries[i].KeyRange}), committed); err == nil {
-			position = position.With(share)
+			at = at.With(share)
 		}
 	}
-	return position, err
+	return at, err
 }
 
 // skipConsumed advances a cursor up to the first record that the group has not processed.
@@ -161,9 +176,12 @@ func (im *Import) skipGap(ctx context.Context, at string) (cursors.Cursor, error
 }
 
 // countAfter counts the imported records after a position.
-func (im *Import) countAfter(ctx context.Context, position cursors.Cursor, committed commits, s *GroupStatus) error {
+func (im *Import) countAfter(ctx context.Context, from position, committed commits, s *GroupStatus) error {
 	activity := fmt.Sprintf("group %s of %s: counting its lag", s.Group, s.Into)
-	return im.scan(ctx, client.FromCursor(position.Encode()), activity, func(r *record.Record) {
+	return im.scan(ctx, client.FromCursor(from.cursor.Encode()), activity, func(r *record.Record) {
+		if from.skipped.consumed(r) {
+			return
+		}
 		if _, imported := originOf(r); imported {
 			s.Lag++
 		}
@@ -186,7 +204,12 @@ func (NativeGroups) has(ctx context.Context, im *Import, name string) (bool, err
 	return err == nil, err
 }
 
-func (NativeGroups) move(ctx context.Context, im *Import, name string, to cursors.Cursor, _ commits) error {
+func (NativeGroups) locate(ctx context.Context, im *Import, name string, committed commits) (to position, err error) {
+	to.cursor, err = im.translate(ctx, name, committed)
+	return to, err
+}
+
+func (NativeGroups) move(ctx context.Context, im *Import, name string, to position) error {
 	group := im.cfg.Client.Group(im.cfg.Into, name)
 	described, err := group.Describe(ctx)
 	if err != nil && status.CodeOf(err) != status.ReaderNotFound {
@@ -195,7 +218,7 @@ func (NativeGroups) move(ctx context.Context, im *Import, name string, to cursor
 	if len(described.Members) > 0 {
 		return fmt.Errorf("in Quire, %w", errActive(len(described.Members)))
 	}
-	_, err = group.Reset(ctx, client.FromCursor(to.Encode()))
+	_, err = group.Reset(ctx, client.FromCursor(to.cursor.Encode()))
 	return err
 }
 
@@ -227,15 +250,52 @@ func (k KafkaGroups) has(ctx context.Context, im *Import, name string) (bool, er
 	return g.byTopic[im.cfg.Into] != nil, err
 }
 
-func (k KafkaGroups) move(ctx context.Context, im *Import, group string, to cursors.Cursor, committed commits) error {
-	if len(to.Entries) != len(im.state.Partitions) {
-		return status.New(status.Internal, "the cursor has %d ranges for %d partitions", len(to.Entries), len(im.state.Partitions))
+func (k KafkaGroups) locate(ctx context.Context, im *Import, group string, committed commits) (to position, err error) {
+	if im.state.keepsOffsets() {
+		return k.locateKept(ctx, im, committed.inCopy(im.state))
 	}
+	if to.cursor, err = im.translate(ctx, group, committed); err != nil {
+		return to, err
+	}
+	if ranges := len(to.cursor.Entries); ranges != len(im.state.Partitions) {
+		return to, status.New(status.Internal, "the cursor has %d ranges for %d partitions", ranges, len(im.state.Partitions))
+	}
+	to.offsets = commits{}
+	for partition := range committed {
+		to.offsets[partition] = int64(to.cursor.Entries[partition].Place.Users())
+	}
+	return to, nil
+}
+
+// locateKept is locate for a copy that keeps offsets. It raises those before the start of their partition, at which a consumer would be
+// reset, by default to the end.
+func (k KafkaGroups) locateKept(ctx context.Context, im *Import, offsets commits) (position, error) {
+	to := position{skipped: offsets, offsets: commits{}}
+	mark, err := im.store.lastPassed(ctx, im.state, offsets)
+	if err == nil {
+		to.cursor, err = cursors.Decode(mark.Cursor)
+	}
+	if err != nil {
+		return to, err
+	}
+	return to, k.retry(ctx, "read the first offsets", func(ctx context.Context) error {
+		if err := k.checkServes(ctx, im.topic); err != nil {
+			return err
+		}
+		starts, err := k.listOffsets(ctx, im.cfg.Into, len(im.state.Partitions), earliest, readUncommitted)
+		for partition, offset := range offsets {
+			to.offsets[partition] = max(offset, starts[partition])
+		}
+		return err
+	})
+}
+
+func (k KafkaGroups) move(ctx context.Context, im *Import, group string, to position) error {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Topics = group, []kmsg.OffsetCommitRequestTopic{{Topic: im.cfg.Into}}
-	for _, partition := range slices.Sorted(maps.Keys(committed)) {
+	for _, partition := range slices.Sorted(maps.Keys(to.offsets)) {
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
-		p.Partition, p.Offset = partition, int64(to.Entries[partition].Place.Users())
+		p.Partition, p.Offset = partition, to.offsets[partition]
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}
 	return k.retry(ctx, "commit its offsets", func(ctx context.Context) error {

@@ -68,7 +68,7 @@ func TestKafkaGroupContinuesWhereItStopped(t *testing.T) {
 }
 
 func TestNativeGroupMissesNoRecord(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		im := w.run(config{MarkBytes: 1000})
 		for i := range 6 {
 			if w.elastic && i%2 == 1 {

@@ -27,7 +27,7 @@ func (im *Import) RetentionAdvice() string {
 	if im.sourceRetention == nil {
 		return ""
 	}
-	return im.sourceRetention.advice(im.cfg.Into, &im.described)
+	return im.sourceRetention.advice(im.cfg.Into, &im.described, im.state.copied())
 }
 
 // verify is Verify for a destination that is about to grow by the given bytes.
@@ -43,7 +43,7 @@ func (im *Import) verify(ctx context.Context, growth uint64) error {
 			return err
 		}
 	}
-	im.described = described
+	im.described, im.topic.Settings = described, described.Settings
 	if err := im.checkLoss(ctx); err != nil || im.cfg.AcceptLoss {
 		return err
 	}
@@ -59,7 +59,8 @@ func (im *Import) countRemoved(ctx context.Context) error {
 	}
 	page, err := im.cfg.Client.Fetch(ctx, im.cfg.Into, client.FromCursor(first.Cursor), client.FetchMaxRecords(1))
 	if err == nil && page.Gap != nil {
-		im.state.Lost = max(im.state.Lost, page.Gap.Records, 1)
+		// The gap also counts the offsets that never had a record.
+		im.state.Lost = max(im.state.Lost, min(max(page.Gap.Records, 1), im.state.copied()+im.state.Foreign))
 	}
 	return err
 }
@@ -72,6 +73,8 @@ func (im *Import) checkLoss(ctx context.Context) error {
 	effect, err := im.describeAffectedGroups(ctx)
 	if err != nil {
 		effect = "any group may miss them (" + err.Error() + ")"
+	} else if im.state.Lost == 0 {
+		return nil // only offsets without records were removed
 	}
 	report := fmt.Sprintf("retention, a trim or a crash has removed %d records from the copy; %s", im.state.Lost, effect)
 	saved := im.store.save(ctx, im.state)
@@ -101,7 +104,11 @@ func (im *Import) describeAffectedGroups(ctx context.Context) (string, error) {
 	if err := im.scan(ctx, client.FromStart(), "checking which groups miss records of "+im.cfg.Into, survey.observe); err != nil {
 		return "", err
 	}
-	im.state.Lost = max(im.state.Lost, survey.lost(im.state))
+	if lost := survey.lost(im.state); im.state.keepsOffsets() && im.state.Foreign == 0 {
+		im.state.Lost = min(im.state.Lost, lost) // one includes skipped offsets, and the other compacted records
+	} else {
+		im.state.Lost = max(im.state.Lost, lost)
+	}
 	var affected []string
 	for _, name := range slices.Sorted(maps.Keys(groups)) {
 		if n := survey.missed(name, first, im.state, !im.cfg.Elastic); n > 0 {

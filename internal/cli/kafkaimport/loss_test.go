@@ -65,7 +65,7 @@ func (w *world) wantLoss(err error, text string) {
 }
 
 func TestCopyOutlivesSourceRetention(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		w.setSourceConfig("retention.ms", "86400000")
 		w.setSourceConfig("retention.bytes", "102400")
 		for i := range 60 {
@@ -86,7 +86,7 @@ func TestCopyOutlivesSourceRetention(t *testing.T) {
 }
 
 func TestLimitThatWouldDeleteRecordsStopsImport(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		w.setSourceConfig("retention.ms", "86400000")
 		w.produce(30)
 		for name, tt := range map[string]struct {
@@ -116,7 +116,7 @@ func TestLimitThatWouldDeleteRecordsStopsImport(t *testing.T) {
 }
 
 func TestTrimmedCopyFailsAndNamesGroups(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		w.produce(30)
 		im := w.run(config{})
 		middle := w.endOfCopy()
@@ -149,7 +149,7 @@ func TestTrimmedCopyFailsAndNamesGroups(t *testing.T) {
 }
 
 func TestRetentionStopsFollowingImport(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		w.setSourceConfig("retention.ms", "600000")
 		w.createCopy("orders", client.TopicSettings{}.RetentionAge(10*time.Minute).SegmentAge(time.Minute))
 		w.produce(6)

@@ -68,7 +68,7 @@ func (o *outage) client(w *world) *client.Client {
 }
 
 func TestImportResumesAfterOutageAtEachWrite(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		for write := 1; write <= 12; write++ {
 			down := &outage{}
 			cfg := config{Into: fmt.Sprint("copy-", write), Client: down.client(w)}

@@ -125,10 +125,15 @@ func sizeOfAll(records []incoming) (n uint64) {
 const roundBytes = 4 << 20
 
 // nextRound returns the longest prefix of records that fits in one batch, which has at least one record. No key is therefore
-// in two batches of a round, and a failed batch cannot be overtaken.
+// in two batches of a round, and a failed batch cannot be overtaken. A partition's records span no more offsets than a batch can cover.
 func nextRound(records []incoming) []incoming {
-	size := 0
+	size, first := 0, records[0].origin
 	for i := range records {
+		if records[i].partition != first.partition {
+			first = records[i].origin
+		} else if records[i].offset-first.offset >= batch.MaxHole {
+			return records[:i]
+		}
 		if size += sizeOf(&records[i].Record); i > 0 && size > roundBytes || i == batch.MaxRecords {
 			return records[:i]
 		}

@@ -16,14 +16,11 @@ type retention struct {
 	bytes uint64
 }
 
-// keepAllAge is the longest retention-age, which marks a compacted topic and deletes nothing.
-const keepAllAge = 36_500 * 24 * time.Hour
-
 // retentionOf returns the limits in a topic's settings.
 func retentionOf(settings map[string]string) (r retention) {
 	// The broker has validated both settings, and a missing one is no limit.
 	r.bytes, _ = catalog.ParseSize(settings["retention-bytes"])
-	if r.age, _ = catalog.ParseDuration(settings["retention-age"]); r.age == keepAllAge {
+	if r.age, _ = catalog.ParseDuration(settings["retention-age"]); r.age == catalog.KeepAllAge {
 		r.age = 0
 	}
 	return r
@@ -63,13 +60,13 @@ func (r retention) checkKeeps(topic string, size uint64, source *retention) erro
 }
 
 // advice describes how to give a copy without limits the source's limits r, and what they would delete. It is empty if there
-// is nothing to apply.
-func (r retention) advice(topic string, described *client.TopicDescription) string {
+// is nothing to apply. copied limits the number of records, because the description also counts skipped offsets.
+func (r retention) advice(topic string, described *client.TopicDescription, copied uint64) string {
 	if r == (retention{}) || retentionOf(described.Settings) != (retention{}) {
 		return ""
 	}
 	var effects []string
-	if size, records := described.Bytes(), described.Records(); r.bytes > 0 && size > r.bytes {
+	if size, records := described.Bytes(), min(described.Records(), copied); r.bytes > 0 && size > r.bytes {
 		excess := float64(size-r.bytes) / float64(size) * float64(records)
 		effects = append(effects, fmt.Sprintf("deletes up to about %.0f of its %d records, read or not", excess, records))
 	} else if r.bytes > 0 {

@@ -103,15 +103,15 @@ const (
 
 // listBounds asks for the bounds in ascending order, so that they are consistent while the partitions grow.
 func (s *Source) listBounds(ctx context.Context, t *sourceTopic) error {
-	starts, err := s.listOffsets(ctx, t, earliest, readUncommitted)
+	starts, err := s.listOffsets(ctx, t.Topic, len(t.leaders), earliest, readUncommitted)
 	if err != nil {
 		return err
 	}
-	stables, err := s.listOffsets(ctx, t, latest, readCommitted)
+	stables, err := s.listOffsets(ctx, t.Topic, len(t.leaders), latest, readCommitted)
 	if err != nil {
 		return err
 	}
-	ends, err := s.listOffsets(ctx, t, latest, readUncommitted)
+	ends, err := s.listOffsets(ctx, t.Topic, len(t.leaders), latest, readUncommitted)
 	if err != nil {
 		return err
 	}
@@ -121,15 +121,15 @@ func (s *Source) listBounds(ctx context.Context, t *sourceTopic) error {
 	return nil
 }
 
-func (s *Source) listOffsets(ctx context.Context, t *sourceTopic, at int64, isolation int8) (map[int32]int64, error) {
+func (c *cluster) listOffsets(ctx context.Context, topic string, partitions int, at int64, isolation int8) (map[int32]int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.IsolationLevel, req.Topics = isolation, []kmsg.ListOffsetsRequestTopic{{Topic: t.Topic}}
-	for i := range t.leaders {
+	req.IsolationLevel, req.Topics = isolation, []kmsg.ListOffsetsRequestTopic{{Topic: topic}}
+	for i := range partitions {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
 		p.Partition, p.Timestamp = int32(i), at
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}
-	resp, err := req.RequestWith(ctx, s.client)
+	resp, err := req.RequestWith(ctx, c.client)
 	if err != nil {
 		return nil, err
 	}
@@ -142,8 +142,8 @@ func (s *Source) listOffsets(ctx context.Context, t *sourceTopic, at int64, isol
 			offsets[p.Partition] = p.Offset
 		}
 	}
-	if len(offsets) != len(t.leaders) {
-		return nil, fmt.Errorf("it returned the offsets of %d of %d partitions", len(offsets), len(t.leaders))
+	if len(offsets) != partitions {
+		return nil, fmt.Errorf("it returned the offsets of %d of %d partitions", len(offsets), partitions)
 	}
 	return offsets, nil
 }

@@ -47,7 +47,7 @@ func (s *store) get(ctx context.Context, key string) (*checkpoint, string, error
 		return nil, "", err
 	}
 	c := new(checkpoint)
-	if err := json.Unmarshal(item.Value, c); err != nil || c.Version != checkpointVersion {
+	if err := json.Unmarshal(item.Value, c); err != nil || c.Version != renumberedVersion && !c.keepsOffsets() {
 		return nil, "", status.New(status.NotSupported, "key %s of %s is not a checkpoint that this version of quire can read", key, StateTopic)
 	}
 	return c, item.Version, nil

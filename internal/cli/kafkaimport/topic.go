@@ -23,6 +23,8 @@ type Config struct {
 	Topic, Into string
 	// Elastic makes the destination a topic without partitions.
 	Elastic bool
+	// Renumber gives the records of a new copy offsets from 0 without gaps, instead of the source's.
+	Renumber bool
 	// SkipDeleted continues after offsets that the source deleted before they were copied.
 	SkipDeleted bool
 	// AllowOtherWriters continues although the destination has records from elsewhere.
@@ -142,6 +144,9 @@ func (im *Import) takeOver(ctx context.Context) (err error) {
 		if im.state, err = im.store.load(ctx); err != nil {
 			return err
 		}
+		if err := im.checkPartitions(); err != nil {
+			return err
+		}
 		if im.state == nil {
 			err = im.begin(ctx)
 		} else {
@@ -156,6 +161,24 @@ func (im *Import) takeOver(ctx context.Context) (err error) {
 		}
 	}
 	return err
+}
+
+// partitionsOf returns the number of a topic's partitions, which is 0 if it is elastic.
+func partitionsOf(t client.Topic) int {
+	n, _ := strconv.Atoi(t.Settings["partitions"])
+	return n
+}
+
+// checkPartitions returns an error if the destination's partitions do not suit the source or the options.
+func (im *Import) checkPartitions() error {
+	kept := im.state != nil && im.state.keepsOffsets()
+	switch have, want := partitionsOf(im.topic), len(im.source.bounds); {
+	case kept && im.cfg.Renumber:
+		return conflict("it has the source's offsets, which --renumber excludes")
+	case !kept && !im.cfg.Elastic && have != want:
+		return conflict("it has %d partitions, and the source has %d", have, want)
+	}
+	return nil
 }
 
 func (im *Import) openWriter(ctx context.Context) error {
@@ -178,7 +201,7 @@ func (im *Import) openTopic(ctx context.Context) (client.Topic, error) {
 		return client.Topic{}, unknown
 	}
 	im.tombstones = tombstoneRetentionOf(configs)
-	settings, limits, err := kafka.ImportedSettings(configs, len(im.source.bounds))
+	settings, limits, err := kafka.ImportedSettings(configs, len(im.source.bounds), im.cfg.keepsOffsets())
 	if err != nil {
 		unknown = status.New(status.NotSupported, "create the topic yourself, because its configs cannot be translated: %w", err)
 	} else if unknown == nil {
@@ -198,16 +221,13 @@ func (im *Import) openTopic(ctx context.Context) (client.Topic, error) {
 		return topic, err
 	}
 	topic.Name = im.cfg.Into
-	partitions, _ := strconv.Atoi(topic.Settings["partitions"]) // 0 for an elastic topic
-	switch want := len(im.source.bounds); {
+	switch partitions := partitionsOf(topic); {
 	case topic.Type != client.TopicLog:
 		return topic, conflict("it is a %s, not a log", topic.Type)
 	case im.cfg.Elastic && partitions > 0:
 		return topic, conflict("it has partitions, which --elastic excludes")
 	case !im.cfg.Elastic && partitions == 0:
 		return topic, conflict("it has no partitions, which needs --elastic")
-	case !im.cfg.Elastic && partitions != want:
-		return topic, conflict("it has %d partitions, and the source has %d", partitions, want)
 	}
 	limit, err := catalog.ParseSize(topic.Settings["max-value-bytes"])
 	im.maxValueBytes = int(limit)
@@ -215,18 +235,29 @@ func (im *Import) openTopic(ctx context.Context) (client.Topic, error) {
 }
 
 func (im *Import) createTopic(ctx context.Context, configs map[string]*string, settings map[string]string) (client.Topic, error) {
-	if policy := configs["cleanup.policy"]; policy != nil && *policy == "compact" {
-		im.cfg.Warn("topic %s is compacted at the source, but Quire keeps every record: it grows, and tombstones erase nothing", im.cfg.Into)
+	if policy := configs["cleanup.policy"]; policy != nil && *policy == "compact" && !im.cfg.keepsOffsets() {
+		im.cfg.Warn("topic %s is compacted at the source, but this copy keeps every record: it grows, and tombstones erase nothing", im.cfg.Into)
 	}
 	if !im.cfg.Elastic {
 		settings["partitions"] = strconv.Itoa(len(im.source.bounds))
 	}
-	return im.cfg.Client.Admin().CreateTopic(ctx, im.cfg.Into, client.TopicConfig{Settings: settings})
+	admin, cfg := im.cfg.Client.Admin(), client.TopicConfig{Settings: settings}
+	if !im.cfg.keepsOffsets() {
+		return admin.CreateTopic(ctx, im.cfg.Into, cfg)
+	}
+	if err := im.checkCanKeepOffsets(ctx); err != nil {
+		return client.Topic{}, err
+	}
+	var layout client.RestoreLayout
+	for _, b := range im.source.bounds {
+		layout.Offsets = append(layout.Offsets, uint64(b.start))
+	}
+	return admin.CreateRestoredTopicWithLayout(ctx, im.cfg.Into, cfg, layout)
 }
 
 // begin makes the first checkpoint, which starts at the oldest records of the source.
 func (im *Import) begin(ctx context.Context) error {
-	im.state = &checkpoint{Version: checkpointVersion, Source: im.source.identity, CaughtUp: time.Now()}
+	im.state = &checkpoint{Version: renumberedVersion, Source: im.source.identity, CaughtUp: time.Now()}
 	for _, b := range im.source.bounds {
 		im.state.Partitions = append(im.state.Partitions, progress{Next: b.start, Last: lastRecord{End: b.start}})
 	}
@@ -239,9 +270,15 @@ func (im *Import) begin(ctx context.Context) error {
 			return conflict("it has records, and %s has no import to continue", StateTopic)
 		}
 		if im.state.Cursor = page.Cursor; page.AtEnd {
-			return im.store.addMark(ctx, im.state)
+			break
 		}
 	}
+	if im.cfg.keepsOffsets() {
+		if err := im.beginAtSourceOffsets(ctx); err != nil {
+			return err
+		}
+	}
+	return im.store.addMark(ctx, im.state)
 }
 
 // readBack reads the destination to its end.
@@ -252,7 +289,7 @@ func (im *Import) readBack(ctx context.Context) error {
 			return fmt.Errorf("read the records back: %w", err)
 		}
 		if page.Gap != nil {
-			im.state.Foreign += max(page.Gap.Records, 1)
+			im.state.noteForeign(max(page.Gap.Records, 1))
 			im.state.Lost += max(page.Gap.Records, 1)
 		}
 		for i := range page.Records {

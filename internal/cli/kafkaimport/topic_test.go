@@ -66,7 +66,7 @@ func TestCopyKeepsCodecAndLargeHeaders(t *testing.T) {
 }
 
 func TestImportContinuesThroughLeaderMovesAndRestarts(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		w.produce(40)
 		im := w.run(config{})
 		w.produce(20)
@@ -126,8 +126,11 @@ func (c *tappedConn) Write(b []byte) (int, error) {
 
 // A run is killed at each of its writes in turn. That write arrives at once, or just before the next run's first round.
 func TestKilledImportResumesWithoutDuplicateOrGap(t *testing.T) {
-	inBothModes(t, func(w *world) {
-		w.produce(24)
+	inAllModes(t, func(w *world) {
+		w.produce(12)
+		w.write("orders", "-")
+		w.produce(12)
+		w.write("orders", "-")
 		for kill, finished := 2, false; !finished; kill++ {
 			for _, late := range []bool{false, true} {
 				cfg := config{Into: fmt.Sprint("copy-", kill, "-", late)}
@@ -164,14 +167,16 @@ func TestKilledImportResumesWithoutDuplicateOrGap(t *testing.T) {
 					_, err = w.try(cfg) // the late write was the one that opens the producer
 				}
 				w.check(err)
-				w.wantCopy(cfg.Into)
+				if w.wantCopy(cfg.Into); !w.elastic && !w.renumber {
+					w.wantSourceOffsets("orders", cfg.Into, w.produced)
+				}
 			}
 		}
 	})
 }
 
 func TestOnlyCommittedRecordsAreCopied(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		begin := func(id, value string) *kgo.Client {
 			c := w.kafka(sourceAddress, kgo.TransactionalID(id))
 			w.check(c.BeginTransaction())
@@ -194,7 +199,7 @@ func TestOnlyCommittedRecordsAreCopied(t *testing.T) {
 	})
 }
 
-func TestCompactedSourceIsCopiedAndKeepsEverything(t *testing.T) {
+func TestRenumberedCopyOfCompactedSourceKeepsEverything(t *testing.T) {
 	inWorld(t, func(w *world) {
 		create := kmsg.NewPtrCreateTopicsRequest()
 		create.Topics = []kmsg.CreateTopicsRequestTopic{{
@@ -207,7 +212,7 @@ func TestCompactedSourceIsCopiedAndKeepsEverything(t *testing.T) {
 			w.send(&kgo.Record{Topic: "users", Key: []byte{byte(key)}, Value: fmt.Append(nil, i)})
 		}
 		w.fake.Compact()
-		w.run(config{Topic: "users", Into: "users"})
+		w.run(config{Topic: "users", Into: "users", Renumber: true})
 		w.wantValues("users", "map[a:[2] b:[3] c:[4]]")
 		described, err := w.quire.Admin().DescribeTopic(w.Context(), "users")
 		if err != nil || described.Settings["retention-age"] != "36500d" || len(w.warnings) != 1 {
@@ -217,7 +222,7 @@ func TestCompactedSourceIsCopiedAndKeepsEverything(t *testing.T) {
 }
 
 func TestRecordBeyondLimitsIsNamedOrSaved(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		key := bytes.Repeat([]byte("k"), record.MaxKey+1)
 		w.send(&kgo.Record{Partition: 1, Key: key, Value: []byte("v")})
 		w.produce(6)
@@ -241,7 +246,7 @@ func TestRecordBeyondLimitsIsNamedOrSaved(t *testing.T) {
 }
 
 func TestLargeValueIsCopiedOnceTheLimitIsRaised(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		w.send(&kgo.Record{Value: make([]byte, 2000)})
 		settings := client.TopicSettings{}.MaxValueBytes(1024)
 		if !w.elastic {
@@ -259,7 +264,7 @@ func TestLargeValueIsCopiedOnceTheLimitIsRaised(t *testing.T) {
 }
 
 func TestRepeatedMessageIDsAreAllCopied(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		for _, value := range []string{"1", "2"} {
 			w.send(&kgo.Record{Key: []byte("k"), Value: []byte(value), Headers: []kgo.RecordHeader{{Key: record.MessageIDHeader, Value: []byte("id")}}})
 			w.run(config{})
@@ -296,7 +301,7 @@ func TestRecordsDeletedAtTheSourceStopTheImport(t *testing.T) {
 }
 
 func TestOtherWriterStopsTheImportOnlyIfMoreRemains(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		w.send(kgo.KeyStringRecord("k", "old"))
 		w.run(config{})
 		_, err := w.quire.Produce(w.Context(), "orders", record.Record{Key: []byte("other"), Value: []byte("new")})
@@ -311,7 +316,7 @@ func TestOtherWriterStopsTheImportOnlyIfMoreRemains(t *testing.T) {
 }
 
 func TestOtherWriterStopsARunningImport(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		intrude := func(topic string) {
 			_, err := w.quire.Produce(w.Context(), topic, record.Record{Key: []byte("other"), Value: []byte("new")})
 			w.check(err)
@@ -368,7 +373,7 @@ func TestUnsuitableDestinationIsRejected(t *testing.T) {
 }
 
 func TestChangedSourceIsDetected(t *testing.T) {
-	inBothModes(t, func(w *world) {
+	inAllModes(t, func(w *world) {
 		w.produce(3)
 		im := w.run(config{})
 		grow := kmsg.NewPtrCreatePartitionsRequest()
@@ -376,7 +381,7 @@ func TestChangedSourceIsDetected(t *testing.T) {
 		_, err := grow.RequestWith(w.Context(), w.producer)
 		w.check(err)
 		w.check(w.kafka(sourceAddress).ProduceSync(w.Context(), &kgo.Record{Partition: 3}).FirstErr())
-		if err = im.CatchUp(w.Context()); !w.elastic {
+		if err = im.CatchUp(w.Context()); w.renumber {
 			w.wantError(err, status.ConditionFailed, "had 3 partitions, and now has 4")
 			return
 		}

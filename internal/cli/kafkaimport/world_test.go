@@ -43,6 +43,7 @@ type world struct {
 	source   *kafkaimport.Source
 	quire    *client.Client
 	elastic  bool
+	renumber bool
 	produced int
 	warnings []string
 }
@@ -68,9 +69,15 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// inBothModes runs a test with a partitioned and with an elastic destination.
-func inBothModes(t *testing.T, test func(*world)) {
+// inAllModes runs a test with a destination that keeps offsets, a renumbered one and an elastic one.
+func inAllModes(t *testing.T, test func(*world)) {
 	t.Run("partitioned", func(t *testing.T) { inWorld(t, test) })
+	t.Run("renumbered", func(t *testing.T) {
+		inWorld(t, func(w *world) {
+			w.renumber = true
+			test(w)
+		})
+	})
 	t.Run("elastic", func(t *testing.T) {
 		inWorld(t, func(w *world) {
 			w.elastic = true
@@ -172,6 +179,7 @@ func (w *world) commit(group string, offsets ...int64) {
 func (w *world) open(ctx context.Context, cfg kafkaimport.Config) (*kafkaimport.Import, error) {
 	cfg.Source, cfg.Client, cfg.Elastic = w.source, cmp.Or(cfg.Client, w.quire), w.elastic
 	cfg.Topic, cfg.Into = cmp.Or(cfg.Topic, "orders"), cmp.Or(cfg.Into, "orders")
+	cfg.Renumber = cfg.Renumber || w.renumber
 	if cfg.Progress == nil {
 		cfg.Progress = func(kafkaimport.Status) {}
 	}

@@ -246,6 +246,10 @@ func (b *Budget) add(n int64) { b.used.Add(n) }
 
 // Appended returns the number of records that the append has added to the log, given its result.
 func (a *Append) Appended(res *Result) (records int) {
+	if batch.IsThinned(a.Batch) { // a.Records counts its offsets
+		h, _ := batch.ParseHeader(a.Batch)
+		return h.Records()
+	}
 	if a.Kind != AppendKeyOps {
 		return a.Records + a.kafka.laterRecords()
 	}

@@ -75,7 +75,7 @@ func checkKafkaPiece(t *catalog.Topic, b []byte) (batch.Header, error) {
 	if batch.InKafkaForm(b) {
 		return batch.Check(b) // decompressing it again would cost as much as the rest of the append
 	}
-	return batch.Validate(b, batch.Limits{MaxValue: int(t.Settings.MaxValueBytes), LargeHeaders: true})
+	return batch.Validate(b, batch.Limits{MaxValue: int(t.Settings.MaxValueBytes), LargeHeaders: true, Thinned: true})
 }
 
 func kafkaMarkOf(h *batch.Header, b []byte) (batch.KafkaMark, bool) {
@@ -157,6 +157,11 @@ func tryKafkaPiece(r *Leader, a *Append, at ident.Timestamp) bool {
 	open, _, _ := r.log.Committed()
 	users := int64(open.UserBefore + r.log.Tail().Users)
 	p.at, p.res.KafkaOffset = at, kafkaOffset(r.cfg.Env.Topic(), r.cfg.Range, users)
+	if offset, placed := batch.PlacedAt(a.Batch); placed {
+		if ready, err := r.skipTo(offset, &p); !ready {
+			return err == nil || r.handleAppendError(a, err)
+		}
+	}
 	base, err := r.appendToLog(a.Batch, a.Records, at, p)
 	if err != nil {
 		return r.handleAppendError(a, err)

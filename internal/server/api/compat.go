@@ -19,3 +19,8 @@ func (q Queues) nameDelayForOlderNodes(req *quirev1.SettleRequest) {
 
 // reportsDuplicates reports whether the leader of every range says which records of a batch were duplicates.
 func (l Log) reportsDuplicates() bool { return l.s.backend.State.Level().Has(feature.DuplicateFlags) }
+
+// requireSkippedOffsets returns not_supported unless all nodes can append a batch that leaves offsets without a record.
+func (s *Session) requireSkippedOffsets() error {
+	return s.backend.State.Level().Require(feature.SkippedOffsets, "keeping the offsets of copied records")
+}

@@ -46,7 +46,12 @@ type ProduceRequest struct {
 // Produce submits a batch. It blocks only for the client's quota, which is the only use of ctx, so consecutive calls
 // keep their order. done is called exactly once, from any goroutine, and must return quickly.
 func (l Log) Produce(ctx context.Context, req ProduceRequest, done func(AppendResult, error)) {
-	if err := l.s.begin(ctx, MayWrite, Write, &req.Topic); err != nil {
+	name := req.Topic
+	err := l.s.begin(ctx, MayWrite, Write, &req.Topic)
+	if err == nil && req.ToPartition && batch.SkipsOffsets(req.Batch) {
+		err = cmp.Or(l.s.Authorize(MayManage, name), l.s.requireSkippedOffsets()) // a few bytes can use up a billion offsets
+	}
+	if err != nil {
 		done(AppendResult{}, err)
 		return
 	}
@@ -71,7 +76,7 @@ func (l Log) produceToPartition(req *ProduceRequest, done func(AppendResult, err
 		return
 	}
 	l.s.chargeBatch(req.Batch)
-	p.Append([][]byte{req.Batch}, done)
+	p.Restore(req.Batch, done)
 }
 
 // produce charges a batch to the client's quota and submits it to the broker. The caller must already have

@@ -78,7 +78,7 @@ func (s *Session) begin(ctx context.Context, p Permission, use Use, topic *strin
 func (s *Session) chargeBatch(b []byte) {
 	if s.meter != nil {
 		h, _ := batch.ParseHeader(b) // the broker rejects a malformed batch
-		s.meter.CountWrite(int(min(h.Count, batch.MaxRecords)), len(b))
+		s.meter.CountWrite(min(h.Records(), batch.MaxRecords), len(b))
 	}
 }
 
